@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -25,8 +26,30 @@ type Job struct {
 type JobOption interface{ applyJob(*jobOptions) }
 
 type jobOptions struct {
-	id   string
-	rate uint64
+	id        string
+	rate      uint64
+	where     *string // nil: there is no condition
+	byGroup   bool
+	maxErrors int
+}
+
+// addTo adds the options that belong to a job's definition to its work.
+func (o *jobOptions) addTo(w *locuspb.JobWork) error {
+	wire := &locuspb.JobOptions{ByGroup: o.byGroup, MaxErrors: uint64(o.maxErrors)}
+	if o.where != nil {
+		wire.Where = *o.where
+	}
+	switch {
+	case o.maxErrors < 0:
+		return &InvalidArgumentError{Reason: "the number of errors that a job may skip must not be negative"}
+	case o.where != nil && wire.Where == "": // it must not be taken for "all records"
+		return &InvalidArgumentError{Reason: "where: the expression is empty"}
+	case !utf8.ValidString(wire.Where):
+		return &InvalidArgumentError{Reason: "where: the expression is not UTF-8"}
+	case proto.Size(wire) > 0:
+		api.SetJobOptions(w, wire)
+	}
+	return nil
 }
 
 type jobID string
@@ -44,6 +67,32 @@ func (r jobRate) applyJob(j *jobOptions) { j.rate = uint64(r) }
 
 // JobRate limits a job to about as many keys per second from its beginning on, as Job.SetRate does later.
 func JobRate(keysPerSecond uint64) JobOption { return jobRate(keysPerSecond) }
+
+type where string
+
+func (w where) applyJob(j *jobOptions) { j.where = (*string)(&w) }
+
+// Where lets a job change only the records for which an expression is true, as Query.Where takes it: `status == "old"`.
+// Each record is judged when the job comes to it. One for which the expression is null, or meets a value of the wrong type,
+// is spared. An invalid or empty expression is an *InvalidArgumentError, and no job begins. Where does not go with ByGroup.
+func Where(expression string) JobOption { return where(expression) }
+
+type byGroup struct{}
+
+func (byGroup) applyJob(j *jobOptions) { j.byGroup = true }
+
+// ByGroup lets Func.Apply call the function once for each group that has a record, with the group's prefix as its key. The
+// function may write the whole group. The job's counts and rate are then of groups. Its span must not divide a group.
+func ByGroup() JobOption { return byGroup{} }
+
+type maxErrors int
+
+func (n maxErrors) applyJob(j *jobOptions) { j.maxErrors = int(n) }
+
+// MaxErrors lets Func.Apply skip about n keys on which the function fails, and pause only at the next one. Nothing remains
+// of these calls. The job may skip a tenth more, and one more for each node, because nodes work at the same time.
+// JobStatus has the exact number, and the first 100 keys.
+func MaxErrors(n int) JobOption { return maxErrors(n) }
 
 // JobState is the state of a job.
 type JobState string
@@ -73,12 +122,25 @@ type JobStatus struct {
 	Key      []byte // key on which the function failed; nil: none
 	Visited  uint64 // keys
 	Changed  uint64 // of them, keys that were written or deleted
+	Skipped  uint64 // of them, keys that were skipped because the function failed
 	Total    uint64 // approximate number of keys in the ranges of the span; 0: not counted
 	Rate     uint64 // most keys per second; 0: no limit
 	Created  time.Time
 	Ended    time.Time // zero: it has not ended
 	// WaitsFor names what the job can't reach at the moment.
 	WaitsFor []string
+	// Where, ByGroup and MaxErrors are the options of these names.
+	Where     string
+	ByGroup   bool
+	MaxErrors uint64
+	// SkippedKeys are the first 100 keys that were skipped, in the order of a scan. DB.Jobs leaves them out.
+	SkippedKeys []SkippedKey
+}
+
+// SkippedKey is a key that a job has left as it was, because the function failed on it.
+type SkippedKey struct {
+	Key    []byte
+	Reason string // the beginning of the error's text
 }
 
 // JobError is returned by Job.Wait for a job that has not succeeded.
@@ -107,7 +169,8 @@ func (e *JobError) Unwrap() error { return e.Cause }
 // the group of its key, and write only the key itself. Keys that are added behind the job are not visited.
 //
 // If the function fails, the job pauses, and Job.Status names the key. Job.Resume goes on there, also with another version
-// of the function. Options are JobID and JobRate. If another job has the id, the error is *JobExistsError.
+// of the function. Options are JobID, JobRate, Where, ByGroup and MaxErrors. If another job has the id, the error is
+// *JobExistsError.
 //
 // Jobs need a cluster at version 2: until "locus upgrade finish" has ended, the error is an *InvalidArgumentError.
 func (f Func[In, Out]) Apply(ctx context.Context, span Span, in In, opts ...JobOption) (*Job, error) {
@@ -125,15 +188,15 @@ func (f Func[In, Out]) Apply(ctx context.Context, span Span, in In, opts ...JobO
 }
 
 // DeleteSpan begins a job that deletes all records that a span has when DeleteSpan is called. It spares what is written
-// after DeleteSpan has returned. What is written meanwhile may be deleted or not. Options and errors are those of
-// Func.Apply.
+// after DeleteSpan has returned. What is written meanwhile may be deleted or not. Options are JobID, JobRate and Where.
+// Errors are those of Func.Apply.
 func (db *DB) DeleteSpan(ctx context.Context, span Span, opts ...JobOption) (*Job, error) {
 	return beginJob(ctx, span, &locuspb.JobWork{Delete: true}, opts)
 }
 
 // ExpireSpan begins a job that lets all records that a span has when ExpireSpan is called expire after a time to live, which
 // replaces the one that they have. It spares what is written after ExpireSpan has returned. Options and errors are those of
-// Func.Apply.
+// DeleteSpan.
 func (db *DB) ExpireSpan(ctx context.Context, span Span, ttl time.Duration, opts ...JobOption) (*Job, error) {
 	if ttl < time.Millisecond {
 		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("the time to live %s is less than a millisecond", ttl)}
@@ -150,6 +213,9 @@ func beginJob(ctx context.Context, span Span, work *locuspb.JobWork, opts []JobO
 		if f != nil {
 			f.applyJob(&o)
 		}
+	}
+	if err := o.addTo(work); err != nil {
+		return nil, err
 	}
 	if o.id == "" {
 		var id [8]byte
@@ -205,9 +271,14 @@ func (db *DB) jobs(ctx context.Context, id string) ([]JobStatus, error) {
 
 func jobStatus(j *locuspb.Job) JobStatus {
 	s := JobStatus{
-		ID: j.Id, Keyspace: j.Keyspace, Work: j.GetWork().GetFunction(), Version: j.Version, State: jobStates[j.State],
+		ID: j.Id, Keyspace: j.Keyspace, Work: api.JobFunction(j.Work), Version: j.Version, State: jobStates[j.State],
 		Err: public(api.FromProto(j.Reason), nil), Key: j.FailedKey, Visited: j.Visited, Changed: j.Changed, Total: j.Total, Rate: j.Rate,
-		Created: Timestamp(j.Created).Time(), WaitsFor: j.WaitsFor,
+		Created: Timestamp(j.Created).Time(), WaitsFor: j.WaitsFor, Skipped: j.Skipped,
+	}
+	o := j.GetWork().GetOptions()
+	s.Where, s.ByGroup, s.MaxErrors = o.GetWhere(), o.GetByGroup(), o.GetMaxErrors()
+	for _, k := range j.SkippedKeys {
+		s.SkippedKeys = append(s.SkippedKeys, SkippedKey{Key: k.Key, Reason: k.Reason})
 	}
 	switch {
 	case j.GetWork().GetDelete():

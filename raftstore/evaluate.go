@@ -566,9 +566,9 @@ type checkedTx struct {
 	r       *Replica
 	desc    *topology.Descriptor
 	session *locuspb.Session
-	only    []byte // the only key that the call may write; nil: there is no such limit
-	bytes   int    // written so far
-	limit   int    // of bytes
+	only    keys.Span // the only keys that the call may write; without a start there is no such limit
+	bytes   int       // written so far
+	limit   int       // of bytes
 	closed  bool
 	failed  error // an error of the engine
 	sent    []*locuspb.Message
@@ -601,7 +601,7 @@ func (t *checkedTx) admit(w entry.DataWrite) error {
 	if err := t.check(w.Key); err != nil {
 		return err
 	}
-	if t.only != nil && !bytes.Equal(w.Key, t.only) {
+	if t.only.Start != nil && !t.only.Contains(w.Key) {
 		return api.ErrNotOneGroup
 	}
 	if err := checkRecord(w.Key, w.Value); err != nil {

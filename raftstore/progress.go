@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"strings"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -18,15 +19,17 @@ type Progress struct {
 	Revision uint64
 	// Next is the first key that the job has not visited; nil if it has visited all.
 	Next []byte
-	// Visited, Changed and Failed are numbers of keys.
-	Visited, Changed, Failed uint64
+	// Visited, Changed and Skipped are numbers of keys. The skipped ones count as visited.
+	Visited, Changed, Skipped uint64
+	// SkippedKeys are the first api.MaxSkippedKeys of the keys that were skipped. Only Store.Progress sets them.
+	SkippedKeys []*locuspb.SkippedKey
 }
 
 func (p *Progress) count(pieces []progressPiece) {
 	for i := range pieces {
 		p.Visited += pieces[i].Visited
 		p.Changed += pieces[i].Changed
-		p.Failed += pieces[i].Failed
+		p.Skipped += pieces[i].Failed
 	}
 }
 
@@ -178,6 +181,26 @@ func (b *batch) saveProgress(p *progress) {
 	b.setRecord(r)
 }
 
+// maxSkipReason is the length of the longest reason that is kept with a skipped key.
+const maxSkipReason = 256
+
+// skippedID is the id of the records of a job's skipped keys. They are of the kind Progress, but have no pieces and belong
+// to the key itself. So steps don't write them again, and splits need not cut them.
+func skippedID(job []byte) []byte { return append(bytes.Clone(job), "\x00skipped"...) }
+
+// skip counts a key on which a job's function has failed, and writes down the reason if it is among the first of its
+// piece. All keys that a piece has counted lie before its next one, also after a split. So the first skipped keys of the
+// whole span have records. The result is the number of bytes written.
+func (b *batch) skip(job []byte, p *progressPiece, key []byte, err error) int {
+	if p.Failed++; p.Failed > api.MaxSkippedKeys {
+		return 0
+	}
+	reason := strings.TrimPrefix(err.Error(), "locus: ")
+	reason = strings.ToValidUTF8(reason[:min(len(reason), maxSkipReason)], "?")
+	b.setRecord(&keyrecord.Record{Kind: keyrecord.Progress, Key: key, ID: skippedID(job), Revision: 1, Body: []byte(reason)})
+	return len(key) + len(reason)
+}
+
 // Progress reads how far a job has come in the part of span that lies in a range, as of ts. So the progress that was read
 // at one timestamp in several ranges counts each visited key once, whatever was split or merged meanwhile (rule J3).
 func (s *Store) Progress(id ids.RangeID, job []byte, span keys.Span, ts hlc.Timestamp, done func(Progress, error)) {
@@ -218,9 +241,13 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	p := &progress{}
 	var failed error
 	at := &view{store: r.store, seq: v.seq, overlay: &overlay{}, at: v.at, logged: v.at}
+	skipped := skippedID(job)
 	err = at.records(keyrecord.Progress, part, func(rec *keyrecord.Record) bool {
-		if bytes.Equal(rec.ID, job) {
+		switch {
+		case bytes.Equal(rec.ID, job):
 			failed = p.join(rec)
+		case bytes.Equal(rec.ID, skipped) && len(out.SkippedKeys) < api.MaxSkippedKeys:
+			out.SkippedKeys = append(out.SkippedKeys, &locuspb.SkippedKey{Key: rec.Key, Reason: string(rec.Body)})
 		}
 		return failed == nil
 	})
@@ -263,8 +290,9 @@ func (b *batch) forgetJob(job []byte, part keys.Span) error {
 		return nil
 	}
 	var old []*keyrecord.Record
+	skipped := skippedID(job)
 	err := b.view.records(keyrecord.Progress, part, func(r *keyrecord.Record) bool {
-		if bytes.Equal(r.ID, job) {
+		if bytes.Equal(r.ID, job) || bytes.Equal(r.ID, skipped) {
 			old = append(old, r)
 		}
 		return true

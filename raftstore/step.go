@@ -49,6 +49,8 @@ type Step struct {
 	Seen Progress
 	// MaxKeys bounds the keys that the step visits; 0: stepKeys.
 	MaxKeys int
+	// MaxSkipped is the number of keys on which the function fails that the step may skip. It ends at the next one.
+	MaxSkipped uint64
 	Work
 }
 
@@ -57,6 +59,12 @@ type Work struct {
 	// Call is the call of a function on each key. Its own key is not used. The function may read the key's group, and
 	// write only the key (rule J1).
 	Call *locuspb.CallRequest
+	// Group returns the span of a key's group. If it is set, the function is called once for each group that has a record,
+	// on the start of this span, and may write all of it. A group then counts as one key. REQUIRES: neither the job's span nor
+	// a range divides a group.
+	Group func(key []byte) keys.Span
+	// Filter spares the records for which it returns false. It runs on the sequencer. nil: none is spared.
+	Filter func(key, value []byte) bool
 	// Delete deletes the record.
 	Delete bool
 	// Expires gives the record a new expiry.
@@ -71,6 +79,8 @@ type StepResult struct {
 	// Err is the error of the call on the key Failed, which the step did not get past.
 	Err    error
 	Failed []byte
+	// Skips is the number of keys that this step has skipped.
+	Skips uint64
 }
 
 // ErrGrantEnded refuses a step after the deadline of its grant.
@@ -153,7 +163,7 @@ func (b *batch) step(s *Step) (StepResult, error) {
 	if next := p.next(); next == nil || !bytes.Equal(next, before) {
 		b.saveProgress(p)
 	}
-	return StepResult{Progress: p.told(), Err: v.err, Failed: v.failed}, nil
+	return StepResult{Progress: p.told(), Err: v.err, Failed: v.failed, Skips: v.skips}, nil
 }
 
 // visit is the work of one step.
@@ -164,6 +174,7 @@ type visit struct {
 	most  int // keys
 	keys  int // visited
 	bytes int // written
+	skips uint64
 	ended bool
 	// err is the error of the call on the key failed.
 	err    error
@@ -182,7 +193,7 @@ func (v *visit) piece(p *progressPiece) error {
 		most, size := min(keysAtOnce, v.most-v.keys), 0
 		err := v.batch.view.scan(keys.Span{Start: p.Next, End: p.span.End}, func(r record) bool {
 			r.Key = bytes.Clone(r.Key)
-			if v.step.Expires != 0 {
+			if v.step.Expires != 0 || v.step.Filter != nil {
 				r.Value = bytes.Clone(r.Value)
 				size += len(r.Value)
 			}
@@ -193,21 +204,29 @@ func (v *visit) piece(p *progressPiece) error {
 			return err
 		}
 		for _, r := range found {
+			if bytes.Compare(r.Key, p.Next) < 0 {
+				continue // it is of the group that was just visited
+			}
 			if v.full() {
 				return nil
 			}
-			writes, err := v.key(r)
+			target := v.target(r.Key)
+			writes, err := v.key(p, r, target)
 			if err != nil || v.ended {
 				return err
 			}
 			v.batch.add(writes)
-			v.batch.post(r.Key, 0)
+			v.batch.post(target.Start, 0)
 			v.keys++
 			p.Visited++
 			if len(writes) > 0 {
 				p.Changed++
 			}
-			p.Next = keys.Next(r.Key)
+			p.Next = target.End // also behind the keys that the call has added to its group (rule J1)
+			if p.Next == nil || !p.span.Contains(p.Next) {
+				p.Next = nil
+				return nil
+			}
 		}
 		if len(found) < most && size < stepBytes {
 			p.Next = nil
@@ -216,9 +235,17 @@ func (v *visit) piece(p *progressPiece) error {
 	return nil
 }
 
-// key returns what the job writes to one record. It sets v.ended if the step has to end before this key.
-func (v *visit) key(r record) ([]entry.DataWrite, error) {
-	if v.step.Until != 0 && r.TS > v.step.Until {
+// target returns the keys that are visited together with a key: its group, or the key alone.
+func (v *visit) target(key []byte) keys.Span {
+	if v.step.Group != nil {
+		return v.step.Group(key)
+	}
+	return keys.Span{Start: key, End: keys.Next(key)}
+}
+
+// key returns what the job writes to the target of one record. It sets v.ended if the step has to end before this key.
+func (v *visit) key(p *progressPiece, r record, target keys.Span) ([]entry.DataWrite, error) {
+	if v.step.Until != 0 && r.TS > v.step.Until || v.step.Filter != nil && !v.step.Filter(r.Key, r.Value) {
 		return nil, nil
 	}
 	var writes []entry.DataWrite
@@ -229,8 +256,8 @@ func (v *visit) key(r record) ([]entry.DataWrite, error) {
 		writes = []entry.DataWrite{{Key: r.Key, Value: r.Value, Expires: v.step.Expires}}
 	default:
 		var err error
-		if writes, err = v.call(r.Key); err != nil {
-			v.ended, v.err, v.failed = true, err, r.Key
+		if writes, err = v.call(target); err != nil {
+			v.fail(p, target.Start, err)
 			return nil, v.batch.failed
 		}
 	}
@@ -246,12 +273,25 @@ func (v *visit) key(r record) ([]entry.DataWrite, error) {
 	return writes, nil
 }
 
-// call runs the job's function on one key.
-func (v *visit) call(key []byte) ([]entry.DataWrite, error) {
+// fail skips a key on which the function has failed, or ends the step before it. An error that is not the function's own
+// is never skipped.
+func (v *visit) fail(p *progressPiece, key []byte, err error) {
+	v.batch.sent = nil
+	if v.skips >= v.step.MaxSkipped || prevented(err) || v.batch.failed != nil {
+		v.ended, v.err, v.failed = true, err, key
+		return
+	}
+	v.skips++
+	v.bytes += v.batch.skip(v.step.Job, p, key, err)
+}
+
+// call runs the job's function on one key or group.
+func (v *visit) call(target keys.Span) ([]entry.DataWrite, error) {
+	key := target.Start
 	req := proto.Clone(v.step.Call).(*locuspb.CallRequest)
 	req.Key = key
 	tx := v.batch.newTx(jobCallID(v.step.Job, key))
-	tx.only = key // a function that could create keys ahead of itself might never end (rule J1)
+	tx.only = target // a function that could create keys ahead of itself might never end (rule J1)
 	_, err := v.batch.evaluate(req, tx)
 	v.batch.sent = tx.sent
 	return tx.writes, err

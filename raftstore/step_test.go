@@ -1,10 +1,14 @@
 package raftstore
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -359,5 +363,117 @@ func TestStepsShareTheRange(t *testing.T) {
 	beside := visited(40 * time.Millisecond)
 	if alone < 250 || beside > 120 || beside < 60 {
 		t.Errorf("in 40 ms a job has visited %d keys alone, and %d beside others", alone, beside)
+	}
+}
+
+// groupOfTen is the rule by which ten counters are a group.
+func groupOfTen(k []byte) keys.Span { return keys.PrefixSpan(k[:len(key(counterKey(0)))-1]) }
+
+// Rule J1: a job that goes by group calls once for each group, and goes on behind it.
+//
+// *Breaks:* a function adds a key to its group, and is called on that key next.
+func TestJ1ACallByGroupWritesItsGroup(t *testing.T) {
+	c := newJobCluster(t, 25)
+	var called []string
+	c.eval = func(call *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
+		called = append(called, string(call.Key[4:]))
+		return &locuspb.CallResponse{}, tx.Put(append(slices.Clone(call.Key), "x"...), nil, 0)
+	}
+	job := c.addJob(2)
+	job.Group = groupOfTen
+	if p := c.finish(testRange, job); p.Visited != 3 || p.Changed != 3 || !slices.Equal(called, []string{"n0000", "n0001", "n0002"}) {
+		t.Errorf("the job has called %q, and ended with %+v", called, p)
+	}
+	c.eval = func(_ *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
+		return &locuspb.CallResponse{}, tx.Put(key(counterKey(10)), nil, 0)
+	}
+	job.Job, job.Seen = []byte("other"), Progress{}
+	if out := c.take(testRange, job); !errors.Is(out.Err, api.ErrNotOneGroup) || string(out.Failed) != string(key("n0000")) {
+		t.Errorf("a function that writes another group ended with %v at %q", out.Err, out.Failed)
+	}
+}
+
+// A filter sees each record's value, and spares those that it refuses.
+func TestAFilterSparesRecords(t *testing.T) {
+	c := newJobCluster(t, 0)
+	for i := range 300 {
+		c.ok(testRange, put(counterKey(i), fmt.Sprint(i%3)))
+	}
+	job := c.addJob(0)
+	job.Work = Work{Delete: true, Filter: func(_, value []byte) bool { return string(value) == "1" }}
+	if p := c.finish(testRange, job); p.Visited != 300 || p.Changed != 100 {
+		t.Errorf("the job ended with %+v", p)
+	}
+	for i := range 300 {
+		if found := c.ok(testRange, get(counterKey(i))).resp.GetGet().Found; found != (i%3 != 1) {
+			t.Errorf("counter %d exists: %v", i, found)
+		}
+	}
+}
+
+// failOnOdd is a function that adds 1 and sends a message, and then fails with err on every other counter.
+func failOnOdd(err error) func(*locuspb.CallRequest, Tx) (*locuspb.CallResponse, error) {
+	return func(call *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
+		resp, failed := addOne(call, tx)
+		if failed != nil || call.Key[len(call.Key)-1]%2 == 0 {
+			return resp, failed
+		}
+		return nil, cmp.Or(tx.(Sender).Send(&locuspb.Message{Key: key("zzz"), Function: "add"}), err)
+	}
+}
+
+// A step skips as many failing keys as it may, and nothing remains of their calls. It does not skip a key because of an
+// error that is not the function's.
+func TestAStepSkipsFailingKeys(t *testing.T) {
+	c := newJobCluster(t, 7)
+	job := c.addJob(0)
+	job.MaxSkipped = 2
+	c.eval = failOnOdd(&api.RetryError{Reason: "later"})
+	if out := c.take(testRange, job); out.Skipped != 0 || string(out.Failed) != string(key("n00001")) {
+		t.Errorf("a step that was prevented ended at %q with %+v", out.Failed, out.Progress)
+	}
+	c.eval = failOnOdd(&api.FunctionError{Function: "add", Message: "no"})
+	if out := c.take(testRange, job); out.Skips != 2 || out.Visited != 5 || out.Changed != 3 || string(out.Failed) != string(key("n00005")) {
+		t.Errorf("the step ended at %q with %+v", out.Failed, out)
+	}
+	if got := c.shownRecords(testRange); strings.Count(got, " r") != 3 {
+		t.Errorf("there is more than the progress and two skipped keys: %s", got)
+	}
+	c.wantValue("zzz", "")
+	if got := c.counts(7); !slices.Equal(got, []int{1, 0, 1, 0, 1, 0, 0}) {
+		t.Errorf("the counters are %v", got)
+	}
+}
+
+// Rule J3: skipped keys are counted once, and the first ones are listed, wherever the range is split. They are removed
+// with the progress.
+func TestJ3SkippedKeysSurviveSplits(t *testing.T) {
+	c := newJobCluster(t, 500)
+	c.eval = failOnOdd(&api.FunctionError{Function: "add", Message: strings.Repeat("ä", 1000)})
+	job := c.addJob(260)
+	job.MaxSkipped = 1000
+	c.take(testRange, job)
+	c.split(testRange, counterKey(50), 20)
+	c.finish(20, job)
+	c.elapse(2 * time.Hour)
+	ts, skipped := c.leaseholder(testRange).clock.Now(), uint64(0)
+	var listed []*locuspb.SkippedKey
+	for _, id := range []ids.RangeID{testRange, 20} {
+		c.leaseholder(id).Progress(id, job.Job, job.Span, ts, func(p Progress, err error) {
+			c.must(err)
+			skipped, listed = skipped+p.Skipped, append(listed, p.SkippedKeys...)
+		})
+		c.settle()
+		c.leaseholder(id).Forget(id, job.Job, job.Span, job.Deadline, func(_ keys.Span, err error) { c.must(err) })
+		c.settle()
+		c.wantRecords(id, "")
+	}
+	if skipped != 250 || len(listed) != 25+api.MaxSkippedKeys {
+		t.Fatalf("the job has skipped %d keys, and lists %d", skipped, len(listed))
+	}
+	for i, k := range listed[:api.MaxSkippedKeys] {
+		if string(k.Key) != string(key(counterKey(2*i+1))) || len(k.Reason) > maxSkipReason || !utf8.ValidString(k.Reason) {
+			t.Errorf("skipped key %d is %q: %q", i, k.Key, k.Reason)
+		}
 	}
 }

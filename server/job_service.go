@@ -41,10 +41,10 @@ func (s *locusService) CreateJob(ctx context.Context, req *locuspb.CreateJobRequ
 	if err != nil {
 		return nil, err
 	}
-	if job.Work.Function == "" && !jobs.Ended(job.State) {
+	if api.JobFunction(job.Work) == "" && !jobs.Ended(job.State) {
 		ctx, cancel := context.WithTimeout(ctx, jobAnswer)
 		defer cancel()
-		if _, err := s.countJob(ctx, job, hlc.Timestamp(job.Created)); err != nil {
+		if _, err := s.n.countJob(ctx, job, hlc.Timestamp(job.Created)); err != nil {
 			return nil, &api.UnavailableError{Reason: "the job has begun, but what is written now may still be affected: " + err.Error()}
 		}
 	}
@@ -115,11 +115,15 @@ func (s *locusService) checkWork(ctx context.Context, req *locuspb.CreateJobRequ
 	if id == systemKeyspace || s.n.ownKeyspace(id) {
 		return 0, api.ErrPermission
 	}
-	if err := s.n.dispatcher.checkKeyspace(ctx, span.Start); err != nil {
+	l, _, err := s.n.dispatcher.layout(ctx, span.Start, true)
+	if err != nil {
 		return 0, err
 	}
-	kinds := 0
-	for _, set := range []bool{w.Function != "", w.Delete, w.ExpireMs > 0} {
+	if err := checkKnownWork(w); err != nil {
+		return 0, err
+	}
+	kinds, function := 0, api.JobFunction(w)
+	for _, set := range []bool{function != "", w.Delete, w.ExpireMs > 0} {
 		if set {
 			kinds++
 		}
@@ -127,20 +131,20 @@ func (s *locusService) checkWork(ctx context.Context, req *locuspb.CreateJobRequ
 	if kinds != 1 || w.ExpireMs < 0 {
 		return 0, &api.InvalidArgumentError{Reason: "a job calls a function, deletes records, or gives them a positive time to live"}
 	}
-	if w.Function == "" {
-		return 0, nil
+	if err := checkJobOptions(w, l); err != nil || function == "" {
+		return 0, err
 	}
 	return s.checkJobFunction(ctx, w, w.Version)
 }
 
 func (s *locusService) checkJobFunction(ctx context.Context, w *locuspb.JobWork, version uint32) (uint32, error) {
-	f, err := s.n.functions.resolve(ctx, w.Function, version)
+	f, err := s.n.functions.resolve(ctx, api.JobFunction(w), version)
 	if err != nil {
 		return 0, err
 	}
 	defer f.release()
 	if f.runnable.Kind() != udf.KindReadWrite {
-		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a %s function: a job needs one that writes a key", w.Function, f.runnable.Kind())}
+		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a %s function: a job needs one that writes a key", api.JobFunction(w), f.runnable.Kind())}
 	}
 	return f.version, udf.CheckCall(f.runnable, udf.KindReadWrite, udf.Codec(w.Codec))
 }
@@ -221,20 +225,31 @@ func (s *locusService) ListJobs(ctx context.Context, req *locuspb.ListJobsReques
 		}
 	}
 	for _, j := range out {
+		if req.Id == "" {
+			j.SkippedKeys = nil // those of all jobs may not fit into an answer
+		}
 		s.present(j)
 	}
 	return &locuspb.ListJobsResponse{Jobs: out}, nil
 }
 
-// present adds the name of the job's keyspace, and turns the key on which it failed into one of the keyspace.
+// present adds the name of the job's keyspace, and turns the keys on which it failed into keys of the keyspace.
 func (s *locusService) present(j *locuspb.Job) {
 	id, _ := keys.KeyspaceOf(j.Work.Span.Start)
 	if name := s.n.cmap.NameOf(id); name != "" { // it may have been renamed since, or dropped
 		j.Keyspace = name
 	}
-	if l, ok := s.n.cmap.Layout(id); ok && len(j.FailedKey) > 0 {
-		if user, err := l.Decode(j.FailedKey); err == nil {
-			j.FailedKey = user
+	l, ok := s.n.cmap.Layout(id)
+	if !ok {
+		j.SkippedKeys = nil // they are gone with their keyspace
+		return
+	}
+	if user, err := l.Decode(j.FailedKey); err == nil {
+		j.FailedKey = user
+	}
+	for _, k := range j.SkippedKeys {
+		if user, err := l.Decode(k.Key); err == nil {
+			k.Key = user
 		}
 	}
 }
@@ -244,10 +259,11 @@ const progressWait = 2 * time.Second
 
 // addProgress adds what a job has done by now, as far as its ranges answer before ctx ends.
 func (s *locusService) addProgress(ctx context.Context, j *locuspb.Job) {
-	sum, err := s.countJob(ctx, j, s.n.clock.Now())
-	j.Visited, j.Changed = sum.Visited, sum.Changed
+	sum, err := s.n.countJob(ctx, j, s.n.clock.Now())
+	sum.SetCounts(j)
 	span := api.SpanFromProto(j.Work.Span)
-	if id, _ := keys.KeyspaceOf(span.Start); span.Equal(keys.KeyspaceSpan(id)) { // of a part it is not known how many keys it has
+	// It is not known how many keys a part of a keyspace has, nor how many groups there are.
+	if id, _ := keys.KeyspaceOf(span.Start); span.Equal(keys.KeyspaceSpan(id)) && !j.Work.Options.GetByGroup() {
 		j.Total = max(sum.Keys, sum.Visited)
 	}
 	if lost := (*api.SpanUnavailableError)(nil); errors.As(err, &lost) {
@@ -259,8 +275,8 @@ func (s *locusService) addProgress(ctx context.Context, j *locuspb.Job) {
 }
 
 // countJob counts what a job has done as of a timestamp. It waits for ranges that don't answer until ctx ends.
-func (s *locusService) countJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (jobs.Total, error) {
-	cluster := jobCluster{jobRecords{s.n}}
+func (n *Node) countJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (jobs.Total, error) {
+	cluster := jobCluster{jobRecords{n}}
 	order := &locuspb.JobOrder{Kind: locuspb.JobOrder_COUNT, Job: j, Span: j.Work.Span, Timestamp: uint64(ts)}
 	backoff := newBackoff()
 	var parts []*locuspb.JobPart
@@ -272,9 +288,9 @@ func (s *locusService) countJob(ctx context.Context, j *locuspb.Job, ts hlc.Time
 		}
 		nodes := cluster.Nodes()
 		answers := make(chan answer, len(nodes))
-		for _, n := range nodes {
+		for _, to := range nodes {
 			go func() {
-				r, err := cluster.Order(ctx, n, order)
+				r, err := cluster.Order(ctx, to, order)
 				answers <- answer{r, err}
 			}()
 		}
@@ -372,7 +388,7 @@ func (s *locusService) changed(ctx context.Context, j *locuspb.Job, req *locuspb
 		}
 		next.Wanted = running
 		if req.Version != 0 {
-			if j.Work.Function == "" {
+			if api.JobFunction(j.Work) == "" {
 				return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q runs no function", j.Id)}
 			}
 			version, err := s.checkJobFunction(ctx, j.Work, req.Version)

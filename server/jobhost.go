@@ -183,6 +183,16 @@ func newJobHost(n *Node, s jobStore) *jobHost {
 				j, _, err := r.job(ctx, id)
 				return j, err
 			},
+			skipped: func(ctx context.Context, j *locuspb.Job) (uint64, int, error) {
+				ctx, cancel := context.WithTimeout(ctx, progressWait)
+				defer cancel()
+				sum, err := n.countJob(ctx, j, n.clock.Now())
+				return sum.Skipped, len(n.cmap.Nodes()), err
+			},
+			layout: func(ctx context.Context, key []byte) (keys.Layout, error) {
+				l, _, err := n.dispatcher.layout(ctx, key, true)
+				return l, err
+			},
 		},
 	}
 }

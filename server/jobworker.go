@@ -48,9 +48,13 @@ type jobWorker struct {
 	disk      *diskAdmission
 	// load reads the newest record of a job; nil if there is none.
 	load func(ctx context.Context, id string) (*locuspb.Job, error)
-	life context.Context // of the node
-	log  *slog.Logger
-	wg   sync.WaitGroup
+	// skipped counts the keys that a job has skipped by now in the whole cluster, and the nodes.
+	skipped func(ctx context.Context, j *locuspb.Job) (skipped uint64, nodes int, err error)
+	// layout returns that of a key's keyspace.
+	layout func(ctx context.Context, key []byte) (keys.Layout, error)
+	life   context.Context // of the node
+	log    *slog.Logger
+	wg     sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
@@ -232,16 +236,20 @@ func (w *jobWorker) each(ctx context.Context, o *locuspb.JobOrder, f func(raftst
 }
 
 func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
-	return w.each(ctx, o, func(i raftstore.RangeInfo, done func(*locuspb.JobPart)) {
+	report := w.each(ctx, o, func(i raftstore.RangeInfo, done func(*locuspb.JobPart)) {
 		w.store.Progress(i.Descriptor.ID, []byte(jobName(o.Job)), api.SpanFromProto(o.Span), hlc.Timestamp(o.Timestamp), func(p raftstore.Progress, err error) {
 			if err != nil {
 				w.log.Debug("counting what a job has done failed", "range", i.Descriptor.ID, "error", err)
 				done(nil)
 				return
 			}
-			done(&locuspb.JobPart{Span: api.SpanToProto(p.Span), Visited: p.Visited, Changed: p.Changed, Total: i.Records})
+			done(&locuspb.JobPart{
+				Span: api.SpanToProto(p.Span), Visited: p.Visited, Changed: p.Changed, Skipped: p.Skipped, SkippedKeys: p.SkippedKeys, Total: i.Records,
+			})
 		})
 	})
+	jobs.KeepFirstSkipped(report.Parts)
+	return report
 }
 
 func (w *jobWorker) forget(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
@@ -271,6 +279,8 @@ type jobRun struct {
 	cancel  context.CancelFunc
 	ended   chan struct{}
 	limiter *rate.Limiter
+	skips   skipBudget
+	layout  keys.Layout // set by prepare
 
 	mu struct {
 		sync.Mutex
@@ -289,6 +299,8 @@ type jobRun struct {
 func newJobRun(w *jobWorker, g *jobGrant, j *locuspb.Job) *jobRun {
 	r := &jobRun{w: w, g: g, job: j, name: []byte(jobName(j)), span: api.SpanFromProto(j.Work.Span), ended: make(chan struct{}), limiter: rate.NewLimiter(rate.Inf, 0)}
 	r.ctx, r.cancel = context.WithCancel(w.life)
+	r.skips.most = j.Work.Options.GetMaxErrors()
+	r.skips.count = func(ctx context.Context) (uint64, int, error) { return w.skipped(ctx, j) }
 	r.mu.news, r.mu.active, r.mu.working = make(chan struct{}), make(map[ids.RangeID]bool), true
 	return r
 }
@@ -408,26 +420,40 @@ func (r *jobRun) keyspace() ids.KeyspaceID {
 	return id
 }
 
-// prepare compiles the job's function, if it has one, and keeps it in memory until it is released.
+// prepare fetches what the steps need, and waits while that is not possible.
 func (r *jobRun) prepare() (release func(), err error) {
-	if r.job.Work.Function == "" {
-		return func() {}, nil
+	if err := checkKnownWork(r.job.Work); err != nil {
+		return nil, err
 	}
 	for {
-		f, err := r.w.functions.resolvePinned(r.ctx, r.job.Work.Function, r.job.Version)
-		if err == nil {
-			return f.release, nil
-		}
-		if r.over() || !message.Retryable(err) {
-			return nil, err
+		release, err := r.fetch()
+		if err == nil || r.over() || !message.Retryable(err) {
+			return release, err
 		}
 		r.pause(time.Second, err.Error())
 	}
 }
 
+// fetch finds the layout of the job's keyspace. It compiles the job's function, if it has one, and keeps it in memory until
+// it is released.
+func (r *jobRun) fetch() (release func(), err error) {
+	if r.layout, err = r.w.layout(r.ctx, r.span.Start); err != nil {
+		return nil, err
+	}
+	name := api.JobFunction(r.job.Work)
+	if name == "" {
+		return func() {}, nil
+	}
+	f, err := r.w.functions.resolvePinned(r.ctx, name, r.job.Version)
+	return f.release, err
+}
+
 func (r *jobRun) fail(key []byte, err error) {
 	if r.over() {
 		return
+	}
+	if api.CodeOf(err) == api.CodeKeyspaceNotFound && r.w.cmap.Gone(r.keyspace()) {
+		key, err = nil, &api.KeyspaceNotFoundError{Name: r.job.Keyspace} // only the job still knows the name
 	}
 	r.change(func() { r.mu.failure = &locuspb.JobReport{Error: api.ToProto(err), FailedKey: key} })
 	r.cancel()
@@ -447,16 +473,13 @@ func (r *jobRun) pause(d time.Duration, why string) {
 // visit takes steps in one range until nothing is left to do there, or until another node leads it.
 func (r *jobRun) visit(id ids.RangeID) {
 	defer r.change(func() { delete(r.mu.active, id) })
-	work := raftstore.Work{Delete: r.job.Work.Delete}
-	if f := r.job.Work.Function; f != "" {
-		work.Call = &locuspb.CallRequest{Function: f, Version: r.job.Version, Argument: r.job.Work.Argument, Codec: locuspb.Codec(r.job.Work.Codec)}
-	} else {
-		work.Until = hlc.Timestamp(r.job.Created)
-	}
-	if ms := r.job.Work.ExpireMs; ms > 0 {
-		work.Expires = hlc.Timestamp(r.job.Created).AddMillis(ms)
+	work, err := workOf(r.job, r.layout)
+	if err != nil {
+		r.fail(nil, err)
+		return
 	}
 	var seen raftstore.Progress
+	failing := false // the function has failed on the next key
 	for !r.over() {
 		most, ok := r.admit(id)
 		if !ok {
@@ -465,7 +488,11 @@ func (r *jobRun) visit(id ids.RangeID) {
 		r.mu.Lock()
 		deadline := r.mu.deadline
 		r.mu.Unlock()
-		out, err := r.step(id, &raftstore.Step{Job: r.name, Span: r.span, Deadline: deadline, Seen: seen, MaxKeys: most, Work: work})
+		step := &raftstore.Step{Job: r.name, Span: r.span, Deadline: deadline, Seen: seen, MaxKeys: most, Work: work}
+		out, err := r.stepOrSkip(id, step, failing)
+		// The job pauses only if a step that asked for the budget of errors has not got past its first key.
+		mayHaveErrorsLeft := r.skips.most > 0 && (!failing || out.Revision != seen.Revision)
+		failing = out.Err != nil && !message.Retryable(out.Err)
 		switch {
 		case err != nil:
 			if api.CodeOf(err) == api.CodeRetry {
@@ -475,7 +502,8 @@ func (r *jobRun) visit(id ids.RangeID) {
 			}
 			r.pause(jobPause, err.Error())
 			return
-		case out.Err != nil && !message.Retryable(out.Err):
+		case failing && mayHaveErrorsLeft:
+		case failing:
 			r.fail(out.Failed, out.Err)
 			return
 		case out.Err != nil:
@@ -503,6 +531,17 @@ func (r *jobRun) admit(id ids.RangeID) (most int, ok bool) {
 	}
 	most = r.limiter.Burst()
 	return most, r.limiter.WaitN(r.ctx, most) == nil
+}
+
+// stepOrSkip takes one step. If that begins at a key on which the function has failed, it may skip keys.
+func (r *jobRun) stepOrSkip(id ids.RangeID, s *raftstore.Step, failing bool) (raftstore.StepResult, error) {
+	if !failing {
+		return r.step(id, s)
+	}
+	return r.skips.spend(r.ctx, func(most uint64) (raftstore.StepResult, error) {
+		s.MaxSkipped = most
+		return r.step(id, s)
+	})
 }
 
 // step takes one step, and waits until it is known what became of it, even after the run was canceled.

@@ -131,19 +131,23 @@ func (x JobOrder_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobOrder_Kind.Descriptor instead.
 func (JobOrder_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{8, 0}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{10, 0}
 }
 
-// JobWork says what a job does with each key of a span. Exactly one of function, delete and expire_ms is set.
+// JobWork says what a job does with each key of a span. Exactly one of function, delete and expire_ms is set,
+// unless there are options.
 type JobWork struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Span          *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"` // of global keys, within one keyspace
-	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // as requested; 0: the version that is active when the job is created
-	Argument      []byte                 `protobuf:"bytes,4,opt,name=argument,proto3" json:"argument,omitempty"`
-	Codec         uint32                 `protobuf:"varint,5,opt,name=codec,proto3" json:"codec,omitempty"`
-	Delete        bool                   `protobuf:"varint,6,opt,name=delete,proto3" json:"delete,omitempty"`
-	ExpireMs      int64                  `protobuf:"varint,7,opt,name=expire_ms,json=expireMs,proto3" json:"expire_ms,omitempty"` // records expire this long after `created` of the job
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Span     *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"` // of global keys, within one keyspace
+	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	Version  uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // as requested; 0: the version that is active when the job is created
+	Argument []byte                 `protobuf:"bytes,4,opt,name=argument,proto3" json:"argument,omitempty"`
+	Codec    uint32                 `protobuf:"varint,5,opt,name=codec,proto3" json:"codec,omitempty"`
+	Delete   bool                   `protobuf:"varint,6,opt,name=delete,proto3" json:"delete,omitempty"`
+	ExpireMs int64                  `protobuf:"varint,7,opt,name=expire_ms,json=expireMs,proto3" json:"expire_ms,omitempty"` // records expire this long after `created` of the job
+	// A job with options is a new operation (rule R3): `function` is "locus.job", which no node has. So a node that drops
+	// this field refuses the job. A node also refuses work that has a field which it does not know.
+	Options       *JobOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,38 +231,169 @@ func (x *JobWork) GetExpireMs() int64 {
 	return 0
 }
 
+func (x *JobWork) GetOptions() *JobOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+// JobOptions change which keys a job visits, and what it does if its function fails.
+type JobOptions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`                     // in place of that of the work; empty if the job deletes or expires records
+	Where         string                 `protobuf:"bytes,2,opt,name=where,proto3" json:"where,omitempty"`                           // an expression of queries: only records for which it is true are changed; empty: all
+	ByGroup       bool                   `protobuf:"varint,3,opt,name=by_group,json=byGroup,proto3" json:"by_group,omitempty"`       // the function is called once for each group, and may write all of it (rule J1)
+	MaxErrors     uint64                 `protobuf:"varint,4,opt,name=max_errors,json=maxErrors,proto3" json:"max_errors,omitempty"` // so many keys on which the function fails are skipped before the job pauses
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobOptions) Reset() {
+	*x = JobOptions{}
+	mi := &file_locus_v1_jobs_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobOptions) ProtoMessage() {}
+
+func (x *JobOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_jobs_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobOptions.ProtoReflect.Descriptor instead.
+func (*JobOptions) Descriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *JobOptions) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *JobOptions) GetWhere() string {
+	if x != nil {
+		return x.Where
+	}
+	return ""
+}
+
+func (x *JobOptions) GetByGroup() bool {
+	if x != nil {
+		return x.ByGroup
+	}
+	return false
+}
+
+func (x *JobOptions) GetMaxErrors() uint64 {
+	if x != nil {
+		return x.MaxErrors
+	}
+	return 0
+}
+
+// SkippedKey is a key on which the function of a job has failed, and which the job has left as it was.
+type SkippedKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkippedKey) Reset() {
+	*x = SkippedKey{}
+	mi := &file_locus_v1_jobs_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkippedKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkippedKey) ProtoMessage() {}
+
+func (x *SkippedKey) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_jobs_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkippedKey.ProtoReflect.Descriptor instead.
+func (*SkippedKey) Descriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SkippedKey) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *SkippedKey) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // Job is the record <id>/head of the keyspace ~jobs. Each write of it names the value that it replaces.
 type Job struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// created is a fresh timestamp of the span. With the id it identifies the job. Jobs that delete or expire records
 	// spare those that are written later (rule J2).
-	Created   uint64   `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
-	Work      *JobWork `protobuf:"bytes,3,opt,name=work,proto3" json:"work,omitempty"`
-	Version   uint32   `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`                      // of the function that runs; 0: it is native
-	Wanted    JobState `protobuf:"varint,5,opt,name=wanted,proto3,enum=locus.v1.JobState" json:"wanted,omitempty"` // by users, or because of an error
-	State     JobState `protobuf:"varint,6,opt,name=state,proto3,enum=locus.v1.JobState" json:"state,omitempty"`
-	Reason    *Error   `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`                        // why the job paused or failed by itself
-	FailedKey []byte   `protobuf:"bytes,8,opt,name=failed_key,json=failedKey,proto3" json:"failed_key,omitempty"` // global key on which the function failed; empty: none
-	Rate      uint64   `protobuf:"varint,9,opt,name=rate,proto3" json:"rate,omitempty"`                           // keys per second; 0: no limit
-	Run       uint64   `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`                            // number of the coordinator: whoever finds another one stops
-	Revision  uint64   `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                  // rises with each write of the record
-	Deadline  uint64   `protobuf:"varint,12,opt,name=deadline,proto3" json:"deadline,omitempty"`                  // timestamp at which the newest grant ends (rule R12)
-	Forgotten bool     `protobuf:"varint,13,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                // the job has ended, and its progress is removed (rule R13)
-	Visited   uint64   `protobuf:"varint,14,opt,name=visited,proto3" json:"visited,omitempty"`                    // keys; final once the job has ended, else as of the question
-	Changed   uint64   `protobuf:"varint,15,opt,name=changed,proto3" json:"changed,omitempty"`
-	EndedMs   int64    `protobuf:"varint,16,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"` // Unix time
+	Created     uint64        `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
+	Work        *JobWork      `protobuf:"bytes,3,opt,name=work,proto3" json:"work,omitempty"`
+	Version     uint32        `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`                      // of the function that runs; 0: it is native
+	Wanted      JobState      `protobuf:"varint,5,opt,name=wanted,proto3,enum=locus.v1.JobState" json:"wanted,omitempty"` // by users, or because of an error
+	State       JobState      `protobuf:"varint,6,opt,name=state,proto3,enum=locus.v1.JobState" json:"state,omitempty"`
+	Reason      *Error        `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`                        // why the job paused or failed by itself
+	FailedKey   []byte        `protobuf:"bytes,8,opt,name=failed_key,json=failedKey,proto3" json:"failed_key,omitempty"` // global key on which the function failed; empty: none
+	Rate        uint64        `protobuf:"varint,9,opt,name=rate,proto3" json:"rate,omitempty"`                           // keys per second; 0: no limit
+	Run         uint64        `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`                            // number of the coordinator: whoever finds another one stops
+	Revision    uint64        `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                  // rises with each write of the record
+	Deadline    uint64        `protobuf:"varint,12,opt,name=deadline,proto3" json:"deadline,omitempty"`                  // timestamp at which the newest grant ends (rule R12)
+	Forgotten   bool          `protobuf:"varint,13,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                // the job has ended, and its progress is removed (rule R13)
+	Visited     uint64        `protobuf:"varint,14,opt,name=visited,proto3" json:"visited,omitempty"`                    // keys; final once the job has ended, else as of the question
+	Changed     uint64        `protobuf:"varint,15,opt,name=changed,proto3" json:"changed,omitempty"`
+	EndedMs     int64         `protobuf:"varint,16,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`            // Unix time
+	Skipped     uint64        `protobuf:"varint,20,opt,name=skipped,proto3" json:"skipped,omitempty"`                           // of the visited keys
+	SkippedKeys []*SkippedKey `protobuf:"bytes,21,rep,name=skipped_keys,json=skippedKeys,proto3" json:"skipped_keys,omitempty"` // the first of them, in order; left out when all jobs are listed
 	// The rest is not stored.
 	Total         uint64   `protobuf:"varint,17,opt,name=total,proto3" json:"total,omitempty"`                      // approximate number of keys in the span
 	WaitsFor      []string `protobuf:"bytes,18,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // what the job can't reach at the moment
-	Keyspace      string   `protobuf:"bytes,19,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                 // name; failed_key is then a key of the keyspace
+	Keyspace      string   `protobuf:"bytes,19,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                 // name; failed_key and skipped_keys are then keys of the keyspace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[1]
+	mi := &file_locus_v1_jobs_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -270,7 +405,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[1]
+	mi := &file_locus_v1_jobs_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -283,7 +418,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{1}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Job) GetId() string {
@@ -398,6 +533,20 @@ func (x *Job) GetEndedMs() int64 {
 	return 0
 }
 
+func (x *Job) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *Job) GetSkippedKeys() []*SkippedKey {
+	if x != nil {
+		return x.SkippedKeys
+	}
+	return nil
+}
+
 func (x *Job) GetTotal() uint64 {
 	if x != nil {
 		return x.Total
@@ -431,7 +580,7 @@ type CreateJobRequest struct {
 
 func (x *CreateJobRequest) Reset() {
 	*x = CreateJobRequest{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[2]
+	mi := &file_locus_v1_jobs_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -443,7 +592,7 @@ func (x *CreateJobRequest) String() string {
 func (*CreateJobRequest) ProtoMessage() {}
 
 func (x *CreateJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[2]
+	mi := &file_locus_v1_jobs_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -456,7 +605,7 @@ func (x *CreateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJobRequest.ProtoReflect.Descriptor instead.
 func (*CreateJobRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{2}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CreateJobRequest) GetId() string {
@@ -497,7 +646,7 @@ type CreateJobResponse struct {
 
 func (x *CreateJobResponse) Reset() {
 	*x = CreateJobResponse{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[3]
+	mi := &file_locus_v1_jobs_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +658,7 @@ func (x *CreateJobResponse) String() string {
 func (*CreateJobResponse) ProtoMessage() {}
 
 func (x *CreateJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[3]
+	mi := &file_locus_v1_jobs_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +671,7 @@ func (x *CreateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJobResponse.ProtoReflect.Descriptor instead.
 func (*CreateJobResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{3}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CreateJobResponse) GetJob() *Job {
@@ -549,7 +698,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[4]
+	mi := &file_locus_v1_jobs_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +710,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[4]
+	mi := &file_locus_v1_jobs_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +723,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{4}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListJobsRequest) GetId() string {
@@ -600,7 +749,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[5]
+	mi := &file_locus_v1_jobs_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +761,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[5]
+	mi := &file_locus_v1_jobs_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +774,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{5}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -649,7 +798,7 @@ type ChangeJobRequest struct {
 
 func (x *ChangeJobRequest) Reset() {
 	*x = ChangeJobRequest{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[6]
+	mi := &file_locus_v1_jobs_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -661,7 +810,7 @@ func (x *ChangeJobRequest) String() string {
 func (*ChangeJobRequest) ProtoMessage() {}
 
 func (x *ChangeJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[6]
+	mi := &file_locus_v1_jobs_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -674,7 +823,7 @@ func (x *ChangeJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJobRequest.ProtoReflect.Descriptor instead.
 func (*ChangeJobRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{6}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChangeJobRequest) GetId() string {
@@ -714,7 +863,7 @@ type ChangeJobResponse struct {
 
 func (x *ChangeJobResponse) Reset() {
 	*x = ChangeJobResponse{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[7]
+	mi := &file_locus_v1_jobs_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -726,7 +875,7 @@ func (x *ChangeJobResponse) String() string {
 func (*ChangeJobResponse) ProtoMessage() {}
 
 func (x *ChangeJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[7]
+	mi := &file_locus_v1_jobs_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -739,7 +888,7 @@ func (x *ChangeJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJobResponse.ProtoReflect.Descriptor instead.
 func (*ChangeJobResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ChangeJobResponse) GetJob() *Job {
@@ -764,7 +913,7 @@ type JobOrder struct {
 
 func (x *JobOrder) Reset() {
 	*x = JobOrder{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[8]
+	mi := &file_locus_v1_jobs_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +925,7 @@ func (x *JobOrder) String() string {
 func (*JobOrder) ProtoMessage() {}
 
 func (x *JobOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[8]
+	mi := &file_locus_v1_jobs_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +938,7 @@ func (x *JobOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOrder.ProtoReflect.Descriptor instead.
 func (*JobOrder) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JobOrder) GetKind() JobOrder_Kind {
@@ -848,7 +997,7 @@ type JobReport struct {
 
 func (x *JobReport) Reset() {
 	*x = JobReport{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[9]
+	mi := &file_locus_v1_jobs_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -860,7 +1009,7 @@ func (x *JobReport) String() string {
 func (*JobReport) ProtoMessage() {}
 
 func (x *JobReport) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[9]
+	mi := &file_locus_v1_jobs_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -873,7 +1022,7 @@ func (x *JobReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReport.ProtoReflect.Descriptor instead.
 func (*JobReport) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JobReport) GetParts() []*JobPart {
@@ -925,13 +1074,15 @@ type JobPart struct {
 	Visited       uint64                 `protobuf:"varint,2,opt,name=visited,proto3" json:"visited,omitempty"`
 	Changed       uint64                 `protobuf:"varint,3,opt,name=changed,proto3" json:"changed,omitempty"`
 	Total         uint64                 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"` // approximate number of keys in the part
+	Skipped       uint64                 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	SkippedKeys   []*SkippedKey          `protobuf:"bytes,6,rep,name=skipped_keys,json=skippedKeys,proto3" json:"skipped_keys,omitempty"` // those that are among the first of the whole report
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobPart) Reset() {
 	*x = JobPart{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[10]
+	mi := &file_locus_v1_jobs_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1094,7 @@ func (x *JobPart) String() string {
 func (*JobPart) ProtoMessage() {}
 
 func (x *JobPart) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[10]
+	mi := &file_locus_v1_jobs_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1107,7 @@ func (x *JobPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPart.ProtoReflect.Descriptor instead.
 func (*JobPart) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JobPart) GetSpan() *Span {
@@ -987,11 +1138,25 @@ func (x *JobPart) GetTotal() uint64 {
 	return 0
 }
 
+func (x *JobPart) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *JobPart) GetSkippedKeys() []*SkippedKey {
+	if x != nil {
+		return x.SkippedKeys
+	}
+	return nil
+}
+
 var File_locus_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/jobs.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xca\x01\n" +
+	"\x13locus/v1/jobs.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xfa\x01\n" +
 	"\aJobWork\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -999,7 +1164,19 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\bargument\x18\x04 \x01(\fR\bargument\x12\x14\n" +
 	"\x05codec\x18\x05 \x01(\rR\x05codec\x12\x16\n" +
 	"\x06delete\x18\x06 \x01(\bR\x06delete\x12\x1b\n" +
-	"\texpire_ms\x18\a \x01(\x03R\bexpireMs\"\xa8\x04\n" +
+	"\texpire_ms\x18\a \x01(\x03R\bexpireMs\x12.\n" +
+	"\aoptions\x18\b \x01(\v2\x14.locus.v1.JobOptionsR\aoptions\"x\n" +
+	"\n" +
+	"JobOptions\x12\x1a\n" +
+	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x14\n" +
+	"\x05where\x18\x02 \x01(\tR\x05where\x12\x19\n" +
+	"\bby_group\x18\x03 \x01(\bR\abyGroup\x12\x1d\n" +
+	"\n" +
+	"max_errors\x18\x04 \x01(\x04R\tmaxErrors\"6\n" +
+	"\n" +
+	"SkippedKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfb\x04\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1018,7 +1195,9 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\tforgotten\x18\r \x01(\bR\tforgotten\x12\x18\n" +
 	"\avisited\x18\x0e \x01(\x04R\avisited\x12\x18\n" +
 	"\achanged\x18\x0f \x01(\x04R\achanged\x12\x19\n" +
-	"\bended_ms\x18\x10 \x01(\x03R\aendedMs\x12\x14\n" +
+	"\bended_ms\x18\x10 \x01(\x03R\aendedMs\x12\x18\n" +
+	"\askipped\x18\x14 \x01(\x04R\askipped\x127\n" +
+	"\fskipped_keys\x18\x15 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys\x12\x14\n" +
 	"\x05total\x18\x11 \x01(\x04R\x05total\x12\x1b\n" +
 	"\twaits_for\x18\x12 \x03(\tR\bwaitsFor\x12\x1a\n" +
 	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\"s\n" +
@@ -1064,12 +1243,14 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"failed_key\x18\x03 \x01(\fR\tfailedKey\x12\x18\n" +
 	"\aworking\x18\x04 \x01(\bR\aworking\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12\x14\n" +
-	"\x05clock\x18\x06 \x01(\x04R\x05clock\"w\n" +
+	"\x05clock\x18\x06 \x01(\x04R\x05clock\"\xca\x01\n" +
 	"\aJobPart\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x04R\avisited\x12\x18\n" +
 	"\achanged\x18\x03 \x01(\x04R\achanged\x12\x14\n" +
-	"\x05total\x18\x04 \x01(\x04R\x05total*\x95\x01\n" +
+	"\x05total\x18\x04 \x01(\x04R\x05total\x12\x18\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\x127\n" +
+	"\fskipped_keys\x18\x06 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys*\x95\x01\n" +
 	"\bJobState\x12\x15\n" +
 	"\x11JOB_STATE_UNKNOWN\x10\x00\x12\x15\n" +
 	"\x11JOB_STATE_RUNNING\x10\x01\x12\x14\n" +
@@ -1091,46 +1272,51 @@ func file_locus_v1_jobs_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_locus_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_locus_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_locus_v1_jobs_proto_goTypes = []any{
 	(JobState)(0),             // 0: locus.v1.JobState
 	(JobOrder_Kind)(0),        // 1: locus.v1.JobOrder.Kind
 	(*JobWork)(nil),           // 2: locus.v1.JobWork
-	(*Job)(nil),               // 3: locus.v1.Job
-	(*CreateJobRequest)(nil),  // 4: locus.v1.CreateJobRequest
-	(*CreateJobResponse)(nil), // 5: locus.v1.CreateJobResponse
-	(*ListJobsRequest)(nil),   // 6: locus.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),  // 7: locus.v1.ListJobsResponse
-	(*ChangeJobRequest)(nil),  // 8: locus.v1.ChangeJobRequest
-	(*ChangeJobResponse)(nil), // 9: locus.v1.ChangeJobResponse
-	(*JobOrder)(nil),          // 10: locus.v1.JobOrder
-	(*JobReport)(nil),         // 11: locus.v1.JobReport
-	(*JobPart)(nil),           // 12: locus.v1.JobPart
-	(*Span)(nil),              // 13: locus.v1.Span
-	(*Error)(nil),             // 14: locus.v1.Error
+	(*JobOptions)(nil),        // 3: locus.v1.JobOptions
+	(*SkippedKey)(nil),        // 4: locus.v1.SkippedKey
+	(*Job)(nil),               // 5: locus.v1.Job
+	(*CreateJobRequest)(nil),  // 6: locus.v1.CreateJobRequest
+	(*CreateJobResponse)(nil), // 7: locus.v1.CreateJobResponse
+	(*ListJobsRequest)(nil),   // 8: locus.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),  // 9: locus.v1.ListJobsResponse
+	(*ChangeJobRequest)(nil),  // 10: locus.v1.ChangeJobRequest
+	(*ChangeJobResponse)(nil), // 11: locus.v1.ChangeJobResponse
+	(*JobOrder)(nil),          // 12: locus.v1.JobOrder
+	(*JobReport)(nil),         // 13: locus.v1.JobReport
+	(*JobPart)(nil),           // 14: locus.v1.JobPart
+	(*Span)(nil),              // 15: locus.v1.Span
+	(*Error)(nil),             // 16: locus.v1.Error
 }
 var file_locus_v1_jobs_proto_depIdxs = []int32{
-	13, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
-	2,  // 1: locus.v1.Job.work:type_name -> locus.v1.JobWork
-	0,  // 2: locus.v1.Job.wanted:type_name -> locus.v1.JobState
-	0,  // 3: locus.v1.Job.state:type_name -> locus.v1.JobState
-	14, // 4: locus.v1.Job.reason:type_name -> locus.v1.Error
-	2,  // 5: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
-	3,  // 6: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
-	3,  // 7: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
-	0,  // 8: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
-	3,  // 9: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
-	1,  // 10: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
-	3,  // 11: locus.v1.JobOrder.job:type_name -> locus.v1.Job
-	13, // 12: locus.v1.JobOrder.span:type_name -> locus.v1.Span
-	12, // 13: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
-	14, // 14: locus.v1.JobReport.error:type_name -> locus.v1.Error
-	13, // 15: locus.v1.JobPart.span:type_name -> locus.v1.Span
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	15, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
+	3,  // 1: locus.v1.JobWork.options:type_name -> locus.v1.JobOptions
+	2,  // 2: locus.v1.Job.work:type_name -> locus.v1.JobWork
+	0,  // 3: locus.v1.Job.wanted:type_name -> locus.v1.JobState
+	0,  // 4: locus.v1.Job.state:type_name -> locus.v1.JobState
+	16, // 5: locus.v1.Job.reason:type_name -> locus.v1.Error
+	4,  // 6: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
+	2,  // 7: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
+	5,  // 8: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
+	5,  // 9: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
+	0,  // 10: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
+	5,  // 11: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
+	1,  // 12: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
+	5,  // 13: locus.v1.JobOrder.job:type_name -> locus.v1.Job
+	15, // 14: locus.v1.JobOrder.span:type_name -> locus.v1.Span
+	14, // 15: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
+	16, // 16: locus.v1.JobReport.error:type_name -> locus.v1.Error
+	15, // 17: locus.v1.JobPart.span:type_name -> locus.v1.Span
+	4,  // 18: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_jobs_proto_init() }
@@ -1139,14 +1325,14 @@ func file_locus_v1_jobs_proto_init() {
 		return
 	}
 	file_locus_v1_types_proto_init()
-	file_locus_v1_jobs_proto_msgTypes[6].OneofWrappers = []any{}
+	file_locus_v1_jobs_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_jobs_proto_rawDesc), len(file_locus_v1_jobs_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

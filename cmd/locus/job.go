@@ -20,18 +20,37 @@ type jobFlags struct {
 	id     string
 	rate   uint64
 	detach bool
+	where  whereFlag
+}
+
+// whereFlag is --where. It tells an empty expression, which is refused, from none, which selects all records.
+type whereFlag struct {
+	expression string
+	set        bool
+}
+
+func (f *whereFlag) String() string { return f.expression }
+func (f *whereFlag) Type() string   { return "string" }
+
+func (f *whereFlag) Set(expression string) error {
+	f.expression, f.set = expression, true
+	return nil
 }
 
 func (f *jobFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.id, "job", "", "id of the job: the same command with the same id begins it only once")
 	c.Flags().Uint64Var(&f.rate, "rate", 0, "keys per second; 0: no limit (\"locus job rate\" changes it)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "print the job's id, and don't wait for its end")
+	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\": 'status == \"old\"'")
 }
 
 func (f *jobFlags) options() []client.JobOption {
 	opts := []client.JobOption{client.JobRate(f.rate)}
 	if f.id != "" {
 		opts = append(opts, client.JobID(f.id))
+	}
+	if f.where.set {
+		opts = append(opts, client.Where(f.where.expression))
 	}
 	return opts
 }
@@ -40,17 +59,22 @@ func (s *app) functionApply() *cobra.Command {
 	var f functionFlags
 	var part spanFlags
 	var j jobFlags
+	var byGroup bool
+	var maxErrors int
 	c := &cobra.Command{
 		Use: "apply NAME[@VERSION] [ARG]", Short: "Call a function on every key of a keyspace or a part of it, as a job",
 		Long: "Call a function on every key of --keyspace, or a part of it, each exactly once, also if nodes fail. The function may read\n" +
-			"the key's group, and write only the key.\n\n" +
+			"the key's group, and write only the key. With --by-group it is called once for each group, and may write all of it.\n\n" +
 			"The command waits for the end of the job, which goes on if the command is interrupted. If the function fails, the job\n" +
-			"pauses at that key, and \"locus job resume\" goes on there.",
-		Example: "  locus fn apply migrate -k users --prefix eu/ --job users-v2", Args: nameAndArgument,
+			"pauses at that key, and \"locus job resume\" goes on there. With --max-errors it first skips about so many keys.",
+		Example: "  locus fn apply migrate -k users --prefix eu/ --job users-v2\n  locus fn apply migrate -k users --where 'format == 1' --max-errors 100",
+		Args:    nameAndArgument,
 	}
 	f.register(c)
 	part.register(c)
 	j.register(c)
+	c.Flags().BoolVar(&byGroup, "by-group", false, "call the function once for each group, with the group's prefix as its key")
+	c.Flags().IntVar(&maxErrors, "max-errors", 0, "skip about so many keys on which the function fails before the job pauses")
 	c.RunE = s.withChosenDeadline(func(args []string) (action, error) {
 		name, err0 := f.name(args[0])
 		argument, err1 := f.argument(s, args[1:])
@@ -58,6 +82,9 @@ func (s *app) functionApply() *cobra.Command {
 		return func(ctx context.Context, db *client.DB) error {
 			return s.watchJob(ctx, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				where := span(db.Keyspace(s.keyspace))
+				if opts = append(opts, client.MaxErrors(maxErrors)); byGroup {
+					opts = append(opts, client.ByGroup())
+				}
 				if f.raw {
 					return client.NewFunc[[]byte, []byte](name, f.options()...).Apply(ctx, where, argument, opts...)
 				}
@@ -76,7 +103,7 @@ func (s *app) expireCommand() *cobra.Command {
 		Use: "expire", Short: "Let the records of a keyspace or a part of it expire, as a job",
 		Long: "Let all records that --keyspace, or a part of it, has now expire after --ttl, which replaces the time that they have.\n" +
 			"Records that are written later are spared. The job goes on if the command is interrupted.",
-		Example: "  locus expire -k sessions --prefix eu/ --ttl 24h", Args: exactly(0),
+		Example: "  locus expire -k sessions --prefix eu/ --ttl 24h\n  locus expire -k sessions --where 'user == null' --ttl 1h", Args: exactly(0),
 	}
 	part.register(c)
 	j.register(c)
@@ -95,7 +122,7 @@ func (s *app) expireCommand() *cobra.Command {
 	return c
 }
 
-// deleteSpan is "locus delete" with --prefix instead of keys.
+// deleteSpan is "locus delete" with --prefix or --where instead of keys.
 func (s *app) deleteSpan(part *spanFlags, j *jobFlags) runE {
 	return s.withChosenDeadline(func([]string) (action, error) {
 		span, err := part.span(s)
@@ -210,12 +237,27 @@ type jobJSON struct {
 	Key      string   `json:"key,omitempty"`
 	Error    string   `json:"error,omitempty"`
 	WaitsFor []string `json:"waits_for,omitempty"`
+
+	Where       string        `json:"where,omitempty"`
+	ByGroup     bool          `json:"by_group,omitempty"`
+	MaxErrors   uint64        `json:"max_errors,omitempty"`
+	Skipped     uint64        `json:"skipped,omitempty"`
+	SkippedKeys []skippedKeyJSON `json:"skipped_keys,omitempty"`
+}
+
+type skippedKeyJSON struct {
+	Key   string `json:"key"`
+	Error string `json:"error"`
 }
 
 func toJobJSON(j client.JobStatus, keys output.Keys) jobJSON {
 	out := jobJSON{
 		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Total: j.Total,
 		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
+		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped,
+	}
+	for _, k := range j.SkippedKeys {
+		out.SkippedKeys = append(out.SkippedKeys, skippedKeyJSON{Key: keys.Text(k.Key), Error: k.Reason})
 	}
 	if !j.Ended.IsZero() {
 		out.Ended = j.Ended.UTC().Format(time.RFC3339)
@@ -277,11 +319,27 @@ func (s *app) showJob(ctx context.Context, job *client.Job) error {
 	if s.json() {
 		return output.JSON(s.out, toJobJSON(j, s.keys()))
 	}
-	text := fmt.Sprintf("job       %s\nkeyspace  %s\nwork      %s\nstate     %s\nvisited   %s", j.ID, j.Keyspace, j.Work, j.State, output.Count(int64(j.Visited)))
+	text := fmt.Sprintf("job       %s\nkeyspace  %s\nwork      %s", j.ID, j.Keyspace, j.Work)
+	if j.ByGroup {
+		text += ", by group"
+	}
+	if j.Where != "" {
+		text += "\nwhere     " + output.Printable([]byte(j.Where))
+	}
+	text += fmt.Sprintf("\nstate     %s\nvisited   %s", j.State, output.Count(int64(j.Visited)))
 	if j.Total > 0 {
 		text += " of about " + output.Count(int64(j.Total))
 	}
 	text += "\nchanged   " + output.Count(int64(j.Changed))
+	if j.MaxErrors > 0 {
+		text += fmt.Sprintf("\nskipped   %s (--max-errors %d)", output.Count(j.Skipped), j.MaxErrors)
+	}
+	for _, k := range j.SkippedKeys {
+		text += "\n          " + s.keys().Text(k.Key) + ": " + output.Printable([]byte(k.Reason))
+	}
+	if more := j.Skipped - uint64(len(j.SkippedKeys)); more > 0 && len(j.SkippedKeys) > 0 {
+		text += "\n          and " + output.Count(more) + " more"
+	}
 	if left := leftText(j); left != "" {
 		text += "\nleft      " + left
 	}

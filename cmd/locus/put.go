@@ -193,18 +193,20 @@ func (s *app) deleteCommand() *cobra.Command {
 	var cond conditionFlags
 	var part spanFlags
 	var job jobFlags
+	asJob := func() bool { return part != (spanFlags{}) || job.where.set }
 	c := &cobra.Command{
 		Use: "delete KEY...", Short: "Delete keys; one that does not exist is no error",
 		Long: "Delete keys; one that does not exist is no error. \"-\" stands for the keys on standard input, one a line, as scan writes them.\n" +
 			"Each key is deleted by itself: after a failure some are gone, and deleting again deletes the rest.\n\n" +
 			"With --prefix, or --start and --end, and no key, all records that this part of the keyspace has now are deleted by a job,\n" +
-			"which goes on if the command is interrupted. Records that are written later are spared.",
-		Example: "  locus delete greeting\n  locus delete -k users --prefix tmp/\n  locus delete a b c\n  locus delete job/7 --if-exists && echo it is mine\n  locus scan --prefix session/ --keys-only | locus delete -",
+			"which goes on if the command is interrupted. Records that are written later are spared. --where selects among\n" +
+			"the records of this part, or of the whole keyspace.",
+		Example: "  locus delete greeting\n  locus delete -k users --prefix tmp/\n  locus delete -k users --where 'status == \"old\"'\n  locus delete a b c\n  locus delete job/7 --if-exists && echo it is mine\n  locus scan --prefix session/ --keys-only | locus delete -",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if part != (spanFlags{}) && len(args) > 0 {
-				return errors.New("delete takes either keys, or --prefix, --start and --end")
+			if asJob() && len(args) > 0 {
+				return errors.New("delete takes either keys, or --prefix, --start, --end and --where")
 			}
-			if part != (spanFlags{}) {
+			if asJob() {
 				return nil
 			}
 			return atLeastOne(cmd, args)
@@ -230,13 +232,13 @@ func (s *app) deleteCommand() *cobra.Command {
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
-		case part == (spanFlags{}) && job != (jobFlags{}):
-			return wrongUse(errors.New("--job, --rate and --detach go with --prefix, --start or --end"))
-		case part == (spanFlags{}):
+		case !asJob() && job != (jobFlags{}):
+			return wrongUse(errors.New("--job, --rate and --detach go with --prefix, --start, --end or --where"))
+		case !asJob():
 			return list(cmd, args)
 		}
 		if opts, err := cond.options(c); err != nil || len(opts) > 0 || cond.exists {
-			return wrongUse(cmp.Or(err, errors.New("conditions go with keys, not with --prefix, --start or --end")))
+			return wrongUse(cmp.Or(err, errors.New("conditions go with keys, not with --prefix, --start, --end or --where")))
 		}
 		return span(cmd, args)
 	}

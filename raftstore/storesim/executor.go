@@ -166,8 +166,8 @@ func (counter) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locuspb.Ca
 	if call.Function == peek {
 		return peekAt(call.Key, tx)
 	}
-	if call.Function == addTally && !bytes.Contains(call.Key, tallyMark) {
-		return &locuspb.CallResponse{}, nil
+	if call.Function == addTally {
+		return &locuspb.CallResponse{}, addToTallies(call, tx)
 	}
 	raw, found, err := tx.Get(call.Key)
 	if err != nil {

@@ -2,10 +2,13 @@ package storesim
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
@@ -17,9 +20,13 @@ import (
 // jobs runs one job after another. Each adds 1 to every tally, so in the end each tally must be the
 // number of jobs (rules R8, R11 to R13 and J3). It plays the part of coordinators that know little: it sends steps to any
 // store that leads a part of the span, some of them twice, late, or with old progress.
+//
+// Jobs go key by key, by group, or with a filter, in turns. Their function fails on the unfit keys, which they have to skip.
 type jobs struct {
 	r        *run
 	tallies  [][]byte
+	unfit    [][]byte
+	first    int           // decides the work of the first job
 	number   int           // of jobs that have begun
 	deadline hlc.Timestamp // of the newest grant
 	seen     map[ids.RangeID]raftstore.Progress
@@ -34,29 +41,97 @@ type count struct {
 	ts      hlc.Timestamp
 	rest    keys.Span // that is not counted yet
 	changed uint64
+	skipped uint64
+	listed  [][]byte // of the skipped keys
 	failed  bool
 }
 
 // addTally is the function of the jobs. It changes tallies only.
 const addTally = "tally"
 
+// talliesPerGroup is the number of tallies that begin alike up to the end of tallyMark.
+const talliesPerGroup = 3
+
 var (
 	tallyMark = []byte("-tally-")
-	jobSpan   = keys.Span{Start: layout.Encode([]byte("key-")), End: layout.Encode([]byte("key."))}
+	unfitMark = []byte("-unfit")
+	// filtered is the argument of addTally in jobs whose filter selects only tallies and unfit keys.
+	filtered = []byte("filtered")
+	errUnfit = &api.FunctionError{Function: addTally, Message: "the key is unfit"}
+	jobSpan  = keys.Span{Start: layout.Encode([]byte("key-")), End: layout.Encode([]byte("key."))}
 )
+
+// addToTallies adds 1 to a tally, or to all of a group. On an unfit key it does the same, and then fails.
+func addToTallies(call *locuspb.CallRequest, tx raftstore.Tx) error {
+	targets := [][]byte{call.Key}
+	switch {
+	case bytes.HasSuffix(call.Key, tallyMark):
+		targets = nil
+		for k := range talliesPerGroup {
+			targets = append(targets, fmt.Append(bytes.Clone(call.Key), k))
+		}
+	case ofJobs(call.Key, nil):
+	case bytes.Equal(call.Argument, filtered):
+		return &api.InternalError{Reason: "the filter of a job has let the key pass"}
+	default:
+		return nil
+	}
+	for _, key := range targets {
+		raw, _, err := tx.Get(key)
+		if err == nil {
+			err = tx.Put(key, binary.BigEndian.AppendUint64(nil, Counter(raw)+1), 0)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if bytes.HasSuffix(call.Key, unfitMark) {
+		return errUnfit
+	}
+	return nil
+}
+
+// ofJobs is the filter of the jobs.
+func ofJobs(key, _ []byte) bool {
+	return bytes.Contains(key, tallyMark) || bytes.HasSuffix(key, unfitMark)
+}
+
+// groupOf returns the tallies that begin as a key does, or any other key alone.
+func groupOf(key []byte) keys.Span {
+	if i := bytes.Index(key, tallyMark); i >= 0 {
+		return keys.PrefixSpan(key[:i+len(tallyMark)])
+	}
+	return keys.KeySpan(key)
+}
+
+// current returns the work of the job under way, and the number of keys or groups that it changes.
+func (j *jobs) current() (w raftstore.Work, changes int) {
+	w, changes = raftstore.Work{Call: &locuspb.CallRequest{Function: addTally}}, len(j.tallies)
+	switch (j.first + j.number) % 3 {
+	case 1:
+		w.Group, changes = groupOf, changes/talliesPerGroup
+	case 2:
+		w.Filter, w.Call.Argument = ofJobs, filtered
+	}
+	return w, changes
+}
 
 // startJobs creates the tallies and begins the first job.
 func (r *run) startJobs() error {
-	j := &jobs{r: r}
+	j := &jobs{r: r, first: r.c.W.Rand.IntN(3)}
 	r.jobs = j
 	for i := range r.Keys {
-		for k := range 3 {
-			key := layout.Encode(fmt.Appendf(nil, "key-%02d-tally-%d", i, k))
-			j.tallies = append(j.tallies, key)
-			req := &locuspb.Request{Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: make([]byte, 8)}}}}}
-			if _, err := r.do(req); err != nil {
-				return err
-			}
+		for k := range talliesPerGroup {
+			j.tallies = append(j.tallies, layout.Encode(fmt.Appendf(nil, "key-%02d%s%d", i, tallyMark, k)))
+		}
+		if i%2 == 0 {
+			j.unfit = append(j.unfit, layout.Encode(fmt.Appendf(nil, "key-%02d%s", i, unfitMark)))
+		}
+	}
+	for _, key := range slices.Concat(j.tallies, j.unfit) {
+		req := &locuspb.Request{Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: make([]byte, 8)}}}}}
+		if _, err := r.do(req); err != nil {
+			return err
 		}
 	}
 	j.begin()
@@ -117,18 +192,20 @@ func (j *jobs) send(n *Node, id ids.RangeID) {
 		})
 		return
 	}
+	work, _ := j.current()
 	step := &raftstore.Step{
 		Job: j.id(), Span: jobSpan, Deadline: j.deadline, Seen: j.seen[id], MaxKeys: 1 + w.Rand.IntN(10),
-		Work: raftstore.Work{Call: &locuspb.CallRequest{Function: addTally}},
+		MaxSkipped: uint64(w.Rand.IntN(4)), Work: work,
 	}
 	take := func() {
 		n.Store.Step(id, step, func(out raftstore.StepResult, err error) {
 			switch {
 			case err != nil || number != j.number:
-			case out.Err != nil:
+			case out.Err != nil && !errors.Is(out.Err, errUnfit):
 				j.r.c.violate(fmt.Errorf("a job's call on %q: %w", out.Failed, out.Err))
 			default:
 				j.r.c.Stats.JobSteps++
+				j.r.c.Stats.JobSkips += out.Skips
 				j.seen[id] = out.Progress
 				if out.Next == nil {
 					j.done = append(j.done, out.Span)
@@ -170,13 +247,25 @@ func (j *jobs) countNext(n *Node, id ids.RangeID) {
 		case err != nil || !bytes.Equal(begin, p.Span.Start):
 			c.failed = true
 		default:
-			c.changed += p.Changed
-			c.rest.Start = p.Span.End
-			if c.rest.Empty() && c.changed != uint64(len(j.tallies)) {
-				j.r.c.violate(fmt.Errorf("J3: a job has changed %d of %d tallies", c.changed, len(j.tallies)))
+			c.changed, c.skipped = c.changed+p.Changed, c.skipped+p.Skipped
+			for _, k := range p.SkippedKeys {
+				c.listed = append(c.listed, k.Key)
+			}
+			if c.rest.Start = p.Span.End; c.rest.Empty() {
+				j.checkCount(c)
 			}
 		}
 	})
+}
+
+// checkCount compares what a job has counted with what it had to do.
+func (j *jobs) checkCount(c *count) {
+	if _, changes := j.current(); c.changed != uint64(changes) {
+		j.r.c.violate(fmt.Errorf("J3: a job has changed %d of %d tallies or groups", c.changed, changes))
+	}
+	if c.skipped != uint64(len(j.unfit)) || !slices.EqualFunc(c.listed, j.unfit, bytes.Equal) {
+		j.r.c.violate(fmt.Errorf("J3: a job has skipped %d of %d unfit keys, and lists %q", c.skipped, len(j.unfit), c.listed))
+	}
 }
 
 // tiled reports whether some parts cover a span together.
@@ -209,6 +298,15 @@ func (j *jobs) check() error {
 		}
 		if got := Counter(g.GetValue()); got != uint64(j.number) {
 			return fmt.Errorf("R11: the tally %q is %d after %d jobs", key, got, j.number)
+		}
+	}
+	for _, key := range j.unfit {
+		g, err := j.r.read(key)
+		if err != nil {
+			return err
+		}
+		if got := Counter(g.GetValue()); got != 0 {
+			return fmt.Errorf("the writes of %d calls that failed on %q have remained", got, key)
 		}
 	}
 	return nil

@@ -191,6 +191,9 @@ var mutations = []mutation{
 	{name: "a split copies a job's counts to both sides (J3)", seeds: 20, edits: []edit{
 		{"internal/keyrecord/frontier.go", "l, r := f, Frontier{Next: f.Next}", "l, r := f, f"},
 	}},
+	{name: "a job that goes by group moves on by one key (J1)", seeds: 20, edits: []edit{
+		{"step.go", "p.Next = target.End ", "p.Next = keys.Next(r.Key) "},
+	}},
 	{name: "a snapshot has no key records", seeds: 20, edits: []edit{
 		{"snapshot.go", "recordSpans(sr.p.desc.Span)\n", "recordSpans(sr.p.desc.Span)[:0]\n"},
 	}},

@@ -46,6 +46,7 @@ type Stats struct {
 	Repeated         uint64 `must:"happen"` // commands that a restarted client repeated, and that got their first result
 	Jobs             uint64 `must:"happen"` // jobs that add 1 to every tally (jobs.go)
 	JobSteps         uint64 `must:"happen"`
+	JobSkips         uint64 `must:"happen"` // keys that jobs skipped because the function failed
 	Posts            uint64 `must:"happen"`
 	QuietEnds        uint64 `must:"happen"` // runs with two hours without faults at the end (run.quietHours)
 }

@@ -176,7 +176,7 @@ func (c *Coordinator) end(now hlc.Timestamp, state locuspb.JobState) Action {
 	return c.save(func(j *locuspb.Job) {
 		j.State, j.Wanted, j.EndedMs = state, state, now.Time().UnixMilli()
 		j.Forgotten = state == locuspb.JobState_JOB_STATE_FAILED // the progress was deleted with the keyspace
-		j.Visited, j.Changed = c.count.total.Visited, c.count.total.Changed
+		c.count.total.SetCounts(j)
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // Cluster is what a Host needs of its node.
@@ -234,10 +235,14 @@ func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
 	return o.Kind == locuspb.JobOrder_STOP && answered == len(nodes)
 }
 
-// Encode returns the value of a job's record.
+// Encode returns the value of a job's record. If the skipped keys are too long for a value, it leaves out the last ones:
+// otherwise the job could not end.
 func Encode(job *locuspb.Job) ([]byte, error) {
 	job = proto.CloneOf(job)
 	job.Total, job.WaitsFor = 0, nil
+	for len(job.SkippedKeys) > 0 && proto.Size(job) > keys.MaxValueLen {
+		job.SkippedKeys = job.SkippedKeys[:len(job.SkippedKeys)-1]
+	}
 	return proto.MarshalOptions{Deterministic: true}.Marshal(job)
 }
 

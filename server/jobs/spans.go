@@ -47,9 +47,10 @@ func (s spans) cover(span keys.Span) bool {
 
 // Total is the sum of parts that lie one behind the other.
 type Total struct {
-	Visited, Changed uint64
-	Keys             uint64    // in the parts; approximate
-	Rest             keys.Span // behind the parts
+	Visited, Changed, Skipped uint64
+	SkippedKeys               []*locuspb.SkippedKey // the first api.MaxSkippedKeys
+	Keys                      uint64                // in the parts; approximate
+	Rest                      keys.Span             // behind the parts
 }
 
 // Sum adds up the parts that follow each other from the beginning of a span. Nodes answer at different moments, so that
@@ -65,11 +66,28 @@ func Sum(parts []*locuspb.JobPart, span keys.Span) Total {
 			return t
 		}
 		t.Visited, t.Changed, t.Keys = t.Visited+parts[i].Visited, t.Changed+parts[i].Changed, t.Keys+parts[i].Total
+		t.Skipped, t.SkippedKeys = t.Skipped+parts[i].Skipped, append(t.SkippedKeys, parts[i].SkippedKeys...)
+		t.SkippedKeys = t.SkippedKeys[:min(len(t.SkippedKeys), api.MaxSkippedKeys)]
 		if t.Rest.Start = parts[i].Span.End; len(t.Rest.Start) == 0 {
 			t.Rest = keys.Span{Start: []byte{0}, End: []byte{0}} // the part reaches to the end of all keys
 		}
 	}
 	return t
+}
+
+// SetCounts writes the counts into a job's record.
+func (t Total) SetCounts(j *locuspb.Job) {
+	j.Visited, j.Changed, j.Skipped, j.SkippedKeys = t.Visited, t.Changed, t.Skipped, t.SkippedKeys
+}
+
+// KeepFirstSkipped sorts the disjoint parts of one report, and leaves them only the skipped keys that Sum can need.
+func KeepFirstSkipped(parts []*locuspb.JobPart) {
+	slices.SortFunc(parts, func(a, b *locuspb.JobPart) int { return bytes.Compare(a.Span.Start, b.Span.Start) })
+	room := api.MaxSkippedKeys
+	for _, p := range parts {
+		p.SkippedKeys = p.SkippedKeys[:min(len(p.SkippedKeys), room)]
+		room -= len(p.SkippedKeys)
+	}
 }
 
 // Covered reports whether some parts cover a span together.

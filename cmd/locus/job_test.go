@@ -1,0 +1,28 @@
+package main
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestOptionsOfJobs(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	cliWith(t, "a\t1\nb\tbroken\n", env, "put", "-").is(t, "")
+	cli(t, env, "delete", "--where", "").fails(t, "the expression is empty")
+	cli(t, env, "delete", "--prefix", "a", "--where", "").fails(t, "the expression is empty")
+	cli(t, env, "delete", "a", "--where", "n > 1").fails(t, "either keys")
+	cli(t, env, "expire", "--ttl", "1h", "--where", "n >").fails(t, "column")
+	cli(t, env, "fn", "apply", "counter", "1", "--max-errors", "-1").fails(t, "negative")
+
+	var job jobJSON
+	out := cli(t, env, "fn", "apply", "counter", "1", "--by-group", "--max-errors", "5", "--job", "add", "-o", "json").out
+	require.NoError(t, json.Unmarshal([]byte(out), &job), out)
+	require.Equal(t, []any{true, uint64(5), uint64(1), "b"}, []any{job.ByGroup, job.MaxErrors, job.Skipped, job.SkippedKeys[0].Key})
+	require.Contains(t, cli(t, env, "job", "show", "add").out, "work      counter, by group\n")
+
+	require.Contains(t, cli(t, env, "delete", "--where", `value == "broken"`).out, "changed   1\n")
+	cli(t, env, "scan").is(t, "a\t2\n")
+}

@@ -1,0 +1,30 @@
+package operators
+
+import "github.com/locuskv/locus/api"
+
+// Filter selects the records that a job changes. It is not safe for concurrent use.
+type Filter struct {
+	where  *compiled
+	record record
+}
+
+// NewFilter compiles a condition, as Query.Where takes it. An invalid one is an *api.InvalidArgumentError. So is an empty
+// one, which in a query selects all records.
+func NewFilter(where string) (*Filter, error) {
+	p, _, err := beginPlan(&Query{Where: where})
+	if err != nil {
+		return nil, &api.InvalidArgumentError{Reason: err.Error()}
+	}
+	if p.where == nil {
+		return nil, &api.InvalidArgumentError{Reason: "where: the expression is empty"}
+	}
+	return &Filter{where: p.where}, nil
+}
+
+// Match reports whether the condition is true of a record with a user's key. It is false if any operation has met a value
+// of the wrong type. A query takes such a value for null and says so, but a job would have deleted the record by then.
+func (f *Filter) Match(key, value []byte) bool {
+	r := &f.record
+	r.key, r.value, r.scratch, r.mistyped = key, value, r.scratch[:0], false
+	return f.where.eval(r).isTrue() && !r.mistyped
+}

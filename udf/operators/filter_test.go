@@ -1,0 +1,33 @@
+package operators
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+)
+
+func TestFilter(t *testing.T) {
+	for where, records := range map[string][]struct {
+		value string
+		want  bool
+	}{
+		`status == "old"`:            {{`{"status":"old"}`, true}, {`{"status":"new"}`, false}, {`{}`, false}, {`old`, false}},
+		`status != "new"`:            {{`{"status":7}`, false}, {`{"status":"old"}`, true}, {`{}`, false}},
+		`status == null`:             {{`no JSON`, false}, {`{}`, true}, {``, false}},
+		`(age + 1 ?? 0) < 5`:         {{`{"age":"old"}`, false}, {`{"age":1}`, true}},
+		`key[0] == "eu" and age > 3`: {{`{"age":4}`, true}, {`{"age":3}`, false}},
+		`value == "old"`:             {{`old`, true}, {`new`, false}},
+	} {
+		f, err := NewFilter(where)
+		require.NoError(t, err)
+		for _, r := range records {
+			require.Equal(t, r.want, f.Match([]byte("eu/ann"), []byte(r.value)), "%s of %s", where, r.value)
+		}
+	}
+	for _, where := range []string{"", " ", "status ==", "age + 1", `"status" == "old"`} {
+		_, err := NewFilter(where)
+		require.ErrorAs(t, err, new(*api.InvalidArgumentError), "%q", where)
+	}
+}
