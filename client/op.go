@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/message"
 )
 
 // checkRequest returns an error for a request that is larger than a node accepts. Sending it would end the stream,
@@ -37,7 +38,7 @@ func (db *DB) run(ctx context.Context, ks *Keyspace, req *locuspb.Request, id *R
 	if err := checkRequest(req); err != nil {
 		return nil, err
 	}
-	op := clientcore.Op{Request: req, Deadline: budget(ctx, db.o.Timeout), Token: tokenOf(ctx), Identity: id.identity()}
+	op := clientcore.Op{Request: req, Deadline: budget(ctx, min(db.o.Timeout, unlimited)+message.Wait(req)), Token: tokenOf(ctx), Identity: id.identity()}
 	done := db.driver.do(ctx, op)
 	if done.Err == nil && done.Response == nil {
 		done.Err = errNoResponse

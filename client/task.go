@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 )
 
 // ErrNoTask is the error for a ticket whose task does not exist any more: it was canceled or discarded, its keyspace was
@@ -124,7 +125,7 @@ func decodeTicket(ticket string) (key, id []byte, err error) {
 func (t *Ticket[Out]) ID() string { return t.id }
 
 // Wait waits until the task has run, and returns its result, or the function's error if the task is dead. Results are
-// kept for an hour; later, and after Cancel, the error is ErrNoTask.
+// kept for an hour; later, and after Cancel, the error is ErrNoTask. The leaseholder answers as soon as the task has run.
 func (t *Ticket[Out]) Wait(ctx context.Context) (Out, error) {
 	var zero Out
 	result, err := t.db.awaitTask(ctx, t.id)
@@ -140,19 +141,23 @@ func (t *Ticket[Out]) Cancel(ctx context.Context) (canceled bool, err error) {
 	return t.db.changeTask(ctx, locuspb.TaskRequest_CANCEL, t.id)
 }
 
+// The least times between two questions about a task. They matter only if the leaseholder answers at once, because it has no
+// room to park the request.
 const (
 	firstTaskPoll = 5 * time.Millisecond
 	lastTaskPoll  = time.Second
 )
 
-// awaitTask asks for a task until it has ended: soon after it is due, and then less and less often.
+// awaitTask asks for a task until it has ended. The leaseholder parks each request until the task changes.
 func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 	key, id, err := decodeTicket(ticket)
 	if err != nil {
 		return nil, err
 	}
 	for pause := firstTaskPoll; ; pause = min(2*pause, lastTaskPoll) {
-		resp, err := db.run(ctx, nil, taskRequest(&locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: key, Id: id}), nil)
+		asked := time.Now()
+		req := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: key, Id: id, WaitMs: message.MaxWait.Milliseconds()}
+		resp, err := db.run(ctx, nil, taskRequest(req), nil)
 		if err != nil {
 			return nil, err
 		}
@@ -165,13 +170,9 @@ func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 			return task.Result, nil
 		case locuspb.Task_DEAD:
 			return nil, api.FromProto(task.Error)
-		default:
-			if left := Timestamp(task.Due).Time().Sub(Timestamp(resp.Timestamp).Time()); left > pause {
-				pause = min(left, lastTaskPoll)
-			}
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(pause - time.Since(asked)):
 		case <-ctx.Done():
 			return nil, contextError(ctx)
 		}

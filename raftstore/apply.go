@@ -342,6 +342,10 @@ func (a *applier) publish(o *outcome, last bool) {
 	if o.accepted {
 		r.agenda.applied(o.entry.Records) // before the commands are answered, because those who act on records rely on it
 		a.s.acknowledge(r.seq.onAccepted(o.entry.Term, o.entry.Base, o.committed))
+		r.wakeTaskWaiters(o.entry.Records)
+	}
+	if o.child != nil {
+		r.wakeAllWaiters()
 	}
 	a.s.metrics.apply(o.bytes, refused)
 	a.s.yield()

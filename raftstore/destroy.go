@@ -55,6 +55,7 @@ func (s *Store) destroyNow(r *Replica, next ids.ReplicaID) {
 	s.yield()
 	r.seq.stop(^ids.Term(0))
 	r.agenda.end()
+	r.wakeAllWaiters()
 	r.post(raftInput{run: func() {
 		r.raft.stopped = true
 		r.raft.blocked = nil

@@ -384,6 +384,7 @@ func (r *Replica) roleChanged() {
 		r.raft.reads.fail(r.notLeaseholder())
 		r.seq.stop(term)
 		r.agenda.end()
+		r.wakeAllWaiters()
 	}
 	if began {
 		r.store.metrics.elected()

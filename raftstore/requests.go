@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 )
 
 // Do executes one data request. It calls done exactly once, on an arbitrary worker. arrived is a reading of
@@ -48,7 +49,9 @@ func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locus
 	case *locuspb.Request_Write:
 		s.command(r, req, reply)
 	case *locuspb.Request_Task:
-		if readsTasks(op.Task) {
+		if message.Wait(req) > 0 {
+			r.awaitTask(req, reply)
+		} else if readsTasks(op.Task) {
 			r.showTasks(req, reply)
 		} else if err := checkTask(op.Task, req.Session); err != nil {
 			fail(err)

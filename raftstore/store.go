@@ -45,6 +45,7 @@ type Store struct {
 	reclaim     reclaimer
 	recount     recounter
 	agendas     agendas
+	waiters     taskWaiters
 	// handlers act on key records that are due. Records of other kinds are never due.
 	handlers map[keyrecord.Kind]dueHandler
 
@@ -111,6 +112,7 @@ func (s *Store) stopped() bool { return s.halted.Load() }
 func (s *Store) fatal(err error) {
 	s.failOnce.Do(func() {
 		s.halted.Store(true)
+		s.refuseWaiters()
 		s.opts.OnFatal(err)
 	})
 }
@@ -260,6 +262,7 @@ func (s *Store) Tick() {
 		r.post(raftInput{tick: true})
 	}
 	s.tickAgendas()
+	s.tickWaiters()
 	if s.ticks.Load()%housekeepingTicks == 0 {
 		s.housekeeping()
 	}
@@ -304,7 +307,7 @@ func (s *Store) housekeeping() {
 }
 
 // Stop takes a checkpoint and then ends the store. It calls done when the engine and the log are not used any more.
-// Requests that are under way get no answer.
+// Requests that are under way get no answer, except those that are parked.
 func (s *Store) Stop(done func()) {
 	if s.stopped() {
 		done()
@@ -312,6 +315,7 @@ func (s *Store) Stop(done func()) {
 	}
 	s.checkpoint(raftlog.Batch{}, func() {
 		s.halted.Store(true)
+		s.refuseWaiters()
 		s.logWriter.run(done)
 	})
 }

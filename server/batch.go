@@ -15,12 +15,16 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/boottime"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/message"
 )
 
 // Bounds of one Batch stream. When they are reached, the node stops reading from the stream, and HTTP/2's flow
 // control stops the client.
 const (
 	streamRequests = 1024
+	// streamWaits bounds the requests that may be parked. They have slots of their own, so that they don't hold up others.
+	// Further ones are ordinary requests, which are answered at once.
+	streamWaits = 4096
 	// streamBytes bounds the bytes of requests, and for scans also the bytes that their answers may hold.
 	streamBytes = 64 << 20
 	// frameBytes bounds a frame of answers. Only a single answer may be larger.
@@ -40,6 +44,7 @@ type batchStream struct {
 	from   origin
 
 	requests *semaphore.Weighted // in flight
+	waits    *semaphore.Weighted // in flight, and perhaps parked
 	bytes    *semaphore.Weighted
 	wake     chan struct{}
 
@@ -56,13 +61,14 @@ type batchStream struct {
 type answered struct {
 	response *locuspb.Response
 	weight   int64
+	waited   bool // its slot is one of waits
 }
 
 func newBatchStream(d *dispatcher, stream grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse], from origin) *batchStream {
 	return &batchStream{
 		d: d, clock: d.clock, stream: stream, from: from,
 		requests: semaphore.NewWeighted(streamRequests), bytes: semaphore.NewWeighted(streamBytes),
-		wake: make(chan struct{}, 1),
+		waits: semaphore.NewWeighted(streamWaits), wake: make(chan struct{}, 1),
 	}
 }
 
@@ -78,7 +84,7 @@ func (b *batchStream) serve() error {
 	}()
 	err := b.receive(ctx)
 	if err == nil {
-		// All slots are free once everything is answered.
+		// All slots are free once everything is answered that is not parked.
 		err = b.requests.Acquire(ctx, streamRequests)
 	}
 	cancel()
@@ -102,13 +108,16 @@ func (b *batchStream) receive(ctx context.Context) error {
 		b.cork(true)
 		for _, req := range frame.Requests {
 			weight := weightOf(req)
-			if err := b.admit(ctx, b.requests, 1); err != nil {
-				return err
+			waits := b.mayWait(req)
+			if !waits {
+				if err := b.admit(ctx, b.requests, 1); err != nil {
+					return err
+				}
 			}
 			if err := b.admit(ctx, b.bytes, weight); err != nil {
 				return err
 			}
-			done := func(resp *locuspb.Response) { b.answer(resp, weight) }
+			done := func(resp *locuspb.Response) { b.answer(answered{resp, weight, waits}) }
 			if err := checkSize(req, weight); err != nil {
 				resp := errorResponse(err)
 				resp.Id = req.Id
@@ -128,6 +137,18 @@ func (b *batchStream) receive(ctx context.Context) error {
 		}
 		b.cork(false)
 	}
+}
+
+// mayWait acquires a slot of waits for a request that asks to be parked. If there is none, the request loses its time to wait.
+func (b *batchStream) mayWait(req *locuspb.Request) bool {
+	if message.Wait(req) == 0 {
+		return false
+	}
+	if !b.waits.TryAcquire(1) {
+		req.GetTask().WaitMs = 0
+		return false
+	}
+	return true
 }
 
 // admit acquires n units of bound. Before it waits, it releases the answers that are held back, since sending them may
@@ -226,9 +247,9 @@ func responseSize(resp *locuspb.Response) int {
 }
 
 // answer queues an answer, which occupies its slot and its weight until it is sent.
-func (b *batchStream) answer(resp *locuspb.Response, weight int64) {
+func (b *batchStream) answer(a answered) {
 	b.mu.Lock()
-	b.mu.done = append(b.mu.done, answered{resp, weight})
+	b.mu.done = append(b.mu.done, a)
 	corked := b.mu.corked
 	b.mu.Unlock()
 	if !corked {
@@ -245,12 +266,15 @@ func (b *batchStream) send(ctx context.Context) error {
 		case <-b.wake:
 		}
 		for {
-			responses, weight := b.take()
+			responses, weight, waited := b.take()
 			if len(responses) == 0 {
 				break
 			}
 			err := b.stream.Send(&locuspb.BatchResponse{Clock: uint64(b.clock.Hint()), Responses: responses})
-			b.requests.Release(int64(len(responses)))
+			b.requests.Release(int64(len(responses)) - waited)
+			if waited > 0 {
+				b.waits.Release(waited)
+			}
 			b.bytes.Release(weight)
 			if err != nil {
 				return err
@@ -259,8 +283,8 @@ func (b *batchStream) send(ctx context.Context) error {
 	}
 }
 
-// take removes the answers for one frame, and returns them with their weight.
-func (b *batchStream) take() (responses []*locuspb.Response, weight int64) {
+// take removes the answers for one frame, and returns them with their weight, and how many have slots of waits.
+func (b *batchStream) take() (responses []*locuspb.Response, weight, waited int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	bytes := 0
@@ -276,9 +300,12 @@ func (b *batchStream) take() (responses []*locuspb.Response, weight int64) {
 		bytes += size
 		responses = append(responses, a.response)
 		weight += a.weight
+		if a.waited {
+			waited++
+		}
 	}
 	if b.mu.done = b.mu.done[len(responses):]; len(b.mu.done) == 0 {
 		b.mu.done = nil
 	}
-	return responses, weight
+	return responses, weight, waited
 }

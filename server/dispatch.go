@@ -60,6 +60,11 @@ const (
 
 // dispatch executes one request; done is called exactly once, on any goroutine. arrived is as in raftstore.Store.Do.
 func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from origin, arrived time.Duration, done func(*locuspb.Response)) {
+	if message.Wait(req) > 0 {
+		// A parked request is neither load nor latency, and a node that stops does not wait for it. The store checks its token.
+		d.task(ctx, req, req.GetTask(), func(resp *locuspb.Response) { done(d.enrich(req, resp)) })
+		return
+	}
 	d.underWay.Add(1)
 	draw := rand.Uint32() // one for both samples, because it is what they cost most requests
 	done = d.latencies.timed(req, draw, done)

@@ -42,6 +42,8 @@ type sample struct {
 	cluster *locuspb.StatusResponse
 	// jobs are those whose records lie here and that have not ended; stuck are those of them that an error has paused.
 	jobs, stuck int64
+	// taskWaiters are the requests that are parked here.
+	taskWaiters int
 }
 
 // heldStats count held timestamps.
@@ -73,7 +75,7 @@ func takeSample(n *Node) *sample {
 		splitter: n.reporter.splitter.stats(), disk: *n.disk.state.Load(), diskRefusals: n.dispatcher.diskAdmission.refused.Load(), requests: n.loads.requests(),
 		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(),
 		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
-		jobs: n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(),
+		jobs: n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(),
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -167,6 +169,7 @@ var metricTable = []struct {
 	{"locus_log_bytes", "Bytes of the Raft log's segments.", gauge, func(s *sample) float64 { return float64(s.logBytes) }},
 	{"locus_jobs", "Jobs that have not ended, on the nodes that coordinate them.", gauge, func(s *sample) float64 { return float64(s.jobs) }},
 	{"locus_jobs_stuck", "Jobs of these that an error has paused (locus job list).", gauge, func(s *sample) float64 { return float64(s.stuck) }},
+	{"locus_task_waiters", "Requests that are parked here until their task has run; beyond 16,384 clients ask every second.", gauge, func(s *sample) float64 { return float64(s.taskWaiters) }},
 	{"locus_ready", "1 if the node takes part in its cluster (see /readyz).", gauge, func(s *sample) float64 { return flag(s.ready) }},
 	{"locus_tls_certificate_expires_timestamp_seconds", "When the node's certificate expires, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.expires) }},
 	{"locus_tls_certificate_lifetime_seconds", "Time from the beginning of the node's certificate to its end; 0 without TLS.", gauge, func(s *sample) float64 { return s.lifetime.Seconds() }},

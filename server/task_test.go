@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/udf"
@@ -139,4 +140,52 @@ func TestTasksNeedTheClusterVersion(t *testing.T) {
 	_, err := client.NewFunc[int, int]("add").Later(ctx, db.Keyspace("k").Key([]byte("a")), 2)
 	require.ErrorAs(t, err, new(*client.InvalidArgumentError), "a client would repeat the request")
 	require.ErrorContains(t, err, "locus upgrade finish")
+}
+
+// Those who wait for a task are parked at the leaseholder. They hold up no other request of their client, however many they
+// are, and they follow the task into another range.
+func TestWaitersAreParked(t *testing.T) {
+	var broken atomic.Bool
+	o := testOptions(t, t.TempDir())
+	o.supports, o.Functions = version.Records, taskFunctions(t, &broken)
+	n := startNode(t, o)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	defer cancel()
+	db := openClient(t, []*Node{n})
+	ks, add := db.Keyspace("default"), client.NewFunc[int, int]("add")
+	ticket, err := add.Later(ctx, ks.Key([]byte("p")), 1, client.Delay(time.Hour))
+	require.NoError(t, err)
+	const waiters = 3 * streamRequests
+	ended := make(chan error, waiters)
+	for range waiters {
+		go func() {
+			_, err := ticket.Wait(ctx)
+			ended <- err
+		}()
+	}
+	parked := func() bool { return n.store.TaskWaiters() == waiters }
+	eventually(t, "all are parked", parked)
+	require.NoError(t, newTestClient(t, one(n)).split(n, defaultLayout, "m"))
+	soon, err := add.Later(ctx, ks.Key([]byte("q")), 2, client.Delay(100*time.Millisecond))
+	require.NoError(t, err)
+	got, err := soon.Wait(ctx)
+	require.NoError(t, err)
+	require.Equal(t, 2, got)
+	eventually(t, "all are parked again", parked)
+	eventually(t, "a node that stops has nothing to wait for", func() bool { return n.dispatcher.underWay.Load() == 0 })
+	_, err = ticket.Cancel(ctx)
+	require.NoError(t, err)
+	for range waiters {
+		require.ErrorIs(t, <-ended, client.ErrNoTask)
+	}
+}
+
+// A stream that has no slot for another parked request passes it on as an ordinary one.
+func TestAStreamBoundsItsWaits(t *testing.T) {
+	b := newBatchStream(&dispatcher{}, nil, fromClient)
+	for i := range streamWaits + 1 {
+		task := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, WaitMs: 1000}
+		require.Equal(t, i < streamWaits, b.mayWait(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}))
+		require.Equal(t, i < streamWaits, task.WaitMs > 0)
+	}
 }

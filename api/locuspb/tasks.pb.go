@@ -288,15 +288,18 @@ func (x *Task) GetDue() uint64 {
 
 // TaskRequest creates, shows or changes the tasks of a key or a span.
 type TaskRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Action        TaskRequest_Action     `protobuf:"varint,1,opt,name=action,proto3,enum=locus.v1.TaskRequest_Action" json:"action,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // global key, which determines the range
-	Id            []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
-	Task          *Task                  `protobuf:"bytes,4,opt,name=task,proto3" json:"task,omitempty"`
-	DelayMs       int64                  `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
-	Span          *Span                  `protobuf:"bytes,6,opt,name=span,proto3" json:"span,omitempty"`
-	Dead          bool                   `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`   // LIST: only dead tasks
-	Limit         uint64                 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"` // LIST
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Action  TaskRequest_Action     `protobuf:"varint,1,opt,name=action,proto3,enum=locus.v1.TaskRequest_Action" json:"action,omitempty"`
+	Key     []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // global key, which determines the range
+	Id      []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	Task    *Task                  `protobuf:"bytes,4,opt,name=task,proto3" json:"task,omitempty"`
+	DelayMs int64                  `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	Span    *Span                  `protobuf:"bytes,6,opt,name=span,proto3" json:"span,omitempty"`
+	Dead    bool                   `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`   // LIST: only dead tasks
+	Limit   uint64                 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"` // LIST
+	// GET: while the task waits, the leaseholder may hold the answer back until the task changes, for so long at most. It
+	// may also answer at once.
+	WaitMs        int64 `protobuf:"varint,9,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +386,13 @@ func (x *TaskRequest) GetDead() bool {
 func (x *TaskRequest) GetLimit() uint64 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *TaskRequest) GetWaitMs() int64 {
+	if x != nil {
+		return x.WaitMs
 	}
 	return 0
 }
@@ -476,7 +486,7 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\x05State\x12\v\n" +
 	"\aWAITING\x10\x00\x12\b\n" +
 	"\x04DONE\x10\x01\x12\b\n" +
-	"\x04DEAD\x10\x02\"\xbe\x02\n" +
+	"\x04DEAD\x10\x02\"\xd7\x02\n" +
 	"\vTaskRequest\x124\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1c.locus.v1.TaskRequest.ActionR\x06action\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
@@ -485,7 +495,8 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\bdelay_ms\x18\x05 \x01(\x03R\adelayMs\x12\"\n" +
 	"\x04span\x18\x06 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x12\n" +
 	"\x04dead\x18\a \x01(\bR\x04dead\x12\x14\n" +
-	"\x05limit\x18\b \x01(\x04R\x05limit\"J\n" +
+	"\x05limit\x18\b \x01(\x04R\x05limit\x12\x17\n" +
+	"\await_ms\x18\t \x01(\x03R\x06waitMs\"J\n" +
 	"\x06Action\x12\t\n" +
 	"\x05LATER\x10\x00\x12\a\n" +
 	"\x03GET\x10\x01\x12\b\n" +

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -305,13 +306,13 @@ const maxAttemptTimeout = 5 * time.Second
 // attemptTimeout is how long an attempt may take. It doubles after each attempt without an answer, up to
 // maxAttemptTimeout, so that a cluster that is slow under load does not get the load twice. A function call may run for
 // long, and a pure one begins anew in each attempt. So it gets callPatience times as long, and no bound; if its store is
-// gone, a ping finds that out (see ping.go).
+// gone, a ping finds that out (see ping.go). The same holds for a request that may be parked, whose time to wait is added.
 func (c *Core) attemptTimeout(o *op) time.Duration {
 	d := c.o.AttemptTimeout
 	if o.tmpl.GetCall() != nil {
 		return callPatience * d << min(o.timeouts, 6)
 	}
-	return min(d<<min(o.timeouts, 3), max(d, maxAttemptTimeout))
+	return min(d<<min(o.timeouts, 3), max(d, maxAttemptTimeout)) + message.Wait(o.tmpl)
 }
 
 const callPatience = 20

@@ -57,6 +57,28 @@ func TestCallsLeaveASilentStore(t *testing.T) {
 	}
 }
 
+// A request that may be parked is not sent again during its time to wait, unless its store answers no ping.
+func TestAParkedRequestHasTime(t *testing.T) {
+	for answers, want := range map[bool]time.Duration{false: 3 * time.Second, true: 23 * time.Second} {
+		b := newBench(t)
+		task := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: modelKey(1), WaitMs: 20_000}
+		_, err := b.core.Submit(b.now, Op{Request: &locuspb.Request{Op: &locuspb.Request_Task{Task: task}}, Deadline: b.now + time.Hour})
+		require.NoError(t, err)
+		b.next()
+		began := b.now
+		for again := false; !again && b.now-began < time.Minute; b.sends = nil {
+			b.pass(10 * time.Millisecond)
+			b.take()
+			for _, s := range b.sends {
+				if again = again || !isPing(s); isPing(s) && answers {
+					b.answer(s.Request, api.ErrPermission)
+				}
+			}
+		}
+		require.InDelta(t, want, b.now-began, float64(50*time.Millisecond))
+	}
+}
+
 // TestASilentStoreHoldsUpOnce: a client writes to 300 ranges, one after another, and the store that led them all is
 // paused. The client waits for it once. When the store goes on, it gets requests again.
 func TestASilentStoreHoldsUpOnce(t *testing.T) {

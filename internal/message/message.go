@@ -1,6 +1,8 @@
 package message
 
 import (
+	"time"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
@@ -61,3 +63,16 @@ func Retryable(err error) bool {
 	}
 	return false
 }
+
+// Wait returns how long a leaseholder may hold back the answer to a request, because there is nothing new to say; 0 for
+// most requests.
+func Wait(req *locuspb.Request) time.Duration {
+	t := req.GetTask()
+	if t == nil || t.Action != locuspb.TaskRequest_GET || t.WaitMs <= 0 {
+		return 0
+	}
+	return time.Duration(min(t.WaitMs, MaxWait.Milliseconds())) * time.Millisecond
+}
+
+// MaxWait bounds Wait, and so how long a request stays parked whose client has gone.
+const MaxWait = 30 * time.Second
