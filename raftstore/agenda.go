@@ -90,6 +90,7 @@ func (a *agenda) begin() {
 	a.mu.open, a.mu.unread, a.mu.unmeasured = true, true, true
 	a.mu.Unlock()
 	a.r.seq.held.Store(0)
+	a.r.dead.mayHaveChanged()
 	a.read()
 }
 
@@ -117,6 +118,9 @@ func placeOf(due hlc.Timestamp, key string) string {
 // addLocked adds a record, or changes its due time. REQUIRES: the record is not older than one that was added before.
 func (a *agenda) addLocked(key string, d dueRecord) {
 	a.removeLocked(key)
+	if isDead(d.kind, d.due) {
+		a.r.dead.stale.Store(true)
+	}
 	if d.due == 0 || a.r.store.handlers[d.kind] == nil {
 		return
 	}
@@ -159,6 +163,9 @@ func (a *agenda) applied(writes []entry.RecordWrite) {
 		return
 	}
 	for _, w := range writes {
+		if keyrecord.Kind(w.Key[0]) == keyrecord.Task {
+			a.r.dead.mayHaveChanged()
+		}
 		if w.Value == nil {
 			a.removeLocked(string(w.Key))
 			continue

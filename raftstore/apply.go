@@ -346,6 +346,7 @@ func (a *applier) publish(o *outcome, last bool) {
 	}
 	if o.child != nil {
 		r.wakeAllWaiters()
+		r.dead.mayHaveChanged()
 	}
 	a.s.metrics.apply(o.bytes, refused)
 	a.s.yield()

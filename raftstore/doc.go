@@ -41,7 +41,7 @@
 //   - stores whose wall clock is wrong: clocks.go
 //   - how long old versions are kept: retain.go, internal/retention
 //   - records that a leaseholder acts on when they are due: keyrecords.go, agenda.go
-//   - requests that wait for a task: taskwait.go
+//   - requests that wait for a task, and the number of dead tasks: taskwait.go, deadtasks.go
 //
 // # Locks
 //

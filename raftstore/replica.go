@@ -43,6 +43,7 @@ type Replica struct {
 
 	seq      *sequencer
 	agenda   agenda
+	dead     deadTasks
 	outgoing outgoing
 
 	// apply is accessed on the apply queue only. It is the state to which the next entry is applied. mu.state.applied
@@ -178,6 +179,9 @@ func (r *Replica) info() (RangeInfo, bool) {
 	}
 	if s.isLeader {
 		i.Progress = s.progress
+	}
+	if s.leaseholder {
+		i.DeadTasks = r.dead.count.Load()
 	}
 	if s.leaseholder && !s.leaseVoid {
 		i.LeaseUntil = s.leaseUntil

@@ -44,6 +44,7 @@ type Store struct {
 	clocks      clockWatch
 	reclaim     reclaimer
 	recount     recounter
+	deadRounds  recounter // of counting dead tasks
 	agendas     agendas
 	waiters     taskWaiters
 	// handlers act on key records that are due. Records of other kinds are never due.
@@ -284,6 +285,7 @@ func (s *Store) housekeeping() {
 	s.checkpointDue()
 	s.reclaimDue(discard)
 	s.recountDue()
+	s.countDeadDue()
 	s.logWriter.run(func() {
 		if s.stopped() {
 			return

@@ -129,6 +129,9 @@ type RangeInfo struct {
 	// Crowded: sessions that have not ended use about half of the table or more. Commands that may be retried for more
 	// than two minutes may be refused soon. Set on the leaseholder only.
 	Crowded bool
+	// DeadTasks is the number of tasks that have failed too often, as of the last count (deadtasks.go). Set on the
+	// leaseholder only.
+	DeadTasks uint64
 	// Settled: replicas that were removed from Descriptor are not needed as voters any more (see retire.go).
 	Settled bool
 	// Progress has an element for each replica. It is set on the leader only.

@@ -115,10 +115,15 @@ func TestAJobPausesAtAFailingKey(t *testing.T) {
 	require.Equal(t, []byte(counterKey(3)), job.FailedKey)
 	require.EqualValues(t, 3, job.Visited)
 	require.Error(t, api.FromProto(job.Reason))
+	counted := func(n int64) func() bool {
+		return func() bool { return c.n.jobs.unfinished.Load() == n && c.n.jobs.stuck.Load() == n }
+	}
+	eventually(t, "the metrics have the job", counted(1))
 	require.NoError(t, c.put(defaultLayout, counterKey(3), "0"))
 	_, err = c.change("add", locuspb.JobState_JOB_STATE_RUNNING)
 	require.NoError(t, err)
 	c.await("add", locuspb.JobState_JOB_STATE_SUCCEEDED)
+	eventually(t, "the metrics have no job", counted(0))
 	for i := range 5 {
 		require.Equal(t, 1, c.counter(i))
 	}

@@ -258,20 +258,9 @@ func (h *jobHost) look(ctx context.Context) {
 			records[id] = raw
 		}
 	}
-	h.host.Update(ctx, records)
-	unfinished, stuck := 0, 0
-	for _, raw := range records {
-		j := new(locuspb.Job)
-		if proto.Unmarshal(raw, j) != nil || jobs.Ended(j.State) {
-			continue // Update logs damaged records
-		}
-		unfinished++
-		if j.State == locuspb.JobState_JOB_STATE_PAUSED && j.Reason != nil {
-			stuck++
-		}
-	}
-	h.unfinished.Store(int64(unfinished))
-	h.stuck.Store(int64(stuck))
+	counts := h.host.Update(ctx, records)
+	h.unfinished.Store(counts.Unfinished)
+	h.stuck.Store(counts.Stuck)
 }
 
 // scan reads the records in a span, and deletes those of jobs that ended long ago.

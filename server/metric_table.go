@@ -44,6 +44,7 @@ type sample struct {
 	jobs, stuck int64
 	// taskWaiters are the requests that are parked here.
 	taskWaiters int
+	deadTasks   uint64 // in the ranges that are led here
 }
 
 // heldStats count held timestamps.
@@ -81,6 +82,7 @@ func takeSample(n *Node) *sample {
 		s.replicas++
 		if r.Leaseholder {
 			s.leases++
+			s.deadTasks += r.DeadTasks
 			s.sessions = max(s.sessions, r.Sessions)
 		}
 		if r.Leader == 0 {
@@ -169,6 +171,7 @@ var metricTable = []struct {
 	{"locus_log_bytes", "Bytes of the Raft log's segments.", gauge, func(s *sample) float64 { return float64(s.logBytes) }},
 	{"locus_jobs", "Jobs that have not ended, on the nodes that coordinate them.", gauge, func(s *sample) float64 { return float64(s.jobs) }},
 	{"locus_jobs_stuck", "Jobs of these that an error has paused (locus job list).", gauge, func(s *sample) float64 { return float64(s.stuck) }},
+	{"locus_tasks_dead", "Tasks that have failed too often, in the ranges that this node leads (locus task list --dead).", gauge, func(s *sample) float64 { return float64(s.deadTasks) }},
 	{"locus_task_waiters", "Requests that are parked here until their task has run; beyond 16,384 clients ask every second.", gauge, func(s *sample) float64 { return float64(s.taskWaiters) }},
 	{"locus_ready", "1 if the node takes part in its cluster (see /readyz).", gauge, func(s *sample) float64 { return flag(s.ready) }},
 	{"locus_tls_certificate_expires_timestamp_seconds", "When the node's certificate expires, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.expires) }},

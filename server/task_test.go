@@ -189,3 +189,25 @@ func TestAStreamBoundsItsWaits(t *testing.T) {
 		require.Equal(t, i < streamWaits, task.WaitMs > 0)
 	}
 }
+
+// A chain of messages that has no end leaves a dead task, which is in the metrics until it is discarded.
+func TestDeadTasksAreInTheMetrics(t *testing.T) {
+	functions, err := udf.NewRegistry(udf.ReadWrite("echo", func(_ context.Context, tx udf.Tx, _ int) (int, error) {
+		return 0, udf.Send(tx, "default", tx.Call().Key, "echo", 0)
+	}))
+	require.NoError(t, err)
+	o := testOptions(t, t.TempDir())
+	o.supports, o.Functions = version.Records, functions
+	n := startNode(t, o)
+	db := openClient(t, []*Node{n})
+	ks := db.Keyspace("default")
+	_, err = client.NewFunc[int, int]("echo").Call(t.Context(), ks.Key([]byte("a")), 0)
+	require.NoError(t, err)
+	eventually(t, "a dead task is counted", func() bool { return takeSample(n).deadTasks == 1 })
+	for task, err := range ks.Tasks(t.Context(), true) {
+		require.NoError(t, err)
+		_, err = db.DiscardTask(t.Context(), task.ID)
+		require.NoError(t, err)
+	}
+	eventually(t, "no dead task is counted", func() bool { return takeSample(n).deadTasks == 0 })
+}

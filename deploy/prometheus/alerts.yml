@@ -96,6 +96,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} jobs are paused by an error: locus job list"
+      - alert: LocusTasksDead
+        expr: sum without (instance) (locus_tasks_dead) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} tasks or messages have failed too often, and have not run: locus task list --dead"
       - alert: LocusElections
         expr: sum without (instance) (increase(locus_elections_total[15m])) > 3 * max without (instance) (locus_driver_ranges)
         for: 15m

@@ -161,6 +161,9 @@ tests:
       - {series: 'locus_jobs_stuck{job="well", instance="a"}', values: "0x60"}
       - {series: 'locus_jobs_stuck{job="bad", instance="a"}', values: "0x60"}
       - {series: 'locus_jobs_stuck{job="bad", instance="b"}', values: "2x60"}
+      - {series: 'locus_tasks_dead{job="well", instance="a"}', values: "0x60"}
+      - {series: 'locus_tasks_dead{job="bad", instance="a"}', values: "1x60"}
+      - {series: 'locus_tasks_dead{job="bad", instance="b"}', values: "2x60"}
       - {series: 'locus_driver_ranges{job="bad", instance="a"}', values: "10x60"}
       - {series: 'locus_driver_ranges{job="well", instance="a"}', values: "10x60"}
       - {series: 'locus_elections_total{job="bad", instance="a"}', values: "0+4x60"}
@@ -181,6 +184,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
             exp_annotations: {summary: "2 jobs are paused by an error: locus job list"}
+      - alertname: LocusTasksDead
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations: {summary: "3 tasks or messages have failed too often, and have not run: locus task list --dead"}
       - alertname: LocusElections
         eval_time: 40m
         exp_alerts:

@@ -46,9 +46,30 @@ type Host struct {
 
 type hosted struct {
 	cancel  context.CancelFunc
-	changed chan []byte // the newest record; it has room for one
-	last    []byte      // the last value of changed
+	changed chan record // the newest record; it has room for one
+	last    record      // the last value of changed
 	ended   chan struct{}
+}
+
+// record is the record of a job with its stored value. Neither is changed.
+type record struct {
+	job *locuspb.Job
+	raw []byte
+}
+
+// Counts are numbers of the jobs whose records lie on a node.
+type Counts struct {
+	Unfinished int64
+	Stuck      int64 // of these, those that an error has paused
+}
+
+func (c *Counts) add(j *locuspb.Job) {
+	if !Ended(j.State) {
+		c.Unfinished++
+	}
+	if j.State == locuspb.JobState_JOB_STATE_PAUSED && j.Reason != nil {
+		c.Stuck++
+	}
 }
 
 // NewHost makes a host without coordinators.
@@ -57,8 +78,8 @@ func NewHost(c Cluster, maxOffset time.Duration, log *slog.Logger) *Host {
 }
 
 // Update tells the host all jobs whose records lie on this node, with the values of the records. It starts and ends
-// coordinators accordingly. Only one goroutine may call it.
-func (h *Host) Update(ctx context.Context, records map[string][]byte) {
+// coordinators accordingly, and counts the jobs. Only one goroutine may call it.
+func (h *Host) Update(ctx context.Context, records map[string][]byte) (counts Counts) {
 	for id, r := range h.running {
 		select {
 		case <-r.ended:
@@ -71,36 +92,52 @@ func (h *Host) Update(ctx context.Context, records map[string][]byte) {
 		}
 	}
 	for id, raw := range records {
-		if r := h.running[id]; r != nil {
-			if !bytes.Equal(r.last, raw) {
-				select { // replace a record that was not read yet
-				case <-r.changed:
-				default:
-				}
-				r.changed <- raw
-				r.last = raw
+		r := h.running[id]
+		if r != nil && bytes.Equal(r.last.raw, raw) {
+			counts.add(r.last.job)
+			continue
+		}
+		rec, ok := h.decode(id, raw)
+		if !ok {
+			continue
+		}
+		counts.add(rec.job)
+		switch {
+		case r != nil:
+			select { // replace a record that was not read yet
+			case <-r.changed:
+			default:
 			}
-			continue
+			r.changed <- rec
+			r.last = rec
+		case !Ended(rec.job.State) || !rec.job.Forgotten:
+			h.start(ctx, id, rec)
 		}
-		job := new(locuspb.Job)
-		if err := proto.Unmarshal(raw, job); err != nil {
-			h.log.Error("the record of a job is damaged", "job", id, "error", err)
-			continue
-		}
-		if Ended(job.State) && job.Forgotten {
-			continue
-		}
-		r := &hosted{changed: make(chan []byte, 1), last: raw, ended: make(chan struct{})}
-		var own context.Context
-		own, r.cancel = context.WithCancel(ctx)
-		h.running[id] = r
-		h.wg.Go(func() {
-			defer close(r.ended)
-			defer r.cancel()
-			s := &shell{Host: h, id: id, raw: raw, changed: r.changed, c: NewCoordinator(job, h.maxOffset)}
-			s.run(own)
-		})
 	}
+	return counts
+}
+
+// decode decodes a job's record, and logs one that is damaged.
+func (h *Host) decode(id string, raw []byte) (record, bool) {
+	job := new(locuspb.Job)
+	if err := proto.Unmarshal(raw, job); err != nil {
+		h.log.Error("the record of a job is damaged", "job", id, "error", err)
+		return record{}, false
+	}
+	return record{job, raw}, true
+}
+
+// start starts the coordinator of a job.
+func (h *Host) start(ctx context.Context, id string, rec record) {
+	r := &hosted{changed: make(chan record, 1), last: rec, ended: make(chan struct{})}
+	ctx, r.cancel = context.WithCancel(ctx)
+	h.running[id] = r
+	h.wg.Go(func() {
+		defer close(r.ended)
+		defer r.cancel()
+		s := &shell{Host: h, id: id, raw: rec.raw, changed: r.changed, c: NewCoordinator(rec.job, h.maxOffset)}
+		s.run(ctx)
+	})
 }
 
 // Wait waits for all coordinators, whose context must have ended.
@@ -111,7 +148,7 @@ type shell struct {
 	*Host
 	id      string
 	raw     []byte // the record as the coordinator knows it
-	changed <-chan []byte
+	changed <-chan record
 	c       *Coordinator
 }
 
@@ -139,21 +176,16 @@ func (s *shell) run(ctx context.Context) {
 // notice takes over a change of the record, if there is one.
 func (s *shell) notice() {
 	select {
-	case raw := <-s.changed:
-		s.take(raw)
+	case rec := <-s.changed:
+		s.take(rec)
 	default:
 	}
 }
 
-func (s *shell) take(raw []byte) {
-	job := new(locuspb.Job)
-	if err := proto.Unmarshal(raw, job); err != nil {
-		s.log.Error("the record of a job is damaged", "job", s.id, "error", err)
-		return
-	}
-	if job.Revision > s.c.job.Revision {
-		s.raw = raw
-		s.c.Changed(job)
+func (s *shell) take(rec record) {
+	if rec.job.Revision > s.c.job.Revision {
+		s.raw = rec.raw
+		s.c.Changed(rec.job)
 	}
 }
 
@@ -164,8 +196,8 @@ func (s *shell) wait(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-timer.C:
-	case raw := <-s.changed:
-		s.take(raw)
+	case rec := <-s.changed:
+		s.take(rec)
 	}
 }
 
@@ -184,7 +216,9 @@ func (s *shell) save(ctx context.Context, job *locuspb.Job) bool {
 		s.c.Saved(job)
 		return true
 	case errors.As(err, &other) && other.Exists:
-		s.take(other.Value)
+		if rec, ok := s.decode(s.id, other.Value); ok {
+			s.take(rec)
+		}
 		return true
 	}
 	s.log.Debug("writing the record of a job failed", "job", s.id, "error", err)
@@ -222,9 +256,9 @@ func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
 			if s.c.Reported(o, a.from, a.report) {
 				return true
 			}
-		case raw := <-s.changed:
+		case rec := <-s.changed:
 			before := s.c.job.Revision
-			if s.take(raw); s.c.job.Revision != before {
+			if s.take(rec); s.c.job.Revision != before {
 				return true
 			}
 		case <-ctx.Done():
