@@ -307,3 +307,44 @@ func TestR9SettleWaitsForWhatItHasSeen(t *testing.T) {
 		t.Errorf("a message that is gone is %v", p.resp)
 	}
 }
+
+// Rule R9, played to its end: the sender's leaseholder has proposed the end of a delivery when it is asked about the message.
+// The entry is lost, and the next leaseholder reaches the target only minutes later. The receipt must still be there.
+func TestR9AReceiptOutlivesALostEntry(t *testing.T) {
+	c := halves(t)
+	old := c.leaseholder(testRange)
+	next := 1 + old.id%3
+	c.elect(20, next)
+	var endDelivery, ask func()
+	c.watchCarry = func(req *locuspb.Request, done func(*locuspb.Response)) bool {
+		if req.GetDeliver() != nil {
+			c.carryNow(req, func(resp *locuspb.Response) { endDelivery = func() { done(resp) } })
+		} else {
+			ask = func() { c.carryNow(req, done) }
+		}
+		return true
+	}
+	c.ok(testRange, callOf("a", "send", "p append 1"))
+	c.tick(15)
+	c.wantIn(20, "p", "1")
+
+	c.watchCarry = func(_ *locuspb.Request, done func(*locuspb.Response)) bool {
+		done(&locuspb.Response{Error: api.ToProto(&api.UnavailableError{Reason: "cut off"})})
+		return true
+	}
+	c.cut(old.id)
+	endDelivery()
+	c.settle()
+	ask()
+	c.settle()
+	c.elect(testRange, next)
+	c.heal()
+	c.tick(20)
+	c.elapse(2 * lateAfter)
+	c.tick(20)
+
+	c.watchCarry = nil
+	c.tick(40)
+	c.wantIn(20, "p", "1")
+	c.awaitQuiet()
+}

@@ -32,3 +32,15 @@ func TestGateStaysOpen(t *testing.T) {
 	n.start()
 	require.NoError(t, n.opts.Gate.Need(version.Records), "a gate never closes")
 }
+
+// Rule R2: an entry is applied alike behind open and closed gates.
+//
+// *Breaks:* two replicas hear of the new version on different sides of one entry, and differ from then on.
+func TestR2ApplyingNeverAsksTheGate(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.leaseholder(testRange).RaiseClusterVersion(version.Records)
+	c.settle()
+	c.setRecords(testRange, taskOf("a", "id"))
+	c.tick(2)
+	c.equal(testRange)
+}

@@ -279,3 +279,19 @@ func TestJobsOfClients(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, spaces, 3, "users don't see the keyspace of jobs")
 }
+
+// Rule J2: when a job that deletes has begun, no range of its span can write at or below its timestamp any more.
+//
+// *Breaks:* the timestamp comes from a node whose clock is ahead. A client puts a key on another node afterwards, the put
+// gets a lower timestamp, and the job deletes it.
+func TestJ2DeletingBeginsAtAClosedTimestamp(t *testing.T) {
+	c := newJobTest(t, 20)
+	require.NoError(t, c.split(c.n, defaultLayout, counterKey(10)))
+	job, err := c.create("delete", &locuspb.JobWork{Span: addWork("n/").Span, Delete: true})
+	require.NoError(t, err)
+	for _, i := range []int{0, 10} {
+		info, ok := c.n.store.Lookup(defaultLayout.Encode([]byte(counterKey(i))))
+		require.True(t, ok)
+		require.GreaterOrEqual(t, uint64(info.Closed), job.Created, counterKey(i))
+	}
+}

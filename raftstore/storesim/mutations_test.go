@@ -27,6 +27,9 @@ type mutation struct {
 	// seeds is the number of seeds, from 1, in which the bug must be found: several times what it took when it was
 	// added.
 	seeds int
+	// byHand names the test that must find the bug instead, where the simulation does not reach it: a package, relative to
+	// raftstore, and a test.
+	byHand string
 }
 
 // edit replaces text in a file, whose path is relative to raftstore. old must occur exactly once.
@@ -210,6 +213,44 @@ var mutations = []mutation{
 		{"evaluate.go", "rec == nil || rec.Due > b.entry.TS {\n", "rec != nil && false {\n"},
 		{"task.go", "\trec := b.dueNow(&run.dueRecord)\n", "\trec := &keyrecord.Record{Kind: run.kind, Key: run.key, ID: run.id, Revision: run.revision}\n"},
 	}},
+
+	// It takes a Settle between the proposal of an entry and its loss, and then a minute without any delivery.
+	{name: "a Settle is answered from the overlay (R9)", byHand: ". TestR9AReceiptOutlivesALostEntry", edits: []edit{{
+		"evaluate.go", "\tif c.task != nil && b.failed == nil {\n",
+		"\tif resp.GetSettle() != nil {\n\t\tc.done(resp)\n\t\treturn\n\t}\n\tif c.task != nil && b.failed == nil {\n",
+	}}},
+	// A step that is taken for an old revision still begins where the progress ends, so no count is wrong.
+	{name: "a job's step does not check the revision (R8)", byHand: ". TestR8AnOldStepDoesNothing", edits: []edit{
+		{"step.go", "p.revision != s.Seen.Revision || ", ""},
+	}},
+	// Only a merge of ranges leaves records to join.
+	{name: "joined progress has the revision of its first part (R8)", byHand: ". TestR8JoinedProgressHasANewRevision", edits: []edit{
+		{"progress.go", "\tp.revision = max(p.revision, r.Revision)\n", "\tif p.revision == 0 {\n\t\tp.revision = r.Revision\n\t}\n"},
+	}},
+	// The stores of the simulation are all of one program, and their gates don't change.
+	{name: "key records are applied only behind the gate (R2)", byHand: ". TestR2ApplyingNeverAsksTheGate", edits: []edit{
+		{"apply.go", "\t\tw := &be.Records[i]\n", "\t\tif a.s.opts.Gate.Need(version.Records) != nil {\n\t\t\tbreak\n\t\t}\n\t\tw := &be.Records[i]\n"},
+	}},
+	{name: "an unknown section is skipped (R5)", byHand: "internal/entry TestUnknownContentIsRefused", edits: []edit{
+		{"internal/entry/sections.go", "\t\t\td.failWith(&UnknownEntryError{What: \"section\", Number: tag})\n\t\t\treturn\n", "\t\t\tcontinue\n"},
+	}},
+	// The test of the cache puts a write exactly between a reader's look and its result.
+	{name: "a reader of cells begins to watch writes after it has read (K2)", byHand: "scancache TestK2AWriteDuringTheRun", edits: []edit{
+		{"scancache/cells.go", "\tresult.Expires = b.Expires\n", "\tresult.Expires = b.Expires\n\tr.fill.End()\n\tr.fill = r.c.Begin(r.within)\n"},
+	}},
+	// The simulation has no package server.
+	{name: "a node is ready for a version before the sync", byHand: "../server TestReadyMeansDurable", edits: []edit{
+		{"../server/directory.go", "\treturn d.writeFormatLocked(to)\n", "\td.format.Number = to\n\treturn d.writeFormatLocked(to)\n"},
+	}},
+	{name: "DeleteSpan returns before its timestamp is closed (J2)", byHand: "../server TestJ2DeletingBeginsAtAClosedTimestamp", edits: []edit{
+		{"../server/job_service.go", "== \"\" && !jobs.Ended(job.State) {", "== \"\" && false {"},
+	}},
+	{name: "a result's expiry is not compared with the clock (K5)", byHand: "../server TestRememberedResults", edits: []edit{
+		{"../server/accumulate.go", "if a.mayHaveExpired(known.Expires) {", "if false {"},
+	}},
+	{name: "a result's name lacks the hash of the module", byHand: "../server TestResultName", edits: []edit{
+		{"../server/accumulate.go", "[]string{req.Function, f.hash}", "[]string{req.Function}"},
+	}},
 }
 
 var (
@@ -226,8 +267,8 @@ func TestMutationsMatch(t *testing.T) {
 				t.Errorf("%s: %v", m.name, err)
 			}
 		}
-		if m.seeds == 0 || len(m.edits) == 0 {
-			t.Errorf("%s: how many seeds, which edits?", m.name)
+		if (m.seeds == 0) == (m.byHand == "") || len(m.edits) == 0 {
+			t.Errorf("%s: how many seeds or which test, and which edits?", m.name)
 		}
 	}
 }
@@ -260,7 +301,11 @@ func (e *edit) apply() (string, error) {
 var failedSeed = regexp.MustCompile(`seed (\d+) failed`)
 
 func (m *mutation) find(t *testing.T) {
-	binary := m.build(t)
+	if m.byHand != "" {
+		m.findByHand(t)
+		return
+	}
+	binary := m.build(t, ".")
 	ctx, cancel := context.WithTimeout(t.Context(), 45*time.Minute)
 	defer cancel()
 	began := time.Now()
@@ -279,8 +324,20 @@ func (m *mutation) find(t *testing.T) {
 	t.Logf("found by seed %s after %s", bytes.TrimSpace(line[:min(len(line), 300)]), time.Since(began).Round(100*time.Millisecond))
 }
 
-// build compiles the simulation with the mutation and returns the binary.
-func (m *mutation) build(t *testing.T) string {
+// findByHand runs the test that plays the execution which the mutation breaks.
+func (m *mutation) findByHand(t *testing.T) {
+	pkg, test, _ := strings.Cut(m.byHand, " ")
+	dir := filepath.Join("..", filepath.FromSlash(pkg))
+	run := exec.CommandContext(t.Context(), m.build(t, dir), "-test.run=^"+test+"$")
+	run.Dir = dir
+	if out, err := run.CombinedOutput(); !bytes.Contains(out, []byte("--- FAIL: "+test+" ")) {
+		t.Fatalf("%s did not find it: %v\n%s", test, err, out)
+	}
+	t.Logf("found by %s", test)
+}
+
+// build compiles the tests of a package with the mutation and returns the binary.
+func (m *mutation) build(t *testing.T, pkg string) string {
 	dir := t.TempDir()
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	for i, e := range m.edits {
@@ -309,7 +366,7 @@ func (m *mutation) build(t *testing.T) string {
 	if err := os.WriteFile(file, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay", file, "-o", binary, ".").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay", file, "-o", binary, pkg).CombinedOutput(); err != nil {
 		t.Fatalf("the mutant does not build: %v\n%s", err, out)
 	}
 	return binary
