@@ -26,6 +26,10 @@ const (
 	scanStream   = pointStreams
 )
 
+// fullStream is the number of queued requests from which the next stream is used. Requests that share a frame reach
+// their ranges together and share log entries, so they are not spread over streams before that pays.
+const fullStream = 128
+
 // link is one batching stream to a node, from its opening to its end. It is not reused after that.
 //
 // Requests that one event of the driver causes are sent in one frame, and so are requests that are queued while a
@@ -57,7 +61,7 @@ type peer struct {
 func (p *peer) enqueue(req *locuspb.Request) (*link, error) {
 	i := scanStream
 	if _, scan := req.Op.(*locuspb.Request_Scan); !scan {
-		i = p.leastBusy()
+		i = p.pointStream()
 	}
 	for range 2 {
 		l := p.links[i]
@@ -75,16 +79,16 @@ func (p *peer) enqueue(req *locuspb.Request) (*link, error) {
 	return nil, &UnavailableError{Reason: "the connection to " + p.addr + " failed"}
 }
 
-// leastBusy is the first stream without requests, or else the one with the fewest. So a client with few requests uses
-// one stream, and a busy one uses all.
-func (p *peer) leastBusy() int {
+// pointStream chooses the stream for a small request: the first one with fewer than fullStream requests, or else the one
+// with the fewest.
+func (p *peer) pointStream() int {
 	best, least := 0, int32(-1)
 	for i := range pointStreams {
 		n := int32(0)
 		if l := p.links[i]; l != nil {
 			n = l.waiting.Load()
 		}
-		if n == 0 {
+		if n < fullStream {
 			return i
 		}
 		if least < 0 || n < least {
