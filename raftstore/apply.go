@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -269,15 +270,19 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *appliedState, o *outc
 		w := &be.Local[i]
 		ops = append(ops, engine.Op{Key: localKey(r.id, w.Suffix...), Value: w.Value, Delete: w.Value == nil})
 	}
+	buf := make([]byte, 0, o.bytes+len(be.Data)*(1+engine.MaxHeaderLen)) // for all keys and values
 	for i := range be.Data {
-		w := &be.Data[i]
-		op := engine.Op{Key: dataKey(w.Key), Delete: w.Delete}
+		w, start := &be.Data[i], len(buf)
+		buf = append(append(buf, prefixData), w.Key...)
+		op := engine.Op{Key: slices.Clip(buf[start:]), Delete: w.Delete}
 		if w.Delete {
 			o.deletes++
 			st.Records -= min(st.Records, 1)
 			st.Bytes -= min(st.Bytes, uint64(len(w.Key)))
 		} else {
-			op.Value = engine.AppendValue(nil, w.Value, be.Timestamp(w), w.Expires)
+			start = len(buf)
+			buf = engine.AppendValue(buf, w.Value, be.Timestamp(w), w.Expires)
+			op.Value = slices.Clip(buf[start:])
 			st.Records++
 			st.Bytes += uint64(len(w.Key) + len(w.Value))
 		}

@@ -37,7 +37,7 @@ type ScanOptions struct {
 	// Blocks is called instead of Yield, with the batch and what a cache of it must know. The blocks of a scan that
 	// runs to its end cover the whole span. REQUIRES: a forward scan without Limit, MaxBytes, MaxVisits and KeysOnly.
 	Blocks func(b Block) bool
-	// Buffer returns an empty buffer for a batch. Default: a new one of BatchBytes.
+	// Buffer returns an empty buffer for a batch. Default: a new one of at most BatchBytes.
 	Buffer func() []byte
 }
 
@@ -255,7 +255,11 @@ func (s *scan) buffer(size int) []byte {
 	if s.o.Buffer != nil {
 		return s.o.Buffer()
 	}
-	return make([]byte, 0, max(s.o.BatchBytes, size))
+	bytes := int64(s.o.BatchBytes)
+	if left := s.o.Limit - s.result.Records; s.o.Limit > 0 && left < bytes {
+		bytes = min(bytes, left*int64(size)) // whoever asks for the first record does not pay for a whole batch
+	}
+	return make([]byte, 0, max(int(bytes), size))
 }
 
 func (s *scan) see(version ids.Seq, v Value) {
