@@ -528,24 +528,6 @@ func (b *batch) call(c *command, call *locuspb.CallRequest) (*locuspb.Response, 
 	return resp, tx.writes, nil
 }
 
-func (b *batch) newTx(by *locuspb.Session) *evalTx {
-	return &evalTx{batch: b, checkedTx: checkedTx{r: b.q.r, desc: b.desc, session: by, limit: b.q.r.store.opts.MaxCommandBytes}}
-}
-
-// evaluate runs a function. Its writes go to an overlay of its own, so that nothing of them remains if it fails.
-func (b *batch) evaluate(call *locuspb.CallRequest, tx *evalTx) (*locuspb.CallResponse, error) {
-	shared := b.view.overlay
-	defer func() { b.view.overlay = shared }()
-	b.view.overlay = shared.clone()
-	result, err := b.q.r.store.opts.Evaluator.Evaluate(call, tx)
-	tx.closed = true
-	if tx.failed != nil {
-		b.failed = tx.failed
-		return nil, tx.failed
-	}
-	return result, err
-}
-
 // dryWrites returns the writes that a dry run reports: the last one to each key, ordered by key. Their size has the
 // same bound as that of a real call's writes (Options.MaxCommandBytes).
 func dryWrites(planned []optimisticWrite) []*locuspb.Mutation {
@@ -626,54 +608,6 @@ func callIDOf(s *locuspb.Session) (id [24]byte) {
 
 // Range returns the range that evaluates the call.
 func (t *checkedTx) Range() ids.RangeID { return t.r.id }
-
-// evalTx is the Tx of a call that runs on the sequencer.
-type evalTx struct {
-	checkedTx
-	batch  *batch
-	writes []entry.DataWrite
-}
-
-func (t *evalTx) Get(key []byte) ([]byte, bool, error) {
-	if err := t.check(key); err != nil {
-		return nil, false, err
-	}
-	rec, found, err := t.batch.view.get(key)
-	if err != nil {
-		t.failed = err
-	}
-	return rec.Value, found, err
-}
-
-func (t *evalTx) Scan(span keys.Span, strip int, f func(batch []byte) bool) error {
-	if err := t.checkSpan(span); err != nil {
-		return err
-	}
-	_, err := t.batch.view.scanPacked(span, strip, f)
-	if err != nil {
-		t.failed = err
-	}
-	return err
-}
-
-func (t *evalTx) Put(key, value []byte, ttlMillis int64) error {
-	return t.add(entry.DataWrite{Key: bytes.Clone(key), Value: bytes.Clone(value), Expires: t.batch.expiry(ttlMillis, false)})
-}
-
-func (t *evalTx) Delete(key []byte) error {
-	return t.add(entry.DataWrite{Key: bytes.Clone(key), Delete: true})
-}
-
-func (t *evalTx) add(w entry.DataWrite) error {
-	if err := t.admit(w); err != nil {
-		return err
-	}
-	t.writes = append(t.writes, w)
-	t.batch.view.overlay.put(w, t.batch.entry.TS, t.batch.entry.Base)
-	return nil
-}
-
-func (t *evalTx) Timestamp() hlc.Timestamp { return t.batch.entry.TS }
 
 // change evaluates a descriptor change. It is the only command of its batch, and the overlay is empty (rule A2).
 func (b *batch) change(c *command) {

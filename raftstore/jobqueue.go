@@ -8,11 +8,19 @@ import (
 )
 
 // jobQueue has the steps of jobs that wait for their share of a range's time. After a step, other commands get
-// stepShare-1 times as long as it took, if there are any. Only the evaluation uses the queue, except for length.
+// stepShare-1 times as long as it took, if there are any. Only the evaluation uses the queue, except for length
+// and visited.
 type jobQueue struct {
 	waiting []*command
 	length  atomic.Int32
 	resume  time.Duration // when the other commands have had their share of time
+	visited atomic.Int32  // keys of the last step
+}
+
+// expectedKeys returns about how many keys the next step will visit at most.
+func (q *jobQueue) expectedKeys() int {
+	last := int(q.visited.Load())
+	return min(max(fewestAhead, last+last/4), stepKeys)
 }
 
 func (q *jobQueue) clear() (steps []*command) {
@@ -37,6 +45,15 @@ func (q *sequencer) submitStep(c *command) {
 
 // nextStep returns when the next step of a job may begin.
 func (q *sequencer) nextStep() time.Duration { return min(q.steps.resume, q.slow.others+idleGap) }
+
+// endOfStep returns the time at which a step that begins now has to end.
+func (q *sequencer) endOfStep() time.Duration {
+	now := q.timer.Elapsed()
+	if now-time.Duration(q.r.store.lastCommand.Load()) < othersGone {
+		return now + shortStep
+	}
+	return now + stepTime
+}
 
 // dueStep takes the next step of a job from its queue, if it is due.
 func (q *sequencer) dueStep() *command {

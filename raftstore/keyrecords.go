@@ -54,7 +54,6 @@ type pendingRecord struct {
 func (v *view) record(kind keyrecord.Kind, key, id []byte) (*keyrecord.Record, error) {
 	k := keyrecord.EncodeKey(kind, key, id)
 	if w, ok := v.overlay.records.Get(string(k)); ok {
-		v.seen = max(v.seen, w.base+1)
 		if w.value == nil {
 			return nil, nil
 		}
@@ -86,7 +85,6 @@ func (v *view) records(kind keyrecord.Kind, span keys.Span, f func(*keyrecord.Re
 			key, value = it.Key()[1:], bytes.Clone(it.Value())
 		} else {
 			key, value = []byte(ov.Key()), ov.Value().value
-			v.seen = max(v.seen, ov.Value().base+1)
 		}
 		if value != nil {
 			r, err := keyrecord.Decode(key, value)

@@ -82,8 +82,6 @@ type view struct {
 	// expiredByClock: a record that was read counts as expired at the timestamp at, but not yet at logged. Until an
 	// entry of the log has a timestamp past the expiry, another leaseholder might still return the record (rule C7).
 	expiredByClock bool
-	// seen is the highest base of all overlay writes that were read, plus one; 0 if there were none.
-	seen uint64
 }
 
 // expired reports whether a record with this expiry has expired at the entry's timestamp.
@@ -98,18 +96,23 @@ func (v *view) expired(expires hlc.Timestamp) bool {
 // get reads one key.
 func (v *view) get(key []byte) (record, bool, error) {
 	if w, ok := v.overlay.writes.Get(string(key)); ok {
-		v.seen = max(v.seen, w.base+1)
-		if w.Delete || v.expired(w.Expires) {
-			return record{}, false, nil
-		}
-		// The caller gets a copy, as it does from the engine, because the entry with the original is not encoded yet.
-		return record{Key: key, Value: bytes.Clone(w.Value), TS: w.ts, Expires: w.Expires}, true, nil
+		rec, found := v.pending(w)
+		return rec, found, nil
 	}
 	val, found, err := v.store.get(key, v.seq, v.rows)
 	if err != nil || !found || v.expired(val.Expires) {
 		return record{}, false, err
 	}
 	return record{Key: key, Value: val.Data, TS: val.Timestamp, Expires: val.Expires}, true, nil
+}
+
+// pending returns the record that a write leaves, if it leaves one.
+func (v *view) pending(w pendingWrite) (record, bool) {
+	if w.Delete || v.expired(w.Expires) {
+		return record{}, false
+	}
+	// The caller gets a copy, as it does from the engine, because the entry with the original is not encoded yet.
+	return record{Key: w.Key, Value: bytes.Clone(w.Value), TS: w.ts, Expires: w.Expires}, true
 }
 
 // scan calls f with every living record of span in key order until it returns false. Key and Value are
@@ -144,7 +147,6 @@ func (v *view) scan(span keys.Span, f func(record) bool) error {
 			continue
 		}
 		w := ov.Value()
-		v.seen = max(v.seen, w.base+1)
 		if !w.Delete && !v.expired(w.Expires) {
 			if !f(record{Key: w.Key, Value: w.Value, TS: w.ts, Expires: w.Expires}) {
 				return nil

@@ -46,7 +46,6 @@ func (b *batch) shared(by *locuspb.Session) bool {
 // cache, because the record is about to be replaced.
 func (v *view) writtenAt(key []byte) (hlc.Timestamp, error) {
 	if w, ok := v.overlay.writes.Get(string(key)); ok {
-		v.seen = max(v.seen, w.base+1)
 		if w.Delete || v.expired(w.Expires) {
 			return 0, nil
 		}

@@ -9,12 +9,8 @@ import (
 
 // Rewrite implements Tx.
 func (t *evalTx) Rewrite(key, value []byte) error {
-	if err := t.check(key); err != nil {
-		return err
-	}
-	rec, _, err := t.batch.view.get(key) // if the key does not exist, the new record never expires
+	rec, _, err := t.get(key) // if the key does not exist, the new record never expires
 	if err != nil {
-		t.failed = err
 		return err
 	}
 	return t.add(entry.DataWrite{Key: bytes.Clone(key), Value: bytes.Clone(value), Expires: rec.Expires})

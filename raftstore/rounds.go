@@ -9,11 +9,11 @@ import (
 
 // run evaluates commands in order, but puts slow calls into the fair queue.
 func (q *sequencer) run(b *batch, cmds []*command) {
-	now := q.timer.Elapsed()
+	now, before := q.timer.Elapsed(), q.slow.others
 	for i, c := range cmds {
 		if b.full() {
 			q.putBack(cmds[i:])
-			return
+			break
 		}
 		if f := q.slow.queueFor(c, now); f != nil {
 			q.enqueue(f, c)
@@ -23,6 +23,9 @@ func (q *sequencer) run(b *batch, cmds []*command) {
 		if c.req != nil { // the store's own commands don't compete for time
 			q.slow.others = now
 		}
+	}
+	if q.slow.others != before {
+		q.r.store.lastCommand.Store(int64(now))
 	}
 }
 

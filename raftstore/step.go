@@ -24,16 +24,20 @@ import (
 //
 // So whatever is lost, repeated or late, each key is visited exactly once. progress.go has the records.
 
-// Limits of one step, so that other commands don't wait for long. A call that takes longer than stepTime is a step of
+// Limits of one step, so that other commands don't wait for long. A call that takes longer than a step may is a step of
 // its own.
 const (
 	stepTime  = 2 * time.Millisecond
 	stepBytes = 256 << 10 // written
 	stepKeys  = 1000
+	// shortStep replaces stepTime if the store has evaluated a client's command within othersGone. A command waits for
+	// the step to be evaluated, and about as long again for it to be applied, also if it is for another range.
+	shortStep  = 250 * time.Microsecond
+	othersGone = 100 * time.Millisecond
 	// stepShare is the share of a range's time that the steps of jobs get while other commands arrive: one in stepShare.
 	stepShare = 4
-	// keysAtOnce is the number of keys that a step reads before it visits them.
-	keysAtOnce = 128
+	// fewestAhead is the least number of keys that are read before they are visited.
+	fewestAhead = 16
 )
 
 // Step is one step of a job in one range.
@@ -121,11 +125,11 @@ func (r *Replica) readAhead(step *Step) {
 		return
 	}
 	defer v.release()
-	size, n := 0, 0
+	size, n, most := 0, 0, r.seq.steps.expectedKeys()
 	ahead := &view{store: r.store, seq: v.seq, overlay: &overlay{}, at: v.at, logged: v.at}
 	_ = ahead.scan(keys.Span{Start: step.Seen.Next, End: step.Span.End}.Intersect(v.desc.Span), func(rec record) bool {
 		size, n = size+len(rec.Value), n+1
-		return n < stepKeys && size < stepBytes
+		return n < most && size < stepBytes
 	})
 }
 
@@ -147,7 +151,7 @@ func (b *batch) step(s *Step) (StepResult, error) {
 	if p.revision != s.Seen.Revision || before == nil {
 		return StepResult{Progress: p.told()}, nil
 	}
-	v := &visit{batch: b, step: s, began: b.q.timer.Elapsed(), most: stepKeys}
+	v := &visit{batch: b, step: s, until: b.q.endOfStep(), most: stepKeys}
 	if s.MaxKeys > 0 {
 		v.most = min(s.MaxKeys, stepKeys)
 	}
@@ -160,6 +164,7 @@ func (b *batch) step(s *Step) (StepResult, error) {
 			return StepResult{}, err
 		}
 	}
+	b.q.steps.visited.Store(int32(v.keys))
 	if next := p.next(); next == nil || !bytes.Equal(next, before) {
 		b.saveProgress(p)
 	}
@@ -170,12 +175,14 @@ func (b *batch) step(s *Step) (StepResult, error) {
 type visit struct {
 	batch *batch
 	step  *Step
-	began time.Duration
+	until time.Duration
 	most  int // keys
 	keys  int // visited
 	bytes int // written
 	skips uint64
 	ended bool
+	// request is the step's call on the key that is being visited.
+	request *locuspb.CallRequest
 	// err is the error of the call on the key failed.
 	err    error
 	failed []byte
@@ -183,17 +190,17 @@ type visit struct {
 
 // full reports whether the step ends here.
 func (v *visit) full() bool {
-	return v.ended || v.keys >= v.most || v.bytes >= stepBytes || v.keys > 0 && v.batch.q.timer.Elapsed()-v.began >= stepTime
+	return v.ended || v.keys >= v.most || v.bytes >= stepBytes || v.keys > 0 && v.batch.q.timer.Elapsed() >= v.until
 }
 
 // piece visits the keys of a piece that are not done.
 func (v *visit) piece(p *progressPiece) error {
 	for p.Next != nil && !v.full() {
-		var found []record
-		most, size := min(keysAtOnce, v.most-v.keys), 0
+		most, size := min(max(fewestAhead, v.batch.q.steps.expectedKeys()/4), v.most-v.keys), 0
+		found := make([]record, 0, most)
 		err := v.batch.view.scan(keys.Span{Start: p.Next, End: p.span.End}, func(r record) bool {
 			r.Key = bytes.Clone(r.Key)
-			if v.step.Expires != 0 || v.step.Filter != nil {
+			if !v.step.Delete || v.step.Filter != nil {
 				r.Value = bytes.Clone(r.Value)
 				size += len(r.Value)
 			}
@@ -256,7 +263,7 @@ func (v *visit) key(p *progressPiece, r record, target keys.Span) ([]entry.DataW
 		writes = []entry.DataWrite{{Key: r.Key, Value: r.Value, Expires: v.step.Expires}}
 	default:
 		var err error
-		if writes, err = v.call(target); err != nil {
+		if writes, err = v.call(r, target); err != nil {
 			v.fail(p, target.Start, err)
 			return nil, v.batch.failed
 		}
@@ -285,20 +292,22 @@ func (v *visit) fail(p *progressPiece, key []byte, err error) {
 	v.bytes += v.batch.skip(v.step.Job, p, key, err)
 }
 
-// call runs the job's function on one key or group.
-func (v *visit) call(target keys.Span) ([]entry.DataWrite, error) {
-	key := target.Start
-	req := proto.Clone(v.step.Call).(*locuspb.CallRequest)
-	req.Key = key
-	tx := v.batch.newTx(jobCallID(v.step.Job, key))
+// call runs the job's function on one key or group, whose first record is r.
+func (v *visit) call(r record, target keys.Span) ([]entry.DataWrite, error) {
+	if v.request == nil {
+		v.request = proto.CloneOf(v.step.Call)
+	}
+	v.request.Key = target.Start
+	tx := v.batch.newTx(jobCallID(v.step.Job, target.Start))
 	tx.only = target // a function that could create keys ahead of itself might never end (rule J1)
-	_, err := v.batch.evaluate(req, tx)
+	tx.known = r     // it is still valid, because the calls before this one have written other targets
+	_, err := v.batch.evaluate(v.request, tx)
 	v.batch.sent = tx.sent
 	return tx.writes, err
 }
 
 // jobCallID returns what the id of a job's call is made of. It is the same if the call has to run again.
 func jobCallID(job, key []byte) *locuspb.Session {
-	sum := sha256.Sum256(entry.AppendBytes(entry.AppendBytes(nil, job), key))
+	sum := sha256.Sum256(entry.AppendBytes(entry.AppendBytes(make([]byte, 0, 128), job), key))
 	return &locuspb.Session{Id: sum[:16], Number: binary.BigEndian.Uint64(sum[16:])}
 }

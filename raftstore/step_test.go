@@ -477,3 +477,30 @@ func TestJ3SkippedKeysSurviveSplits(t *testing.T) {
 		}
 	}
 }
+
+// Steps are short while the store has commands of clients, also in another range: ranges share the workers that evaluate
+// and apply. With steps of 2 ms the 99th percentile of puts beside a job was three to four times as long.
+func TestStepsAreShortBesideOthers(t *testing.T) {
+	c := newJobCluster(t, 100)
+	const other = ids.RangeID(77)
+	c.split(testRange, "x", other)
+	c.elect(other, c.leaseholder(testRange).opts.StoreID)
+	c.eval = func(call *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
+		c.elapse(100 * time.Microsecond)
+		return addOne(call, tx)
+	}
+	job := c.addJob(0)
+	step := func() uint64 {
+		before := job.Seen.Visited
+		c.must(c.take(testRange, job).err)
+		return job.Seen.Visited - before
+	}
+	c.elapse(othersGone)
+	alone := step()
+	c.ok(other, put("y", "1"))
+	beside := step()
+	c.elapse(othersGone)
+	if again := step(); alone != 20 || beside != 3 || again != 20 {
+		t.Errorf("a step has visited %d keys alone, %d beside others, and %d after them", alone, beside, again)
+	}
+}

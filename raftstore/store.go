@@ -60,6 +60,8 @@ type Store struct {
 	gaps      *gapcache.Cache
 	// published is the highest sequence such that everything at or below it is visible to readers.
 	published atomic.Uint64
+	// lastCommand is Timer.Elapsed when a command of a client was last evaluated in any range.
+	lastCommand atomic.Int64
 	// optimistic counts the optimistic calls that wait, run, or wait for their validation. readCalls counts the
 	// read-only calls that wait or run.
 	optimistic atomic.Int64
