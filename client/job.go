@@ -251,13 +251,15 @@ func jobCall[T any](ctx context.Context, db *DB, f func(context.Context, locuspb
 func (db *DB) Job(id string) *Job { return &Job{db, id} }
 
 // Jobs lists the jobs that have not ended, and those that have ended within 7 days, by id.
-func (db *DB) Jobs(ctx context.Context) ([]JobStatus, error) { return db.jobs(ctx, "") }
+func (db *DB) Jobs(ctx context.Context) ([]JobStatus, error) {
+	return db.jobs(ctx, &locuspb.ListJobsRequest{Progress: true})
+}
 
-func (db *DB) jobs(ctx context.Context, id string) ([]JobStatus, error) {
+func (db *DB) jobs(ctx context.Context, req *locuspb.ListJobsRequest) ([]JobStatus, error) {
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
 	resp, err := jobCall(ctx, db, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ListJobsResponse, error) {
-		return c.ListJobs(ctx, &locuspb.ListJobsRequest{Id: id, Progress: true})
+		return c.ListJobs(ctx, req)
 	})
 	if err != nil {
 		return nil, public(err, nil)
@@ -300,24 +302,25 @@ func (j *Job) ID() string { return j.id }
 
 // Status returns how far the job is. The error for an unknown id is *JobNotFoundError.
 func (j *Job) Status(ctx context.Context) (JobStatus, error) {
-	list, err := j.db.jobs(ctx, j.id)
-	if err != nil || len(list) == 0 {
+	return j.status(ctx, &locuspb.ListJobsRequest{Id: j.id, Progress: true})
+}
+
+func (j *Job) status(ctx context.Context, req *locuspb.ListJobsRequest) (JobStatus, error) {
+	list, err := j.db.jobs(ctx, req)
+	if err != nil {
 		return JobStatus{}, err
+	}
+	if len(list) == 0 || list[0].ID != j.id { // a request without an id lists all jobs
+		return JobStatus{}, &JobNotFoundError{ID: j.id}
 	}
 	return list[0], nil
 }
 
-// The pauses between two questions of Job.Wait.
-const (
-	firstJobPoll = 20 * time.Millisecond
-	lastJobPoll  = time.Second
-)
-
 // Wait waits until the job has succeeded. If it fails, is canceled, or pauses because of an error, Wait returns a *JobError.
 // A job that a user has paused is waited for.
 func (j *Job) Wait(ctx context.Context) error {
-	for pause := firstJobPoll; ; pause = min(2*pause, lastJobPoll) {
-		s, err := j.Status(ctx)
+	for {
+		s, err := j.status(ctx, &locuspb.ListJobsRequest{Id: j.id, Wait: true})
 		switch {
 		case err != nil:
 			return err
@@ -325,11 +328,6 @@ func (j *Job) Wait(ctx context.Context) error {
 			return nil
 		case s.State == JobFailed, s.State == JobCanceled, s.State == JobPaused && s.Err != nil:
 			return &JobError{ID: s.ID, State: s.State, Key: s.Key, Cause: s.Err}
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return contextError(ctx)
 		}
 	}
 }

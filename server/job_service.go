@@ -206,10 +206,7 @@ func (s *locusService) ListJobs(ctx context.Context, req *locuspb.ListJobsReques
 		}
 		out = all
 	} else {
-		j, _, err := jobRecords{s.n}.job(ctx, req.Id)
-		if err == nil && j == nil {
-			err = &api.JobNotFoundError{ID: req.Id}
-		}
+		j, err := s.oneJob(ctx, req)
 		if err != nil {
 			return nil, err
 		}
@@ -231,6 +228,34 @@ func (s *locusService) ListJobs(ctx context.Context, req *locuspb.ListJobsReques
 		s.present(j)
 	}
 	return &locuspb.ListJobsResponse{Jobs: out}, nil
+}
+
+// jobLook is the pause between two reads of the record of a job that a client waits for.
+const jobLook = 25 * time.Millisecond
+
+// oneJob reads the record of a job. If the request asks for it, it waits until the job has ended or is stuck, but answers
+// well before the client's deadline.
+func (s *locusService) oneJob(ctx context.Context, req *locuspb.ListJobsRequest) (*locuspb.Job, error) {
+	patience := jobAnswer
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(deadline)/2)
+	}
+	for began := time.Now(); ; {
+		j, _, err := jobRecords{s.n}.job(ctx, req.Id)
+		switch {
+		case err != nil:
+			return nil, err
+		case j == nil:
+			return nil, &api.JobNotFoundError{ID: req.Id}
+		case !req.Wait || jobs.Ended(j.State) || jobs.Stuck(j) || time.Since(began)+jobLook > patience:
+			return j, nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(jobLook):
+		}
+	}
 }
 
 // present adds the name of the job's keyspace, and turns the keys on which it failed into keys of the keyspace.

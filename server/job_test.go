@@ -295,3 +295,27 @@ func TestJ2DeletingBeginsAtAClosedTimestamp(t *testing.T) {
 		require.GreaterOrEqual(t, uint64(info.Closed), job.Created, counterKey(i))
 	}
 }
+
+// A node keeps the request of Job.Wait, but answers before the client's timeout, however short that is.
+func TestWaitingForAJobOutlastsTheTimeout(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, testOptions(t, t.TempDir()))
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	defer cancel()
+	db := openClient(t, []*Node{n})
+	ks := db.Keyspace("default")
+	for i := range 40 {
+		_, err := ks.Put(ctx, []byte(counterKey(i)), []byte("0"))
+		require.NoError(t, err)
+	}
+	job, err := db.DeleteSpan(ctx, ks.All(), client.JobRate(10))
+	require.NoError(t, err)
+	impatient, err := client.Open(ctx, client.Options{Addrs: []string{n.Addr()}, Timeout: jobAnswer * 9 / 10})
+	require.NoError(t, err)
+	defer impatient.Close()
+	unlimited, stop := context.WithCancel(context.WithoutCancel(ctx)) // the timeout applies where there is no deadline
+	defer stop()
+	context.AfterFunc(ctx, stop)
+	require.NoError(t, impatient.Job(job.ID()).Wait(unlimited))
+	require.ErrorAs(t, db.Job("").Wait(ctx), new(*client.JobNotFoundError))
+}

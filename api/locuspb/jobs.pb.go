@@ -692,6 +692,7 @@ type ListJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`              // empty: all jobs
 	Progress      bool                   `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"` // count what unfinished jobs have done by now
+	Wait          bool                   `protobuf:"varint,3,opt,name=wait,proto3" json:"wait,omitempty"`         // with an id: answer when the job has ended or an error has paused it, or after some seconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -736,6 +737,13 @@ func (x *ListJobsRequest) GetId() string {
 func (x *ListJobsRequest) GetProgress() bool {
 	if x != nil {
 		return x.Progress
+	}
+	return false
+}
+
+func (x *ListJobsRequest) GetWait() bool {
+	if x != nil {
+		return x.Wait
 	}
 	return false
 }
@@ -1208,10 +1216,11 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04rate\x18\x04 \x01(\x04R\x04rate\"J\n" +
 	"\x11CreateJobResponse\x12\x1f\n" +
 	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"=\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"Q\n" +
 	"\x0fListJobsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
-	"\bprogress\x18\x02 \x01(\bR\bprogress\"5\n" +
+	"\bprogress\x18\x02 \x01(\bR\bprogress\x12\x12\n" +
+	"\x04wait\x18\x03 \x01(\bR\x04wait\"5\n" +
 	"\x10ListJobsResponse\x12!\n" +
 	"\x04jobs\x18\x01 \x03(\v2\r.locus.v1.JobR\x04jobs\"\x8a\x01\n" +
 	"\x10ChangeJobRequest\x12\x0e\n" +

@@ -68,6 +68,11 @@ func Ended(s locuspb.JobState) bool {
 	return s == locuspb.JobState_JOB_STATE_SUCCEEDED || s == locuspb.JobState_JOB_STATE_FAILED || s == locuspb.JobState_JOB_STATE_CANCELED
 }
 
+// Stuck reports whether an error has paused a job.
+func Stuck(j *locuspb.Job) bool {
+	return j.State == locuspb.JobState_JOB_STATE_PAUSED && j.Reason != nil
+}
+
 // Saved tells that the record of an action was written.
 func (c *Coordinator) Saved(job *locuspb.Job) {
 	if c.run == 0 {

@@ -67,7 +67,7 @@ func (c *Counts) add(j *locuspb.Job) {
 	if !Ended(j.State) {
 		c.Unfinished++
 	}
-	if j.State == locuspb.JobState_JOB_STATE_PAUSED && j.Reason != nil {
+	if Stuck(j) {
 		c.Stuck++
 	}
 }
