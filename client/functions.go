@@ -83,8 +83,8 @@ func (db *DB) RegisterFunction(ctx context.Context, name string, module []byte, 
 //
 // Every call and run that begins after ActivateFunction has returned uses the new version, on any node. Calls that
 // began earlier finish with the version that they began with. To guarantee this, ActivateFunction waits until all
-// nodes have the change, about a second. A node that is cut off from the others runs no call without an explicit
-// version until it has the change.
+// nodes have the change. A node that is cut off from the others runs no call without an explicit version
+// until it has the change.
 //
 // An *AmbiguousError says that the change may not have been made, or that some nodes may not have it yet. Activate
 // the version again to be sure.

@@ -20,8 +20,8 @@ type HoldOption struct{ d time.Duration }
 // case. While it lasts, the nodes keep everything that is overwritten or deleted, so ask for no more time than
 // needed.
 //
-// A run begins, or DB.Snapshot returns, when every node that is in contact with the others has confirmed the hold,
-// which takes about a second. If a node can't read the timestamp any more, the error is *TimestampUnavailableError.
+// A run begins, or DB.Snapshot returns, when every node that is in contact with the others has confirmed the hold.
+// If a node can't read the timestamp any more, the error is *TimestampUnavailableError.
 // For a longer d, or more than 1,024 holds in the cluster, it is *LimitError. A node that is cut off from the others
 // for longer than the retention window may drop the data in spite of the hold; reads at the timestamp then fail
 // there, and never return wrong data.

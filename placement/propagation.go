@@ -28,6 +28,9 @@ func (p *propagation) await(d *core, done func(error)) {
 		return
 	}
 	p.waiters = append(p.waiters, done)
+	if d.o.OnAwaited != nil {
+		d.effect(d.o.OnAwaited)
+	}
 }
 
 // answer calls the callbacks of all who wait.

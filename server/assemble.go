@@ -114,7 +114,7 @@ func (n *Node) connectStore(s store) {
 	n.catalog = newCatalog(n.background, n.system, n.clock.Now)
 	n.driverHost = &driverHost{
 		store: s, system: n.system, catalog: n.catalog, self: n.self, hint: n.finder.hint, previous: n.previousDriver, log: n.log,
-		knownRanges: n.knownRanges, askForRanges: n.askForRanges,
+		knownRanges: n.knownRanges, askForRanges: n.askForRanges, awaited: make(chan struct{}, 1),
 		options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter},
 		announce: func(term ids.Term) {
 			if err := n.gossip.SetDriver(term); err != nil {

@@ -37,7 +37,9 @@ type driverHost struct {
 	knownRanges    func() []*topology.Descriptor
 	askForRanges   func(ctx context.Context)
 	askedForRanges time.Time // used by run only
-	log            *slog.Logger
+	// awaited has a signal if a caller has begun to wait for the heartbeats of all nodes.
+	awaited chan struct{}
+	log     *slog.Logger
 
 	mu struct {
 		sync.Mutex
@@ -119,6 +121,12 @@ func (h *driverHost) open(number ids.Term) *term {
 	}
 	options.OnRefused = func(op *locuspb.Operator, reason error) {
 		h.log.Info("operator refused; it is tried again later", "range", op.RangeId, "wanted", op.Reason, "why", reason)
+	}
+	options.OnAwaited = func() {
+		select {
+		case h.awaited <- struct{}{}:
+		default:
+		}
 	}
 	options.OnNotice = func(n placement.Notice) { logNotice(h.log, n) }
 	options.OnLost = func(err error) {

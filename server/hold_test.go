@@ -161,3 +161,26 @@ func (c *testCluster) holdMetrics() (stores, drivers int, age float64) {
 	}
 	return stores, drivers, age
 }
+
+// A hold is confirmed by heartbeats that the driver asks for. Without that, each one took until the next regular heartbeat
+// of the last node, which was half of the time of a small backup.
+func TestHoldsDoNotWaitForRegularHeartbeats(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("three nodes")
+	}
+	const interval, holds = time.Second, 30
+	c := startCluster(t, 3, func(o *Options) { o.HeartbeatInterval = interval })
+	probe := newTestClient(t, c.nodes)
+	eventually(t, "three replicas of everything", func() bool {
+		s := c.status(probe)
+		return s.LiveNodes == 3 && s.Underreplicated == 0 && s.WantedReplicas == 3
+	})
+	db, began := openClient(t, c.nodes()), time.Now()
+	for range holds {
+		s, err := db.Snapshot(t.Context(), client.Hold(time.Minute))
+		require.NoError(t, err)
+		require.NoError(t, s.Close())
+	}
+	require.Less(t, time.Since(began), holds*interval/3)
+}

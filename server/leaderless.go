@@ -2,12 +2,12 @@ package server
 
 import (
 	"context"
-	"sync"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/placement"
@@ -39,23 +39,11 @@ func (n *Node) knownRanges() []*topology.Descriptor {
 func (n *Node) askForRanges(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, askRangesWait)
 	defer cancel()
-	var wg sync.WaitGroup
-	for _, node := range n.cmap.Nodes() {
-		store := ids.StoreID(node.StoreId)
-		if store == n.ident.StoreID {
-			continue
+	n.eachOtherNode(func(conn grpc.ClientConnInterface) {
+		if m, err := locuspb.NewLocusClient(conn).Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}}); err == nil {
+			n.cmap.Learn(api.RoutesFromProto(m.Routes))
 		}
-		wg.Go(func() {
-			conn, err := n.peers.connect(store)
-			if err != nil {
-				return // a dead node, or one whose address is not known
-			}
-			if m, err := locuspb.NewLocusClient(conn).Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}}); err == nil {
-				n.cmap.Learn(api.RoutesFromProto(m.Routes))
-			}
-		})
-	}
-	wg.Wait()
+	})
 }
 
 // findRanges gives the driver the descriptors of the other nodes, if no leader has reported some ranges.

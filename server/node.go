@@ -317,6 +317,7 @@ func (n *Node) startLoops(context.Context) error {
 		})
 	})
 	n.wg.Go(func() { n.reporter.run(n.background) })
+	n.wg.Go(func() { n.askForHeartbeats(n.background, n.driverHost.awaited) })
 	n.wg.Go(func() { n.runKeys.run(n.background) })
 	if n.creds.own != nil {
 		n.wg.Go(func() { n.creds.own.watch(n.background, n.log) })

@@ -114,6 +114,11 @@ func (s *nodeService) Heartbeat(ctx context.Context, req *locuspb.HeartbeatReque
 	return resp, nil
 }
 
+func (s *nodeService) AskForHeartbeat(context.Context, *locuspb.AskForHeartbeatRequest) (*locuspb.AskForHeartbeatResponse, error) {
+	s.n.reporter.refresh()
+	return &locuspb.AskForHeartbeatResponse{}, nil
+}
+
 func (s *nodeService) RunRange(ctx context.Context, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
 	return s.n.runner.run(ctx, req), nil
 }

@@ -2414,6 +2414,78 @@ func (x *AllocateIDsResponse) GetFirst() uint64 {
 	return 0
 }
 
+type AskForHeartbeatRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AskForHeartbeatRequest) Reset() {
+	*x = AskForHeartbeatRequest{}
+	mi := &file_locus_v1_node_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AskForHeartbeatRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AskForHeartbeatRequest) ProtoMessage() {}
+
+func (x *AskForHeartbeatRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AskForHeartbeatRequest.ProtoReflect.Descriptor instead.
+func (*AskForHeartbeatRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{31}
+}
+
+type AskForHeartbeatResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AskForHeartbeatResponse) Reset() {
+	*x = AskForHeartbeatResponse{}
+	mi := &file_locus_v1_node_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AskForHeartbeatResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AskForHeartbeatResponse) ProtoMessage() {}
+
+func (x *AskForHeartbeatResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AskForHeartbeatResponse.ProtoReflect.Descriptor instead.
+func (*AskForHeartbeatResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{32}
+}
+
 type AwaitMapRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2422,7 +2494,7 @@ type AwaitMapRequest struct {
 
 func (x *AwaitMapRequest) Reset() {
 	*x = AwaitMapRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[31]
+	mi := &file_locus_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2506,7 @@ func (x *AwaitMapRequest) String() string {
 func (*AwaitMapRequest) ProtoMessage() {}
 
 func (x *AwaitMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[31]
+	mi := &file_locus_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2519,7 @@ func (x *AwaitMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMapRequest.ProtoReflect.Descriptor instead.
 func (*AwaitMapRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 type AwaitMapResponse struct {
@@ -2458,7 +2530,7 @@ type AwaitMapResponse struct {
 
 func (x *AwaitMapResponse) Reset() {
 	*x = AwaitMapResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[32]
+	mi := &file_locus_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2470,7 +2542,7 @@ func (x *AwaitMapResponse) String() string {
 func (*AwaitMapResponse) ProtoMessage() {}
 
 func (x *AwaitMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[32]
+	mi := &file_locus_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2483,7 +2555,7 @@ func (x *AwaitMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMapResponse.ProtoReflect.Descriptor instead.
 func (*AwaitMapResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 type PrepareFunctionRequest struct {
@@ -2497,7 +2569,7 @@ type PrepareFunctionRequest struct {
 
 func (x *PrepareFunctionRequest) Reset() {
 	*x = PrepareFunctionRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[33]
+	mi := &file_locus_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2581,7 @@ func (x *PrepareFunctionRequest) String() string {
 func (*PrepareFunctionRequest) ProtoMessage() {}
 
 func (x *PrepareFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[33]
+	mi := &file_locus_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2594,7 @@ func (x *PrepareFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFunctionRequest.ProtoReflect.Descriptor instead.
 func (*PrepareFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PrepareFunctionRequest) GetName() string {
@@ -2555,7 +2627,7 @@ type PrepareFunctionResponse struct {
 
 func (x *PrepareFunctionResponse) Reset() {
 	*x = PrepareFunctionResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[34]
+	mi := &file_locus_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +2639,7 @@ func (x *PrepareFunctionResponse) String() string {
 func (*PrepareFunctionResponse) ProtoMessage() {}
 
 func (x *PrepareFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[34]
+	mi := &file_locus_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +2652,7 @@ func (x *PrepareFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFunctionResponse.ProtoReflect.Descriptor instead.
 func (*PrepareFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PrepareFunctionResponse) GetFinished() bool {
@@ -2601,7 +2673,7 @@ type FunctionStateRequest struct {
 
 func (x *FunctionStateRequest) Reset() {
 	*x = FunctionStateRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[35]
+	mi := &file_locus_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2685,7 @@ func (x *FunctionStateRequest) String() string {
 func (*FunctionStateRequest) ProtoMessage() {}
 
 func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[35]
+	mi := &file_locus_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2698,7 @@ func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStateRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FunctionStateRequest) GetName() string {
@@ -2661,7 +2733,7 @@ type FunctionStateResponse struct {
 
 func (x *FunctionStateResponse) Reset() {
 	*x = FunctionStateResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[36]
+	mi := &file_locus_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2673,7 +2745,7 @@ func (x *FunctionStateResponse) String() string {
 func (*FunctionStateResponse) ProtoMessage() {}
 
 func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[36]
+	mi := &file_locus_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2686,7 +2758,7 @@ func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStateResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FunctionStateResponse) GetReady() *FunctionOnNode {
@@ -2928,7 +3000,9 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x12AllocateIDsRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\"+\n" +
 	"\x13AllocateIDsResponse\x12\x14\n" +
-	"\x05first\x18\x01 \x01(\x04R\x05first\"\x11\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\"\x18\n" +
+	"\x16AskForHeartbeatRequest\"\x19\n" +
+	"\x17AskForHeartbeatResponse\"\x11\n" +
 	"\x0fAwaitMapRequest\"\x12\n" +
 	"\x10AwaitMapResponse\"X\n" +
 	"\x16PrepareFunctionRequest\x12\x12\n" +
@@ -2944,12 +3018,13 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x15FunctionStateResponse\x12.\n" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\x9f\x05\n" +
+	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xf7\x05\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
 	"\x04Join\x12\x15.locus.v1.JoinRequest\x1a\x16.locus.v1.JoinResponse\x12D\n" +
-	"\tHeartbeat\x12\x1a.locus.v1.HeartbeatRequest\x1a\x1b.locus.v1.HeartbeatResponse\x12A\n" +
+	"\tHeartbeat\x12\x1a.locus.v1.HeartbeatRequest\x1a\x1b.locus.v1.HeartbeatResponse\x12V\n" +
+	"\x0fAskForHeartbeat\x12 .locus.v1.AskForHeartbeatRequest\x1a!.locus.v1.AskForHeartbeatResponse\x12A\n" +
 	"\bRunRange\x12\x19.locus.v1.RunRangeRequest\x1a\x1a.locus.v1.RunRangeResponse\x12J\n" +
 	"\vAllocateIDs\x12\x1c.locus.v1.AllocateIDsRequest\x1a\x1d.locus.v1.AllocateIDsResponse\x12A\n" +
 	"\bAwaitMap\x12\x19.locus.v1.AwaitMapRequest\x1a\x1a.locus.v1.AwaitMapResponse\x12P\n" +
@@ -2969,7 +3044,7 @@ func file_locus_v1_node_proto_rawDescGZIP() []byte {
 	return file_locus_v1_node_proto_rawDescData
 }
 
-var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_locus_v1_node_proto_goTypes = []any{
 	(*RaftFrame)(nil),               // 0: locus.v1.RaftFrame
 	(*RaftEnvelope)(nil),            // 1: locus.v1.RaftEnvelope
@@ -3002,92 +3077,96 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*RunRangeResponse)(nil),        // 28: locus.v1.RunRangeResponse
 	(*AllocateIDsRequest)(nil),      // 29: locus.v1.AllocateIDsRequest
 	(*AllocateIDsResponse)(nil),     // 30: locus.v1.AllocateIDsResponse
-	(*AwaitMapRequest)(nil),         // 31: locus.v1.AwaitMapRequest
-	(*AwaitMapResponse)(nil),        // 32: locus.v1.AwaitMapResponse
-	(*PrepareFunctionRequest)(nil),  // 33: locus.v1.PrepareFunctionRequest
-	(*PrepareFunctionResponse)(nil), // 34: locus.v1.PrepareFunctionResponse
-	(*FunctionStateRequest)(nil),    // 35: locus.v1.FunctionStateRequest
-	(*FunctionStateResponse)(nil),   // 36: locus.v1.FunctionStateResponse
-	(*Span)(nil),                    // 37: locus.v1.Span
-	(*RangeDescriptor)(nil),         // 38: locus.v1.RangeDescriptor
-	(*NodeInfo)(nil),                // 39: locus.v1.NodeInfo
-	(*ClusterVersion)(nil),          // 40: locus.v1.ClusterVersion
-	(*Error)(nil),                   // 41: locus.v1.Error
-	(*Route)(nil),                   // 42: locus.v1.Route
-	(*Keyspace)(nil),                // 43: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 44: locus.v1.FunctionInfo
-	(Codec)(0),                      // 45: locus.v1.Codec
-	(*FunctionLogRequest)(nil),      // 46: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 47: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 48: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 49: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 50: locus.v1.JobOrder
-	(*JobReport)(nil),               // 51: locus.v1.JobReport
+	(*AskForHeartbeatRequest)(nil),  // 31: locus.v1.AskForHeartbeatRequest
+	(*AskForHeartbeatResponse)(nil), // 32: locus.v1.AskForHeartbeatResponse
+	(*AwaitMapRequest)(nil),         // 33: locus.v1.AwaitMapRequest
+	(*AwaitMapResponse)(nil),        // 34: locus.v1.AwaitMapResponse
+	(*PrepareFunctionRequest)(nil),  // 35: locus.v1.PrepareFunctionRequest
+	(*PrepareFunctionResponse)(nil), // 36: locus.v1.PrepareFunctionResponse
+	(*FunctionStateRequest)(nil),    // 37: locus.v1.FunctionStateRequest
+	(*FunctionStateResponse)(nil),   // 38: locus.v1.FunctionStateResponse
+	(*Span)(nil),                    // 39: locus.v1.Span
+	(*RangeDescriptor)(nil),         // 40: locus.v1.RangeDescriptor
+	(*NodeInfo)(nil),                // 41: locus.v1.NodeInfo
+	(*ClusterVersion)(nil),          // 42: locus.v1.ClusterVersion
+	(*Error)(nil),                   // 43: locus.v1.Error
+	(*Route)(nil),                   // 44: locus.v1.Route
+	(*Keyspace)(nil),                // 45: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 46: locus.v1.FunctionInfo
+	(Codec)(0),                      // 47: locus.v1.Codec
+	(*FunctionLogRequest)(nil),      // 48: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 49: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 50: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 51: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 52: locus.v1.JobOrder
+	(*JobReport)(nil),               // 53: locus.v1.JobReport
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
-	37, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
+	39, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
 	3,  // 2: locus.v1.RaftEnvelope.probe:type_name -> locus.v1.ClockProbe
 	2,  // 3: locus.v1.RaftEnvelope.measured:type_name -> locus.v1.Measured
 	6,  // 4: locus.v1.SnapshotChunk.header:type_name -> locus.v1.SnapshotHeader
 	1,  // 5: locus.v1.SnapshotHeader.envelope:type_name -> locus.v1.RaftEnvelope
-	38, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
-	39, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
-	39, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
-	40, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	38, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
+	40, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
+	41, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
+	41, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
+	42, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	40, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
 	12, // 11: locus.v1.RangeReport.progress:type_name -> locus.v1.ReplicaProgress
 	11, // 12: locus.v1.RangeReport.split:type_name -> locus.v1.SplitWish
-	39, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
+	41, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
 	10, // 14: locus.v1.HeartbeatRequest.leading:type_name -> locus.v1.RangeReport
 	18, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
 	14, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
 	15, // 17: locus.v1.Silences.silent:type_name -> locus.v1.Silence
 	17, // 18: locus.v1.Holds.held:type_name -> locus.v1.Held
-	41, // 19: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	42, // 20: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	39, // 21: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	43, // 22: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	44, // 23: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	43, // 19: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	44, // 20: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	41, // 21: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	45, // 22: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	46, // 23: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
 	21, // 24: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
 	20, // 25: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
 	16, // 26: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
 	14, // 27: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	40, // 28: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	42, // 28: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	22, // 29: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
 	23, // 30: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
 	24, // 31: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
 	25, // 32: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
 	26, // 33: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
-	45, // 34: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	37, // 35: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	41, // 36: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	46, // 37: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	47, // 38: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	48, // 39: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	49, // 40: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	47, // 34: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	39, // 35: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	43, // 36: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	48, // 37: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	49, // 38: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	50, // 39: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	51, // 40: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
 	0,  // 41: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
 	5,  // 42: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
 	8,  // 43: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
 	13, // 44: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	27, // 45: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	29, // 46: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	31, // 47: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	35, // 48: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	33, // 49: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	50, // 50: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	4,  // 51: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 52: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 53: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	19, // 54: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	28, // 55: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	30, // 56: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	32, // 57: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	36, // 58: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	34, // 59: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	51, // 60: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	51, // [51:61] is the sub-list for method output_type
-	41, // [41:51] is the sub-list for method input_type
+	31, // 45: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	27, // 46: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	29, // 47: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	33, // 48: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	37, // 49: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	35, // 50: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	52, // 51: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	4,  // 52: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 53: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 54: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	19, // 55: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	32, // 56: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	28, // 57: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	30, // 58: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	34, // 59: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	38, // 60: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	36, // 61: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	53, // 62: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	52, // [52:63] is the sub-list for method output_type
+	41, // [41:52] is the sub-list for method input_type
 	41, // [41:41] is the sub-list for extension type_name
 	41, // [41:41] is the sub-list for extension extendee
 	0,  // [0:41] is the sub-list for field type_name
@@ -3115,7 +3194,7 @@ func file_locus_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_node_proto_rawDesc), len(file_locus_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const (
 	Node_Snapshot_FullMethodName        = "/locus.v1.Node/Snapshot"
 	Node_Join_FullMethodName            = "/locus.v1.Node/Join"
 	Node_Heartbeat_FullMethodName       = "/locus.v1.Node/Heartbeat"
+	Node_AskForHeartbeat_FullMethodName = "/locus.v1.Node/AskForHeartbeat"
 	Node_RunRange_FullMethodName        = "/locus.v1.Node/RunRange"
 	Node_AllocateIDs_FullMethodName     = "/locus.v1.Node/AllocateIDs"
 	Node_AwaitMap_FullMethodName        = "/locus.v1.Node/AwaitMap"
@@ -46,6 +47,9 @@ type NodeClient interface {
 	// Heartbeat reports a store to the placement driver. The response has changes of the cluster map and pending
 	// operators.
 	Heartbeat(ctx context.Context, in *HeartbeatRequest, opts ...grpc.CallOption) (*HeartbeatResponse, error)
+	// AskForHeartbeat makes this node send its next heartbeat at once, because a caller waits until it has heard of a
+	// change. The placement driver sends it. Nothing depends on its arrival.
+	AskForHeartbeat(ctx context.Context, in *AskForHeartbeatRequest, opts ...grpc.CallOption) (*AskForHeartbeatResponse, error)
 	// RunRange runs a range function over the beginning of a span that lies in one range, or a map function over the
 	// first page of the span.
 	RunRange(ctx context.Context, in *RunRangeRequest, opts ...grpc.CallOption) (*RunRangeResponse, error)
@@ -111,6 +115,16 @@ func (c *nodeClient) Heartbeat(ctx context.Context, in *HeartbeatRequest, opts .
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HeartbeatResponse)
 	err := c.cc.Invoke(ctx, Node_Heartbeat_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) AskForHeartbeat(ctx context.Context, in *AskForHeartbeatRequest, opts ...grpc.CallOption) (*AskForHeartbeatResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AskForHeartbeatResponse)
+	err := c.cc.Invoke(ctx, Node_AskForHeartbeat_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -192,6 +206,9 @@ type NodeServer interface {
 	// Heartbeat reports a store to the placement driver. The response has changes of the cluster map and pending
 	// operators.
 	Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error)
+	// AskForHeartbeat makes this node send its next heartbeat at once, because a caller waits until it has heard of a
+	// change. The placement driver sends it. Nothing depends on its arrival.
+	AskForHeartbeat(context.Context, *AskForHeartbeatRequest) (*AskForHeartbeatResponse, error)
 	// RunRange runs a range function over the beginning of a span that lies in one range, or a map function over the
 	// first page of the span.
 	RunRange(context.Context, *RunRangeRequest) (*RunRangeResponse, error)
@@ -228,6 +245,9 @@ func (UnimplementedNodeServer) Join(context.Context, *JoinRequest) (*JoinRespons
 }
 func (UnimplementedNodeServer) Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Heartbeat not implemented")
+}
+func (UnimplementedNodeServer) AskForHeartbeat(context.Context, *AskForHeartbeatRequest) (*AskForHeartbeatResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AskForHeartbeat not implemented")
 }
 func (UnimplementedNodeServer) RunRange(context.Context, *RunRangeRequest) (*RunRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RunRange not implemented")
@@ -314,6 +334,24 @@ func _Node_Heartbeat_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServer).Heartbeat(ctx, req.(*HeartbeatRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Node_AskForHeartbeat_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AskForHeartbeatRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).AskForHeartbeat(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_AskForHeartbeat_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).AskForHeartbeat(ctx, req.(*AskForHeartbeatRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -440,6 +478,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Heartbeat",
 			Handler:    _Node_Heartbeat_Handler,
+		},
+		{
+			MethodName: "AskForHeartbeat",
+			Handler:    _Node_AskForHeartbeat_Handler,
 		},
 		{
 			MethodName: "RunRange",

@@ -1,0 +1,51 @@
+package server
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+)
+
+// eachOtherNode calls f with a connection to each other node, for all at the same time, and waits for the calls.
+func (n *Node) eachOtherNode(f func(grpc.ClientConnInterface)) {
+	var wg sync.WaitGroup
+	for _, node := range n.cmap.Nodes() {
+		store := ids.StoreID(node.StoreId)
+		if store == n.ident.StoreID {
+			continue
+		}
+		wg.Go(func() {
+			if conn, err := n.peers.connect(store); err == nil { // otherwise it is dead, or its address is not known
+				f(conn)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// askHeartbeatsWait bounds how long a node that does not answer delays the next round of askForHeartbeats.
+const askHeartbeatsWait = 250 * time.Millisecond
+
+// askForHeartbeats makes all nodes send their next heartbeats at once whenever the driver signals that a caller waits for
+// them, until ctx ends. Otherwise each hold, each change of a function and each drop would take up to a heartbeat interval.
+func (n *Node) askForHeartbeats(ctx context.Context, awaited <-chan struct{}) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-awaited:
+		}
+		n.reporter.refresh()
+		round, cancel := context.WithTimeout(ctx, askHeartbeatsWait)
+		n.eachOtherNode(func(conn grpc.ClientConnInterface) {
+			// A node that misses this, or whose release does not know it, sends its heartbeat at the usual time.
+			_, _ = locuspb.NewNodeClient(conn).AskForHeartbeat(round, &locuspb.AskForHeartbeatRequest{})
+		})
+		cancel()
+	}
+}
