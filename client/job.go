@@ -127,7 +127,7 @@ type JobStatus struct {
 	Rate     uint64 // most keys per second; 0: no limit
 	Created  time.Time
 	Ended    time.Time // zero: it has not ended
-	// WaitsFor names what the job can't reach at the moment.
+	// WaitsFor names what the job can't reach at the moment, or what else holds it up, such as a full disk.
 	WaitsFor []string
 	// Where, ByGroup and MaxErrors are the options of these names.
 	Where     string

@@ -44,7 +44,7 @@ func (s *locusService) CreateJob(ctx context.Context, req *locuspb.CreateJobRequ
 	if api.JobFunction(job.Work) == "" && !jobs.Ended(job.State) {
 		ctx, cancel := context.WithTimeout(ctx, jobAnswer)
 		defer cancel()
-		if _, err := s.n.countJob(ctx, job, hlc.Timestamp(job.Created)); err != nil {
+		if _, _, err := s.n.countJob(ctx, job, hlc.Timestamp(job.Created)); err != nil {
 			return nil, &api.UnavailableError{Reason: "the job has begun, but what is written now may still be affected: " + err.Error()}
 		}
 	}
@@ -284,8 +284,9 @@ const progressWait = 2 * time.Second
 
 // addProgress adds what a job has done by now, as far as its ranges answer before ctx ends.
 func (s *locusService) addProgress(ctx context.Context, j *locuspb.Job) {
-	sum, err := s.n.countJob(ctx, j, s.n.clock.Now())
+	sum, waitsFor, err := s.n.countJob(ctx, j, s.n.clock.Now())
 	sum.SetCounts(j)
+	j.WaitsFor = waitsFor
 	span := api.SpanFromProto(j.Work.Span)
 	// It is not known how many keys a part of a keyspace has, nor how many groups there are.
 	if id, _ := keys.KeyspaceOf(span.Start); span.Equal(keys.KeyspaceSpan(id)) && !j.Work.Options.GetByGroup() {
@@ -299,8 +300,9 @@ func (s *locusService) addProgress(ctx context.Context, j *locuspb.Job) {
 	}
 }
 
-// countJob counts what a job has done as of a timestamp. It waits for ranges that don't answer until ctx ends.
-func (n *Node) countJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (jobs.Total, error) {
+// countJob counts what a job has done as of a timestamp, and says what the nodes that work on it wait for. It waits for ranges
+// that don't answer until ctx ends.
+func (n *Node) countJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (_ jobs.Total, waitsFor []string, _ error) {
 	cluster := jobCluster{jobRecords{n}}
 	order := &locuspb.JobOrder{Kind: locuspb.JobOrder_COUNT, Job: j, Span: j.Work.Span, Timestamp: uint64(ts)}
 	backoff := newBackoff()
@@ -326,8 +328,11 @@ func (n *Node) countJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (
 				continue
 			}
 			parts = append(parts, a.report.Parts...)
+			if why := a.report.WaitsFor; why != "" && !slices.Contains(waitsFor, why) {
+				waitsFor = append(waitsFor, why)
+			}
 			if sum := jobs.Sum(parts, api.SpanFromProto(j.Work.Span)); sum.Rest.Empty() {
-				return sum, nil
+				return sum, waitsFor, nil
 			}
 		}
 		sum := jobs.Sum(parts, api.SpanFromProto(j.Work.Span))
@@ -335,7 +340,7 @@ func (n *Node) countJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (
 			last = &api.UnavailableError{Reason: "a range has no leaseholder at the moment"}
 		}
 		if backoff.Wait(ctx) != nil {
-			return sum, &api.SpanUnavailableError{Span: sum.Rest, Cause: last}
+			return sum, waitsFor, &api.SpanUnavailableError{Span: sum.Rest, Cause: last}
 		}
 	}
 }

@@ -186,7 +186,7 @@ func newJobHost(n *Node, s jobStore) *jobHost {
 			skipped: func(ctx context.Context, j *locuspb.Job) (uint64, int, error) {
 				ctx, cancel := context.WithTimeout(ctx, progressWait)
 				defer cancel()
-				sum, err := n.countJob(ctx, j, n.clock.Now())
+				sum, _, err := n.countJob(ctx, j, n.clock.Now())
 				return sum.Skipped, len(n.cmap.Nodes()), err
 			},
 			layout: func(ctx context.Context, key []byte) (keys.Layout, error) {

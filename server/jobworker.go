@@ -3,8 +3,10 @@ package server
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -249,7 +251,30 @@ func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.Job
 		})
 	})
 	jobs.KeepFirstSkipped(report.Parts)
+	report.WaitsFor = w.waitsFor(o.Job)
 	return report
+}
+
+// waitsFor says what the work of this node on a job waits for; "": nothing.
+func (w *jobWorker) waitsFor(j *locuspb.Job) string {
+	w.mu.Lock()
+	g := w.mu.jobs[jobName(j)]
+	w.mu.Unlock()
+	if g == nil {
+		return ""
+	}
+	g.mu.Lock()
+	r := g.run
+	g.mu.Unlock()
+	if r == nil {
+		return ""
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.mu.waitsFor) == 0 {
+		return ""
+	}
+	return slices.Min(slices.Collect(maps.Values(r.mu.waitsFor)))
 }
 
 func (w *jobWorker) forget(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
@@ -290,8 +315,8 @@ type jobRun struct {
 		done     []*locuspb.JobPart
 		working  bool
 		failure  *locuspb.JobReport
-		waitsFor string
-		told     uint64 // revision of the last order that was answered with all of done
+		waitsFor map[ids.RangeID]string // why the work in a range pauses; under 0, why all work does
+		told     uint64                 // revision of the last order that was answered with all of done
 		toldDone int
 	}
 }
@@ -302,6 +327,7 @@ func newJobRun(w *jobWorker, g *jobGrant, j *locuspb.Job) *jobRun {
 	r.skips.most = j.Work.Options.GetMaxErrors()
 	r.skips.count = func(ctx context.Context) (uint64, int, error) { return w.skipped(ctx, j) }
 	r.mu.news, r.mu.active, r.mu.working = make(chan struct{}), make(map[ids.RangeID]bool), true
+	r.mu.waitsFor = make(map[ids.RangeID]string)
 	return r
 }
 
@@ -339,7 +365,7 @@ func (r *jobRun) report(ctx context.Context, revision uint64) *locuspb.JobReport
 		news := r.mu.news
 		idle := !r.mu.working && (r.mu.told != revision || r.mu.toldDone != len(r.mu.done))
 		if r.mu.failure != nil || idle || late || r.over() {
-			out := &locuspb.JobReport{Parts: slices.Clone(r.mu.done), Working: r.mu.working, WaitsFor: r.mu.waitsFor, Clock: uint64(r.w.clock.Hint())}
+			out := &locuspb.JobReport{Parts: slices.Clone(r.mu.done), Working: r.mu.working, Clock: uint64(r.w.clock.Hint())}
 			if f := r.mu.failure; f != nil {
 				out.Error, out.FailedKey = f.Error, f.FailedKey
 			}
@@ -430,7 +456,7 @@ func (r *jobRun) prepare() (release func(), err error) {
 		if err == nil || r.over() || !message.Retryable(err) {
 			return release, err
 		}
-		r.pause(time.Second, err.Error())
+		r.pause(0, time.Second, err)
 	}
 }
 
@@ -459,15 +485,18 @@ func (r *jobRun) fail(key []byte, err error) {
 	r.cancel()
 }
 
-// pause waits, and says why.
-func (r *jobRun) pause(d time.Duration, why string) {
+// pause waits in a range, and meanwhile says why.
+func (r *jobRun) pause(id ids.RangeID, d time.Duration, why error) {
 	r.mu.Lock()
-	r.mu.waitsFor = why
+	r.mu.waitsFor[id] = strings.TrimPrefix(why.Error(), "locus: ")
 	r.mu.Unlock()
 	select {
 	case <-r.ctx.Done():
 	case <-time.After(d):
 	}
+	r.mu.Lock()
+	delete(r.mu.waitsFor, id)
+	r.mu.Unlock()
 }
 
 // visit takes steps in one range until nothing is left to do there, or until another node leads it.
@@ -500,18 +529,16 @@ func (r *jobRun) visit(id ids.RangeID) {
 				r.g.unsure = max(r.g.unsure, deadline)
 				r.g.mu.Unlock()
 			}
-			r.pause(jobPause, err.Error())
+			r.pause(id, jobPause, err)
 			return
 		case failing && mayHaveErrorsLeft:
 		case failing:
 			r.fail(out.Failed, out.Err)
 			return
 		case out.Err != nil:
-			r.pause(jobPause, out.Err.Error())
+			r.pause(id, jobPause, out.Err)
 		case out.Next == nil:
-			r.change(func() {
-				r.mu.done, r.mu.waitsFor = append(r.mu.done, &locuspb.JobPart{Span: api.SpanToProto(out.Span)}), ""
-			})
+			r.change(func() { r.mu.done = append(r.mu.done, &locuspb.JobPart{Span: api.SpanToProto(out.Span)}) })
 			return
 		}
 		seen = out.Progress
@@ -522,7 +549,7 @@ func (r *jobRun) visit(id ids.RangeID) {
 func (r *jobRun) admit(id ids.RangeID) (most int, ok bool) {
 	if !r.job.Work.Delete {
 		if err := r.w.disk.check(id); err != nil {
-			r.pause(time.Second, err.Error())
+			r.pause(id, time.Second, err)
 			return 0, false
 		}
 	}

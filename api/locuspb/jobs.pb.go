@@ -996,8 +996,8 @@ type JobReport struct {
 	Parts         []*JobPart             `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
 	Error         *Error                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // why the job can't go on at failed_key
 	FailedKey     []byte                 `protobuf:"bytes,3,opt,name=failed_key,json=failedKey,proto3" json:"failed_key,omitempty"`
-	Working       bool                   `protobuf:"varint,4,opt,name=working,proto3" json:"working,omitempty"` // the node has something left to do
-	WaitsFor      string                 `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	Working       bool                   `protobuf:"varint,4,opt,name=working,proto3" json:"working,omitempty"`                  // the node has something left to do
+	WaitsFor      string                 `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // COUNT: why the work of the node pauses at the moment
 	Clock         uint64                 `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
