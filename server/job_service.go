@@ -225,6 +225,12 @@ func (s *locusService) ListJobs(ctx context.Context, req *locuspb.ListJobsReques
 		if req.Id == "" {
 			j.SkippedKeys = nil // those of all jobs may not fit into an answer
 		}
+		switch {
+		case j.PartlyCounted && j.Forgotten:
+			j.WaitsFor = append(j.WaitsFor, "the numbers are not known: they were dropped with the keyspace")
+		case j.PartlyCounted:
+			j.WaitsFor = append(j.WaitsFor, "the numbers lack a part: a range has not answered yet")
+		}
 		s.present(j)
 	}
 	return &locuspb.ListJobsResponse{Jobs: out}, nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/version"
@@ -97,6 +98,9 @@ func TestTheKeyspaceOfAJobIsDropped(t *testing.T) {
 		var missing *client.KeyspaceNotFoundError
 		require.ErrorAs(t, failed, &missing)
 		require.Equal(t, "gone", missing.Name)
+		status, err := job.Status(ctx)
+		require.NoError(t, err)
+		require.Contains(t, strings.Join(status.WaitsFor, "\n"), "the numbers are not known")
 	}
 	require.Equal(t, zeroCounters(3), valuesOf(t, other))
 }
@@ -117,4 +121,45 @@ func TestNoJobBesideAnOldNode(t *testing.T) {
 		require.ErrorAs(t, err, new(*client.InvalidArgumentError))
 		require.ErrorContains(t, err, "locus upgrade finish")
 	}
+}
+
+// Rule J3: while the ranges of a job are split on three nodes, its counts never fall, and never have a key twice.
+func TestJ3CountsDuringSplits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("three nodes")
+	}
+	c := startCluster(t, 3, func(o *Options) { o.supports = version.Records })
+	db := openClient(t, c.nodes())
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	const counters = 300
+	records := zeroCounters(counters)
+	for i := 0; i < counters; i += 10 {
+		records[counterKey(i)] = "broken"
+	}
+	ks := jobKeyspaceOf(t, db, "counters", client.KeyspaceOptions{}, records)
+	job, err := countFunc.Apply(ctx, ks.All(), 1, client.JobRate(100), client.MaxErrors(counters/10))
+	require.NoError(t, err)
+	var splits errgroup.Group
+	splits.Go(func() error {
+		for i := range 15 {
+			if _, err := ks.Split(ctx, []byte(counterKey((i*7%15)*20+5))); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	var last client.JobStatus
+	awaitStatus(t, job, "the job has succeeded", func(s client.JobStatus) bool {
+		if len(s.WaitsFor) == 0 {
+			require.GreaterOrEqual(t, s.Visited, last.Visited)
+			require.LessOrEqual(t, s.Visited, uint64(counters))
+			require.Equal(t, s.Visited, s.Changed+s.Skipped)
+			require.Len(t, s.SkippedKeys, int(s.Skipped))
+			last = s
+		}
+		return s.State == client.JobSucceeded
+	})
+	require.NoError(t, splits.Wait())
+	require.Equal(t, []uint64{counters, counters / 10}, []uint64{last.Visited, last.Skipped})
 }

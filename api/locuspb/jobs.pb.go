@@ -383,6 +383,8 @@ type Job struct {
 	EndedMs     int64         `protobuf:"varint,16,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`            // Unix time
 	Skipped     uint64        `protobuf:"varint,20,opt,name=skipped,proto3" json:"skipped,omitempty"`                           // of the visited keys
 	SkippedKeys []*SkippedKey `protobuf:"bytes,21,rep,name=skipped_keys,json=skippedKeys,proto3" json:"skipped_keys,omitempty"` // the first of them, in order; left out when all jobs are listed
+	// The job has ended, and its counts lack the ranges that did not answer. It is counted again before it is forgotten.
+	PartlyCounted bool `protobuf:"varint,22,opt,name=partly_counted,json=partlyCounted,proto3" json:"partly_counted,omitempty"`
 	// The rest is not stored.
 	Total         uint64   `protobuf:"varint,17,opt,name=total,proto3" json:"total,omitempty"`                      // approximate number of keys in the span
 	WaitsFor      []string `protobuf:"bytes,18,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // what the job can't reach at the moment
@@ -545,6 +547,13 @@ func (x *Job) GetSkippedKeys() []*SkippedKey {
 		return x.SkippedKeys
 	}
 	return nil
+}
+
+func (x *Job) GetPartlyCounted() bool {
+	if x != nil {
+		return x.PartlyCounted
+	}
+	return false
 }
 
 func (x *Job) GetTotal() uint64 {
@@ -1184,7 +1193,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfb\x04\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xa2\x05\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1205,7 +1214,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\achanged\x18\x0f \x01(\x04R\achanged\x12\x19\n" +
 	"\bended_ms\x18\x10 \x01(\x03R\aendedMs\x12\x18\n" +
 	"\askipped\x18\x14 \x01(\x04R\askipped\x127\n" +
-	"\fskipped_keys\x18\x15 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys\x12\x14\n" +
+	"\fskipped_keys\x18\x15 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys\x12%\n" +
+	"\x0epartly_counted\x18\x16 \x01(\bR\rpartlyCounted\x12\x14\n" +
 	"\x05total\x18\x11 \x01(\x04R\x05total\x12\x1b\n" +
 	"\twaits_for\x18\x12 \x03(\tR\bwaitsFor\x12\x1a\n" +
 	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\"s\n" +

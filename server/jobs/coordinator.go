@@ -19,7 +19,7 @@ const (
 )
 
 // maxCounts is the number of attempts to count what a job has done at one timestamp. A job that was canceled ends after
-// that with what it knows.
+// that with what it knows, and is counted again later.
 const maxCounts = 5
 
 // Action is what a coordinator wants to be done next. Exactly one field is set.
@@ -49,6 +49,7 @@ type Coordinator struct {
 	idle   map[ids.StoreID]bool
 	count  *counting // nil: not begun
 	counts int       // attempts to count that have failed
+	best   Total     // of all attempts
 }
 
 // counting adds up what the job has done, as of one timestamp.
@@ -170,26 +171,42 @@ func (c *Coordinator) lastStep() hlc.Timestamp { return hlc.Timestamp(c.job.Dead
 // end counts what the job has done, and then records its last state.
 func (c *Coordinator) end(now hlc.Timestamp, state locuspb.JobState) Action {
 	needed := state == locuspb.JobState_JOB_STATE_SUCCEEDED || state == locuspb.JobState_JOB_STATE_CANCELED && c.counts < maxCounts
-	if c.count == nil {
-		c.count = &counting{ts: now, total: Total{Rest: spanOf(c.job)}}
-	}
-	if needed && !c.count.total.Rest.Empty() {
-		o := c.order(locuspb.JobOrder_COUNT)
-		o.Timestamp = uint64(c.count.ts)
-		return Action{Order: o}
+	if needed && !c.counted() {
+		return c.countOrder(now)
 	}
 	return c.save(func(j *locuspb.Job) {
 		j.State, j.Wanted, j.EndedMs = state, state, now.Time().UnixMilli()
 		j.Forgotten = state == locuspb.JobState_JOB_STATE_FAILED // the progress was deleted with the keyspace
-		c.count.total.SetCounts(j)
+		c.best.SetCounts(j)
+		j.PartlyCounted = !c.counted()
 	})
 }
 
-// forget removes the progress of a job that has ended, once no step can come any more (rule R13).
+// counted reports whether the whole span is counted.
+func (c *Coordinator) counted() bool { return c.count != nil && c.count.total.Rest.Empty() }
+
+func (c *Coordinator) countOrder(now hlc.Timestamp) Action {
+	if c.count == nil {
+		c.count = &counting{ts: now, total: Total{Rest: spanOf(c.job)}}
+	}
+	o := c.order(locuspb.JobOrder_COUNT)
+	o.Timestamp = uint64(c.count.ts)
+	return Action{Order: o}
+}
+
+// forget removes the progress of a job that has ended, once no step can come any more (rule R13), and once all of it is
+// counted (rule J3).
 func (c *Coordinator) forget(now hlc.Timestamp) Action {
 	switch {
 	case c.job.Forgotten:
 		return Action{End: true}
+	case c.job.PartlyCounted && !c.counted():
+		return c.countOrder(now)
+	case c.job.PartlyCounted:
+		return c.save(func(j *locuspb.Job) {
+			c.best.SetCounts(j)
+			j.PartlyCounted = false
+		})
 	case now <= c.lastStep():
 		return Action{Wait: c.lastStep().Sub(now) + time.Millisecond}
 	case c.forgotten.cover(spanOf(c.job)):
@@ -225,7 +242,10 @@ func (c *Coordinator) Reported(o *locuspb.JobOrder, from ids.StoreID, r *locuspb
 	case locuspb.JobOrder_COUNT:
 		c.count.parts = append(c.count.parts, r.Parts...)
 		c.count.total = Sum(c.count.parts, spanOf(c.job))
-		return c.count.total.Rest.Empty()
+		if c.counted() || c.count.total.Visited >= c.best.Visited {
+			c.best = c.count.total
+		}
+		return c.counted()
 	case locuspb.JobOrder_FORGET:
 		for _, p := range r.Parts {
 			c.forgotten.add(api.SpanFromProto(p.Span))

@@ -174,7 +174,10 @@ func TestCoordinators(t *testing.T) {
 				}
 			}
 			states[w.record.State]++
-			if w.record.State != canceled && w.record.Visited != want {
+			for _, n := range w.nodes {
+				want -= uint64(n.left)
+			}
+			if w.record.Visited != want {
 				t.Errorf("J3: the job has visited %d keys, and counted %d", want, w.record.Visited)
 			}
 			if w.record.State == locuspb.JobState_JOB_STATE_SUCCEEDED {
@@ -189,6 +192,29 @@ func TestCoordinators(t *testing.T) {
 	if states[canceled] == 0 || states[locuspb.JobState_JOB_STATE_SUCCEEDED] == 0 {
 		t.Errorf("the jobs ended as %v", states)
 	}
+}
+
+// Rule J3: a job that is canceled while a range does not answer ends with what the others have said. It gets the rest of its
+// counts before its progress is removed, also from another coordinator.
+//
+// *Breaks:* the job says for ever that it has changed nothing.
+func TestJ3AJobThatIsCanceledIsCountedLater(t *testing.T) {
+	w := newWorld(t, 1)
+	w.record.State, w.record.Wanted = paused, canceled
+	for _, n := range w.nodes {
+		n.visited = 10
+	}
+	c := NewCoordinator(proto.CloneOf(w.record), offset)
+	all := w.nodes
+	w.nodes = all[:2]
+	for range 100 {
+		w.act(c)
+	}
+	require.Equal(t, []any{canceled, uint64(20), false}, []any{w.record.State, w.record.Visited, w.forgot})
+	w.nodes = all
+	for c = NewCoordinator(proto.CloneOf(w.record), offset); w.act(c); {
+	}
+	require.Equal(t, []any{uint64(30), true}, []any{w.record.Visited, w.record.Forgotten})
 }
 
 // change changes what is wanted, as a user does.
