@@ -54,6 +54,41 @@ func ExampleDB_ExpireSpan() {
 	// 24h0m0s
 }
 
+func ExampleWhere() {
+	db, ks := newKeyspace("subscriptions", client.KeyspaceOptions{})
+	must(ks.Put(ctx, []byte("ann"), []byte(`{"status":"old"}`)))
+	must(ks.Put(ctx, []byte("bob"), []byte(`{"status":"new"}`)))
+	job := must(db.DeleteSpan(ctx, ks.All(), client.Where(`status == "old"`)))
+	done(job.Wait(ctx))
+	for item, err := range ks.Scan(ctx, ks.All()) {
+		fmt.Println(string(item.Key), err)
+	}
+	// Output: bob <nil>
+}
+
+func ExampleMaxErrors() {
+	_, ks := newKeyspace("points", client.KeyspaceOptions{})
+	must(ks.Put(ctx, []byte("ann"), []byte("ten")))
+	must(ks.Put(ctx, []byte("bob"), []byte("10")))
+	job := must(client.NewFunc[int64, int64]("counter").Apply(ctx, ks.All(), 5, client.MaxErrors(100)))
+	done(job.Wait(ctx))
+	status := must(job.Status(ctx))
+	fmt.Println(status.Changed, status.Skipped, string(status.SkippedKeys[0].Key))
+	// Output: 1 1 ann
+}
+
+// The function is called on the prefix of each group, so that this one leaves a counter there.
+func ExampleByGroup() {
+	_, ks := newKeyspace("baskets", client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}})
+	for _, key := range []string{"ann/milk", "ann/tea", "bob/tea"} {
+		must(ks.Put(ctx, []byte(key), nil))
+	}
+	job := must(client.NewFunc[int64, int64]("counter").Apply(ctx, ks.All(), 1, client.ByGroup()))
+	done(job.Wait(ctx))
+	fmt.Println(must(job.Status(ctx)).Visited, string(must(ks.Get(ctx, []byte("ann/"))).Value))
+	// Output: 2 1
+}
+
 // A job can be paused, slowed down and canceled, by its id from any process. What it has done stays.
 func ExampleJob() {
 	db, ks := newKeyspace("articles", client.KeyspaceOptions{})
