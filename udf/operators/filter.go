@@ -9,14 +9,18 @@ type Filter struct {
 }
 
 // NewFilter compiles a condition, as Query.Where takes it. An invalid one is an *api.InvalidArgumentError. So is an empty
-// one, which in a query selects all records.
+// one, which in a query selects all records, and one with a comparison that reads nothing of the record and may have the name
+// of a field in quotes, for which a query only has a note.
 func NewFilter(where string) (*Filter, error) {
-	p, _, err := beginPlan(&Query{Where: where})
+	p, s, err := beginPlan(&Query{Where: where})
 	if err != nil {
 		return nil, &api.InvalidArgumentError{Reason: err.Error()}
 	}
 	if p.where == nil {
 		return nil, &api.InvalidArgumentError{Reason: "where: the expression is empty"}
+	}
+	if len(s.remarks) > 0 {
+		return nil, &api.InvalidArgumentError{Reason: "where: " + s.remarks[0]}
 	}
 	return &Filter{where: p.where}, nil
 }

@@ -31,3 +31,13 @@ func TestFilter(t *testing.T) {
 		require.ErrorAs(t, err, new(*api.InvalidArgumentError), "%q", where)
 	}
 }
+
+// A query has a note for a comparison of two texts, but nobody reads the notes of a job. With SQL's quotes around a name,
+// this part of the condition was true of all records, and the job deleted those that it was meant to spare.
+func TestAFilterRefusesNamesInQuotes(t *testing.T) {
+	for _, where := range []string{`"status" != 'new' and age > 3`, `age > 90 or "deleted at" IS NOT NULL`} {
+		_, err := NewFilter(where)
+		require.ErrorAs(t, err, new(*api.InvalidArgumentError), where)
+		require.ErrorContains(t, err, "a field of that name is written")
+	}
+}
