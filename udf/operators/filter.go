@@ -1,10 +1,16 @@
 package operators
 
-import "github.com/locuskv/locus/api"
+import (
+	"bytes"
+	"encoding/json"
+
+	"github.com/locuskv/locus/api"
+)
 
 // Filter selects the records that a job changes. It is not safe for concurrent use.
 type Filter struct {
 	where  *compiled
+	fields bool // the condition names a field of the value
 	record record
 }
 
@@ -22,13 +28,19 @@ func NewFilter(where string) (*Filter, error) {
 	if len(s.remarks) > 0 {
 		return nil, &api.InvalidArgumentError{Reason: "where: " + s.remarks[0]}
 	}
-	return &Filter{where: p.where}, nil
+	return &Filter{where: p.where, fields: len(s.namedFields) > 0}, nil
 }
 
 // Match reports whether the condition is true of a record with a user's key. It is false if any operation has met a value
 // of the wrong type. A query takes such a value for null and says so, but a job would have deleted the record by then.
+// A condition with fields is also false of a damaged object, in which a field that is there may not be found.
 func (f *Filter) Match(key, value []byte) bool {
 	r := &f.record
 	r.key, r.value, r.scratch, r.mistyped = key, value, r.scratch[:0], false
-	return f.where.eval(r).isTrue() && !r.mistyped
+	return f.where.eval(r).isTrue() && !r.mistyped && !(f.fields && damaged(value))
+}
+
+// damaged reports whether a value begins as an object of JSON, but is none.
+func damaged(value []byte) bool {
+	return bytes.HasPrefix(bytes.TrimSpace(value), []byte("{")) && !json.Valid(value)
 }

@@ -41,3 +41,14 @@ func TestAFilterRefusesNamesInQuotes(t *testing.T) {
 		require.ErrorContains(t, err, "a field of that name is written")
 	}
 }
+
+// A field that is cut off, or lies behind the damage, is not found. It was taken for null, and a job deleted the record.
+func TestAFilterSparesDamagedObjects(t *testing.T) {
+	for where, want := range map[string]bool{`user == null`: false, `value startsWith "{"`: true} {
+		f, err := NewFilter(where)
+		require.NoError(t, err)
+		for _, value := range []string{`{"user":"an`, `{"name":"ann","us`, `{no JSON`} {
+			require.Equal(t, want, f.Match(nil, []byte(value)), "%s of %s", where, value)
+		}
+	}
+}
