@@ -272,6 +272,9 @@ func (v *visit) key(p *progressPiece, r record, target keys.Span) ([]entry.DataW
 	for _, w := range writes {
 		size += w.Size()
 	}
+	for _, m := range v.batch.sent { // each becomes a record under the target's first key
+		size += len(target.Start) + proto.Size(m) + keys.WriteOverhead
+	}
 	if v.keys > 0 && v.bytes+size > v.batch.q.r.store.opts.MaxCommandBytes {
 		v.ended = true // the call runs again in the next step
 		return nil, nil

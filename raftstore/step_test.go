@@ -504,3 +504,18 @@ func TestStepsAreShortBesideOthers(t *testing.T) {
 		t.Errorf("a step has visited %d keys alone, %d beside others, and %d after them", alone, beside, again)
 	}
 }
+
+// The messages of a step count as what it writes. Without that, a step's entry had up to MaxCommandBytes for each of its
+// keys, and only the step's time kept it below what an engine can apply.
+func TestAStepIsBoundedByItsMessages(t *testing.T) {
+	c := newJobCluster(t, 40)
+	c.eval = func(call *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
+		if call.Function != "add" {
+			return &locuspb.CallResponse{}, nil
+		}
+		return &locuspb.CallResponse{}, tx.(Sender).Send(&locuspb.Message{Key: key("zzz"), Function: "take", Argument: make([]byte, stepBytes/2)})
+	}
+	if out := c.take(testRange, c.addJob(0)); out.err != nil || out.Visited != 2 {
+		t.Errorf("a step has visited %d keys, and ended with %v", out.Visited, out.err)
+	}
+}
