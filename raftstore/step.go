@@ -67,8 +67,9 @@ type Work struct {
 	// on the start of this span, and may write all of it. A group then counts as one key. REQUIRES: neither the job's span nor
 	// a range divides a group.
 	Group func(key []byte) keys.Span
-	// Filter spares the records for which it returns false. It runs on the sequencer. nil: none is spared.
-	Filter func(key, value []byte) bool
+	// Filter spares the records for which it returns false. Its error counts as that of a call. It runs on the sequencer.
+	// nil: none is spared.
+	Filter func(key, value []byte) (bool, error)
 	// Delete deletes the record.
 	Delete bool
 	// Expires gives the record a new expiry.
@@ -252,8 +253,17 @@ func (v *visit) target(key []byte) keys.Span {
 
 // key returns what the job writes to the target of one record. It sets v.ended if the step has to end before this key.
 func (v *visit) key(p *progressPiece, r record, target keys.Span) ([]entry.DataWrite, error) {
-	if v.step.Until != 0 && r.TS > v.step.Until || v.step.Filter != nil && !v.step.Filter(r.Key, r.Value) {
+	if v.step.Until != 0 && r.TS > v.step.Until {
 		return nil, nil
+	}
+	if v.step.Filter != nil {
+		fits, err := v.step.Filter(r.Key, r.Value)
+		if err != nil {
+			v.fail(p, target.Start, err)
+		}
+		if err != nil || !fits {
+			return nil, nil
+		}
 	}
 	var writes []entry.DataWrite
 	switch {

@@ -400,7 +400,7 @@ func TestAFilterSparesRecords(t *testing.T) {
 		c.ok(testRange, put(counterKey(i), fmt.Sprint(i%3)))
 	}
 	job := c.addJob(0)
-	job.Work = Work{Delete: true, Filter: func(_, value []byte) bool { return string(value) == "1" }}
+	job.Work = Work{Delete: true, Filter: func(_, value []byte) (bool, error) { return string(value) == "1", nil }}
 	if p := c.finish(testRange, job); p.Visited != 300 || p.Changed != 100 {
 		t.Errorf("the job ended with %+v", p)
 	}

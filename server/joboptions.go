@@ -68,7 +68,7 @@ func workOf(j *locuspb.Job, l keys.Layout) (raftstore.Work, error) {
 		if err != nil {
 			return raftstore.Work{}, err
 		}
-		work.Filter = func(key, value []byte) bool { return f.Match(key[l.HeaderLen():], value) }
+		work.Filter = func(key, value []byte) (bool, error) { return f.Match(key[l.HeaderLen():], value) }
 	}
 	return work, nil
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,6 +82,22 @@ func TestJobsWithACondition(t *testing.T) {
 		require.Equal(t, "count", status.Work)
 		require.Equal(t, spared, valuesOf(t, ks))
 	}
+}
+
+// A record that is too large for the patterns of a condition is neither deleted nor passed over: the job pauses at it.
+func TestAJobPausesAtARecordThatItCannotJudge(t *testing.T) {
+	db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
+	ks := jobKeyspaceOf(t, db, "texts", client.KeyspaceOptions{}, map[string]string{"a": "a", "b": strings.Repeat("b", 400<<10), "c": "c"})
+	job, err := db.DeleteSpan(ctx, ks.All(), client.Where(`not (value matches '[a-z]{1,100}!')`))
+	require.NoError(t, err)
+	var stopped *client.JobError
+	require.ErrorAs(t, job.Wait(ctx), &stopped)
+	require.ErrorAs(t, stopped, new(*client.LimitError))
+	require.Equal(t, "b", string(stopped.Key))
+	_, err = ks.Put(ctx, []byte("b"), []byte("new"))
+	require.NoError(t, err)
+	succeeded(t)(job, job.Resume(ctx))
+	require.Equal(t, map[string]string{"b": "new"}, valuesOf(t, ks))
 }
 
 func TestAJobGoesByGroup(t *testing.T) {

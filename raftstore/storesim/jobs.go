@@ -111,7 +111,8 @@ func (j *jobs) current() (w raftstore.Work, changes int) {
 	case 1:
 		w.Group, changes = groupOf, changes/talliesPerGroup
 	case 2:
-		w.Filter, w.Call.Argument = ofJobs, filtered
+		w.Filter = func(key, value []byte) (bool, error) { return ofJobs(key, value), nil }
+		w.Call.Argument = filtered
 	}
 	return w, changes
 }

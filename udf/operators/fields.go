@@ -17,6 +17,9 @@ type record struct {
 	mistyped      bool
 	firstMismatch typeMismatch // the first such operand
 	scratch       []byte
+	// patternWork adds up the bytes that regular expressions are given, times their instructions. Above patternLimit, unless
+	// that is 0, they are not run.
+	patternWork, patternLimit int64
 }
 
 // mismatch records that an operation had an operand of the wrong type, and returns null.

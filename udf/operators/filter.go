@@ -7,6 +7,10 @@ import (
 	"github.com/locuskv/locus/api"
 )
 
+// maxPatternWork bounds the bytes that the regular expressions of a condition examine in one record, times their
+// instructions. The writes of a range wait for a filter, and this much takes about as long as a call may.
+const maxPatternWork = 32 << 20
+
 // Filter selects the records that a job changes. It is not safe for concurrent use.
 type Filter struct {
 	where  *compiled
@@ -28,16 +32,22 @@ func NewFilter(where string) (*Filter, error) {
 	if len(s.remarks) > 0 {
 		return nil, &api.InvalidArgumentError{Reason: "where: " + s.remarks[0]}
 	}
-	return &Filter{where: p.where, fields: len(s.namedFields) > 0}, nil
+	return &Filter{where: p.where, fields: len(s.namedFields) > 0, record: record{patternLimit: maxPatternWork}}, nil
 }
 
 // Match reports whether the condition is true of a record with a user's key. It is false if any operation has met a value
 // of the wrong type. A query takes such a value for null and says so, but a job would have deleted the record by then.
 // A condition with fields is also false of a damaged object, in which a field that is there may not be found.
-func (f *Filter) Match(key, value []byte) bool {
+//
+// The error is an *api.LimitError: the record is too large for the condition's regular expressions.
+func (f *Filter) Match(key, value []byte) (bool, error) {
 	r := &f.record
-	r.key, r.value, r.scratch, r.mistyped = key, value, r.scratch[:0], false
-	return f.where.eval(r).isTrue() && !r.mistyped && !(f.fields && damaged(value))
+	r.key, r.value, r.scratch, r.mistyped, r.patternWork = key, value, r.scratch[:0], false, 0
+	fits := f.where.eval(r).isTrue()
+	if r.patternWork > maxPatternWork {
+		return false, &api.LimitError{What: "work of the condition's patterns on one record (bytes times instructions)", Limit: maxPatternWork, Got: r.patternWork}
+	}
+	return fits && !r.mistyped && !(f.fields && damaged(value)), nil
 }
 
 // damaged reports whether a value begins as an object of JSON, but is none.

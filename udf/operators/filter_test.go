@@ -1,6 +1,7 @@
 package operators
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -23,7 +24,9 @@ func TestFilter(t *testing.T) {
 		f, err := NewFilter(where)
 		require.NoError(t, err)
 		for _, r := range records {
-			require.Equal(t, r.want, f.Match([]byte("eu/ann"), []byte(r.value)), "%s of %s", where, r.value)
+			fits, err := f.Match([]byte("eu/ann"), []byte(r.value))
+			require.NoError(t, err)
+			require.Equal(t, r.want, fits, "%s of %s", where, r.value)
 		}
 	}
 	for _, where := range []string{"", " ", "status ==", "age + 1", `"status" == "old"`} {
@@ -48,7 +51,26 @@ func TestAFilterSparesDamagedObjects(t *testing.T) {
 		f, err := NewFilter(where)
 		require.NoError(t, err)
 		for _, value := range []string{`{"user":"an`, `{"name":"ann","us`, `{no JSON`} {
-			require.Equal(t, want, f.Match(nil, []byte(value)), "%s of %s", where, value)
+			fits, err := f.Match(nil, []byte(value))
+			require.NoError(t, err)
+			require.Equal(t, want, fits, "%s of %s", where, value)
 		}
 	}
+}
+
+// A filter runs on the sequencer. Without a bound, each of these patterns held up the writes of a range for a second at one
+// large record.
+func TestAFilterBoundsItsPatterns(t *testing.T) {
+	large := []byte(strings.Repeat("a", 512<<10))
+	f, err := NewFilter(strings.Repeat(`value matches '(\\pL|\\d){1,60}!' or `, 20) + `key == "a"`)
+	require.NoError(t, err)
+	_, err = f.Match([]byte("a"), large)
+	require.ErrorAs(t, err, new(*api.LimitError))
+	fits, err := f.Match([]byte("a"), large[:100])
+	require.True(t, fits && err == nil, "each record has a bound of its own: %v", err)
+
+	f, err = NewFilter(`value matches '^a+(old|stale)?$'`)
+	require.NoError(t, err)
+	fits, err = f.Match(nil, large)
+	require.True(t, fits && err == nil, "a usual pattern takes the largest value: %v", err)
 }

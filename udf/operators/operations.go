@@ -318,6 +318,7 @@ func (k *compiler) matches(n *ast.BinaryNode) (eval, types) {
 	if len(program.Inst) > MaxInstructions {
 		k.fail(n.Right, "the pattern has %d instructions, more than %d", len(program.Inst), MaxInstructions)
 	}
+	instructions := int64(len(program.Inst))
 	re, err := regexp.Compile(pattern.Value)
 	if err != nil {
 		k.fail(n.Right, "%v", err)
@@ -326,6 +327,9 @@ func (k *compiler) matches(n *ast.BinaryNode) (eval, types) {
 		v := x(r)
 		switch v.kind {
 		case kindText:
+			if r.patternWork += int64(len(v.text)) * instructions; r.patternLimit > 0 && r.patternWork > r.patternLimit {
+				return null
+			}
 			return boolean(re.Match(v.text))
 		case kindNull:
 			return null
