@@ -84,7 +84,8 @@ type StepResult struct {
 	// Err is the error of the call on the key Failed, which the step did not get past.
 	Err    error
 	Failed []byte
-	// Skips is the number of keys that this step has skipped.
+	// Keys is the number of keys that this step has visited, and Skips that of those which it has skipped.
+	Keys  int
 	Skips uint64
 }
 
@@ -169,7 +170,7 @@ func (b *batch) step(s *Step) (StepResult, error) {
 	if next := p.next(); next == nil || !bytes.Equal(next, before) {
 		b.saveProgress(p)
 	}
-	return StepResult{Progress: p.told(), Err: v.err, Failed: v.failed, Skips: v.skips}, nil
+	return StepResult{Progress: p.told(), Err: v.err, Failed: v.failed, Keys: v.keys, Skips: v.skips}, nil
 }
 
 // visit is the work of one step.

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/udf"
 )
 
 // jobCase is a node, or several, with a client and some counters.
@@ -318,4 +319,28 @@ func TestWaitingForAJobOutlastsTheTimeout(t *testing.T) {
 	context.AfterFunc(ctx, stop)
 	require.NoError(t, impatient.Job(job.ID()).Wait(unlimited))
 	require.ErrorAs(t, db.Job("").Wait(ctx), new(*client.JobNotFoundError))
+}
+
+// A job's rate counts the keys that its steps have visited. When each step was charged for all keys that it might visit, a
+// job whose steps ended at their limit of time took ten steps a second, whatever its rate was.
+func TestShortStepsKeepTheRateOfAJob(t *testing.T) {
+	functions, err := udf.NewRegistry(udf.ReadWrite("slow", func(context.Context, udf.Tx, int) (int, error) {
+		time.Sleep(2 * time.Millisecond) // so each call is a step of its own
+		return 0, nil
+	}))
+	require.NoError(t, err)
+	o := testOptions(t, t.TempDir())
+	o.supports, o.Functions = version.Records, functions
+	db, records := openClient(t, []*Node{startNode(t, o)}), make(map[string]string)
+	for i := range 100 {
+		records[counterKey(i)] = "0"
+	}
+	ks := jobKeyspaceOf(t, db, "counters", client.KeyspaceOptions{}, records)
+	took := func(rate uint64) time.Duration {
+		status := succeeded(t)(client.NewFunc[int, int]("slow").Apply(t.Context(), ks.All(), 0, client.JobRate(rate)))
+		return status.Ended.Sub(status.Created)
+	}
+	unlimited := took(0)
+	require.Less(t, took(5000), 2*unlimited+4*time.Second)
+	require.Greater(t, took(50), 1500*time.Millisecond)
 }

@@ -509,8 +509,9 @@ func (r *jobRun) visit(id ids.RangeID) {
 	}
 	var seen raftstore.Progress
 	failing := false // the function has failed on the next key
+	unspent := 0     // keys that the rate has allowed, and that no step has visited yet
 	for !r.over() {
-		most, ok := r.admit(id)
+		most, ok := r.admit(id, unspent)
 		if !ok {
 			continue
 		}
@@ -519,6 +520,7 @@ func (r *jobRun) visit(id ids.RangeID) {
 		r.mu.Unlock()
 		step := &raftstore.Step{Job: r.name, Span: r.span, Deadline: deadline, Seen: seen, MaxKeys: most, Work: work}
 		out, err := r.stepOrSkip(id, step, failing)
+		unspent = max(0, most-out.Keys)
 		// The job pauses only if a step that asked for the budget of errors has not got past its first key.
 		mayHaveErrorsLeft := r.skips.most > 0 && (!failing || out.Revision != seen.Revision)
 		failing = out.Err != nil && !message.Retryable(out.Err)
@@ -545,8 +547,9 @@ func (r *jobRun) visit(id ids.RangeID) {
 	}
 }
 
-// admit waits until the job may visit more keys, and returns how many.
-func (r *jobRun) admit(id ids.RangeID) (most int, ok bool) {
+// admit waits until the job may visit more keys, and returns how many; 0: there is no limit. It first hands out again those
+// that the last step has left unspent.
+func (r *jobRun) admit(id ids.RangeID, unspent int) (most int, ok bool) {
 	if !r.job.Work.Delete {
 		if err := r.w.disk.check(id); err != nil {
 			r.pause(id, time.Second, err)
@@ -556,7 +559,9 @@ func (r *jobRun) admit(id ids.RangeID) (most int, ok bool) {
 	if r.limiter.Limit() == rate.Inf {
 		return 0, true
 	}
-	most = r.limiter.Burst()
+	if most = r.limiter.Burst(); unspent > 0 {
+		return min(unspent, most), true // the rate may have been lowered since
+	}
 	return most, r.limiter.WaitN(r.ctx, most) == nil
 }
 
