@@ -28,6 +28,7 @@ type DB struct {
 	unflushed []*link
 	nodes     directory
 	lastLink  atomic.Uint64
+	parked    atomic.Int64 // questions about tasks that may be parked at the moment
 
 	scanHoldAfter, dropHeardAfter time.Duration // the constants of these names; tests change them
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 )
@@ -141,12 +142,29 @@ func (t *Ticket[Out]) Cancel(ctx context.Context) (canceled bool, err error) {
 	return t.db.changeTask(ctx, locuspb.TaskRequest_CANCEL, t.id)
 }
 
-// The least times between two questions about a task. They matter only if the leaseholder answers at once, because it has no
-// room to park the request.
+// The least times between two questions about a task. They matter only if the answer comes at once, because the client or the
+// leaseholder has no room to park the request.
 const (
 	firstTaskPoll = 5 * time.Millisecond
 	lastTaskPoll  = time.Second
 )
+
+// askForTask asks for a task once. A parked request keeps its place among Options.MaxInFlight, so only half of these places
+// are for requests that may be parked.
+func (db *DB) askForTask(ctx context.Context, key, id []byte) (*locuspb.Response, error) {
+	places := db.o.MaxInFlight
+	if places <= 0 {
+		places = clientcore.DefaultMaxOps
+	}
+	req := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: key, Id: id}
+	if db.parked.Add(1) <= int64(places/2) {
+		defer db.parked.Add(-1)
+		req.WaitMs = message.MaxWait.Milliseconds()
+	} else {
+		db.parked.Add(-1)
+	}
+	return db.run(ctx, nil, taskRequest(req), nil)
+}
 
 // awaitTask asks for a task until it has ended. The leaseholder parks each request until the task changes.
 func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
@@ -156,8 +174,7 @@ func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 	}
 	for pause := firstTaskPoll; ; pause = min(2*pause, lastTaskPoll) {
 		asked := time.Now()
-		req := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: key, Id: id, WaitMs: message.MaxWait.Milliseconds()}
-		resp, err := db.run(ctx, nil, taskRequest(req), nil)
+		resp, err := db.askForTask(ctx, key, id)
 		if err != nil {
 			return nil, err
 		}

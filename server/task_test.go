@@ -211,3 +211,38 @@ func TestDeadTasksAreInTheMetrics(t *testing.T) {
 	}
 	eventually(t, "no dead task is counted", func() bool { return takeSample(n).deadTasks == 0 })
 }
+
+// Those who wait for tasks leave room for other operations of their client. When each kept its place among
+// Options.MaxInFlight for as long as it was parked, so many waiters made every other operation fail.
+func TestWaitersLeaveRoomInTheirClient(t *testing.T) {
+	var broken atomic.Bool
+	o := testOptions(t, t.TempDir())
+	o.supports, o.Functions = version.Records, taskFunctions(t, &broken)
+	n := startNode(t, o)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	defer cancel()
+	const waiters = 16
+	db, err := client.Open(ctx, client.Options{Addrs: []string{n.Addr()}, MaxInFlight: waiters})
+	require.NoError(t, err)
+	defer db.Close()
+	ticket, err := client.NewFunc[int, int]("add").Later(ctx, db.Keyspace("default").Key([]byte("p")), 1, client.Delay(time.Hour))
+	require.NoError(t, err)
+	ended := make(chan error, waiters)
+	for range waiters {
+		sent := db.Stats().Requests
+		go func() {
+			_, err := ticket.Wait(ctx)
+			ended <- err
+		}()
+		eventually(t, "a waiter has asked", func() bool { return db.Stats().Requests > sent })
+	}
+	soon := time.Now().Add(5 * time.Second) // well before a parked request is answered
+	eventually(t, "the task is canceled", func() bool {
+		_, err = ticket.Cancel(ctx)
+		return err == nil || time.Now().After(soon)
+	})
+	require.NoError(t, err)
+	for range waiters {
+		require.ErrorIs(t, <-ended, client.ErrNoTask)
+	}
+}

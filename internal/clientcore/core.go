@@ -14,6 +14,9 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
+// DefaultMaxOps is the default of Options.MaxOps.
+const DefaultMaxOps = 32 << 10
+
 // Options of a Core. The zero value of every field but Rand is its default.
 type Options struct {
 	// Session is the base of the ids of this Core's sessions: 16 random bytes that no other Core has. The zero value
@@ -57,7 +60,7 @@ func (o *Options) setDefaults() {
 			*v = d
 		}
 	}
-	def(&o.MaxOps, 32<<10)
+	def(&o.MaxOps, DefaultMaxOps)
 	def(&o.MaxBytes, 128<<20)
 	def(&o.Sessions, 256)
 	def(&o.Window, 4096)
