@@ -25,6 +25,8 @@ const (
 	// streamWaits bounds the requests that may be parked. They have slots of their own, so that they don't hold up others.
 	// Further ones are ordinary requests, which are answered at once.
 	streamWaits = 4096
+	// maxParkedBytes bounds a request that is parked: it outlives its stream, and so streamBytes. The longest key fits twice.
+	maxParkedBytes = 8 << 10
 	// streamBytes bounds the bytes of requests, and for scans also the bytes that their answers may hold.
 	streamBytes = 64 << 20
 	// frameBytes bounds a frame of answers. Only a single answer may be larger.
@@ -139,12 +141,13 @@ func (b *batchStream) receive(ctx context.Context) error {
 	}
 }
 
-// mayWait acquires a slot of waits for a request that asks to be parked. If there is none, the request loses its time to wait.
+// mayWait acquires a slot of waits for a request that asks to be parked. If there is none, or the request is too large, it
+// loses its time to wait.
 func (b *batchStream) mayWait(req *locuspb.Request) bool {
 	if message.Wait(req) == 0 {
 		return false
 	}
-	if !b.waits.TryAcquire(1) {
+	if requestSize(req) > maxParkedBytes || !b.waits.TryAcquire(1) {
 		req.GetTask().WaitMs = 0
 		return false
 	}

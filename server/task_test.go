@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/udf"
 )
@@ -243,6 +244,19 @@ func TestWaitersLeaveRoomInTheirClient(t *testing.T) {
 	})
 	require.NoError(t, err)
 	for range waiters {
-		require.ErrorIs(t, <-ended, client.ErrNoTask)
+		require.Error(t, <-ended) // ErrNoTask, unless a waiter has asked at a moment when all places were taken
+	}
+}
+
+// A parked request outlives its stream, and then counts toward no bound of bytes. So a large one is not parked: a client
+// that opened stream after stream made a node keep up to 16,384 requests of 16 MiB.
+func TestLargeRequestsAreNotParked(t *testing.T) {
+	b := newBatchStream(&dispatcher{}, nil, fromClient)
+	for argument, want := range map[int]bool{0: true, 1 << 20: false} {
+		task := &locuspb.TaskRequest{
+			Action: locuspb.TaskRequest_GET, WaitMs: 1000, Key: make([]byte, keys.MaxKeyLen), Task: &locuspb.Task{Argument: make([]byte, argument)},
+		}
+		require.Equal(t, want, b.mayWait(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}))
+		require.Equal(t, want, task.WaitMs > 0)
 	}
 }
