@@ -238,10 +238,10 @@ type jobJSON struct {
 	Error    string   `json:"error,omitempty"`
 	WaitsFor []string `json:"waits_for,omitempty"`
 
-	Where       string        `json:"where,omitempty"`
-	ByGroup     bool          `json:"by_group,omitempty"`
-	MaxErrors   uint64        `json:"max_errors,omitempty"`
-	Skipped     uint64        `json:"skipped,omitempty"`
+	Where       string           `json:"where,omitempty"`
+	ByGroup     bool             `json:"by_group,omitempty"`
+	MaxErrors   uint64           `json:"max_errors,omitempty"`
+	Skipped     uint64           `json:"skipped,omitempty"`
 	SkippedKeys []skippedKeyJSON `json:"skipped_keys,omitempty"`
 }
 
