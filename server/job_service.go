@@ -333,6 +333,9 @@ func (n *Node) countJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (
 				last = a.err
 				continue
 			}
+			if a.report.Error != nil {
+				return jobs.Total{}, waitsFor, api.FromProto(a.report.Error)
+			}
 			parts = append(parts, a.report.Parts...)
 			if why := a.report.WaitsFor; why != "" && !slices.Contains(waitsFor, why) {
 				waitsFor = append(waitsFor, why)

@@ -105,6 +105,29 @@ func TestTheKeyspaceOfAJobIsDropped(t *testing.T) {
 	require.Equal(t, zeroCounters(3), valuesOf(t, other))
 }
 
+// Rule J3: the counts of a job are deleted with its keyspace, and the job says so.
+//
+// *Breaks:* a paused job is canceled after the drop, finds no progress, and says for ever that it has changed nothing.
+func TestJ3AJobThatIsCanceledAfterADrop(t *testing.T) {
+	t.Parallel()
+	db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
+	ks := jobKeyspaceOf(t, db, "gone", client.KeyspaceOptions{}, map[string]string{"a": "0", "b": "broken"})
+	job, err := countFunc.Apply(ctx, ks.All(), 1)
+	require.NoError(t, err)
+	require.ErrorAs(t, job.Wait(ctx), new(*client.JobError))
+	require.NoError(t, db.DropKeyspace(ctx, "gone"))
+	status := func() client.JobStatus {
+		s, err := job.Status(ctx)
+		require.NoError(t, err)
+		return s
+	}
+	eventually(t, "the progress is not counted any more", func() bool { return status().Changed == 0 })
+	require.NotEmpty(t, status().WaitsFor)
+	require.NoError(t, job.Cancel(ctx))
+	require.Equal(t, client.JobCanceled, status().State)
+	require.Contains(t, strings.Join(status().WaitsFor, "\n"), "the numbers are not known")
+}
+
 // While a member does not support version 2, a node that does begins no job and no task.
 func TestNoJobBesideAnOldNode(t *testing.T) {
 	o := testOptions(t, t.TempDir())

@@ -250,6 +250,9 @@ func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.Job
 			})
 		})
 	})
+	if id, _ := keys.KeyspaceOf(o.Span.GetStart()); w.cmap.Gone(id) { // the progress is deleted with the keyspace
+		report.Parts, report.Error = nil, api.ToProto(&api.KeyspaceNotFoundError{Name: o.Job.GetKeyspace()})
+	}
 	jobs.KeepFirstSkipped(report.Parts)
 	report.WaitsFor = w.waitsFor(o.Job)
 	return report

@@ -1003,7 +1003,7 @@ func (x *JobOrder) GetClock() uint64 {
 type JobReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Parts         []*JobPart             `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
-	Error         *Error                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // why the job can't go on at failed_key
+	Error         *Error                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // why the job can't go on at failed_key; COUNT: its keyspace was dropped
 	FailedKey     []byte                 `protobuf:"bytes,3,opt,name=failed_key,json=failedKey,proto3" json:"failed_key,omitempty"`
 	Working       bool                   `protobuf:"varint,4,opt,name=working,proto3" json:"working,omitempty"`                  // the node has something left to do
 	WaitsFor      string                 `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // COUNT: why the work of the node pauses at the moment

@@ -50,6 +50,8 @@ type Coordinator struct {
 	count  *counting // nil: not begun
 	counts int       // attempts to count that have failed
 	best   Total     // of all attempts
+	// dropped: the job's keyspace was dropped, and its progress with it, so there is nothing to count.
+	dropped bool
 }
 
 // counting adds up what the job has done, as of one timestamp.
@@ -171,12 +173,12 @@ func (c *Coordinator) lastStep() hlc.Timestamp { return hlc.Timestamp(c.job.Dead
 // end counts what the job has done, and then records its last state.
 func (c *Coordinator) end(now hlc.Timestamp, state locuspb.JobState) Action {
 	needed := state == locuspb.JobState_JOB_STATE_SUCCEEDED || state == locuspb.JobState_JOB_STATE_CANCELED && c.counts < maxCounts
-	if needed && !c.counted() {
+	if needed && !c.counted() && !c.dropped {
 		return c.countOrder(now)
 	}
 	return c.save(func(j *locuspb.Job) {
 		j.State, j.Wanted, j.EndedMs = state, state, now.Time().UnixMilli()
-		j.Forgotten = state == locuspb.JobState_JOB_STATE_FAILED // the progress was deleted with the keyspace
+		j.Forgotten = state == locuspb.JobState_JOB_STATE_FAILED || c.dropped // the progress was deleted with the keyspace
 		c.best.SetCounts(j)
 		j.PartlyCounted = !c.counted()
 	})
@@ -200,6 +202,8 @@ func (c *Coordinator) forget(now hlc.Timestamp) Action {
 	switch {
 	case c.job.Forgotten:
 		return Action{End: true}
+	case c.dropped:
+		return c.save(func(j *locuspb.Job) { j.Forgotten = true })
 	case c.job.PartlyCounted && !c.counted():
 		return c.countOrder(now)
 	case c.job.PartlyCounted:
@@ -240,6 +244,10 @@ func (c *Coordinator) Reported(o *locuspb.JobOrder, from ids.StoreID, r *locuspb
 		}
 		c.confirmed[from] = true
 	case locuspb.JobOrder_COUNT:
+		if r.Error != nil {
+			c.dropped = true
+			return true
+		}
 		c.count.parts = append(c.count.parts, r.Parts...)
 		c.count.total = Sum(c.count.parts, spanOf(c.job))
 		if c.counted() || c.count.total.Visited >= c.best.Visited {
