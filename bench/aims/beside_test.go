@@ -35,7 +35,7 @@ func BenchmarkJob(b *testing.B) {
 			for i := 1; i < ranges; i++ {
 				splits = append(splits, key(i*counters/ranges))
 			}
-			db, _ := start(b)
+			db, _ := start(b, 3)
 			f, turn := figures{}, 0
 			for b.Loop() {
 				turn++
@@ -54,7 +54,7 @@ func BenchmarkJob(b *testing.B) {
 
 // BenchmarkPutsBesideJob puts records into the range in which a job works.
 func BenchmarkPutsBesideJob(b *testing.B) {
-	db, _ := start(b)
+	db, _ := start(b, 3)
 	ks, f := newKeyspace(b, db, "counters"), figures{}
 	fill(b, ks, counters, zero)
 	for b.Loop() {
@@ -66,7 +66,7 @@ func BenchmarkPutsBesideJob(b *testing.B) {
 // BenchmarkBackup saves a million records of 148 bytes in a directory by "locus backup create", alone and beside puts.
 func BenchmarkBackup(b *testing.B) {
 	const records, valueBytes = 1_000_000, 128
-	db, addrs := start(b)
+	db, addrs := start(b, 3)
 	ks, values := newKeyspace(b, db, "records", key(records/3), key(2*records/3)), load.NewValues(1, valueBytes)
 	fill(b, ks, records, values.Next)
 	megabytes := float64(records*(len(key(0))+valueBytes)) / 1e6

@@ -27,15 +27,14 @@ func locus(b *testing.B) string {
 	return clustertest.Binary(b)
 }
 
-// start starts three new nodes, and returns a client of them and their addresses.
-func start(b *testing.B) (*client.DB, []string) {
-	const nodes = 3
+// start starts new nodes, and returns a client of them and their addresses.
+func start(b *testing.B, nodes int) (*client.DB, []string) {
 	c := clustertest.New(b, cluster.Options{Binary: locus(b)}, false)
 	require.NoError(b, c.Start(b.Context(), nodes))
 	db, err := client.Open(b.Context(), client.Options{Addrs: c.Addrs(), Timeout: time.Minute})
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, db.Close()) })
-	_, err = health.Await(b.Context(), db.Status, nodes)
+	_, err = health.Await(b.Context(), db.Status, uint64(nodes))
 	require.NoError(b, err)
 	return db, c.Addrs()
 }

@@ -11,9 +11,18 @@ import (
 )
 
 // BenchmarkQueue reads the first record of a queue at once after 200,000 records before it were deleted.
+//
+// Followers on the same processors are still applying the writes then, which delays any read. So it also reads at once
+// after the records were put, and it runs with one node too.
 func BenchmarkQueue(b *testing.B) {
+	for _, nodes := range []int{1, 3} {
+		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) { queue(b, nodes) })
+	}
+}
+
+func queue(b *testing.B, nodes int) {
 	const taken, left = 200_000, 100
-	db, _ := start(b)
+	db, _ := start(b, nodes)
 	f, turn := figures{}, 0
 	for b.Loop() {
 		turn++
