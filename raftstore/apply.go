@@ -381,6 +381,9 @@ func (r *Replica) applied(o *outcome, refused bool) {
 		// until its replicas exist.
 		r.sendDeferredCommits()
 	}
+	if o.child != nil && r.snapshot().leaseholder {
+		r.agenda.begin() // the child's tasks and messages must not count for the limit of this range (rule Q4)
+	}
 	r.maybeBecomeLeaseholder()
 	r.seq.schedule()
 	r.raft.reads.release(r, o.applied.Index)

@@ -280,3 +280,35 @@ func listOf(from, to string) *locuspb.Request {
 	req.GetTask().Span, req.GetTask().Limit = &locuspb.Span{Start: key(from), End: key(to)}, 1000
 	return req
 }
+
+// Rule Q4: the tasks that a split has given to the child don't count for the parent. Without that, a range that had split
+// a few times took no tasks until it got another leaseholder.
+func TestQ4ASplitMakesRoom(t *testing.T) {
+	c := newTestCluster(t, 3, func(o *Options) { o.MaxHeldBytes = 4000 })
+	later := func(k string) error {
+		return c.do(c.leaseholder(testRange), testRange, laterOf(k, time.Hour, &locuspb.Task{Function: "f", Argument: make([]byte, 4000)})).err()
+	}
+	c.must(later("x"))
+	want[*api.OverloadedError](t, "a task for a full range", later("a"))
+	c.split(testRange, "m", 77)
+	c.must(later("a"))
+	want[*api.OverloadedError](t, "a task for a range that is full again", later("a"))
+}
+
+// Rule Q4: a job whose messages are not delivered waits, and skips no key for that. Without the limit it filled the disk.
+func TestQ4AJobWaitsForRoom(t *testing.T) {
+	c := newTestCluster(t, 3, func(o *Options) { o.MaxHeldBytes = 4000 })
+	for i := range 20 {
+		c.ok(testRange, put(counterKey(i), ""))
+	}
+	c.eval = func(_ *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
+		return &locuspb.CallResponse{}, tx.(Sender).Send(&locuspb.Message{Key: key("z"), Function: "f", Argument: make([]byte, 1000)})
+	}
+	job := c.addJob(0)
+	job.MaxSkipped = 100
+	out := c.take(testRange, job)
+	want[*api.OverloadedError](t, "the step", out.Err)
+	if out.Visited != 4 || out.Skips != 0 {
+		t.Errorf("the step has visited %d keys and skipped %d", out.Visited, out.Skips)
+	}
+}
