@@ -29,7 +29,7 @@ func (q *jobQueue) clear() (steps []*command) {
 	return steps
 }
 
-// submitStep queues a step of a job, or refuses it. Each job sends the next step after the last one was answered, so
+// submitStep queues a step of a job, or refuses it. Each job sends the next step after the last one was evaluated, so
 // there are no more than jobs.
 func (q *sequencer) submitStep(c *command) {
 	q.queue.Post(func() {
@@ -45,15 +45,6 @@ func (q *sequencer) submitStep(c *command) {
 
 // nextStep returns when the next step of a job may begin.
 func (q *sequencer) nextStep() time.Duration { return min(q.steps.resume, q.slow.others+idleGap) }
-
-// endOfStep returns the time at which a step that begins now has to end.
-func (q *sequencer) endOfStep() time.Duration {
-	now := q.timer.Elapsed()
-	if now-time.Duration(q.r.store.lastCommand.Load()) < othersGone {
-		return now + shortStep
-	}
-	return now + stepTime
-}
 
 // dueStep takes the next step of a job from its queue, if it is due.
 func (q *sequencer) dueStep() *command {

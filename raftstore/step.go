@@ -55,6 +55,9 @@ type Step struct {
 	MaxKeys int
 	// MaxSkipped is the number of keys on which the function fails that the step may skip. It ends at the next one.
 	MaxSkipped uint64
+	// Ahead, if set, is called with the progress that the step will make, if the next step may follow it before it is
+	// applied: keys are left, none has failed, and the store has no commands of clients. It runs on the sequencer.
+	Ahead func(Progress)
 	Work
 }
 
@@ -151,7 +154,12 @@ func (b *batch) step(s *Step) (StepResult, error) {
 	if p.revision != s.Seen.Revision || before == nil {
 		return StepResult{Progress: p.told()}, nil
 	}
-	v := &visit{batch: b, step: s, until: b.q.endOfStep(), most: stepKeys}
+	now := b.q.timer.Elapsed()
+	alone := now-time.Duration(b.q.r.store.lastCommand.Load()) >= othersGone
+	v := &visit{batch: b, step: s, until: now + shortStep, most: stepKeys}
+	if alone {
+		v.until = now + stepTime
+	}
 	if s.MaxKeys > 0 {
 		v.most = min(s.MaxKeys, stepKeys)
 	}
@@ -168,7 +176,11 @@ func (b *batch) step(s *Step) (StepResult, error) {
 	if next := p.next(); next == nil || !bytes.Equal(next, before) {
 		b.saveProgress(p)
 	}
-	return StepResult{Progress: p.told(), Err: v.err, Failed: v.failed, Skips: v.skips}, nil
+	out := StepResult{Progress: p.told(), Err: v.err, Failed: v.failed, Skips: v.skips}
+	if s.Ahead != nil && alone && out.Next != nil && out.Err == nil {
+		s.Ahead(out.Progress)
+	}
+	return out, nil
 }
 
 // visit is the work of one step.
@@ -302,6 +314,9 @@ func (v *visit) call(r record, target keys.Span) ([]entry.DataWrite, error) {
 	tx.only = target // a function that could create keys ahead of itself might never end (rule J1)
 	tx.known = r     // it is still valid, because the calls before this one have written other targets
 	_, err := v.batch.evaluate(v.request, tx)
+	if err == nil && len(tx.sent) > 0 {
+		err = v.batch.roomFor(false) // a job can send faster than its messages are delivered (rule Q4)
+	}
 	v.batch.sent = tx.sent
 	return tx.writes, err
 }

@@ -197,7 +197,7 @@ func (j *jobs) send(n *Node, id ids.RangeID) {
 		Job: j.id(), Span: jobSpan, Deadline: j.deadline, Seen: j.seen[id], MaxKeys: 1 + w.Rand.IntN(10),
 		MaxSkipped: uint64(w.Rand.IntN(4)), Work: work,
 	}
-	take := func() {
+	take := func(step *raftstore.Step) {
 		n.Store.Step(id, step, func(out raftstore.StepResult, err error) {
 			switch {
 			case err != nil || number != j.number:
@@ -213,11 +213,23 @@ func (j *jobs) send(n *Node, id ids.RangeID) {
 			}
 		})
 	}
-	take()
+	if w.Chance(0.5) { // the next step follows before this one is applied
+		proc := n.proc
+		step.Ahead = func(p raftstore.Progress) {
+			next := *step
+			next.Seen, next.Ahead = p, nil
+			w.After(0, "step ahead", func() {
+				if n.proc == proc && n.Up() {
+					take(&next)
+				}
+			})
+		}
+	}
+	take(step)
 	if proc := n.proc; w.Chance(0.2) { // the same step comes again
 		w.After(w.Between(0, 20*time.Second), "late step", func() {
 			if n.proc == proc && n.Up() {
-				take()
+				take(step)
 			}
 		})
 	}
