@@ -118,7 +118,8 @@ func start(ctx context.Context, source, to string) (*version, error) {
 	if _, err := output(ctx, source, "go", "build", "-buildvcs=false", "-o", to+"/", "./cmd/locus", "./bench/versions/generator"); err != nil {
 		return nil, err
 	}
-	c, err := cluster.Make(cluster.Options{Binary: filepath.Join(to, "locus"), In: to})
+	// No range is split for its load. The faster version would get more ranges, and with them fewer writes in an entry.
+	c, err := cluster.Make(cluster.Options{Binary: filepath.Join(to, "locus"), In: to, Args: []string{"--range-max-requests", "1000000000000"}})
 	if err != nil {
 		return nil, err
 	}
