@@ -42,6 +42,18 @@ func (f *jobFlags) register(c *cobra.Command) {
 	c.Flags().Uint64Var(&f.rate, "rate", 0, "keys per second; 0: no limit (\"locus job rate\" changes it)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "print the job's id, and don't wait for its end")
 	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\": 'status == \"old\"'")
+	c.PreRunE = refuseEmptyBounds
+}
+
+// refuseEmptyBounds refuses a bound of a job that was given and is empty, as with a variable that is not set. The job would
+// change more records than were meant.
+func refuseEmptyBounds(c *cobra.Command, _ []string) error {
+	for _, name := range []string{"prefix", "start", "end"} {
+		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
+			return wrongUse(fmt.Errorf("--%s is empty: leave it out if the job needs no such bound", name))
+		}
+	}
+	return nil
 }
 
 func (f *jobFlags) options() []client.JobOption {
