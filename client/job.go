@@ -166,7 +166,8 @@ func (e *JobError) Unwrap() error { return e.Cause }
 
 // Apply begins a job that calls the function on every key of a span, with the same argument. Each key is visited exactly
 // once, also if nodes fail, and each call takes effect together with the record that it was made. The function may read
-// the group of its key, and write only the key itself. Keys that are added behind the job are not visited.
+// the group of its key, and write only the key itself, unless it goes ByGroup. Keys that are added behind the job are not
+// visited.
 //
 // If the function fails, the job pauses, and Job.Status names the key. Job.Resume goes on there, also with another version
 // of the function. Options are JobID, JobRate, Where, ByGroup and MaxErrors. If another job has the id, the error is

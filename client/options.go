@@ -40,7 +40,8 @@ type Options struct {
 		of   TLSFiles
 		live *tlsfiles.Files
 	}
-	// Timeout bounds an operation whose context has no deadline. Default: 10 s.
+	// Timeout bounds an operation whose context has no deadline. Default: 10 s. Job.Wait and Ticket.Wait last for as long
+	// as nodes answer.
 	Timeout time.Duration
 	// Retry sets the delays between attempts.
 	Retry RetryOptions

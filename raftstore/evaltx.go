@@ -16,8 +16,8 @@ const fewWrites = 8
 // evalTx is the Tx of a call that runs on the sequencer. Its writes never reach the range's overlay, so nothing of them
 // remains if the call fails.
 //
-// The call reads its own writes. Most calls write few keys and scan none, and find them in writes. Others get a copy of
-// the overlay, which costs a call that adds 1 to a counter a third of its time.
+// The call reads its own writes. Most calls write few keys and scan none, and find them in writes. Only the others get a
+// copy of the overlay: making one takes half as long as a whole small call.
 type evalTx struct {
 	checkedTx
 	batch  *batch

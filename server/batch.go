@@ -74,7 +74,8 @@ func newBatchStream(d *dispatcher, stream grpc.BidiStreamingServer[locuspb.Batch
 	}
 }
 
-// serve runs until the client has ended the stream and all requests are answered, or until the stream breaks.
+// serve runs until the client has ended the stream and all requests but the parked ones are answered, or until the stream
+// breaks.
 func (b *batchStream) serve() error {
 	ctx, cancel := context.WithCancel(b.stream.Context())
 	defer cancel()

@@ -172,7 +172,7 @@ var metricTable = []struct {
 	{"locus_jobs", "Jobs that have not ended, on the nodes that coordinate them.", gauge, func(s *sample) float64 { return float64(s.jobs) }},
 	{"locus_jobs_stuck", "Jobs of these that an error has paused (locus job list).", gauge, func(s *sample) float64 { return float64(s.stuck) }},
 	{"locus_tasks_dead", "Tasks that have failed too often, in the ranges that this node leads (locus task list --dead).", gauge, func(s *sample) float64 { return float64(s.deadTasks) }},
-	{"locus_task_waiters", "Requests that are parked here until their task has run; beyond 16,384 clients ask every second.", gauge, func(s *sample) float64 { return float64(s.taskWaiters) }},
+	{"locus_task_waiters", "Requests that are parked here until their task has run; beyond 16,384, or 4,096 of one stream, clients ask every second.", gauge, func(s *sample) float64 { return float64(s.taskWaiters) }},
 	{"locus_ready", "1 if the node takes part in its cluster (see /readyz).", gauge, func(s *sample) float64 { return flag(s.ready) }},
 	{"locus_tls_certificate_expires_timestamp_seconds", "When the node's certificate expires, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.expires) }},
 	{"locus_tls_certificate_lifetime_seconds", "Time from the beginning of the node's certificate to its end; 0 without TLS.", gauge, func(s *sample) float64 { return s.lifetime.Seconds() }},
