@@ -140,6 +140,7 @@ func TestInBrowser(t *testing.T) {
 	b := browser(t)
 	t.Run("users' text stays text", func(t *testing.T) { textStaysText(t, b) })
 	t.Run("10,000 ranges", func(t *testing.T) { manyRanges(t, b) })
+	t.Run("jobs", func(t *testing.T) { jobsShown(t, b) })
 	t.Run("HTTPS", func(t *testing.T) { overTLS(t, b) })
 	t.Run("keyboard", func(t *testing.T) { keyboard(t, b) })
 	t.Run("phone", func(t *testing.T) { onPhone(t, b) })
@@ -188,6 +189,22 @@ func manyRanges(t *testing.T, b context.Context) {
 	require.Less(t, eval[int](p, `document.querySelectorAll("*").length`), 1000)
 	p.look("many")
 	p.clean()
+}
+
+// jobsShown: a job that needs somebody comes first and says why, in its function's words, which stay text.
+func jobsShown(t *testing.T, b context.Context) {
+	c := newCluster("orders", "d", "k")
+	c.jobs = someJobs()
+	for name, s := range map[string]screen{"jobs": laptop, "jobs-phone": phone} {
+		p := openTab(t, b, serve(t, c), s)
+		require.Equal(t, "stuck", eval[string](p, `document.querySelector("#jobs bdi").textContent`))
+		require.Contains(t, eval[string](p, `document.querySelector("#jobs .trouble").textContent`), `at key "eu/17": <img src=x>`)
+		require.Zero(t, eval[int](p, `document.querySelectorAll("img").length`))
+		require.True(t, eval[bool](p, `document.documentElement.scrollWidth <= innerWidth`))
+		eval[bool](p, `document.getElementById("jobs").scrollIntoView() === undefined`)
+		p.look(name)
+		p.clean()
+	}
 }
 
 // overTLS: the page is the same over HTTPS, and needs nothing that comes without.

@@ -41,6 +41,8 @@ func (c *cluster) FunctionStats(context.Context, string, ...client.StatsOption) 
 	return c.stats, c.err
 }
 
+func (c *cluster) Jobs(context.Context) ([]client.JobStatus, error) { return c.jobs, c.err }
+
 func (c *cluster) open(context.Context) (Cluster, error) { return c, nil }
 
 // newCluster has three nodes and one range for each key in starts, and for the start of the keyspace.

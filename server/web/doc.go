@@ -1,5 +1,5 @@
-// Package web serves a page about a cluster: whether it is healthy, its nodes, its ranges on a map of the keyspaces, and
-// its functions.
+// Package web serves a page about a cluster: whether it is healthy, its nodes, its ranges on a map of the keyspaces, its
+// functions and its jobs.
 //
 //	browser ──GET /────────────▶ page/ as one document (document.go)
 //	        ──GET /cluster.json─▶ Page ──▶ the last answer, packed (view.go, ranges.go)

@@ -33,6 +33,7 @@ type Cluster interface {
 	Ranges(ctx context.Context) ([]client.RangeInfo, error)
 	Functions(ctx context.Context) ([]client.FunctionInfo, error)
 	FunctionStats(ctx context.Context, name string, opts ...client.StatsOption) (client.FunctionReport, error)
+	Jobs(ctx context.Context) ([]client.JobStatus, error)
 }
 
 var _ Cluster = (*client.DB)(nil)
@@ -174,6 +175,7 @@ func question(ctx context.Context, db Cluster, last *sides) (*view, error) {
 	wg.Go(func() { keep(&in.keyspaces)(db.Keyspaces(side)) })
 	wg.Go(func() { keep(&in.functions)(db.Functions(side)) })
 	wg.Go(func() { keep(&in.stats)(db.FunctionStats(side, "")) })
+	wg.Go(func() { keep(&in.jobs)(db.Jobs(side)) })
 	wg.Wait()
 	*last = in.sides
 	if err := cmp.Or(errs[0], errs[1], errs[2]); err != nil {

@@ -22,6 +22,7 @@ type sides struct {
 	keyspaces []client.KeyspaceInfo
 	functions []client.FunctionInfo
 	stats     client.FunctionReport
+	jobs      []client.JobStatus
 }
 
 // view is cluster.json. It is for the page of the same node alone, so it may change with every release.
@@ -39,6 +40,7 @@ type view struct {
 	Placements [][]replica `json:"placements"`
 	Keyspaces  []*keyspace `json:"keyspaces"` // in key order
 	Functions  []function  `json:"functions"`
+	Jobs       []job       `json:"jobs"`
 	Silent     []uint64    `json:"silent"` // stores of nodes that did not tell what functions have done there
 }
 
@@ -82,7 +84,7 @@ func newView(in *facts) *view {
 	v := &view{
 		Cluster: s.ClusterID, Version: s.Version, Missing: health.Missing(*s, in.nodes), Driver: s.DriverAddress,
 		Warnings: append([]health.Warning{}, health.Warnings(*s, in.ranges, in.nodes)...), Ranges: len(in.ranges), Nodes: nodesOf(in.nodes), Functions: functionsOf(in),
-		Silent: []uint64{},
+		Jobs: jobsOf(in.jobs), Silent: []uint64{},
 	}
 	if s.LocalView != nil {
 		v.Local = &localView{uint64(s.LocalView.Store), s.LocalView.Age.Seconds()}

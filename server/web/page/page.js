@@ -11,7 +11,7 @@ let taken = 0; // when the cluster was in that state, in milliseconds of perform
 let problem = ""; // why there is no newer answer
 let node = 0; // the store whose ranges stand out on the map; 0: none
 let selected = null; // {keyspace, id} of a range
-let all = { hot: false, functions: false, keyspaces: false }; // lists that are shown whole
+let all = { hot: false, functions: false, jobs: false, keyspaces: false }; // lists that are shown whole
 const loads = []; // requests per second of the last answers
 const before = new Map(); // calls of functions at the last answer
 const maps = new Map(); // by the name of the keyspace
@@ -67,6 +67,7 @@ function render() {
   renderMap();
   renderHot();
   renderFunctions();
+  renderJobs();
 }
 
 const storeName = (id) => `s${id}`;
@@ -293,6 +294,26 @@ function renderFunctions() {
       };
     }), "compact"),
     h("p", { class: "hint" }, "Since the nodes started. ", view.silent.length > 0 && `Without those of ${view.silent.map(storeName).join(", ")}, which did not answer.`),
+  ]));
+}
+
+function renderJobs() {
+  const list = view.jobs, shown = list.slice(0, all.jobs ? list.length : 8);
+  show($("jobs"), ...(list.length === 0 ? [] : [
+    h("div", { class: "title" }, h("h2", {}, "Jobs"), list.length > 8 && more("jobs", `all ${count(list.length)}`)),
+    table("jobs", shown.map((j) => ({
+      key: `job ${j.id}`, class: j.ended ? "off" : "",
+      cells: [
+        { label: "job", class: "key", of: userText(j.id) },
+        { label: "keyspace", class: "key more", of: userText(j.keyspace) },
+        { label: "work", class: "key more", of: userText(j.work) },
+        { label: "state", of: j.trouble ? h("em", {}, j.state) : j.state },
+        { label: "visited", class: "number", of: j.total ? meter(j.visited / j.total, count(j.visited)) : count(j.visited) },
+        { label: "changed", class: "number more", of: count(j.changed) },
+        { label: "skipped", class: "number more", of: j.skipped ? h("em", {}, count(j.skipped)) : "0" },
+      ],
+    })), "compact"),
+    shown.filter((j) => j.trouble).map((j) => h("p", { class: "hint trouble" }, userText(j.id), ": ", userText(j.trouble))),
   ]));
 }
 

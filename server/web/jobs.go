@@ -1,0 +1,58 @@
+package web
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/client"
+)
+
+// endedJobs is how many of the jobs that have ended the page shows.
+const endedJobs = 5
+
+type job struct {
+	ID       string `json:"id"`
+	Keyspace string `json:"keyspace"`
+	Work     string `json:"work"`
+	State    string `json:"state"`
+	Ended    bool   `json:"ended"`
+	Visited  uint64 `json:"visited"`
+	Total    uint64 `json:"total"` // 0: not known
+	Changed  uint64 `json:"changed"`
+	Skipped  uint64 `json:"skipped"`
+	Trouble  string `json:"trouble"` // why it does not go on
+}
+
+// jobsOf lists the jobs that have not ended, those in trouble first, and then those that have ended last.
+func jobsOf(list []client.JobStatus) []job {
+	list = slices.Clone(list)
+	slices.SortStableFunc(list, func(a, b client.JobStatus) int { return b.Ended.Compare(a.Ended) })
+	var troubled, working, ended []job
+	for _, s := range list {
+		j := job{
+			ID: s.ID, Keyspace: s.Keyspace, Work: s.Work, State: string(s.State), Ended: !s.Ended.IsZero(),
+			Visited: s.Visited, Total: s.Total, Changed: s.Changed, Skipped: s.Skipped, Trouble: troubleOf(&s),
+		}
+		switch {
+		case j.Ended:
+			ended = append(ended, j)
+		case j.Trouble != "":
+			troubled = append(troubled, j)
+		default:
+			working = append(working, j)
+		}
+	}
+	return append([]job{}, slices.Concat(troubled, working, ended[:min(len(ended), endedJobs)])...)
+}
+
+func troubleOf(s *client.JobStatus) string {
+	if s.Err == nil {
+		return strings.Join(s.WaitsFor, "; ")
+	}
+	text := strings.TrimPrefix(s.Err.Error(), "locus: ")
+	if s.Key != nil {
+		text = "at key " + api.Quote(s.Key) + ": " + text
+	}
+	return text
+}
