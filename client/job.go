@@ -4,6 +4,7 @@ import (
 	"context"
 	crand "crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"time"
 	"unicode/utf8"
@@ -280,6 +281,9 @@ func jobStatus(j *locuspb.Job) JobStatus {
 	}
 	o := j.GetWork().GetOptions()
 	s.Where, s.ByGroup, s.MaxErrors = o.GetWhere(), o.GetByGroup(), o.GetMaxErrors()
+	if errors.Is(s.Err, ErrNotOneGroup) && !errors.As(s.Err, new(*api.NotOneGroupError)) && !s.ByGroup {
+		s.Err = notOwnKeyError{}
+	}
 	for _, k := range j.SkippedKeys {
 		s.SkippedKeys = append(s.SkippedKeys, SkippedKey{Key: k.Key, Reason: k.Reason})
 	}
@@ -297,6 +301,14 @@ func jobStatus(j *locuspb.Job) JobStatus {
 	}
 	return s
 }
+
+// notOwnKeyError is the ErrNotOneGroup of a job's function that has stayed in the group, but has written another key.
+type notOwnKeyError struct{}
+
+func (notOwnKeyError) Error() string {
+	return "locus: the function wrote another key than the one that it was called on, which only a job that goes by group may"
+}
+func (notOwnKeyError) Unwrap() error { return ErrNotOneGroup }
 
 // ID returns the job's id.
 func (j *Job) ID() string { return j.id }

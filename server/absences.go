@@ -34,7 +34,9 @@ func (a *absences) of(name string) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if at, ok := a.absent[name]; ok && a.now().Sub(at) < absentFor {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("a call was sent to keyspace %q, which does not exist", name)}
+		// The caller has usually got the RetryError below before. Only a function's error tells it that this is the outcome of
+		// all attempts.
+		return &api.FunctionError{Message: fmt.Sprintf("a call was sent to keyspace %q, which does not exist", name)}
 	}
 	if !a.asking[name] && len(a.asking) < maxAbsences {
 		if a.asking == nil {

@@ -50,6 +50,9 @@ func (e *evaluator) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 	}
 	ctx := e.functions.callers.contextOf(call)
 	out, err := c.Run(ctx)
+	if failed, ok := errors.AsType[*api.FunctionError](err); ok && failed.Function == "" { // see absences.of
+		failed.Function = call.Function
+	}
 	u := usage{
 		rangeID: tx.Range(), fuel: out.Fuel, time: time.Since(began), err: err, recordsRead: c.Used.RecordsRead, bytesRead: c.Used.BytesRead,
 	}

@@ -63,6 +63,13 @@ func (r *jobRun) visit(id ids.RangeID) {
 // admit waits until the job may visit more keys, and returns how many; 0: there is no limit. It first hands out again those
 // that the last step has left unspent.
 func (r *jobRun) admit(id ids.RangeID, unspent int) (most int, ok bool) {
+	if err := r.checkFunction(); message.Retryable(err) {
+		r.pause(id, time.Second, err)
+		return 0, false
+	} else if err != nil {
+		r.fail(nil, err)
+		return 0, false
+	}
 	if !r.job.Work.Delete {
 		if err := r.w.disk.check(id); err != nil {
 			r.pause(id, time.Second, err)
@@ -76,6 +83,21 @@ func (r *jobRun) admit(id ids.RangeID, unspent int) (most int, ok bool) {
 		return min(unspent, most), true // the rate may have been lowered since
 	}
 	return most, r.limiter.WaitN(r.ctx, most) == nil
+}
+
+// checkFunction returns an error if the job's version of its function was removed. The run keeps the code in memory, and would
+// go on with it.
+func (r *jobRun) checkFunction() error {
+	if r.job.Version == 0 { // a native function, or none
+		return nil
+	}
+	f, err := r.w.functions.resolve(r.ctx, api.JobFunction(r.job.Work), r.job.Version)
+	if err == nil {
+		f.release()
+	} else if api.CodeOf(err) != api.CodeFunctionNotFound {
+		err = &api.UnavailableError{Reason: "it is not known whether the job's function still exists: " + err.Error()}
+	}
+	return err
 }
 
 // stepOrSkip takes some steps. If it begins at a key on which the function has failed, it takes one, which may skip keys.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -51,8 +52,10 @@ func (s *system) do(ctx context.Context, key []byte, req *locuspb.Request) (*loc
 		}
 		s.refresh()
 		if ended := backoff.Wait(ctx); ended != nil {
-			// Reads have no effect, and commands carry a session, but it is unknown here whether a command took
-			// effect.
+			if req.GetGet() != nil || req.GetScan() != nil { // it had no effect, so a client may ask another node
+				return nil, &api.UnavailableError{Reason: "a record of the cluster could not be read in time: " + strings.TrimPrefix(err.Error(), "locus: ")}
+			}
+			// Commands carry a session, but it is unknown here whether this one took effect.
 			return nil, &api.AmbiguousError{Cause: errors.Join(ended, err)}
 		}
 	}

@@ -332,6 +332,9 @@ func (s *app) showJob(ctx context.Context, job *client.Job) error {
 		return output.JSON(s.out, toJobJSON(j, s.keys()))
 	}
 	text := fmt.Sprintf("job       %s\nkeyspace  %s\nwork      %s", j.ID, j.Keyspace, j.Work)
+	if j.Version > 0 {
+		text += fmt.Sprintf("@%d", j.Version)
+	}
 	if j.ByGroup {
 		text += ", by group"
 	}

@@ -3,8 +3,11 @@ package main
 import (
 	"encoding/json"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
 )
 
 func TestOptionsOfJobs(t *testing.T) {
@@ -29,4 +32,18 @@ func TestOptionsOfJobs(t *testing.T) {
 
 	require.Contains(t, cli(t, env, "delete", "--where", `value == "broken"`).out, "changed   1\n")
 	cli(t, env, "scan").is(t, "a\t2\n")
+}
+
+// A task whose function does not exist waits for ever, and no command could delete it.
+func TestCancelOfATask(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	db, err := client.Open(t.Context(), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
+	require.NoError(t, err)
+	defer db.Close()
+	ticket, err := client.NewFunc[int, int]("counter").Later(t.Context(), db.Keyspace("default").Key([]byte("k")), 1, client.Delay(time.Hour))
+	require.NoError(t, err)
+	cli(t, env, "task", "discard", ticket.ID()).fails(t, "there is no dead task")
+	cli(t, env, "task", "cancel", ticket.ID()).is(t, "")
+	cli(t, env, "task", "cancel", ticket.ID()).fails(t, "there is no waiting task")
 }

@@ -12,8 +12,8 @@ import (
 )
 
 func (s *app) taskCommand() *cobra.Command {
-	return commandGroup("task", "List the calls that run later, and retry or discard those that failed",
-		"  locus task list -k images --dead\n  locus task retry ID", s.taskList(), s.taskRetry(), s.taskDiscard())
+	return commandGroup("task", "List the calls that run later, cancel them, and retry or discard those that failed",
+		"  locus task list -k images --dead\n  locus task retry ID", s.taskList(), s.taskCancel(), s.taskRetry(), s.taskDiscard())
 }
 
 // taskJSON is a task as "task list -o json" prints it.
@@ -71,23 +71,30 @@ func toTaskJSON(t client.TaskInfo, keys output.Keys) taskJSON {
 	return out
 }
 
+func (s *app) taskCancel() *cobra.Command {
+	return s.taskChange("cancel", "Delete a task that waits", client.TaskWaiting, func(db *client.DB, ctx context.Context, id string) (bool, error) {
+		return client.NewFunc[any, any]("").Ticket(db, id).Cancel(ctx) // the id alone names the task
+	})
+}
+
 func (s *app) taskRetry() *cobra.Command {
-	return s.taskChange("retry", "Let a dead task run again, with 10 new attempts", (*client.DB).RetryTask)
+	return s.taskChange("retry", "Let a dead task run again, with 10 new attempts", client.TaskDead, (*client.DB).RetryTask)
 }
 
 func (s *app) taskDiscard() *cobra.Command {
-	return s.taskChange("discard", "Delete a dead task", (*client.DB).DiscardTask)
+	return s.taskChange("discard", "Delete a dead task", client.TaskDead, (*client.DB).DiscardTask)
 }
 
-func (s *app) taskChange(verb, short string, change func(*client.DB, context.Context, string) (bool, error)) *cobra.Command {
+// taskChange is a command that changes a task which has a state.
+func (s *app) taskChange(verb, short string, state client.TaskState, change func(*client.DB, context.Context, string) (bool, error)) *cobra.Command {
 	c := &cobra.Command{
-		Use: verb + " ID", Short: short, Example: "  locus task " + verb + " ID   # as locus task list --dead prints it", Args: exactly(1),
+		Use: verb + " ID", Short: short, Example: "  locus task " + verb + " ID   # as locus task list prints it", Args: exactly(1),
 	}
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
 		return func(ctx context.Context, db *client.DB) error {
 			changed, err := change(db, ctx, args[0])
 			if err == nil && !changed {
-				err = fmt.Errorf("there is no dead task %s: locus task list --dead shows those of a keyspace", args[0])
+				err = fmt.Errorf("there is no %s task %s: locus task list shows the tasks of a keyspace and their states", state, args[0])
 			}
 			return err
 		}, nil
