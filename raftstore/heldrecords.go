@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
@@ -28,4 +29,19 @@ func (b *batch) roomFor(own bool) error {
 		return nil
 	}
 	return &api.OverloadedError{What: "tasks and messages of range " + b.q.r.id.String(), RetryAfter: retryAfter}
+}
+
+// maxHeldRest bounds what a task or a message has besides its argument: mainly a key and the name of a function.
+const maxHeldRest = 16 << 10
+
+// checkHeld refuses a task or a message of so many bytes that its record, with the error of an attempt, would be too large for
+// the engine. No replica could apply its entry (rule A6).
+func checkHeld(size int, argument []byte) error {
+	if len(argument) > keys.MaxValueLen {
+		return &api.LimitError{What: "argument of a task or of a call that is sent", Limit: keys.MaxValueLen, Got: int64(len(argument))}
+	}
+	if rest := size - len(argument); rest > maxHeldRest {
+		return &api.LimitError{What: "key and function name of a task or of a call that is sent", Limit: maxHeldRest, Got: int64(rest)}
+	}
+	return nil
 }

@@ -119,6 +119,10 @@ func (b *batch) dropRecord(r *keyrecord.Record) {
 }
 
 func (b *batch) addRecord(w entry.RecordWrite) {
+	if len(w.Value) > engine.MaxValueLen { // as an entry it would stop every replica, also after each restart
+		b.failed = fmt.Errorf("raftstore: range %s: a key record of %d bytes is too large for the engine", b.q.r.id, len(w.Value))
+		return
+	}
 	if b.recordsAt == nil {
 		b.recordsAt = make(map[string]int)
 	}

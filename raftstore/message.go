@@ -84,10 +84,14 @@ func (t *checkedTx) collect(m *locuspb.Message) error {
 	if err := checkRecord(m.Key, nil); err != nil {
 		return err
 	}
+	size := proto.Size(m)
+	if err := checkHeld(size, m.Argument); err != nil {
+		return err
+	}
 	if len(t.sent) == maxSent {
 		return &api.LimitError{What: "messages sent by one call", Limit: maxSent, Got: maxSent + 1}
 	}
-	if t.bytes += len(m.Key) + len(m.Argument) + keys.WriteOverhead; t.bytes > t.limit {
+	if t.bytes += size + keys.WriteOverhead; t.bytes > t.limit {
 		return &api.LimitError{What: "bytes written by one call", Limit: int64(t.limit), Got: int64(t.bytes)}
 	}
 	t.sent = append(t.sent, m)

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
@@ -310,5 +312,34 @@ func TestQ4AJobWaitsForRoom(t *testing.T) {
 	want[*api.OverloadedError](t, "the step", out.Err)
 	if out.Visited != 4 || out.Skips != 0 {
 		t.Errorf("the step has visited %d keys and skipped %d", out.Visited, out.Skips)
+	}
+}
+
+// Rule A6 for tasks and messages. One with an argument of 600 kB was replicated, and the engine refused its record: every
+// replica stopped, and again after each restart.
+func TestA6LargeTasksAndMessagesAreRefused(t *testing.T) {
+	c := newTestCluster(t, 3)
+	var sent *locuspb.Message
+	c.eval = func(call *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
+		if call.Function == "send" {
+			return &locuspb.CallResponse{}, tx.(Sender).Send(sent)
+		}
+		return nil, &api.FunctionError{Function: "f", Message: strings.Repeat("e", maxKeptResult-100)}
+	}
+	for _, x := range []struct {
+		name, argument int
+		fits           bool
+	}{{maxHeldRest - 100, keys.MaxValueLen, true}, {1, keys.MaxValueLen + 1, false}, {1, 600_000, false}, {600_000, 0, false}} {
+		name, argument := strings.Repeat("f", x.name), make([]byte, x.argument)
+		sent = &locuspb.Message{Key: key("b"), Function: name, Argument: argument}
+		for _, req := range []*locuspb.Request{laterOf("a", 0, &locuspb.Task{Function: name, Argument: argument}), callOf("a", "send", "")} {
+			if err := c.do(c.leaseholder(testRange), testRange, req).err(); x.fits {
+				c.must(err)
+			} else {
+				want[*api.LimitError](t, "a large task or message", err)
+			}
+		}
+		c.tick(30) // they fail, and get their errors
+		c.healthy()
 	}
 }

@@ -289,7 +289,7 @@ func checkTask(t *locuspb.TaskRequest, by *locuspb.Session) error {
 	case t.DelayMs < 0 || t.DelayMs > maxTaskDelay.Milliseconds():
 		return &api.InvalidArgumentError{Reason: "the delay of a task must not be negative or above 100 years"}
 	}
-	return nil
+	return checkHeld(proto.Size(t.Task), t.GetTask().GetArgument())
 }
 
 // readsTasks says whether a request only shows tasks.
