@@ -29,6 +29,8 @@ type DB struct {
 	nodes     directory
 	lastLink  atomic.Uint64
 	parked    atomic.Int64 // questions about tasks that may be parked at the moment
+	// polling counts the other requests for tasks.
+	polling atomic.Int64
 
 	scanHoldAfter, dropHeardAfter time.Duration // the constants of these names; tests change them
 

@@ -29,7 +29,7 @@ type JobOption interface{ applyJob(*jobOptions) }
 type jobOptions struct {
 	id        string
 	rate      uint64
-	where     *string // nil: there is no condition
+	where     []string
 	byGroup   bool
 	maxErrors int
 }
@@ -38,11 +38,13 @@ type jobOptions struct {
 func (o *jobOptions) addTo(w *locuspb.JobWork) error {
 	wire := &locuspb.JobOptions{ByGroup: o.byGroup, MaxErrors: uint64(o.maxErrors)}
 	if o.where != nil {
-		wire.Where = *o.where
+		wire.Where = o.where[0]
 	}
 	switch {
 	case o.maxErrors < 0:
 		return &InvalidArgumentError{Reason: "the number of errors that a job may skip must not be negative"}
+	case len(o.where) > 1:
+		return &InvalidArgumentError{Reason: "where: a job has one condition; join several by \"and\""}
 	case o.where != nil && wire.Where == "": // it must not be taken for "all records"
 		return &InvalidArgumentError{Reason: "where: the expression is empty"}
 	case !utf8.ValidString(wire.Where):
@@ -71,11 +73,12 @@ func JobRate(keysPerSecond uint64) JobOption { return jobRate(keysPerSecond) }
 
 type where string
 
-func (w where) applyJob(j *jobOptions) { j.where = (*string)(&w) }
+func (w where) applyJob(j *jobOptions) { j.where = append(j.where, string(w)) }
 
 // Where lets a job change only the records for which an expression is true, as Query.Where takes it: `status == "old"`.
 // Each record is judged when the job comes to it. One for which the expression is null, or meets a value of the wrong type,
-// is spared. An invalid or empty expression is an *InvalidArgumentError, and no job begins. Where does not go with ByGroup.
+// is spared. An invalid or empty expression is an *InvalidArgumentError, and no job begins. So is a second Where, and one
+// with ByGroup.
 func Where(expression string) JobOption { return where(expression) }
 
 type byGroup struct{}
@@ -172,7 +175,7 @@ func (e *JobError) Unwrap() error { return e.Cause }
 //
 // If the function fails, the job pauses, and Job.Status names the key. Job.Resume goes on there, also with another version
 // of the function. Options are JobID, JobRate, Where, ByGroup and MaxErrors. If another job has the id, the error is
-// *JobExistsError.
+// *JobExistsError. After an *AmbiguousError the job may have begun: ask the returned Job, or repeat the call with its JobID.
 //
 // Jobs need a cluster at version 2: until "locus upgrade finish" has ended, the error is an *InvalidArgumentError.
 func (f Func[In, Out]) Apply(ctx context.Context, span Span, in In, opts ...JobOption) (*Job, error) {
@@ -190,7 +193,8 @@ func (f Func[In, Out]) Apply(ctx context.Context, span Span, in In, opts ...JobO
 }
 
 // DeleteSpan begins a job that deletes all records that a span has when DeleteSpan is called. It spares what is written
-// after DeleteSpan has returned. What is written meanwhile may be deleted or not. Options are JobID, JobRate and Where.
+// after DeleteSpan has returned. What is written meanwhile may be deleted or not. What other jobs change, also by
+// ExpireSpan, counts as written. Options are JobID, JobRate and Where.
 // Errors are those of Func.Apply.
 func (db *DB) DeleteSpan(ctx context.Context, span Span, opts ...JobOption) (*Job, error) {
 	return beginJob(ctx, span, &locuspb.JobWork{Delete: true}, opts)
@@ -240,8 +244,17 @@ func beginJob(ctx context.Context, span Span, work *locuspb.JobWork, opts []JobO
 			return c.CreateJob(ctx, &locuspb.CreateJobRequest{Id: o.id, Work: work, Rate: o.rate, Clock: max(uint64(db.Token()), uint64(tokenOf(ctx)))})
 		})
 		span.ks.invalidateLayout(err)
-		return public(err, span.ks)
+		return ambiguousIfEnded(ctx, public(err, span.ks))
 	})
+}
+
+// ambiguousIfEnded returns the error of a request that changes a job. Such requests are repeated until ctx ends, and any of the
+// attempts may have taken effect.
+func ambiguousIfEnded(ctx context.Context, err error) error {
+	if (ctx.Err() != nil || errors.Is(err, ErrClosed)) && err != nil && !errors.As(err, new(*AmbiguousError)) {
+		return &AmbiguousError{Cause: err}
+	}
+	return err
 }
 
 // jobCall is call for requests about jobs.
@@ -367,9 +380,12 @@ func (j *Job) SetRate(ctx context.Context, keysPerSecond uint64) error {
 	return j.change(ctx, &locuspb.ChangeJobRequest{Rate: proto.Uint64(keysPerSecond)})
 }
 
+// longestStop is how long it takes at most to stop a job while a node does not answer.
+const longestStop = 31 * time.Second
+
 // change asks for a change, and again until the job has the state: a node answers after some seconds at the latest.
 func (j *Job) change(ctx context.Context, req *locuspb.ChangeJobRequest) error {
-	ctx, cancel := j.db.limited(ctx)
+	ctx, cancel := j.db.limitedTo(ctx, min(j.db.o.Timeout, unlimited)+longestStop)
 	defer cancel()
 	req.Id = j.id
 	for {
@@ -377,9 +393,9 @@ func (j *Job) change(ctx context.Context, req *locuspb.ChangeJobRequest) error {
 			return c.ChangeJob(ctx, req)
 		})
 		if err != nil {
-			return public(err, nil)
+			return ambiguousIfEnded(ctx, public(err, nil))
 		}
-		if state := resp.GetJob().GetState(); req.Wanted == 0 || state == req.Wanted || jobStates[state] == JobSucceeded || jobStates[state] == JobFailed || jobStates[state] == JobCanceled {
+		if resp.Done {
 			return nil
 		}
 	}

@@ -149,19 +149,26 @@ const (
 	lastTaskPoll  = time.Second
 )
 
-// askForTask asks for a task once. A parked request keeps its place among Options.MaxInFlight, so only half of these places
-// are for requests that may be parked.
+// errNoPlace says that waiters for tasks have their whole share of Options.MaxInFlight.
+var errNoPlace = errors.New("no place for the request")
+
+// askForTask asks for a task once. A request keeps its place among Options.MaxInFlight, so only half of these places are for
+// requests that may be parked, and a quarter for the others.
 func (db *DB) askForTask(ctx context.Context, key, id []byte) (*locuspb.Response, error) {
-	places := db.o.MaxInFlight
+	places := int64(db.o.MaxInFlight)
 	if places <= 0 {
 		places = clientcore.DefaultMaxOps
 	}
 	req := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: key, Id: id}
-	if db.parked.Add(1) <= int64(places/2) {
+	if db.parked.Add(1) <= places/2 {
 		defer db.parked.Add(-1)
 		req.WaitMs = message.MaxWait.Milliseconds()
-	} else {
-		db.parked.Add(-1)
+		return db.run(ctx, nil, taskRequest(req), nil)
+	}
+	db.parked.Add(-1)
+	defer db.polling.Add(-1)
+	if db.polling.Add(1) > max(1, places/4) {
+		return nil, errNoPlace
 	}
 	return db.run(ctx, nil, taskRequest(req), nil)
 }
@@ -175,18 +182,18 @@ func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 	for pause := firstTaskPoll; ; pause = min(2*pause, lastTaskPoll) {
 		asked := time.Now()
 		resp, err := db.askForTask(ctx, key, id)
-		if err != nil {
+		switch found := resp.GetTask().GetTasks(); {
+		case errors.Is(err, errNoPlace):
+		case errors.As(err, new(*KeyspaceNotFoundError)):
+			return nil, errors.Join(ErrNoTask, err)
+		case err != nil:
 			return nil, err
-		}
-		found := resp.GetTask().GetTasks()
-		if len(found) == 0 {
+		case len(found) == 0:
 			return nil, ErrNoTask
-		}
-		switch task := found[0]; task.State {
-		case locuspb.Task_DONE:
-			return task.Result, nil
-		case locuspb.Task_DEAD:
-			return nil, api.FromProto(task.Error)
+		case found[0].State == locuspb.Task_DONE:
+			return found[0].Result, nil
+		case found[0].State == locuspb.Task_DEAD:
+			return nil, api.FromProto(found[0].Error)
 		}
 		select {
 		case <-time.After(pause - time.Since(asked)):

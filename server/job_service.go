@@ -371,8 +371,9 @@ func (s *locusService) ChangeJob(ctx context.Context, req *locuspb.ChangeJobRequ
 		if err != nil {
 			return nil, err
 		}
-		if written && jobs.Ended(j.State) { // it may have ended by itself since
-			return &locuspb.ChangeJobResponse{Job: j}, nil
+		// The job may have ended by itself since the change, or have failed again after it was resumed.
+		if written && (jobs.Ended(j.State) || req.Wanted == locuspb.JobState_JOB_STATE_RUNNING && j.Wanted != req.Wanted) {
+			return &locuspb.ChangeJobResponse{Job: j, Done: true}, nil
 		}
 		next, err := s.changed(ctx, j, req)
 		switch {
@@ -390,7 +391,9 @@ func (s *locusService) ChangeJob(ctx context.Context, req *locuspb.ChangeJobRequ
 			}
 			written = written || err == nil
 			continue
-		case req.Wanted == 0 || j.State == req.Wanted || jobs.Ended(j.State) || time.Since(began) > jobAnswer:
+		case req.Wanted == 0 || j.State == req.Wanted && j.Wanted == req.Wanted || jobs.Ended(j.State):
+			return &locuspb.ChangeJobResponse{Job: j, Done: true}, nil
+		case time.Since(began) > jobAnswer:
 			return &locuspb.ChangeJobResponse{Job: j}, nil
 		}
 		select { // the coordinator has to do its part

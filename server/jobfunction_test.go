@@ -4,10 +4,13 @@ import (
 	"context"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -71,4 +74,39 @@ func TestAJobSaysWhichKeysItMayWrite(t *testing.T) {
 	err = job.Wait(t.Context())
 	require.ErrorIs(t, err, client.ErrNotOneGroup)
 	require.ErrorContains(t, err, "only a job that goes by group may")
+}
+
+// A job that is told to pause is running until all nodes have confirmed, or its grant has ended. Resume took that for
+// success, and the job paused afterwards.
+func TestResumeWaitsForAPendingPause(t *testing.T) {
+	t.Parallel()
+	c := newJobTest(t, 0)
+	_, err := c.create("first", addWork("n/")) // for the keyspace of jobs
+	require.NoError(t, err)
+	ctx, records := t.Context(), jobRecords{c.n}
+	const running, paused = locuspb.JobState_JOB_STATE_RUNNING, locuspb.JobState_JOB_STATE_PAUSED
+	pending := &locuspb.Job{Id: "j", Work: addWork("n/"), Revision: 1, State: running, Wanted: paused}
+	raw, err := jobs.Encode(pending)
+	require.NoError(t, err)
+	require.NoError(t, records.Replace(ctx, "j", nil, raw))
+	require.NoError(t, openClient(t, []*Node{c.n}).Job("j").Resume(ctx))
+	after, _, err := records.job(ctx, "j")
+	require.NoError(t, err)
+	require.NotEqual(t, paused, after.Wanted)
+}
+
+// The start of a job that runs out of time is ambiguous. It was reported as not done, and a second start without an id ran
+// the function twice on every key.
+func TestTheStartOfAJobMayBeAmbiguous(t *testing.T) {
+	t.Parallel()
+	db := openClient(t, []*Node{newJobTest(t, 0).n})
+	ks := jobKeyspaceOf(t, db, "k", client.KeyspaceOptions{}, map[string]string{"a": "0"})
+	_, err := db.DeleteSpan(t.Context(), ks.All(), client.Where("true"), client.Where("false"))
+	require.ErrorContains(t, err, "one condition")
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond) // the keyspace of jobs has to be made first
+	defer cancel()
+	job, err := countFunc.Apply(ctx, ks.All(), 1)
+	require.ErrorAs(t, err, new(*client.AmbiguousError))
+	succeeded(t)(countFunc.Apply(t.Context(), ks.All(), 1, client.JobID(job.ID())))
+	require.Equal(t, map[string]string{"a": "1"}, valuesOf(t, ks))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
@@ -259,4 +260,26 @@ func TestLargeRequestsAreNotParked(t *testing.T) {
 		require.Equal(t, want, b.mayWait(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}))
 		require.Equal(t, want, task.WaitMs > 0)
 	}
+}
+
+// Waiters that come all at once, and are more than their client has places, were refused as overloaded.
+func TestABurstOfWaiters(t *testing.T) {
+	t.Parallel()
+	o := testOptions(t, t.TempDir())
+	o.Functions = taskFunctions(t, new(atomic.Bool))
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	defer cancel()
+	db, err := client.Open(ctx, client.Options{Addrs: []string{startNode(t, o).Addr()}, MaxInFlight: 64})
+	require.NoError(t, err)
+	defer db.Close()
+	ticket, err := client.NewFunc[int, int]("add").Later(ctx, db.Keyspace("default").Key([]byte("p")), 1, client.Delay(200*time.Millisecond))
+	require.NoError(t, err)
+	var all errgroup.Group
+	for range 200 {
+		all.Go(func() error {
+			_, err := ticket.Wait(ctx)
+			return err
+		})
+	}
+	require.NoError(t, all.Wait())
 }

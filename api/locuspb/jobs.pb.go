@@ -378,7 +378,7 @@ type Job struct {
 	Revision    uint64        `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                  // rises with each write of the record
 	Deadline    uint64        `protobuf:"varint,12,opt,name=deadline,proto3" json:"deadline,omitempty"`                  // timestamp at which the newest grant ends (rule R12)
 	Forgotten   bool          `protobuf:"varint,13,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                // the job has ended, and its progress is removed (rule R13)
-	Visited     uint64        `protobuf:"varint,14,opt,name=visited,proto3" json:"visited,omitempty"`                    // keys; final once the job has ended, else as of the question
+	Visited     uint64        `protobuf:"varint,14,opt,name=visited,proto3" json:"visited,omitempty"`                    // keys; final once the job has ended and is not partly_counted, else as of the question
 	Changed     uint64        `protobuf:"varint,15,opt,name=changed,proto3" json:"changed,omitempty"`
 	EndedMs     int64         `protobuf:"varint,16,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`            // Unix time
 	Skipped     uint64        `protobuf:"varint,20,opt,name=skipped,proto3" json:"skipped,omitempty"`                           // of the visited keys
@@ -874,6 +874,7 @@ func (x *ChangeJobRequest) GetRate() uint64 {
 type ChangeJobResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Done          bool                   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"` // the change has taken effect, or the job has ended; otherwise the client asks again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -913,6 +914,13 @@ func (x *ChangeJobResponse) GetJob() *Job {
 		return x.Job
 	}
 	return nil
+}
+
+func (x *ChangeJobResponse) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
 }
 
 // JobOrder is what a job's coordinator asks of each node. The node acts in the ranges that it leads.
@@ -1238,9 +1246,10 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x06wanted\x18\x02 \x01(\x0e2\x12.locus.v1.JobStateR\x06wanted\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12\x17\n" +
 	"\x04rate\x18\x04 \x01(\x04H\x00R\x04rate\x88\x01\x01B\a\n" +
-	"\x05_rate\"4\n" +
+	"\x05_rate\"H\n" +
 	"\x11ChangeJobResponse\x12\x1f\n" +
-	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\"\x84\x02\n" +
+	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\"\x84\x02\n" +
 	"\bJobOrder\x12+\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x17.locus.v1.JobOrder.KindR\x04kind\x12\x1f\n" +
 	"\x03job\x18\x02 \x01(\v2\r.locus.v1.JobR\x03job\x12\"\n" +

@@ -263,6 +263,16 @@ func (c *Coordinator) Reported(o *locuspb.JobOrder, from ids.StoreID, r *locuspb
 	return false
 }
 
+// Unreached tells that a node has not answered an order. It leaves its share of the job's rate to the others until it does. The
+// result is as of Reported.
+func (c *Coordinator) Unreached(o *locuspb.JobOrder, from ids.StoreID) bool {
+	if o.Kind != locuspb.JobOrder_WORK || c.idle[from] {
+		return false
+	}
+	c.idle[from] = true
+	return c.job.Rate > 0
+}
+
 // Answered tells that all nodes have answered an order, or have failed to.
 func (c *Coordinator) Answered(o *locuspb.JobOrder) {
 	if o.Kind == locuspb.JobOrder_COUNT {

@@ -271,4 +271,7 @@ func TestRateIsShared(t *testing.T) {
 	require.EqualValues(t, 900, next().Order.Rate)
 	require.True(t, c.Reported(a.Order, 1, &locuspb.JobReport{Working: true}), "it has begun to lead a part")
 	require.EqualValues(t, 450, next().Order.Rate)
+	require.True(t, c.Unreached(a.Order, 1), "it is down")
+	require.False(t, c.Unreached(a.Order, 1))
+	require.EqualValues(t, 900, next().Order.Rate)
 }

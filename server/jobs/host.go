@@ -250,6 +250,9 @@ func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
 			waiting--
 			if a.err != nil {
 				s.log.Debug("a node does not work on a job", "job", s.id, "store", a.from, "order", o.Kind, "error", a.err)
+				if s.c.Unreached(o, a.from) {
+					return true
+				}
 				continue
 			}
 			answered++
