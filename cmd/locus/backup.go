@@ -64,6 +64,7 @@ keyspaces that tests drop and create again, by which a backup would fail.`,
 		Args: exactly(1),
 	}
 	o.register(c)
+	chosen := keyspacesFlag(c)
 	c.Flags().IntVar(&o.keep, "keep", 0, "delete older backups of the same keyspaces beyond this number; default: none")
 	c.Flags().BoolVar(&o.init, "init", false, "make the repository, for its first backup")
 	c.Flags().StringSliceVar(&o.leave, "exclude", nil, "keyspaces that a backup of all leaves out: NAME,...")
@@ -80,20 +81,23 @@ keyspaces that tests drop and create again, by which a backup would fail.`,
 				err = fmt.Errorf("--rate %v is not between 0.001 and 1000000 MB a second", o.rate)
 			}
 			return func(ctx context.Context, db *client.DB) error {
-				return s.createBackup(ctx, db, repo, s.chosenKeyspaces(cmd), o)
+				return s.createBackup(ctx, db, repo, chosen(), o)
 			}, err
 		})(cmd, args)
 	}
 	return c
 }
 
-// chosenKeyspaces returns the keyspaces that -k names in the command line. Neither LOCUS_KEYSPACE nor the keyspace of the
-// shell counts, because a backup that lacks the others would be noticed too late.
-func (s *app) chosenKeyspaces(cmd *cobra.Command) []string {
-	if !cmd.Flag("keyspace").Changed {
-		return nil
+// keyspacesFlag gives a command a -k of its own, which names several keyspaces and may be repeated. Neither LOCUS_KEYSPACE nor
+// the keyspace of the shell counts, because a backup that lacks the others would be noticed too late.
+func keyspacesFlag(c *cobra.Command) (chosen func() []string) {
+	lists := c.Flags().StringArrayP("keyspace", "k", nil, "only these keyspaces: NAME,...; default: all")
+	return func() (names []string) {
+		for _, list := range *lists {
+			names = append(names, strings.Split(list, ",")...)
+		}
+		return names
 	}
-	return strings.Split(s.keyspace, ",")
 }
 
 // backupJSON describes a backup in --output json.

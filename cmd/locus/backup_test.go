@@ -44,7 +44,7 @@ func TestBackupCommands(t *testing.T) {
 	require.Equal(t, first.Keyspaces, second.Keyspaces)
 	require.Equal(t, []string{first.ID}, second.Deleted)
 	delete(env, "LOCUS_KEYSPACE")
-	require.Equal(t, []string{"default", "orders"}, create("-k", "orders,default").Keyspaces)
+	require.Equal(t, []string{"default", "orders"}, create("-k", "orders", "-k", "default").Keyspaces)
 
 	got := cli(t, env, "backup", "create", repo, "--key-file", key)
 	require.Regexp(t, `^backup \S+ of default, orders is complete: 2 records \(5 B\) at timestamp \S+, \d+ B in `+repo+`, in .*/s\n$`, got.out)

@@ -36,7 +36,7 @@ hour.`,
 	}
 	part.register(c)
 	c.Flags().BoolVar(&replace, "replace", false, "replace FILE if it exists")
-	c.RunE = s.withoutDeadline(func(args []string) (action, error) {
+	run := s.withoutDeadline(func(args []string) (action, error) {
 		span, err := part.span(s)
 		if err == nil && args[0] != toOutput {
 			err = exporter.Check(args[0], replace)
@@ -46,6 +46,13 @@ hour.`,
 			return s.export(ctx, ks, span(ks), args[0], replace)
 		}, err
 	})
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		err := run(cmd, args)
+		if args[0] == toOutput && err != nil && !errors.As(err, new(*exporter.IncompleteError)) {
+			exporter.Stream(s.out).Fail(err) // an import behind the pipe would take no output for an empty keyspace
+		}
+		return err
+	}
 	return c
 }
 

@@ -112,3 +112,13 @@ func TestInterruptedExport(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
+
+// An export that fails before its first record fails the import behind it. That succeeded without records, and the script
+// went on to replace the real keyspace by the empty one.
+func TestExportThatFailsAtOnce(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	failed := cli(t, env, "export", "-", "-k", "misspelt")
+	require.NotZero(t, failed.code)
+	require.NotZero(t, cliWith(t, failed.out, env, "import", "-").code)
+}

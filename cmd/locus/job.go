@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
@@ -42,7 +43,26 @@ func (f *jobFlags) register(c *cobra.Command) {
 	c.Flags().Uint64Var(&f.rate, "rate", 0, "keys per second; 0: no limit (\"locus job rate\" changes it)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "print the job's id, and don't wait for its end")
 	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\": 'status == \"old\"'")
+	for _, name := range []string{"prefix", "start", "end", "where"} {
+		f := c.Flags().Lookup(name)
+		f.Value = &onceValue{Value: f.Value}
+	}
 	c.PreRunE = refuseEmptyBounds
+}
+
+// onceValue is the value of a flag that must not be repeated. Usually the last one counts, but a job that ignored the others
+// would change more records than were meant.
+type onceValue struct {
+	pflag.Value
+	set bool
+}
+
+func (v *onceValue) Set(text string) error {
+	if v.set {
+		return errors.New("it is given twice, and a job takes one")
+	}
+	v.set = true
+	return v.Value.Set(text)
 }
 
 // refuseEmptyBounds refuses a bound of a job that was given and is empty, as with a variable that is not set. The job would
@@ -149,6 +169,9 @@ func (s *app) deleteSpan(part *spanFlags, j *jobFlags) runE {
 // watchJob begins a job and shows its progress until it has ended.
 func (s *app) watchJob(ctx context.Context, f *jobFlags, begin func(...client.JobOption) (*client.Job, error)) error {
 	job, err := begin(f.options()...)
+	if errors.As(err, new(*client.AmbiguousError)) {
+		return &advisedError{err, fmt.Sprintf(`"locus job show %s" says whether the job has begun`, job.ID())}
+	}
 	if err != nil {
 		return err
 	}
@@ -156,6 +179,22 @@ func (s *app) watchJob(ctx context.Context, f *jobFlags, begin func(...client.Jo
 		_, err := fmt.Fprintln(s.out, job.ID())
 		return err
 	}
+	if err = s.awaitJob(ctx, job); err == nil {
+		return s.showJob(ctx, job)
+	}
+	if errors.As(err, new(*client.JobError)) {
+		return err
+	}
+	advice := fmt.Sprintf(`the job goes on: see "locus job show %[1]s", or "locus job cancel %[1]s"`, job.ID())
+	if errors.Is(ctx.Err(), context.Canceled) {
+		s.progress().Note(advice) // the error of an interrupted command is not printed
+		return err
+	}
+	return &advisedError{&client.AmbiguousError{Cause: err}, advice} // a second command would begin a second job
+}
+
+// awaitJob shows the progress of a job until it has ended.
+func (s *app) awaitJob(ctx context.Context, job *client.Job) error {
 	status, err := job.Status(ctx)
 	if err != nil {
 		return err
@@ -175,13 +214,7 @@ func (s *app) watchJob(ctx context.Context, f *jobFlags, begin func(...client.Jo
 			}
 		}
 	}()
-	err = job.Wait(ctx)
-	stop()
-	step.Done()
-	if err != nil {
-		return err
-	}
-	return s.showJob(ctx, job)
+	return job.Wait(ctx)
 }
 
 func (s *app) jobCommand() *cobra.Command {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,6 +22,8 @@ func TestOptionsOfJobs(t *testing.T) {
 	cli(t, env, "delete", "--start", "a", "--end", "").fails(t, "--end is empty")
 	cli(t, env, "expire", "--ttl", "1", "--prefix", "").fails(t, "--prefix is empty")
 	cli(t, env, "fn", "apply", "counter", "1", "--start", "").fails(t, "--start is empty")
+	cli(t, env, "delete", "--where", "false", "--where", "true").fails(t, "given twice")
+	cli(t, env, "expire", "--ttl", "1", "--prefix", "x", "--prefix", "a").fails(t, "given twice")
 	cli(t, env, "delete", "a", "--where", "n > 1").fails(t, "either keys")
 	cli(t, env, "expire", "--ttl", "1h", "--where", "n >").fails(t, "column")
 	cli(t, env, "fn", "apply", "counter", "1", "--max-errors", "-1").fails(t, "negative")
@@ -46,4 +50,19 @@ func TestCancelOfATask(t *testing.T) {
 	cli(t, env, "task", "discard", ticket.ID()).fails(t, "there is no dead task")
 	cli(t, env, "task", "cancel", ticket.ID()).is(t, "")
 	cli(t, env, "task", "cancel", ticket.ID()).fails(t, "there is no waiting task")
+}
+
+// A command that gives up waiting for its job said that nothing was done. A script repeated it, and the function ran twice
+// on every key.
+func TestAJobOutlastsItsCommand(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	var records strings.Builder
+	for i := range 100 {
+		fmt.Fprintf(&records, "k%d\t0\n", i)
+	}
+	cliWith(t, records.String(), env, "put", "-").is(t, "")
+	late := cli(t, env, "fn", "apply", "counter", "1", "--rate", "1", "--job", "slow", "--timeout", "2")
+	require.Equal(t, statusUnknown, late.code, late.err)
+	require.Contains(t, late.err, "locus job show slow")
 }

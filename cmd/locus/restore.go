@@ -40,11 +40,12 @@ name.`,
 		Args: repositoryAndBackup,
 	}
 	f.register(c)
+	chosen := keyspacesFlag(c)
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
 	c.Flags().BoolVar(&f.replace, "replace", false, "drop the keyspaces that have the names")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		return s.withoutDeadline(func(args []string) (action, error) {
-			o, err := f.options(s.chosenKeyspaces(cmd))
+			o, err := f.options(chosen())
 			if err != nil {
 				return nil, err
 			}

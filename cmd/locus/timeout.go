@@ -34,6 +34,15 @@ func (e *timeoutError) Error() string {
 
 func (e *timeoutError) Unwrap() error { return e.cause }
 
+// advisedError is an error with what the user can do about it.
+type advisedError struct {
+	cause  error
+	advice string
+}
+
+func (e *advisedError) Error() string { return e.cause.Error() + "; " + e.advice }
+func (e *advisedError) Unwrap() error { return e.cause }
+
 // reasons joins the errors that err wraps, without those that only say that the time is over.
 func reasons(err error) string {
 	if late := (*client.DeadlineError)(nil); err == context.DeadlineExceeded || errors.As(err, &late) && late.Reason == context.DeadlineExceeded.Error() {
@@ -65,6 +74,9 @@ func (s *app) explainTimeout(cmd *cobra.Command, err error) error {
 		advice = "no node answers at " + strings.Join(s.addrs, ", ")
 	case "register":
 		advice = "repeat it: a module that is stored already gets no second version"
+	}
+	if advised, ok := errors.AsType[*advisedError](err); ok {
+		advice = advised.advice
 	}
 	return &timeoutError{command: cmd.CommandPath(), after: s.timeout, advice: advice, cause: err}
 }

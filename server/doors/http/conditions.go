@@ -27,7 +27,7 @@ type tags struct {
 // is true.
 func tagsOf(h http.Header, name string, weak bool) (t tags, err error) {
 	text := strings.TrimSpace(strings.Join(h.Values(name), ","))
-	if t.given = text != ""; !t.given {
+	if t.given = len(h.Values(name)) > 0; !t.given {
 		return t, nil
 	}
 	if t.any = text == "*"; t.any {

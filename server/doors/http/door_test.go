@@ -128,6 +128,7 @@ func TestConditions(t *testing.T) {
 	}
 	for _, headers := range [][]string{
 		{"If-Match: " + strings.Trim(current, `"`)}, {"If-None-Match: " + current}, {"If-Match: *", "If-None-Match: *"},
+		{"If-Match: "}, {"If-None-Match: "}, // as with a variable that is not set: the write must not lose its condition
 	} {
 		require.Equal(t, http.StatusBadRequest, put("3", headers...).code, headers)
 	}
