@@ -52,8 +52,9 @@ func logChunk(memTable int64) int64 { return min(16<<20, memTable/4) }
 // writes a transaction, which may have 15% of the memtable's size, and adds some bytes to each record.
 func logBytes(memTable int64) int64 { return memTable + memTable/4 }
 
-// tableBytes is the upper bound of the size of a memtable's table, with its index and its Bloom filter.
-func tableBytes(memTable int64) int64 { return memTable + memTable/4 }
+// tableBytes is the upper bound of the disk space that writing a memtable's table takes, with its index and its Bloom filter.
+// Badger touches the first pages, of up to 2 MiB each, while tableWatcher allocates the file, and they may count twice.
+func tableBytes(memTable int64) int64 { return memTable + max(memTable/4, 4<<20) }
 
 // fileSlack is for the file system's own blocks, beside those of the file.
 const fileSlack = 1 << 20
