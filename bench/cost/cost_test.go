@@ -25,7 +25,7 @@ func TestRun(t *testing.T) {
 		t.Skip("starts processes, and reads /proc")
 	}
 	o := Defaults()
-	o.Binary, o.Parent, o.Operations, o.Keys = clustertest.Binary(t), t.TempDir(), 5000, 1000
+	o.Binary, o.Parent, o.Operations, o.Keys = clustertest.Binary(t), t.TempDir(), 5000, 10_000 // puts to one key in one entry are one write
 	r, err := Run(t.Context(), o)
 	require.NoError(t, err)
 	require.Len(t, r.Columns, len(columns))

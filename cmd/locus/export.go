@@ -48,7 +48,7 @@ hour.`,
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
-		if args[0] == toOutput && err != nil && !errors.As(err, new(*exporter.IncompleteError)) {
+		if args[0] == toOutput && err != nil && !errors.As(err, new(*exporter.IncompleteError)) && exitStatus(err) != statusUsage {
 			exporter.Stream(s.out).Fail(err) // an import behind the pipe would take no output for an empty keyspace
 		}
 		return err

@@ -1,10 +1,10 @@
 package web
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 )
 
@@ -52,7 +52,7 @@ func troubleOf(s *client.JobStatus) string {
 	}
 	text := strings.TrimPrefix(s.Err.Error(), "locus: ")
 	if s.Key != nil {
-		text = "at key " + api.Quote(s.Key) + ": " + text
+		text = fmt.Sprintf("at key %.64q: %s", s.Key, text)
 	}
 	return text
 }
