@@ -52,9 +52,8 @@ func logChunk(memTable int64) int64 { return min(16<<20, memTable/4) }
 // writes a transaction, which may have 15% of the memtable's size, and adds some bytes to each record.
 func logBytes(memTable int64) int64 { return memTable + memTable/4 }
 
-// tableBytes is the upper bound of the disk space that writing a memtable's table takes, with its index and its Bloom filter.
-// Badger touches the first pages, of up to 2 MiB each, while tableWatcher allocates the file, and they may count twice.
-func tableBytes(memTable int64) int64 { return memTable + max(memTable/4, 4<<20) }
+// tableBytes is the upper bound of the size of a memtable's table, with its index and its Bloom filter.
+func tableBytes(memTable int64) int64 { return memTable + memTable/4 }
 
 // fileSlack is for the file system's own blocks, beside those of the file.
 const fileSlack = 1 << 20
@@ -162,13 +161,17 @@ func (m *memLogs) extend() (err error) {
 			return err
 		}
 	}
-	if m.filled < m.full || m.next >= min(m.call, most) {
+	if m.filled < m.full {
 		return nil
 	}
-	if m.next, err = m.allocate(m.active+1, m.call, tableBytes(m.full)); err != nil {
-		m.next = 0
-		return errors.Join(err, m.remove(m.active+1))
+	if m.next < min(m.call, most) {
+		if m.next, err = m.allocate(m.active+1, m.call, tableBytes(m.full)); err != nil {
+			m.next = 0
+			return errors.Join(err, m.remove(m.active+1))
+		}
 	}
+	// This is done for each call, because the disk may have filled since the last one. onRotate comes too late for it: the
+	// flush has begun by then.
 	return m.disk.EnsureFree(tableBytes(m.full), 0)
 }
 

@@ -255,3 +255,26 @@ func TestBadgerReclaimEnds(t *testing.T) {
 		})
 	}
 }
+
+// TestEachCallMakesRoomForTheFlush: the disk is filled when the next log exists already. Any call may begin the flush then,
+// so each has to make room first. Otherwise the reserve was released while the flush ran, at times too late: SIGBUS.
+func TestEachCallMakesRoomForTheFlush(t *testing.T) {
+	disk := mountSmall(t, "tmpfs", 128<<20)
+	o := smallBadger(filepath.Join(disk, "engine"))
+	o.Reserve = vfs.NewReserve(filepath.Join(disk, "RESERVE"), 32<<20)
+	require.NoError(t, o.Reserve.Refill(0))
+	e, err := engine.OpenBadger(o)
+	require.NoError(t, err)
+	var last ids.Seq
+	for logs := []string(nil); len(logs) < 2; {
+		last = writeKeys(t, e, last, int(last)*500, int(last+1)*500)
+		logs, err = filepath.Glob(filepath.Join(o.Dir, "*.mem"))
+		require.NoError(t, err)
+	}
+	fillUp(t, filepath.Join(disk, "other"))
+	require.NoError(t, e.Apply([]engine.Batch{{Seq: last + 1, Ops: []engine.Op{del("key")}}}))
+	free, err := vfs.Free(disk)
+	require.NoError(t, err)
+	require.Greater(t, free, o.MemTableBytes)
+	require.NoError(t, e.Close())
+}
