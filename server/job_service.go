@@ -22,6 +22,10 @@ import (
 // maxJobs bounds the jobs that have not ended.
 const maxJobs = 1000
 
+// maxJobWork bounds the definition of a job, which is mostly its argument. The job's record is one value, and needs room for
+// an error and the skipped keys: otherwise the job could never pause or end.
+const maxJobWork = keys.MaxValueLen / 2
+
 // maxJobID is the length of the longest id of a job.
 const maxJobID = 100
 
@@ -107,6 +111,9 @@ func (s *locusService) checkWork(ctx context.Context, req *locuspb.CreateJobRequ
 		return 0, err
 	}
 	w := req.GetWork()
+	if size := proto.Size(w); size > maxJobWork {
+		return 0, &api.LimitError{What: "size of a job's argument and condition", Limit: maxJobWork, Got: int64(size)}
+	}
 	span := api.SpanFromProto(w.GetSpan())
 	id, ok := keys.KeyspaceOf(span.Start)
 	if !ok || span.Empty() || !keys.KeyspaceSpan(id).ContainsSpan(span) {

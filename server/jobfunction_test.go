@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"errors"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -109,4 +111,29 @@ func TestTheStartOfAJobMayBeAmbiguous(t *testing.T) {
 	require.ErrorAs(t, err, new(*client.AmbiguousError))
 	succeeded(t)(countFunc.Apply(t.Context(), ks.All(), 1, client.JobID(job.ID())))
 	require.Equal(t, map[string]string{"a": "1"}, valuesOf(t, ks))
+}
+
+// The record of a job has room for its error and its skipped keys, whatever their sizes. It could not be written, so the job
+// was running for ever, without a word.
+func TestLargeJobsPauseAndEnd(t *testing.T) {
+	t.Parallel()
+	functions, err := udf.NewRegistry(udf.ReadWrite("bad", func(_ context.Context, _ udf.Tx, in string) (int, error) {
+		return 0, errors.New("no: " + in + in)
+	}))
+	require.NoError(t, err)
+	db := openClient(t, startCluster(t, 1, func(o *Options) { o.Functions = functions }).nodes())
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	records := make(map[string]string)
+	for i := range 100 {
+		records[counterKey(i)+strings.Repeat("k", 4000)] = ""
+	}
+	all, bad := jobKeyspaceOf(t, db, "long", client.KeyspaceOptions{}, records).All(), client.NewFunc[string, int]("bad")
+	_, err = bad.Apply(ctx, all, strings.Repeat("x", 512_000))
+	require.ErrorAs(t, err, new(*client.LimitError))
+	large := strings.Repeat("x", maxJobWork-1000)
+	job, err := bad.Apply(ctx, all, large)
+	require.NoError(t, err)
+	require.ErrorContains(t, job.Wait(ctx), "no: xxx")
+	require.EqualValues(t, 100, succeeded(t)(bad.Apply(ctx, all, large, client.MaxErrors(100))).Skipped)
 }
