@@ -32,7 +32,7 @@ type DB struct {
 	// polling counts the other requests for tasks.
 	polling atomic.Int64
 
-	scanHoldAfter, dropHeardAfter time.Duration // the constants of these names; tests change them
+	scanHoldAfter, dropHeardAfter, watchHoldEvery time.Duration // the constants of these names; tests change them
 
 	life struct {
 		sync.Mutex
@@ -55,7 +55,10 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	if o.Timeout == 0 {
 		o.Timeout = defaultTimeout
 	}
-	db := &DB{o: o, conns: newConns(o.credentials(), o.Dial), peers: make(map[ids.StoreID]*peer), scanHoldAfter: scanHoldAfter, dropHeardAfter: dropHeardAfter}
+	db := &DB{
+		o: o, conns: newConns(o.credentials(), o.Dial), peers: make(map[ids.StoreID]*peer),
+		scanHoldAfter: scanHoldAfter, dropHeardAfter: dropHeardAfter, watchHoldEvery: watchHoldEvery,
+	}
 	db.life.ctx, db.life.cancel = context.WithCancel(context.Background())
 	db.nodes.seeds = o.Addrs
 	db.nodes.keyspaces = make(map[string]*Keyspace)

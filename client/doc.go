@@ -43,6 +43,7 @@
 //	a function on a key          NewFunc, Func.Call
 //	a function over a span       NewRangeFunc, RangeFunc.Run and Stream
 //	a query                      DB.Query, DB.Select
+//	every change of a span       Keyspace.Watch
 //	the cluster itself           DB.Status, Nodes, Ranges, Keyspaces, Functions
 //	a queue, a lock, an update   the package's examples, in example_patterns_test.go
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// HoldOption is an option of range functions and of DB.Snapshot. Hold returns it.
+// HoldOption is an option of range functions, of DB.Snapshot and of Keyspace.Watch. Hold returns it.
 type HoldOption struct{ d time.Duration }
 
 // Hold keeps the timestamp of a run or a snapshot readable for d, at most 1 h, for work that takes longer than the
@@ -28,11 +28,15 @@ type HoldOption struct{ d time.Duration }
 //
 // The hold of a snapshot can be renewed, see Snapshot.Renew; that of a run can't.
 //
+// A watch with this option keeps its positions usable for d instead of the retention window, also after its process has
+// ended. It holds a newer position each minute, and releases the one before.
+//
 // Get, GetMany and Scan ignore this option. A scan that takes long holds its timestamp by itself.
 func Hold(d time.Duration) HoldOption { return HoldOption{d} }
 
-func (h HoldOption) applyRun(o *runOptions)   { o.hold = h.d }
-func (h HoldOption) applyRead(o *readOptions) { o.hold = h.d }
+func (h HoldOption) applyRun(o *runOptions)     { o.hold = h.d }
+func (h HoldOption) applyRead(o *readOptions)   { o.hold = h.d }
+func (h HoldOption) applyWatch(o *watchOptions) { o.hold = h.d }
 
 // hold is a hold on a timestamp, which keeps it readable. The zero value holds nothing.
 type hold struct {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -36,19 +35,13 @@ type jobOptions struct {
 
 // addTo adds the options that belong to a job's definition to its work.
 func (o *jobOptions) addTo(w *locuspb.JobWork) error {
-	wire := &locuspb.JobOptions{ByGroup: o.byGroup, MaxErrors: uint64(o.maxErrors)}
-	if o.where != nil {
-		wire.Where = o.where[0]
-	}
+	where, err := oneCondition(o.where)
+	wire := &locuspb.JobOptions{Where: where, ByGroup: o.byGroup, MaxErrors: uint64(o.maxErrors)}
 	switch {
+	case err != nil:
+		return err
 	case o.maxErrors < 0:
 		return &InvalidArgumentError{Reason: "the number of errors that a job may skip must not be negative"}
-	case len(o.where) > 1:
-		return &InvalidArgumentError{Reason: "where: a job has one condition; join several by \"and\""}
-	case o.where != nil && wire.Where == "": // it must not be taken for "all records"
-		return &InvalidArgumentError{Reason: "where: the expression is empty"}
-	case !utf8.ValidString(wire.Where):
-		return &InvalidArgumentError{Reason: "where: the expression is not UTF-8"}
 	case proto.Size(wire) > 0:
 		api.SetJobOptions(w, wire)
 	}
@@ -70,16 +63,6 @@ func (r jobRate) applyJob(j *jobOptions) { j.rate = uint64(r) }
 
 // JobRate limits a job to about as many keys per second from its beginning on, as Job.SetRate does later.
 func JobRate(keysPerSecond uint64) JobOption { return jobRate(keysPerSecond) }
-
-type where string
-
-func (w where) applyJob(j *jobOptions) { j.where = append(j.where, string(w)) }
-
-// Where lets a job change only the records for which an expression is true, as Query.Where takes it: `status == "old"`.
-// Each record is judged when the job comes to it. One for which the expression is null, or meets a value of the wrong type,
-// is spared. An invalid or empty expression is an *InvalidArgumentError, and no job begins. So is a second Where, and one
-// with ByGroup.
-func Where(expression string) JobOption { return where(expression) }
 
 type byGroup struct{}
 

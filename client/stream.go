@@ -20,10 +20,12 @@ const (
 	maxFrameBytes    = 1 << 20
 )
 
-// A node has pointStreams streams for small requests, and one more for scans, whose responses are long.
+// A node has pointStreams streams for small requests, one for scans, whose responses are long, and one for change feeds,
+// whose requests stay at the node until there is a change.
 const (
 	pointStreams = 2
 	scanStream   = pointStreams
+	feedStream   = scanStream + 1
 )
 
 // fullStream is the number of queued requests from which the next stream is used. Requests that share a frame reach
@@ -54,13 +56,18 @@ type peer struct {
 	store ids.StoreID
 	addr  string
 	db    *DB
-	links [pointStreams + 1]*link // guarded by the driver's lock
+	links [feedStream + 1]*link // guarded by the driver's lock
 }
 
 // enqueue queues a request on one of the node's streams.
 func (p *peer) enqueue(req *locuspb.Request) (*link, error) {
-	i := scanStream
-	if _, scan := req.Op.(*locuspb.Request_Scan); !scan {
+	var i int
+	switch req.Op.(type) {
+	case *locuspb.Request_Scan:
+		i = scanStream
+	case *locuspb.Request_Changes:
+		i = feedStream
+	default:
 		i = p.pointStream()
 	}
 	for range 2 {
@@ -249,6 +256,8 @@ func approxSize(r *locuspb.Request) int {
 		n += len(x.Call.Argument) + len(x.Call.Key) + len(x.Call.Function)
 	case *locuspb.Request_Task:
 		n += x.Task.SizeVT()
+	case *locuspb.Request_Changes:
+		n += x.Changes.SizeVT()
 	}
 	return n
 }

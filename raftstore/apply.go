@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/tail"
 )
 
 // applier is the only writer of the store's engine. It takes the committed entries of all groups in the order in
@@ -323,7 +324,9 @@ func (a *applier) publish(o *outcome, last bool) {
 		a.s.openChild(r, o.child) // before the update below ends the parent's claim on the child's span
 	}
 	var current ids.Term
+	var woken tail.Woken[*feedRequest]
 	r.update(func(s *replicaState) {
+		woken = r.feedLocked(o)
 		s.applied, s.visible = o.applied, o.seq
 		if o.desc != nil {
 			s.desc, s.peers = o.desc, nil
@@ -348,6 +351,7 @@ func (a *applier) publish(o *outcome, last bool) {
 		r.agenda.applied(o.entry.Records) // before the commands are answered, because those who act on records rely on it
 		a.s.acknowledge(r.seq.onAccepted(o.entry.Term, o.entry.Base, o.committed))
 		r.wakeTaskWaiters(o.entry.Records)
+		a.s.wakeFeeds(woken)
 	}
 	if o.child != nil {
 		r.wakeAllWaiters()

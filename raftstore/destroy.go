@@ -56,6 +56,7 @@ func (s *Store) destroyNow(r *Replica, next ids.ReplicaID) {
 	r.seq.stop(^ids.Term(0))
 	r.agenda.end()
 	r.wakeAllWaiters()
+	r.closeFeed()
 	r.post(raftInput{run: func() {
 		r.raft.stopped = true
 		r.raft.blocked = nil

@@ -385,6 +385,7 @@ func (r *Replica) roleChanged() {
 		r.seq.stop(term)
 		r.agenda.end()
 		r.wakeAllWaiters()
+		r.closeFeed()
 	}
 	if began {
 		r.store.metrics.elected()

@@ -36,7 +36,9 @@ type batch struct {
 	answers []answer
 	// at is the position of each key in entry.Data: of several writes to one key only the last remains (rule A5).
 	at map[string]int
-	// recordsAt is the same for entry.Records.
+	// causes has those of the writes that no client has made, by position in entry.Data.
+	causes map[int]cause
+	// recordsAt is the position of each key record in entry.Records.
 	recordsAt map[string]int
 	// recordWrites counts the writes of key records.
 	recordWrites int
@@ -361,8 +363,9 @@ func (b *batch) pruneSessions(commands int) {
 	b.entry.Local = append(b.entry.Local, writes...)
 }
 
-// finish adds the changes of sessions to the entry.
+// finish adds the causes of its writes and the changes of sessions to the entry.
 func (b *batch) finish(commands int) {
+	b.recordCauses()
 	if !b.pruned && (len(b.entry.Data) > 0 || len(b.order) > 0) {
 		b.pruneSessions(commands)
 	}
@@ -380,6 +383,7 @@ func (b *batch) add(writes []entry.DataWrite) {
 		key := string(w.Key)
 		if i, ok := b.at[key]; ok {
 			b.entry.Data[i] = w
+			delete(b.causes, i)
 		} else {
 			b.at[key] = len(b.entry.Data)
 			b.entry.Data = append(b.entry.Data, w)

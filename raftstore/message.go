@@ -280,7 +280,7 @@ func (b *batch) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) error 
 			err = b.roomFor(true)
 		}
 		if err == nil {
-			b.add(writes)
+			b.addCaused(writes, cause{depth: m.Depth})
 			b.post(d.Key, m.Depth)
 		}
 	}

@@ -47,6 +47,8 @@ type Metrics struct {
 	// SessionRefusals counts the commands that were refused because their range's session table, or the half of it for
 	// long-lived commands, was full.
 	SessionRefusals uint64
+	// Changes counts the changes that were sent to watchers and triggers.
+	Changes uint64
 
 	// The durations of the steps of writes. Evaluate is the time of commands from their arrival at the sequencer to the end
 	// of their evaluation. Append is that of frames of the log, from the beginning of the write to the end of the sync.
@@ -59,7 +61,7 @@ type Metrics struct {
 type metrics struct {
 	commands, batches, proposed, proposedBytes, appends, writes, commits, applied, refused, acks                                     atomic.Uint64
 	bytes, reads, rounds, elections, splits, sent, restored, checkpoints, removals, undo, leased, quiescences, runs, reruns, crowded atomic.Uint64
-	commitsToEngine, writesToEngine, arrivals                                                                                        atomic.Uint64
+	commitsToEngine, writesToEngine, arrivals, changesRead                                                                           atomic.Uint64
 
 	evaluation, appending, committing, applying histogram.Histogram
 }
@@ -137,7 +139,7 @@ func (s *Store) Collect() Metrics {
 		AcknowledgedCommands: m.acks.Load(), Reads: m.reads.Load(), ReadRounds: m.rounds.Load(), LeaseReads: m.leased.Load(), RowCache: s.rows.Stats(), ScanCache: s.scans.Stats(), Gaps: s.gaps.Stats(),
 		Elections: m.elections.Load(), Quiesced: m.quiescences.Load(), OptimisticRuns: m.runs.Load(), OptimisticReruns: m.reruns.Load(), Splits: m.splits.Load(), SnapshotsSent: m.sent.Load(),
 		SnapshotsApplied: m.restored.Load(), Checkpoints: m.checkpoints.Load(), ReplicasRemoved: m.removals.Load(),
-		UndoneSequences: m.undo.Load(), SessionRefusals: m.crowded.Load(),
+		UndoneSequences: m.undo.Load(), Changes: m.changesRead.Load(), SessionRefusals: m.crowded.Load(),
 		Evaluate: m.evaluation.Snapshot(), Append: m.appending.Snapshot(), Commit: m.committing.Snapshot(), Apply: m.applying.Snapshot(),
 	}
 }

@@ -102,7 +102,7 @@ func (s *Store) callOptimistically(r *Replica, req *locuspb.Request, task *taskR
 // attempt runs a call on the range's newest state. A returned error is one of the store, not of the call.
 func (s *Store) attempt(r *Replica, req *locuspb.Request) (*attempt, int, error) {
 	if s.stopped() {
-		return nil, 0, &api.UnavailableError{Reason: "the store is stopping"}
+		return nil, 0, errStopping
 	}
 	st := r.snapshot()
 	if !st.leaseholder {

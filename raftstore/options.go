@@ -128,6 +128,9 @@ type Options struct {
 	// ScanCacheBytes bounds the cache of records that functions have scanned. Memory is allocated as the cache fills.
 	// Default 256 MiB. A negative value disables the cache.
 	ScanCacheBytes int64
+	// TailBytes bounds the newest entries that a watched range keeps in memory for its watchers. All ranges together keep 16
+	// times as much. Default 4 MiB.
+	TailBytes int64
 	// CellBytes is about how many bytes of records a function's result is remembered for. Default 1 MiB.
 	CellBytes int
 	// GapRecords is the number of consecutive deleted or expired records that a reader steps over before it looks for a
@@ -187,6 +190,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.MaxApplyEntries, 256)
 	setDefault(&o.RowCacheBytes, 256<<20)
 	setDefault(&o.ScanCacheBytes, 256<<20)
+	setDefault(&o.TailBytes, 4<<20)
 	setDefault(&o.CellBytes, 1<<20)
 	setDefault(&o.CheckpointBytes, 16<<20)
 	setDefault(&o.CheckpointTicks, 300)

@@ -188,7 +188,7 @@ func (r *Replica) whenClosed(ts hlc.Timestamp, f func(error)) {
 // had expired when the read began.
 func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, done func(*locuspb.Response)) {
 	if r.store.stopped() {
-		done(&locuspb.Response{Error: api.ToProto(&api.UnavailableError{Reason: "the store is stopping"})})
+		done(&locuspb.Response{Error: api.ToProto(errStopping)})
 		return
 	}
 	v, err := r.acquireView(req.BoundsEpoch, ts)

@@ -40,7 +40,7 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, done func(*loc
 	fail := func(err error) { done(&locuspb.Response{Error: api.ToProto(err)}) }
 	switch {
 	case s.stopped():
-		fail(&api.UnavailableError{Reason: "the store is stopping"})
+		fail(errStopping)
 		return
 	case !s.clock.Anchored(): // the function can read the time
 		fail(&api.RetryError{Reason: "the store has just started and does not know the time"})

@@ -28,6 +28,7 @@ const (
 const (
 	suffixApplied    = 'a' // appliedState; written with every entry, so that its versions map timestamps to sequences
 	suffixDescriptor = 'c' // locuspb.RangeDescriptor
+	suffixCauses     = 'g' // locuspb.Causes of the entry with the same sequence (causes.go)
 	suffixIngest     = 'i' // locuspb.IngestFlag: a snapshot is being ingested
 	suffixLineage    = 'l' // locuspb.Lineage
 

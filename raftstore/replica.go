@@ -29,6 +29,8 @@ type Replica struct {
 	mu struct {
 		sync.RWMutex
 		state replicaState
+		// feed is set on a leaseholder whose range is watched.
+		feed *rangeFeed
 	}
 
 	// The Raft side.

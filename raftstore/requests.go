@@ -22,17 +22,9 @@ func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locus
 		done(resp)
 	}
 	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
-	if s.stopped() {
-		fail(&api.UnavailableError{Reason: "the store is stopping"})
-		return
-	}
-	if err := s.observeToken(hlc.Timestamp(req.Token)); err != nil {
+	r, err := s.replicaFor(req)
+	if err != nil {
 		fail(err)
-		return
-	}
-	r := s.replica(ids.RangeID(req.RangeId))
-	if r == nil || r.snapshot().desc == nil {
-		fail(&api.RangeNotFoundError{Range: ids.RangeID(req.RangeId), Routes: s.routesFor(req)})
 		return
 	}
 	switch op := req.Op.(type) {
@@ -65,6 +57,21 @@ func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locus
 	default:
 		fail(&api.InvalidArgumentError{Reason: "the request has no operation"})
 	}
+}
+
+// replicaFor returns the replica that a request is for, after the clock has followed the request's token.
+func (s *Store) replicaFor(req *locuspb.Request) (*Replica, error) {
+	if s.stopped() {
+		return nil, errStopping
+	}
+	if err := s.observeToken(hlc.Timestamp(req.Token)); err != nil {
+		return nil, err
+	}
+	r := s.replica(ids.RangeID(req.RangeId))
+	if r == nil || r.snapshot().desc == nil {
+		return nil, &api.RangeNotFoundError{Range: ids.RangeID(req.RangeId), Routes: s.routesFor(req)}
+	}
+	return r, nil
 }
 
 // observeToken advances the clock to the timestamp that a client has seen. A timestamp too far ahead is refused (rule

@@ -60,7 +60,7 @@ type snapshotSink struct {
 // sender tries again later.
 func (s *Store) BeginSnapshot(h *locuspb.SnapshotHeader) (SnapshotSink, error) {
 	if s.stopped() {
-		return nil, &api.UnavailableError{Reason: "the store is stopping"}
+		return nil, errStopping
 	}
 	desc, err := api.DescriptorFromProto(h.Descriptor_)
 	if err != nil {

@@ -28,6 +28,9 @@ import (
 
 var errStopped = errors.New("raftstore: the store is stopping")
 
+// errStopping refuses a request of a client, which asks another store.
+var errStopping = &api.UnavailableError{Reason: "the store is stopping"}
+
 // Store holds the replicas of many ranges on one engine and one log.
 type Store struct {
 	opts   Options
@@ -47,6 +50,7 @@ type Store struct {
 	deadRounds  recounter // of counting dead tasks
 	agendas     agendas
 	waiters     taskWaiters
+	feeds       feeds
 	// handlers act on key records that are due. Records of other kinds are never due.
 	handlers map[keyrecord.Kind]dueHandler
 
@@ -266,6 +270,7 @@ func (s *Store) Tick() {
 	}
 	s.tickAgendas()
 	s.tickWaiters()
+	s.tickFeeds()
 	if s.ticks.Load()%housekeepingTicks == 0 {
 		s.housekeeping()
 	}

@@ -196,13 +196,13 @@ func (b *batch) endTask(run *taskRun, resp *locuspb.Response, writes []entry.Dat
 			task.State, rec.Due = locuspb.Task_DEAD, 0
 		}
 	case task.KeepResult:
-		b.add(writes)
+		b.addCaused(writes, cause{string(task.Job), task.Depth})
 		b.post(run.key, task.Depth)
 		task.State, task.Result, task.Error = locuspb.Task_DONE, result, nil
 		task.Argument = nil
 		rec.Due = b.entry.TS.Add(taskResultKept)
 	default:
-		b.add(writes)
+		b.addCaused(writes, cause{string(task.Job), task.Depth})
 		b.post(run.key, task.Depth)
 		b.dropRecord(rec)
 		return nil

@@ -12,7 +12,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
@@ -97,11 +96,7 @@ func (t *taskWaiters) take(prefix string, due func(*taskWaiter) bool) (out []*ta
 // in between would wake nobody.
 func (r *Replica) awaitTask(req *locuspb.Request, reply func(*locuspb.Response)) {
 	s := r.store
-	ms := message.Wait(req).Milliseconds()
-	if req.TimeoutMs > 0 {
-		ms = min(ms, req.TimeoutMs-req.TimeoutMs/10) // the answer has to arrive before the client gives up
-	}
-	w := &taskWaiter{r: r, req: req, reply: reply, until: s.opts.Monotonic() + time.Duration(ms)*time.Millisecond}
+	w := &taskWaiter{r: r, req: req, reply: reply, until: s.opts.Monotonic() + waitOf(req)}
 	if !s.waiters.park(w) {
 		r.showTasks(req, reply)
 		return
@@ -192,7 +187,8 @@ func (r *Replica) hearsMajority(since time.Duration) bool {
 
 // refuseWaiters answers all parked requests of a store that has stopped.
 func (s *Store) refuseWaiters() {
+	s.refuseFeeds()
 	for _, w := range s.waiters.take("", nil) {
-		w.reply(&locuspb.Response{Error: api.ToProto(&api.UnavailableError{Reason: "the store is stopping"})})
+		w.reply(&locuspb.Response{Error: api.ToProto(errStopping)})
 	}
 }

@@ -22,7 +22,7 @@ import (
 // control stops the client.
 const (
 	streamRequests = 1024
-	// streamWaits bounds the requests that may be parked. They have slots of their own, so that they don't hold up others.
+	// streamWaits bounds the requests that wait for tasks. They have slots of their own, so that they don't hold up others.
 	// Further ones are ordinary requests, which are answered at once.
 	streamWaits = 4096
 	// maxParkedBytes bounds a request that is parked: it outlives its stream, and so streamBytes. The longest key fits twice.
@@ -48,6 +48,7 @@ type batchStream struct {
 	requests *semaphore.Weighted // in flight
 	waits    *semaphore.Weighted // in flight, and perhaps parked
 	bytes    *semaphore.Weighted
+	pages    pagePacer
 	wake     chan struct{}
 
 	mu struct {
@@ -63,8 +64,19 @@ type batchStream struct {
 type answered struct {
 	response *locuspb.Response
 	weight   int64
-	waited   bool // its slot is one of waits
+	slot     slot
+	page     int64 // bytes that it has in pages
 }
+
+// slot says what bounds the number of requests of a kind.
+type slot uint8
+
+const (
+	slotRequest slot = iota // batchStream.requests
+	slotWait                // batchStream.waits
+	slotNone                // a request for changes: only its weight does
+	slots
+)
 
 func newBatchStream(d *dispatcher, stream grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse], from origin) *batchStream {
 	return &batchStream{
@@ -111,8 +123,8 @@ func (b *batchStream) receive(ctx context.Context) error {
 		b.cork(true)
 		for _, req := range frame.Requests {
 			weight := weightOf(req)
-			waits := b.mayWait(req)
-			if !waits {
+			slot := b.slotOf(req)
+			if slot == slotRequest {
 				if err := b.admit(ctx, b.requests, 1); err != nil {
 					return err
 				}
@@ -120,7 +132,7 @@ func (b *batchStream) receive(ctx context.Context) error {
 			if err := b.admit(ctx, b.bytes, weight); err != nil {
 				return err
 			}
-			done := func(resp *locuspb.Response) { b.answer(answered{resp, weight, waits}) }
+			done := func(resp *locuspb.Response) { b.answer(answered{response: resp, weight: weight, slot: slot}) }
 			if err := checkSize(req, weight); err != nil {
 				resp := errorResponse(err)
 				resp.Id = req.Id
@@ -133,6 +145,10 @@ func (b *batchStream) receive(ctx context.Context) error {
 				done(resp)
 				continue
 			}
+			if slot == slotNone {
+				b.d.changes(ctx, req, &b.pages, done)
+				continue
+			}
 			if arrived == 0 && req.GetGet() != nil {
 				arrived = boottime.Now() // for all gets of the frame
 			}
@@ -142,17 +158,19 @@ func (b *batchStream) receive(ctx context.Context) error {
 	}
 }
 
-// mayWait acquires a slot of waits for a request that asks to be parked. If there is none, or the request is too large, it
-// loses its time to wait.
-func (b *batchStream) mayWait(req *locuspb.Request) bool {
-	if message.Wait(req) == 0 {
-		return false
-	}
-	if requestSize(req) > maxParkedBytes || !b.waits.TryAcquire(1) {
+// slotOf returns the kind of slot that a request needs. It acquires one of waits for a request that waits for a task. If
+// there is none, or the request is too large, it loses its time to wait.
+func (b *batchStream) slotOf(req *locuspb.Request) slot {
+	switch {
+	case req.GetChanges() != nil:
+		return slotNone
+	case message.Wait(req) == 0:
+		return slotRequest
+	case requestSize(req) > maxParkedBytes || !b.waits.TryAcquire(1):
 		req.GetTask().WaitMs = 0
-		return false
+		return slotRequest
 	}
-	return true
+	return slotWait
 }
 
 // admit acquires n units of bound. Before it waits, it releases the answers that are held back, since sending them may
@@ -200,6 +218,8 @@ func requestSize(req *locuspb.Request) int {
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get:
 		return len(op.Get.GetKey())
+	case *locuspb.Request_Changes:
+		return op.Changes.SizeVT()
 	case *locuspb.Request_Call:
 		return len(op.Call.GetKey()) + len(op.Call.GetArgument())
 	case *locuspb.Request_Write:
@@ -252,6 +272,10 @@ func responseSize(resp *locuspb.Response) int {
 
 // answer queues an answer, which occupies its slot and its weight until it is sent.
 func (b *batchStream) answer(a answered) {
+	if a.slot == slotNone {
+		a.page = int64(a.response.SizeVT())
+		b.pages.unsent(a.page)
+	}
 	b.mu.Lock()
 	b.mu.done = append(b.mu.done, a)
 	corked := b.mu.corked
@@ -270,16 +294,12 @@ func (b *batchStream) send(ctx context.Context) error {
 		case <-b.wake:
 		}
 		for {
-			responses, weight, waited := b.take()
+			responses, used := b.take()
 			if len(responses) == 0 {
 				break
 			}
 			err := b.stream.Send(&locuspb.BatchResponse{Clock: uint64(b.clock.Hint()), Responses: responses})
-			b.requests.Release(int64(len(responses)) - waited)
-			if waited > 0 {
-				b.waits.Release(waited)
-			}
-			b.bytes.Release(weight)
+			b.release(used)
 			if err != nil {
 				return err
 			}
@@ -287,13 +307,33 @@ func (b *batchStream) send(ctx context.Context) error {
 	}
 }
 
-// take removes the answers for one frame, and returns them with their weight, and how many have slots of waits.
-func (b *batchStream) take() (responses []*locuspb.Response, weight, waited int64) {
+// occupied is what the answers of a frame occupy until they are sent.
+type occupied struct {
+	slots         [slots]int64
+	weight, pages int64
+}
+
+func (b *batchStream) release(used occupied) {
+	b.requests.Release(used.slots[slotRequest])
+	if n := used.slots[slotWait]; n > 0 {
+		b.waits.Release(n)
+	}
+	b.bytes.Release(used.weight)
+	if used.pages > 0 {
+		b.pages.unsent(-used.pages)
+	}
+}
+
+// take removes the answers for one frame.
+func (b *batchStream) take() (responses []*locuspb.Response, used occupied) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	bytes := 0
 	for _, a := range b.mu.done {
-		size := responseSize(a.response)
+		size := int(a.page)
+		if size == 0 {
+			size = responseSize(a.response)
+		}
 		if size > maxAnswer {
 			a.response = tooLarge(a.response, size)
 			size = responseSize(a.response)
@@ -303,13 +343,11 @@ func (b *batchStream) take() (responses []*locuspb.Response, weight, waited int6
 		}
 		bytes += size
 		responses = append(responses, a.response)
-		weight += a.weight
-		if a.waited {
-			waited++
-		}
+		used.weight, used.pages = used.weight+a.weight, used.pages+a.page
+		used.slots[a.slot]++
 	}
 	if b.mu.done = b.mu.done[len(responses):]; len(b.mu.done) == 0 {
 		b.mu.done = nil
 	}
-	return responses, weight, waited
+	return responses, used
 }

@@ -60,6 +60,10 @@ const (
 
 // dispatch executes one request; done is called exactly once, on any goroutine. arrived is as in raftstore.Store.Do.
 func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from origin, arrived time.Duration, done func(*locuspb.Response)) {
+	if req.GetChanges() != nil {
+		d.changes(ctx, req, nil, done)
+		return
+	}
 	if message.Wait(req) > 0 {
 		// A parked request is neither load nor latency, and a node that stops does not wait for it. The store checks its token.
 		d.task(ctx, req, req.GetTask(), func(resp *locuspb.Response) { done(d.enrich(req, resp)) })
@@ -129,7 +133,7 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 		}
 		d.store.Do(req, arrived, finish)
 	default:
-		finish(errorResponse(&api.InvalidArgumentError{Reason: "the request names no operation"}))
+		finish(errorResponse(&api.InvalidArgumentError{Reason: api.NoOperation}))
 	}
 }
 

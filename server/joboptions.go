@@ -10,7 +10,6 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/udf/operators"
 )
 
 // checkKnownWork refuses work that this node does not understand completely. A field that it would ignore may be one that
@@ -63,14 +62,9 @@ func workOf(j *locuspb.Job, l keys.Layout) (raftstore.Work, error) {
 	if w.Options.GetByGroup() {
 		work.Group = l.GroupSpanOf
 	}
-	if where := w.Options.GetWhere(); where != "" {
-		f, err := operators.NewFilter(where)
-		if err != nil {
-			return raftstore.Work{}, err
-		}
-		work.Filter = func(key, value []byte) (bool, error) { return f.Match(key[l.HeaderLen():], value) }
-	}
-	return work, nil
+	var err error
+	work.Filter, err = matcherOf(w.Options.GetWhere(), l)
+	return work, err
 }
 
 // skipShares: the nodes together take one in skipShares of the errors that a job has left, before they count again.

@@ -44,6 +44,7 @@ type sample struct {
 	jobs, stuck int64
 	// taskWaiters are the requests that are parked here.
 	taskWaiters int
+	watchers    int    // requests for changes that are parked here
 	deadTasks   uint64 // in the ranges that are led here
 }
 
@@ -76,7 +77,7 @@ func takeSample(n *Node) *sample {
 		splitter: n.reporter.splitter.stats(), disk: *n.disk.state.Load(), diskRefusals: n.dispatcher.diskAdmission.refused.Load(), requests: n.loads.requests(),
 		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(),
 		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
-		jobs: n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(),
+		jobs: n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -129,6 +130,8 @@ var metricTable = []struct {
 	{"locus_apply_refused_total", "Entries refused at apply, on all replicas alike.", counter, func(s *sample) float64 { return float64(s.store.RefusedEntries) }},
 	{"locus_acknowledge_commands_total", "Commands answered.", counter, func(s *sample) float64 { return float64(s.store.AcknowledgedCommands) }},
 	{"locus_read_requests_total", "Reads served.", counter, func(s *sample) float64 { return float64(s.store.Reads) }},
+	{"locus_watch_changes_total", "Changes sent to watchers and triggers.", counter, func(s *sample) float64 { return float64(s.store.Changes) }},
+	{"locus_watch_waiting", "Requests of watchers and triggers that wait for a change; a watch has one in each of its ranges.", gauge, func(s *sample) float64 { return float64(s.watchers) }},
 	{"locus_lease_reads_total", "Reads that a lease confirmed, without asking a quorum.", counter, func(s *sample) float64 { return float64(s.store.LeaseReads) }},
 	{"locus_row_cache_hits_total", "Point reads that the row cache answered.", counter, func(s *sample) float64 { return float64(s.store.RowCache.Hits) }},
 	{"locus_row_cache_misses_total", "Point reads that looked in the row cache and went to the engine.", counter, func(s *sample) float64 { return float64(s.store.RowCache.Misses) }},

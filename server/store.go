@@ -14,6 +14,7 @@ import (
 // store is the part of *raftstore.Store that the node uses; tests replace it.
 type store interface {
 	Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
+	ReadChanges(req *locuspb.Request, f raftstore.Feed, done func(*locuspb.Response))
 	ReleaseSessions(req *locuspb.Request, done func(*locuspb.Response))
 	OpenView(id ids.RangeID, boundsEpoch uint64, ts hlc.Timestamp, done func(raftstore.View, error))
 	HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope)
@@ -22,6 +23,7 @@ type store interface {
 	RunOperator(op *locuspb.Operator, done func(error))
 	Ranges() []raftstore.RangeInfo
 	TaskWaiters() int
+	Watchers() int
 	AppendRanges(out []raftstore.RangeInfo) []raftstore.RangeInfo
 	Range(id ids.RangeID) (raftstore.RangeInfo, bool)
 	Lookup(key []byte) (raftstore.RangeInfo, bool)

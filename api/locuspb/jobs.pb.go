@@ -131,7 +131,7 @@ func (x JobOrder_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobOrder_Kind.Descriptor instead.
 func (JobOrder_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{10, 0}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{14, 0}
 }
 
 // JobWork says what a job does with each key of a span. Exactly one of function, delete and expire_ms is set,
@@ -240,11 +240,17 @@ func (x *JobWork) GetOptions() *JobOptions {
 
 // JobOptions change which keys a job visits, and what it does if its function fails.
 type JobOptions struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`                     // in place of that of the work; empty if the job deletes or expires records
-	Where         string                 `protobuf:"bytes,2,opt,name=where,proto3" json:"where,omitempty"`                           // an expression of queries: only records for which it is true are changed; empty: all
-	ByGroup       bool                   `protobuf:"varint,3,opt,name=by_group,json=byGroup,proto3" json:"by_group,omitempty"`       // the function is called once for each group, and may write all of it (rule J1)
-	MaxErrors     uint64                 `protobuf:"varint,4,opt,name=max_errors,json=maxErrors,proto3" json:"max_errors,omitempty"` // so many keys on which the function fails are skipped before the job pauses
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Function  string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`                     // in place of that of the work; empty if the job deletes or expires records
+	Where     string                 `protobuf:"bytes,2,opt,name=where,proto3" json:"where,omitempty"`                           // an expression of queries: only records for which it is true are changed; empty: all
+	ByGroup   bool                   `protobuf:"varint,3,opt,name=by_group,json=byGroup,proto3" json:"by_group,omitempty"`       // the function is called once for each group, and may write all of it (rule J1)
+	MaxErrors uint64                 `protobuf:"varint,4,opt,name=max_errors,json=maxErrors,proto3" json:"max_errors,omitempty"` // so many keys on which the function fails are skipped before the job pauses
+	// At most one of these is set. Such a job does not visit keys, and goes on until it is canceled. It needs version 3 of
+	// the cluster.
+	Trigger       *Trigger  `protobuf:"bytes,5,opt,name=trigger,proto3" json:"trigger,omitempty"`
+	Schedule      *Schedule `protobuf:"bytes,6,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Window        *Window   `protobuf:"bytes,7,opt,name=window,proto3" json:"window,omitempty"`
+	Sink          *Sink     `protobuf:"bytes,8,opt,name=sink,proto3" json:"sink,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +313,286 @@ func (x *JobOptions) GetMaxErrors() uint64 {
 	return 0
 }
 
+func (x *JobOptions) GetTrigger() *Trigger {
+	if x != nil {
+		return x.Trigger
+	}
+	return nil
+}
+
+func (x *JobOptions) GetSchedule() *Schedule {
+	if x != nil {
+		return x.Schedule
+	}
+	return nil
+}
+
+func (x *JobOptions) GetWindow() *Window {
+	if x != nil {
+		return x.Window
+	}
+	return nil
+}
+
+func (x *JobOptions) GetSink() *Sink {
+	if x != nil {
+		return x.Sink
+	}
+	return nil
+}
+
+// Trigger calls the job's function for each change of its span.
+type Trigger struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Previous      bool                   `protobuf:"varint,1,opt,name=previous,proto3" json:"previous,omitempty"`   // with the value that a change has replaced
+	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"`   // first for the records that are there
+	Recursive     bool                   `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"` // also for its own writes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trigger) Reset() {
+	*x = Trigger{}
+	mi := &file_locus_v1_jobs_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trigger) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trigger) ProtoMessage() {}
+
+func (x *Trigger) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_jobs_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trigger.ProtoReflect.Descriptor instead.
+func (*Trigger) Descriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Trigger) GetPrevious() bool {
+	if x != nil {
+		return x.Previous
+	}
+	return false
+}
+
+func (x *Trigger) GetExisting() bool {
+	if x != nil {
+		return x.Existing
+	}
+	return false
+}
+
+func (x *Trigger) GetRecursive() bool {
+	if x != nil {
+		return x.Recursive
+	}
+	return false
+}
+
+// Schedule calls the job's function on the one key of its span, at the times of a cron expression.
+type Schedule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cron          string                 `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Schedule) Reset() {
+	*x = Schedule{}
+	mi := &file_locus_v1_jobs_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Schedule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Schedule) ProtoMessage() {}
+
+func (x *Schedule) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_jobs_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
+func (*Schedule) Descriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Schedule) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+// Window groups the puts of the job's span by time, and writes aggregates of each group into another keyspace.
+type Window struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SizeMs        int64                  `protobuf:"varint,1,opt,name=size_ms,json=sizeMs,proto3" json:"size_ms,omitempty"`
+	SlideMs       int64                  `protobuf:"varint,2,opt,name=slide_ms,json=slideMs,proto3" json:"slide_ms,omitempty"`          // 0: size_ms
+	Time          string                 `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`                                // the field with a put's time; empty: its commit timestamp
+	LatenessMs    int64                  `protobuf:"varint,4,opt,name=lateness_ms,json=latenessMs,proto3" json:"lateness_ms,omitempty"` // how long after its end a window still takes puts
+	Into          uint32                 `protobuf:"varint,5,opt,name=into,proto3" json:"into,omitempty"`                               // id of a keyspace
+	GroupBy       []string               `protobuf:"bytes,6,rep,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
+	Aggregates    []string               `protobuf:"bytes,7,rep,name=aggregates,proto3" json:"aggregates,omitempty"`
+	Existing      bool                   `protobuf:"varint,8,opt,name=existing,proto3" json:"existing,omitempty"` // the records that are there count as puts
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Window) Reset() {
+	*x = Window{}
+	mi := &file_locus_v1_jobs_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Window) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Window) ProtoMessage() {}
+
+func (x *Window) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_jobs_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Window.ProtoReflect.Descriptor instead.
+func (*Window) Descriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Window) GetSizeMs() int64 {
+	if x != nil {
+		return x.SizeMs
+	}
+	return 0
+}
+
+func (x *Window) GetSlideMs() int64 {
+	if x != nil {
+		return x.SlideMs
+	}
+	return 0
+}
+
+func (x *Window) GetTime() string {
+	if x != nil {
+		return x.Time
+	}
+	return ""
+}
+
+func (x *Window) GetLatenessMs() int64 {
+	if x != nil {
+		return x.LatenessMs
+	}
+	return 0
+}
+
+func (x *Window) GetInto() uint32 {
+	if x != nil {
+		return x.Into
+	}
+	return 0
+}
+
+func (x *Window) GetGroupBy() []string {
+	if x != nil {
+		return x.GroupBy
+	}
+	return nil
+}
+
+func (x *Window) GetAggregates() []string {
+	if x != nil {
+		return x.Aggregates
+	}
+	return nil
+}
+
+func (x *Window) GetExisting() bool {
+	if x != nil {
+		return x.Existing
+	}
+	return false
+}
+
+// Sink is a job that a process outside the cluster does: it reads the changes of the span, and saves its position.
+type Sink struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // where it sends the changes, for people to read
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sink) Reset() {
+	*x = Sink{}
+	mi := &file_locus_v1_jobs_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sink) ProtoMessage() {}
+
+func (x *Sink) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_jobs_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sink.ProtoReflect.Descriptor instead.
+func (*Sink) Descriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Sink) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
 // SkippedKey is a key on which the function of a job has failed, and which the job has left as it was.
 type SkippedKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -318,7 +604,7 @@ type SkippedKey struct {
 
 func (x *SkippedKey) Reset() {
 	*x = SkippedKey{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[2]
+	mi := &file_locus_v1_jobs_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -330,7 +616,7 @@ func (x *SkippedKey) String() string {
 func (*SkippedKey) ProtoMessage() {}
 
 func (x *SkippedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[2]
+	mi := &file_locus_v1_jobs_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -343,7 +629,7 @@ func (x *SkippedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkippedKey.ProtoReflect.Descriptor instead.
 func (*SkippedKey) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{2}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SkippedKey) GetKey() []byte {
@@ -385,17 +671,25 @@ type Job struct {
 	SkippedKeys []*SkippedKey `protobuf:"bytes,21,rep,name=skipped_keys,json=skippedKeys,proto3" json:"skipped_keys,omitempty"` // the first of them, in order; left out when all jobs are listed
 	// The job has ended, and its counts lack the ranges that did not answer. It is counted again before it is forgotten.
 	PartlyCounted bool `protobuf:"varint,22,opt,name=partly_counted,json=partlyCounted,proto3" json:"partly_counted,omitempty"`
+	// A range in which a trigger or a window has lost changes from below this timestamp begins anew (rule Y4): at its newest
+	// entry, and with restart_existing first with the records that are there.
+	Restart         uint64 `protobuf:"varint,23,opt,name=restart,proto3" json:"restart,omitempty"`
+	RestartExisting bool   `protobuf:"varint,24,opt,name=restart_existing,json=restartExisting,proto3" json:"restart_existing,omitempty"`
+	// watermark: all parts of a window job's puts up to this timestamp have reached their windows (rule V3).
+	Watermark uint64 `protobuf:"varint,25,opt,name=watermark,proto3" json:"watermark,omitempty"`
 	// The rest is not stored.
 	Total         uint64   `protobuf:"varint,17,opt,name=total,proto3" json:"total,omitempty"`                      // approximate number of keys in the span
 	WaitsFor      []string `protobuf:"bytes,18,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // what the job can't reach at the moment
 	Keyspace      string   `protobuf:"bytes,19,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                 // name; failed_key and skipped_keys are then keys of the keyspace
+	LagMs         int64    `protobuf:"varint,26,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`         // age of the oldest change that a trigger, window or sink has not handled
+	Next          uint64   `protobuf:"varint,27,opt,name=next,proto3" json:"next,omitempty"`                        // timestamp at which a schedule is due
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[3]
+	mi := &file_locus_v1_jobs_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -407,7 +701,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[3]
+	mi := &file_locus_v1_jobs_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -420,7 +714,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{3}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Job) GetId() string {
@@ -556,6 +850,27 @@ func (x *Job) GetPartlyCounted() bool {
 	return false
 }
 
+func (x *Job) GetRestart() uint64 {
+	if x != nil {
+		return x.Restart
+	}
+	return 0
+}
+
+func (x *Job) GetRestartExisting() bool {
+	if x != nil {
+		return x.RestartExisting
+	}
+	return false
+}
+
+func (x *Job) GetWatermark() uint64 {
+	if x != nil {
+		return x.Watermark
+	}
+	return 0
+}
+
 func (x *Job) GetTotal() uint64 {
 	if x != nil {
 		return x.Total
@@ -577,6 +892,20 @@ func (x *Job) GetKeyspace() string {
 	return ""
 }
 
+func (x *Job) GetLagMs() int64 {
+	if x != nil {
+		return x.LagMs
+	}
+	return 0
+}
+
+func (x *Job) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
 type CreateJobRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -589,7 +918,7 @@ type CreateJobRequest struct {
 
 func (x *CreateJobRequest) Reset() {
 	*x = CreateJobRequest{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[4]
+	mi := &file_locus_v1_jobs_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -601,7 +930,7 @@ func (x *CreateJobRequest) String() string {
 func (*CreateJobRequest) ProtoMessage() {}
 
 func (x *CreateJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[4]
+	mi := &file_locus_v1_jobs_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -614,7 +943,7 @@ func (x *CreateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJobRequest.ProtoReflect.Descriptor instead.
 func (*CreateJobRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{4}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateJobRequest) GetId() string {
@@ -655,7 +984,7 @@ type CreateJobResponse struct {
 
 func (x *CreateJobResponse) Reset() {
 	*x = CreateJobResponse{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[5]
+	mi := &file_locus_v1_jobs_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -667,7 +996,7 @@ func (x *CreateJobResponse) String() string {
 func (*CreateJobResponse) ProtoMessage() {}
 
 func (x *CreateJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[5]
+	mi := &file_locus_v1_jobs_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,7 +1009,7 @@ func (x *CreateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJobResponse.ProtoReflect.Descriptor instead.
 func (*CreateJobResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{5}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateJobResponse) GetJob() *Job {
@@ -708,7 +1037,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[6]
+	mi := &file_locus_v1_jobs_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +1049,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[6]
+	mi := &file_locus_v1_jobs_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +1062,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{6}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListJobsRequest) GetId() string {
@@ -766,7 +1095,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[7]
+	mi := &file_locus_v1_jobs_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +1107,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[7]
+	mi := &file_locus_v1_jobs_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +1120,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -804,18 +1133,21 @@ func (x *ListJobsResponse) GetJobs() []*Job {
 // ChangeJobRequest asks for another state or rate. It returns once the job has the state, or after some
 // seconds.
 type ChangeJobRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Wanted        JobState               `protobuf:"varint,2,opt,name=wanted,proto3,enum=locus.v1.JobState" json:"wanted,omitempty"` // 0: stays
-	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`                      // of the function, when a job is resumed; 0: stays
-	Rate          *uint64                `protobuf:"varint,4,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Wanted  JobState               `protobuf:"varint,2,opt,name=wanted,proto3,enum=locus.v1.JobState" json:"wanted,omitempty"` // 0: stays
+	Version uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`                      // of the function, when a job is resumed; 0: stays
+	Rate    *uint64                `protobuf:"varint,4,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
+	// When a job is resumed: see Job.restart.
+	Restart         bool `protobuf:"varint,5,opt,name=restart,proto3" json:"restart,omitempty"`
+	RestartExisting bool `protobuf:"varint,6,opt,name=restart_existing,json=restartExisting,proto3" json:"restart_existing,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ChangeJobRequest) Reset() {
 	*x = ChangeJobRequest{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[8]
+	mi := &file_locus_v1_jobs_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +1159,7 @@ func (x *ChangeJobRequest) String() string {
 func (*ChangeJobRequest) ProtoMessage() {}
 
 func (x *ChangeJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[8]
+	mi := &file_locus_v1_jobs_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +1172,7 @@ func (x *ChangeJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJobRequest.ProtoReflect.Descriptor instead.
 func (*ChangeJobRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChangeJobRequest) GetId() string {
@@ -871,6 +1203,20 @@ func (x *ChangeJobRequest) GetRate() uint64 {
 	return 0
 }
 
+func (x *ChangeJobRequest) GetRestart() bool {
+	if x != nil {
+		return x.Restart
+	}
+	return false
+}
+
+func (x *ChangeJobRequest) GetRestartExisting() bool {
+	if x != nil {
+		return x.RestartExisting
+	}
+	return false
+}
+
 type ChangeJobResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -881,7 +1227,7 @@ type ChangeJobResponse struct {
 
 func (x *ChangeJobResponse) Reset() {
 	*x = ChangeJobResponse{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[9]
+	mi := &file_locus_v1_jobs_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +1239,7 @@ func (x *ChangeJobResponse) String() string {
 func (*ChangeJobResponse) ProtoMessage() {}
 
 func (x *ChangeJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[9]
+	mi := &file_locus_v1_jobs_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +1252,7 @@ func (x *ChangeJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJobResponse.ProtoReflect.Descriptor instead.
 func (*ChangeJobResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChangeJobResponse) GetJob() *Job {
@@ -938,7 +1284,7 @@ type JobOrder struct {
 
 func (x *JobOrder) Reset() {
 	*x = JobOrder{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[10]
+	mi := &file_locus_v1_jobs_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -950,7 +1296,7 @@ func (x *JobOrder) String() string {
 func (*JobOrder) ProtoMessage() {}
 
 func (x *JobOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[10]
+	mi := &file_locus_v1_jobs_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -963,7 +1309,7 @@ func (x *JobOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOrder.ProtoReflect.Descriptor instead.
 func (*JobOrder) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JobOrder) GetKind() JobOrder_Kind {
@@ -1016,13 +1362,14 @@ type JobReport struct {
 	Working       bool                   `protobuf:"varint,4,opt,name=working,proto3" json:"working,omitempty"`                  // the node has something left to do
 	WaitsFor      string                 `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // COUNT: why the work of the node pauses at the moment
 	Clock         uint64                 `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`
+	LagMs         int64                  `protobuf:"varint,7,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"` // COUNT: see Job.lag_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobReport) Reset() {
 	*x = JobReport{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[11]
+	mi := &file_locus_v1_jobs_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1381,7 @@ func (x *JobReport) String() string {
 func (*JobReport) ProtoMessage() {}
 
 func (x *JobReport) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[11]
+	mi := &file_locus_v1_jobs_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1394,7 @@ func (x *JobReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReport.ProtoReflect.Descriptor instead.
 func (*JobReport) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JobReport) GetParts() []*JobPart {
@@ -1092,22 +1439,32 @@ func (x *JobReport) GetClock() uint64 {
 	return 0
 }
 
+func (x *JobReport) GetLagMs() int64 {
+	if x != nil {
+		return x.LagMs
+	}
+	return 0
+}
+
 // JobPart is a part of the span in which the order was carried out: it is visited, counted or forgotten.
 type JobPart struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Span          *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"`
-	Visited       uint64                 `protobuf:"varint,2,opt,name=visited,proto3" json:"visited,omitempty"`
-	Changed       uint64                 `protobuf:"varint,3,opt,name=changed,proto3" json:"changed,omitempty"`
-	Total         uint64                 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"` // approximate number of keys in the part
-	Skipped       uint64                 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	SkippedKeys   []*SkippedKey          `protobuf:"bytes,6,rep,name=skipped_keys,json=skippedKeys,proto3" json:"skipped_keys,omitempty"` // those that are among the first of the whole report
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Span        *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"`
+	Visited     uint64                 `protobuf:"varint,2,opt,name=visited,proto3" json:"visited,omitempty"`
+	Changed     uint64                 `protobuf:"varint,3,opt,name=changed,proto3" json:"changed,omitempty"`
+	Total       uint64                 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"` // approximate number of keys in the part
+	Skipped     uint64                 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	SkippedKeys []*SkippedKey          `protobuf:"bytes,6,rep,name=skipped_keys,json=skippedKeys,proto3" json:"skipped_keys,omitempty"` // those that are among the first of the whole report
+	// COUNT: a trigger or window has handled all changes of the part up to this timestamp; a schedule ran last at it. 0: it has
+	// not begun in all of the part.
+	Frontier      uint64 `protobuf:"varint,7,opt,name=frontier,proto3" json:"frontier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobPart) Reset() {
 	*x = JobPart{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[12]
+	mi := &file_locus_v1_jobs_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1476,7 @@ func (x *JobPart) String() string {
 func (*JobPart) ProtoMessage() {}
 
 func (x *JobPart) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[12]
+	mi := &file_locus_v1_jobs_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1489,7 @@ func (x *JobPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPart.ProtoReflect.Descriptor instead.
 func (*JobPart) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *JobPart) GetSpan() *Span {
@@ -1177,6 +1534,13 @@ func (x *JobPart) GetSkippedKeys() []*SkippedKey {
 	return nil
 }
 
+func (x *JobPart) GetFrontier() uint64 {
+	if x != nil {
+		return x.Frontier
+	}
+	return 0
+}
+
 var File_locus_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_locus_v1_jobs_proto_rawDesc = "" +
@@ -1190,18 +1554,42 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x05codec\x18\x05 \x01(\rR\x05codec\x12\x16\n" +
 	"\x06delete\x18\x06 \x01(\bR\x06delete\x12\x1b\n" +
 	"\texpire_ms\x18\a \x01(\x03R\bexpireMs\x12.\n" +
-	"\aoptions\x18\b \x01(\v2\x14.locus.v1.JobOptionsR\aoptions\"x\n" +
+	"\aoptions\x18\b \x01(\v2\x14.locus.v1.JobOptionsR\aoptions\"\xa3\x02\n" +
 	"\n" +
 	"JobOptions\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x14\n" +
 	"\x05where\x18\x02 \x01(\tR\x05where\x12\x19\n" +
 	"\bby_group\x18\x03 \x01(\bR\abyGroup\x12\x1d\n" +
 	"\n" +
-	"max_errors\x18\x04 \x01(\x04R\tmaxErrors\"6\n" +
+	"max_errors\x18\x04 \x01(\x04R\tmaxErrors\x12+\n" +
+	"\atrigger\x18\x05 \x01(\v2\x11.locus.v1.TriggerR\atrigger\x12.\n" +
+	"\bschedule\x18\x06 \x01(\v2\x12.locus.v1.ScheduleR\bschedule\x12(\n" +
+	"\x06window\x18\a \x01(\v2\x10.locus.v1.WindowR\x06window\x12\"\n" +
+	"\x04sink\x18\b \x01(\v2\x0e.locus.v1.SinkR\x04sink\"_\n" +
+	"\aTrigger\x12\x1a\n" +
+	"\bprevious\x18\x01 \x01(\bR\bprevious\x12\x1a\n" +
+	"\bexisting\x18\x02 \x01(\bR\bexisting\x12\x1c\n" +
+	"\trecursive\x18\x03 \x01(\bR\trecursive\"\x1e\n" +
+	"\bSchedule\x12\x12\n" +
+	"\x04cron\x18\x01 \x01(\tR\x04cron\"\xdc\x01\n" +
+	"\x06Window\x12\x17\n" +
+	"\asize_ms\x18\x01 \x01(\x03R\x06sizeMs\x12\x19\n" +
+	"\bslide_ms\x18\x02 \x01(\x03R\aslideMs\x12\x12\n" +
+	"\x04time\x18\x03 \x01(\tR\x04time\x12\x1f\n" +
+	"\vlateness_ms\x18\x04 \x01(\x03R\n" +
+	"latenessMs\x12\x12\n" +
+	"\x04into\x18\x05 \x01(\rR\x04into\x12\x19\n" +
+	"\bgroup_by\x18\x06 \x03(\tR\agroupBy\x12\x1e\n" +
+	"\n" +
+	"aggregates\x18\a \x03(\tR\n" +
+	"aggregates\x12\x1a\n" +
+	"\bexisting\x18\b \x01(\bR\bexisting\"\x1e\n" +
+	"\x04Sink\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\"6\n" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xa2\x05\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb0\x06\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1223,10 +1611,15 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\bended_ms\x18\x10 \x01(\x03R\aendedMs\x12\x18\n" +
 	"\askipped\x18\x14 \x01(\x04R\askipped\x127\n" +
 	"\fskipped_keys\x18\x15 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys\x12%\n" +
-	"\x0epartly_counted\x18\x16 \x01(\bR\rpartlyCounted\x12\x14\n" +
+	"\x0epartly_counted\x18\x16 \x01(\bR\rpartlyCounted\x12\x18\n" +
+	"\arestart\x18\x17 \x01(\x04R\arestart\x12)\n" +
+	"\x10restart_existing\x18\x18 \x01(\bR\x0frestartExisting\x12\x1c\n" +
+	"\twatermark\x18\x19 \x01(\x04R\twatermark\x12\x14\n" +
 	"\x05total\x18\x11 \x01(\x04R\x05total\x12\x1b\n" +
 	"\twaits_for\x18\x12 \x03(\tR\bwaitsFor\x12\x1a\n" +
-	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\"s\n" +
+	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\x12\x15\n" +
+	"\x06lag_ms\x18\x1a \x01(\x03R\x05lagMs\x12\x12\n" +
+	"\x04next\x18\x1b \x01(\x04R\x04next\"s\n" +
 	"\x10CreateJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x04work\x18\x02 \x01(\v2\x11.locus.v1.JobWorkR\x04work\x12\x14\n" +
@@ -1240,12 +1633,14 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\bprogress\x18\x02 \x01(\bR\bprogress\x12\x12\n" +
 	"\x04wait\x18\x03 \x01(\bR\x04wait\"5\n" +
 	"\x10ListJobsResponse\x12!\n" +
-	"\x04jobs\x18\x01 \x03(\v2\r.locus.v1.JobR\x04jobs\"\x8a\x01\n" +
+	"\x04jobs\x18\x01 \x03(\v2\r.locus.v1.JobR\x04jobs\"\xcf\x01\n" +
 	"\x10ChangeJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06wanted\x18\x02 \x01(\x0e2\x12.locus.v1.JobStateR\x06wanted\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12\x17\n" +
-	"\x04rate\x18\x04 \x01(\x04H\x00R\x04rate\x88\x01\x01B\a\n" +
+	"\x04rate\x18\x04 \x01(\x04H\x00R\x04rate\x88\x01\x01\x12\x18\n" +
+	"\arestart\x18\x05 \x01(\bR\arestart\x12)\n" +
+	"\x10restart_existing\x18\x06 \x01(\bR\x0frestartExistingB\a\n" +
 	"\x05_rate\"H\n" +
 	"\x11ChangeJobResponse\x12\x1f\n" +
 	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x12\n" +
@@ -1263,7 +1658,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04STOP\x10\x02\x12\t\n" +
 	"\x05COUNT\x10\x03\x12\n" +
 	"\n" +
-	"\x06FORGET\x10\x04\"\xc7\x01\n" +
+	"\x06FORGET\x10\x04\"\xde\x01\n" +
 	"\tJobReport\x12'\n" +
 	"\x05parts\x18\x01 \x03(\v2\x11.locus.v1.JobPartR\x05parts\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x1d\n" +
@@ -1271,14 +1666,16 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"failed_key\x18\x03 \x01(\fR\tfailedKey\x12\x18\n" +
 	"\aworking\x18\x04 \x01(\bR\aworking\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12\x14\n" +
-	"\x05clock\x18\x06 \x01(\x04R\x05clock\"\xca\x01\n" +
+	"\x05clock\x18\x06 \x01(\x04R\x05clock\x12\x15\n" +
+	"\x06lag_ms\x18\a \x01(\x03R\x05lagMs\"\xe6\x01\n" +
 	"\aJobPart\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x04R\avisited\x12\x18\n" +
 	"\achanged\x18\x03 \x01(\x04R\achanged\x12\x14\n" +
 	"\x05total\x18\x04 \x01(\x04R\x05total\x12\x18\n" +
 	"\askipped\x18\x05 \x01(\x04R\askipped\x127\n" +
-	"\fskipped_keys\x18\x06 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys*\x95\x01\n" +
+	"\fskipped_keys\x18\x06 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys\x12\x1a\n" +
+	"\bfrontier\x18\a \x01(\x04R\bfrontier*\x95\x01\n" +
 	"\bJobState\x12\x15\n" +
 	"\x11JOB_STATE_UNKNOWN\x10\x00\x12\x15\n" +
 	"\x11JOB_STATE_RUNNING\x10\x01\x12\x14\n" +
@@ -1300,51 +1697,59 @@ func file_locus_v1_jobs_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_locus_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_locus_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_locus_v1_jobs_proto_goTypes = []any{
 	(JobState)(0),             // 0: locus.v1.JobState
 	(JobOrder_Kind)(0),        // 1: locus.v1.JobOrder.Kind
 	(*JobWork)(nil),           // 2: locus.v1.JobWork
 	(*JobOptions)(nil),        // 3: locus.v1.JobOptions
-	(*SkippedKey)(nil),        // 4: locus.v1.SkippedKey
-	(*Job)(nil),               // 5: locus.v1.Job
-	(*CreateJobRequest)(nil),  // 6: locus.v1.CreateJobRequest
-	(*CreateJobResponse)(nil), // 7: locus.v1.CreateJobResponse
-	(*ListJobsRequest)(nil),   // 8: locus.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),  // 9: locus.v1.ListJobsResponse
-	(*ChangeJobRequest)(nil),  // 10: locus.v1.ChangeJobRequest
-	(*ChangeJobResponse)(nil), // 11: locus.v1.ChangeJobResponse
-	(*JobOrder)(nil),          // 12: locus.v1.JobOrder
-	(*JobReport)(nil),         // 13: locus.v1.JobReport
-	(*JobPart)(nil),           // 14: locus.v1.JobPart
-	(*Span)(nil),              // 15: locus.v1.Span
-	(*Error)(nil),             // 16: locus.v1.Error
+	(*Trigger)(nil),           // 4: locus.v1.Trigger
+	(*Schedule)(nil),          // 5: locus.v1.Schedule
+	(*Window)(nil),            // 6: locus.v1.Window
+	(*Sink)(nil),              // 7: locus.v1.Sink
+	(*SkippedKey)(nil),        // 8: locus.v1.SkippedKey
+	(*Job)(nil),               // 9: locus.v1.Job
+	(*CreateJobRequest)(nil),  // 10: locus.v1.CreateJobRequest
+	(*CreateJobResponse)(nil), // 11: locus.v1.CreateJobResponse
+	(*ListJobsRequest)(nil),   // 12: locus.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),  // 13: locus.v1.ListJobsResponse
+	(*ChangeJobRequest)(nil),  // 14: locus.v1.ChangeJobRequest
+	(*ChangeJobResponse)(nil), // 15: locus.v1.ChangeJobResponse
+	(*JobOrder)(nil),          // 16: locus.v1.JobOrder
+	(*JobReport)(nil),         // 17: locus.v1.JobReport
+	(*JobPart)(nil),           // 18: locus.v1.JobPart
+	(*Span)(nil),              // 19: locus.v1.Span
+	(*Error)(nil),             // 20: locus.v1.Error
 }
 var file_locus_v1_jobs_proto_depIdxs = []int32{
-	15, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
+	19, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
 	3,  // 1: locus.v1.JobWork.options:type_name -> locus.v1.JobOptions
-	2,  // 2: locus.v1.Job.work:type_name -> locus.v1.JobWork
-	0,  // 3: locus.v1.Job.wanted:type_name -> locus.v1.JobState
-	0,  // 4: locus.v1.Job.state:type_name -> locus.v1.JobState
-	16, // 5: locus.v1.Job.reason:type_name -> locus.v1.Error
-	4,  // 6: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
-	2,  // 7: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
-	5,  // 8: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
-	5,  // 9: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
-	0,  // 10: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
-	5,  // 11: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
-	1,  // 12: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
-	5,  // 13: locus.v1.JobOrder.job:type_name -> locus.v1.Job
-	15, // 14: locus.v1.JobOrder.span:type_name -> locus.v1.Span
-	14, // 15: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
-	16, // 16: locus.v1.JobReport.error:type_name -> locus.v1.Error
-	15, // 17: locus.v1.JobPart.span:type_name -> locus.v1.Span
-	4,  // 18: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	4,  // 2: locus.v1.JobOptions.trigger:type_name -> locus.v1.Trigger
+	5,  // 3: locus.v1.JobOptions.schedule:type_name -> locus.v1.Schedule
+	6,  // 4: locus.v1.JobOptions.window:type_name -> locus.v1.Window
+	7,  // 5: locus.v1.JobOptions.sink:type_name -> locus.v1.Sink
+	2,  // 6: locus.v1.Job.work:type_name -> locus.v1.JobWork
+	0,  // 7: locus.v1.Job.wanted:type_name -> locus.v1.JobState
+	0,  // 8: locus.v1.Job.state:type_name -> locus.v1.JobState
+	20, // 9: locus.v1.Job.reason:type_name -> locus.v1.Error
+	8,  // 10: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
+	2,  // 11: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
+	9,  // 12: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
+	9,  // 13: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
+	0,  // 14: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
+	9,  // 15: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
+	1,  // 16: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
+	9,  // 17: locus.v1.JobOrder.job:type_name -> locus.v1.Job
+	19, // 18: locus.v1.JobOrder.span:type_name -> locus.v1.Span
+	18, // 19: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
+	20, // 20: locus.v1.JobReport.error:type_name -> locus.v1.Error
+	19, // 21: locus.v1.JobPart.span:type_name -> locus.v1.Span
+	8,  // 22: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_jobs_proto_init() }
@@ -1353,14 +1758,14 @@ func file_locus_v1_jobs_proto_init() {
 		return
 	}
 	file_locus_v1_types_proto_init()
-	file_locus_v1_jobs_proto_msgTypes[8].OneofWrappers = []any{}
+	file_locus_v1_jobs_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_jobs_proto_rawDesc), len(file_locus_v1_jobs_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   13,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -434,6 +434,7 @@ type Request struct {
 	//	*Request_Task
 	//	*Request_Deliver
 	//	*Request_Settle
+	//	*Request_Changes
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -606,6 +607,15 @@ func (x *Request) GetSettle() *SettleRequest {
 	return nil
 }
 
+func (x *Request) GetChanges() *ChangesRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Changes); ok {
+			return x.Changes
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -646,6 +656,10 @@ type Request_Settle struct {
 	Settle *SettleRequest `protobuf:"bytes,18,opt,name=settle,proto3,oneof"` // between nodes only
 }
 
+type Request_Changes struct {
+	Changes *ChangesRequest `protobuf:"bytes,19,opt,name=changes,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Op() {}
 
 func (*Request_Scan) isRequest_Op() {}
@@ -663,6 +677,8 @@ func (*Request_Task) isRequest_Op() {}
 func (*Request_Deliver) isRequest_Op() {}
 
 func (*Request_Settle) isRequest_Op() {}
+
+func (*Request_Changes) isRequest_Op() {}
 
 // ReleaseSessionsRequest says that a range need not keep the results of these sessions any longer. A client that
 // closes sends it once to each range that it wrote to. It makes no log entry and may be lost, because sessions also
@@ -788,6 +804,7 @@ type Response struct {
 	//	*Response_Task
 	//	*Response_Deliver
 	//	*Response_Settle
+	//	*Response_Changes
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -930,6 +947,15 @@ func (x *Response) GetSettle() *SettleResponse {
 	return nil
 }
 
+func (x *Response) GetChanges() *ChangesResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_Changes); ok {
+			return x.Changes
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -966,6 +992,10 @@ type Response_Settle struct {
 	Settle *SettleResponse `protobuf:"bytes,18,opt,name=settle,proto3,oneof"`
 }
 
+type Response_Changes struct {
+	Changes *ChangesResponse `protobuf:"bytes,19,opt,name=changes,proto3,oneof"`
+}
+
 func (*Response_Get) isResponse_Result() {}
 
 func (*Response_Scan) isResponse_Result() {}
@@ -981,6 +1011,8 @@ func (*Response_Task) isResponse_Result() {}
 func (*Response_Deliver) isResponse_Result() {}
 
 func (*Response_Settle) isResponse_Result() {}
+
+func (*Response_Changes) isResponse_Result() {}
 
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5096,7 +5128,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -5112,7 +5144,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vConsistency\x120\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.locus.v1.ConsistencyLevelR\x05level\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12(\n" +
-	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xc6\x05\n" +
+	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xfc\x05\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12!\n" +
@@ -5131,14 +5163,15 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x10release_sessions\x18\x0f \x01(\v2 .locus.v1.ReleaseSessionsRequestH\x00R\x0freleaseSessions\x12+\n" +
 	"\x04task\x18\x10 \x01(\v2\x15.locus.v1.TaskRequestH\x00R\x04task\x124\n" +
 	"\adeliver\x18\x11 \x01(\v2\x18.locus.v1.DeliverRequestH\x00R\adeliver\x121\n" +
-	"\x06settle\x18\x12 \x01(\v2\x17.locus.v1.SettleRequestH\x00R\x06settleB\x04\n" +
+	"\x06settle\x18\x12 \x01(\v2\x17.locus.v1.SettleRequestH\x00R\x06settle\x124\n" +
+	"\achanges\x18\x13 \x01(\v2\x18.locus.v1.ChangesRequestH\x00R\achangesB\x04\n" +
 	"\x02op\"O\n" +
 	"\x16ReleaseSessionsRequest\x125\n" +
 	"\bsessions\x18\x01 \x03(\v2\x19.locus.v1.ReleasedSessionR\bsessions\"M\n" +
 	"\x0fReleasedSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05floor\x18\x02 \x01(\x04R\x05floor\x12\x14\n" +
-	"\x05ended\x18\x03 \x01(\bR\x05ended\"\x86\x04\n" +
+	"\x05ended\x18\x03 \x01(\bR\x05ended\"\xbd\x04\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x1c\n" +
@@ -5152,7 +5185,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\bclock_at\x18\x0e \x01(\v2\x17.locus.v1.ClockResponseH\x00R\aclockAt\x12,\n" +
 	"\x04task\x18\x10 \x01(\v2\x16.locus.v1.TaskResponseH\x00R\x04task\x125\n" +
 	"\adeliver\x18\x11 \x01(\v2\x19.locus.v1.DeliverResponseH\x00R\adeliver\x122\n" +
-	"\x06settle\x18\x12 \x01(\v2\x18.locus.v1.SettleResponseH\x00R\x06settleB\b\n" +
+	"\x06settle\x18\x12 \x01(\v2\x18.locus.v1.SettleResponseH\x00R\x06settle\x125\n" +
+	"\achanges\x18\x13 \x01(\v2\x19.locus.v1.ChangesResponseH\x00R\achangesB\b\n" +
 	"\x06result\"\x1e\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
@@ -5614,25 +5648,27 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*TaskRequest)(nil),              // 75: locus.v1.TaskRequest
 	(*DeliverRequest)(nil),           // 76: locus.v1.DeliverRequest
 	(*SettleRequest)(nil),            // 77: locus.v1.SettleRequest
-	(*Error)(nil),                    // 78: locus.v1.Error
-	(*TaskResponse)(nil),             // 79: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 80: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 81: locus.v1.SettleResponse
-	(*Span)(nil),                     // 82: locus.v1.Span
-	(*Route)(nil),                    // 83: locus.v1.Route
-	(*NodeInfo)(nil),                 // 84: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 85: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 86: locus.v1.GroupRule
-	(*LocalView)(nil),                // 87: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 88: locus.v1.ClusterVersion
-	(*FunctionLogRequest)(nil),       // 89: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 90: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 91: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 92: locus.v1.ChangeJobRequest
-	(*FunctionLogResponse)(nil),      // 93: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 94: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 95: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 96: locus.v1.ChangeJobResponse
+	(*ChangesRequest)(nil),           // 78: locus.v1.ChangesRequest
+	(*Error)(nil),                    // 79: locus.v1.Error
+	(*TaskResponse)(nil),             // 80: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 81: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 82: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 83: locus.v1.ChangesResponse
+	(*Span)(nil),                     // 84: locus.v1.Span
+	(*Route)(nil),                    // 85: locus.v1.Route
+	(*NodeInfo)(nil),                 // 86: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 87: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 88: locus.v1.GroupRule
+	(*LocalView)(nil),                // 89: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 90: locus.v1.ClusterVersion
+	(*FunctionLogRequest)(nil),       // 91: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 92: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 93: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 94: locus.v1.ChangeJobRequest
+	(*FunctionLogResponse)(nil),      // 95: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 96: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 97: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 98: locus.v1.ChangeJobResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	7,  // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -5649,113 +5685,115 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	75, // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
 	76, // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
 	77, // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	9,  // 14: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	78, // 15: locus.v1.Response.error:type_name -> locus.v1.Error
-	12, // 16: locus.v1.Response.get:type_name -> locus.v1.GetResponse
-	14, // 17: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
-	18, // 18: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
-	20, // 19: locus.v1.Response.call:type_name -> locus.v1.CallResponse
-	22, // 20: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	79, // 21: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	80, // 22: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	81, // 23: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	82, // 24: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
-	2,  // 25: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
-	15, // 26: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
-	16, // 27: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	82, // 28: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
-	1,  // 29: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	15, // 30: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	1,  // 31: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	82, // 32: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	28, // 33: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	78, // 34: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	82, // 35: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	82, // 36: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	25, // 37: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	27, // 38: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	26, // 39: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	82, // 40: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	82, // 41: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	83, // 42: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	84, // 43: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	85, // 44: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	86, // 45: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	85, // 46: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	85, // 47: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	87, // 48: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	84, // 49: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	87, // 50: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	56, // 51: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	87, // 52: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	56, // 53: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	88, // 54: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	88, // 55: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	59, // 56: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	59, // 57: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	59, // 58: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	59, // 59: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	59, // 60: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	70, // 61: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	73, // 62: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	74, // 63: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	3,  // 64: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	23, // 65: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	29, // 66: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	31, // 67: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	33, // 68: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	35, // 69: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	37, // 70: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	39, // 71: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	41, // 72: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	43, // 73: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	46, // 74: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	48, // 75: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	50, // 76: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	52, // 77: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	54, // 78: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	57, // 79: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	60, // 80: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	64, // 81: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	66, // 82: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	68, // 83: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	71, // 84: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	89, // 85: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	62, // 86: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	90, // 87: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	91, // 88: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	92, // 89: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	4,  // 90: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	24, // 91: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	30, // 92: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	32, // 93: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	34, // 94: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	36, // 95: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	38, // 96: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	40, // 97: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	42, // 98: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	44, // 99: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	47, // 100: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	49, // 101: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	51, // 102: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	53, // 103: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	55, // 104: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	58, // 105: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	61, // 106: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	65, // 107: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	67, // 108: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	69, // 109: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	72, // 110: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	93, // 111: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	63, // 112: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	94, // 113: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	95, // 114: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	96, // 115: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	90, // [90:116] is the sub-list for method output_type
-	64, // [64:90] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	78, // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	9,  // 15: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
+	79, // 16: locus.v1.Response.error:type_name -> locus.v1.Error
+	12, // 17: locus.v1.Response.get:type_name -> locus.v1.GetResponse
+	14, // 18: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
+	18, // 19: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
+	20, // 20: locus.v1.Response.call:type_name -> locus.v1.CallResponse
+	22, // 21: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
+	80, // 22: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	81, // 23: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	82, // 24: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	83, // 25: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	84, // 26: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	2,  // 27: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
+	15, // 28: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
+	16, // 29: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
+	84, // 30: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	1,  // 31: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
+	15, // 32: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	1,  // 33: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	84, // 34: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	28, // 35: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	79, // 36: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	84, // 37: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	84, // 38: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	25, // 39: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	27, // 40: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	26, // 41: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	84, // 42: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	84, // 43: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	85, // 44: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	86, // 45: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	87, // 46: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	88, // 47: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	87, // 48: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	87, // 49: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	89, // 50: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	86, // 51: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	89, // 52: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	56, // 53: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	89, // 54: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	56, // 55: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	90, // 56: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	90, // 57: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	59, // 58: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	59, // 59: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	59, // 60: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	59, // 61: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	59, // 62: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	70, // 63: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	73, // 64: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	74, // 65: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	3,  // 66: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	23, // 67: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	29, // 68: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	31, // 69: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	33, // 70: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	35, // 71: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	37, // 72: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	39, // 73: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	41, // 74: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	43, // 75: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	46, // 76: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	48, // 77: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	50, // 78: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	52, // 79: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	54, // 80: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	57, // 81: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	60, // 82: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	64, // 83: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	66, // 84: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	68, // 85: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	71, // 86: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	91, // 87: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	62, // 88: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	92, // 89: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	93, // 90: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	94, // 91: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	4,  // 92: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	24, // 93: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	30, // 94: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	32, // 95: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	34, // 96: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	36, // 97: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	38, // 98: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	40, // 99: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	42, // 100: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	44, // 101: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	47, // 102: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	49, // 103: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	51, // 104: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	53, // 105: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	55, // 106: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	58, // 107: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	61, // 108: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	65, // 109: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	67, // 110: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	69, // 111: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	72, // 112: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	95, // 113: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	63, // 114: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	96, // 115: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	97, // 116: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	98, // 117: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	92, // [92:118] is the sub-list for method output_type
+	66, // [66:92] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -5763,6 +5801,7 @@ func file_locus_v1_locus_proto_init() {
 	if File_locus_v1_locus_proto != nil {
 		return
 	}
+	file_locus_v1_changes_proto_init()
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_messages_proto_init()
@@ -5778,6 +5817,7 @@ func file_locus_v1_locus_proto_init() {
 		(*Request_Task)(nil),
 		(*Request_Deliver)(nil),
 		(*Request_Settle)(nil),
+		(*Request_Changes)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[7].OneofWrappers = []any{
 		(*Response_Get)(nil),
@@ -5788,6 +5828,7 @@ func file_locus_v1_locus_proto_init() {
 		(*Response_Task)(nil),
 		(*Response_Deliver)(nil),
 		(*Response_Settle)(nil),
+		(*Response_Changes)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[15].OneofWrappers = []any{}
 	file_locus_v1_locus_proto_msgTypes[34].OneofWrappers = []any{}

@@ -128,8 +128,8 @@ func (TaskRequest_Action) EnumDescriptor() ([]byte, []int) {
 	return file_locus_v1_tasks_proto_rawDescGZIP(), []int{1, 0}
 }
 
-// Task is a call that a key's range runs later. The range keeps it as the body of a key record, without the last three
-// fields (docs/format.md).
+// Task is a call that a key's range runs later. The range keeps it as the body of a key record, without key, id and
+// due (docs/format.md).
 type Task struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
@@ -144,6 +144,7 @@ type Task struct {
 	Attempts      uint32                 `protobuf:"varint,10,opt,name=attempts,proto3" json:"attempts,omitempty"` // that have failed
 	Result        []byte                 `protobuf:"bytes,11,opt,name=result,proto3" json:"result,omitempty"`      // DONE
 	Error         *Error                 `protobuf:"bytes,12,opt,name=error,proto3" json:"error,omitempty"`        // of the last attempt that failed
+	Job           []byte                 `protobuf:"bytes,16,opt,name=job,proto3" json:"job,omitempty"`            // the trigger whose change the task is
 	Key           []byte                 `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`            // global key
 	Id            []byte                 `protobuf:"bytes,14,opt,name=id,proto3" json:"id,omitempty"`
 	Due           uint64                 `protobuf:"varint,15,opt,name=due,proto3" json:"due,omitempty"` // timestamp; 0: never
@@ -261,6 +262,13 @@ func (x *Task) GetResult() []byte {
 func (x *Task) GetError() *Error {
 	if x != nil {
 		return x.Error
+	}
+	return nil
+}
+
+func (x *Task) GetJob() []byte {
+	if x != nil {
+		return x.Job
 	}
 	return nil
 }
@@ -462,7 +470,7 @@ var File_locus_v1_tasks_proto protoreflect.FileDescriptor
 
 const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/tasks.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xc4\x03\n" +
+	"\x14locus/v1/tasks.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xd6\x03\n" +
 	"\x04Task\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1a\n" +
@@ -480,6 +488,7 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	" \x01(\rR\battempts\x12\x16\n" +
 	"\x06result\x18\v \x01(\fR\x06result\x12%\n" +
 	"\x05error\x18\f \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x10\n" +
+	"\x03job\x18\x10 \x01(\fR\x03job\x12\x10\n" +
 	"\x03key\x18\r \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x0e \x01(\fR\x02id\x12\x10\n" +
 	"\x03due\x18\x0f \x01(\x04R\x03due\"(\n" +

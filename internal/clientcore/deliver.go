@@ -230,6 +230,8 @@ func matches(o *op, m *locuspb.Response) bool {
 		return m.GetTask() != nil
 	case *locuspb.Request_ClockAt:
 		return m.GetClockAt() != nil
+	case *locuspb.Request_Changes:
+		return m.GetChanges() != nil
 	}
 	return false
 }
@@ -319,7 +321,15 @@ func (c *Core) tooOld(o *op, m *locuspb.Error, current bool) {
 // may still have taken effect.
 func (c *Core) reject(o *op, m *locuspb.Error) {
 	o.refused = true
-	c.end(o, api.FromProto(m))
+	err := api.FromProto(m)
+	if unknown, ok := err.(*api.InvalidArgumentError); ok && unknown.Reason == api.NoOperation && o.tmpl.GetChanges() != nil {
+		err = &api.UnavailableError{Reason: "the node of store " + o.store.id.String() + " is of an earlier release, which has no change feeds"}
+		if o.route != nil { // it may not even lead the range, and does not say who does
+			o.route.clearLeaseholder(o.store.id)
+		}
+		c.refresh(o)
+	}
+	c.end(o, err)
 }
 
 // maxOverloadDelay is the longest time that a command waits before the next attempt after it was refused because of

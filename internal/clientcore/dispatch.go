@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -55,7 +54,7 @@ func (c *Core) dispatch(o *op) {
 	if r.leaseholder != 0 {
 		o.term = r.term
 	}
-	if _, scan := o.tmpl.Op.(*locuspb.Request_Scan); scan {
+	if o.clipped() {
 		o.covered = o.span.Intersect(r.desc.Span)
 	}
 	c.send(o, s)

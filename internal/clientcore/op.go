@@ -20,8 +20,8 @@ type OpID uint64
 // Op is an operation that a caller submits. Exactly one of Request, Fresh, FreshKeys and Locate is
 // set.
 type Op struct {
-	// Request holds the operation (get, scan, write or call) and, for reads, the consistency. The Core
-	// fills in all other fields, and owns the request from Submit on. A scan's span may cover many ranges: the answer
+	// Request holds the operation (get, scan, write, call or changes) and, for reads, the consistency. The Core
+	// fills in all other fields, and owns the request from Submit on. A span may cover many ranges: the answer
 	// is about one of them, and Done.Covered says about which part of the span.
 	Request *locuspb.Request
 	// Fresh asks for a timestamp at or above every write that was acknowledged before Submit, on all ranges of the
@@ -50,7 +50,7 @@ type Done struct {
 	Tag any
 	// Response is the answer of the range; set if and only if Err is nil and the operation had a Request.
 	Response *locuspb.Response
-	// Covered is the part of a scan's span that the answer is about.
+	// Covered is the part of a request's span that the answer is about.
 	Covered keys.Span
 	// Tiles answers Locate.
 	Tiles []keys.Span
@@ -180,6 +180,10 @@ func classify(o *op, in *Op) bool {
 		}
 		o.key = o.span.Start
 		return !o.span.Empty()
+	case *locuspb.Request_Changes:
+		o.kind, o.span = kindRead, api.SpanFromProto(x.Changes.GetSpan())
+		o.key = o.span.Start
+		return !o.span.Empty()
 	case *locuspb.Request_Write:
 		o.kind, o.key = kindCommand, message.WriteKey(x.Write)
 		o.size = writeSize(x.Write)
@@ -225,7 +229,7 @@ func splitRequestID(id uint64) (OpID, uint16) { return OpID(id >> 16), uint16(id
 func (o *op) message(token hlc.Timestamp, timeout time.Duration) *locuspb.Request {
 	m := o.tmpl
 	s, scan := m.Op.(*locuspb.Request_Scan)
-	if o.attempt > 1 || scan {
+	if o.attempt > 1 || o.clipped() {
 		m = &locuspb.Request{Consistency: o.tmpl.Consistency, Op: o.tmpl.Op}
 	}
 	m.Id = o.requestID()
@@ -244,7 +248,26 @@ func (o *op) message(token hlc.Timestamp, timeout time.Duration) *locuspb.Reques
 			KeysOnly: s.Scan.KeysOnly,
 		}}
 	}
+	if c := m.GetChanges(); c != nil {
+		m.Op = &locuspb.Request_Changes{Changes: o.changes(c)}
+	}
 	return m
+}
+
+// clipped reports whether each attempt asks only for the part of the operation's span that lies in its range.
+func (o *op) clipped() bool { return o.tmpl.GetScan() != nil || o.tmpl.GetChanges() != nil }
+
+// changes returns the request for changes of the current attempt. If the range has only a part of the span, the request does
+// not wait: meanwhile nobody would watch the rest.
+func (o *op) changes(c *locuspb.ChangesRequest) *locuspb.ChangesRequest {
+	out := &locuspb.ChangesRequest{
+		Kind: c.Kind, Span: api.SpanToProto(o.covered), From: c.From, UpTo: c.UpTo, MaxBytes: c.MaxBytes, MaxAgeMs: c.MaxAgeMs,
+		Where: c.Where, Previous: c.Previous, Causes: c.Causes, AnyReplica: o.refusals.Any(),
+	}
+	if o.covered.Equal(o.span) {
+		out.WaitMs = c.WaitMs
+	}
+	return out
 }
 
 // opList is the list of live operations, oldest first. Going over all operations needs a fixed order to be

@@ -32,8 +32,12 @@ var components = []component{
 		because: "a leaf package knows no component, so that every component may know it",
 	},
 	{
-		path: "internal/clientcore", knows: with("api", "internal/message"), never: []string{"net", "os"},
+		path: "internal/clientcore", knows: with("api", "internal/frontier", "internal/message"), never: []string{"net", "os"},
 		because: "the client's core is driven by simulations: it knows api and leaf packages, and does no I/O",
+	},
+	{
+		path: "internal/frontier", knows: with("api"), never: []string{"net", "os"},
+		because: "how far changes are read is counted in one way by clients and triggers: it knows api and leaf packages",
 	},
 	{
 		path: "internal/health", knows: with("client"),
@@ -48,11 +52,11 @@ var components = []component{
 		because: "the cluster's version is asked where something begins, and answers with an error of api",
 	},
 	{
-		path: "raftstore", knows: with("api", "internal/message", "internal/version"), tests: []string{"internal/clientcore"}, never: []string{"net"},
+		path: "raftstore", knows: with("api", "internal/frontier", "internal/message", "internal/version"), tests: []string{"internal/clientcore"}, never: []string{"net"},
 		because: "the store knows api and leaf packages; network, functions and placement reach it through its interfaces",
 	},
 	{
-		path: "raftstore/storesim", knows: with("api", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/message", "bench/history"), never: []string{"net", "os"},
+		path: "raftstore/storesim", knows: with("api", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "bench/history"), never: []string{"net", "os"},
 		because: "the simulation puts stores and clients into one goroutine: no network, no disk",
 	},
 	{
@@ -75,6 +79,10 @@ var components = []component{
 		path: "raftstore/internal/session", knows: with("api", "raftstore/engine", "raftstore/internal/entry"),
 		tests: []string{"raftstore/internal/codectest"}, never: []string{"net", "os"},
 		because: "sessions are read from the engine, and change by what the entries of the range write",
+	},
+	{
+		path: "raftstore/internal/tail", knows: with("raftstore/internal/entry"), never: []string{"net", "os"},
+		because: "a tail has entries and those who wait for them; the store decides what becomes of both",
 	},
 	{
 		path: "raftstore/internal/workers", knows: nil, never: []string{"net", "os"},
@@ -110,7 +118,7 @@ var components = []component{
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
 	{
-		path: "client", knows: with("api", "internal/clientcore", "internal/message"), tests: []string{"server", "udf", "examples"},
+		path: "client", knows: with("api", "internal/clientcore", "internal/frontier", "internal/message"), tests: []string{"server", "udf", "examples"},
 		because: "programs that call a cluster must not link a node",
 	},
 	{
@@ -126,7 +134,7 @@ var components = []component{
 		because: "the server of the tests is a program like any other",
 	},
 	{
-		path: "server", knows: with("api", "client", "internal/clientcore", "internal/message", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples"},
+		path: "server", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{

@@ -65,6 +65,22 @@ func (s Span) Intersect(o Span) Span {
 	return out
 }
 
+// Prefix is the longest prefix that all keys of the span share. Keys outside of the span may have it too.
+func (s Span) Prefix() []byte {
+	if s.End == nil {
+		return nil
+	}
+	n := 0
+	for n < len(s.Start) && n < len(s.End) && s.Start[n] == s.End[n] {
+		n++
+	}
+	// All keys of [abc, abd) begin with abc, although its bounds share only ab.
+	if n < len(s.Start) && n == len(s.End)-1 && s.Start[n]+1 == s.End[n] && s.Start[n] != 0xff {
+		n++
+	}
+	return s.Start[:n]
+}
+
 // Empty says whether the span holds no key.
 func (s Span) Empty() bool { return s.End != nil && bytes.Compare(s.Start, s.End) >= 0 }
 

@@ -37,6 +37,8 @@ func RoutingKey(req *locuspb.Request) []byte {
 		return op.Deliver.GetKey()
 	case *locuspb.Request_Settle:
 		return op.Settle.GetKey()
+	case *locuspb.Request_Changes:
+		return op.Changes.GetSpan().GetStart()
 	}
 	return nil
 }
@@ -67,11 +69,18 @@ func Retryable(err error) bool {
 // Wait returns how long a leaseholder may hold back the answer to a request, because there is nothing new to say; 0 for
 // most requests.
 func Wait(req *locuspb.Request) time.Duration {
-	t := req.GetTask()
-	if t == nil || t.Action != locuspb.TaskRequest_GET || t.WaitMs <= 0 {
-		return 0
+	var ms int64
+	switch op := req.GetOp().(type) {
+	case *locuspb.Request_Task:
+		if op.Task.GetAction() == locuspb.TaskRequest_GET {
+			ms = op.Task.GetWaitMs()
+		}
+	case *locuspb.Request_Changes:
+		if op.Changes.GetKind() == locuspb.ChangesRequest_CHANGES && op.Changes.GetUpTo() == 0 {
+			ms = op.Changes.GetWaitMs()
+		}
 	}
-	return time.Duration(min(t.WaitMs, MaxWait.Milliseconds())) * time.Millisecond
+	return time.Duration(min(max(ms, 0), MaxWait.Milliseconds())) * time.Millisecond
 }
 
 // MaxWait bounds Wait, and so how long a request stays parked whose client has gone.

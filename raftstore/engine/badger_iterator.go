@@ -58,7 +58,7 @@ func (b *Badger) NewIterator(o IterOptions) Iterator {
 	it.walk = it.txn.NewIterator(badger.IteratorOptions{
 		AllVersions: true,
 		Reverse:     o.Reverse,
-		Prefix:      spanPrefix(o.Span), // lets Badger skip tables
+		Prefix:      o.Span.Prefix(), // lets Badger skip tables
 		SinceTs:     uint64(o.Since),
 	})
 	it.rewind()
@@ -347,20 +347,4 @@ func (it *badgerIterator) Close() {
 		it.pointTxn.Discard()
 	}
 	it.engine.iterators.Add(-1)
-}
-
-// spanPrefix is the longest prefix that all keys of a span share. Keys outside of the span may have it too.
-func spanPrefix(s keys.Span) []byte {
-	if s.End == nil {
-		return nil
-	}
-	n := 0
-	for n < len(s.Start) && n < len(s.End) && s.Start[n] == s.End[n] {
-		n++
-	}
-	// All keys of [abc, abd) begin with abc, although its bounds share only ab.
-	if n < len(s.Start) && n == len(s.End)-1 && s.Start[n]+1 == s.End[n] && s.Start[n] != 0xff {
-		n++
-	}
-	return s.Start[:n]
 }

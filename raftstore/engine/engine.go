@@ -43,6 +43,10 @@ type Engine interface {
 	Get(key []byte, seq ids.Seq) (value []byte, version ids.Seq, found bool, err error)
 	// NewIterator iterates over span as of seq. Close it.
 	NewIterator(o IterOptions) Iterator
+	// Versions calls f with each version of the keys of span that is above after and at most upTo, tombstones too, until f
+	// returns false. Keys come in order, and the versions of a key newest first. A Record is valid until f returns. An
+	// after below the discard sequence is refused with *DiscardedError.
+	Versions(span keys.Span, after, upTo ids.Seq, f func(Record) bool) error
 	// Sync makes everything that Apply returned for durable (files and directory).
 	Sync() error
 	// Undo restores every key to its state at seq. It writes batches at new sequences, above every sequence in the

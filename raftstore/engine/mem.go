@@ -3,12 +3,14 @@ package engine
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"sort"
 	"sync"
 
 	"github.com/tidwall/btree"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // Memory is an Engine without a disk: deterministic, cheap to copy, and able to crash. Simulation and tests use it in
@@ -222,6 +224,28 @@ func (m *Memory) NewIterator(o IterOptions) Iterator {
 	it.walk = m.mu.tree.Copy().Iter()
 	it.rewind()
 	return it
+}
+
+// Versions implements Engine.
+func (m *Memory) Versions(span keys.Span, after, upTo ids.Seq, f func(Record) bool) error {
+	m.mu.Lock()
+	discard, tree := m.mu.discard, m.mu.tree.Copy()
+	m.mu.Unlock()
+	if after < discard {
+		return &DiscardedError{Seq: after, Discard: discard}
+	}
+	tree.Ascend(memKey{key: span.Start}, func(k memKey) bool {
+		if !span.Contains(k.key) {
+			return false
+		}
+		for _, v := range slices.Backward(k.versions[min(k.upTo(after), k.upTo(upTo)):k.upTo(upTo)]) {
+			if !f(Record{Key: k.key, Value: v.value, Version: v.seq, Deleted: v.deleted}) {
+				return false
+			}
+		}
+		return true
+	})
+	return nil
 }
 
 // Sync implements Engine.

@@ -19,7 +19,7 @@ func (b *Badger) CountRaw(span keys.Span) (records, size int64, err error) {
 	}
 	txn := b.db.NewTransactionAt(math.MaxUint64, false)
 	defer txn.Discard()
-	it := txn.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: spanPrefix(span)})
+	it := txn.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: span.Prefix()})
 	defer it.Close()
 	var last []byte
 	add := func(value []byte) error {

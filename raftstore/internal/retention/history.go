@@ -166,6 +166,17 @@ func (h *History) At(states States, t hlc.Timestamp, oldest, visible ids.Seq) (s
 	return 0, false, nil
 }
 
+// Source returns the range that has applied the entry with a sequence: this one, or one that it was split from.
+// REQUIRES: the sequence is above one that At has returned.
+func (h *History) Source(seq ids.Seq) ids.RangeID {
+	for _, le := range h.lineage {
+		if seq > le.lo {
+			return le.source
+		}
+	}
+	return h.lineage[len(h.lineage)-1].source
+}
+
 // lastAtOrBelow returns the largest sequence in (lo, hi] at which the timestamp of le's range is at most t. It returns
 // false if there is none, or if the range's state there was written at or below the start of le. Inside an undone
 // interval the engine has the state of the interval's lower end.

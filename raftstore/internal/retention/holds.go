@@ -13,6 +13,9 @@ import (
 // Interval is an interval (Lo, Hi] of sequences that recovery has undone. At Hi the engine has the same state as at Lo.
 type Interval struct{ Lo, Hi ids.Seq }
 
+// Contains reports whether a sequence lies in the interval.
+func (i Interval) Contains(seq ids.Seq) bool { return seq > i.Lo && seq <= i.Hi }
+
 // Hold is a timestamp that the cluster keeps readable beyond the retention window, until a deadline (rule C9).
 //
 // The placement driver has the list of holds and sends it to each store with the responses to its heartbeats. A store

@@ -1,0 +1,5 @@
+package api
+
+// NoOperation is the reason of the *InvalidArgumentError with which a node refuses a request whose operation it does not know.
+// Released nodes have no other way to say that they are too old for it, so the text must stay.
+const NoOperation = "the request names no operation"

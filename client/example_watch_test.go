@@ -1,0 +1,55 @@
+package client_test
+
+import (
+	"fmt"
+
+	"github.com/locuskv/locus/client"
+)
+
+// A watch delivers each change once. Another one goes on from its position, also in another process.
+func ExampleKeyspace_Watch() {
+	_, users := newKeyspace("watched", client.KeyspaceOptions{})
+	w := must(users.Watch(ctx, users.All(), client.Previous()))
+	must(users.Put(ctx, []byte("ada"), []byte("London")))
+	must(users.Put(ctx, []byte("ada"), []byte("Paris")))
+	must(users.Delete(ctx, []byte("ada")))
+	for c, err := range w.Changes() {
+		fmt.Printf("%s %s %q, was %q, %v\n", c.Kind, c.Key, c.Value, c.Previous, err)
+		break
+	}
+	position := w.Position() // to be saved
+	w.Close()
+
+	w = must(users.Watch(ctx, users.All(), client.Previous(), client.Resume(position)))
+	defer w.Close()
+	for c, err := range w.Changes() {
+		fmt.Printf("%s %s %q, was %q, %v\n", c.Kind, c.Key, c.Value, c.Previous, err)
+		if c.Kind == client.Delete {
+			break
+		}
+	}
+	// Output:
+	// put ada "London", was "", <nil>
+	// put ada "Paris", was "London", <nil>
+	// delete ada "", was "Paris", <nil>
+}
+
+// A copy of all open orders: first those that are there, then each one that is opened or closed.
+func ExampleExisting() {
+	_, orders := newKeyspace("open-orders", client.KeyspaceOptions{})
+	must(orders.Put(ctx, []byte("1"), []byte(`{"status":"open"}`)))
+	must(orders.Put(ctx, []byte("2"), []byte(`{"status":"closed"}`)))
+	w := must(orders.Watch(ctx, orders.All(), client.Existing(), client.Where(`status == "open"`)))
+	defer w.Close()
+	must(orders.Put(ctx, []byte("2"), []byte(`{"status":"returned"}`)))
+	must(orders.Put(ctx, []byte("1"), []byte(`{"status":"closed"}`)))
+	for c, err := range w.Changes() {
+		fmt.Printf("%s %s %v\n", c.Kind, c.Key, err)
+		if c.Kind == client.Delete {
+			break
+		}
+	}
+	// Output:
+	// put 1 <nil>
+	// delete 1 <nil>
+}

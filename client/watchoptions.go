@@ -1,0 +1,111 @@
+package client
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Resolved or Hold.
+type WatchOption interface{ applyWatch(*watchOptions) }
+
+type watchOptions struct {
+	position           Position
+	from               *Timestamp
+	existing, previous bool
+	where              []string
+	resolved           *time.Duration
+	hold               time.Duration
+}
+
+type watchOptionFunc func(*watchOptions)
+
+func (f watchOptionFunc) applyWatch(o *watchOptions) { f(o) }
+
+// Resume goes on where an earlier watch of the same span was, in this process or another. An empty position stands for a
+// first start, and then From and Existing say where to begin. Otherwise they have no effect. So a program passes the same
+// options each time.
+//
+// A position works for the retention window, 10 minutes by default, or longer with Hold. After that the error is
+// *TimestampUnavailableError. It ages even while the span has no change: see Resolved.
+func Resume(p Position) WatchOption { return watchOptionFunc(func(o *watchOptions) { o.position = p }) }
+
+// From begins with the changes above a timestamp, such as that of a Snapshot or of an Item. It must lie within the
+// retention window.
+func From(t Timestamp) WatchOption { return watchOptionFunc(func(o *watchOptions) { o.from = &t }) }
+
+// Existing begins with a Put for each record that the span has, at a fresh timestamp or at that of From. For each key it
+// comes before the key's later changes. The first mark of Resolved says that all of these records have been delivered.
+func Existing() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.existing = true }) }
+
+// Previous sets Change.Previous.
+func Previous() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.previous = true }) }
+
+// minResolved is the shortest interval of marks. Nodes end the time of a parked request with their next tick.
+const minResolved = 100 * time.Millisecond
+
+// Resolved delivers a change of the kind Mark about every d, at least 100 ms, also while nothing changes. Whoever watches
+// data that is rarely written saves the position at each mark, so that it does not become too old. Each mark costs every
+// idle range of the span one entry.
+func Resolved(d time.Duration) WatchOption {
+	return watchOptionFunc(func(o *watchOptions) { o.resolved = &d })
+}
+
+func watchOptionsOf(opts []WatchOption) (o watchOptions, err error) {
+	for _, f := range opts {
+		if f != nil {
+			f.applyWatch(&o)
+		}
+	}
+	switch {
+	case o.from != nil && *o.from == 0:
+		err = &InvalidArgumentError{Reason: "a watch can't begin at the timestamp 0: the option Existing delivers the records that are there"}
+	case o.resolved != nil && *o.resolved < minResolved:
+		err = &InvalidArgumentError{Reason: fmt.Sprintf("the interval of resolved marks must be at least %s, not %s", minResolved, *o.resolved)}
+	case o.hold < 0:
+		err = &InvalidArgumentError{Reason: "the time of a hold must not be negative"}
+	}
+	return o, err
+}
+
+// Position says how far a watch has come. It is for Resume, and takes about 20 bytes and one key for each range.
+type Position []byte
+
+// Timestamp returns the timestamp up to which the position is done in all of its span; 0 if it is not valid, or if existing
+// records are left.
+func (p Position) Timestamp() Timestamp {
+	f, err := frontier.Decode(p)
+	if err != nil {
+		return 0
+	}
+	return Timestamp(f.Resolved())
+}
+
+// Shorten returns a position of at most so many bytes, as far as that is possible. Neighbouring ranges then share the lower
+// timestamp, so a watch that resumes there delivers some changes again, and misses none.
+func (p Position) Shorten(bytes int) Position {
+	f, err := frontier.Decode(p)
+	for err == nil && len(p) > bytes && len(f) > 1 {
+		f = f.Coarser()
+		p = f.Encode()
+	}
+	return p
+}
+
+// of decodes the position of a watch of a span.
+func (p Position) of(span keys.Span) (frontier.Frontier, error) {
+	f, err := frontier.Decode(append(Position(nil), p...))
+	if err != nil {
+		return nil, &InvalidArgumentError{Reason: "the position can't be used: " + err.Error()}
+	}
+	was, _ := keys.KeyspaceOf(f.Span().Start)
+	if is, _ := keys.KeyspaceOf(span.Start); was != is {
+		return nil, &InvalidArgumentError{Reason: "the position is of another keyspace, or of one with this name that was dropped or replaced since"}
+	}
+	if !f.Span().Equal(span) {
+		return nil, &InvalidArgumentError{Reason: "the position is of a watch of other keys"}
+	}
+	return f, nil
+}

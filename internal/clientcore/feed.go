@@ -1,0 +1,212 @@
+package clientcore
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+)
+
+const (
+	// feedBytes bounds the pages that a Feed has asked for, unless each part would get less than leastPage.
+	feedBytes = 16 << 20
+	leastPage = 16 << 10
+)
+
+// FeedOptions are the options of a Feed.
+type FeedOptions struct {
+	Where    string
+	Previous bool
+	// Progress is about how often the position of a range without changes advances. 0: only when others write to the range.
+	Progress time.Duration
+	// PageBytes bounds a page. 0: as the nodes do.
+	PageBytes uint64
+}
+
+// Feed reads the changes of a span, in all of its ranges at the same time. It decides what to ask for, hands out the changes
+// one by one, and knows the position behind each. Its owner submits what Asks returns to a Core, and brings the results to
+// Answered or Failed. A Feed does no I/O, and is not safe for concurrent use.
+//
+// It asks for a part's next page when it begins to hand out the last one. So an owner that is slow costs the nodes nothing.
+type Feed struct {
+	o     FeedOptions
+	parts []*FeedPart // in key order
+	asks  []*FeedPart // whose requests are to be submitted
+	// unbegun counts the parts that have not begun. pages has those whose pages have arrived, oldest first.
+	unbegun int
+	pages   []*FeedPart
+	// page is being handed out, and belongs to part. Of its changes, taken were handed out.
+	part  *FeedPart
+	page  *locuspb.ChangesResponse
+	taken int
+	// resolved is the result of Resolved; 0: it has to be computed.
+	resolved hlc.Timestamp
+}
+
+// FeedPart is the part of a Feed's span that lies in one range, as far as the Feed knows.
+type FeedPart struct {
+	done    frontier.Frontier // before the page that is being handed out
+	begun   bool
+	request *locuspb.ChangesRequest
+	arrived *locuspb.ChangesResponse
+	// rangeEnd is where the range that has answered ends, if that is inside the part.
+	rangeEnd []byte
+}
+
+// Request returns the request that is to be submitted for the part.
+func (p *FeedPart) Request() *locuspb.Request {
+	return &locuspb.Request{Op: &locuspb.Request_Changes{Changes: p.request}}
+}
+
+// NewFeed returns a Feed that goes on from a position. Where that is done up to 0, it begins at the range's newest entry.
+// tiles cut the position's span where ranges are believed to end.
+func NewFeed(position frontier.Frontier, tiles []keys.Span, o FeedOptions) *Feed {
+	f := &Feed{o: o, unbegun: len(tiles)}
+	for _, tile := range tiles {
+		f.parts = append(f.parts, &FeedPart{done: position.Within(tile)})
+	}
+	for _, p := range f.parts {
+		f.ask(p, p.done)
+	}
+	return f
+}
+
+// Begun reports whether every write that begins from now on will be handed out (rule W2). Until then there is no position.
+func (f *Feed) Begun() bool { return f.unbegun == 0 }
+
+// Asks returns the parts whose requests are to be submitted, each once.
+func (f *Feed) Asks() []*FeedPart {
+	asks := f.asks
+	f.asks = nil
+	return asks
+}
+
+// ask makes the request for what comes after done.
+func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
+	r := done.Request()
+	if !p.begun {
+		r = &locuspb.ChangesRequest{Kind: locuspb.ChangesRequest_BEGIN, Span: api.SpanToProto(done.Span()), From: uint64(done.Oldest())}
+	}
+	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, feedBytes/len(f.parts)))
+	if f.o.PageBytes > 0 {
+		r.MaxBytes = f.o.PageBytes
+	}
+	r.WaitMs = message.MaxWait.Milliseconds()
+	if every := f.o.Progress.Milliseconds(); every > 0 {
+		r.WaitMs, r.MaxAgeMs = min(r.WaitMs, every), max(1, every/2)
+	}
+	p.request, f.asks = r, append(f.asks, p)
+}
+
+// Failed tells that a part's request has failed, and is to be submitted again.
+func (f *Feed) Failed(p *FeedPart) { f.asks = append(f.asks, p) }
+
+// Answered brings the result of a part's request. After an error the Feed can't go on.
+func (f *Feed) Answered(p *FeedPart, d Done) error {
+	page, asked := d.Response.GetChanges(), api.SpanFromProto(p.request.Span)
+	if err := checkPage(p.request, page); err != nil {
+		return err
+	}
+	if !d.Covered.ContainsSpan(asked) {
+		p.rangeEnd = d.Covered.End
+	}
+	if p.begun {
+		p.arrived, f.pages = page, append(f.pages, p)
+		return nil
+	}
+	f.divide(p)
+	if p.request.From == 0 {
+		p.done = p.done.After(page, 0)
+	}
+	p.begun = true
+	f.unbegun--
+	f.ask(p, p.done)
+	return nil
+}
+
+// checkPage returns an error for a page that is not about what was asked for.
+func checkPage(r *locuspb.ChangesRequest, page *locuspb.ChangesResponse) error {
+	asked, span := api.SpanFromProto(r.Span), api.SpanFromProto(page.GetSpan())
+	ok := bytes.Equal(span.Start, asked.Start) && asked.ContainsSpan(span) && !span.Empty() && page.GetTo() >= max(r.From, 1) &&
+		!slices.ContainsFunc(page.Changes, func(c *locuspb.Change) bool { return !span.Contains(c.GetKey()) })
+	if !ok {
+		return &api.InternalError{Reason: "a node answered with other changes than were asked for"}
+	}
+	return nil
+}
+
+// divide makes a part of its own of the keys that another range has, if there are any. REQUIRES: no page of p is being handed
+// out.
+func (f *Feed) divide(p *FeedPart) {
+	if p.rangeEnd == nil {
+		return
+	}
+	rest := &FeedPart{done: p.done.Within(keys.Span{Start: p.rangeEnd}), begun: p.begun}
+	p.done, p.rangeEnd = p.done.Within(keys.Span{End: p.rangeEnd}), nil
+	f.parts = slices.Insert(f.parts, slices.Index(f.parts, p)+1, rest)
+	if !rest.begun {
+		f.unbegun++
+	}
+	f.ask(rest, rest.done)
+}
+
+// Next hands out the next change; nil if none has arrived. Afterwards there may be Asks.
+func (f *Feed) Next() *locuspb.Change {
+	for f.Begun() {
+		if f.page != nil && f.taken < len(f.page.Changes) {
+			f.taken++
+			return f.page.Changes[f.taken-1]
+		}
+		if f.page != nil {
+			f.part.done = f.part.done.After(f.page, f.taken)
+			f.part, f.page, f.resolved = nil, nil, 0
+		}
+		if len(f.pages) == 0 {
+			break
+		}
+		p := f.pages[0]
+		f.pages[0], f.pages = nil, f.pages[1:]
+		f.divide(p)
+		f.part, f.page, f.taken, p.arrived = p, p.arrived, 0, nil
+		f.ask(p, p.done.After(f.page, len(f.page.Changes)))
+	}
+	return nil
+}
+
+// Buffered reports whether Next would hand out a change.
+func (f *Feed) Buffered() bool {
+	return f.page != nil && f.taken < len(f.page.Changes) ||
+		slices.ContainsFunc(f.pages, func(p *FeedPart) bool { return len(p.arrived.Changes) > 0 })
+}
+
+// Position returns the position behind the last change that was handed out. REQUIRES: Begun.
+func (f *Feed) Position() (out frontier.Frontier) {
+	for _, p := range f.parts {
+		done := p.done
+		if p == f.part {
+			done = done.After(f.page, f.taken)
+		}
+		for _, piece := range done {
+			out = out.Append(piece)
+		}
+	}
+	return out
+}
+
+// Resolved returns a timestamp up to which all changes were handed out; 0 if there is none yet. It rises when Next goes past
+// the end of a page. REQUIRES: Begun.
+func (f *Feed) Resolved() hlc.Timestamp {
+	if f.resolved == 0 {
+		f.resolved = hlc.Max
+		for _, p := range f.parts {
+			f.resolved = min(f.resolved, p.done.Resolved())
+		}
+	}
+	return f.resolved
+}

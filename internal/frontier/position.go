@@ -1,0 +1,93 @@
+package frontier
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// A position is an encoded frontier (docs/format.md):
+//
+//	u8 format (1) | bytes start | pieces | u32 CRC-32C of all before
+//	piece: u8 existing | u64 done | bytes end
+//
+// Numbers are big endian, and bytes have their length before them as a uvarint. An empty end is the end of all keys.
+const positionFormat = 1
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Errors of Decode.
+var (
+	ErrDamaged = errors.New("it is damaged, or is not the position of a watch")
+	ErrNewer   = errors.New("it was made by a later release")
+)
+
+// Encode returns the frontier as a position.
+func (f Frontier) Encode() []byte {
+	out := appendBytes([]byte{positionFormat}, f[0].Span.Start)
+	for _, p := range f {
+		existing := byte(0)
+		if p.Existing {
+			existing = 1
+		}
+		out = appendBytes(binary.BigEndian.AppendUint64(append(out, existing), uint64(p.Done)), p.Span.End)
+	}
+	return binary.BigEndian.AppendUint32(out, crc32.Checksum(out, castagnoli))
+}
+
+func appendBytes(dst, b []byte) []byte {
+	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
+}
+
+// Decode decodes a position. The keys of the result point into it.
+func Decode(position []byte) (f Frontier, err error) {
+	n := len(position) - crc32.Size
+	if n < 1 || crc32.Checksum(position[:n], castagnoli) != binary.BigEndian.Uint32(position[n:]) {
+		return nil, ErrDamaged
+	}
+	if position[0] != positionFormat {
+		return nil, ErrNewer
+	}
+	start, rest, ok := cutBytes(position[1:n])
+	for ok && len(rest) > 9 && rest[0] <= 1 && start != nil {
+		p := Piece{Span: keys.Span{Start: start}, Existing: rest[0] == 1, Done: hlc.Timestamp(binary.BigEndian.Uint64(rest[1:]))}
+		p.Span.End, rest, ok = cutBytes(rest[9:])
+		ok = ok && !p.Span.Empty() && p.Done != 0
+		f, start = f.Append(p), p.Span.End
+	}
+	if !ok || len(rest) > 0 || len(f) == 0 {
+		return nil, ErrDamaged
+	}
+	return f, nil
+}
+
+// cutBytes reads what appendBytes has written. An empty field is nil.
+func cutBytes(b []byte) (field, rest []byte, ok bool) {
+	size, n := binary.Uvarint(b)
+	if n <= 0 || size > uint64(len(b)-n) {
+		return nil, nil, false
+	}
+	if size == 0 {
+		return nil, b[n:], true
+	}
+	return b[n : n+int(size)], b[n+int(size):], true
+}
+
+// Coarser returns a frontier with half as many pieces. Neighbours share the lower timestamp, so whoever goes on from it reads
+// some changes again, and misses none.
+//
+// NB: if only one of two neighbours has existing records left, all records of both are read again.
+func (f Frontier) Coarser() (out Frontier) {
+	for i := 0; i < len(f); i += 2 {
+		p := f[i]
+		if i+1 < len(f) {
+			next := f[i+1]
+			p.Span.End, p.Done, p.Existing = next.Span.End, min(p.Done, next.Done), p.Existing || next.Existing
+		}
+		out = out.Append(p)
+	}
+	return out
+}

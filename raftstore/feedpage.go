@@ -1,0 +1,391 @@
+package raftstore
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/tail"
+)
+
+const (
+	// maxPageBytes is the size at which a page ends. Changes that a filter drops count too, so it also bounds the work.
+	maxPageBytes = 1 << 20
+	// changeOverhead is about what a change takes on the wire besides its key and its values.
+	changeOverhead = 32
+)
+
+// page collects all changes of span above the request's from, up to to. If there are too many, it narrows span or lowers to.
+type page struct {
+	q       *feedRequest
+	store   *Store
+	span    keys.Span
+	to      hlc.Timestamp
+	changes []*locuspb.Change
+	spare   []locuspb.Change // allocated together
+	bytes   int
+	most    int // bytes
+}
+
+func newPage(q *feedRequest) *page {
+	p := &page{q: q, store: q.r.store, span: q.span, most: maxPageBytes}
+	if n := q.op.MaxBytes; n > 0 && n < maxPageBytes {
+		p.most = int(n)
+	}
+	return p
+}
+
+func (p *page) full() bool { return p.bytes >= p.most }
+
+// read fills the page, from the range's newest entries if they reach back far enough.
+func (p *page) read(feed *rangeFeed) error {
+	q := p.q
+	st := q.r.snapshot()
+	if err := q.servable(&st); err != nil {
+		return q.withRoutes(err)
+	}
+	if feed != nil && q.op.Kind == locuspb.ChangesRequest_CHANGES {
+		if entries, to, ok := feed.Read(q.from, hlc.Timestamp(q.op.UpTo)); ok {
+			p.to = to
+			if len(entries) == 0 || q.Match == nil && !q.op.Previous {
+				return p.addEntries(entries)
+			}
+			if before := entries[0].Seq - 1; p.store.holds.AcquireOld(before) { // the values before are in the engine
+				defer p.store.holds.Release(before)
+				return p.addEntries(entries)
+			}
+		}
+	}
+	v, err := q.acquireVersions()
+	if err != nil {
+		return q.withRoutes(err)
+	}
+	defer p.store.holds.Release(v.after)
+	p.to = v.to
+	switch {
+	case q.op.Kind == locuspb.ChangesRequest_EXISTING:
+		return p.addRecords(v.after)
+	case v.after < v.upTo:
+		return p.addVersions(v)
+	}
+	return nil
+}
+
+func (q *feedRequest) servable(s *replicaState) error {
+	if err := q.r.servable(s, q.req.BoundsEpoch); err != nil {
+		return err
+	}
+	if !s.desc.Span.ContainsSpan(q.span) {
+		return &api.EpochMismatchError{Range: q.r.id}
+	}
+	return nil
+}
+
+// withRoutes adds the routes to an error that needs them. REQUIRES: the caller holds no lock.
+func (q *feedRequest) withRoutes(err error) error {
+	if moved, ok := err.(*api.EpochMismatchError); ok {
+		moved.Routes = q.r.store.routesOf(q.r.snapshot().desc)
+	}
+	return err
+}
+
+// add adds a change that the entry with a sequence has made, unless the filter drops it. The filter applies to the state: a
+// record that does not match any more is a delete (rule W8).
+func (p *page) add(key []byte, v engine.Value, deleted bool, seq ids.Seq) (added *locuspb.Change, err error) {
+	q := p.q
+	p.bytes += len(key) + len(v.Data) + changeOverhead
+	if q.Match != nil && !deleted {
+		matches, err := q.Match(key, v.Data)
+		if err != nil {
+			return nil, err
+		}
+		deleted = !matches
+	}
+	var previous []byte
+	if seq != 0 && (q.op.Previous || q.Match != nil && deleted) {
+		if previous, err = p.before(key, seq, v.Timestamp); err != nil {
+			return nil, err
+		}
+	}
+	if q.Match != nil && deleted && previous == nil {
+		return nil, nil
+	}
+	if len(p.spare) == 0 {
+		p.spare = make([]locuspb.Change, min(len(p.changes)+1, 256))
+	}
+	c := &p.spare[0]
+	p.spare, p.changes = p.spare[1:], append(p.changes, c)
+	c.Key, c.Deleted, c.Timestamp = key, deleted, uint64(v.Timestamp)
+	if !deleted {
+		c.Value, c.Expires = v.Data, uint64(v.Expires)
+	}
+	if q.op.Previous {
+		c.Previous = previous
+	}
+	return c, nil
+}
+
+// before returns the value that an entry has replaced; nil if there was none, or if the filter does not select it.
+func (p *page) before(key []byte, seq ids.Seq, at hlc.Timestamp) ([]byte, error) {
+	stored, _, found, err := p.store.engine.Get(dataKey(key), seq-1)
+	if err != nil || !found {
+		return nil, p.damaged(err)
+	}
+	v, err := engine.ParseValue(stored)
+	if err != nil || v.Expired(at) {
+		return nil, p.damaged(err)
+	}
+	p.bytes += len(v.Data)
+	if p.q.Match != nil {
+		if matches, err := p.q.Match(key, v.Data); err != nil || !matches {
+			return nil, err
+		}
+	}
+	return v.Data, nil
+}
+
+// damaged stops the store after an error of the engine, and returns the error.
+func (p *page) damaged(err error) error {
+	if err != nil {
+		p.store.fatal(err)
+	}
+	return err
+}
+
+// addEntries adds the changes of entries. The page ends between two entries, unless the first has too many changes.
+func (p *page) addEntries(entries []tail.Entry) error {
+	var writes []*entry.DataWrite
+	for _, e := range entries {
+		writes = writes[:0]
+		for i := range e.Data {
+			if p.span.Contains(e.Data[i].Key) {
+				writes = append(writes, &e.Data[i])
+			}
+		}
+		slices.SortFunc(writes, func(a, b *entry.DataWrite) int { return bytes.Compare(a.Key, b.Key) })
+		var causes causeIndex
+		if p.q.op.Causes && len(writes) > 0 {
+			var err error
+			if causes, err = decodeCauses(causesIn(e.Batch)); err != nil {
+				return p.damaged(err)
+			}
+		}
+		first, kept := p.bytes == 0, len(p.changes)
+		for _, w := range writes {
+			switch {
+			case p.full() && first:
+				p.span.End, p.to = w.Key, e.TS
+				return nil
+			case p.full():
+				p.changes, p.to = p.changes[:kept], e.TS-1
+				return nil
+			}
+			c, err := p.add(w.Key, engine.Value{Timestamp: e.TS, Expires: w.Expires, Data: w.Value}, w.Delete, e.Seq)
+			if err != nil {
+				return err
+			}
+			causes.explain(c)
+		}
+	}
+	return nil
+}
+
+// versions says where the engine has the changes of a request: in the versions above after, up to upTo.
+type versions struct {
+	after, upTo ids.Seq
+	to          hlc.Timestamp
+	history     *retention.History
+	undone      []retention.Interval
+	// entries remembers what was read of the entries that have made the versions.
+	entries map[ids.Seq]entryFacts
+}
+
+// acquireVersions fixes bounds, sequences and timestamp in one critical section (rules W1 and W3). The caller must release
+// the hold on after. REQUIRES: the range has applied the timestamps of the request.
+func (q *feedRequest) acquireVersions() (*versions, error) {
+	r, holds := q.r, q.r.store.holds
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	s := &r.mu.state
+	if err := q.servable(s); err != nil {
+		return nil, err
+	}
+	v := &versions{to: s.applied.TS, upTo: s.visible, history: r.history, undone: holds.Undone()}
+	if q.from == 0 || q.from == s.applied.TS {
+		v.after = holds.Acquire(s.visible)
+		return v, nil
+	}
+	oldest := holds.AcquireOldest()
+	defer holds.Release(oldest)
+	states := retention.States{Engine: r.store.engine, Records: appliedRecords{}, Undone: v.undone}
+	after, ok, err := r.history.At(states, q.from, oldest, s.visible)
+	v.after = after
+	if upTo := hlc.Timestamp(q.op.UpTo); q.op.Kind != locuspb.ChangesRequest_CHANGES {
+		v.to, v.upTo = q.from, after
+	} else if ok && upTo != 0 && upTo < v.to {
+		v.to = upTo
+		v.upTo, ok, err = r.history.At(states, upTo, oldest, s.visible)
+	}
+	if err != nil {
+		r.store.fatal(err)
+		return nil, err
+	}
+	if !ok || !holds.AcquireOld(v.after) {
+		return nil, r.tooOld(q.from)
+	}
+	return v, nil
+}
+
+// addRecords adds the records that exist at a sequence.
+func (p *page) addRecords(seq ids.Seq) error {
+	it := p.store.engine.NewIterator(engine.IterOptions{Span: dataSpan(p.span), Seq: seq})
+	defer it.Close()
+	for ; it.Valid(); it.Next() {
+		key := bytes.Clone(it.Key()[1:])
+		if p.full() {
+			p.span.End = key
+			break
+		}
+		v, err := engine.ParseValue(bytes.Clone(it.Value()))
+		if err != nil {
+			return p.damaged(err)
+		}
+		if v.Expired(p.to) {
+			p.bytes += changeOverhead
+		} else if _, err := p.add(key, v, false, 0); err != nil {
+			return err
+		}
+	}
+	return p.damaged(it.Err())
+}
+
+// keyVersions are the versions of one key, newest first.
+type keyVersions struct {
+	key   []byte
+	list  []engine.Record // without keys; without values once these would not fit into a page
+	bytes int
+}
+
+// addVersions adds the changes of key after key from the engine, and then sorts them by timestamp.
+func (p *page) addVersions(v *versions) error {
+	var k keyVersions
+	var failed error
+	more, most := true, p.most/changeOverhead+2 // so many versions of one key fill a page, whatever their size
+	err := p.store.engine.Versions(dataSpan(p.span), v.after, v.upTo, func(r engine.Record) bool {
+		// Recovery has taken such a version back, and a later one repeats it (rule W3).
+		if slices.ContainsFunc(v.undone, func(u retention.Interval) bool { return u.Contains(r.Version) }) {
+			return true
+		}
+		if !bytes.Equal(r.Key[1:], k.key) {
+			if more, failed = p.addKey(&k, v); !more {
+				return false
+			}
+			k = keyVersions{key: bytes.Clone(r.Key[1:]), list: k.list[:0]}
+		}
+		kept := engine.Record{Version: r.Version, Deleted: r.Deleted}
+		if k.bytes < p.most && !r.Deleted {
+			kept.Value, k.bytes = bytes.Clone(r.Value), k.bytes+len(r.Value)
+		}
+		if len(k.list) == 2*most {
+			k.list = slices.Delete(k.list, 0, most)
+		}
+		k.list = append(k.list, kept)
+		return true
+	})
+	if err != nil {
+		return p.damaged(err)
+	}
+	if more {
+		_, failed = p.addKey(&k, v)
+	}
+	slices.SortFunc(p.changes, func(a, b *locuspb.Change) int {
+		if a.Timestamp != b.Timestamp {
+			return cmp.Compare(a.Timestamp, b.Timestamp)
+		}
+		return bytes.Compare(a.Key, b.Key)
+	})
+	return failed
+}
+
+// addKey adds the changes of one key, and reports whether the page goes on. If they don't fit, the page ends before the key.
+// If they are the first, the page has the oldest of them and nothing else (rule W7).
+func (p *page) addKey(k *keyVersions, v *versions) (more bool, err error) {
+	first, kept := p.bytes == 0, len(p.changes)
+	var last hlc.Timestamp
+	for _, r := range slices.Backward(k.list) {
+		switch {
+		case p.full() && first:
+			p.span.End, p.to = keys.Next(k.key), last
+			return false, nil
+		case p.full():
+			p.span.End, p.changes = k.key, p.changes[:kept]
+			return false, nil
+		}
+		value, facts, err := p.version(k.key, r, v)
+		if err != nil {
+			return false, p.damaged(err)
+		}
+		c, err := p.add(k.key, value, r.Deleted, r.Version)
+		if err != nil {
+			return false, err
+		}
+		facts.causes.explain(c)
+		last = value.Timestamp
+	}
+	return true, nil
+}
+
+// entryFacts is what a version does not say of the entry that has made it.
+type entryFacts struct {
+	ts     hlc.Timestamp
+	causes causeIndex
+}
+
+// version returns the value of a version. A tombstone has no header: its timestamp is that of the applied state with the same
+// sequence (rule W4).
+func (p *page) version(key []byte, r engine.Record, v *versions) (value engine.Value, facts entryFacts, err error) {
+	if r.Deleted || p.q.op.Causes {
+		if facts, err = p.entryAt(r.Version, v); err != nil || r.Deleted {
+			return engine.Value{Timestamp: facts.ts}, facts, err
+		}
+	}
+	if r.Value == nil {
+		if r.Value, _, _, err = p.store.engine.Get(dataKey(key), r.Version); err != nil {
+			return value, facts, err
+		}
+	}
+	value, err = engine.ParseValue(r.Value)
+	return value, facts, err
+}
+
+func (p *page) entryAt(seq ids.Seq, v *versions) (facts entryFacts, err error) {
+	facts, known := v.entries[seq]
+	if known {
+		return facts, nil
+	}
+	source := v.history.Source(seq)
+	state, version, _, err := p.store.engine.Get(localKey(source, suffixApplied), seq)
+	if err == nil && version != seq {
+		err = fmt.Errorf("raftstore: range %s has data of sequence %d, which no entry of range %s has written", p.q.r.id, seq, source)
+	}
+	if err == nil {
+		facts.ts, err = appliedRecords{}.Timestamp(state)
+	}
+	if err == nil && p.q.op.Causes {
+		facts.causes, err = p.store.causesAt(source, seq)
+	}
+	if v.entries == nil {
+		v.entries = make(map[ids.Seq]entryFacts)
+	}
+	v.entries[seq] = facts
+	return facts, err
+}

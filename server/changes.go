@@ -1,0 +1,91 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/udf/operators"
+)
+
+// maxChangesRequest bounds a request for changes, which is mostly its condition: it outlives its stream while it is parked.
+const maxChangesRequest = 64 << 10
+
+// changes executes a request for changes (raftstore/feed.go). It is neither load nor latency, because it may be parked, and a
+// node that stops does not wait for it. pacer may be nil.
+func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer raftstore.Pacer, done func(*locuspb.Response)) {
+	finish := func(resp *locuspb.Response) { done(d.enrich(req, resp)) }
+	op, feed := req.GetChanges(), raftstore.Feed{Pacer: pacer}
+	span := api.SpanFromProto(op.GetSpan())
+	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
+		l, ready, err := d.layout(ctx, span.Start, wait)
+		switch size := op.SizeVT(); {
+		case err != nil || !ready:
+			return false, err
+		case l.ID == systemKeyspace || d.cmap.Own(l.ID):
+			return false, api.ErrPermission
+		case !l.All().ContainsSpan(span):
+			return false, &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
+		case size > maxChangesRequest:
+			return false, &api.LimitError{What: "size of a watch's span and condition", Limit: maxChangesRequest, Got: int64(size)}
+		}
+		feed.Check = func() error { // the records of a dropped keyspace are deleted, which is no change of them
+			if d.cmap.Gone(l.ID) {
+				return &api.KeyspaceNotFoundError{Name: "#" + uitoa(uint64(l.ID))}
+			}
+			return nil
+		}
+		feed.Match, err = matcherOf(op.Where, l)
+		return true, err
+	}, func() { d.store.ReadChanges(req, feed, finish) })
+}
+
+// matcherOf compiles a condition for the records of a keyspace; nil if it is empty. The result takes global keys, and is not
+// safe for concurrent use.
+func matcherOf(where string, l keys.Layout) (func(key, value []byte) (bool, error), error) {
+	if where == "" {
+		return nil, nil
+	}
+	f, err := operators.NewFilter(where)
+	if err != nil {
+		return nil, err
+	}
+	return func(key, value []byte) (bool, error) { return f.Match(key[l.HeaderLen():], value) }, nil
+}
+
+// maxPagesMade bounds the pages that are being made for one stream. Their size is not known yet.
+const maxPagesMade = 8
+
+// pagePacer is the raftstore.Pacer of a stream. No page is made while streamBytes of pages are unsent, so a client that does
+// not read costs a bounded amount of memory, however many watches it has.
+type pagePacer struct {
+	mu      sync.Mutex
+	making  int
+	bytes   int64
+	waiting []func()
+}
+
+func (p *pagePacer) Enter(f func()) { p.change(func() { p.waiting = append(p.waiting, f) }) }
+func (p *pagePacer) Leave()         { p.change(func() { p.making-- }) }
+
+// unsent counts the bytes of pages that wait to be sent, or with a negative number those that were sent.
+func (p *pagePacer) unsent(bytes int64) { p.change(func() { p.bytes += bytes }) }
+
+// change changes the state, and starts the pages for which there is room then.
+func (p *pagePacer) change(f func()) {
+	p.mu.Lock()
+	f()
+	for len(p.waiting) > 0 && p.making < maxPagesMade && p.bytes < streamBytes {
+		start := p.waiting[0]
+		p.waiting[0], p.waiting = nil, p.waiting[1:]
+		p.making++
+		p.mu.Unlock()
+		start()
+		p.mu.Lock()
+	}
+	p.mu.Unlock()
+}
