@@ -13,7 +13,9 @@ import (
 
 // The driver keeps the cluster's version (package internal/version) in the record conf/version:
 //
-//	at 1 ── FinishUpgrade ──▶ at 1, preparing 2 ── every member is ready ──▶ at 2
+//	at M ── FinishUpgrade ──▶ at M, preparing N ── every member is ready ──▶ at N
+//
+// N is the highest version that the members support. It includes all earlier ones, so those between M and N are skipped.
 //
 // Nodes hear of the state with each heartbeat. One that hears of a version marks its data directory, so that older
 // programs refuse it, syncs that, and only then reports that it is ready. It may begin to use the version when it hears

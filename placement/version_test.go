@@ -138,6 +138,38 @@ func TestUpgradeOfAllNodes(t *testing.T) {
 	b.is(2, 0, 0)
 }
 
+// TestUpgradeToVersion3: a cluster at version 1 or 2 goes to 3 in one step, once no member supports less. A directory that is
+// ready for version 2 is not ready for 3.
+func TestUpgradeToVersion3(t *testing.T) {
+	for _, from := range []uint32{1, 2} {
+		b := &versionBench{bench: newBench(t, newTable())}
+		b.core.o.Self.Ready = from
+		b.Start()
+		earlier, later, ready := program{supports: 2, ready: from}, program{supports: 3, ready: from}, program{supports: 3, ready: 3}
+		b.joined(2, earlier)
+		report := func(one, two program) {
+			t.Helper()
+			b.said(1, one, bootstrapped(1)...)
+			b.said(2, two)
+			b.passes(time.Second)
+		}
+		report(later, earlier)
+		b.is(from, 0, 3, 2)
+		_, _, err := b.finish()
+		require.ErrorContains(t, err, "cluster version 3 needs all nodes, and s2 (a2) runs an earlier release")
+
+		report(later, later)
+		_, _, err = b.finish()
+		require.NoError(t, err)
+		report(ready, program{supports: 2, ready: 2})
+		b.is(from, 3, 3, 2)
+		report(ready, ready)
+		b.is(3, 0, 0)
+		_, err = b.says(2, earlier)
+		require.ErrorContains(t, err, "does not support cluster version 3")
+	}
+}
+
 // TestR4JoinsAreCheckedInTheirTurn: an older program asks to join while the record of the next version is being written.
 // A check at once would admit it: a new node would then hold up the preparation, and a former member would be back in a
 // cluster that writes what it can't read.

@@ -16,13 +16,14 @@ import (
 
 	"github.com/locuskv/locus/client"
 	examples "github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/udf"
 )
 
 // TestOpensReleased opens data directories that the released version has written (testdata/released/make.sh). All
-// records and functions are there, and the node can write. One of the directories is from a node that was killed, so
-// its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a message that has
-// arrived.
+// records and functions are there, and the node can write and finish the upgrade. One of the directories is from a node
+// that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
+// message that has arrived.
 func TestOpensReleased(t *testing.T) {
 	for _, how := range []string{"released/stopped", "released/killed", "format2/killed"} {
 		t.Run(how, func(t *testing.T) {
@@ -54,8 +55,12 @@ func TestOpensReleased(t *testing.T) {
 			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
 			require.NoError(t, err)
 			want := listing(t, db)
+			require.Error(t, n.need(version.Supported), "a new program alone does not raise the version")
+			eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
+			eventually(t, "the latest version", func() bool { return n.need(version.Supported) == nil })
 			require.NoError(t, n.Stop(ctx))
 			again := startNode(t, testOptions(t, dir))
+			require.NoError(t, again.need(version.Supported))
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}

@@ -73,10 +73,13 @@ func (o *ownCalls) admit(req *locuspb.Request, done func(release func(), err err
 	})
 }
 
-// needRecords returns an error unless all members of the cluster understand key records. Clients repeat a request while a
-// cluster is unavailable, which would not help here, so the error has another type.
-func (n *Node) needRecords() error {
-	err := n.gate.Need(version.Records)
+// needRecords returns an error unless all members of the cluster understand key records.
+func (n *Node) needRecords() error { return n.need(version.Records) }
+
+// need returns an *api.InvalidArgumentError unless the cluster is at least at a version. The gate's own error would make
+// clients repeat the request, as they do while a cluster is unavailable, and that would not help here.
+func (n *Node) need(v version.Number) error {
+	err := n.gate.Need(v)
 	if closed := (*api.UnavailableError)(nil); errors.As(err, &closed) {
 		return &api.InvalidArgumentError{Reason: closed.Reason}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/internal/vfs"
@@ -63,7 +64,7 @@ type testProcess struct {
 const processVariable = "LOCUS_TEST_PROCESS"
 
 // runProcess is the main function of such a process. It prints the node's address, and "open" once its gate is at
-// version 2. It ends with its standard input.
+// the version that it supports. It ends with its standard input.
 func runProcess(text string) error {
 	var p testProcess
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
@@ -90,7 +91,7 @@ func runProcess(text string) error {
 	}
 	fmt.Println(n.Addr())
 	go func() {
-		for n.gate.Need(version.Records) != nil {
+		for n.gate.Need(p.Supports) != nil {
 			time.Sleep(5 * time.Millisecond)
 		}
 		fmt.Println("open")
@@ -172,6 +173,12 @@ func TestUpgradeKilledInEachStep(t *testing.T) {
 	if testing.Short() {
 		t.Skip("many starts of three processes")
 	}
+	for _, from := range []version.Number{version.First, version.Records} {
+		t.Run(fmt.Sprint("from ", from), func(t *testing.T) { upgradeKilledInEachStep(t, from, version.Supported) })
+	}
+}
+
+func upgradeKilledInEachStep(t *testing.T, from, to version.Number) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*testTimeout)
 	defer cancel()
 	base := t.TempDir()
@@ -180,7 +187,7 @@ func TestUpgradeKilledInEachStep(t *testing.T) {
 		n := &processNode{t: t, cluster: &nodes, p: testProcess{Data: filepath.Join(base, fmt.Sprint("n", i+1)), Listen: anyPort}}
 		nodes = append(nodes, n)
 		t.Cleanup(n.kill)
-		n.start(version.First, "")
+		n.start(from, "")
 	}
 	var addrs []string
 	for _, n := range nodes {
@@ -204,25 +211,27 @@ func TestUpgradeKilledInEachStep(t *testing.T) {
 
 	for i, step := range []string{stepHeard, stepMarked, stepRaised} {
 		nodes[i].kill()
-		nodes[i].start(version.Records, step)
+		nodes[i].start(to, step)
 		status("the node is back", healthy)
 	}
-	status("all support the next version", func(s client.Status) bool { return s.Upgrade.Next == 2 && len(s.Upgrade.Awaited) == 0 })
+	status("all support the next version", func(s client.Status) bool { return s.Upgrade.Next == uint32(to) && len(s.Upgrade.Awaited) == 0 })
 	require.NoError(t, db.FinishUpgrade(ctx))
 	nodes[0].killed()
 	nodes[1].killed()
-	nodes[1].start(version.Records, "")
-	nodes[0].start(version.First, "")
+	nodes[1].start(to, "")
+	nodes[0].start(from, "")
 	status("the first node is awaited", func(s client.Status) bool {
-		return healthy(s) && s.Upgrade.Version == 1 && s.Upgrade.Preparing && len(s.Upgrade.Awaited) == 1
+		return healthy(s) && s.Upgrade.Version == uint32(from) && s.Upgrade.Preparing && len(s.Upgrade.Awaited) == 1
 	})
 	_, err = db.Keyspace("default").Put(ctx, []byte("while it waits"), []byte("x"))
 	require.NoError(t, err)
 	nodes[0].kill()
-	nodes[0].start(version.Records, "")
+	nodes[0].start(to, "")
 	nodes[2].killed()
-	nodes[2].start(version.Records, "")
-	status("version 2", func(s client.Status) bool { return healthy(s) && s.Upgrade.Version == 2 && s.Upgrade.Next == 0 })
+	nodes[2].start(to, "")
+	status("the next version", func(s client.Status) bool {
+		return healthy(s) && s.Upgrade.Version == uint32(to) && s.Upgrade.Next == 0
+	})
 	for _, n := range nodes {
 		select {
 		case <-n.opened:
@@ -234,15 +243,15 @@ func TestUpgradeKilledInEachStep(t *testing.T) {
 
 	nodes[2].kill()
 	o := testOptions(t, nodes[2].p.Data)
-	o.supports = version.First
+	o.supports = from
 	var format *FormatError
 	require.ErrorAs(t, tryStart(t, o), &format)
 	o = testOptions(t, filepath.Join(base, "new"), addrs[:2]...)
-	o.supports = version.First
+	o.supports = from
 	err = tryStart(t, o)
-	require.ErrorContains(t, err, "does not support cluster version 2")
-	o.supports = version.Records
-	require.NoError(t, startNode(t, o).gate.Need(version.Records), "a new node begins at the cluster's version")
+	require.ErrorContains(t, err, fmt.Sprint("does not support cluster version ", to))
+	o.supports = to
+	require.NoError(t, startNode(t, o).gate.Need(to), "a new node begins at the cluster's version")
 }
 
 // TestNewClusterBeginsWithItsProgramsVersion: what a new release can do works at once in a new cluster, and older programs
@@ -250,15 +259,14 @@ func TestUpgradeKilledInEachStep(t *testing.T) {
 func TestNewClusterBeginsWithItsProgramsVersion(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t, filepath.Join(t.TempDir(), "data"))
-	o.supports = version.Records
 	n := startNode(t, o)
-	require.NoError(t, n.gate.Need(version.Records))
+	require.NoError(t, n.need(version.Events))
 	db := openClient(t, []*Node{n})
 	s, err := db.Status(context.Background())
 	require.NoError(t, err)
-	require.Equal(t, client.Upgrade{Version: 2}, s.Upgrade)
+	require.Equal(t, client.Upgrade{Version: 3}, s.Upgrade)
 	stopNode(t, n)
-	o.supports = version.First
+	o.supports = version.Records
 	var format *FormatError
 	require.ErrorAs(t, tryStart(t, o), &format)
 }
@@ -279,6 +287,47 @@ func TestNothingToFinish(t *testing.T) {
 	require.Equal(t, "locus data format 1", strings.TrimSpace(string(text)))
 	var unavailable *api.UnavailableError
 	require.ErrorAs(t, n.gate.Need(version.Records), &unavailable)
+}
+
+// TestUpgradeStopsAtWhatMembersSupport: with programs that support version 2, a cluster goes there and has tasks and jobs,
+// but nothing of version 3. That takes a newer program and another "locus upgrade finish".
+func TestUpgradeStopsAtWhatMembersSupport(t *testing.T) {
+	t.Parallel()
+	ctx, o := t.Context(), testOptions(t, t.TempDir())
+	o.supports = version.First
+	stopNode(t, startNode(t, o))
+	for _, v := range []version.Number{version.Records, version.Events} {
+		o.supports = v
+		n := startNode(t, o)
+		db := openClient(t, []*Node{n})
+		require.NoError(t, n.need(v-1))
+		require.ErrorAs(t, n.need(v), new(*api.InvalidArgumentError))
+		require.ErrorContains(t, n.need(v), fmt.Sprintf("this needs cluster version %d, and the cluster is at version %d", v, v-1))
+
+		eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
+		eventually(t, "the gate opens", func() bool { return n.need(v) == nil })
+		require.Error(t, n.need(v+1))
+		require.Equal(t, v, n.dir.ready())
+		require.NoError(t, n.needRecords())
+		_, err := db.DeleteSpan(ctx, db.Keyspace("default").Prefix(fmt.Append(nil, v)))
+		require.NoError(t, err)
+		stopNode(t, n)
+	}
+}
+
+// TestUnsupportedVersionIsBeingPrepared: a member with a program for version 2 hears that the cluster is at 2 and prepares 3.
+// It must use version 2, or it would refuse tasks and jobs that the other nodes accept. It must not mark its directory for
+// version 3, or it would report to be ready for records that it can't read.
+func TestUnsupportedVersionIsBeingPrepared(t *testing.T) {
+	t.Parallel()
+	o := testOptions(t, t.TempDir())
+	o.supports = version.First
+	stopNode(t, startNode(t, o))
+	o.supports = version.Records
+	n := startNode(t, o)
+	n.hearVersion(&locuspb.ClusterVersion{Number: uint32(version.Records), Preparing: uint32(version.Events)})
+	eventually(t, "the gate opens", func() bool { return n.needRecords() == nil })
+	require.Equal(t, version.Records, n.dir.ready())
 }
 
 // upgradeLoad writes records until check, and remembers those that were acknowledged.

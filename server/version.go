@@ -8,8 +8,8 @@ import (
 
 // The steps in which a node takes over a version of the cluster (placement/version.go):
 //
-//	driver: preparing 2 ──▶ LOCUS says 2, synced ──▶ heartbeat: ready for 2
-//	driver: at 2        ──▶ the version is in the log, synced ──▶ the gate is open
+//	driver: preparing N ──▶ LOCUS says N, synced ──▶ heartbeat: ready for N
+//	driver: at N        ──▶ the version is in the log, synced ──▶ the gate is open
 //
 // Crash: after each step the node goes on with the next heartbeat's answer. From the first one on, older programs refuse
 // the directory.
@@ -23,9 +23,9 @@ const (
 
 // hearVersion acts on what the driver says of the cluster's version. It is called by one goroutine.
 func (n *Node) hearVersion(m *locuspb.ClusterVersion) {
-	at, next := version.Number(m.GetNumber()), version.Number(max(m.GetNumber(), m.GetPreparing()))
-	if next > n.o.supports {
-		return // the program was exchanged for an older one; the driver waits until it supports the version
+	at, next := version.Number(m.GetNumber()), n.formatFor(m)
+	if at > n.o.supports {
+		return // the driver refuses this program
 	}
 	if next > n.dir.ready() {
 		n.o.watchVersion(stepHeard)
@@ -45,10 +45,20 @@ func (n *Node) hearVersion(m *locuspb.ClusterVersion) {
 	}
 }
 
+// formatFor returns the version for which the data directory has to be ready. A version that is being prepared counts only
+// if this program supports it: a member may return with an older program, and the driver then waits for a newer one.
+func (n *Node) formatFor(m *locuspb.ClusterVersion) version.Number {
+	at, preparing := version.Number(m.GetNumber()), version.Number(m.GetPreparing())
+	if preparing > n.o.supports {
+		return at
+	}
+	return max(at, preparing)
+}
+
 // beginAt makes a new store's directory and log ready for the version at which its cluster is, or begins. The store has
 // no identity yet, so an older program that finds the directory refuses it, or begins it anew.
 func (n *Node) beginAt(m *locuspb.ClusterVersion) error {
-	if err := n.dir.raise(version.Number(max(m.GetNumber(), m.GetPreparing()))); err != nil {
+	if err := n.dir.raise(n.formatFor(m)); err != nil {
 		return &DirectoryError{Path: n.dir.path, Cause: plain(err)}
 	}
 	return raftstore.WriteClusterVersion(n.raftLog, max(version.First, version.Number(m.GetNumber())))

@@ -32,11 +32,13 @@ const (
 	First Number = 1
 	// Records adds format 2 of entries, key records, messages between groups, and jobs.
 	Records Number = 2
+	// Events adds triggers, schedules, windows and sinks: their jobs and progress records.
+	Events Number = 3
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Records
+const Supported = Events
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
