@@ -211,6 +211,7 @@ var owners = []owner{
 	},
 	{imports: []string{"google.golang.org/grpc"}, components: []string{"api", "client", "server", "cmd", "bench", "internal/tlsfiles"}},
 	{imports: []string{"github.com/minio"}, components: []string{"backup/s3"}},
+	{imports: []string{"github.com/robfig/cron"}, components: []string{"internal/cron"}},
 	{imports: []string{"github.com/HdrHistogram"}, components: []string{"bench/load"}},
 	{imports: []string{"github.com/prometheus"}, components: []string{"server", "bench"}},
 	{imports: []string{"github.com/spf13", "github.com/vbauerster"}, components: []string{"cmd"}},
