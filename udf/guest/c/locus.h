@@ -220,6 +220,121 @@ static inline uint32_t locus_digits(char *to, int64_t v) {
     return len;
 }
 
+/* The argument of a trigger's function, which is declared "read-write json": one write of one key. */
+typedef struct {
+    const unsigned char *key;
+    const unsigned char *value;    /* 0 for a delete, but not for an empty value */
+    const unsigned char *previous; /* only if the trigger asks for it; 0: there was no record */
+    uint32_t key_len, value_len, previous_len;
+    uint64_t timestamp; /* when it was written */
+    uint64_t expires;   /* 0: never */
+    int deleted;
+    int retried;   /* it had become a dead task and was retried: later changes of the key may have been handled since */
+    int truncated; /* with retried: value and previous were too large to be kept, and are 0 */
+} locus_change;
+
+/* The parts of locus_json_change. A token is a punctuation mark, a string with its quotes, or a word; it is empty at the end. */
+typedef struct {
+    const unsigned char *p;
+    uint32_t len;
+} locus_token;
+
+static inline locus_token locus_next_token(const unsigned char **at, const unsigned char *end) {
+#define LOCUS_MARK(c) ((c) == '{' || (c) == '}' || (c) == ':' || (c) == ',')
+    while (*at < end && **at <= ' ') ++*at;
+    const unsigned char *start = *at, *p = start;
+    if (p < end && *p == '"') {
+        for (p++; end - p >= 8; p += 8) { /* skips words without a quote */
+            uint64_t x = locus_load64(p) ^ 0x2222222222222222u;
+            if ((x - 0x0101010101010101u) & ~x & 0x8080808080808080u) break;
+        }
+        while (p < end && *p != '"') p++;
+        p = p < end ? p + 1 : start + 1; /* without its closing quote it is no string */
+    } else if (p < end && LOCUS_MARK(*p)) {
+        p++;
+    } else {
+        while (p < end && *p > ' ' && *p != '"' && !LOCUS_MARK(*p)) p++;
+    }
+#undef LOCUS_MARK
+    *at = p;
+    return (locus_token){start, (uint32_t)(p - start)};
+}
+
+static inline int locus_token_is(locus_token t, const char *s) {
+    uint32_t i = 0;
+    while (i < t.len && s[i] && t.p[i] == (unsigned char)s[i]) i++;
+    return i == t.len && !s[i];
+}
+
+static inline int locus_token_bool(locus_token t, int *v) { return (*v = locus_token_is(t, "true")) || locus_token_is(t, "false"); }
+
+static inline int locus_token_number(locus_token t, uint64_t *v) {
+    *v = 0;
+    for (uint32_t i = 0; i < t.len; i++) {
+        if (t.p[i] < '0' || t.p[i] > '9' || *v > UINT64_MAX / 10 || __builtin_add_overflow(*v * 10, (uint64_t)(t.p[i] - '0'), v)) return 0;
+    }
+    return t.len > 0;
+}
+
+/* Decodes null, or a string in base64 to *to, which it advances up to end. */
+static inline int locus_token_bytes(locus_token t, unsigned char **to, unsigned char *end, const unsigned char **v, uint32_t *len) {
+    *v = 0, *len = 0;
+    if (locus_token_is(t, "null")) return 1;
+    if (t.len % 4 != 2 || t.p[0] != '"') return 0;
+    /* A table and four digits at a time, so that the largest change fits into a call's fuel. */
+    static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    static signed char digit[256]; /* -1: none */
+    if (!digit[0]) {
+        for (int c = 0; c < 256; c++) digit[c] = -1;
+        for (int i = 0; i < 64; i++) digit[(int)alphabet[i]] = (signed char)i;
+    }
+    const unsigned char *p = t.p + 1, *stop = t.p + t.len - 1;
+    for (int i = 0; i < 2 && stop[-1] == '='; i++) stop--;
+    if ((uint32_t)(stop - p) * 3 / 4 > (uint32_t)(end - *to)) return 0;
+    unsigned char *out = *to;
+    uint32_t all = 0, rest = (uint32_t)(stop - p) % 4; /* all has its top bit set after a byte that is no digit */
+#define LOCUS_DIGIT(i) ((uint32_t)digit[p[i]] << (18 - 6 * (i)))
+    for (stop -= rest; p != stop; p += 4, out += 3) {
+        uint32_t group = LOCUS_DIGIT(0) | LOCUS_DIGIT(1) | LOCUS_DIGIT(2) | LOCUS_DIGIT(3);
+        all |= group;
+        out[0] = (unsigned char)(group >> 16), out[1] = (unsigned char)(group >> 8), out[2] = (unsigned char)group;
+    }
+    for (uint32_t i = 0, group = 0; i < rest; i++) {
+        all |= group |= LOCUS_DIGIT(i);
+        if (i > 0) *out++ = (unsigned char)(group >> (24 - 8 * i));
+    }
+#undef LOCUS_DIGIT
+    if (all >> 31) return 0;
+    *v = *to, *to = out;
+    *len = (uint32_t)(*to - *v);
+    return 1;
+}
+
+/* Reads the argument of a trigger's function (docs/abi.md). Key, value and previous value are decoded to buf, for which 3/4 of
+ * len is enough. Returns 0 if the text is not a change, or if they don't fit. */
+static inline int locus_json_change(const unsigned char *s, uint32_t len, void *buf, uint32_t cap, locus_change *c) {
+    const unsigned char *end = s + len;
+    unsigned char *to = buf, *full = to + cap;
+    *c = (locus_change){0};
+    if (!locus_token_is(locus_next_token(&s, end), "{")) return 0;
+    locus_token after;
+    do {
+        locus_token name = locus_next_token(&s, end), colon = locus_next_token(&s, end), v = locus_next_token(&s, end);
+        int ok = locus_token_is(name, "\"key\"")       ? locus_token_bytes(v, &to, full, &c->key, &c->key_len)
+               : locus_token_is(name, "\"value\"")     ? locus_token_bytes(v, &to, full, &c->value, &c->value_len)
+               : locus_token_is(name, "\"previous\"")  ? locus_token_bytes(v, &to, full, &c->previous, &c->previous_len)
+               : locus_token_is(name, "\"timestamp\"") ? locus_token_number(v, &c->timestamp)
+               : locus_token_is(name, "\"expires\"")   ? locus_token_number(v, &c->expires)
+               : locus_token_is(name, "\"deleted\"")   ? locus_token_bool(v, &c->deleted)
+               : locus_token_is(name, "\"retried\"")   ? locus_token_bool(v, &c->retried)
+               : locus_token_is(name, "\"truncated\"") ? locus_token_bool(v, &c->truncated)
+               : name.len > 0 && name.p[0] == '"'; /* a later release may add fields */
+        if (!ok || !locus_token_is(colon, ":")) return 0;
+        after = locus_next_token(&s, end);
+    } while (locus_token_is(after, ","));
+    return locus_token_is(after, "}") && locus_next_token(&s, end).len == 0 && c->key;
+}
+
 /* The buffer that the host writes to: at first a small static one, later new pages at the end of the memory. */
 static unsigned char locus_first_input[LOCUS_FIRST_INPUT];
 static unsigned char *locus_input = locus_first_input;

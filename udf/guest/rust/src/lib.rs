@@ -619,3 +619,138 @@ pub mod entry {
 
 /// The time to live that keeps the expiry of the existing record.
 pub const KEEP_TTL: i64 = -1;
+
+/// The argument of a trigger's function, which is declared `read-write json`: one write of one key.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Change<'a> {
+    pub key: &'a [u8],
+    /// None for a delete.
+    pub value: Option<&'a [u8]>,
+    pub deleted: bool,
+    /// The value before the change, if the trigger asks for it; None if there was no record.
+    pub previous: Option<&'a [u8]>,
+    /// When it was written.
+    pub timestamp: u64,
+    /// When the value expires; 0 means never.
+    pub expires: u64,
+    /// The change had become a dead task and was retried. Later changes of the key may have been handled since.
+    pub retried: bool,
+    /// `value` and `previous` of a retried change were too large to be kept, and are None.
+    pub truncated: bool,
+}
+
+const NO_CHANGE: Error = bad_argument("the argument is not a change");
+
+impl<'a> Change<'a> {
+    /// Reads the argument (docs/abi.md). Key, value and previous value are decoded to buf, for which 3/4 of the argument's
+    /// length is enough.
+    pub fn decode(arg: &[u8], mut buf: &'a mut [u8]) -> Result<Self> {
+        let (mut tokens, mut c, mut key) = (Tokens(arg), Change::default(), None);
+        if tokens.next() != b"{" {
+            return Err(NO_CHANGE);
+        }
+        loop {
+            let (name, colon, value) = (tokens.next(), tokens.next(), tokens.next());
+            match name {
+                b"\"key\"" => key = bytes_of(value, &mut buf)?,
+                b"\"value\"" => c.value = bytes_of(value, &mut buf)?,
+                b"\"previous\"" => c.previous = bytes_of(value, &mut buf)?,
+                b"\"timestamp\"" => c.timestamp = word_of(value)?,
+                b"\"expires\"" => c.expires = word_of(value)?,
+                b"\"deleted\"" => c.deleted = word_of(value)?,
+                b"\"retried\"" => c.retried = word_of(value)?,
+                b"\"truncated\"" => c.truncated = word_of(value)?,
+                [b'"', ..] => {} // a later release may add fields
+                _ => return Err(NO_CHANGE),
+            }
+            match (colon, tokens.next()) {
+                (b":", b",") => {}
+                (b":", b"}") if tokens.next().is_empty() => return Ok(Change { key: key.ok_or(NO_CHANGE)?, ..c }),
+                _ => return Err(NO_CHANGE),
+            }
+        }
+    }
+}
+
+/// The unread part of a JSON object that has no objects, arrays or escapes in it.
+struct Tokens<'a>(&'a [u8]);
+
+impl<'a> Tokens<'a> {
+    /// A punctuation mark, a string with its quotes, or a word. It is empty at the end.
+    fn next(&mut self) -> &'a [u8] {
+        let s = &self.0[self.0.iter().take_while(|c| c.is_ascii_whitespace()).count()..];
+        let n = match s {
+            [b'"', rest @ ..] => find_quote(rest).map_or(1, |i| i + 2),
+            [b'{' | b'}' | b':' | b',', ..] => 1,
+            _ => s.iter().take_while(|c| !c.is_ascii_whitespace() && !b"{}:,\"".contains(c)).count(),
+        };
+        self.0 = &s[n..];
+        &s[..n]
+    }
+}
+
+/// Reads a number or a boolean.
+fn word_of<T: core::str::FromStr>(token: &[u8]) -> Result<T> {
+    core::str::from_utf8(token).ok().and_then(|s| s.parse().ok()).ok_or(NO_CHANGE)
+}
+
+/// Decodes null, or a string in base64 to the front of buf, and leaves the rest in buf.
+fn bytes_of<'a>(token: &[u8], buf: &mut &'a mut [u8]) -> Result<Option<&'a [u8]>> {
+    let text = match token {
+        b"null" => return Ok(None),
+        _ if token.len() % 4 != 2 => return Err(NO_CHANGE),
+        [b'"', text @ .., b'=', b'=', b'"'] | [b'"', text @ .., b'=', b'"'] | [b'"', text @ .., b'"'] => text,
+        _ => return Err(NO_CHANGE),
+    };
+    let len = text.len() * 3 / 4;
+    if len > buf.len() {
+        return Err(TOO_LONG);
+    }
+    let (out, rest) = core::mem::take(buf).split_at_mut(len);
+    *buf = rest;
+    // A table and four digits at a time, so that the largest change fits into a call's fuel.
+    let digit = |c: u8, i: usize| (DIGITS[c as usize] as u32) << (18 - 6 * i);
+    let mut all = 0; // has its top bit set after a byte that is no digit
+    let mut decode = |from: &[u8], to: &mut [u8]| {
+        let group = digit(from[0], 0) | digit(from[1], 1) | digit(from[2], 2) | digit(from[3], 3);
+        all |= group;
+        (to[0], to[1], to[2]) = ((group >> 16) as u8, (group >> 8) as u8, group as u8);
+    };
+    let blocks = text.len() / 32; // the compiler unrolls the loop within a block
+    for (from, to) in text.chunks_exact(32).zip(out.chunks_exact_mut(24)) {
+        for i in 0..8 {
+            decode(&from[4 * i..], &mut to[3 * i..]);
+        }
+    }
+    for (from, to) in text[32 * blocks..].chunks_exact(4).zip(out[24 * blocks..].chunks_exact_mut(3)) {
+        decode(from, to);
+    }
+    let group = text.chunks_exact(4).remainder().iter().enumerate().fold(0, |group, (i, &c)| group | digit(c, i));
+    for (i, to) in out[len - len % 3..].iter_mut().enumerate() {
+        *to = (group >> (16 - 8 * i)) as u8;
+    }
+    if (all | group) >> 31 != 0 {
+        return Err(NO_CHANGE);
+    }
+    Ok(Some(out))
+}
+
+/// The value of each digit of base64, and -1 for other bytes.
+static DIGITS: [i8; 256] = {
+    let (mut digits, mut i) = ([-1; 256], 0);
+    while i < 64 {
+        digits[b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"[i] as usize] = i as i8;
+        i += 1;
+    }
+    digits
+};
+
+/// The position of the first quote. It skips words of 8 bytes that have none.
+fn find_quote(s: &[u8]) -> Option<usize> {
+    let has_none = |word: &&[u8]| {
+        let x = u64::from_le_bytes((*word).try_into().unwrap_or_default()) ^ 0x2222_2222_2222_2222;
+        x.wrapping_sub(0x0101_0101_0101_0101) & !x & 0x8080_8080_8080_8080 == 0
+    };
+    let skipped = 8 * s.chunks_exact(8).take_while(has_none).count();
+    s[skipped..].iter().position(|&c| c == b'"').map(|i| skipped + i)
+}
