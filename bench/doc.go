@@ -6,7 +6,7 @@
 //	bench/history   records what clients did and saw, and judges it: linearizable, in order, exact
 //	bench/kill      bench/check under kill -9 and loss of power, and tests of starting, stopping and growing
 //	bench/flights   the answer of the flights job against an independent program
-//	bench/aims      queues, jobs and backups against their aims: Go benchmarks on real nodes
+//	bench/aims      queues, jobs, backups, sessions and doors against their aims: Go benchmarks on real nodes
 //	bench/functions functions near the data against pulling it: "locus bench functions"
 //	bench/idle      the resources that idle ranges use: "locus bench idle"
 //	bench/load      the load generator of "locus bench", over Locus and others

@@ -66,13 +66,13 @@ func BenchmarkPutsBesideJob(b *testing.B) {
 // BenchmarkBackup saves a million records of 148 bytes in a directory by "locus backup create", alone and beside puts.
 func BenchmarkBackup(b *testing.B) {
 	const records, valueBytes = 1_000_000, 128
-	db, addrs := start(b, 3)
+	db, c := start(b, 3)
 	ks, values := newKeyspace(b, db, "records", key(records/3), key(2*records/3)), load.NewValues(1, valueBytes)
 	fill(b, ks, records, values.Next)
 	megabytes := float64(records*(len(key(0))+valueBytes)) / 1e6
 	saver := func(b *testing.B, niceness string, flags ...string) func() {
 		return func() {
-			args := []string{"-n", niceness, locus(b), "backup", "create", filepath.Join(b.TempDir(), "backups"), "--init", "--addr", addrs[0]}
+			args := []string{"-n", niceness, locus(b), "backup", "create", filepath.Join(b.TempDir(), "backups"), "--init", "--addr", c.Addrs()[0]}
 			out, err := exec.CommandContext(b.Context(), "nice", append(args, flags...)...).CombinedOutput()
 			require.NoError(b, err, "%s", out)
 		}

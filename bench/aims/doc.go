@@ -1,7 +1,9 @@
-// Package aims has the benchmarks that compare two things on real nodes, in turns, and report their ratio: a queue
-// with and without deleted records, a job and a BulkWriter, puts alone and beside a job or a backup.
+// Package aims has the benchmarks that measure real nodes against their aims. Most compare two things in turns and
+// report their ratio: a queue with and without deleted records, a job and a BulkWriter, puts alone and beside a job, a
+// backup or a looping function, HTTP and Redis's protocol and the Go client. Others load a range's session table, or
+// ask for the web page.
 //
-//	go test ./bench/aims -run xxx -bench . -benchtime 5x
+//	go test ./bench/aims -run xxx -bench Queue -benchtime 5x
 //
-// Each iteration is one turn of both, and each figure is the median of the turns. docs/benchmarks.md has the aims.
+// Each iteration is one turn, and each figure is the median of the turns. docs/benchmarks.md has the aims and commands.
 package aims

@@ -12,6 +12,8 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/bench/load/locusload"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/health"
 )
@@ -27,16 +29,25 @@ func locus(b *testing.B) string {
 	return clustertest.Binary(b)
 }
 
-// start starts new nodes, and returns a client of them and their addresses.
-func start(b *testing.B, nodes int) (*client.DB, []string) {
-	c := clustertest.New(b, cluster.Options{Binary: locus(b)}, false)
+// noLoadSplits is an argument of "locus start" that keeps a busy range in one piece.
+const noLoadSplits = "--range-max-requests=1000000000"
+
+// start starts new nodes with further arguments of "locus start", and returns a client of them.
+func start(b *testing.B, nodes int, args ...string) (*client.DB, *cluster.Cluster) {
+	c := clustertest.New(b, cluster.Options{Binary: locus(b), Args: args}, false)
 	require.NoError(b, c.Start(b.Context(), nodes))
+	db := open(b, c)
+	_, err := health.Await(b.Context(), db.Status, uint64(nodes))
+	require.NoError(b, err)
+	return db, c
+}
+
+// open returns a new client, which is closed when the benchmark ends.
+func open(b *testing.B, c *cluster.Cluster) *client.DB {
 	db, err := client.Open(b.Context(), client.Options{Addrs: c.Addrs(), Timeout: time.Minute})
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, db.Close()) })
-	_, err = health.Await(b.Context(), db.Status, uint64(nodes))
-	require.NoError(b, err)
-	return db, c.Addrs()
+	return db
 }
 
 func newKeyspace(b *testing.B, db *client.DB, name string, splits ...[]byte) *client.Keyspace {
@@ -56,6 +67,14 @@ func fill(b *testing.B, ks *client.Keyspace, n int, value func() []byte) {
 		}
 	}
 	require.NoError(b, w.Close())
+}
+
+// underLoad runs a workload of the load generator. No operation may fail.
+func underLoad(b *testing.B, ks *client.Keyspace, o load.Options) load.Operations {
+	r, err := load.Run(b.Context(), locusload.NewTarget(ks), o, nil)
+	require.NoError(b, err)
+	require.Empty(b, r.Errors)
+	return r.All
 }
 
 func timed(f func()) time.Duration {

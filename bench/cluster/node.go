@@ -71,6 +71,8 @@ type Block struct {
 	Node    string `json:"node"`
 	Store   uint64 `json:"store"`
 	Address string `json:"address"`
+	HTTP    string `json:"http"`
+	Redis   string `json:"redis"` // empty without --redis-listen
 	PID     int    `json:"pid"`
 }
 
