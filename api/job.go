@@ -1,6 +1,10 @@
 package api
 
-import "github.com/locuskv/locus/api/locuspb"
+import (
+	"strconv"
+
+	"github.com/locuskv/locus/api/locuspb"
+)
 
 // FunctionJob stands in the place of the function in the work of a job that has options. No node has a function of this
 // name. So a node that does not know the options refuses the job, and never runs it without them (rule R3).
@@ -14,10 +18,24 @@ func SetJobOptions(w *locuspb.JobWork, o *locuspb.JobOptions) {
 	o.Function, w.Function, w.Options = w.Function, FunctionJob, o
 }
 
-// JobFunction returns the name of the function that a job calls; "" if it deletes or expires records.
+// JobFunction returns the name of the function that a job calls; "" if it calls none.
 func JobFunction(w *locuspb.JobWork) string {
 	if o := w.GetOptions(); o != nil {
 		return o.Function
 	}
 	return w.GetFunction()
 }
+
+// Standing reports whether a job goes on until it is canceled: a trigger, a schedule, a window job or a sink.
+func Standing(w *locuspb.JobWork) bool {
+	o := w.GetOptions()
+	return o.GetTrigger() != nil || o.GetSchedule() != nil || o.GetWindow() != nil || o.GetSink() != nil
+}
+
+// ReadsChanges reports whether the ranges of a job's span hand their changes to it: it is a trigger or a window job.
+func ReadsChanges(w *locuspb.JobWork) bool {
+	return w.GetOptions().GetTrigger() != nil || w.GetOptions().GetWindow() != nil
+}
+
+// JobName identifies a job for ever: an id may be used again.
+func JobName(j *locuspb.Job) string { return j.Id + "@" + strconv.FormatUint(j.Created, 10) }

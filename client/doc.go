@@ -44,6 +44,7 @@
 //	a function over a span       NewRangeFunc, RangeFunc.Run and Stream
 //	a query                      DB.Query, DB.Select
 //	every change of a span       Keyspace.Watch
+//	a function on changes, times DB.CreateTrigger, CreateSchedule, CreateWindow
 //	the cluster itself           DB.Status, Nodes, Ranges, Keyspaces, Functions
 //	a queue, a lock, an update   the package's examples, in example_patterns_test.go
 //

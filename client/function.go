@@ -40,6 +40,7 @@ type FuncOption interface{ applyFunc(*funcOptions) }
 type funcOptions struct {
 	version uint32
 	codec   Codec
+	restart *restartOption // for Job.Resume
 }
 
 // Version pins a version of the function. Without it, calls run the active version.

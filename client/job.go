@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,8 +16,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Job is a handle to work that the cluster does on every key of a span, each exactly once. The job goes on without the
-// process that began it. Making a handle does no I/O.
+// Job is a handle to work that the cluster does on every key of a span, each exactly once, or to a trigger, a schedule,
+// a window job or a sink. The job goes on without the process that began it. Making a handle does no I/O.
 type Job struct {
 	db *DB
 	id string
@@ -101,8 +102,9 @@ var jobStates = map[locuspb.JobState]JobState{
 // JobStatus says what a job does and how far it is.
 type JobStatus struct {
 	ID       string
+	Kind     JobKind
 	Keyspace string
-	Work     string // "delete", "expire", or the name of the function
+	Work     string // "delete", "expire", the name of the function, what a window job computes, or a sink's target
 	Version  uint32 // of the function; 0: native, or there is none
 	State    JobState
 	Err      error  // why the job paused or failed by itself
@@ -122,6 +124,18 @@ type JobStatus struct {
 	MaxErrors uint64
 	// SkippedKeys are the first 100 keys that were skipped, in the order of a scan. DB.Jobs leaves them out.
 	SkippedKeys []SkippedKey
+
+	// The counts of a trigger are of changes: those that it has handled, those for which its function wrote or sent something,
+	// and those that became dead tasks. The counts of a window job are of puts: those that its condition selects, those that
+	// count in a window, those without a valid time or with a group above 1 KiB, and Late. A schedule has Visited, its runs.
+	Late uint64
+	// Lag is about the age of the oldest change that is not handled yet; 0: there is none. All changes up to Frontier are
+	// handled. For a schedule that is the time of its last run.
+	Lag      time.Duration
+	Frontier Timestamp
+	// Cron is the expression of a schedule, and Next when it is due, if it runs.
+	Cron string
+	Next time.Time
 }
 
 // SkippedKey is a key that a job has left as it was, because the function failed on it.
@@ -194,9 +208,6 @@ func (db *DB) ExpireSpan(ctx context.Context, span Span, ttl time.Duration, opts
 }
 
 func beginJob(ctx context.Context, span Span, work *locuspb.JobWork, opts []JobOption) (*Job, error) {
-	if span.ks == nil {
-		return nil, errNoKeyspace
-	}
 	var o jobOptions
 	for _, f := range opts {
 		if f != nil {
@@ -211,11 +222,22 @@ func beginJob(ctx context.Context, span Span, work *locuspb.JobWork, opts []JobO
 		_, _ = crand.Read(id[:]) // never fails (crypto/rand)
 		o.id = hex.EncodeToString(id[:])
 	}
-	db := span.ks.db
+	return createJob(ctx, span.ks, o.id, work, o.rate, span.in)
+}
+
+// createJob begins a job on the span that in returns for the keyspace's layout.
+func createJob(ctx context.Context, ks *Keyspace, id string, work *locuspb.JobWork, rate uint64, in func(*keys.Layout) (keys.Span, error)) (*Job, error) {
+	if ks == nil {
+		return nil, errNoKeyspace
+	}
+	if !utf8.ValidString(id) {
+		return nil, &InvalidArgumentError{Reason: "the id of the job is not UTF-8"}
+	}
+	db := ks.db
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
-	return &Job{db, o.id}, span.ks.withLayout(ctx, func(l *keys.Layout) error {
-		global, err := span.in(l)
+	return &Job{db, id}, ks.withLayout(ctx, func(l *keys.Layout) error {
+		global, err := in(l)
 		if err != nil {
 			return err
 		}
@@ -224,10 +246,10 @@ func beginJob(ctx context.Context, span Span, work *locuspb.JobWork, opts []JobO
 		}
 		work.Span = api.SpanToProto(global)
 		_, err = jobCall(ctx, db, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.CreateJobResponse, error) {
-			return c.CreateJob(ctx, &locuspb.CreateJobRequest{Id: o.id, Work: work, Rate: o.rate, Clock: max(uint64(db.Token()), uint64(tokenOf(ctx)))})
+			return c.CreateJob(ctx, &locuspb.CreateJobRequest{Id: id, Work: work, Rate: rate, Clock: max(uint64(db.Token()), uint64(tokenOf(ctx)))})
 		})
-		span.ks.invalidateLayout(err)
-		return ambiguousIfEnded(ctx, public(err, span.ks))
+		ks.invalidateLayout(err)
+		return ambiguousIfEnded(ctx, public(err, ks))
 	})
 }
 
@@ -289,6 +311,7 @@ func jobStatus(j *locuspb.Job) JobStatus {
 	case j.GetWork().GetExpireMs() > 0:
 		s.Work = "expire"
 	}
+	s.describe(j)
 	if len(s.Key) == 0 {
 		s.Key = nil
 	}
@@ -348,9 +371,12 @@ func (j *Job) Pause(ctx context.Context) error {
 }
 
 // Resume lets a paused job go on where it stopped. The option Version names another version of its function, which runs
-// from there on.
+// from there on. FromNow and FromExisting are for a job that has lost changes.
 func (j *Job) Resume(ctx context.Context, opts ...FuncOption) error {
-	return j.change(ctx, &locuspb.ChangeJobRequest{Wanted: locuspb.JobState_JOB_STATE_RUNNING, Version: funcOptionsOf(opts).version})
+	o := funcOptionsOf(opts)
+	return j.change(ctx, &locuspb.ChangeJobRequest{
+		Wanted: locuspb.JobState_JOB_STATE_RUNNING, Version: o.version, Restart: o.restart != nil, RestartExisting: o.restart != nil && o.restart.existing,
+	})
 }
 
 // Cancel ends the job. When it returns, no node works on it. What the job has done stays.

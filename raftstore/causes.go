@@ -27,7 +27,7 @@ type cause struct {
 func (b *batch) addCaused(writes []entry.DataWrite, c cause) {
 	b.add(writes)
 	// Only triggers read causes, so a cluster whose version has none keeps its entries without them.
-	if c == (cause{}) || len(writes) == 0 || b.q.r.store.opts.Gate.Version() < version.Records+1 && c.job == "" {
+	if c == (cause{}) || len(writes) == 0 || b.q.r.store.opts.Gate.Version() < version.Events && c.job == "" {
 		return
 	}
 	if b.causes == nil {

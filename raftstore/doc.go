@@ -43,6 +43,7 @@
 //   - records that a leaseholder acts on when they are due: keyrecords.go, agenda.go
 //   - requests that wait for a task, and the number of dead tasks: taskwait.go, deadtasks.go
 //   - change feeds: feed.go, feedpage.go, feedwait.go, internal/tail
+//   - triggers, schedules and windows: follow.go, trigger.go, causes.go, unread.go, schedule.go, window.go
 //
 // # Locks
 //

@@ -8,7 +8,7 @@ import (
 )
 
 // jobQueue has the steps of jobs that wait for their share of a range's time. After a step, other commands get
-// stepShare-1 times as long as it took, if there are any. Only the evaluation uses the queue, except for length
+// command.share-1 times as long as it took, if there are any. Only the evaluation uses the queue, except for length
 // and visited.
 type jobQueue struct {
 	waiting []*command
@@ -64,6 +64,6 @@ func (q *sequencer) evaluateStep(c *command, v *view, desc *topology.Descriptor)
 	q.evaluate([]*command{c}, v, desc)
 	now := q.timer.Elapsed()
 	took := now - began
-	q.steps.resume = now + (stepShare-1)*took
+	q.steps.resume = now + time.Duration(c.share-1)*took
 	q.slow.others += took // no other command could be evaluated meanwhile, so this is not a time without them
 }

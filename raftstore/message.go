@@ -266,7 +266,20 @@ func (b *batch) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
 }
 
 func (b *batch) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) error {
-	call := &locuspb.CallRequest{Function: m.Function, Version: m.Version, Key: d.Key, Argument: m.Argument, Codec: locuspb.Codec(m.Codec)}
+	run := b.runMessage
+	if m.Window != nil {
+		run = b.mergeWindow
+	}
+	if err := run(d.Key, m); err != nil {
+		return err
+	}
+	b.setRecord(&keyrecord.Record{Kind: keyrecord.Receipt, Key: d.Key, ID: m.Id, Due: b.entry.TS.Add(settleAfter), Revision: 1, Body: d.From})
+	return nil
+}
+
+// runMessage runs the call of a message. It returns an error if the message has to be delivered again.
+func (b *batch) runMessage(key []byte, m *locuspb.Message) error {
+	call := &locuspb.CallRequest{Function: m.Function, Version: m.Version, Key: key, Argument: m.Argument, Codec: locuspb.Codec(m.Codec)}
 	err := api.FromProto(m.Refused)
 	if m.Depth > maxDepth {
 		err = &api.LimitError{What: "length of a chain of messages", Limit: maxDepth, Got: int64(m.Depth)}
@@ -281,21 +294,20 @@ func (b *batch) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) error 
 		}
 		if err == nil {
 			b.addCaused(writes, cause{depth: m.Depth})
-			b.post(d.Key, m.Depth)
+			b.post(key, m.Depth)
 		}
 	}
 	missing := api.CodeOf(err) == api.CodeFunctionNotFound
 	switch {
 	case err == nil:
-	case prevented(err) && !missing:
+	case Prevented(err) && !missing:
 		return err
 	default:
 		if full := b.roomFor(true); full != nil {
 			return full
 		}
-		b.adopt(d.Key, m, err, missing)
+		b.adopt(key, m, err, missing)
 	}
-	b.setRecord(&keyrecord.Record{Kind: keyrecord.Receipt, Key: d.Key, ID: m.Id, Due: b.entry.TS.Add(settleAfter), Revision: 1, Body: d.From})
 	return nil
 }
 

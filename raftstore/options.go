@@ -48,6 +48,8 @@ type Options struct {
 	// Carry sends a request about messages to the leaseholder of its key's range, wherever that is, and calls done once,
 	// with the answer or an error. It must not wait. nil: there is no way to other ranges, so messages stay where they are.
 	Carry func(req *locuspb.Request, done func(*locuspb.Response))
+	// Windows computes the results of window jobs. nil: their parts stay with those who send them.
+	Windows Windows
 	// RaiseFormat makes programs that do not support a version refuse the store's data from now on, durably. The store
 	// calls it before it applies the first entry or snapshot that they could not read, whatever its gate says. Default: it
 	// does nothing.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -23,6 +24,13 @@ type Progress struct {
 	Visited, Changed, Skipped uint64
 	// SkippedKeys are the first api.MaxSkippedKeys of the keys that were skipped. Only Store.Progress sets them.
 	SkippedKeys []*locuspb.SkippedKey
+
+	// Frontier says how far a trigger or a window job has handled the changes; nil: it has not begun. Its counts are of changes.
+	Frontier frontier.Frontier
+	Late     uint64
+	// Only Store.Progress sets the rest. Undelivered is the lowest frontier of a step whose parts have not all reached their
+	// windows (rule V2); hlc.Max: there is none. Ran is the timestamp at which a schedule was last due; 0: never.
+	Undelivered, Ran hlc.Timestamp
 }
 
 func (p *Progress) count(pieces []progressPiece) {
@@ -30,6 +38,7 @@ func (p *Progress) count(pieces []progressPiece) {
 		p.Visited += pieces[i].Visited
 		p.Changed += pieces[i].Changed
 		p.Skipped += pieces[i].Failed
+		p.Late += pieces[i].Late
 	}
 }
 
@@ -133,7 +142,7 @@ func (p *progress) compact() {
 	out := p.pieces[:1]
 	for _, piece := range p.pieces[1:] {
 		last := &out[len(out)-1]
-		if last.Next != nil {
+		if last.Next != nil || last.Done != piece.Done {
 			out = append(out, piece)
 			continue
 		}
@@ -141,6 +150,7 @@ func (p *progress) compact() {
 		last.Visited += piece.Visited
 		last.Changed += piece.Changed
 		last.Failed += piece.Failed
+		last.Late += piece.Late
 	}
 	p.pieces = out
 }
@@ -156,7 +166,7 @@ func (p *progress) next() []byte {
 
 // told returns the progress as other packages see it.
 func (p *progress) told() Progress {
-	out := Progress{Revision: p.revision, Next: bytes.Clone(p.next())}
+	out := Progress{Revision: p.revision, Next: bytes.Clone(p.next()), Frontier: p.frontier()}
 	if n := len(p.pieces); n > 0 {
 		out.Span = keys.Span{Start: p.pieces[0].span.Start, End: p.pieces[n-1].span.End}.Clone()
 	}
@@ -244,6 +254,10 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	skipped := skippedID(job)
 	err = at.records(keyrecord.Progress, part, func(rec *keyrecord.Record) bool {
 		switch {
+		case bytes.Equal(rec.ID, job) && len(rec.Pieces) == 0:
+			var runs keyrecord.Frontier
+			runs, failed = keyrecord.DecodeFrontier(rec.Body)
+			out.Visited, out.Ran = runs.Visited, runs.Done
 		case bytes.Equal(rec.ID, job):
 			failed = p.join(rec)
 		case bytes.Equal(rec.ID, skipped) && len(out.SkippedKeys) < api.MaxSkippedKeys:
@@ -254,13 +268,16 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	if err == nil {
 		err = failed
 	}
+	out.count(p.pieces)
+	p.fill(part)
+	out.Revision, out.Next, out.Frontier = p.revision, bytes.Clone(p.next()), p.frontier().Within(part)
+	if err == nil && out.Frontier != nil {
+		out.Undelivered, err = undeliveredParts(at, job, part)
+	}
 	if err != nil {
 		r.store.fatal(err)
 		return Progress{}, err
 	}
-	out.count(p.pieces)
-	p.fill(part)
-	out.Revision, out.Next = p.revision, bytes.Clone(p.next())
 	return out, nil
 }
 

@@ -41,6 +41,9 @@ func Open(o Options) (*Store, error) {
 	}
 	s := &Store{opts: o, engine: o.Engine, log: o.Log, clock: o.Clock, exec: o.Executor, logger: o.Logger, started: o.Monotonic(), incarnation: o.Rand.Uint64() | 1}
 	s.handlers = map[keyrecord.Kind]dueHandler{keyrecord.Task: s.runTask, keyrecord.Outbox: s.deliver, keyrecord.Receipt: s.settle}
+	if o.Windows != nil {
+		s.handlers[keyrecord.Window] = s.actOnWindow
+	}
 	s.feeds.budget.Each, s.feeds.budget.All = o.TailBytes, 16*o.TailBytes
 	s.mu.replicas = make(map[ids.RangeID]*Replica)
 	s.mu.wiping = make(map[ids.RangeID]keys.Span)

@@ -27,6 +27,9 @@ func (s *Store) Retain(holds []Hold) (from hlc.Timestamp) {
 	return start.Add(s.clock.MaxOffset())
 }
 
+// Retention returns Options.Retention.
+func (s *Store) Retention() time.Duration { return s.opts.Retention }
+
 // Held returns the number of timestamps that the store keeps beyond the retention window, and the age of the oldest.
 // The driver does not send a hold if an older one lasts as long, so the cluster may have more.
 func (s *Store) Held() (n int, age time.Duration) {

@@ -27,6 +27,8 @@ type command struct {
 	change *descriptorChange
 	// act makes it a command of the store's own: it reads the batch's view and writes into the batch.
 	act func(*batch) (*locuspb.Response, error)
+	// share makes it a step of a job, which gets one in so many parts of the range's time (jobqueue.go).
+	share int
 	// task is the task whose call req is; nil: it is the call of a client.
 	task *taskRun
 	// attempt is the outcome of a run of an optimistic call (rule A7); nil for all other commands.
@@ -118,6 +120,8 @@ type sequencer struct {
 	base     uint64
 	lastTS   hlc.Timestamp
 	closed   hlc.Timestamp
+	// lastData is a timestamp above which no entry has written data.
+	lastData hlc.Timestamp
 	overlay  *overlay
 	sessions *session.Table
 	// leaving has the applied batches whose writes are removed from the overlay before the next evaluation (rule A4).
@@ -235,6 +239,7 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 	}
 	if q.sessions == nil { // first evaluation as the leaseholder, or after a reset
 		q.base, q.lastTS, q.closed = s.applied.Count, max(s.applied.TS, s.applied.Closed), s.applied.Closed
+		q.lastData = s.applied.TS
 	}
 	// In an idle range the discard sequence may have passed the visible sequence. It must not pass the sequence that is
 	// being read.
@@ -362,6 +367,9 @@ func (q *sequencer) propose(b *batch) {
 	invariant.Check(e.TS > q.lastTS && e.TS > q.closed, "range %s: entry timestamp %s not above %s and closed %s (I4, I5)", q.r.id, e.TS, q.lastTS, q.closed)
 	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers}
 	q.base, q.lastTS, q.closed = e.Base+1, e.TS, e.Closed
+	if len(e.Data) > 0 {
+		q.lastData = e.TS
+	}
 	q.mu.Lock()
 	q.mu.inflight = append(q.mu.inflight, f)
 	more := len(q.mu.waiting) > 0

@@ -110,7 +110,8 @@ func (s *Store) Step(id ids.RangeID, step *Step, done func(StepResult, error)) {
 			result, err = b.step(step)
 			return &locuspb.Response{}, err
 		},
-		done: func(resp *locuspb.Response) { done(result, api.FromProto(resp.Error)) },
+		done:  func(resp *locuspb.Response) { done(result, api.FromProto(resp.Error)) },
+		share: stepShare,
 	}
 	s.exec.Go(QueueRead, func() {
 		r.readAhead(step)
@@ -140,16 +141,8 @@ func (r *Replica) readAhead(step *Step) {
 
 // step evaluates a step of a job.
 func (b *batch) step(s *Step) (StepResult, error) {
-	if b.entry.TS > s.Deadline {
-		return StepResult{}, ErrGrantEnded
-	}
-	part := s.Span.Intersect(b.desc.Span)
-	if part.Empty() {
-		return StepResult{}, &api.EpochMismatchError{Range: b.q.r.id, Routes: b.q.r.store.routesOf(b.desc)}
-	}
-	p, err := loadProgress(b.view, s.Job, part)
+	p, err := b.progressFor(s.Job, s.Span, s.Deadline)
 	if err != nil {
-		b.failed = err
 		return StepResult{}, err
 	}
 	before := p.next()
@@ -183,6 +176,42 @@ func (b *batch) step(s *Step) (StepResult, error) {
 		s.Ahead(out.Progress)
 	}
 	return out, nil
+}
+
+// grantedPart returns the range's part of a job's span, if the job may take a step with this entry (rule R12).
+func (b *batch) grantedPart(span keys.Span, deadline hlc.Timestamp) (keys.Span, error) {
+	if b.entry.TS > deadline {
+		return span, ErrGrantEnded
+	}
+	part := span.Intersect(b.desc.Span)
+	if part.Empty() {
+		return part, &api.EpochMismatchError{Range: b.q.r.id, Routes: b.q.r.store.routesOf(b.desc)}
+	}
+	return part, nil
+}
+
+// progressFor reads the progress of a job that wants to take a step.
+func (b *batch) progressFor(job []byte, span keys.Span, deadline hlc.Timestamp) (*progress, error) {
+	part, err := b.grantedPart(span, deadline)
+	if err != nil {
+		return nil, err
+	}
+	p, err := loadProgress(b.view, job, part)
+	if err != nil {
+		b.failed = err
+	}
+	return p, err
+}
+
+// callBytes returns about how much a call adds to an entry: its writes, and its messages under the key from.
+func callBytes(writes []entry.DataWrite, sent []*locuspb.Message, from []byte) (size int) {
+	for _, w := range writes {
+		size += w.Size()
+	}
+	for _, m := range sent {
+		size += len(from) + proto.Size(m) + keys.WriteOverhead
+	}
+	return size
 }
 
 // visit is the work of one step.
@@ -291,13 +320,7 @@ func (v *visit) key(p *progressPiece, r record, target keys.Span) ([]entry.DataW
 			return nil, v.batch.failed
 		}
 	}
-	size := 0
-	for _, w := range writes {
-		size += w.Size()
-	}
-	for _, m := range v.batch.sent { // each becomes a record under the target's first key
-		size += len(target.Start) + proto.Size(m) + keys.WriteOverhead
-	}
+	size := callBytes(writes, v.batch.sent, target.Start)
 	if v.keys > 0 && v.bytes+size > v.batch.q.r.store.opts.MaxCommandBytes {
 		v.ended = true // the call runs again in the next step
 		return nil, nil
@@ -310,7 +333,7 @@ func (v *visit) key(p *progressPiece, r record, target keys.Span) ([]entry.DataW
 // is never skipped.
 func (v *visit) fail(p *progressPiece, key []byte, err error) {
 	v.batch.sent = nil
-	if v.skips >= v.step.MaxSkipped || prevented(err) || v.batch.failed != nil {
+	if v.skips >= v.step.MaxSkipped || Prevented(err) || v.batch.failed != nil {
 		v.ended, v.err, v.failed = true, err, key
 		return
 	}

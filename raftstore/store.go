@@ -51,6 +51,7 @@ type Store struct {
 	agendas     agendas
 	waiters     taskWaiters
 	feeds       feeds
+	surveying   atomic.Bool // the frontiers of triggers are being read
 	// handlers act on key records that are due. Records of other kinds are never due.
 	handlers map[keyrecord.Kind]dueHandler
 
@@ -293,6 +294,7 @@ func (s *Store) housekeeping() {
 	s.reclaimDue(discard)
 	s.recountDue()
 	s.countDeadDue()
+	s.surveyFrontiersDue()
 	s.logWriter.run(func() {
 		if s.stopped() {
 			return

@@ -174,7 +174,7 @@ func (b *batch) forget(d dueRecord) (*locuspb.Response, error) {
 // endTask ends the run of a task: with its effects, or with the error of its function. It returns an error if something
 // else has prevented the run, which then is no attempt (rule Q1).
 func (b *batch) endTask(run *taskRun, resp *locuspb.Response, writes []entry.DataWrite, err error) error {
-	if prevented(err) {
+	if Prevented(err) {
 		return err
 	}
 	rec := b.dueNow(&run.dueRecord)
@@ -212,9 +212,9 @@ func (b *batch) endTask(run *taskRun, resp *locuspb.Response, writes []entry.Dat
 	return nil
 }
 
-// prevented says whether an error is not that of the function: the run has not begun, or could not end, because of the
+// Prevented says whether an error is not that of the function: the run has not begun, or could not end, because of the
 // state of the cluster.
-func prevented(err error) bool {
+func Prevented(err error) bool {
 	if err == nil {
 		return false
 	}

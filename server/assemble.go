@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/events"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
 	"github.com/locuskv/locus/server/rpc"
@@ -91,7 +92,7 @@ func (n *Node) storeOptions() raftstore.Options {
 			functions: n.functions, cmap: n.cmap, node: n.ident.NodeID, needRecords: n.needRecords,
 			absences: &absences{refetch: n.refetchKeyspaces, life: n.background, now: time.Now},
 		},
-		AdmitCall: n.ownCalls.admit, Carry: n.carry,
+		AdmitCall: n.ownCalls.admit, Carry: n.carry, Windows: events.NewResults(n.surveyWindows),
 	}
 }
 

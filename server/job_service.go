@@ -45,7 +45,11 @@ func (s *locusService) CreateJob(ctx context.Context, req *locuspb.CreateJobRequ
 	if err != nil {
 		return nil, err
 	}
-	if api.JobFunction(job.Work) == "" && !jobs.Ended(job.State) {
+	if api.Standing(job.Work) {
+		if err := s.awaitBeginning(ctx, job); err != nil {
+			return nil, err
+		}
+	} else if api.JobFunction(job.Work) == "" && !jobs.Ended(job.State) {
 		ctx, cancel := context.WithTimeout(ctx, jobAnswer)
 		defer cancel()
 		if _, _, err := s.n.countJob(ctx, job, hlc.Timestamp(job.Created)); err != nil {
@@ -61,8 +65,14 @@ func (s *locusService) createJob(ctx context.Context, req *locuspb.CreateJobRequ
 		return nil, err
 	}
 	records := jobRecords{s.n}
+	var ended *locuspb.Job // whose id the job takes
+	var replaced []byte
 	known := func() (*locuspb.Job, error) {
-		old, _, err := records.job(ctx, req.Id)
+		old, raw, err := records.job(ctx, req.Id)
+		if err == nil && old != nil && jobs.Ended(old.State) && api.Standing(old.Work) && api.Standing(req.Work) {
+			ended, replaced = old, raw
+			return nil, nil
+		}
 		if err == nil && old != nil && !sameJob(old.Work, req.Work) {
 			err = &api.JobExistsError{ID: req.Id}
 		}
@@ -73,8 +83,8 @@ func (s *locusService) createJob(ctx context.Context, req *locuspb.CreateJobRequ
 	}
 	if all, err := s.allJobs(ctx); err != nil {
 		return nil, err
-	} else if n := unfinished(all); n >= maxJobs {
-		return nil, &api.LimitError{What: "jobs that have not ended", Limit: maxJobs, Got: int64(n) + 1}
+	} else if err := checkRoom(all, req.Work); err != nil {
+		return nil, err
 	}
 	id, _ := keys.KeyspaceOf(req.Work.Span.Start)
 	created, err := s.n.gateway.Fresh(ctx, api.SpanFromProto(req.Work.Span), hlc.Timestamp(req.Clock))
@@ -85,24 +95,42 @@ func (s *locusService) createJob(ctx context.Context, req *locuspb.CreateJobRequ
 		Id: req.Id, Created: uint64(created), Work: req.Work, Version: version, Revision: 1, Keyspace: s.n.cmap.NameOf(id), Rate: req.Rate,
 		Wanted: locuspb.JobState_JOB_STATE_RUNNING, State: locuspb.JobState_JOB_STATE_RUNNING,
 	}
+	if ended != nil {
+		if err := records.setAside(ctx, ended, replaced); err != nil {
+			return nil, err
+		}
+		job.Revision, job.Run = ended.Revision+1, ended.Run+1 // so the old job's coordinator ends
+	}
 	raw, err := jobs.Encode(job)
 	if err != nil {
 		return nil, err
 	}
-	err = records.Replace(ctx, req.Id, nil, raw)
-	if exists := (*api.ConditionError)(nil); errors.As(err, &exists) {
-		return known()
+	err = records.Replace(ctx, req.Id, replaced, raw)
+	if other := (*api.ConditionError)(nil); errors.As(err, &other) {
+		if job, err = known(); job == nil && err == nil {
+			err = &api.RetryError{Reason: "the record of the job has just changed"}
+		}
 	}
 	return job, err
 }
 
-func unfinished(all []*locuspb.Job) (n int) {
+// checkRoom returns an error if there are too many jobs beside which one would begin.
+func checkRoom(all []*locuspb.Job, w *locuspb.JobWork) error {
+	limit := &api.LimitError{What: "jobs that have not ended", Limit: maxJobs, Got: 1}
+	if api.Standing(w) {
+		limit.What, limit.Limit = "triggers, schedules, windows and sinks of a keyspace", maxStanding
+	}
+	keyspace, _ := keys.KeyspaceOf(w.Span.Start)
 	for _, j := range all {
-		if !jobs.Ended(j.State) {
-			n++
+		id, _ := keys.KeyspaceOf(j.Work.Span.Start)
+		if !jobs.Ended(j.State) && api.Standing(j.Work) == api.Standing(w) && (!api.Standing(w) || id == keyspace) {
+			limit.Got++
 		}
 	}
-	return n
+	if limit.Got > limit.Limit {
+		return limit
+	}
+	return nil
 }
 
 // checkWork checks a job's definition, and returns the version of the function that is to run.
@@ -128,6 +156,9 @@ func (s *locusService) checkWork(ctx context.Context, req *locuspb.CreateJobRequ
 	}
 	if err := checkKnownWork(w); err != nil {
 		return 0, err
+	}
+	if api.Standing(w) {
+		return s.checkStanding(ctx, w, l)
 	}
 	kinds, function := 0, api.JobFunction(w)
 	for _, set := range []bool{function != "", w.Delete, w.ExpireMs > 0} {
@@ -189,7 +220,9 @@ func (s *locusService) allJobs(ctx context.Context) (out []*locuspb.Job, err err
 			if err := proto.Unmarshal(raw, j); err != nil {
 				return nil, fmt.Errorf("server: the record of job %q: %w", id, err)
 			}
-			out = append(out, j)
+			if id == j.Id { // otherwise it was set aside
+				out = append(out, j)
+			}
 		}
 	}
 	slices.SortFunc(out, func(a, b *locuspb.Job) int { return strings.Compare(a.Id, b.Id) })
@@ -297,12 +330,18 @@ const progressWait = 2 * time.Second
 
 // addProgress adds what a job has done by now, as far as its ranges answer before ctx ends.
 func (s *locusService) addProgress(ctx context.Context, j *locuspb.Job) {
-	sum, waitsFor, err := s.n.countJob(ctx, j, s.n.clock.Now())
+	if j.Work.Options.GetSink() != nil {
+		s.addSinkProgress(ctx, j)
+		return
+	}
+	now := s.n.clock.Now()
+	sum, waitsFor, err := s.n.countJob(ctx, j, now)
 	sum.SetCounts(j)
 	j.WaitsFor = waitsFor
+	setStanding(j, sum, now)
 	span := api.SpanFromProto(j.Work.Span)
 	// It is not known how many keys a part of a keyspace has, nor how many groups there are.
-	if id, _ := keys.KeyspaceOf(span.Start); span.Equal(keys.KeyspaceSpan(id)) && !j.Work.Options.GetByGroup() {
+	if id, _ := keys.KeyspaceOf(span.Start); span.Equal(keys.KeyspaceSpan(id)) && !j.Work.Options.GetByGroup() && !api.Standing(j.Work) {
 		j.Total = max(sum.Keys, sum.Visited)
 	}
 	if lost := (*api.SpanUnavailableError)(nil); errors.As(err, &lost) {
@@ -436,6 +475,12 @@ func (s *locusService) changed(ctx context.Context, j *locuspb.Job, req *locuspb
 			break
 		}
 		next.Wanted = running
+		if req.Restart {
+			if err := checkRestart(j.Work, req.RestartExisting); err != nil {
+				return nil, err
+			}
+			next.Restart, next.RestartExisting = uint64(s.n.clock.Now()), req.RestartExisting
+		}
 		if req.Version != 0 {
 			if api.JobFunction(j.Work) == "" {
 				return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q runs no function", j.Id)}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -49,7 +50,11 @@ func (r jobRecords) layout() (keys.Layout, error) {
 	return message.Layout(ks), nil
 }
 
-const jobHead = "/head"
+// The records of a job. Only a sink has a state.
+const (
+	jobHead  = "/head"
+	jobState = "/state"
+)
 
 func (r jobRecords) key(id string) ([]byte, error) {
 	l, err := r.layout()
@@ -91,9 +96,24 @@ func (r jobRecords) Replace(ctx context.Context, id string, old, next []byte) er
 	if old == nil {
 		c.Kind = locuspb.Condition_ABSENT
 	}
-	_, err = r.n.system.write(ctx, key, &locuspb.WriteRequest{
-		Mutations: []*locuspb.Mutation{{Key: key, Value: next, Delete: next == nil}}, Conditions: []*locuspb.Condition{c},
-	})
+	w := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: next, Delete: next == nil}}, Conditions: []*locuspb.Condition{c}}
+	if next == nil {
+		w.Mutations = append(w.Mutations, &locuspb.Mutation{Key: slices.Concat(key[:len(key)-len(jobHead)], []byte(jobState)), Delete: true})
+	}
+	_, err = r.n.system.write(ctx, key, w)
+	return err
+}
+
+// setAside copies the record of a job that has ended to an id that no user can name, because another job is going to take its
+// place. There a coordinator removes its progress (rule R13).
+func (r jobRecords) setAside(ctx context.Context, j *locuspb.Job, raw []byte) error {
+	if j.Forgotten {
+		return nil
+	}
+	err := r.Replace(ctx, api.JobName(j), nil, raw)
+	if errors.As(err, new(*api.ConditionError)) {
+		return nil // an earlier attempt has done it
+	}
 	return err
 }
 
@@ -179,6 +199,7 @@ func newJobHost(n *Node, s jobStore) *jobHost {
 		n: n, records: r, host: jobs.NewHost(jobCluster{r}, n.clock.MaxOffset(), n.log), read: make(map[ids.RangeID]jobRange),
 		worker: &jobWorker{
 			store: s, clock: n.clock, cmap: n.cmap, functions: n.functions, disk: n.dispatcher.diskAdmission, life: n.background, log: n.log,
+			self: n.ident.StoreID, peers: n.peers, retention: s.Retention(),
 			load: func(ctx context.Context, id string) (*locuspb.Job, error) {
 				j, _, err := r.job(ctx, id)
 				return j, err

@@ -3,7 +3,10 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -15,7 +18,10 @@ import (
 // checkKnownWork refuses work that this node does not understand completely. A field that it would ignore may be one that
 // spares records (rule R3).
 func checkKnownWork(w *locuspb.JobWork) error {
-	if len(w.ProtoReflect().GetUnknown()) > 0 || len(w.GetOptions().ProtoReflect().GetUnknown()) > 0 {
+	o := w.GetOptions()
+	if slices.ContainsFunc([]proto.Message{w, o, o.GetTrigger(), o.GetSchedule(), o.GetWindow(), o.GetSink()}, func(m proto.Message) bool {
+		return len(m.ProtoReflect().GetUnknown()) > 0
+	}) {
 		return &api.InvalidArgumentError{Reason: "the job has an option that a node does not know: upgrade all nodes first"}
 	}
 	if (w.Options != nil) != (w.Function == api.FunctionJob) {

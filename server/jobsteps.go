@@ -7,13 +7,15 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore"
 )
 
 // visit takes steps in one range until nothing is left to do there, or until another node leads it.
-func (r *jobRun) visit(id ids.RangeID) {
+func (r *jobRun) visit(i raftstore.RangeInfo) {
+	id := i.Descriptor.ID
 	defer r.change(func() { delete(r.mu.active, id) })
 	work, err := workOf(r.job, r.layout)
 	if err != nil {
@@ -28,9 +30,7 @@ func (r *jobRun) visit(id ids.RangeID) {
 		if !ok {
 			continue
 		}
-		r.mu.Lock()
-		deadline := r.mu.deadline
-		r.mu.Unlock()
+		deadline := r.deadline()
 		step := raftstore.Step{Job: r.name, Span: r.span, Deadline: deadline, Seen: seen, MaxKeys: most, Work: work}
 		out, err := r.stepOrSkip(id, step, failing)
 		unspent = max(0, most-out.Keys)
@@ -39,11 +39,7 @@ func (r *jobRun) visit(id ids.RangeID) {
 		failing = out.Err != nil && !message.Retryable(out.Err)
 		switch {
 		case err != nil:
-			if api.CodeOf(err) == api.CodeRetry {
-				r.g.mu.Lock()
-				r.g.unsure = max(r.g.unsure, deadline)
-				r.g.mu.Unlock()
-			}
+			r.stepFailed(err, deadline)
 			r.pause(id, jobPause, err)
 			return
 		case failing && mayHaveErrorsLeft:
@@ -57,6 +53,22 @@ func (r *jobRun) visit(id ids.RangeID) {
 			return
 		}
 		seen = out.Progress
+	}
+}
+
+// deadline returns the end of the newest grant.
+func (r *jobRun) deadline() hlc.Timestamp {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.deadline
+}
+
+// stepFailed notes if a step that has failed may still be applied (rule R12).
+func (r *jobRun) stepFailed(err error, deadline hlc.Timestamp) {
+	if api.CodeOf(err) == api.CodeRetry {
+		r.g.mu.Lock()
+		r.g.unsure = max(r.g.unsure, deadline)
+		r.g.mu.Unlock()
 	}
 }
 

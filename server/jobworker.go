@@ -4,8 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -31,12 +31,19 @@ const (
 	jobRanges = 4
 	// jobPause is the pause between two looks at the ranges that this node leads.
 	jobPause = 50 * time.Millisecond
+	// standingPause replaces it for the jobs that never end.
+	standingPause = 250 * time.Millisecond
 )
 
 // jobStore is the part of *raftstore.Store that works on jobs.
 type jobStore interface {
 	AppendRanges(out []raftstore.RangeInfo) []raftstore.RangeInfo
+	Range(id ids.RangeID) (raftstore.RangeInfo, bool)
+	Retention() time.Duration
 	Step(id ids.RangeID, step *raftstore.Step, done func(raftstore.StepResult, error))
+	Follow(id ids.RangeID, step *raftstore.Follow, done func(raftstore.Followed, error))
+	Fire(id ids.RangeID, t *raftstore.Tick, done func(last hlc.Timestamp, err error))
+	ReadChanges(req *locuspb.Request, f raftstore.Feed, done func(*locuspb.Response))
 	Progress(id ids.RangeID, job []byte, span keys.Span, ts hlc.Timestamp, done func(raftstore.Progress, error))
 	Forget(id ids.RangeID, job []byte, span keys.Span, deadline hlc.Timestamp, done func(keys.Span, error))
 }
@@ -48,6 +55,11 @@ type jobWorker struct {
 	cmap      *clustermap.Map
 	functions *functions
 	disk      *diskAdmission
+	self      ids.StoreID
+	peers     *peers
+	retention time.Duration
+	// lags has the lag of the triggers and window jobs, for the metrics.
+	lags lags
 	// load reads the newest record of a job; nil if there is none.
 	load func(ctx context.Context, id string) (*locuspb.Job, error)
 	// skipped counts the keys that a job has skipped by now in the whole cluster, and the nodes.
@@ -60,7 +72,7 @@ type jobWorker struct {
 
 	mu struct {
 		sync.Mutex
-		jobs map[string]*jobGrant // by jobName
+		jobs map[string]*jobGrant // by api.JobName
 	}
 }
 
@@ -72,9 +84,6 @@ type jobGrant struct {
 	// unsure is the deadline of the last step of which it is not known whether it will still be applied.
 	unsure hlc.Timestamp
 }
-
-// jobName identifies a job for ever: an id may be used again.
-func jobName(j *locuspb.Job) string { return j.Id + "@" + strconv.FormatUint(j.Created, 10) }
 
 var errOldOrder = &api.InvalidArgumentError{Reason: "the order is older than the job's record"}
 
@@ -105,7 +114,7 @@ func (w *jobWorker) order(ctx context.Context, o *locuspb.JobOrder) (*locuspb.Jo
 // coordinator that was paused, after the job was canceled (rule R12).
 func (w *jobWorker) grant(ctx context.Context, j *locuspb.Job) (*jobGrant, error) {
 	w.mu.Lock()
-	g := w.mu.jobs[jobName(j)]
+	g := w.mu.jobs[api.JobName(j)]
 	w.mu.Unlock()
 	if g != nil {
 		return g, nil
@@ -119,12 +128,12 @@ func (w *jobWorker) grant(ctx context.Context, j *locuspb.Job) (*jobGrant, error
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if g = w.mu.jobs[jobName(j)]; g == nil {
+	if g = w.mu.jobs[api.JobName(j)]; g == nil {
 		g = &jobGrant{revision: newest.Revision}
 		if w.mu.jobs == nil {
 			w.mu.jobs = make(map[string]*jobGrant)
 		}
-		w.mu.jobs[jobName(j)] = g
+		w.mu.jobs[api.JobName(j)] = g
 	}
 	return g, nil
 }
@@ -239,15 +248,24 @@ func (w *jobWorker) each(ctx context.Context, o *locuspb.JobOrder, f func(raftst
 
 func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
 	report := w.each(ctx, o, func(i raftstore.RangeInfo, done func(*locuspb.JobPart)) {
-		w.store.Progress(i.Descriptor.ID, []byte(jobName(o.Job)), api.SpanFromProto(o.Span), hlc.Timestamp(o.Timestamp), func(p raftstore.Progress, err error) {
+		w.store.Progress(i.Descriptor.ID, []byte(api.JobName(o.Job)), api.SpanFromProto(o.Span), hlc.Timestamp(o.Timestamp), func(p raftstore.Progress, err error) {
 			if err != nil {
 				w.log.Debug("counting what a job has done failed", "range", i.Descriptor.ID, "error", err)
 				done(nil)
 				return
 			}
-			done(&locuspb.JobPart{
+			part := &locuspb.JobPart{
 				Span: api.SpanToProto(p.Span), Visited: p.Visited, Changed: p.Changed, Skipped: p.Skipped, SkippedKeys: p.SkippedKeys, Total: i.Records,
-			})
+				Late: p.Late, Begun: p.Frontier != nil, Frontier: uint64(p.Ran),
+			}
+			if !part.Begun {
+				done(part)
+				return
+			}
+			go func() { // it reads changes, and this is a worker of the store
+				w.addUnread(ctx, o, i, &p, part)
+				done(part)
+			}()
 		})
 	})
 	if id, _ := keys.KeyspaceOf(o.Span.GetStart()); w.cmap.Gone(id) { // the progress is deleted with the keyspace
@@ -261,7 +279,7 @@ func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.Job
 // waitsFor says what the work of this node on a job waits for; "": nothing.
 func (w *jobWorker) waitsFor(j *locuspb.Job) string {
 	w.mu.Lock()
-	g := w.mu.jobs[jobName(j)]
+	g := w.mu.jobs[api.JobName(j)]
 	w.mu.Unlock()
 	if g == nil {
 		return ""
@@ -282,7 +300,7 @@ func (w *jobWorker) waitsFor(j *locuspb.Job) string {
 
 func (w *jobWorker) forget(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
 	report := w.each(ctx, o, func(i raftstore.RangeInfo, done func(*locuspb.JobPart)) {
-		w.store.Forget(i.Descriptor.ID, []byte(jobName(o.Job)), api.SpanFromProto(o.Span), hlc.Timestamp(o.Job.Deadline), func(part keys.Span, err error) {
+		w.store.Forget(i.Descriptor.ID, []byte(api.JobName(o.Job)), api.SpanFromProto(o.Span), hlc.Timestamp(o.Job.Deadline), func(part keys.Span, err error) {
 			if err != nil {
 				done(nil)
 				return
@@ -291,7 +309,7 @@ func (w *jobWorker) forget(ctx context.Context, o *locuspb.JobOrder) *locuspb.Jo
 		})
 	})
 	w.mu.Lock()
-	delete(w.mu.jobs, jobName(o.Job)) // if an old order comes now, the record is read again
+	delete(w.mu.jobs, api.JobName(o.Job)) // if an old order comes now, the record is read again
 	w.mu.Unlock()
 	return report
 }
@@ -325,7 +343,7 @@ type jobRun struct {
 }
 
 func newJobRun(w *jobWorker, g *jobGrant, j *locuspb.Job) *jobRun {
-	r := &jobRun{w: w, g: g, job: j, name: []byte(jobName(j)), span: api.SpanFromProto(j.Work.Span), ended: make(chan struct{}), limiter: rate.NewLimiter(rate.Inf, 0)}
+	r := &jobRun{w: w, g: g, job: j, name: []byte(api.JobName(j)), span: api.SpanFromProto(j.Work.Span), ended: make(chan struct{}), limiter: rate.NewLimiter(rate.Inf, 0)}
 	r.ctx, r.cancel = context.WithCancel(w.life)
 	r.skips.most = j.Work.Options.GetMaxErrors()
 	r.skips.count = func(ctx context.Context) (uint64, int, error) { return w.skipped(ctx, j) }
@@ -401,11 +419,13 @@ func (r *jobRun) loop() {
 	defer release()
 	var steps sync.WaitGroup
 	defer steps.Wait()
+	defer r.cancel() // before the wait, because steps may wait for changes
+	visit, most, pause := r.visit, jobRanges, jobPause
+	if api.Standing(r.job.Work) {
+		visit, most, pause = r.stand, math.MaxInt, standingPause
+	}
 	for !r.over() {
-		r.mu.Lock()
-		over := r.w.clock.Now() > r.mu.deadline
-		r.mu.Unlock()
-		if over {
+		if r.w.clock.Now() > r.deadline() {
 			return
 		}
 		if r.w.cmap.Gone(r.keyspace()) {
@@ -417,7 +437,7 @@ func (r *jobRun) loop() {
 			part := i.Descriptor.Span.Intersect(r.span)
 			r.mu.Lock()
 			done := jobs.Covered(r.mu.done, part)
-			start := !done && !r.mu.active[i.Descriptor.ID] && len(r.mu.active) < jobRanges
+			start := !done && !r.mu.active[i.Descriptor.ID] && len(r.mu.active) < most
 			if start {
 				r.mu.active[i.Descriptor.ID] = true
 			}
@@ -426,7 +446,7 @@ func (r *jobRun) loop() {
 				left++
 			}
 			if start {
-				steps.Go(func() { r.visit(i.Descriptor.ID) })
+				steps.Go(func() { visit(i) })
 			}
 		}
 		r.mu.Lock()
@@ -439,7 +459,7 @@ func (r *jobRun) loop() {
 		select {
 		case <-r.ctx.Done():
 		case <-news:
-		case <-time.After(jobPause):
+		case <-time.After(pause):
 		}
 	}
 }
@@ -456,7 +476,9 @@ func (r *jobRun) prepare() (release func(), err error) {
 	}
 	for {
 		release, err := r.fetch()
-		if err == nil || r.over() || !message.Retryable(err) {
+		// In a rolling upgrade only the new nodes have a new native function, which must not pause a job that never ends (rule Q1).
+		awaited := api.Standing(r.job.Work) && r.job.Version == 0 && api.CodeOf(err) == api.CodeFunctionNotFound
+		if err == nil || r.over() || !message.Retryable(err) && !awaited {
 			return release, err
 		}
 		r.pause(0, time.Second, err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/udf"
@@ -64,7 +65,13 @@ func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 	admitted := &locuspb.Request{RangeId: req.RangeId, Session: &locuspb.Session{}}
 	for i, x := range m.Messages {
 		call := &locuspb.CallRequest{Key: m.Key, Function: x.Function, Codec: locuspb.Codec(x.Codec)}
-		f, _, err := d.admitCall(ctx, admitted, call, true)
+		var f function
+		var err error
+		if x.Window == nil {
+			f, _, err = d.admitCall(ctx, admitted, call, true)
+		} else if err = d.checkKeyspace(ctx, m.Key); err == nil {
+			err = d.diskAdmission.check(ids.RangeID(req.RangeId))
+		}
 		held = append(held, f)
 		code := api.CodeOf(err)
 		switch {

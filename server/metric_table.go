@@ -44,8 +44,9 @@ type sample struct {
 	jobs, stuck int64
 	// taskWaiters are the requests that are parked here.
 	taskWaiters int
-	watchers    int    // requests for changes that are parked here
-	deadTasks   uint64 // in the ranges that are led here
+	watchers    int           // requests for changes that are parked here
+	lag         time.Duration // of the triggers and window jobs in the ranges that are led here
+	deadTasks   uint64        // in the ranges that are led here
 }
 
 // heldStats count held timestamps.
@@ -78,6 +79,7 @@ func takeSample(n *Node) *sample {
 		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(),
 		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
 		jobs: n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
+		lag: n.jobs.worker.lags.longest(n.clock.Wall()),
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -175,6 +177,7 @@ var metricTable = []struct {
 	{"locus_jobs", "Jobs that have not ended, on the nodes that coordinate them.", gauge, func(s *sample) float64 { return float64(s.jobs) }},
 	{"locus_jobs_stuck", "Jobs of these that an error has paused (locus job list).", gauge, func(s *sample) float64 { return float64(s.stuck) }},
 	{"locus_tasks_dead", "Tasks that have failed too often, in the ranges that this node leads (locus task list --dead).", gauge, func(s *sample) float64 { return float64(s.deadTasks) }},
+	{"locus_trigger_lag_seconds", "Age of the oldest change that a running trigger or window job is handling in the ranges that are led here; locus job list names the job.", gauge, func(s *sample) float64 { return s.lag.Seconds() }},
 	{"locus_task_waiters", "Requests that are parked here until their task has run; beyond 16,384, or 4,096 of one stream, clients ask every second.", gauge, func(s *sample) float64 { return float64(s.taskWaiters) }},
 	{"locus_ready", "1 if the node takes part in its cluster (see /readyz).", gauge, func(s *sample) float64 { return flag(s.ready) }},
 	{"locus_tls_certificate_expires_timestamp_seconds", "When the node's certificate expires, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.expires) }},

@@ -76,6 +76,7 @@ type Node struct {
 	driverHost *driverHost
 	reporter   *reporter
 	jobs       *jobHost
+	jobsReady  atomic.Bool // jobs is set
 	gossip     *gossip.Gossip
 	gossiped   atomic.Pointer[map[ids.StoreID]string] // addresses of living members
 
@@ -265,6 +266,7 @@ func (n *Node) openStore(context.Context) error {
 	n.store = s
 	n.connectStore(s)
 	n.jobs = newJobHost(n, s)
+	n.jobsReady.Store(true)
 	return nil
 }
 

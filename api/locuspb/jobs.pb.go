@@ -675,14 +675,14 @@ type Job struct {
 	// entry, and with restart_existing first with the records that are there.
 	Restart         uint64 `protobuf:"varint,23,opt,name=restart,proto3" json:"restart,omitempty"`
 	RestartExisting bool   `protobuf:"varint,24,opt,name=restart_existing,json=restartExisting,proto3" json:"restart_existing,omitempty"`
-	// watermark: all parts of a window job's puts up to this timestamp have reached their windows (rule V3).
-	Watermark uint64 `protobuf:"varint,25,opt,name=watermark,proto3" json:"watermark,omitempty"`
+	Late            uint64 `protobuf:"varint,25,opt,name=late,proto3" json:"late,omitempty"` // of the visited puts of a window job, those that came after the lateness of their windows
 	// The rest is not stored.
 	Total         uint64   `protobuf:"varint,17,opt,name=total,proto3" json:"total,omitempty"`                      // approximate number of keys in the span
 	WaitsFor      []string `protobuf:"bytes,18,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // what the job can't reach at the moment
 	Keyspace      string   `protobuf:"bytes,19,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                 // name; failed_key and skipped_keys are then keys of the keyspace
 	LagMs         int64    `protobuf:"varint,26,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`         // age of the oldest change that a trigger, window or sink has not handled
 	Next          uint64   `protobuf:"varint,27,opt,name=next,proto3" json:"next,omitempty"`                        // timestamp at which a schedule is due
+	Frontier      uint64   `protobuf:"varint,28,opt,name=frontier,proto3" json:"frontier,omitempty"`                // the lowest of its parts (JobPart.frontier)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -864,9 +864,9 @@ func (x *Job) GetRestartExisting() bool {
 	return false
 }
 
-func (x *Job) GetWatermark() uint64 {
+func (x *Job) GetLate() uint64 {
 	if x != nil {
-		return x.Watermark
+		return x.Late
 	}
 	return 0
 }
@@ -902,6 +902,13 @@ func (x *Job) GetLagMs() int64 {
 func (x *Job) GetNext() uint64 {
 	if x != nil {
 		return x.Next
+	}
+	return 0
+}
+
+func (x *Job) GetFrontier() uint64 {
+	if x != nil {
+		return x.Frontier
 	}
 	return 0
 }
@@ -1362,7 +1369,6 @@ type JobReport struct {
 	Working       bool                   `protobuf:"varint,4,opt,name=working,proto3" json:"working,omitempty"`                  // the node has something left to do
 	WaitsFor      string                 `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // COUNT: why the work of the node pauses at the moment
 	Clock         uint64                 `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`
-	LagMs         int64                  `protobuf:"varint,7,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"` // COUNT: see Job.lag_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1439,13 +1445,6 @@ func (x *JobReport) GetClock() uint64 {
 	return 0
 }
 
-func (x *JobReport) GetLagMs() int64 {
-	if x != nil {
-		return x.LagMs
-	}
-	return 0
-}
-
 // JobPart is a part of the span in which the order was carried out: it is visited, counted or forgotten.
 type JobPart struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1455,9 +1454,12 @@ type JobPart struct {
 	Total       uint64                 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"` // approximate number of keys in the part
 	Skipped     uint64                 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	SkippedKeys []*SkippedKey          `protobuf:"bytes,6,rep,name=skipped_keys,json=skippedKeys,proto3" json:"skipped_keys,omitempty"` // those that are among the first of the whole report
-	// COUNT: a trigger or window has handled all changes of the part up to this timestamp; a schedule ran last at it. 0: it has
-	// not begun in all of the part.
+	// COUNT: all changes of the part up to this timestamp have had their calls, or have reached their windows (rule V2). A
+	// schedule ran last at it. 0: there is no such timestamp yet.
 	Frontier      uint64 `protobuf:"varint,7,opt,name=frontier,proto3" json:"frontier,omitempty"`
+	Begun         bool   `protobuf:"varint,8,opt,name=begun,proto3" json:"begun,omitempty"` // a trigger or window handles every write to the part that begins from now on (rule Y2)
+	Late          uint64 `protobuf:"varint,9,opt,name=late,proto3" json:"late,omitempty"`
+	Unread        uint64 `protobuf:"varint,10,opt,name=unread,proto3" json:"unread,omitempty"` // timestamp of a change that it has not handled, among the oldest; 0: there is none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1541,6 +1543,27 @@ func (x *JobPart) GetFrontier() uint64 {
 	return 0
 }
 
+func (x *JobPart) GetBegun() bool {
+	if x != nil {
+		return x.Begun
+	}
+	return false
+}
+
+func (x *JobPart) GetLate() uint64 {
+	if x != nil {
+		return x.Late
+	}
+	return 0
+}
+
+func (x *JobPart) GetUnread() uint64 {
+	if x != nil {
+		return x.Unread
+	}
+	return 0
+}
+
 var File_locus_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_locus_v1_jobs_proto_rawDesc = "" +
@@ -1589,7 +1612,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb0\x06\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xc2\x06\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1613,13 +1636,14 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\fskipped_keys\x18\x15 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys\x12%\n" +
 	"\x0epartly_counted\x18\x16 \x01(\bR\rpartlyCounted\x12\x18\n" +
 	"\arestart\x18\x17 \x01(\x04R\arestart\x12)\n" +
-	"\x10restart_existing\x18\x18 \x01(\bR\x0frestartExisting\x12\x1c\n" +
-	"\twatermark\x18\x19 \x01(\x04R\twatermark\x12\x14\n" +
+	"\x10restart_existing\x18\x18 \x01(\bR\x0frestartExisting\x12\x12\n" +
+	"\x04late\x18\x19 \x01(\x04R\x04late\x12\x14\n" +
 	"\x05total\x18\x11 \x01(\x04R\x05total\x12\x1b\n" +
 	"\twaits_for\x18\x12 \x03(\tR\bwaitsFor\x12\x1a\n" +
 	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\x12\x15\n" +
 	"\x06lag_ms\x18\x1a \x01(\x03R\x05lagMs\x12\x12\n" +
-	"\x04next\x18\x1b \x01(\x04R\x04next\"s\n" +
+	"\x04next\x18\x1b \x01(\x04R\x04next\x12\x1a\n" +
+	"\bfrontier\x18\x1c \x01(\x04R\bfrontier\"s\n" +
 	"\x10CreateJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x04work\x18\x02 \x01(\v2\x11.locus.v1.JobWorkR\x04work\x12\x14\n" +
@@ -1658,7 +1682,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04STOP\x10\x02\x12\t\n" +
 	"\x05COUNT\x10\x03\x12\n" +
 	"\n" +
-	"\x06FORGET\x10\x04\"\xde\x01\n" +
+	"\x06FORGET\x10\x04\"\xc7\x01\n" +
 	"\tJobReport\x12'\n" +
 	"\x05parts\x18\x01 \x03(\v2\x11.locus.v1.JobPartR\x05parts\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x1d\n" +
@@ -1666,8 +1690,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"failed_key\x18\x03 \x01(\fR\tfailedKey\x12\x18\n" +
 	"\aworking\x18\x04 \x01(\bR\aworking\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12\x14\n" +
-	"\x05clock\x18\x06 \x01(\x04R\x05clock\x12\x15\n" +
-	"\x06lag_ms\x18\a \x01(\x03R\x05lagMs\"\xe6\x01\n" +
+	"\x05clock\x18\x06 \x01(\x04R\x05clock\"\xa8\x02\n" +
 	"\aJobPart\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x04R\avisited\x12\x18\n" +
@@ -1675,7 +1698,11 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x05total\x18\x04 \x01(\x04R\x05total\x12\x18\n" +
 	"\askipped\x18\x05 \x01(\x04R\askipped\x127\n" +
 	"\fskipped_keys\x18\x06 \x03(\v2\x14.locus.v1.SkippedKeyR\vskippedKeys\x12\x1a\n" +
-	"\bfrontier\x18\a \x01(\x04R\bfrontier*\x95\x01\n" +
+	"\bfrontier\x18\a \x01(\x04R\bfrontier\x12\x14\n" +
+	"\x05begun\x18\b \x01(\bR\x05begun\x12\x12\n" +
+	"\x04late\x18\t \x01(\x04R\x04late\x12\x16\n" +
+	"\x06unread\x18\n" +
+	" \x01(\x04R\x06unread*\x95\x01\n" +
 	"\bJobState\x12\x15\n" +
 	"\x11JOB_STATE_UNKNOWN\x10\x00\x12\x15\n" +
 	"\x11JOB_STATE_RUNNING\x10\x01\x12\x14\n" +

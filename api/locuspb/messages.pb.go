@@ -33,6 +33,7 @@ type Message struct {
 	Id            []byte                 `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`            // 24 bytes, in the order in which messages were sent
 	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"` // of the function, set by the node that receives the message
 	Refused       *Error                 `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"`  // set by that node: the function can't be called
+	Window        *WindowPart            `protobuf:"bytes,9,opt,name=window,proto3" json:"window,omitempty"`    // in place of a call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,6 +124,140 @@ func (x *Message) GetRefused() *Error {
 	return nil
 }
 
+func (x *Message) GetWindow() *WindowPart {
+	if x != nil {
+		return x.Window
+	}
+	return nil
+}
+
+// WindowPart has the aggregates of some puts of one group in one window of time. A message brings it to the key of the
+// window's result. There all parts are merged into one, which is the body of a key record (docs/format.md).
+type WindowPart struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Job         []byte                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	StartMs     int64                  `protobuf:"varint,2,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"` // Unix time
+	EndMs       int64                  `protobuf:"varint,3,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	FinalMs     int64                  `protobuf:"varint,4,opt,name=final_ms,json=finalMs,proto3" json:"final_ms,omitempty"` // no put that is committed from this time on counts for the window
+	Aggregates  []string               `protobuf:"bytes,5,rep,name=aggregates,proto3" json:"aggregates,omitempty"`
+	Group       []byte                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`             // the members of the result's JSON object that name the group
+	Accumulator []byte                 `protobuf:"bytes,7,opt,name=accumulator,proto3" json:"accumulator,omitempty"` // of the aggregates, as queries encode it
+	Error       string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`             // why there is no accumulator; it is the window's result
+	After       uint64                 `protobuf:"varint,9,opt,name=after,proto3" json:"after,omitempty"`            // in a message: its puts are above this timestamp (rule V2)
+	// In a record:
+	Shown         bool `protobuf:"varint,10,opt,name=shown,proto3" json:"shown,omitempty"`     // a result has been put
+	Changed       bool `protobuf:"varint,11,opt,name=changed,proto3" json:"changed,omitempty"` // parts were merged since
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WindowPart) Reset() {
+	*x = WindowPart{}
+	mi := &file_locus_v1_messages_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WindowPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WindowPart) ProtoMessage() {}
+
+func (x *WindowPart) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_messages_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WindowPart.ProtoReflect.Descriptor instead.
+func (*WindowPart) Descriptor() ([]byte, []int) {
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *WindowPart) GetJob() []byte {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *WindowPart) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *WindowPart) GetEndMs() int64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
+func (x *WindowPart) GetFinalMs() int64 {
+	if x != nil {
+		return x.FinalMs
+	}
+	return 0
+}
+
+func (x *WindowPart) GetAggregates() []string {
+	if x != nil {
+		return x.Aggregates
+	}
+	return nil
+}
+
+func (x *WindowPart) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *WindowPart) GetAccumulator() []byte {
+	if x != nil {
+		return x.Accumulator
+	}
+	return nil
+}
+
+func (x *WindowPart) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *WindowPart) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *WindowPart) GetShown() bool {
+	if x != nil {
+		return x.Shown
+	}
+	return false
+}
+
+func (x *WindowPart) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
 // DeliverRequest delivers messages from one key to another, in order. It may arrive more than once.
 type DeliverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -137,7 +272,7 @@ type DeliverRequest struct {
 
 func (x *DeliverRequest) Reset() {
 	*x = DeliverRequest{}
-	mi := &file_locus_v1_messages_proto_msgTypes[1]
+	mi := &file_locus_v1_messages_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -149,7 +284,7 @@ func (x *DeliverRequest) String() string {
 func (*DeliverRequest) ProtoMessage() {}
 
 func (x *DeliverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[1]
+	mi := &file_locus_v1_messages_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -162,7 +297,7 @@ func (x *DeliverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliverRequest.ProtoReflect.Descriptor instead.
 func (*DeliverRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{1}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *DeliverRequest) GetKey() []byte {
@@ -203,7 +338,7 @@ type DeliverResponse struct {
 
 func (x *DeliverResponse) Reset() {
 	*x = DeliverResponse{}
-	mi := &file_locus_v1_messages_proto_msgTypes[2]
+	mi := &file_locus_v1_messages_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -215,7 +350,7 @@ func (x *DeliverResponse) String() string {
 func (*DeliverResponse) ProtoMessage() {}
 
 func (x *DeliverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[2]
+	mi := &file_locus_v1_messages_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -228,7 +363,7 @@ func (x *DeliverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliverResponse.ProtoReflect.Descriptor instead.
 func (*DeliverResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{2}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *DeliverResponse) GetDone() uint32 {
@@ -256,7 +391,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_locus_v1_messages_proto_msgTypes[3]
+	mi := &file_locus_v1_messages_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -268,7 +403,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[3]
+	mi := &file_locus_v1_messages_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -281,7 +416,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{3}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SettleRequest) GetKey() []byte {
@@ -308,7 +443,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_locus_v1_messages_proto_msgTypes[4]
+	mi := &file_locus_v1_messages_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -320,7 +455,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[4]
+	mi := &file_locus_v1_messages_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -333,7 +468,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{4}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SettleResponse) GetOpen() bool {
@@ -354,7 +489,7 @@ var File_locus_v1_messages_proto protoreflect.FileDescriptor
 
 const file_locus_v1_messages_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xd4\x01\n" +
+	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x82\x02\n" +
 	"\aMessage\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1a\n" +
@@ -363,7 +498,24 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x05depth\x18\x05 \x01(\rR\x05depth\x12\x0e\n" +
 	"\x02id\x18\x06 \x01(\fR\x02id\x12\x18\n" +
 	"\aversion\x18\a \x01(\rR\aversion\x12)\n" +
-	"\arefused\x18\b \x01(\v2\x0f.locus.v1.ErrorR\arefused\"{\n" +
+	"\arefused\x18\b \x01(\v2\x0f.locus.v1.ErrorR\arefused\x12,\n" +
+	"\x06window\x18\t \x01(\v2\x14.locus.v1.WindowPartR\x06window\"\x9f\x02\n" +
+	"\n" +
+	"WindowPart\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\fR\x03job\x12\x19\n" +
+	"\bstart_ms\x18\x02 \x01(\x03R\astartMs\x12\x15\n" +
+	"\x06end_ms\x18\x03 \x01(\x03R\x05endMs\x12\x19\n" +
+	"\bfinal_ms\x18\x04 \x01(\x03R\afinalMs\x12\x1e\n" +
+	"\n" +
+	"aggregates\x18\x05 \x03(\tR\n" +
+	"aggregates\x12\x14\n" +
+	"\x05group\x18\x06 \x01(\fR\x05group\x12 \n" +
+	"\vaccumulator\x18\a \x01(\fR\vaccumulator\x12\x14\n" +
+	"\x05error\x18\b \x01(\tR\x05error\x12\x14\n" +
+	"\x05after\x18\t \x01(\x04R\x05after\x12\x14\n" +
+	"\x05shown\x18\n" +
+	" \x01(\bR\x05shown\x12\x18\n" +
+	"\achanged\x18\v \x01(\bR\achanged\"{\n" +
 	"\x0eDeliverRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x14\n" +
@@ -391,23 +543,25 @@ func file_locus_v1_messages_proto_rawDescGZIP() []byte {
 	return file_locus_v1_messages_proto_rawDescData
 }
 
-var file_locus_v1_messages_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_locus_v1_messages_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_locus_v1_messages_proto_goTypes = []any{
 	(*Message)(nil),         // 0: locus.v1.Message
-	(*DeliverRequest)(nil),  // 1: locus.v1.DeliverRequest
-	(*DeliverResponse)(nil), // 2: locus.v1.DeliverResponse
-	(*SettleRequest)(nil),   // 3: locus.v1.SettleRequest
-	(*SettleResponse)(nil),  // 4: locus.v1.SettleResponse
-	(*Error)(nil),           // 5: locus.v1.Error
+	(*WindowPart)(nil),      // 1: locus.v1.WindowPart
+	(*DeliverRequest)(nil),  // 2: locus.v1.DeliverRequest
+	(*DeliverResponse)(nil), // 3: locus.v1.DeliverResponse
+	(*SettleRequest)(nil),   // 4: locus.v1.SettleRequest
+	(*SettleResponse)(nil),  // 5: locus.v1.SettleResponse
+	(*Error)(nil),           // 6: locus.v1.Error
 }
 var file_locus_v1_messages_proto_depIdxs = []int32{
-	5, // 0: locus.v1.Message.refused:type_name -> locus.v1.Error
-	0, // 1: locus.v1.DeliverRequest.messages:type_name -> locus.v1.Message
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 0: locus.v1.Message.refused:type_name -> locus.v1.Error
+	1, // 1: locus.v1.Message.window:type_name -> locus.v1.WindowPart
+	0, // 2: locus.v1.DeliverRequest.messages:type_name -> locus.v1.Message
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_messages_proto_init() }
@@ -422,7 +576,7 @@ func file_locus_v1_messages_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_messages_proto_rawDesc), len(file_locus_v1_messages_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

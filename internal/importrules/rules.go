@@ -142,6 +142,10 @@ var components = []component{
 		because: "what becomes of a job is decided without I/O; package server carries it out",
 	},
 	{
+		path: "server/events", knows: with("api", "internal/frontier", "raftstore", "udf"), never: []string{"net", "os", "google.golang.org/grpc"},
+		because: "triggers, schedules and windows see their range through an interface; package server connects it",
+	},
+	{
 		path: "server/doors", knows: with("client"), tests: []string{"server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
 		because: "a door is a client and can do only what any program can: with a node's own connections, everybody with curl would be a node (U2)",
 	},

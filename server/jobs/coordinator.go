@@ -103,6 +103,8 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 		return c.save(func(j *locuspb.Job) { j.Run++ })
 	case j.Run != c.run:
 		return Action{End: true} // another node has taken over
+	case j.GetWork().GetOptions().GetSink() != nil:
+		return c.outside(now)
 	case Ended(j.State):
 		return c.forget(now)
 	case j.State == locuspb.JobState_JOB_STATE_PAUSED:
@@ -130,6 +132,22 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 		o.Rate = max(1, j.Rate/uint64(max(1, nodes-len(c.idle))))
 	}
 	return Action{Order: o}
+}
+
+// outside is Next for a job that a process outside the cluster does. It has no grants and no progress in ranges, so its state
+// is what is wanted.
+func (c *Coordinator) outside(now hlc.Timestamp) Action {
+	switch j := c.job; {
+	case Ended(j.State):
+		return Action{End: true}
+	case j.State == j.Wanted:
+		return Action{Wait: time.Minute}
+	}
+	return c.save(func(j *locuspb.Job) {
+		if j.State = j.Wanted; Ended(j.State) {
+			j.EndedMs, j.Forgotten = now.Time().UnixMilli(), true
+		}
+	})
 }
 
 func spanOf(j *locuspb.Job) keys.Span { return api.SpanFromProto(j.GetWork().GetSpan()) }

@@ -102,6 +102,11 @@ func (h *Host) Update(ctx context.Context, records map[string][]byte) (counts Co
 			continue
 		}
 		counts.add(rec.job)
+		if r != nil && r.last.job.Created != rec.job.Created { // another job has got the id
+			r.cancel()
+			r = nil
+			delete(h.running, id)
+		}
 		switch {
 		case r != nil:
 			select { // replace a record that was not read yet
@@ -276,7 +281,7 @@ func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
 // otherwise the job could not end.
 func Encode(job *locuspb.Job) ([]byte, error) {
 	job = proto.CloneOf(job)
-	job.Total, job.WaitsFor = 0, nil
+	job.Total, job.WaitsFor, job.LagMs, job.Next, job.Frontier = 0, nil, 0, 0, 0
 	for len(job.SkippedKeys) > 0 && proto.Size(job) > keys.MaxValueLen {
 		job.SkippedKeys = job.SkippedKeys[:len(job.SkippedKeys)-1]
 	}

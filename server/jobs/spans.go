@@ -6,6 +6,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -47,24 +48,29 @@ func (s spans) cover(span keys.Span) bool {
 
 // Total is the sum of parts that lie one behind the other.
 type Total struct {
-	Visited, Changed, Skipped uint64
-	SkippedKeys               []*locuspb.SkippedKey // the first api.MaxSkippedKeys
-	Keys                      uint64                // in the parts; approximate
-	Rest                      keys.Span             // behind the parts
+	Visited, Changed, Skipped, Late uint64
+	// Frontier and Unread are the lowest of the parts, and Begun says that all have begun (locuspb.JobPart).
+	Frontier, Unread hlc.Timestamp
+	Begun            bool
+	SkippedKeys      []*locuspb.SkippedKey // the first api.MaxSkippedKeys
+	Keys             uint64                // in the parts; approximate
+	Rest             keys.Span             // behind the parts
 }
 
 // Sum adds up the parts that follow each other from the beginning of a span. Nodes answer at different moments, so that
 // parts may overlap after a split or a move. Each key counts once, because all parts were read at one timestamp.
 func Sum(parts []*locuspb.JobPart, span keys.Span) Total {
-	t := Total{Rest: span}
+	t := Total{Rest: span, Frontier: hlc.Max, Begun: true}
 	for !t.Rest.Empty() {
 		i := slices.IndexFunc(parts, func(p *locuspb.JobPart) bool {
 			s := api.SpanFromProto(p.Span)
 			return bytes.Equal(s.Start, t.Rest.Start) && !s.Empty() && t.Rest.ContainsSpan(s)
 		})
 		if i < 0 {
+			t.Frontier, t.Begun = 0, false // the part that is missing may be behind (rule V3)
 			return t
 		}
+		t.addChanges(parts[i])
 		t.Visited, t.Changed, t.Keys = t.Visited+parts[i].Visited, t.Changed+parts[i].Changed, t.Keys+parts[i].Total
 		t.Skipped, t.SkippedKeys = t.Skipped+parts[i].Skipped, append(t.SkippedKeys, parts[i].SkippedKeys...)
 		t.SkippedKeys = t.SkippedKeys[:min(len(t.SkippedKeys), api.MaxSkippedKeys)]
@@ -75,9 +81,16 @@ func Sum(parts []*locuspb.JobPart, span keys.Span) Total {
 	return t
 }
 
+func (t *Total) addChanges(p *locuspb.JobPart) {
+	t.Late, t.Frontier, t.Begun = t.Late+p.Late, min(t.Frontier, hlc.Timestamp(p.Frontier)), t.Begun && p.Begun
+	if unread := hlc.Timestamp(p.Unread); unread != 0 && (t.Unread == 0 || unread < t.Unread) {
+		t.Unread = unread
+	}
+}
+
 // SetCounts writes the counts into a job's record.
 func (t Total) SetCounts(j *locuspb.Job) {
-	j.Visited, j.Changed, j.Skipped, j.SkippedKeys = t.Visited, t.Changed, t.Skipped, t.SkippedKeys
+	j.Visited, j.Changed, j.Skipped, j.Late, j.SkippedKeys = t.Visited, t.Changed, t.Skipped, t.Late, t.SkippedKeys
 }
 
 // KeepFirstSkipped sorts the disjoint parts of one report, and leaves them only the skipped keys that Sum can need.

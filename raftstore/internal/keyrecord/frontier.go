@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 
-// frontierFormat is the version of the encoding of a Frontier.
-const frontierFormat = 1
+// The versions of the encoding of a Frontier. The second is used only for one with a timestamp.
+const (
+	frontierFormat = 1
+	timedFormat    = 2
+)
 
 // Frontier is the data of a piece of a Progress record: how far a job has come in the piece's span, and what it has
 // done there.
@@ -19,11 +23,19 @@ type Frontier struct {
 	Visited uint64 // keys
 	Changed uint64 // keys that were written or deleted
 	Failed  uint64 // keys that were skipped because the function failed
+	// Done is set for a job that reads changes: it has handled them up to this timestamp. Its keys are then the records that
+	// existed at Done, and its counts are of changes.
+	Done hlc.Timestamp
+	Late uint64 // puts that came too late for their windows
 }
 
 // Encode returns the data of a piece.
 func (f *Frontier) Encode() []byte {
 	out := append(make([]byte, 0, 16+len(f.Next)), frontierFormat)
+	if f.Done != 0 {
+		out[0] = timedFormat
+		out = binary.AppendUvarint(binary.BigEndian.AppendUint64(out, uint64(f.Done)), f.Late)
+	}
 	done := byte(0)
 	if f.Next == nil {
 		done = 1
@@ -37,9 +49,17 @@ func (f *Frontier) Encode() []byte {
 // DecodeFrontier decodes the data of a piece. Next points into data.
 func DecodeFrontier(data []byte) (Frontier, error) {
 	d := entry.NewDecoder(data)
-	d.Format("frontier of a job", frontierFormat)
+	var f Frontier
+	if len(data) > 0 && data[0] == timedFormat {
+		d.Byte()
+		if f.Done, f.Late = hlc.Timestamp(d.Uint64()), d.Uvarint(); f.Done == 0 {
+			d.Fail()
+		}
+	} else {
+		d.Format("frontier of a job", frontierFormat)
+	}
 	done := d.Byte()
-	f := Frontier{Next: d.Bytes()}
+	f.Next = d.Bytes()
 	if done == 1 && len(f.Next) == 0 {
 		f.Next = nil
 	} else if done != 0 {
@@ -56,7 +76,7 @@ func cutFrontier(data, at []byte) (left, right []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	l, r := f, Frontier{Next: f.Next}
+	l, r := f, Frontier{Next: f.Next, Done: f.Done}
 	if f.Next == nil || bytes.Compare(f.Next, at) >= 0 {
 		l.Next = nil
 	} else {

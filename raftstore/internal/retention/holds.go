@@ -50,6 +50,8 @@ type Holds struct {
 	permitted ids.Seq
 	// clusterHolds are the holds that the last call of Retain has brought.
 	clusterHolds []Hold
+	// unread is the timestamp from which the triggers of this store's ranges have yet to read changes; 0: there is none.
+	unread hlc.Timestamp
 	// keptFrom is the timestamp from which all versions are kept. Older ones may have been dropped. It never falls. 0:
 	// no version was ever dropped.
 	keptFrom hlc.Timestamp
@@ -183,6 +185,14 @@ func (h *Holds) Retain(clusterHolds []Hold) (keptFrom hlc.Timestamp) {
 	return h.keptFrom
 }
 
+// KeepUnread holds a timestamp for the triggers of this store's ranges, in place of that of the last call (rule Y4). 0: none.
+// It counts like a hold of the cluster, except in Active.
+func (h *Holds) KeepUnread(from hlc.Timestamp) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.unread = from
+}
+
 // OldestKept returns the oldest timestamp that the cluster holds at the time now, or keptFrom if this store has dropped
 // versions that the hold needs. 0: nothing is held.
 //
@@ -198,6 +208,11 @@ func (h *Holds) OldestKept(now hlc.Timestamp) hlc.Timestamp {
 // 0: nothing is held.
 func (h *Holds) OldestHeld(now hlc.Timestamp) (oldest hlc.Timestamp) {
 	_, oldest = h.Active(now)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.unread != 0 && (oldest == 0 || h.unread < oldest) {
+		return h.unread
+	}
 	return oldest
 }
 
@@ -218,6 +233,9 @@ func (h *Holds) Active(now hlc.Timestamp) (n int, oldest hlc.Timestamp) {
 }
 
 func (h *Holds) oldestKeptLocked(now hlc.Timestamp) (oldest hlc.Timestamp) {
+	if h.unread != 0 {
+		oldest = max(h.unread, h.keptFrom)
+	}
 	for _, p := range h.clusterHolds {
 		if t := max(p.Timestamp, h.keptFrom); now < p.Deadline && (oldest == 0 || t < oldest) {
 			oldest = t

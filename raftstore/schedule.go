@@ -1,0 +1,64 @@
+package raftstore
+
+import (
+	"encoding/binary"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+)
+
+// Tick is one step of a schedule, in the range of the key that its function is called on. If a due time has passed, the step's
+// entry has a task together with the schedule's new progress. So the function runs once for each due time, whoever leads, and
+// once for all that an outage has missed.
+type Tick struct {
+	// Job and Deadline are as in Step.
+	Job      []byte
+	Deadline hlc.Timestamp
+	Key      []byte
+	// Created is when the schedule began. Next returns its first due time after a timestamp. It runs on the sequencer.
+	Created hlc.Timestamp
+	Next    func(after hlc.Timestamp) hlc.Timestamp
+	Task    *locuspb.Task
+}
+
+// Fire takes one step of a schedule. It calls done as Step does. The schedule is next due at the first time after last.
+func (s *Store) Fire(id ids.RangeID, t *Tick, done func(last hlc.Timestamp, err error)) {
+	submitAct(s, id, followShare, func(b *batch) (hlc.Timestamp, error) { return b.fire(t) }, done)
+}
+
+func (b *batch) fire(t *Tick) (last hlc.Timestamp, err error) {
+	if _, err := b.grantedPart(keys.KeySpan(t.Key), t.Deadline); err != nil {
+		return 0, err
+	}
+	// The progress is in the record's body and not in a piece, because it is no frontier of changes.
+	runs := keyrecord.Frontier{Done: t.Created}
+	rec, err := b.view.record(keyrecord.Progress, t.Key, t.Job)
+	if rec != nil {
+		runs, err = keyrecord.DecodeFrontier(rec.Body)
+	} else {
+		rec = &keyrecord.Record{Kind: keyrecord.Progress, Key: t.Key, ID: t.Job}
+	}
+	if err != nil {
+		b.failed = err
+		return 0, err
+	}
+	due := t.Next(runs.Done)
+	if b.entry.TS < due {
+		return runs.Done, nil
+	}
+	if err := b.roomFor(false); err != nil {
+		return 0, err
+	}
+	task, id := proto.CloneOf(t.Task), callIDOf(jobCallID(t.Job, binary.BigEndian.AppendUint64(nil, uint64(due))))
+	task.Created = uint64(b.entry.TS)
+	b.setRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: t.Key, ID: id[:], Due: b.entry.TS, Revision: 1, Body: mustMarshal(task)})
+	runs.Done, runs.Visited = b.entry.TS, runs.Visited+1
+	rec.Revision, rec.Body = rec.Revision+1, runs.Encode()
+	b.setRecord(rec)
+	return runs.Done, nil
+}

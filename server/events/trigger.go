@@ -1,0 +1,103 @@
+package events
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/udf"
+)
+
+// attemptPause is the pause after a call that has failed, or could not be made (rules Y3 and Q1).
+const attemptPause = time.Second
+
+// trigger is the work of a trigger in one range.
+type trigger struct {
+	*follower
+	calls raftstore.Calls
+	// failures counts the attempts for the next change that have failed.
+	failures int
+	unspent  int
+}
+
+// RunTrigger calls a trigger's function for the changes of a range until ctx ends, or until there is an error. l is the layout
+// of its keyspace.
+func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, retention time.Duration) error {
+	f, err := follow(r, job, retention)
+	t := &trigger{follower: f, calls: raftstore.Calls{
+		Call:     &locuspb.CallRequest{Function: api.JobFunction(job.Work), Version: job.Version, Codec: locuspb.Codec_JSON},
+		Argument: func(c *locuspb.Change, forTask bool) []byte { return argumentOf(c, l, forTask) },
+	}}
+	for err == nil {
+		var page *locuspb.ChangesResponse
+		if page, err = t.read(ctx, t.idleWait()); err != nil {
+			break
+		}
+		if len(page.Changes) > 0 {
+			err = t.handle(ctx, page)
+			continue
+		}
+		t.done = t.done.After(page, 0)
+		err = t.idle()
+	}
+	return err
+}
+
+// handle takes steps until the changes of a page are handled, or until the page is outdated.
+func (t *trigger) handle(ctx context.Context, page *locuspb.ChangesResponse) error {
+	for taken := 0; taken < len(page.Changes); {
+		t.Behind(max(hlc.Timestamp(page.Changes[taken].Timestamp), t.done.Oldest()))
+		most, err := t.Admit(ctx, t.unspent)
+		if err != nil {
+			return err
+		}
+		calls := t.calls
+		calls.Page, calls.Taken, calls.Most = page, taken, most
+		out, err := t.step(&raftstore.Follow{Calls: &calls})
+		if err != nil || out.Stale {
+			return err
+		}
+		if out.Taken > taken {
+			t.failures = 0
+		}
+		t.unspent, taken, t.calls.Bury = max(0, most-(out.Taken-taken)), out.Taken, out.Burying
+		if out.Err != nil {
+			t.failed(out.Err)
+		}
+	}
+	t.Behind(0)
+	return nil
+}
+
+// failed waits after a call that has failed. The last attempt makes a dead task of the change.
+func (t *trigger) failed(err error) {
+	if !raftstore.Prevented(err) {
+		t.failures++
+		t.calls.Bury = t.failures >= raftstore.TriggerAttempts-1
+		err = fmt.Errorf("the next attempt for a change, after: %w", err)
+	}
+	t.Pause(attemptPause, err)
+}
+
+// argumentOf returns the argument of a trigger's function.
+func argumentOf(c *locuspb.Change, l keys.Layout, forTask bool) []byte {
+	change := udf.Change{
+		Key: c.Key[l.HeaderLen():], Value: c.Value, Deleted: c.Deleted, Previous: c.Previous,
+		Timestamp: udf.Timestamp(c.Timestamp), Expires: udf.Timestamp(c.Expires), Retried: forTask,
+	}
+	if !c.Deleted && c.Value == nil {
+		change.Value = []byte{}
+	}
+	const rest = 128 // the names and the numbers
+	argument := change.AppendJSON(make([]byte, 0, (len(c.Key)+len(c.Value)+len(c.Previous))*4/3+rest))
+	if forTask && len(argument) > keys.MaxValueLen {
+		change.Value, change.Previous, change.Truncated = nil, nil, true
+		return change.AppendJSON(nil)
+	}
+	return argument
+}

@@ -1,0 +1,211 @@
+package events
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/udf/operators"
+)
+
+const (
+	// A part costs several entries in two ranges, however many puts it has. So puts are folded for linger before a step sends
+	// them, and for longLinger while more pages wait.
+	linger     = 200 * time.Millisecond
+	longLinger = 5 * time.Second
+	// foldBytes is the size of the parts at which they are sent. It leaves room for the parts of one more put.
+	foldBytes = raftstore.MaxPartsBytes / 2
+	// MaxOverlap bounds the windows that one put belongs to.
+	MaxOverlap = 60
+	// maxGroupBytes bounds the values of a group. A put with longer ones has no place in a window.
+	maxGroupBytes = 1 << 10
+	// MaxAggregatesBytes bounds the aggregates of a job, which each part has.
+	MaxAggregatesBytes = 2 << 10
+)
+
+// window is the work of a window job in one range.
+type window struct {
+	*follower
+	*locuspb.Window
+	windowing *operators.Windowing
+	on, into  keys.Layout
+	placed    operators.Placed
+	key       []byte // scratch for the key of a result
+
+	// The rest is about the puts that were folded since the last step.
+	parts  map[string]*part // by the user key of the result
+	bytes  int
+	counts raftstore.FollowCounts
+	since  time.Time // when the first change was folded; zero: none was
+}
+
+type part struct {
+	raftstore.Part
+	totals operators.Part
+}
+
+// Windowing compiles the query of a window job.
+func Windowing(o *locuspb.JobOptions) (*operators.Windowing, error) {
+	return operators.NewWindowing(o.Where, o.Window.GroupBy, o.Window.Aggregates, o.Window.Time)
+}
+
+// RunWindow sends the puts of a range to their windows until ctx ends, or until there is an error. on and into are the layouts
+// of the keyspaces of the puts and of the results.
+func RunWindow(ctx context.Context, r Range, job *locuspb.Job, on, into keys.Layout, retention time.Duration) (err error) {
+	w := &window{Window: job.Work.Options.Window, on: on, into: into, parts: make(map[string]*part)}
+	if w.windowing, err = Windowing(job.Work.Options); err != nil {
+		return err
+	}
+	for w.follower, err = follow(r, job, retention); err == nil; {
+		err = w.next(ctx)
+	}
+	return err
+}
+
+// next reads a page and folds it, and sends the parts if it is time for that.
+func (w *window) next(ctx context.Context) error {
+	wait, revision := w.idleWait(), w.saved.Revision
+	if !w.since.IsZero() {
+		wait = max(0, linger-time.Since(w.since))
+	}
+	page, err := w.read(ctx, wait)
+	if err != nil {
+		return err
+	}
+	if w.saved.Revision != revision { // the job has begun anew
+		w.clear()
+	}
+	for i, c := range page.Changes {
+		if w.since.IsZero() {
+			w.since = time.Now()
+			w.Behind(max(hlc.Timestamp(c.Timestamp), w.done.Oldest()))
+		}
+		if w.fold(c); w.bytes >= foldBytes {
+			w.done = w.done.After(page, i+1)
+			if stale, err := w.send(ctx); err != nil || stale {
+				return err
+			}
+		}
+	}
+	w.done = w.done.After(page, len(page.Changes))
+	behind := len(w.done) > 1 || len(page.Changes) > 0 && w.Now().Sub(hlc.Timestamp(page.To)) > linger
+	switch folded := time.Since(w.since); {
+	case w.since.IsZero():
+		return w.idle()
+	case folded >= longLinger || folded >= linger && !behind:
+		_, err = w.send(ctx)
+	}
+	return err
+}
+
+// fold adds a put to the parts of its windows. Whether it is late depends on its commit timestamp alone. So the results don't
+// depend on when a range gets to it, and no part can arrive at a window after the watermark has passed its final time (rule V4).
+func (w *window) fold(c *locuspb.Change) {
+	key := c.Key[w.on.HeaderLen():]
+	if c.Deleted || !w.windowing.Place(key, c.Value, &w.placed) {
+		return
+	}
+	w.counts.Visited++
+	committed := hlc.Timestamp(c.Timestamp).Time().UnixMilli()
+	at := committed
+	if w.Time != "" {
+		at = w.placed.Time.UnixMilli()
+	}
+	if w.Time != "" && !w.placed.HasTime || len(w.placed.Path) > maxGroupBytes {
+		w.counts.Failed++
+		return
+	}
+	slide, late, counted := cmp.Or(w.SlideMs, w.SizeMs), false, false
+	for start := at - at%slide; start > at-w.SizeMs; start -= slide {
+		if committed >= start+w.SizeMs+w.LatenessMs {
+			late = true
+			continue
+		}
+		w.bytes += w.partOf(c.Key, start).totals.Add(key, c.Value)
+		counted = true
+	}
+	if counted {
+		w.counts.Changed++
+	}
+	if late {
+		w.counts.Late++
+	}
+}
+
+// partOf returns the part of the current put's group in the window that begins at a time.
+func (w *window) partOf(from []byte, startMs int64) *part {
+	w.key = time.UnixMilli(startMs).UTC().AppendFormat(append(w.key[:0], w.placed.Path...), time.RFC3339)
+	p := w.parts[string(w.key)]
+	if p == nil {
+		end := startMs + w.SizeMs
+		p = &part{totals: w.windowing.NewPart(), Part: raftstore.Part{From: from, To: w.into.Encode(w.key), WindowPart: &locuspb.WindowPart{
+			Job: []byte(api.JobName(w.job)), StartMs: startMs, EndMs: end, FinalMs: end + w.LatenessMs, Aggregates: w.Aggregates,
+			Group: bytes.Clone(w.placed.Group),
+		}}}
+		w.parts[string(w.key)] = p
+		w.bytes += p.Size() + 32*len(w.Aggregates)
+	}
+	return p
+}
+
+// send takes the step that sends the parts. If that is stale, they are dropped, and their puts are read again.
+func (w *window) send(ctx context.Context) (stale bool, err error) {
+	step := raftstore.Follow{Parts: w.encodeParts(), Counts: w.counts}
+	for {
+		if _, err := w.Admit(ctx, 0); err != nil {
+			return false, err
+		}
+		attempt := step
+		out, err := w.step(&attempt)
+		if api.CodeOf(err) != api.CodeOverloaded {
+			w.clear()
+			return out.Stale, err
+		}
+		w.Pause(linger, err) // the range has too many parts that are not delivered yet
+	}
+}
+
+func (w *window) clear() {
+	clear(w.parts)
+	w.bytes, w.counts, w.since = 0, raftstore.FollowCounts{}, time.Time{}
+	w.Behind(0)
+}
+
+// encodeParts returns the parts as one step takes them. The largest become errors if they don't fit (rule V1).
+func (w *window) encodeParts() (out []raftstore.Part) {
+	size := 0
+	for _, p := range w.parts {
+		accumulator, err := p.totals.Encode()
+		setAccumulator(p.WindowPart, accumulator, err)
+		out, size = append(out, p.Part), size+p.Size()
+	}
+	if size > raftstore.MaxPartsBytes {
+		slices.SortFunc(out, func(a, b raftstore.Part) int { return cmp.Compare(len(b.Accumulator), len(a.Accumulator)) })
+	}
+	for i := 0; i < len(out) && size > raftstore.MaxPartsBytes; i++ {
+		size -= out[i].Size()
+		setAccumulator(out[i].WindowPart, nil, errTooLarge)
+		size += out[i].Size()
+	}
+	return out
+}
+
+var errTooLarge = fmt.Errorf("the aggregates of the window need more than %d KiB", raftstore.MaxWindowBytes>>10)
+
+// setAccumulator sets the accumulator of a part or a window, or the error that it has instead.
+func setAccumulator(p *locuspb.WindowPart, accumulator []byte, err error) {
+	if err == nil && len(accumulator) > raftstore.MaxWindowBytes {
+		err = errTooLarge
+	}
+	if p.Accumulator = accumulator; err != nil {
+		p.Accumulator, p.Error = nil, err.Error()
+	}
+}

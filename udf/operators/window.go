@@ -1,0 +1,230 @@
+package operators
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/locuskv/locus/api"
+)
+
+// Windowing says which group a record belongs to and what its time is, and aggregates records part by part. Window jobs use it.
+// It is not safe for concurrent use.
+type Windowing struct {
+	grouping *plan     // with the condition and the groups
+	totals   *plan     // with the aggregates alone
+	time     *compiled // nil: records have no time of their own
+	record   record
+}
+
+// Names that the result of a window has besides its groups and aggregates.
+const (
+	windowStart = "window_start"
+	windowEnd   = "window_end"
+	windowError = "error"
+)
+
+// NewWindowing compiles the parts of a query, and the expression of a record's time, which may be empty. An invalid one is an
+// *api.InvalidArgumentError.
+func NewWindowing(where string, groupBy, aggregates []string, timeField string) (*Windowing, error) {
+	w := &Windowing{}
+	var err error
+	if w.grouping, err = newPlan(&Query{Where: where, GroupBy: groupBy, Aggregates: aggregates}); err == nil {
+		w.totals, err = newPlan(&Query{Aggregates: aggregates})
+	}
+	if err == nil {
+		err = w.grouping.checkWindowNames()
+	}
+	if err == nil && timeField != "" {
+		var p *plan
+		if p, err = newPlan(&Query{GroupBy: []string{timeField}}); err != nil {
+			err = fmt.Errorf("time: %s", strings.TrimPrefix(err.Error(), "group: "))
+		} else if len(p.groups) != 1 {
+			err = fmt.Errorf("time: %q is not one field", timeField)
+		} else {
+			w.time = &p.groups[0]
+		}
+	}
+	if err != nil {
+		return nil, &api.InvalidArgumentError{Reason: err.Error()}
+	}
+	return w, nil
+}
+
+// checkWindowNames refuses columns that would be members with the same name in the result of a window.
+func (p *plan) checkWindowNames() error {
+	taken := map[string]bool{windowStart: true, windowEnd: true, windowError: true}
+	names := append([]string(nil), p.names...)
+	for _, c := range p.columns {
+		names = append(names, c.name)
+	}
+	for _, name := range names {
+		if taken[name] {
+			return fmt.Errorf("the result of a window has the name %q already: give the column another one with \"as\"", name)
+		}
+		taken[name] = true
+	}
+	return nil
+}
+
+// Placed says where a record belongs.
+type Placed struct {
+	// Path names the record's group in keys: each of its values, followed by a slash. A text and a number that are written alike
+	// have the same path.
+	Path []byte
+	// Group has the members of a JSON object that name the group, each followed by a comma.
+	Group []byte
+	// Time is the record's own time, if HasTime.
+	Time    time.Time
+	HasTime bool
+}
+
+// Place reports whether the condition selects a record, and sets p to where it belongs. It reuses the slices of p.
+func (w *Windowing) Place(key, value []byte, p *Placed) (selected bool) {
+	r := &w.record
+	r.key, r.value, r.scratch = key, value, r.scratch[:0]
+	if w.grouping.where != nil && !w.grouping.where.eval(r).isTrue() {
+		return false
+	}
+	p.Path, p.Group = p.Path[:0], p.Group[:0]
+	for i := range w.grouping.groups {
+		r.mistyped = false
+		v := w.grouping.groups[i].eval(r)
+		if v.kind == kindJSON || r.mistyped { // as in a query
+			v = null
+		}
+		v = v.normal()
+		p.Path = append(appendPath(p.Path, v), '/')
+		p.Group = append(v.appendJSON(append(gjson.AppendJSONString(p.Group, w.grouping.names[i]), ':')), ',')
+	}
+	if w.time != nil {
+		p.Time, p.HasTime = timeOf(w.time.eval(r))
+	}
+	return true
+}
+
+// appendPath appends a value as a part of a key. Slashes are escaped, so that no two lists of texts have the same path.
+func appendPath(dst []byte, v value) []byte {
+	if v.kind != kindText {
+		return v.appendJSON(dst)
+	}
+	for _, c := range v.text {
+		if c == '/' || c == '%' {
+			dst = fmt.Appendf(dst, "%%%02X", c)
+		} else {
+			dst = append(dst, c)
+		}
+	}
+	return dst
+}
+
+// timeLayouts are the forms of times in texts. Those without a zone are in UTC, and seconds may have a fraction.
+var timeLayouts = []string{
+	time.RFC3339, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02 15:04:05Z07", "2006-01-02T15:04:05", time.DateTime,
+	"2006-01-02T15:04Z07:00", "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly,
+}
+
+// timeOf reads a time between the years 1970 and 5000. A number counts seconds, milliseconds, microseconds or nanoseconds since
+// 1970, whichever is the first to give such a time.
+func timeOf(v value) (time.Time, bool) {
+	const lastSecond = 95_617_584_000 // the beginning of the year 5000
+	if v.kind == kindText {
+		for _, layout := range timeLayouts {
+			if t, err := time.Parse(layout, string(v.text)); err == nil {
+				return t, t.Unix() >= 0 && t.Unix() < lastSecond
+			}
+		}
+	}
+	if !v.isNumeric() || !(v.float() >= 0) {
+		return time.Time{}, false
+	}
+	for perSecond := int64(1); perSecond <= 1e9; perSecond *= 1000 {
+		switch {
+		case v.float() >= lastSecond*float64(perSecond):
+		case v.kind == kindInt:
+			return time.Unix(v.int()/perSecond, 0), true
+		default:
+			return time.Unix(int64(v.float()/float64(perSecond)), 0), true
+		}
+	}
+	return time.Time{}, false
+}
+
+// Part has the aggregates of some records.
+type Part struct{ a *accumulator }
+
+// NewPart returns a part without records.
+func (w *Windowing) NewPart() Part { return Part{newAccumulator(w.totals)} }
+
+// Add adds a record, and returns by how many bytes the part's memory has grown.
+func (p Part) Add(key, value []byte) int {
+	before := p.a.memory
+	p.a.record.key, p.a.record.value = key, value
+	p.a.add()
+	return p.a.memory - before
+}
+
+// Encode returns the part's accumulator.
+func (p Part) Encode() ([]byte, error) { return p.a.encode() }
+
+// WindowTotals merges the accumulators of parts, and makes results of them. It is safe for concurrent use.
+type WindowTotals struct{ plans *planCache }
+
+// NewWindowTotals returns a WindowTotals with a cache of its own.
+func NewWindowTotals() WindowTotals {
+	return WindowTotals{&planCache{function: api.FunctionQuery, compile: newPlan}}
+}
+
+func (t WindowTotals) merged(aggregates []string, accumulators ...[]byte) (*accumulator, error) {
+	query, err := json.Marshal(Query{Aggregates: aggregates})
+	if err != nil {
+		return nil, err
+	}
+	p, err := t.plans.get(query)
+	if err != nil {
+		return nil, err
+	}
+	a := newAccumulator(p)
+	for _, encoded := range accumulators {
+		if err := a.Merge(encoded); err != nil {
+			return nil, err
+		}
+	}
+	return a, nil
+}
+
+// Merge returns the accumulator of the records of two.
+func (t WindowTotals) Merge(aggregates []string, x, y []byte) ([]byte, error) {
+	a, err := t.merged(aggregates, x, y)
+	if err != nil {
+		return nil, err
+	}
+	return a.encode()
+}
+
+// Members returns the aggregates as the members of a JSON object, each followed by a comma.
+func (t WindowTotals) Members(aggregates []string, accumulator []byte) (out []byte, err error) {
+	a, err := t.merged(aggregates, accumulator)
+	if err != nil {
+		return nil, err
+	}
+	for i, cell := range a.plan.row(a.groups[0]).cells {
+		out = append(appendJSON(append(gjson.AppendJSONString(out, a.plan.columns[i].name), ':'), cell), ',')
+	}
+	return out, nil
+}
+
+// WindowResult returns the result of a window as a JSON object: the members of its group, its times, and those of its
+// aggregates or else an error.
+func WindowResult(group []byte, start, end time.Time, members []byte, failure string) []byte {
+	out := fmt.Appendf(nil, `{%s"%s":"%s","%s":"%s",`, group, windowStart, start.UTC().Format(time.RFC3339), windowEnd, end.UTC().Format(time.RFC3339))
+	if failure != "" {
+		members = append(gjson.AppendJSONString([]byte(`"`+windowError+`":`), failure), ',')
+	}
+	out = append(out, members...)
+	out[len(out)-1] = '}'
+	return out
+}
