@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 )
 
@@ -42,7 +41,12 @@ func (f *jobFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.id, "job", "", "id of the job: the same command with the same id begins it only once")
 	c.Flags().Uint64Var(&f.rate, "rate", 0, "keys per second; 0: no limit (\"locus job rate\" changes it)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "print the job's id, and don't wait for its end")
-	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\": 'status == \"old\"'")
+	registerWhere(c, &f.where)
+}
+
+// registerWhere adds --where to a command that begins a job, and has the flags of a span. None of these may be repeated or empty.
+func registerWhere(c *cobra.Command, where *whereFlag) {
+	c.Flags().Var(where, "where", "only records for which this is true, as in \"locus query\": 'status == \"old\"'")
 	for _, name := range []string{"prefix", "start", "end", "where"} {
 		f := c.Flags().Lookup(name)
 		f.Value = &onceValue{Value: f.Value}
@@ -237,15 +241,28 @@ func (s *app) jobCommand() *cobra.Command {
 
 func (s *app) jobResume() *cobra.Command {
 	var version uint32
+	var fromNow, existing bool
 	c := &cobra.Command{
 		Use: "resume ID", Short: "Let a paused job go on where it stopped",
+		Long: "Let a paused job go on where it stopped.\n\n" +
+			"The changes that a trigger or a window job has not read are kept for an hour. After that it needs --from-now or --existing,\n" +
+			"which apply only in the ranges where changes were lost.",
 		Example: "  locus job resume users-v2\n  locus job resume users-v2 --version 3", Args: exactly(1),
 	}
 	c.Flags().Uint32Var(&version, "version", 0, "version of the function from here on; 0 the one that the job has")
+	c.Flags().BoolVar(&fromNow, "from-now", false, "go on without the changes that were lost")
+	c.Flags().BoolVar(&existing, "existing", false, "call a trigger's function for all records in place of the changes that were lost")
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
-		return func(ctx context.Context, db *client.DB) error {
-			return db.Job(args[0]).Resume(ctx, client.Version(version))
-		}, nil
+		opts := []client.FuncOption{client.Version(version)}
+		switch {
+		case fromNow && existing:
+			return nil, errors.New("--from-now and --existing exclude each other")
+		case fromNow:
+			opts = append(opts, client.FromNow())
+		case existing:
+			opts = append(opts, client.FromExisting())
+		}
+		return func(ctx context.Context, db *client.DB) error { return db.Job(args[0]).Resume(ctx, opts...) }, nil
 	})
 	return c
 }
@@ -263,146 +280,4 @@ func (s *app) jobRate() *cobra.Command {
 		return func(ctx context.Context, db *client.DB) error { return db.Job(args[0]).SetRate(ctx, rate) }, err
 	})
 	return c
-}
-
-// jobJSON is a job in --output json.
-type jobJSON struct {
-	ID       string   `json:"id"`
-	Keyspace string   `json:"keyspace"`
-	Work     string   `json:"work"`
-	Version  uint32   `json:"version,omitempty"`
-	State    string   `json:"state"`
-	Visited  uint64   `json:"visited"`
-	Changed  uint64   `json:"changed"`
-	Total    uint64   `json:"total,omitempty"`
-	Left     float64  `json:"left_seconds,omitempty"`
-	Rate     uint64   `json:"rate,omitempty"`
-	Created  string   `json:"created"`
-	Ended    string   `json:"ended,omitempty"`
-	Key      string   `json:"key,omitempty"`
-	Error    string   `json:"error,omitempty"`
-	WaitsFor []string `json:"waits_for,omitempty"`
-
-	Where       string           `json:"where,omitempty"`
-	ByGroup     bool             `json:"by_group,omitempty"`
-	MaxErrors   uint64           `json:"max_errors,omitempty"`
-	Skipped     uint64           `json:"skipped,omitempty"`
-	SkippedKeys []skippedKeyJSON `json:"skipped_keys,omitempty"`
-}
-
-type skippedKeyJSON struct {
-	Key   string `json:"key"`
-	Error string `json:"error"`
-}
-
-func toJobJSON(j client.JobStatus, keys output.Keys) jobJSON {
-	out := jobJSON{
-		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Total: j.Total,
-		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
-		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped,
-	}
-	for _, k := range j.SkippedKeys {
-		out.SkippedKeys = append(out.SkippedKeys, skippedKeyJSON{Key: keys.Text(k.Key), Error: k.Reason})
-	}
-	if !j.Ended.IsZero() {
-		out.Ended = j.Ended.UTC().Format(time.RFC3339)
-	}
-	if j.Key != nil {
-		out.Key = keys.Text(j.Key)
-	}
-	if j.Err != nil {
-		out.Error = j.Err.Error()
-	}
-	return out
-}
-
-// timeLeft estimates the rest of a job's time from its speed so far; 0: it is not known.
-func timeLeft(j client.JobStatus, now time.Time) time.Duration {
-	if j.State != client.JobRunning || j.Visited == 0 || j.Total <= j.Visited {
-		return 0
-	}
-	perKey := now.Sub(j.Created).Seconds() / float64(j.Visited)
-	return time.Duration(perKey * float64(j.Total-j.Visited) * float64(time.Second)).Round(time.Second)
-}
-
-func (s *app) jobList() *cobra.Command {
-	c := &cobra.Command{
-		Use: "list", Short: "List the jobs that have not ended, and those of the last 7 days", Example: "  locus job list", Args: exactly(0),
-	}
-	c.RunE = s.withDeadline(plain(func(ctx context.Context, db *client.DB) error {
-		list, err := db.Jobs(ctx)
-		if err != nil {
-			return err
-		}
-		out := make([]jobJSON, len(list))
-		t := output.NewTable("id", "keyspace", "work", "state", "visited", "left")
-		for i, j := range list {
-			out[i] = toJobJSON(j, s.keys())
-			t.Row(j.ID, j.Keyspace, j.Work, string(j.State), output.Count(int64(j.Visited)), leftText(j))
-		}
-		if s.json() {
-			return output.JSON(s.out, out)
-		}
-		return t.Write(s.out, "")
-	}))
-	return c
-}
-
-func leftText(j client.JobStatus) string {
-	if left := timeLeft(j, time.Now()); left > 0 {
-		return left.String()
-	}
-	return ""
-}
-
-// showJob prints one job.
-func (s *app) showJob(ctx context.Context, job *client.Job) error {
-	j, err := job.Status(ctx)
-	if err != nil {
-		return err
-	}
-	if s.json() {
-		return output.JSON(s.out, toJobJSON(j, s.keys()))
-	}
-	text := fmt.Sprintf("job       %s\nkeyspace  %s\nwork      %s", j.ID, j.Keyspace, j.Work)
-	if j.Version > 0 {
-		text += fmt.Sprintf("@%d", j.Version)
-	}
-	if j.ByGroup {
-		text += ", by group"
-	}
-	if j.Where != "" {
-		text += "\nwhere     " + output.Printable([]byte(j.Where))
-	}
-	text += fmt.Sprintf("\nstate     %s\nvisited   %s", j.State, output.Count(int64(j.Visited)))
-	if j.Total > 0 {
-		text += " of about " + output.Count(int64(j.Total))
-	}
-	text += "\nchanged   " + output.Count(int64(j.Changed))
-	if j.MaxErrors > 0 {
-		text += fmt.Sprintf("\nskipped   %s (--max-errors %d)", output.Count(j.Skipped), j.MaxErrors)
-	}
-	for _, k := range j.SkippedKeys {
-		text += "\n          " + s.keys().Text(k.Key) + ": " + output.Printable([]byte(k.Reason))
-	}
-	if more := j.Skipped - uint64(len(j.SkippedKeys)); more > 0 && len(j.SkippedKeys) > 0 {
-		text += "\n          and " + output.Count(more) + " more"
-	}
-	if left := leftText(j); left != "" {
-		text += "\nleft      " + left
-	}
-	if j.Rate > 0 && j.Ended.IsZero() {
-		text += fmt.Sprintf("\nrate      %s keys a second", output.Count(j.Rate))
-	}
-	if j.Key != nil {
-		text += "\nkey       " + s.keys().Text(j.Key)
-	}
-	if j.Err != nil {
-		text += "\nerror     " + output.Printable([]byte(j.Err.Error()))
-	}
-	for _, w := range j.WaitsFor {
-		text += "\nwaits     " + output.Printable([]byte(w))
-	}
-	_, err = fmt.Fprintln(s.out, text)
-	return err
 }

@@ -100,7 +100,7 @@ func newRoot(s *app) *cobra.Command {
 		s.keyspaceCommand(), s.backupCommand(), s.restoreCommand(), s.rangeCommand(), s.nodeCommand(), s.functionCommand(), s.benchCommand(),
 		s.certCommand(), s.taskCommand(), s.jobCommand(), s.expireCommand(), s.upgradeCommand(),
 	)
-	root.AddCommand(s.shellCommand())
+	root.AddCommand(s.triggerCommand(), s.scheduleCommand(), s.windowCommand(), s.shellCommand())
 	takeSeconds(root)
 	s.completions(root)
 	return root

@@ -1,0 +1,231 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+)
+
+// jobJSON is a job in --output json.
+type jobJSON struct {
+	ID       string   `json:"id"`
+	Kind     string   `json:"kind"`
+	Keyspace string   `json:"keyspace"`
+	Work     string   `json:"work"`
+	Version  uint32   `json:"version,omitempty"`
+	State    string   `json:"state"`
+	Visited  uint64   `json:"visited"`
+	Changed  uint64   `json:"changed"`
+	Total    uint64   `json:"total,omitempty"`
+	Left     float64  `json:"left_seconds,omitempty"`
+	Rate     uint64   `json:"rate,omitempty"`
+	Created  string   `json:"created"`
+	Ended    string   `json:"ended,omitempty"`
+	Key      string   `json:"key,omitempty"`
+	Error    string   `json:"error,omitempty"`
+	WaitsFor []string `json:"waits_for,omitempty"`
+
+	Where       string           `json:"where,omitempty"`
+	ByGroup     bool             `json:"by_group,omitempty"`
+	MaxErrors   uint64           `json:"max_errors,omitempty"`
+	Skipped     uint64           `json:"skipped,omitempty"`
+	SkippedKeys []skippedKeyJSON `json:"skipped_keys,omitempty"`
+
+	Late uint64 `json:"late,omitempty"`
+	// Lag is there for the jobs that read changes, also if it is 0.
+	Lag  *float64 `json:"lag_seconds,omitempty"`
+	Cron string   `json:"cron,omitempty"`
+	Next string   `json:"next,omitempty"`
+}
+
+type skippedKeyJSON struct {
+	Key   string `json:"key"`
+	Error string `json:"error"`
+}
+
+func toJobJSON(j client.JobStatus, keys output.Keys) jobJSON {
+	out := jobJSON{
+		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Total: j.Total,
+		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
+		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped, Kind: string(j.Kind), Late: j.Late, Cron: j.Cron,
+	}
+	if hasLag(j) {
+		out.Lag = new(j.Lag.Seconds())
+	}
+	if !j.Next.IsZero() {
+		out.Next = j.Next.UTC().Format(time.RFC3339)
+	}
+	for _, k := range j.SkippedKeys {
+		out.SkippedKeys = append(out.SkippedKeys, skippedKeyJSON{Key: keys.Text(k.Key), Error: k.Reason})
+	}
+	if !j.Ended.IsZero() {
+		out.Ended = j.Ended.UTC().Format(time.RFC3339)
+	}
+	if j.Key != nil {
+		out.Key = keys.Text(j.Key)
+	}
+	if j.Err != nil {
+		out.Error = j.Err.Error()
+	}
+	return out
+}
+
+// timeLeft estimates the rest of a job's time from its speed so far; 0: it is not known.
+func timeLeft(j client.JobStatus, now time.Time) time.Duration {
+	if j.State != client.JobRunning || j.Visited == 0 || j.Total <= j.Visited {
+		return 0
+	}
+	perKey := now.Sub(j.Created).Seconds() / float64(j.Visited)
+	return time.Duration(perKey * float64(j.Total-j.Visited) * float64(time.Second)).Round(time.Second)
+}
+
+func (s *app) jobList() *cobra.Command {
+	c := &cobra.Command{
+		Use: "list", Short: "List the jobs that have not ended, and those of the last 7 days", Example: "  locus job list", Args: exactly(0),
+	}
+	c.RunE = s.withDeadline(plain(func(ctx context.Context, db *client.DB) error {
+		list, err := db.Jobs(ctx)
+		if err != nil {
+			return err
+		}
+		out := make([]jobJSON, len(list))
+		t := output.NewTable("id", "keyspace", "work", "state", "visited", "left")
+		for i, j := range list {
+			out[i] = toJobJSON(j, s.keys())
+			t.Row(j.ID, j.Keyspace, workText(j), string(j.State), output.Count(int64(j.Visited)), leftText(j))
+		}
+		if s.json() {
+			return output.JSON(s.out, out)
+		}
+		return t.Write(s.out, "")
+	}))
+	return c
+}
+
+// hasLag reports whether a job reads changes, and has not ended.
+func hasLag(j client.JobStatus) bool {
+	return j.Kind != client.JobOnKeys && j.Kind != client.JobSchedule && j.Ended.IsZero()
+}
+
+// leftText says how much is left to do: the time to the end of a job, or how far it is behind the changes.
+func leftText(j client.JobStatus) string {
+	switch left := timeLeft(j, time.Now()); {
+	case left > 0:
+		return left.String()
+	case j.Lag > 0:
+		return j.Lag.String() + " behind"
+	}
+	return ""
+}
+
+// workText says what a job does.
+func workText(j client.JobStatus) string {
+	if j.Kind == client.JobOnKeys {
+		return j.Work
+	}
+	return string(j.Kind) + ": " + output.Printable([]byte(j.Work))
+}
+
+// countNames has, for each kind of job, what its visited, changed and skipped keys or changes are called; "": it has none.
+var countNames = map[client.JobKind][3]string{
+	client.JobOnKeys:   {"visited", "changed", "skipped"},
+	client.JobTrigger:  {"changes", "effective", "failed"},
+	client.JobSchedule: {"runs"},
+	client.JobWindow:   {"puts", "counted", "invalid"},
+}
+
+// jobLines has the lines of "locus job show".
+type jobLines struct{ strings.Builder }
+
+// add adds a line, unless it has no text.
+func (l *jobLines) add(name, text string) {
+	if text != "" {
+		fmt.Fprintf(l, "%-9s %s\n", name, text)
+	}
+}
+
+// showJob prints one job.
+func (s *app) showJob(ctx context.Context, job *client.Job) error {
+	j, err := job.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if s.json() {
+		return output.JSON(s.out, toJobJSON(j, s.keys()))
+	}
+	var l jobLines
+	work := workText(j)
+	if j.Version > 0 {
+		work += fmt.Sprintf("@%d", j.Version)
+	}
+	if j.ByGroup {
+		work += ", by group"
+	}
+	l.add("job", j.ID)
+	l.add("keyspace", j.Keyspace)
+	l.add("work", work)
+	l.add("where", output.Printable([]byte(j.Where)))
+	l.add("cron", output.Printable([]byte(j.Cron)))
+	l.add("state", string(j.State))
+	l.addCounts(j, s.keys())
+	if !j.Next.IsZero() {
+		l.add("next", j.Next.UTC().Format(time.RFC3339))
+	}
+	if hasLag(j) {
+		l.add("lag", j.Lag.String())
+	} else {
+		l.add("left", leftText(j))
+	}
+	if j.Rate > 0 && j.Ended.IsZero() {
+		l.add("rate", output.Count(j.Rate)+" keys a second")
+	}
+	if j.Key != nil {
+		l.add("key", s.keys().Text(j.Key))
+	}
+	if j.Err != nil {
+		l.add("error", output.Printable([]byte(j.Err.Error())))
+	}
+	for _, w := range j.WaitsFor {
+		l.add("waits", output.Printable([]byte(w)))
+	}
+	_, err = fmt.Fprint(s.out, l.String())
+	return err
+}
+
+func (l *jobLines) addCounts(j client.JobStatus, keys output.Keys) {
+	names := countNames[j.Kind]
+	visited, skipped := output.Count(j.Visited), output.Count(j.Skipped)
+	if j.Total > 0 {
+		visited += " of about " + output.Count(j.Total)
+	}
+	switch {
+	case j.MaxErrors > 0:
+		skipped += fmt.Sprintf(" (--max-errors %d)", j.MaxErrors)
+	case j.Skipped == 0:
+		skipped = ""
+	case j.Kind == client.JobTrigger:
+		skipped += fmt.Sprintf(` (see "locus task list -k %s --dead")`, j.Keyspace)
+	case j.Kind == client.JobWindow:
+		skipped += " (the field of their time is missing or is no time, or their group is too long)"
+	}
+	for i, text := range []string{visited, output.Count(j.Changed), skipped} {
+		if names[i] != "" {
+			l.add(names[i], text)
+		}
+	}
+	if j.Late > 0 {
+		l.add("late", output.Count(j.Late)+" (they were written after the end of their window and its lateness)")
+	}
+	for _, k := range j.SkippedKeys {
+		l.add("", keys.Text(k.Key)+": "+output.Printable([]byte(k.Reason)))
+	}
+	if more := j.Skipped - uint64(len(j.SkippedKeys)); more > 0 && len(j.SkippedKeys) > 0 {
+		l.add("", "and "+output.Count(more)+" more")
+	}
+}

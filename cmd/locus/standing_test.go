@@ -1,0 +1,67 @@
+package main
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// awaitShown waits until a job fits, and returns it.
+func awaitShown(t *testing.T, env map[string]string, id string, fits func(jobJSON) bool) (job jobJSON) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		job = jobJSON{}
+		return json.Unmarshal([]byte(cli(t, env, "job", "show", id, "-o", "json").out), &job) == nil && fits(job)
+	}, time.Minute, 50*time.Millisecond)
+	return job
+}
+
+func TestScheduleCommand(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	cli(t, env, "schedule", "create", "s", "counter", "1", "--key", "k").fails(t, "--cron and --key")
+	cli(t, env, "schedule", "create", "s", "counter", "1", "--key", "k", "--cron", "61 * * * *").fails(t, "61")
+	cli(t, env, "schedule", "create", "s", "square", "1", "--key", "k", "--cron", "@daily").fails(t, "pure function")
+	require.Contains(t, cli(t, env, "schedule", "create", "s", "counter", "5", "--key", "k", "--cron", "@every 1s").out, "work      schedule: counter\n")
+	cli(t, env, "schedule", "create", "s", "counter", "6", "--key", "k", "--cron", "@every 1s").fails(t, "locus job cancel s")
+	job := awaitShown(t, env, "s", func(j jobJSON) bool { return j.Visited > 0 })
+	require.Equal(t, []any{"schedule", "@every 1s", true}, []any{job.Kind, job.Cron, job.Next != ""})
+	cli(t, env, "job", "pause", "s").is(t, "")
+	cli(t, env, "job", "resume", "s", "--from-now").fails(t, "only a trigger or a window job")
+}
+
+func TestTriggerCommand(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	cli(t, env, "trigger", "create", "t", "countr").fails(t, "countr")
+	cli(t, env, "trigger", "create", "t", "counter", "--where", "").fails(t, "--where is empty")
+	cli(t, env, "trigger", "create", "t", "counter", "--prefix", "").fails(t, "--prefix is empty")
+	require.Contains(t, cli(t, env, "trigger", "create", "t", "counter", "--prefix", "a").out, "lag       0s\n")
+	cli(t, env, "put", "a", "1").is(t, "")
+	awaitShown(t, env, "t", func(j jobJSON) bool { return j.Skipped == 1 }) // counter takes a number, and no change
+	require.Contains(t, cli(t, env, "job", "show", "t").out, `failed    1 (see "locus task list -k default --dead")`)
+	require.Contains(t, cli(t, env, "task", "list", "--dead").out, "counter")
+}
+
+func TestWindowCommand(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	create := func(args ...string) result { return cli(t, env, append([]string{"window", "create", "w"}, args...)...) }
+	create("--size", "1h").fails(t, "--into and --size")
+	create("--size", "1h", "--into", "stats").fails(t, "stats")
+	cli(t, env, "keyspace", "create", "stats")
+	create("--size", "1h", "--into", "default").fails(t, "another keyspace")
+	create("--size", "1500ms", "--into", "stats").fails(t, "whole seconds")
+	create("--size", "1h", "--slide", "1s", "--into", "stats").fails(t, "overlap")
+	create("--size", "1h", "--lateness", "1h", "--into", "stats").fails(t, "by a field")
+	create("--size", "1h", "--into", "stats", "--agg", "sum(").fails(t, "sum(")
+
+	cliWith(t, "a\t{\"at\":\"2001-01-01 10:30\",\"shop\":\"x/y\",\"n\":2}\nb\t{\"at\":\"2001-01-01 10:45\",\"shop\":\"x/y\",\"n\":3}\nc\t{}\n", env, "put", "-").is(t, "")
+	create("--size", "1h", "--into", "stats", "--time", "at", "--lateness", "36500d", "--group", "shop", "--agg", "count(), sum(n)", "--existing")
+	want := "x%2Fy/2001-01-01T10:00:00Z\t" +
+		`{"shop":"x/y","window_start":"2001-01-01T10:00:00Z","window_end":"2001-01-01T11:00:00Z","count()":2,"sum(n)":5}` + "\n"
+	require.Eventually(t, func() bool { return cli(t, env, "scan", "-k", "stats").out == want }, time.Minute, 50*time.Millisecond)
+	require.Contains(t, cli(t, env, "job", "show", "w").out, "puts      3\ncounted   2\ninvalid   1 (")
+}
