@@ -322,6 +322,8 @@ func (s Span) whole(l *keys.Layout) (keys.Span, error) {
 		return s.part.in(l)
 	case s.start == nil && s.end == nil && s.prefix == nil:
 		return l.All(), nil
+	case len(s.start) > 0 && bytes.Equal(s.end, keys.Next(s.start)): // one key is inside one group, whatever the rule is
+		return keys.Span{Start: l.Encode(s.start), End: keys.Next(l.Encode(s.start))}, nil
 	case l.Partition == keys.PartitionHash:
 		return s.inGroup(l)
 	case s.prefix != nil:

@@ -80,7 +80,8 @@ func (k *Keyspace) Key(key []byte) Key { return Key{k, bytes.Clone(key)} }
 func (k *Keyspace) Group(key []byte) Group { return Group{k, bytes.Clone(key)} }
 
 // Span returns the keys from start up to, but not including, end. A nil or empty start or end stands for that of the
-// keyspace. In a hash-partitioned keyspace both have to lie in one group.
+// keyspace. In a hash-partitioned keyspace both have to lie in one group, unless the span has only one key: end is then
+// start and a zero byte.
 func (k *Keyspace) Span(start, end []byte) Span {
 	if len(end) == 0 {
 		end = nil
