@@ -18,12 +18,16 @@ var lastExpiry = time.Date(9999, 12, 31, 23, 59, 59, 999e6, time.UTC)
 //
 // A key that Printable changes is there twice: as people read it, and in base64.
 func Append(dst, key, value []byte, written, expires hlc.Timestamp) []byte {
-	name := Printable(key)
-	dst = AppendJSON(append(dst, `{"key":`...), name)
+	return appendRest(appendKey(append(dst, '{'), Printable(key), key), value, written, expires)
+}
+
+// appendKey appends the field with a key's name, and the key in base64 if the name is not the key itself.
+func appendKey(dst []byte, name string, key []byte) []byte {
+	dst = AppendJSON(append(dst, `"key":`...), name)
 	if name != string(key) {
 		dst = appendBase64(append(dst, `,"key_base64":`...), key)
 	}
-	return appendRest(dst, value, written, expires)
+	return dst
 }
 
 // AppendExact is Append, but a key that Printable changes is there in base64 only. So a program that knows nothing of
@@ -39,7 +43,11 @@ func AppendExact(dst, key, value []byte, written, expires hlc.Timestamp) []byte 
 
 // appendRest appends what follows the key in a line.
 func appendRest(dst, value []byte, written, expires hlc.Timestamp) []byte {
-	dst = appendValue(dst, value)
+	return appendTimes(appendValue(dst, "value", value), written, expires)
+}
+
+// appendTimes ends a line.
+func appendTimes(dst []byte, written, expires hlc.Timestamp) []byte {
 	dst = append(dst, `,"timestamp":"`...)
 	dst = append(dst, written.String()...)
 	if expires != 0 {
@@ -57,10 +65,11 @@ func AppendExpiry(dst []byte, expires hlc.Timestamp) []byte {
 	return at.AppendFormat(dst, time.RFC3339Nano)
 }
 
-func appendValue(dst, value []byte) []byte {
+func appendValue(dst []byte, field string, value []byte) []byte {
+	dst = append(append(dst, `,"`...), field...)
 	if utf8.Valid(value) {
 		begin := len(dst)
-		dst = append(dst, `,"value":`...)
+		dst = append(dst, `":`...)
 		text := len(dst)
 		dst = AppendJSON(dst, value)
 		if len(dst)-text-len(`""`) <= base64.StdEncoding.EncodedLen(len(value)) {
@@ -68,7 +77,7 @@ func appendValue(dst, value []byte) []byte {
 		}
 		dst = dst[:begin]
 	}
-	return appendBase64(append(dst, `,"value_base64":`...), value)
+	return appendBase64(append(dst, `_base64":`...), value)
 }
 
 func appendBase64(dst, b []byte) []byte {
