@@ -5128,7 +5128,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -5525,7 +5525,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xb0\x0f\n" +
+	"\x05PROTO\x10\x022\xbf\x10\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12;\n" +
@@ -5553,7 +5553,10 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vFetchModule\x12\x1c.locus.v1.FetchModuleRequest\x1a\x1d.locus.v1.FetchModuleResponse\x12D\n" +
 	"\tCreateJob\x12\x1a.locus.v1.CreateJobRequest\x1a\x1b.locus.v1.CreateJobResponse\x12A\n" +
 	"\bListJobs\x12\x19.locus.v1.ListJobsRequest\x1a\x1a.locus.v1.ListJobsResponse\x12D\n" +
-	"\tChangeJob\x12\x1a.locus.v1.ChangeJobRequest\x1a\x1b.locus.v1.ChangeJobResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\tChangeJob\x12\x1a.locus.v1.ChangeJobRequest\x1a\x1b.locus.v1.ChangeJobResponse\x12D\n" +
+	"\tClaimSink\x12\x1a.locus.v1.ClaimSinkRequest\x1a\x1b.locus.v1.ClaimSinkResponse\x12G\n" +
+	"\n" +
+	"ReportSink\x12\x1b.locus.v1.ReportSinkRequest\x1a\x1c.locus.v1.ReportSinkResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_locus_proto_rawDescOnce sync.Once
@@ -5665,135 +5668,143 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*CreateJobRequest)(nil),         // 92: locus.v1.CreateJobRequest
 	(*ListJobsRequest)(nil),          // 93: locus.v1.ListJobsRequest
 	(*ChangeJobRequest)(nil),         // 94: locus.v1.ChangeJobRequest
-	(*FunctionLogResponse)(nil),      // 95: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 96: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 97: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 98: locus.v1.ChangeJobResponse
+	(*ClaimSinkRequest)(nil),         // 95: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 96: locus.v1.ReportSinkRequest
+	(*FunctionLogResponse)(nil),      // 97: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 98: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 99: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 100: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 101: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 102: locus.v1.ReportSinkResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
-	7,  // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
-	10, // 1: locus.v1.BatchResponse.responses:type_name -> locus.v1.Response
-	0,  // 2: locus.v1.Consistency.level:type_name -> locus.v1.ConsistencyLevel
-	5,  // 3: locus.v1.Request.session:type_name -> locus.v1.Session
-	6,  // 4: locus.v1.Request.consistency:type_name -> locus.v1.Consistency
-	11, // 5: locus.v1.Request.get:type_name -> locus.v1.GetRequest
-	13, // 6: locus.v1.Request.scan:type_name -> locus.v1.ScanRequest
-	17, // 7: locus.v1.Request.write:type_name -> locus.v1.WriteRequest
-	19, // 8: locus.v1.Request.call:type_name -> locus.v1.CallRequest
-	21, // 9: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
-	8,  // 10: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	75, // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	76, // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	77, // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	78, // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
-	9,  // 15: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	79, // 16: locus.v1.Response.error:type_name -> locus.v1.Error
-	12, // 17: locus.v1.Response.get:type_name -> locus.v1.GetResponse
-	14, // 18: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
-	18, // 19: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
-	20, // 20: locus.v1.Response.call:type_name -> locus.v1.CallResponse
-	22, // 21: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	80, // 22: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	81, // 23: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	82, // 24: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	83, // 25: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	84, // 26: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
-	2,  // 27: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
-	15, // 28: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
-	16, // 29: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	84, // 30: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
-	1,  // 31: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	15, // 32: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	1,  // 33: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	84, // 34: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	28, // 35: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	79, // 36: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	84, // 37: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	84, // 38: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	25, // 39: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	27, // 40: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	26, // 41: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	84, // 42: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	84, // 43: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	85, // 44: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	86, // 45: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	87, // 46: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	88, // 47: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	87, // 48: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	87, // 49: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	89, // 50: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	86, // 51: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	89, // 52: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	56, // 53: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	89, // 54: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	56, // 55: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	90, // 56: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	90, // 57: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	59, // 58: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	59, // 59: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	59, // 60: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	59, // 61: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	59, // 62: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	70, // 63: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	73, // 64: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	74, // 65: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	3,  // 66: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	23, // 67: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	29, // 68: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	31, // 69: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	33, // 70: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	35, // 71: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	37, // 72: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	39, // 73: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	41, // 74: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	43, // 75: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	46, // 76: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	48, // 77: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	50, // 78: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	52, // 79: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	54, // 80: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	57, // 81: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	60, // 82: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	64, // 83: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	66, // 84: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	68, // 85: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	71, // 86: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	91, // 87: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	62, // 88: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	92, // 89: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	93, // 90: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	94, // 91: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	4,  // 92: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	24, // 93: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	30, // 94: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	32, // 95: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	34, // 96: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	36, // 97: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	38, // 98: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	40, // 99: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	42, // 100: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	44, // 101: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	47, // 102: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	49, // 103: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	51, // 104: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	53, // 105: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	55, // 106: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	58, // 107: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	61, // 108: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	65, // 109: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	67, // 110: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	69, // 111: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	72, // 112: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	95, // 113: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	63, // 114: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	96, // 115: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	97, // 116: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	98, // 117: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	92, // [92:118] is the sub-list for method output_type
-	66, // [66:92] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	7,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
+	10,  // 1: locus.v1.BatchResponse.responses:type_name -> locus.v1.Response
+	0,   // 2: locus.v1.Consistency.level:type_name -> locus.v1.ConsistencyLevel
+	5,   // 3: locus.v1.Request.session:type_name -> locus.v1.Session
+	6,   // 4: locus.v1.Request.consistency:type_name -> locus.v1.Consistency
+	11,  // 5: locus.v1.Request.get:type_name -> locus.v1.GetRequest
+	13,  // 6: locus.v1.Request.scan:type_name -> locus.v1.ScanRequest
+	17,  // 7: locus.v1.Request.write:type_name -> locus.v1.WriteRequest
+	19,  // 8: locus.v1.Request.call:type_name -> locus.v1.CallRequest
+	21,  // 9: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
+	8,   // 10: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
+	75,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	76,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	77,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	78,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	9,   // 15: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
+	79,  // 16: locus.v1.Response.error:type_name -> locus.v1.Error
+	12,  // 17: locus.v1.Response.get:type_name -> locus.v1.GetResponse
+	14,  // 18: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
+	18,  // 19: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
+	20,  // 20: locus.v1.Response.call:type_name -> locus.v1.CallResponse
+	22,  // 21: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
+	80,  // 22: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	81,  // 23: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	82,  // 24: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	83,  // 25: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	84,  // 26: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	2,   // 27: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
+	15,  // 28: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
+	16,  // 29: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
+	84,  // 30: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	1,   // 31: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
+	15,  // 32: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	1,   // 33: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	84,  // 34: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	28,  // 35: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	79,  // 36: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	84,  // 37: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	84,  // 38: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	25,  // 39: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	27,  // 40: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	26,  // 41: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	84,  // 42: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	84,  // 43: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	85,  // 44: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	86,  // 45: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	87,  // 46: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	88,  // 47: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	87,  // 48: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	87,  // 49: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	89,  // 50: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	86,  // 51: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	89,  // 52: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	56,  // 53: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	89,  // 54: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	56,  // 55: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	90,  // 56: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	90,  // 57: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	59,  // 58: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	59,  // 59: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	59,  // 60: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	59,  // 61: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	59,  // 62: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	70,  // 63: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	73,  // 64: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	74,  // 65: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	3,   // 66: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	23,  // 67: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	29,  // 68: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	31,  // 69: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	33,  // 70: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	35,  // 71: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	37,  // 72: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	39,  // 73: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	41,  // 74: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	43,  // 75: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	46,  // 76: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	48,  // 77: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	50,  // 78: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	52,  // 79: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	54,  // 80: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	57,  // 81: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	60,  // 82: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	64,  // 83: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	66,  // 84: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	68,  // 85: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	71,  // 86: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	91,  // 87: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	62,  // 88: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	92,  // 89: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	93,  // 90: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	94,  // 91: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	95,  // 92: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	96,  // 93: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	4,   // 94: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	24,  // 95: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	30,  // 96: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	32,  // 97: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	34,  // 98: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	36,  // 99: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	38,  // 100: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	40,  // 101: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	42,  // 102: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	44,  // 103: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	47,  // 104: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	49,  // 105: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	51,  // 106: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	53,  // 107: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	55,  // 108: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	58,  // 109: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	61,  // 110: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	65,  // 111: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	67,  // 112: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	69,  // 113: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	72,  // 114: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	97,  // 115: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	63,  // 116: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	98,  // 117: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	99,  // 118: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	100, // 119: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	101, // 120: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	102, // 121: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	94,  // [94:122] is the sub-list for method output_type
+	66,  // [66:94] is the sub-list for method input_type
+	66,  // [66:66] is the sub-list for extension type_name
+	66,  // [66:66] is the sub-list for extension extendee
+	0,   // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -5805,6 +5816,7 @@ func file_locus_v1_locus_proto_init() {
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_messages_proto_init()
+	file_locus_v1_sinks_proto_init()
 	file_locus_v1_tasks_proto_init()
 	file_locus_v1_types_proto_init()
 	file_locus_v1_locus_proto_msgTypes[4].OneofWrappers = []any{

@@ -45,6 +45,8 @@ const (
 	Locus_CreateJob_FullMethodName        = "/locus.v1.Locus/CreateJob"
 	Locus_ListJobs_FullMethodName         = "/locus.v1.Locus/ListJobs"
 	Locus_ChangeJob_FullMethodName        = "/locus.v1.Locus/ChangeJob"
+	Locus_ClaimSink_FullMethodName        = "/locus.v1.Locus/ClaimSink"
+	Locus_ReportSink_FullMethodName       = "/locus.v1.Locus/ReportSink"
 )
 
 // LocusClient is the client API for Locus service.
@@ -88,6 +90,9 @@ type LocusClient interface {
 	CreateJob(ctx context.Context, in *CreateJobRequest, opts ...grpc.CallOption) (*CreateJobResponse, error)
 	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
 	ChangeJob(ctx context.Context, in *ChangeJobRequest, opts ...grpc.CallOption) (*ChangeJobResponse, error)
+	// ClaimSink makes a process the owner of a sink, unless another one is. The owner calls ReportSink to stay it.
+	ClaimSink(ctx context.Context, in *ClaimSinkRequest, opts ...grpc.CallOption) (*ClaimSinkResponse, error)
+	ReportSink(ctx context.Context, in *ReportSinkRequest, opts ...grpc.CallOption) (*ReportSinkResponse, error)
 }
 
 type locusClient struct {
@@ -370,6 +375,26 @@ func (c *locusClient) ChangeJob(ctx context.Context, in *ChangeJobRequest, opts 
 	return out, nil
 }
 
+func (c *locusClient) ClaimSink(ctx context.Context, in *ClaimSinkRequest, opts ...grpc.CallOption) (*ClaimSinkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClaimSinkResponse)
+	err := c.cc.Invoke(ctx, Locus_ClaimSink_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) ReportSink(ctx context.Context, in *ReportSinkRequest, opts ...grpc.CallOption) (*ReportSinkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportSinkResponse)
+	err := c.cc.Invoke(ctx, Locus_ReportSink_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LocusServer is the server API for Locus service.
 // All implementations must embed UnimplementedLocusServer
 // for forward compatibility.
@@ -411,6 +436,9 @@ type LocusServer interface {
 	CreateJob(context.Context, *CreateJobRequest) (*CreateJobResponse, error)
 	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
 	ChangeJob(context.Context, *ChangeJobRequest) (*ChangeJobResponse, error)
+	// ClaimSink makes a process the owner of a sink, unless another one is. The owner calls ReportSink to stay it.
+	ClaimSink(context.Context, *ClaimSinkRequest) (*ClaimSinkResponse, error)
+	ReportSink(context.Context, *ReportSinkRequest) (*ReportSinkResponse, error)
 	mustEmbedUnimplementedLocusServer()
 }
 
@@ -498,6 +526,12 @@ func (UnimplementedLocusServer) ListJobs(context.Context, *ListJobsRequest) (*Li
 }
 func (UnimplementedLocusServer) ChangeJob(context.Context, *ChangeJobRequest) (*ChangeJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeJob not implemented")
+}
+func (UnimplementedLocusServer) ClaimSink(context.Context, *ClaimSinkRequest) (*ClaimSinkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ClaimSink not implemented")
+}
+func (UnimplementedLocusServer) ReportSink(context.Context, *ReportSinkRequest) (*ReportSinkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportSink not implemented")
 }
 func (UnimplementedLocusServer) mustEmbedUnimplementedLocusServer() {}
 func (UnimplementedLocusServer) testEmbeddedByValue()               {}
@@ -970,6 +1004,42 @@ func _Locus_ChangeJob_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_ClaimSink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClaimSinkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).ClaimSink(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_ClaimSink_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).ClaimSink(ctx, req.(*ClaimSinkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_ReportSink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportSinkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).ReportSink(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_ReportSink_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).ReportSink(ctx, req.(*ReportSinkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Locus_ServiceDesc is the grpc.ServiceDesc for Locus service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1072,6 +1142,14 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeJob",
 			Handler:    _Locus_ChangeJob_Handler,
+		},
+		{
+			MethodName: "ClaimSink",
+			Handler:    _Locus_ClaimSink_Handler,
+		},
+		{
+			MethodName: "ReportSink",
+			Handler:    _Locus_ReportSink_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

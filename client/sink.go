@@ -1,0 +1,198 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+const (
+	// maxSinkPosition bounds the position that a sink saves, which is a part of one value.
+	maxSinkPosition = 256 << 10
+	// maxSinkText bounds SinkReport.WaitsFor.
+	maxSinkText = 1000
+	// sinkHold is how long a saved position is held. A newer one is held after sinkHoldEvery.
+	sinkHold      = time.Hour
+	sinkHoldEvery = 30 * time.Second
+	// maxSinkLag is the age from which a position is not held, so that a receiver that is too slow can't fill the disks.
+	maxSinkLag = 24 * time.Hour
+)
+
+// Sink is one process's handle to a job that sends the changes of a span to another system. The cluster keeps the sink's
+// position, and which process owns it. Package sink has the loop around these methods, and most programs use that.
+//
+// A Sink is not safe for concurrent use.
+type Sink struct {
+	ks      *Keyspace
+	id      string
+	lease   time.Duration
+	process uint64
+	// created identifies the job, and run this process's time as its owner. Both are 0 before the first claim.
+	created, run uint64
+	sequence     uint64
+	saved        Position // what the cluster has; nil: not known
+	// held is the hold of heldFor. heldAt is when a hold was last made or refused.
+	held    hold
+	heldFor Position
+	heldAt  time.Time
+}
+
+// SinkOptions are the options of Keyspace.OpenSink. Target and Where belong to the job's definition.
+type SinkOptions struct {
+	// Target says where the changes go, for people who list jobs. It must have no secret.
+	Target string
+	// Where is the expression with which the sink watches. Empty: all records.
+	Where string
+	// Lease is how long this process stays the owner without a report, at most an hour. 0: 10 s.
+	Lease time.Duration
+}
+
+// SinkStatus tells a process what it is to do.
+type SinkStatus struct {
+	// Owner says that this process runs the sink. No other one does before Until.
+	Owner bool
+	Until time.Time
+	// Paused says that nothing is to be sent at the moment.
+	Paused bool
+	// Restart says that a user has allowed the sink to begin anew if its position is too old: with RestartExisting at the
+	// records that are there, otherwise at the present.
+	Restart, RestartExisting bool
+}
+
+// SinkReport is what the owner of a sink tells the cluster.
+type SinkReport struct {
+	// Position is behind the changes that the receiver has taken. It is shortened to 256 KiB. Empty: it stays.
+	Position Position
+	// Pending is the timestamp of the oldest change that is being sent; 0: there is none.
+	Pending Timestamp
+	// WaitsFor says why the receiver has not taken it. It appears in JobStatus.WaitsFor.
+	WaitsFor string
+	// Lost pauses the job, because the changes behind its position can't be read.
+	Lost *TimestampUnavailableError
+	// Release lets another process take over at once.
+	Release bool
+}
+
+// OpenSink creates the job of a sink, or finds the one that has this name and definition. If another job has the name, the
+// error is *JobExistsError. The job goes on until it is canceled, or its keyspace is dropped.
+func (k *Keyspace) OpenSink(ctx context.Context, name string, span Span, o SinkOptions) (*Sink, error) {
+	if err := k.owns("span", span.ks); err != nil {
+		return nil, err
+	}
+	switch {
+	case name == "":
+		return nil, &InvalidArgumentError{Reason: "the sink has no name"}
+	case o.Where != "":
+		if _, err := oneCondition([]string{o.Where}); err != nil {
+			return nil, err
+		}
+	}
+	work := new(locuspb.JobWork)
+	api.SetJobOptions(work, &locuspb.JobOptions{Where: o.Where, Sink: &locuspb.Sink{Target: strings.ToValidUTF8(o.Target, "?")}})
+	if _, err := beginJob(ctx, span, work, []JobOption{JobID(name)}); err != nil {
+		return nil, err
+	}
+	return &Sink{ks: k, id: name, lease: cmp.Or(o.Lease, 10*time.Second), process: rand.Uint64() | 1}, nil
+}
+
+// Claim makes this process the owner, unless another one's lease is running. The owner gets the saved position, which is empty
+// if the sink has not begun. If the job has ended, the error is a *JobError. If its keyspace was dropped, it is a
+// *KeyspaceNotFoundError. After any other error the call can be repeated.
+func (s *Sink) Claim(ctx context.Context) (Position, SinkStatus, error) {
+	ctx, cancel := s.ks.db.limited(ctx)
+	defer cancel()
+	req, asked := &locuspb.ClaimSinkRequest{Id: s.id, Created: s.created, Process: s.process, LeaseMs: s.lease.Milliseconds()}, time.Now()
+	resp, err := callNew(ctx, s.ks.db, "sinks", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ClaimSinkResponse, error) {
+		return c.ClaimSink(ctx, req)
+	})
+	if err != nil {
+		return nil, SinkStatus{}, public(err, s.ks)
+	}
+	s.created, s.run, s.saved = resp.Status.GetCreated(), resp.Status.GetRun(), resp.Position
+	status, err := s.status(resp.Status, asked)
+	return resp.Position, status, err
+}
+
+// Report saves the owner's position, and renews its lease. If another process has taken over, it changes nothing, and the
+// status says so. The position stays usable for about an hour after it has last moved, so watch without Hold.
+// Errors are those of Claim.
+func (s *Sink) Report(ctx context.Context, r SinkReport) (SinkStatus, error) {
+	ctx, cancel := s.ks.db.limited(ctx)
+	defer cancel()
+	s.sequence++
+	req := &locuspb.ReportSinkRequest{
+		Id: s.id, Created: s.created, Run: s.run, Sequence: s.sequence, LeaseMs: s.lease.Milliseconds(), Pending: uint64(r.Pending),
+		WaitsFor: strings.ToValidUTF8(r.WaitsFor[:min(len(r.WaitsFor), maxSinkText)], "?"),
+	}
+	if p := r.Position.Shorten(maxSinkPosition); len(p) > 0 && !bytes.Equal(p, s.saved) {
+		req.Position, s.saved = p, nil // until the answer it is not known which one the cluster has
+	}
+	if r.Release {
+		req.LeaseMs = 0
+	}
+	if e := r.Lost; e != nil {
+		req.Failure = api.ToProto(&api.TimestampUnavailableError{Timestamp: hlc.Timestamp(e.Timestamp), Oldest: hlc.Timestamp(e.Oldest), Reason: e.Reason})
+	}
+	asked := time.Now()
+	resp, err := callNew(ctx, s.ks.db, "sinks", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ReportSinkResponse, error) {
+		return c.ReportSink(ctx, req)
+	})
+	if err != nil {
+		return SinkStatus{}, public(err, s.ks)
+	}
+	status, err := s.status(resp.Status, asked)
+	if status.Owner {
+		if req.Position != nil {
+			s.saved = req.Position
+		}
+		s.holdSaved(ctx)
+	}
+	return status, err
+}
+
+func (s *Sink) status(m *locuspb.SinkStatus, asked time.Time) (SinkStatus, error) {
+	if state := jobStates[m.GetWanted()]; state != JobRunning && state != JobPaused {
+		s.replaceHold(hold{})
+		return SinkStatus{}, &JobError{ID: s.id, State: state, Cause: public(api.FromProto(m.GetReason()), nil)}
+	}
+	return SinkStatus{
+		Owner: m.Run != 0, Until: asked.Add(s.lease), Paused: m.Wanted == locuspb.JobState_JOB_STATE_PAUSED,
+		Restart: m.Restart, RestartExisting: m.RestartExisting,
+	}, nil
+}
+
+// holdSaved holds the saved position if it has moved. The option Hold of a watch would not do: while the receiver refuses a
+// batch, it would hold the position behind that batch, and do so without end.
+func (s *Sink) holdSaved(ctx context.Context) {
+	if time.Since(s.heldAt) < sinkHoldEvery || bytes.Equal(s.saved, s.heldFor) {
+		return
+	}
+	f, err := frontier.Decode(s.saved)
+	if err != nil || time.Since(f.Oldest().Time()) > maxSinkLag {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.lease/2) // the next report must not be late
+	defer cancel()
+	_, held, err := s.ks.db.hold(ctx, Timestamp(f.Oldest()), keys.Span{}, sinkHold, "sink")
+	s.heldAt = time.Now()
+	if err == nil { // otherwise the old hold stays, and the retention window lasts for many more attempts
+		s.replaceHold(held)
+		s.heldFor = s.saved
+	}
+}
+
+func (s *Sink) replaceHold(next hold) {
+	if s.held.db != nil {
+		s.ks.db.releaseLater(s.held)
+	}
+	s.held = next
+}
