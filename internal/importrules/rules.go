@@ -134,6 +134,10 @@ var components = []component{
 		because: "the server of the tests is a program like any other",
 	},
 	{
+		path: "sink", knows: with("client"), tests: []string{"server", "internal/frontier"},
+		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
+	},
+	{
 		path: "server", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
@@ -154,7 +158,7 @@ var components = []component{
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{
-		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "raftstore/storesim", "server", "udf"),
+		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "raftstore/storesim", "server", "sink", "udf"),
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},
 	{

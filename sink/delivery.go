@@ -1,0 +1,151 @@
+package sink
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/retry"
+)
+
+// The pauses between two attempts to send a batch.
+const (
+	firstPause   = 200 * time.Millisecond
+	longestPause = 30 * time.Second
+	// longestRetryAfter leaves a receiver several attempts in the hour for which a position is held.
+	longestRetryAfter = 10 * time.Minute
+)
+
+// deliver watches the span and sends its changes, until there is a final error.
+func (o *owner) deliver(ctx context.Context) error {
+	watches := trouble{notes: &o.notes, party: "the changes"}
+	for {
+		err := o.mayWork(ctx)
+		if err == nil {
+			err = o.goOn(ctx, &watches)
+		}
+		lost, _ := errors.AsType[*client.TimestampUnavailableError](err)
+		switch {
+		case ctx.Err() != nil, errors.Is(err, errReplaced), final(err):
+			return err
+		case lost != nil:
+			o.notes.say("has lost changes: %s; \"locus job resume %s\" with --existing or --from-now lets it begin anew", reason(err), o.o.Name)
+			err = o.reportNow(ctx, lost)
+		default:
+			watches.failed(err)
+			err = retry.Sleep(ctx, o.o.reportEvery())
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// goOn follows the changes from the sink's position. If that is too old, and a user has allowed it, the sink begins anew.
+func (o *owner) goOn(ctx context.Context, watches *trouble) error {
+	before, status := o.state()
+	began := time.Now()
+	err := o.follow(ctx, before.Position, o.o.Existing, watches)
+	// The permission is for the changes that were lost when it was given, not for those that this watch loses much later.
+	if status.Restart && time.Since(began) < time.Minute && errors.As(err, new(*client.TimestampUnavailableError)) {
+		return o.follow(ctx, nil, status.RestartExisting, watches)
+	}
+	return err
+}
+
+// follow sends the changes of one watch. Without a position it begins now.
+func (o *owner) follow(ctx context.Context, at client.Position, existing bool, watches *trouble) error {
+	w, err := o.watch(ctx, at, existing)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	// Crash: a new sink has saved where it begins before it says so. Otherwise the next process would begin later.
+	o.update(func(next *client.SinkReport) { *next = client.SinkReport{Position: w.Position()} })
+	if err := o.reportNow(ctx, nil); err != nil {
+		return err
+	}
+	watches.succeeded()
+	o.notes.say("is sending changes to %s", o.to.Target())
+
+	var batch []client.Change
+	size := 0
+	for c, err := range w.Changes() {
+		if err != nil {
+			return err
+		}
+		if c.Kind != client.Mark || o.o.Resolved > 0 {
+			batch, size = append(batch, c), size+len(c.Key)+len(c.Value)+len(c.Previous)
+		}
+		if len(batch) < o.o.Batch && size < batchBytes && w.Buffered() {
+			continue
+		}
+		if err := o.send(ctx, batch); err != nil {
+			return err
+		}
+		clear(batch)
+		batch, size = batch[:0], 0
+		position := w.Position()
+		o.update(func(next *client.SinkReport) { *next = client.SinkReport{Position: position} })
+	}
+	return client.ErrClosed
+}
+
+func (o *owner) watch(ctx context.Context, at client.Position, existing bool) (*client.Watcher, error) {
+	opts := []client.WatchOption{client.Resume(at), client.Resolved(cmp.Or(o.o.Resolved, markEvery))}
+	if len(at) == 0 { // an idle range would begin at its last entry, which may be too old to be held
+		now, err := o.ks.Fresh(ctx, o.span)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, client.From(now))
+	}
+	if o.o.Where != "" {
+		opts = append(opts, client.Where(o.o.Where))
+	}
+	if o.o.Previous {
+		opts = append(opts, client.Previous())
+	}
+	if existing {
+		opts = append(opts, client.Existing())
+	}
+	return o.ks.Watch(ctx, o.span, opts...)
+}
+
+// send returns nil when the receiver has taken the changes.
+func (o *owner) send(ctx context.Context, changes []client.Change) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	oldest := changes[0].Timestamp
+	for _, c := range changes {
+		oldest = min(oldest, c.Timestamp)
+	}
+	o.update(func(next *client.SinkReport) { next.Pending = oldest })
+	backoff := retry.Backoff{First: firstPause, Longest: longestPause}
+	for most := len(changes); len(changes) > 0; {
+		if err := o.mayWork(ctx); err != nil {
+			return err
+		}
+		n := min(most, len(changes))
+		err := o.to.Send(ctx, changes[:n])
+		refused := &RefusedError{}
+		switch {
+		case err == nil:
+			changes = changes[n:]
+			backoff.Reset()
+			o.receiver.succeeded()
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case errors.As(err, &refused) && refused.TooLarge && n > 1:
+			most = n / 2
+		default:
+			o.update(func(next *client.SinkReport) { next.WaitsFor = o.to.Target() + ": " + err.Error() })
+			o.receiver.failed(err)
+			_ = retry.Sleep(ctx, max(backoff.Next(), min(refused.RetryAfter, longestRetryAfter))) // mayWork returns the error
+		}
+	}
+	return nil
+}

@@ -1,0 +1,22 @@
+// Package sink sends the changes of a span to a system outside the cluster.
+//
+// A sink is a job that a process does with the client library: nodes never call out. Run is that process's loop, and a
+// Receiver is the other system. Webhook is the Receiver for HTTP.
+//
+//	cluster --- Watch ---> Run --- Send, repeated until it succeeds ---> Receiver
+//	   ^                    |
+//	   +------ Report ------+   once a second: the position behind what the receiver has taken
+//
+// What it guarantees:
+//
+//   - Each change is sent at least once. A batch is sent only when the receiver has taken the one before, so the changes of a
+//     key arrive in order, except that a sequence of them may be repeated. A receiver that ignores what is not newer than
+//     the last timestamp of the key gets each change once.
+//   - Of the processes that run a sink, one is its owner, and the others stand by. The cluster refuses the position of a
+//     process that was replaced. An owner begins no Send once it may have been replaced.
+//
+// What it never does: skip a change that the receiver refuses, or put more of a receiver's address than Receiver.Target into
+// the cluster or into a note.
+//
+// Lock order: owner.reporting, then owner.mu. Start reading at Run.
+package sink

@@ -1,0 +1,345 @@
+package sink
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server"
+)
+
+const patience = 30 * time.Second
+
+// story is a keyspace of two ranges, a receiver, and a sink of the keyspace's name.
+type story struct {
+	*testing.T
+	db   *client.DB
+	ks   *client.Keyspace
+	name string
+	http *httptest.Server
+
+	mu sync.Mutex
+	// answer answers a request with so many lines, which are taken if it returns true. nil: all are taken.
+	answer   func(w http.ResponseWriter, r *http.Request, lines int) bool
+	received []string            // key=value of all lines that were taken
+	last     map[string]string   // timestamp of each key
+	applied  map[string][]string // the values that were newer than the last of their key
+	notes    []string
+}
+
+type line struct{ Kind, Key, Value, Previous, Timestamp string }
+
+func (s *story) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var lines []line
+	for scanner := bufio.NewScanner(r.Body); scanner.Scan(); {
+		var l line
+		assert.NoError(s, json.Unmarshal(scanner.Bytes(), &l))
+		lines = append(lines, l)
+	}
+	assert.Equal(s, "POST /hook", r.Method+" "+r.URL.Path)
+	s.mu.Lock()
+	answer := s.answer
+	s.mu.Unlock()
+	if answer != nil && !answer(w, r, len(lines)) {
+		return
+	}
+	s.take(lines)
+}
+
+func (s *story) take(lines []line) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range lines {
+		s.received = append(s.received, strings.TrimSuffix(l.Key+"="+l.Value+"<"+l.Previous, "<"))
+		if l.Timestamp > s.last[l.Key] {
+			s.last[l.Key], s.applied[l.Key] = l.Timestamp, append(s.applied[l.Key], l.Value)
+		}
+	}
+}
+
+func (s *story) answers(f func(w http.ResponseWriter, r *http.Request, lines int) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.answer = f
+}
+
+// start runs a process of the sink. stop ends it if it runs, and wait returns its error.
+func (s *story) start(o Options) (stop func(), wait func() error) {
+	to, err := NewWebhook(WebhookOptions{URL: s.http.URL + "/hook?secret", Timeout: time.Second})
+	require.NoError(s, err)
+	o.Name, o.Takeover = s.name, max(o.Takeover, time.Second)
+	o.Note = func(text string) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.notes = append(s.notes, text)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	done := make(chan error, 1)
+	go func() { done <- Run(ctx, s.ks, s.ks.All(), to, o) }()
+	wait = sync.OnceValue(func() error { defer to.Close(); return <-done })
+	s.Cleanup(func() { cancel(); _ = wait() })
+	return func() { cancel(); require.NoError(s, wait()) }, wait
+}
+
+func (s *story) until(check func(t *assert.CollectT)) {
+	s.Helper()
+	require.EventuallyWithT(s, func(t *assert.CollectT) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		check(t)
+	}, patience, 10*time.Millisecond)
+}
+
+// says waits for a note, and forgets it and those before it.
+func (s *story) says(text string) {
+	s.Helper()
+	s.until(func(t *assert.CollectT) {
+		i := slices.IndexFunc(s.notes, func(note string) bool { return strings.Contains(note, text) })
+		require.GreaterOrEqual(t, i, 0, "%q is not in %q", text, s.notes)
+		s.notes = s.notes[i+1:]
+	})
+}
+
+func (s *story) gets(want ...string) {
+	s.Helper()
+	s.until(func(t *assert.CollectT) { assert.Equal(t, want, s.received) })
+}
+
+// waitsFor waits until the job says that it waits for something; "" stands for nothing.
+func (s *story) waitsFor(text string) (status client.JobStatus) {
+	s.Helper()
+	require.EventuallyWithT(s, func(t *assert.CollectT) {
+		var err error
+		status, err = s.db.Job(s.name).Status(s.Context())
+		require.NoError(t, err)
+		assert.Contains(t, strings.Join(status.WaitsFor, "; "), text)
+		assert.Equal(t, text == "", len(status.WaitsFor) == 0)
+	}, patience, 20*time.Millisecond)
+	require.NotContains(s, fmt.Sprint(status, s.noted()), "secret")
+	return status
+}
+
+func (s *story) noted() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.notes)
+}
+
+func (s *story) put(key, value string) {
+	s.Helper()
+	_, err := s.ks.Put(s.Context(), []byte(key), []byte(value))
+	require.NoError(s, err)
+}
+
+func TestSinks(t *testing.T) {
+	n, err := server.Start(t.Context(), server.Options{
+		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Logger: slog.New(slog.DiscardHandler), MinFreeBytes: 1,
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
+	db, err := client.Open(t.Context(), client.Options{Addrs: []string{n.Addr()}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	for name, f := range map[string]func(*story){
+		"failures": receiverFails, "retry-after": receiverAsksForTime, "too-large": receiverTakesLittle, "hand-over": processesHandOver,
+		"pause": jobIsPaused, "drop": keyspaceIsDropped, "fence": replacedProcessSavesNothing,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			require.NoError(t, db.CreateKeyspace(t.Context(), name, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}}))
+			s := &story{T: t, db: db, ks: db.Keyspace(name), name: name, last: map[string]string{}, applied: map[string][]string{}}
+			s.http = httptest.NewServer(s)
+			t.Cleanup(func() { s.http.Close() })
+			f(s)
+		})
+	}
+}
+
+// A receiver fails in every way, and gets each change once if it ignores what is not newer.
+func receiverFails(s *story) {
+	stop, _ := s.start(Options{Batch: 3})
+	s.says("is sending")
+	want := map[string][]string{}
+	write := func() {
+		for range 5 {
+			for _, key := range []string{"a", "z"} {
+				want[key] = append(want[key], fmt.Sprint(len(want[key])))
+				s.put(key, want[key][len(want[key])-1])
+			}
+		}
+	}
+	recovers := func() {
+		s.answers(func(_ http.ResponseWriter, _ *http.Request, lines int) bool { return assert.LessOrEqual(s, lines, 3) })
+		s.until(func(t *assert.CollectT) { assert.Equal(t, want, s.applied) })
+	}
+	for why, answer := range map[string]func(http.ResponseWriter, *http.Request, int) bool{
+		"500 Internal Server Error": func(w http.ResponseWriter, r *http.Request, _ int) bool {
+			http.Error(w, r.URL.String(), http.StatusInternalServerError)
+			return true // it has failed after its work, so the batch comes twice
+		},
+		"redirects are not followed": func(w http.ResponseWriter, r *http.Request, _ int) bool {
+			http.Redirect(w, r, "/elsewhere?secret", http.StatusTemporaryRedirect)
+			return false
+		},
+		"no answer within 1s": func(_ http.ResponseWriter, r *http.Request, _ int) bool {
+			<-r.Context().Done()
+			return false
+		},
+	} {
+		s.answers(answer)
+		write()
+		s.waitsFor(why)
+		recovers()
+	}
+
+	s.http.Close()
+	write()
+	s.waitsFor("connection refused")
+	require.Len(s, s.noted(), 2, "one note for all failures, and one for the first recovery")
+	stop() // the position must not be behind the batch that was refused
+	s.waitsFor("no process runs this sink")
+	listener, err := net.Listen("tcp", s.http.Listener.Addr().String())
+	require.NoError(s, err)
+	s.http = &httptest.Server{Listener: listener, Config: &http.Server{Handler: s}}
+	s.http.Start()
+	s.start(Options{Batch: 3})
+	recovers()
+	s.waitsFor("")
+}
+
+func receiverAsksForTime(s *story) {
+	attempts := make(chan time.Time, 100)
+	s.answers(func(w http.ResponseWriter, _ *http.Request, _ int) bool {
+		attempts <- time.Now()
+		w.Header().Set("Retry-After", "1")
+		w.WriteHeader(http.StatusTooManyRequests)
+		return false
+	})
+	s.put("a", "1")
+	s.start(Options{Existing: true})
+	s.says("429 Too Many Requests, with Retry-After 1s")
+	first := <-attempts
+	require.GreaterOrEqual(s, (<-attempts).Sub(first), time.Second)
+}
+
+func receiverTakesLittle(s *story) {
+	s.answers(func(w http.ResponseWriter, _ *http.Request, lines int) bool {
+		if lines > 2 {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+		}
+		return lines <= 2
+	})
+	for _, key := range []string{"a", "b", "c", "d", "e", "f", "g"} {
+		s.put(key, fmt.Sprintf(`{"k":%q}`, key))
+	}
+	s.start(Options{Existing: true, Where: `k != "b"`})
+	s.gets(`a={"k":"a"}`, `c={"k":"c"}`, `d={"k":"d"}`, `e={"k":"e"}`, `f={"k":"f"}`, `g={"k":"g"}`)
+}
+
+// A process that ends in order lets the next take over long before its lease is over, and nothing is sent twice.
+func processesHandOver(s *story) {
+	s.put("a", "0")
+	o := Options{Existing: true, Previous: true}
+	o.Takeover = 10 * time.Minute
+	stop, _ := s.start(o)
+	s.gets("a=0")
+	s.start(o)
+	s.says("stands by")
+	stalled := make(chan struct{})
+	s.answers(func(_ http.ResponseWriter, r *http.Request, _ int) bool {
+		s.answers(nil)
+		close(stalled)
+		<-r.Context().Done()
+		return false
+	})
+	s.put("a", "1")
+	<-stalled
+	stop()
+	s.gets("a=0", "a=1<0")
+}
+
+func jobIsPaused(s *story) {
+	_, wait := s.start(Options{})
+	s.says("is sending")
+	job := s.db.Job(s.name)
+	require.NoError(s, job.Pause(s.Context()))
+	s.says("is paused")
+	s.answers(func(http.ResponseWriter, *http.Request, int) bool {
+		status, err := job.Status(s.Context())
+		return assert.NoError(s, err) && assert.True(s, status.Lag >= 300*time.Millisecond, "sent during the pause")
+	})
+	s.put("a", "1")
+	require.Eventually(s, func() bool {
+		status, err := job.Status(s.Context())
+		return err == nil && status.Lag >= 300*time.Millisecond
+	}, patience, 20*time.Millisecond)
+	require.NoError(s, job.Resume(s.Context()))
+	s.gets("a=1")
+	require.NoError(s, job.Cancel(s.Context()))
+	require.NoError(s, wait())
+	s.says("has been canceled")
+}
+
+func keyspaceIsDropped(s *story) {
+	_, owner := s.start(Options{})
+	s.says("is sending")
+	_, other := s.start(Options{})
+	s.says("stands by")
+	require.NoError(s, s.db.DropKeyspace(s.Context(), s.name))
+	require.ErrorAs(s, owner(), new(*client.KeyspaceNotFoundError))
+	require.ErrorAs(s, other(), new(*client.KeyspaceNotFoundError))
+	ctx, cancel := context.WithTimeout(s.Context(), patience)
+	defer cancel()
+	require.ErrorAs(s, s.db.Job(s.name).Wait(ctx), new(*client.KeyspaceNotFoundError))
+}
+
+func replacedProcessSavesNothing(s *story) {
+	ctx := s.Context()
+	position := func() client.Position {
+		s.put("a", "1")
+		w, err := s.ks.Watch(ctx, s.ks.All())
+		require.NoError(s, err)
+		defer w.Close()
+		return w.Position()
+	}
+	older, newer := position(), position()
+	require.NotEqual(s, older, newer)
+	claim := func() (process *client.Sink, at client.Position) {
+		process, err := s.ks.OpenSink(ctx, s.name, s.ks.All(), client.SinkOptions{Lease: 200 * time.Millisecond})
+		require.NoError(s, err)
+		require.Eventually(s, func() bool {
+			var status client.SinkStatus
+			at, status, err = process.Claim(ctx)
+			return err == nil && status.Owner
+		}, patience, 20*time.Millisecond)
+		return process, at
+	}
+	reports := func(process *client.Sink, p client.Position) bool {
+		status, err := process.Report(ctx, client.SinkReport{Position: p})
+		require.NoError(s, err)
+		return status.Owner
+	}
+	first, _ := claim()
+	for range 3 { // so that its sequence numbers are higher than those of the next
+		require.True(s, reports(first, nil))
+	}
+	second, _ := claim()
+	require.True(s, reports(second, newer))
+	require.False(s, reports(first, older))
+	_, at := claim()
+	require.Equal(s, newer, at)
+}
