@@ -32,7 +32,7 @@ var flagChoices = map[string][]string{
 }
 
 // flagFiles lists the flags whose values are files or directories. The user's shell completes these by itself.
-var flagFiles = []string{"data", "file", "key-file", "resume", "tls-ca", "tls-cert", "tls-key"}
+var flagFiles = []string{"data", "file", "header-file", "key-file", "position", "receiver-ca", "resume", "tls-ca", "tls-cert", "tls-key"}
 
 // completions registers completion functions for a command and all commands below it. Arguments are completed by the
 // words of the command's use line: KEY stands for a key, NAME for a function or a keyspace, FROM and TO for keyspaces,
@@ -82,7 +82,7 @@ func (s *app) arguments(cmd *cobra.Command, args []string, typed string) ([]cobr
 		return s.someKeys(cmd, args, typed)
 	case word == "FROM", word == "TO":
 		return s.names(keyspaceNames)(cmd, args, typed)
-	case strings.HasPrefix(word, "NAME") && cmd.Name() != "create" && cmd.Name() != "new":
+	case strings.HasPrefix(word, "NAME") && cmd.Name() != "create" && cmd.Name() != "new" && cmd.Parent().Name() != "sink":
 		if cmd.Parent().Name() == "keyspace" {
 			return s.names(keyspaceNames)(cmd, args, typed)
 		}

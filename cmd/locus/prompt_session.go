@@ -130,6 +130,7 @@ func (noInput) Read([]byte) (int, error) {
 var notInShell = map[string]string{
 	"start":      "a node runs until it is ended: start it in a terminal of its own",
 	"demo":       "the demonstration brings nodes of its own: start it in a terminal of its own",
+	"sink":       "a sink runs until it is ended: start it in a terminal of its own",
 	"shell":      "this is the shell already",
 	"completion": "Tab completes here; the scripts are for other shells",
 }

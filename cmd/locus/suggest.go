@@ -41,6 +41,7 @@ var synonyms = map[string][]string{
 	"func": {"fn"}, "function": {"fn"}, "functions": {"fn"}, "invoke": {"call"}, "keys": {"scan"}, "load": {"import"}, "ls": {"list", "scan"},
 	"members": {"node"}, "new": {"create"}, "remove": {"delete", "drop"}, "rm": {"delete", "drop", "remove"}, "serve": {"start"}, "server": {"start"},
 	"set": {"put"}, "sql": {"query"}, "table": {"keyspace"}, "tables": {"keyspace"}, "write": {"put"},
+	"changefeed": {"watch"}, "changes": {"watch"}, "subscribe": {"watch"}, "tail": {"watch"}, "webhook": {"sink"},
 }
 
 // flagError adds to an error about a flag what to do about it.

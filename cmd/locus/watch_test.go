@@ -1,0 +1,240 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/follower"
+	"github.com/locuskv/locus/internal/hlc"
+)
+
+func TestWrongUseOfFeeds(t *testing.T) {
+	for line, want := range map[string]string{
+		"watch a b":                         "locus watch takes at most 1 argument, not 2: locus watch [KEY]",
+		"watch a --prefix b":                "a key goes with none of --prefix, --start and --end",
+		"watch --from yesterday":            `--from "yesterday" is not a timestamp`,
+		"watch --from 2999-01-01T00:00:00Z": "is in the future",
+		"watch --position=":                 "--position is empty",
+		"watch --position .":                "this is not a file with a position",
+		"watch --position /nonexistent/p":   "/nonexistent: no such file or directory",
+		"watch --where=":                    "--where is empty",
+		"watch --hold 2h":                   "--hold 2h0m0s is not between 0 and 1h",
+		"watch --resolved 1ms":              "--resolved 1ms is less than 100ms",
+		"sink webhook a":                    "needs --url, or LOCUS_WEBHOOK_URL",
+		"sink webhook a --url 127.0.0.1:1":  "the URL must begin with https:// or http://",
+		"sink webhook a --url http://127.0.0.1:1 --header token": `--header: a header is written as "Name: value"`,
+		"sink webhook a --url http://127.0.0.1:1 --takeover 1ms": "must be from 1s to 10m",
+	} {
+		cli(t, nil, strings.Fields(line)...).fails(t, want)
+	}
+}
+
+// running is locus as a process whose output is read line by line while it runs.
+type running struct {
+	*exec.Cmd
+	stdout    io.Closer
+	out, errs *bufio.Reader
+}
+
+// startCommand starts a command, and returns when its error stream has had a line with the text.
+func startCommand(t *testing.T, env map[string]string, await string, args ...string) *running {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	p := &running{Cmd: exec.CommandContext(ctx, os.Args[0], args...)}
+	p.Env = append(os.Environ(), asLocus+"=1")
+	for name, value := range env {
+		p.Env = append(p.Env, name+"="+value)
+	}
+	out, err := p.StdoutPipe()
+	require.NoError(t, err)
+	errs, err := p.StderrPipe()
+	require.NoError(t, err)
+	p.stdout, p.out, p.errs = out, bufio.NewReader(out), bufio.NewReader(errs)
+	require.NoError(t, p.Start())
+	t.Cleanup(func() {
+		cancel()
+		_ = p.Wait()
+	})
+	p.says(t, await)
+	return p
+}
+
+// says reads the error stream up to a line with the text, and returns what it has read.
+func (p *running) says(t *testing.T, text string) (all string) {
+	t.Helper()
+	for !strings.Contains(all, text) {
+		line, err := p.errs.ReadString('\n')
+		all += line
+		require.NoError(t, err, "waiting for %q after %q", text, all)
+	}
+	return all
+}
+
+func (p *running) line(t *testing.T) string {
+	t.Helper()
+	line, err := p.out.ReadString('\n')
+	require.NoError(t, err)
+	return line
+}
+
+// ends returns the exit status and the rest of the error stream.
+func (p *running) ends() (status int, errs string) {
+	rest, _ := io.ReadAll(p.errs)
+	_ = p.Wait()
+	return shellStatus(p.ProcessState), string(rest)
+}
+
+var timestampField = regexp.MustCompile(`,"timestamp":"\d{13}\.\d{5}"`)
+
+func withoutTimestamps(lines string) string { return timestampField.ReplaceAllString(lines, "") }
+
+func TestWatch(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	watch := func(t *testing.T, args ...string) string {
+		t.Helper()
+		a := cli(t, env, append([]string{"watch"}, args...)...)
+		require.Zero(t, a.code, a.err)
+		return withoutTimestamps(a.out)
+	}
+	put := func(t *testing.T, args ...string) { cli(t, env, append([]string{"put"}, args...)...).is(t, "") }
+
+	t.Run("lines come at once, and outlast --timeout", func(t *testing.T) {
+		p := startCommand(t, env, "watching keyspace default", "watch", "--prefix", "a/", "--previous", "--resolved", "100ms", "--timeout", "1")
+		next := func() (line string) {
+			for line = p.line(t); strings.Contains(line, `"resolved"`); {
+				line = p.line(t)
+			}
+			return withoutTimestamps(line)
+		}
+		for began := time.Now(); time.Since(began) < 1200*time.Millisecond; {
+			require.Equal(t, `{"kind":"resolved"}`+"\n", withoutTimestamps(p.line(t)))
+		}
+		put(t, "a/1", "")
+		require.Equal(t, `{"kind":"put","key":"a/1","value":""}`+"\n", next())
+		put(t, "b", "outside")
+		put(t, "a/1", "\xff", "--ttl", "1h")
+		require.Regexp(t, `^{"kind":"put","key":"a/1","value_base64":"/w==","previous":"","expires":"20.*Z"}`, next())
+		cli(t, env, "delete", "a/1").is(t, "")
+		require.Equal(t, `{"kind":"delete","key":"a/1","previous_base64":"/w=="}`+"\n", next())
+	})
+
+	t.Run("records are written as by export", func(t *testing.T) {
+		put(t, "--hex", "652fff09", "\x00\"é", "--ttl", "1h")
+		exported := cli(t, env, "export", "-", "--prefix", "e/").out
+		a := cli(t, env, "watch", "--prefix", "e/", "--existing", "--limit", "1")
+		require.Equal(t, `{"kind":"put",`+exported[1:], a.out)
+		require.Contains(t, watch(t, "--hex", "652fff09", "--existing", "--limit", "1"), `"key":"652fff09","key_base64":"ZS//CQ=="`)
+	})
+
+	t.Run("one key, from the past", func(t *testing.T) {
+		require.Zero(t, cli(t, env, "keyspace", "create", "hashed", "--partition", "hash").code)
+		for _, ks := range []string{"default", "hashed"} {
+			var first struct{ Timestamp string }
+			require.NoError(t, json.Unmarshal([]byte(cli(t, env, "put", "-k", ks, "k", "1", "-o", "json").out), &first))
+			put(t, "-k", ks, "k2", "longer")
+			put(t, "-k", ks, "k", "2")
+			require.Equal(t, `{"kind":"put","key":"k","value":"2"}`+"\n", watch(t, "-k", ks, "k", "--from", first.Timestamp, "--limit", "1"))
+			ts, _ := hlc.Parse(first.Timestamp)
+			at := ts.Time().Format(time.RFC3339Nano)
+			require.Equal(t, `{"kind":"put","key":"k","value":"1"}`+"\n", watch(t, "-k", ks, "k", "--from", at, "--limit", "1"))
+		}
+	})
+
+	t.Run("a position goes on behind the last line", func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "position")
+		args := []string{"--prefix", "p/", "--where", "n > 0", "--position", file}
+		line := func(i int) string { return fmt.Sprintf(`{"kind":"put","key":"p/%d","value":"{\"n\":%d}"}`+"\n", i, i) }
+		write := func(i int) { put(t, fmt.Sprint("p/", i), fmt.Sprintf(`{"n":%d}`, i)) }
+		p := startCommand(t, env, "watching", append([]string{"watch"}, args...)...)
+		require.NoError(t, p.Process.Kill())
+		p.ends()
+		for i := range 4 {
+			write(i)
+		}
+		require.Equal(t, line(1), watch(t, append(args, "--limit", "1")...), "the beginning was saved before it was announced")
+		p = startCommand(t, env, "from the position in "+file, append([]string{"watch"}, args...)...)
+		require.Equal(t, line(2)+line(3), withoutTimestamps(p.line(t)+p.line(t)))
+		require.NoError(t, p.Process.Signal(syscall.SIGINT))
+		status, errs := p.ends()
+		require.Zero(t, status, errs)
+
+		p = startCommand(t, env, "watching", append([]string{"watch"}, args...)...)
+		require.NoError(t, p.stdout.Close())
+		write(4)
+		status, errs = p.ends()
+		require.Equal(t, 128+int(syscall.SIGPIPE), status)
+		require.Empty(t, errs)
+		var closed strings.Builder // as at the prompt, where a closed pipe is an error and no signal
+		require.NotZero(t, run(t.Context(), append([]string{"watch"}, args...), streams{
+			out: closedPipe{}, err: &closed, getenv: func(name string) string { return env[name] },
+		}))
+		write(5)
+		require.Equal(t, line(4), watch(t, append(args, "--limit", "1")...), "a line that was not written comes again")
+
+		cli(t, env, "watch", "--position", file).fails(t, "the position is of a watch of other keys; name the file of this watch, or remove")
+		a := cli(t, env, "watch", "--prefix", "p/", "--position", file, "--where", "n >")
+		a.fails(t, "where")
+		require.NotContains(t, a.err, "remove")
+		for content, want := range map[string]string{"": "the file is empty", "some notes": "damaged"} {
+			require.NoError(t, os.WriteFile(file, []byte(content), 0o600))
+			a := cli(t, env, "watch", "--position", file)
+			a.fails(t, want)
+			require.Contains(t, a.err, "remove the file to begin anew")
+			kept, err := os.ReadFile(file)
+			require.NoError(t, err)
+			require.Equal(t, content, string(kept))
+		}
+	})
+
+	t.Run("a position stays young without lines", func(t *testing.T) {
+		db, err := client.Open(t.Context(), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
+		require.NoError(t, err)
+		defer db.Close()
+		name := filepath.Join(t.TempDir(), "position")
+		file, err := follower.Open(name)
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		ks, done, young := db.Keyspace("default"), make(chan error), time.Now().Add(300*time.Millisecond)
+		go func() {
+			done <- follower.Run(ctx, ks, ks.All(), closedPipe{}, follower.Options{File: file, Refresh: 100 * time.Millisecond, Begun: func() {}})
+		}()
+		require.Eventually(t, func() bool {
+			position, _ := os.ReadFile(name)
+			return client.Position(position).Timestamp().Time().After(young)
+		}, 20*time.Second, 20*time.Millisecond)
+		cancel()
+		require.NoError(t, <-done)
+	})
+}
+
+type closedPipe struct{}
+
+func (closedPipe) Write([]byte) (int, error) { return 0, syscall.EPIPE }
+
+func TestParseFrom(t *testing.T) {
+	now := time.UnixMilli(1767225600000)
+	for text, want := range map[string]string{
+		"1767225500000.00003": "1767225500000.00003", "5m ago": "1767225299999.65535", "10 ago": "1767225589999.65535",
+		"2026-01-01T00:59:59+01:00": "1767225598999.65535",
+	} {
+		got, err := parseFrom(text, now)
+		require.NoError(t, err)
+		require.Equal(t, want, got.String(), text)
+	}
+}
