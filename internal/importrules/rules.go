@@ -146,6 +146,10 @@ var components = []component{
 		because: "what becomes of a job is decided without I/O; package server carries it out",
 	},
 	{
+		path: "server/events", knows: with("api", "internal/frontier", "raftstore", "udf"), never: []string{"net", "os", "google.golang.org/grpc"},
+		because: "triggers, schedules and windows see their range through an interface; package server connects it",
+	},
+	{
 		path: "server/doors", knows: with("client"), tests: []string{"server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
 		because: "a door is a client and can do only what any program can: with a node's own connections, everybody with curl would be a node (U2)",
 	},
@@ -223,6 +227,7 @@ var owners = []owner{
 	},
 	{imports: []string{"google.golang.org/grpc"}, components: []string{"api", "client", "server", "cmd", "bench", "internal/tlsfiles"}},
 	{imports: []string{"github.com/minio"}, components: []string{"backup/s3"}},
+	{imports: []string{"github.com/robfig/cron"}, components: []string{"internal/cron"}},
 	{imports: []string{"github.com/HdrHistogram"}, components: []string{"bench/load"}},
 	{imports: []string{"github.com/prometheus"}, components: []string{"server", "bench"}},
 	{imports: []string{"github.com/spf13", "github.com/vbauerster"}, components: []string{"cmd"}},
