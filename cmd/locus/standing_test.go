@@ -48,7 +48,7 @@ func TestTriggerCommand(t *testing.T) {
 func TestWindowCommand(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	create := func(args ...string) result { return cli(t, env, append([]string{"window", "create", "w"}, args...)...) }
+	create := func(args ...string) answer { return cli(t, env, append([]string{"window", "create", "w"}, args...)...) }
 	create("--size", "1h").fails(t, "--into and --size")
 	create("--size", "1h", "--into", "stats").fails(t, "stats")
 	cli(t, env, "keyspace", "create", "stats")

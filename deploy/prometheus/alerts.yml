@@ -96,6 +96,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} jobs are paused by an error: locus job list"
+      - alert: LocusTriggerBehind
+        expr: max without (instance) (locus_trigger_lag_seconds) > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A trigger or a window job is {{ $value | humanizeDuration }} behind, and loses changes after an hour: locus job list"
       - alert: LocusTasksDead
         expr: sum without (instance) (locus_tasks_dead) > 0
         for: 5m

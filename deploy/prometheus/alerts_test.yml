@@ -161,6 +161,9 @@ tests:
       - {series: 'locus_jobs_stuck{job="well", instance="a"}', values: "0x60"}
       - {series: 'locus_jobs_stuck{job="bad", instance="a"}', values: "0x60"}
       - {series: 'locus_jobs_stuck{job="bad", instance="b"}', values: "2x60"}
+      - {series: 'locus_trigger_lag_seconds{job="well", instance="a"}', values: "2x60"}
+      - {series: 'locus_trigger_lag_seconds{job="bad", instance="a"}', values: "0x60"}
+      - {series: 'locus_trigger_lag_seconds{job="bad", instance="b"}', values: "900x60"}
       - {series: 'locus_tasks_dead{job="well", instance="a"}', values: "0x60"}
       - {series: 'locus_tasks_dead{job="bad", instance="a"}', values: "1x60"}
       - {series: 'locus_tasks_dead{job="bad", instance="b"}', values: "2x60"}
@@ -184,6 +187,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
             exp_annotations: {summary: "2 jobs are paused by an error: locus job list"}
+      - alertname: LocusTriggerBehind
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations: {summary: "A trigger or a window job is 15m 0s behind, and loses changes after an hour: locus job list"}
       - alertname: LocusTasksDead
         eval_time: 10m
         exp_alerts:

@@ -13,6 +13,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"strconv"
 	"sync"
@@ -65,7 +66,9 @@ func run(out io.Writer, window time.Duration) {
 	dir := must(os.MkdirTemp("", "locus-events-"))
 	defer os.RemoveAll(dir)
 	functions := must(udf.NewRegistry(udf.ReadWrite("ordered", ordered), udf.ReadWrite("take", take)))
-	node := must(server.Start(ctx, server.Options{Data: dir, Listen: "127.0.0.1:0", Insecure: true, Functions: functions}))
+	node := must(server.Start(ctx, server.Options{
+		Data: dir, Listen: "127.0.0.1:0", Insecure: true, Functions: functions, Logger: slog.New(slog.DiscardHandler),
+	}))
 	defer node.Stop(ctx)
 	db := must(client.Open(ctx, client.Options{Addrs: []string{node.Addr()}}))
 	defer db.Close()

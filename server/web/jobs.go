@@ -34,6 +34,9 @@ func jobsOf(list []client.JobStatus) []job {
 			ID: s.ID, Keyspace: s.Keyspace, Work: s.Work, State: string(s.State), Ended: !s.Ended.IsZero(),
 			Visited: s.Visited, Total: s.Total, Changed: s.Changed, Skipped: s.Skipped, Trouble: troubleOf(&s),
 		}
+		if s.Kind != client.JobOnKeys && s.Kind != "" {
+			j.Work = string(s.Kind) + ": " + s.Work
+		}
 		switch {
 		case j.Ended:
 			ended = append(ended, j)
