@@ -39,15 +39,19 @@ type Client struct {
 	ttlKeys [][]byte
 	// seen is the highest timestamp of the values that this client has written or read.
 	seen hlc.Timestamp
+	// carry sends a request of the core.
+	carry func(clientcore.Send)
 }
 
 // NewClient makes a client that will run some operations on registers and on a counter.
 func NewClient(c *Cluster, id, ops int, think time.Duration, keys [][]byte, counterKey []byte) *Client {
 	rng := rand.New(rand.NewPCG(c.W.Rand.Uint64(), uint64(id)))
-	return &Client{
+	cl := &Client{
 		c: c, id: id, left: ops, think: think, keys: keys, ctr: counterKey, process: id,
 		core: clientcore.New(clientcore.Options{Rand: rng}),
 	}
+	cl.carry = cl.send
+	return cl
 }
 
 // Start begins the client's operations.
@@ -249,7 +253,7 @@ func (cl *Client) effects() {
 			break
 		}
 		for _, s := range e.Sends {
-			cl.send(s)
+			cl.carry(s)
 		}
 		for _, d := range e.Done {
 			d.Tag.(func(clientcore.Done))(d)

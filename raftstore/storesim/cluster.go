@@ -50,6 +50,8 @@ type Cluster struct {
 	cellBytes           int
 	// gapRecords is the number of consecutive deleted records after which a store asks whether it can skip the rest.
 	gapRecords int
+	// tailBytes is how much of its newest entries a watched range keeps in memory.
+	tailBytes int64
 
 	// burstUntil is the end of the current burst. Until then clients increment the counter without a pause. Raft drops
 	// some of these proposals for their size, while others were evaluated on top of them.
@@ -66,6 +68,8 @@ type Cluster struct {
 	past   []hlc.Timestamp
 	holds  holds
 	queue  queue
+	// versions are the writes that the stores have applied.
+	versions versions
 	// onStop, if not nil, is called with a store that stopped by itself, and its error.
 	onStop func(*Node, error)
 	// onJoint, if not nil, is called when a joint configuration begins, with its leader.
@@ -76,7 +80,7 @@ type Cluster struct {
 func newCluster(w *sim.World, n int, f Faults, logger *slog.Logger) (*Cluster, error) {
 	c := &Cluster{
 		W: w, Faults: f, cut: make(map[[2]ids.StoreID]bool), lag: make(map[[2]ids.StoreID]time.Duration), nextRange: uint64(raftstore.TailRange) + 1,
-		logger: logger, ledger: newLedger(), holds: holds{confirmed: make(map[hlc.Timestamp]map[ids.StoreID]bool)},
+		logger: logger, ledger: newLedger(), versions: make(versions), holds: holds{confirmed: make(map[hlc.Timestamp]map[ids.StoreID]bool)},
 	}
 	c.watch = newWatch(c)
 	for i := range n {

@@ -52,6 +52,8 @@ type Node struct {
 	changes uint64
 	// fatal is why the store stopped by itself.
 	fatal error
+	// connections break when the process ends.
+	connections []connection
 }
 
 // add adds a store with empty disks to the cluster.
@@ -115,7 +117,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 	}
 	n.log, n.hlc = l, hlc.NewSteadyClock(n.wall, n.clock.Monotonic, 0)
 	return raftstore.Open(raftstore.Options{
-		Ident: n.ident(), Engine: n.eng, Log: l, Files: n.files, SnapshotDir: snapshotDir,
+		Ident: n.ident(), Engine: recordingEngine{n.eng, n.c.versions}, Log: l, Files: n.files, SnapshotDir: snapshotDir,
 		Clock: n.hlc, Monotonic: n.clock.Monotonic, TickInterval: tickInterval,
 		Reads: n.c.reads, MaxClockDrift: leaseDrift, RowCacheBytes: n.c.rowCache, ScanCacheBytes: n.c.scanCache, CellBytes: n.c.cellBytes, GapRecords: n.c.gapRecords,
 		Executor: executor{n, proc}, Transport: &transport{n}, Evaluator: counter{}, Carry: n.post, Logger: n.c.logger,
@@ -123,7 +125,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		OnFatal: func(err error) { n.failed(proc, err) },
 		// The bounds are small, so that a short run reaches them.
 		RetainedEntries: 20, CheckpointTicks: 40, MaxLagBytes: 64 << 10, MaxEntryCommands: 8, Retention: retention,
-		MaxUncommittedBytes: 300,
+		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes,
 	})
 }
 
@@ -220,7 +222,10 @@ func (n *Node) lose(rng *rand.Rand) {
 		n.files = n.files.Crash(rng)
 		n.eng = n.eng.Crash(rng)
 	}
-	n.Store, n.log = nil, nil
+	for _, c := range n.connections {
+		c.broken()
+	}
+	n.Store, n.log, n.connections = nil, nil, nil
 }
 
 // ledRanges counts the ranges of which the store is the leaseholder.

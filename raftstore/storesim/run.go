@@ -87,6 +87,7 @@ func Run(o Options) (Result, error) {
 	c.rowCache = []int64{-1, 4 << 10, 1 << 20}[w.Rand.IntN(3)]
 	c.scanCache, c.cellBytes = []int64{-1, 64 << 10, 1 << 20}[w.Rand.IntN(3)], []int{100, 1000, 1 << 20}[w.Rand.IntN(3)]
 	c.gapRecords = 1 + w.Rand.IntN(3)
+	c.tailBytes = []int64{1, 2 << 10, 1 << 20}[w.Rand.IntN(3)]
 	c.onStop, c.onJoint = r.storeStopped, r.isolateJointLeader
 	err = r.guarded()
 	for _, n := range c.Nodes {
@@ -128,6 +129,8 @@ type run struct {
 	visitors []*visitor
 	jobs     *jobs
 	posts    *posts
+	// watchers are all watchers of the run, including those that have ended.
+	watchers []*watcher
 }
 
 var layout = keys.Layout{ID: 1}
@@ -175,6 +178,9 @@ func (r *run) play() error {
 	r.nemesis()
 	r.bursts()
 	r.startVisitors()
+	for range watchersAtOnce {
+		r.addWatcher()
+	}
 	r.compare()
 	w.After(r.Chaos, "the end of chaos", func() { r.chaos = false })
 	w.Run(func() bool { return r.chaos && c.Violation == nil })
@@ -226,11 +232,12 @@ func (r *run) settle() error {
 			r.start(n)
 		}
 	}
+	r.awaitWatchers()
 	if w.Chance(0.25) {
 		r.quietHours()
 	}
 	rest := func() bool {
-		if !r.visitorsGone() || !r.jobs.idle || !r.posts.idle() {
+		if !r.visitorsGone() || !r.jobs.idle || !r.posts.idle() || !r.watchersEnded() {
 			return false
 		}
 		for _, cl := range r.clients {
@@ -281,6 +288,9 @@ func (r *run) settle() error {
 		return err
 	}
 	if err := r.posts.check(); err != nil {
+		return err
+	}
+	if err := r.checkWatchers(); err != nil {
 		return err
 	}
 	final, err := r.read(r.counter)

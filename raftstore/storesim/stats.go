@@ -48,6 +48,11 @@ type Stats struct {
 	JobSteps         uint64 `must:"happen"`
 	JobSkips         uint64 `must:"happen"` // keys that jobs skipped because the function failed
 	Posts            uint64 `must:"happen"`
+	WatchedChanges   uint64 `must:"happen"` // changes that watchers got, and that were compared with the versions (watchers.go)
+	WatchResumes     uint64 `must:"happen"` // of these watchers, at a saved position
+	WatchesElsewhere uint64 `must:"happen"` // requests for changes that a replica referred to others
+	WatchesTooOld    uint64 // watchers that ended because no replica had their position any more
+	WatchesCaughtUp  uint64 `must:"happen"` // watchers that got all changes after the faults
 	QuietEnds        uint64 `must:"happen"` // runs with two hours without faults at the end (run.quietHours)
 }
 

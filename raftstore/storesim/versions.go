@@ -1,0 +1,106 @@
+package storesim
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/raftstore/engine"
+)
+
+// version is what one entry has written to one key.
+type version struct {
+	ts, expires hlc.Timestamp
+	value       string
+	deleted     bool
+}
+
+// aliveAt says whether the version is a record that has not expired at a timestamp.
+func (v version) aliveAt(t hlc.Timestamp) bool {
+	return !v.deleted && (v.expires == 0 || v.expires > t)
+}
+
+// versions has the versions of all keys, oldest first, as the stores have applied them. Unlike the ledger it knows the
+// writes of functions, and those whose outcome no client has learned.
+type versions map[string][]version
+
+// recordingEngine is an engine that adds the writes of entries to versions.
+type recordingEngine struct {
+	*engine.Memory
+	to versions
+}
+
+// Apply recognizes the batch of an entry by its last write, which is the range's applied state (docs/format.md).
+func (e recordingEngine) Apply(batches []engine.Batch) error {
+	for _, b := range batches {
+		if len(b.Ops) < 2 {
+			continue
+		}
+		state := b.Ops[len(b.Ops)-1]
+		if state.Delete || len(state.Key) != 10 || state.Key[0] != 'r' || state.Key[9] != 'a' {
+			continue
+		}
+		for _, op := range b.Ops {
+			if op.Key[0] == 'd' {
+				e.to.add(op, hlc.Timestamp(binary.BigEndian.Uint64(state.Value[1:])))
+			}
+		}
+	}
+	return e.Memory.Apply(batches)
+}
+
+// add adds a write, unless another store has applied it before.
+func (vs versions) add(op engine.Op, ts hlc.Timestamp) {
+	list := vs[string(op.Key[1:])]
+	i, known := findVersion(list, ts)
+	if known {
+		return
+	}
+	v := version{ts: ts, deleted: op.Delete}
+	if !op.Delete {
+		value, err := engine.ParseValue(op.Value)
+		if err != nil {
+			panic(err) // the store has just encoded it
+		}
+		v.value, v.expires = string(value.Data), value.Expires
+	}
+	vs[string(op.Key[1:])] = slices.Insert(list, i, v)
+}
+
+func findVersion(list []version, ts hlc.Timestamp) (int, bool) {
+	return slices.BinarySearchFunc(list, ts, func(v version, ts hlc.Timestamp) int { return cmp.Compare(v.ts, ts) })
+}
+
+// agreeWith checks the versions against what the clients were told: each acknowledged write has a version, which is that of
+// the last write of the key in its entry (rule A5).
+func (vs versions) agreeWith(l *ledger) error {
+	for _, key := range slices.Sorted(maps.Keys(l.writes)) {
+		for _, w := range l.writes[key] {
+			if w.end == 0 {
+				continue
+			}
+			i, found := findVersion(vs[key], w.at.ts)
+			same := func(o *keyWrite) bool {
+				v := vs[key][i]
+				return (o == w || o.end == 0 || o.at.ts == w.at.ts && w.at.less(o.at)) && o.deleted == v.deleted && (o.deleted || o.value == v.value)
+			}
+			if !found || !slices.ContainsFunc(l.writes[key], same) {
+				return fmt.Errorf("no store has applied the write of %q to %q, which was acknowledged at %s", w.value, key, w.at.ts)
+			}
+		}
+	}
+	return nil
+}
+
+// selected is the filter of watchers. It selects about two values in three, whatever was in the key before.
+func selected(key, value []byte) (bool, error) {
+	sum := len(key)
+	for _, b := range bytes.TrimRight(value, ".") {
+		sum += int(b)
+	}
+	return sum%3 != 0, nil
+}
