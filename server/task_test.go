@@ -187,7 +187,7 @@ func TestAStreamBoundsItsWaits(t *testing.T) {
 	b := newBatchStream(&dispatcher{}, nil, fromClient)
 	for i := range streamWaits + 1 {
 		task := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, WaitMs: 1000}
-		require.Equal(t, i < streamWaits, b.mayWait(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}))
+		require.Equal(t, i < streamWaits, b.slotOf(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}) == slotWait)
 		require.Equal(t, i < streamWaits, task.WaitMs > 0)
 	}
 }
@@ -257,7 +257,7 @@ func TestLargeRequestsAreNotParked(t *testing.T) {
 		task := &locuspb.TaskRequest{
 			Action: locuspb.TaskRequest_GET, WaitMs: 1000, Key: make([]byte, keys.MaxKeyLen), Task: &locuspb.Task{Argument: make([]byte, argument)},
 		}
-		require.Equal(t, want, b.mayWait(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}))
+		require.Equal(t, want, b.slotOf(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}) == slotWait)
 		require.Equal(t, want, task.WaitMs > 0)
 	}
 }
