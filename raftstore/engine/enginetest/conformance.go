@@ -28,6 +28,7 @@ func Run(t *testing.T, open func(t *testing.T) engine.Engine) {
 		{"Iterators", testIterators},
 		{"IteratorIsASnapshot", testSnapshot},
 		{"SinceAndTombstones", testSince},
+		{"AllVersions", testAllVersions},
 		{"HotKeys", testHotKeys},
 		{"Blocks", testBlocks},
 		{"NestedKeys", testNestedKeys},
