@@ -93,7 +93,7 @@ func (t *Tail[W]) count(bytes int64) {
 
 // trim drops the oldest entries until the rest fits.
 func (t *Tail[W]) trim(allowed int64) {
-	for t.bytes > allowed {
+	for t.bytes > max(allowed, 0) {
 		t.base = t.entries[0].TS
 		t.count(-t.entries[0].size())
 		t.entries[0] = Entry{}
