@@ -49,7 +49,8 @@ type Options struct {
 	Balance BalanceOptions
 	// MaxInFlight is the maximum number of operations that wait for an answer, and MaxInFlightBytes the maximum size of
 	// their keys, values and arguments. An operation above a limit fails with *OverloadedError; a BulkWriter waits
-	// instead. Defaults, also for negative values: 32,768 operations and 128 MiB.
+	// instead. Defaults, also for negative values: 32,768 operations and 128 MiB. Watches don't count: together they
+	// may follow 131,072 ranges.
 	MaxInFlight      int
 	MaxInFlightBytes int
 	// Dial opens the connection to the address of a node, for example through a proxy. Default: TCP.

@@ -17,6 +17,10 @@ import (
 // DefaultMaxOps is the default of Options.MaxOps.
 const DefaultMaxOps = 32 << 10
 
+// maxFeedOps bounds the requests for changes. They don't count against Options.MaxOps: each watched range has one under way
+// at all times, so watchers would leave no room for reads and writes. A node parks about as many.
+const maxFeedOps = 128 << 10
+
 // Options of a Core. The zero value of every field but Rand is its default.
 type Options struct {
 	// Session is the base of the ids of this Core's sessions: 16 random bytes that no other Core has. The zero value
@@ -117,6 +121,8 @@ type Core struct {
 	timers timers
 	lastID OpID
 	bytes  int
+	// feedOps counts the requests for changes among ops.
+	feedOps int
 
 	short, long *sessionPool // for commands with little time left, and for long ones (longCommand)
 	parked      []*op        // in phaseRouting, oldest first; may include operations that are done
@@ -159,7 +165,11 @@ func (c *Core) Submit(now Instant, in Op) (OpID, error) {
 	if !classify(o, &in) {
 		return 0, &api.InvalidArgumentError{Reason: "the operation names no key, or none at all"}
 	}
-	if len(c.ops) >= c.o.MaxOps || c.bytes+o.size > c.o.MaxBytes && c.bytes > 0 {
+	if o.feeds() {
+		if c.feedOps >= maxFeedOps {
+			return 0, &api.OverloadedError{What: "the client's list of watched ranges", RetryAfter: c.o.RetryMax}
+		}
+	} else if len(c.ops)-c.feedOps >= c.o.MaxOps || c.bytes+o.size > c.o.MaxBytes && c.bytes > 0 {
 		return 0, &api.OverloadedError{What: "the client's queue", RetryAfter: c.o.RetryMax}
 	}
 	c.now = now
@@ -288,6 +298,9 @@ func (c *Core) add(o *op) {
 	c.ops[o.id] = o
 	c.live.add(o)
 	c.bytes += o.size
+	if o.feeds() {
+		c.feedOps++
+	}
 	c.timers.set(o, o.deadline)
 }
 
@@ -311,6 +324,9 @@ func (c *Core) finish(o *op, d Done) {
 	c.live.remove(o)
 	c.timers.remove(o)
 	c.bytes -= o.size
+	if o.feeds() {
+		c.feedOps--
+	}
 	if o.kind == kindFresh {
 		c.dropChildren(o)
 	}

@@ -47,6 +47,9 @@ type Feed struct {
 	taken int
 	// resolved is the result of Resolved; 0: it has to be computed.
 	resolved hlc.Timestamp
+	// existing is the timestamp of the existing records; hlc.Max: there are none. The owner holds it until Resolved is above it,
+	// so an idle range is asked once to move past it.
+	existing hlc.Timestamp
 }
 
 // FeedPart is the part of a Feed's span that lies in one range, as far as the Feed knows.
@@ -67,7 +70,10 @@ func (p *FeedPart) Request() *locuspb.Request {
 // NewFeed returns a Feed that goes on from a position. Where that is done up to 0, it begins at the range's newest entry.
 // tiles cut the position's span where ranges are believed to end.
 func NewFeed(position frontier.Frontier, tiles []keys.Span, o FeedOptions) *Feed {
-	f := &Feed{o: o, unbegun: len(tiles)}
+	f := &Feed{o: o, unbegun: len(tiles), existing: hlc.Max}
+	if position.Resolved() < position.Oldest() {
+		f.existing = position.Oldest()
+	}
 	for _, tile := range tiles {
 		f.parts = append(f.parts, &FeedPart{done: position.Within(tile)})
 	}
@@ -91,7 +97,8 @@ func (f *Feed) Asks() []*FeedPart {
 func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 	r := done.Request()
 	if !p.begun {
-		r = &locuspb.ChangesRequest{Kind: locuspb.ChangesRequest_BEGIN, Span: api.SpanToProto(done.Span()), From: uint64(done.Oldest())}
+		// The range of the first piece answers. Later pieces may lie in idle ranges, and be older than all that it keeps.
+		r = &locuspb.ChangesRequest{Kind: locuspb.ChangesRequest_BEGIN, Span: api.SpanToProto(done.Span()), From: uint64(done[0].Done)}
 	}
 	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, feedBytes/len(f.parts)))
 	if f.o.PageBytes > 0 {
@@ -100,6 +107,9 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 	r.WaitMs = message.MaxWait.Milliseconds()
 	if every := f.o.Progress.Milliseconds(); every > 0 {
 		r.WaitMs, r.MaxAgeMs = min(r.WaitMs, every), max(1, every/2)
+	}
+	if hlc.Timestamp(r.From) == f.existing {
+		r.MaxAgeMs = 1
 	}
 	p.request, f.asks = r, append(f.asks, p)
 }

@@ -255,7 +255,10 @@ func (o *op) message(token hlc.Timestamp, timeout time.Duration) *locuspb.Reques
 }
 
 // clipped reports whether each attempt asks only for the part of the operation's span that lies in its range.
-func (o *op) clipped() bool { return o.tmpl.GetScan() != nil || o.tmpl.GetChanges() != nil }
+func (o *op) clipped() bool { return o.tmpl.GetScan() != nil || o.feeds() }
+
+// feeds reports whether the operation is a request for changes.
+func (o *op) feeds() bool { return o.tmpl.GetChanges() != nil }
 
 // changes returns the request for changes of the current attempt. If the range has only a part of the span, the request does
 // not wait: meanwhile nobody would watch the rest.

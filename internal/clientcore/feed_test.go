@@ -1,0 +1,78 @@
+package clientcore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// answerFeed answers the only request of a feed with an empty page, from a range that has the given span. It returns the request.
+func answerFeed(t *testing.T, f *Feed, of keys.Span) *locuspb.ChangesRequest {
+	t.Helper()
+	asks := f.Asks()
+	require.Len(t, asks, 1)
+	r := asks[0].Request().GetChanges()
+	covered := api.SpanFromProto(r.Span).Intersect(of)
+	page := &locuspb.ChangesResponse{Span: api.SpanToProto(covered), To: r.From, Existing: r.Kind == locuspb.ChangesRequest_EXISTING}
+	require.NoError(t, f.Answered(asks[0], Done{Covered: covered, Response: &locuspb.Response{Result: &locuspb.Response_Changes{Changes: page}}}))
+	require.Nil(t, f.Next())
+	return r
+}
+
+// A client with old routes takes a busy range and an idle one for one range. If it asked the busy one for the old timestamp of
+// the idle one, a valid position would be refused as too old.
+func TestEachRangeBeginsAtItsOwnTimestamp(t *testing.T) {
+	all := keys.KeyspaceSpan(1)
+	busy, idle := keys.Span{Start: all.Start, End: modelKey(1)}, keys.Span{Start: modelKey(1), End: all.End}
+	f := NewFeed(frontier.Frontier{{Span: busy, Done: 900}, {Span: idle, Done: 5}}, []keys.Span{all}, FeedOptions{})
+	require.EqualValues(t, 900, answerFeed(t, f, busy).From)
+	require.False(t, f.Begun())
+	rest := f.Asks()[0].Request().GetChanges()
+	require.Equal(t, idle, api.SpanFromProto(rest.Span))
+	require.EqualValues(t, 5, rest.From)
+}
+
+// The timestamp of the existing records is held until the position is above it. If an idle range stayed there, every store
+// would keep all versions for as long as a hold can last.
+func TestAnIdleRangeMovesPastTheExistingRecords(t *testing.T) {
+	all := keys.KeyspaceSpan(1)
+	for _, existing := range []bool{true, false} {
+		f := NewFeed(frontier.Frontier{{Span: all, Done: 5, Existing: existing}}, []keys.Span{all}, FeedOptions{})
+		r := answerFeed(t, f, all)
+		for r.Kind != locuspb.ChangesRequest_CHANGES {
+			r = answerFeed(t, f, all)
+		}
+		require.Equal(t, existing, r.MaxAgeMs > 0)
+	}
+}
+
+// Each watched range has a request under way at all times. If these counted against MaxOps, writes would be refused.
+func TestFeedsLeaveRoomForOtherOperations(t *testing.T) {
+	b := newBench(t)
+	b.core.o.MaxOps = 1
+	changes := &locuspb.Request{Op: &locuspb.Request_Changes{Changes: &locuspb.ChangesRequest{Span: api.SpanToProto(keys.KeyspaceSpan(1))}}}
+	submit := func(req *locuspb.Request) (OpID, error) {
+		return b.core.Submit(b.now, Op{Request: req, Deadline: b.now + time.Minute})
+	}
+	var last OpID
+	for range maxFeedOps {
+		var err error
+		if last, err = submit(changes); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.put(time.Second)
+	for _, req := range []*locuspb.Request{changes, put(modelKey(1))} {
+		_, err := submit(req)
+		require.ErrorAs(t, err, new(*api.OverloadedError))
+	}
+	b.core.Cancel(b.now, last, api.ErrPermission)
+	_, err := submit(changes)
+	require.NoError(t, err)
+}
