@@ -22,8 +22,8 @@ import (
 type Feed struct {
 	// Match selects records, by their global keys and their values (rule W8). It is not called concurrently.
 	Match func(key, value []byte) (bool, error)
-	// Check is called before each page, and now and then while the request is parked. Its error is the answer. It must be
-	// quick, and must not call the store.
+	// Check is called before and after a page is read, and now and then while the request is parked. Its error is the answer.
+	// It must be quick, and must not call the store.
 	Check func() error
 	// Pacer says when a page may be made.
 	Pacer Pacer
@@ -129,6 +129,9 @@ func (q *feedRequest) start() {
 	switch need := max(q.from, hlc.Timestamp(q.op.UpTo), 1); {
 	case !st.leaseholder && !q.op.AnyReplica:
 		q.fail(q.r.notLeaseholder())
+	case !st.leaseholder && q.op.Kind == locuspb.ChangesRequest_CHANGES && st.applied.TS <= q.from:
+		// The follower may be cut off. After an empty page its client would ask it again at once, and never ask another.
+		q.fail(q.r.notLeaseholder())
 	case st.applied.TS < need:
 		q.r.whenClosed(need, q.unlessFailed(q.schedule))
 	default:
@@ -154,7 +157,11 @@ func (q *feedRequest) serve() {
 	}
 	feed := q.r.openFeed()
 	p := newPage(q)
-	if err := p.read(feed); err != nil {
+	err := p.read(feed)
+	if err == nil && len(p.changes) > 0 {
+		err = q.check() // the page may have the deletes of a keyspace that was dropped since the first check
+	}
+	if err != nil {
 		q.fail(err)
 		return
 	}
