@@ -61,6 +61,8 @@ type Watcher struct {
 	// marks is the interval of resolved marks; 0: there are none.
 	marks time.Duration
 	wake  chan struct{} // of capacity 1: an answer has arrived
+	// failed is the error that has ended the watch. Only the loop over Changes uses it.
+	failed error
 
 	// arrived has a lock of its own, because the driver completes requests while mu may be held.
 	arrived struct {
@@ -288,13 +290,18 @@ func (w *Watcher) Changes() iter.Seq2[Change, error] {
 }
 
 func (w *Watcher) next() (Change, error) {
-	for {
+	for w.failed == nil {
 		if w.ctx.Err() != nil {
 			return Change{}, contextError(w.ctx)
 		}
 		c, markIn, err := w.ready()
-		if err != nil || c.Kind != 0 {
-			return c, err
+		if err != nil {
+			w.failed = err
+			w.Close() // otherwise its holds would be renewed until the caller closes it
+			break
+		}
+		if c.Kind != 0 {
+			return c, nil
 		}
 		var mark <-chan time.Time
 		if markIn > 0 {
@@ -306,6 +313,7 @@ func (w *Watcher) next() (Change, error) {
 		case <-w.ctx.Done():
 		}
 	}
+	return Change{}, w.failed
 }
 
 // ready returns the next change or mark if there is one. Otherwise markIn is the time until a mark is due; 0: none waits.
