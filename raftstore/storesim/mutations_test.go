@@ -238,6 +238,66 @@ var mutations = []mutation{
 	{name: "a reader of cells begins to watch writes after it has read (K2)", byHand: "scancache TestK2AWriteDuringTheRun", edits: []edit{
 		{"scancache/cells.go", "\tresult.Expires = b.Expires\n", "\tresult.Expires = b.Expires\n\tr.fill.End()\n\tr.fill = r.c.Begin(r.within)\n"},
 	}},
+	{name: "a page ends at the clock (W1)", seeds: 10, edits: []edit{
+		{"feed.go", "\tq.r.store.metrics.changesRead.", "\tif q.op.Kind == 0 && q.op.UpTo == 0 && !p.full() {\n\t\tp.to = max(p.to, q.r.store.clock.Now())\n\t}\n\tq.r.store.metrics.changesRead."},
+	}},
+	// The next request closes the timestamp a moment later, and a deposed leader only makes a watch begin earlier.
+	{name: "a watch begins at a timestamp that is not closed (W2)", byHand: ". TestW2ARangeClosesTheBeginning", edits: []edit{
+		{"feed.go", "\tcase st.applied.TS < need:", "\tcase st.applied.TS < need && q.op.Kind != locuspb.ChangesRequest_BEGIN:"},
+	}},
+	{name: "a deposed leader begins a watch (W2)", byHand: ". TestW2ADeposedLeaderBeginsNothing", edits: []edit{
+		{"feed.go", "_BEGIN && !op.AnyReplica {", "_BEGIN && false && !op.AnyReplica {"},
+	}},
+	{name: "undone versions are changes (W3)", seeds: 10, edits: []edit{
+		{"feedpage.go", "return u.Contains(r.Version) }", "return false }"},
+	}},
+	// It needs a tail whose entries are older than the retention window.
+	{name: "the values before are read without a hold (W3)", byHand: ". TestW3DroppedHistoryIsRefused", edits: []edit{
+		{"feedpage.go", "q.Match == nil && !q.op.Previous {", "true {"},
+	}},
+	// A watcher that is refused for long enough ends because its position is too old, which is no violation.
+	{name: "only the leaseholder answers for changes (W3)", byHand: ". TestW3AYoungReplicaRefersToOthers", edits: []edit{
+		{"feed.go", "case !st.leaseholder && !q.op.AnyReplica:", "case !st.leaseholder:"},
+	}},
+	{name: "a tombstone is looked up without the lineage (W4)", seeds: 40, edits: []edit{
+		{"internal/retention/history.go", "\t\tif seq > le.lo {", "\t\tif true {"},
+	}},
+	{name: "a request parks although it has missed an entry (W5)", seeds: 10, edits: []edit{
+		{"internal/tail/tail.go", "t.closed || t.last != seen {", "t.closed {"},
+	}},
+	// It needs a request from the entry's own timestamp between two statements of the applier.
+	{name: "an entry is visible before the tail has it (W5)", byHand: ". TestW5ATailBeginsDuringAPublication", edits: []edit{
+		{"apply.go", "\t\twoken = r.feedLocked(o)\n\t\ts.applied, s.visible = o.applied, o.seq\n", "\t\ts.applied, s.visible = o.applied, o.seq\n\t})\n\ta.s.yield()\n\tr.update(func(s *replicaState) {\n\t\twoken = r.feedLocked(o)\n"},
+	}},
+	// These delay a watcher by 30 s at most, or until the partition ends, which the simulation allows.
+	{name: "a follower answers with an empty page (W5)", byHand: ". TestW5AFollowerWithNothingNewRefuses", edits: []edit{
+		{"feed.go", "_CHANGES && st.applied.TS <= q.from:", "_CHANGES && false && st.applied.TS <= q.from:"},
+	}},
+	{name: "a split leaves requests for changes parked (W6)", byHand: ". TestW6FeedsHaveNoDeadEnds", edits: []edit{
+		{"feedwait.go", "case o.child != nil:", "case false:"},
+	}},
+	{name: "a lost lead leaves requests for changes parked (W6)", byHand: ". TestW6FeedsHaveNoDeadEnds", edits: []edit{
+		{"driver.go", "\t\tr.closeFeed()\n", ""},
+	}},
+	{name: "a store that stops leaves requests for changes parked (W6)", byHand: ". TestW6FeedsHaveNoDeadEnds", edits: []edit{
+		{"taskwait.go", "\ts.refuseFeeds()\n", ""},
+	}},
+	{name: "a leader that is cut off leaves requests for changes parked (W6)", byHand: ". TestW6AQuiescedLeaderThatIsCutOff", edits: []edit{
+		{"feedwait.go", "cutOff := thorough &&", "cutOff := false && thorough &&"},
+	}},
+	// The simulation drops no keyspaces.
+	{name: "a page is not checked after its read (W6)", byHand: ". TestW6NoDeletesOfADropDuringTheRead", edits: []edit{
+		{"feed.go", "if err == nil && len(p.changes) > 0 {", "if false && err == nil && len(p.changes) > 0 {"},
+	}},
+	{name: "the page of a hot key keeps its end (W7)", seeds: 10, edits: []edit{
+		{"feedpage.go", "\t\t\tp.span.End, p.to = keys.Next(k.key), last\n", "\t\t\tp.span.End, _ = keys.Next(k.key), last\n"},
+	}},
+	{name: "a record that leaves the selection is no change (W8)", seeds: 10, edits: []edit{
+		{"feedpage.go", "\t\tdeleted = !matches\n", "\t\tif !matches {\n\t\t\treturn nil, nil\n\t\t}\n"},
+	}},
+	{name: "a position covers the rest of an entry whose first change was taken", seeds: 30, edits: []edit{
+		{"../internal/frontier/frontier.go", "\treturn f.Raise(span, at-1)", "\treturn f.Raise(span, at)"},
+	}},
 	// The simulation has no package server.
 	{name: "a node is ready for a version before the sync", byHand: "../server TestReadyMeansDurable", edits: []edit{
 		{"../server/directory.go", "\treturn d.writeFormatLocked(to)\n", "\td.format.Number = to\n\treturn d.writeFormatLocked(to)\n"},

@@ -50,7 +50,7 @@ type Stats struct {
 	Posts            uint64 `must:"happen"`
 	WatchedChanges   uint64 `must:"happen"` // changes that watchers got, and that were compared with the versions (watchers.go)
 	WatchResumes     uint64 `must:"happen"` // of these watchers, at a saved position
-	WatchesElsewhere uint64 `must:"happen"` // requests for changes that a replica referred to others
+	WatchesElsewhere uint64 `must:"happen"` // pages from another replica, because the first was too young
 	WatchesTooOld    uint64 // watchers that ended because no replica had their position any more
 	WatchesCaughtUp  uint64 `must:"happen"` // watchers that got all changes after the faults
 	QuietEnds        uint64 `must:"happen"` // runs with two hours without faults at the end (run.quietHours)

@@ -295,6 +295,9 @@ func (x *watcher) send(s clientcore.Send) {
 	n.connections = append(n.connections, connection{key, broken})
 	done := func(resp *locuspb.Response) {
 		n.connections = slices.DeleteFunc(n.connections, func(c connection) bool { return c.key == key })
+		if resp.Error == nil && req.GetChanges().GetAnyReplica() {
+			c.Stats.WatchesElsewhere++
+		}
 		x.checkRefusal(n, req, api.FromProto(resp.Error))
 		d, ok := c.latency(n.ID, 0)
 		if !ok {
@@ -337,7 +340,6 @@ func (x *watcher) checkRefusal(n *Node, req *locuspb.Request, err error) {
 			x.refusers[from] = make(map[ids.StoreID]bool)
 		}
 		x.refusers[from][n.ID] = true
-		x.r.c.Stats.WatchesElsewhere++
 	}
 	n.Store.OpenView(ids.RangeID(req.RangeId), req.BoundsEpoch, from, func(v raftstore.View, err error) {
 		if err == nil {
