@@ -14,7 +14,7 @@ import (
 //	{"kind":"delete","key":"a","timestamp":"1767225600020.00000"}
 //	{"kind":"resolved","timestamp":"1767225601000.00000"}
 //
-// Bytes that are not text are in "key_base64", "value_base64" and "previous_base64", as in an export. Timestamps have 19
+// Bytes that are not text are in "key_base64", "value_base64" and "previous_base64", as in a scan. Timestamps have 19
 // characters until the year 2286, so they compare as strings.
 type Format struct {
 	// HexKeys writes "key" in hexadecimal.

@@ -56,7 +56,7 @@ func (s *app) watchCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "watch [KEY]", Short: "Print changes as they happen",
 		Long: "Print the changes of a key, of a part of the keyspace or of all of it, one JSON object a line: kind (put, delete or\n" +
-			"resolved), key, value, previous, timestamp and expires. Keys and values are written as by \"locus export\". Timestamps\n" +
+			"resolved), key, value, previous, timestamp and expires. Keys and values are written as by \"scan -o json\". Timestamps\n" +
 			"compare as strings. The changes of a key come in order, and each comes once.\n\n" +
 			"A line on standard error says when the watch has begun: every later write is printed. It runs until Ctrl-C or --limit;\n" +
 			"--timeout bounds only its beginning. With --position the next run goes on behind the last line, if it starts within\n" +

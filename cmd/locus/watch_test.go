@@ -133,11 +133,11 @@ func TestWatch(t *testing.T) {
 		require.Equal(t, `{"kind":"delete","key":"a/1","previous_base64":"/w=="}`+"\n", next())
 	})
 
-	t.Run("records are written as by export", func(t *testing.T) {
-		put(t, "--hex", "652fff09", "\x00\"é", "--ttl", "1h")
-		exported := cli(t, env, "export", "-", "--prefix", "e/").out
+	t.Run("records are written as by scan", func(t *testing.T) {
+		put(t, "--hex", "652fff09", `{"é":"a"}`, "--ttl", "1h")
+		scanned := cli(t, env, "scan", "-o", "json", "--prefix", "e/").out
 		a := cli(t, env, "watch", "--prefix", "e/", "--existing", "--limit", "1")
-		require.Equal(t, `{"kind":"put",`+exported[1:], a.out)
+		require.JSONEq(t, `{"kind":"put",`+scanned[1:], a.out)
 		require.Contains(t, watch(t, "--hex", "652fff09", "--existing", "--limit", "1"), `"key":"652fff09","key_base64":"ZS//CQ=="`)
 	})
 

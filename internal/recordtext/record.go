@@ -43,7 +43,7 @@ func AppendExact(dst, key, value []byte, written, expires hlc.Timestamp) []byte 
 
 // appendRest appends what follows the key in a line.
 func appendRest(dst, value []byte, written, expires hlc.Timestamp) []byte {
-	return appendTimes(appendValue(dst, "value", value), written, expires)
+	return appendTimes(appendValue(dst, value), written, expires)
 }
 
 // appendTimes ends a line.
@@ -65,11 +65,10 @@ func AppendExpiry(dst []byte, expires hlc.Timestamp) []byte {
 	return at.AppendFormat(dst, time.RFC3339Nano)
 }
 
-func appendValue(dst []byte, field string, value []byte) []byte {
-	dst = append(append(dst, `,"`...), field...)
+func appendValue(dst, value []byte) []byte {
 	if utf8.Valid(value) {
 		begin := len(dst)
-		dst = append(dst, `":`...)
+		dst = append(dst, `,"value":`...)
 		text := len(dst)
 		dst = AppendJSON(dst, value)
 		if len(dst)-text-len(`""`) <= base64.StdEncoding.EncodedLen(len(value)) {
@@ -77,7 +76,7 @@ func appendValue(dst []byte, field string, value []byte) []byte {
 		}
 		dst = dst[:begin]
 	}
-	return appendBase64(append(dst, `_base64":`...), value)
+	return appendBase64(append(dst, `,"value_base64":`...), value)
 }
 
 func appendBase64(dst, b []byte) []byte {
