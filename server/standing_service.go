@@ -105,8 +105,8 @@ func (s *locusService) checkWindow(ctx context.Context, o *locuspb.JobOptions, o
 // checkRestart checks the options with which a job is resumed after it has lost changes.
 func checkRestart(w *locuspb.JobWork, existing bool) error {
 	switch {
-	case !api.ReadsChanges(w):
-		return invalid("only a trigger or a window job can lose changes, and be resumed without them")
+	case !api.ReadsChanges(w) && w.Options.GetSink() == nil:
+		return invalid("only a trigger, a window job or a sink can lose changes, and be resumed without them")
 	case existing && w.Options.Window != nil:
 		return invalid("a window job can't be resumed with the existing records: it would count some twice")
 	}
