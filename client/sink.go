@@ -83,7 +83,7 @@ type SinkReport struct {
 }
 
 // OpenSink creates the job of a sink, or finds the one that has this name and definition. If another job has the name, the
-// error is *JobExistsError. The job goes on until it is canceled, or its keyspace is dropped.
+// error is *JobExistsError, unless that is a sink that has ended. The job goes on until it is canceled, or its keyspace is dropped.
 func (k *Keyspace) OpenSink(ctx context.Context, name string, span Span, o SinkOptions) (*Sink, error) {
 	if err := k.owns("span", span.ks); err != nil {
 		return nil, err
@@ -105,8 +105,9 @@ func (k *Keyspace) OpenSink(ctx context.Context, name string, span Span, o SinkO
 }
 
 // Claim makes this process the owner, unless another one's lease is running. The owner gets the saved position, which is empty
-// if the sink has not begun. If the job has ended, the error is a *JobError. If its keyspace was dropped, it is a
-// *KeyspaceNotFoundError. After any other error the call can be repeated.
+// if the sink has not begun. If the job has ended, the error is a *JobError. Its cause is a *KeyspaceNotFoundError if the
+// keyspace was dropped. If another job has taken its name since, the error is a *JobNotFoundError.
+// After any other error the call can be repeated.
 func (s *Sink) Claim(ctx context.Context) (Position, SinkStatus, error) {
 	ctx, cancel := s.ks.db.limited(ctx)
 	defer cancel()
@@ -162,7 +163,7 @@ func (s *Sink) Report(ctx context.Context, r SinkReport) (SinkStatus, error) {
 func (s *Sink) status(m *locuspb.SinkStatus, asked time.Time) (SinkStatus, error) {
 	if state := jobStates[m.GetWanted()]; state != JobRunning && state != JobPaused {
 		s.replaceHold(hold{})
-		return SinkStatus{}, &JobError{ID: s.id, State: state, Cause: public(api.FromProto(m.GetReason()), nil)}
+		return SinkStatus{}, &JobError{ID: s.id, State: state, Cause: public(api.FromProto(m.GetReason()), s.ks)}
 	}
 	return SinkStatus{
 		Owner: m.Run != 0, Until: asked.Add(s.lease), Paused: m.Wanted == locuspb.JobState_JOB_STATE_PAUSED,

@@ -16,9 +16,6 @@ import (
 	"github.com/locuskv/locus/server/jobs"
 )
 
-// sinkStateSuffix follows the job's id in the key of a SinkState. The record is in the group of the job's own.
-const sinkStateSuffix = "/state"
-
 // maxSinkLease bounds the time for which a process that has died keeps others from taking over.
 const maxSinkLease = time.Hour
 
@@ -91,10 +88,19 @@ func (r *sinkRecords) take(req *locuspb.ReportSinkRequest, now hlc.Timestamp) {
 	if len(req.Position) > 0 {
 		state.Position, state.Restart = req.Position, r.job.Restart
 	}
-	if req.Failure != nil && r.job.Wanted == locuspb.JobState_JOB_STATE_RUNNING {
-		r.job.Wanted, r.job.Reason = locuspb.JobState_JOB_STATE_PAUSED, req.Failure
-		r.job.Revision++
+	switch j := r.job; {
+	case j.Wanted != locuspb.JobState_JOB_STATE_RUNNING:
+	case req.Failure != nil:
+		r.want(locuspb.JobState_JOB_STATE_PAUSED, req.Failure)
+	case j.Reason != nil: // it was resumed
+		r.want(j.Wanted, nil)
 	}
+}
+
+// want changes what is wanted of the job. Its coordinator lets the state follow.
+func (r *sinkRecords) want(state locuspb.JobState, reason *locuspb.Error) {
+	r.job.Wanted, r.job.Reason = state, reason
+	r.job.Revision++
 }
 
 // status returns the answer to a process that has this run, or 0.
@@ -114,20 +120,23 @@ func sinkOwned(state *locuspb.SinkState, now hlc.Timestamp) bool {
 }
 
 // changeSink reads the records of a sink and lets change alter them. If that returns true, it writes them, or begins again if
-// somebody else has written one meanwhile. The records of a job that has ended stay as they are.
+// somebody else has written one meanwhile. The records of a job that ends stay as they are. If the keyspace was dropped, the job
+// fails.
 func (s *locusService) changeSink(
 	ctx context.Context, id string, created uint64, change func(*sinkRecords, hlc.Timestamp) bool,
 ) (*sinkRecords, error) {
 	for {
 		r, err := s.loadSink(ctx, id, created)
-		if err != nil || jobs.Ended(r.job.State) {
+		if err != nil || jobs.Ended(r.job.State) || jobs.Ended(r.job.Wanted) {
 			return r, err
 		}
-		if _, _, err := s.n.dispatcher.layout(ctx, r.job.Work.Span.Start, true); err != nil {
-			return nil, err // the keyspace was dropped
-		}
 		revision := r.job.Revision
-		if !change(r, s.n.clock.Now()) {
+		switch _, _, err := s.n.dispatcher.layout(ctx, r.job.Work.Span.Start, true); {
+		case errors.As(err, new(*api.KeyspaceNotFoundError)):
+			r.want(locuspb.JobState_JOB_STATE_FAILED, api.ToProto(&api.KeyspaceNotFoundError{Name: r.job.Keyspace}))
+		case err != nil:
+			return nil, err
+		case !change(r, s.n.clock.Now()):
 			return r, nil
 		}
 		if err := s.saveSink(ctx, r, revision); !errors.As(err, new(*api.ConditionError)) {
@@ -162,7 +171,7 @@ func (s *locusService) loadSinkState(ctx context.Context, j *locuspb.Job) (*locu
 	if err != nil {
 		return nil, nil, err
 	}
-	key := l.Encode([]byte(j.Id + sinkStateSuffix))
+	key := l.Encode([]byte(j.Id + jobState))
 	resp, err := s.n.system.do(ctx, key, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}})
 	if err != nil {
 		return nil, nil, err
@@ -191,7 +200,7 @@ func (s *locusService) saveSink(ctx context.Context, r *sinkRecords, revision ui
 	if len(value) > keys.MaxValueLen {
 		return &api.LimitError{What: "size of a sink's state", Limit: keys.MaxValueLen, Got: int64(len(value))}
 	}
-	head, key := l.Encode([]byte(r.job.Id+jobHead)), l.Encode([]byte(r.job.Id+sinkStateSuffix))
+	head, key := l.Encode([]byte(r.job.Id+jobHead)), l.Encode([]byte(r.job.Id+jobState))
 	w := &locuspb.WriteRequest{
 		Mutations: []*locuspb.Mutation{{Key: key, Value: value}},
 		Conditions: []*locuspb.Condition{
@@ -223,9 +232,11 @@ func (s *locusService) addSinkProgress(ctx context.Context, j *locuspb.Job) {
 	// All changes up to the position were sent. Only a process that is at work knows whether there are any behind it.
 	behind := hlc.Timestamp(j.Created)
 	if f, err := frontier.Decode(state.Position); err == nil {
-		behind = f.Oldest()
+		behind, j.Frontier = f.Oldest(), uint64(f.Resolved())
 	}
-	switch {
+	switch id, _ := keys.KeyspaceOf(j.Work.Span.Start); {
+	case s.n.cmap.Gone(id):
+		j.WaitsFor = append(j.WaitsFor, "the keyspace was dropped: cancel this sink")
 	case !sinkOwned(state, now):
 		j.WaitsFor = append(j.WaitsFor, "no process runs this sink")
 	case state.Pending != 0:

@@ -3,7 +3,6 @@ package sink
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/retry"
@@ -23,8 +22,8 @@ type Receiver interface {
 // process runs the sink, it stands by. It waits for the receiver and, once the job exists, for the cluster as long as it takes.
 //
 // Run returns nil when ctx ends or a user cancels the job. Before that it saves its position and releases the sink, so that
-// another process takes over at once. The error is a *client.JobExistsError if a job with the name has another definition, a
-// *client.JobError if that job had ended before, and a *client.KeyspaceNotFoundError if the keyspace is dropped or replaced.
+// another process takes over at once. The error is a *client.JobExistsError if a job with the name has another definition. It
+// is or wraps a *client.KeyspaceNotFoundError if the keyspace is dropped or replaced.
 func Run(ctx context.Context, ks *client.Keyspace, span client.Span, to Receiver, o Options) error {
 	if err := o.Validate(); err != nil {
 		return err
@@ -42,11 +41,9 @@ func Run(ctx context.Context, ks *client.Keyspace, span client.Span, to Receiver
 	switch {
 	case ctx.Err() != nil:
 		return nil
-	case ended != nil && ended.State == client.JobCanceled && p.joined:
+	case ended != nil && ended.State == client.JobCanceled, errors.As(err, new(*client.JobNotFoundError)): // or has a successor already
 		p.notes.say("has been canceled")
 		return nil
-	case ended != nil && !p.joined:
-		return fmt.Errorf("%w; a job that has ended keeps its name for 7 days: choose another one", err)
 	}
 	return err
 }
@@ -58,8 +55,6 @@ type process struct {
 	span client.Span
 	to   Receiver
 	job  *client.Sink
-	// joined says that the process has seen the job before its end.
-	joined bool
 
 	notes             notes
 	cluster, receiver trouble
@@ -87,7 +82,6 @@ func (p *process) claim(ctx context.Context) (*owner, error) {
 			return nil, err
 		}
 		if err == nil {
-			p.joined = true
 			if status.Owner {
 				return newOwner(p, position, status), nil
 			}

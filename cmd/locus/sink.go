@@ -68,7 +68,7 @@ func (s *app) webhookCommand() *cobra.Command {
 			ks := db.Keyspace(s.keyspace)
 			err := sink.Run(ctx, ks, span(ks), to, o)
 			if errors.As(err, new(*client.JobExistsError)) {
-				return &advisedError{err, "a sink keeps its keyspace, keys, --where and host (see \"locus job show " + o.Name + "\"): choose another name"}
+				return &advisedError{err, "a sink keeps its keyspace, keys, --where and host (see \"locus job show " + o.Name + "\"): cancel that job, or choose another name"}
 			}
 			return err
 		}, cmp.Or(err1, err2, feed.validate(), o.Validate())

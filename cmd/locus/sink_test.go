@@ -100,5 +100,9 @@ func TestSinkProcesses(t *testing.T) {
 	status, errs = b.ends()
 	require.Zero(t, status, errs)
 	require.Contains(t, errs, "sink crm has been canceled")
-	cli(t, env, "sink", "webhook", "crm").fails(t, "choose another one")
+
+	cli(t, env, "put", "k", "for no sink").is(t, "")
+	start("d", "is sending") // a new job, which must not take the position of the old one
+	write()
+	arrives()
 }

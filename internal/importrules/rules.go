@@ -134,11 +134,11 @@ var components = []component{
 		because: "the server of the tests is a program like any other",
 	},
 	{
-		path: "sink", knows: with("client"), tests: []string{"server", "internal/frontier"},
+		path: "sink", knows: with("client"), tests: []string{"server"},
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
-		path: "server", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples"},
+		path: "server", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "sink"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{
