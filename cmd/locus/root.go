@@ -101,7 +101,7 @@ func newRoot(s *app) *cobra.Command {
 		s.certCommand(), s.taskCommand(), s.jobCommand(), s.expireCommand(), s.upgradeCommand(),
 		s.watchCommand(), s.sinkCommand(),
 	)
-	root.AddCommand(s.shellCommand())
+	root.AddCommand(s.triggerCommand(), s.scheduleCommand(), s.windowCommand(), s.shellCommand())
 	takeSeconds(root)
 	s.completions(root)
 	return root
