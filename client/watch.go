@@ -77,6 +77,8 @@ type Watcher struct {
 		// marked is the timestamp of the last mark, and markedAt when it was delivered.
 		marked   Timestamp
 		markedAt time.Time
+		// taken is the oldest timestamp of the last result of Position.
+		taken hlc.Timestamp
 		// held keeps the timestamp of the existing records readable, until the position is past it.
 		held   *scanHold
 		heldAt hlc.Timestamp
@@ -384,12 +386,23 @@ func (w *Watcher) Buffered() bool {
 // Position returns the position behind the last change that Changes has yielded: a watch that resumes there delivers exactly
 // the changes that this one has not. Whoever saves it in one write with the effects of the changes has each exactly once. It
 // works after the watch has ended, too.
-func (w *Watcher) Position() Position { return w.position().Encode() }
-
-func (w *Watcher) position() frontier.Frontier {
+func (w *Watcher) Position() Position {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.mu.feed.Position()
+	f := w.mu.feed.Position()
+	w.mu.taken = f.Oldest()
+	return f.Encode()
+}
+
+// needed returns the timestamp from which the caller may want to go on: that of the last position that it has taken, or of the
+// watch's own if it takes none. It can have saved no later one, however many changes it has got since.
+func (w *Watcher) needed() Timestamp {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.mu.taken != 0 {
+		return Timestamp(w.mu.taken)
+	}
+	return Timestamp(w.mu.feed.Position().Oldest())
 }
 
 // Close ends the watch, and the loop over Changes. A hold stays until its time is over.
@@ -419,13 +432,14 @@ const (
 	watchHoldEvery = time.Minute
 )
 
-// holdPositions holds the watch's position for d. From then on it holds, once in a while, the position that the watch had the
-// last time: the caller may not have saved a newer one yet.
+// holdPositions holds the watch's position for d. From then on it holds, once in a while, the position that was needed the last
+// time: the caller may not have saved a newer one yet. A position is held once, so that a caller that is stuck does not make
+// the nodes keep old data for ever.
 func (w *Watcher) holdPositions(ctx context.Context, d time.Duration) error {
 	if d == 0 {
 		return nil
 	}
-	db, at := w.ks.db, Timestamp(w.position().Oldest())
+	db, at := w.ks.db, w.needed()
 	_, held, err := db.hold(ctx, at, keys.Span{}, d, watchOwner)
 	// The position of a range that has been idle can be read, although it is too old to be held.
 	if err != nil && !errors.As(public(err, nil), new(*TimestampUnavailableError)) {
@@ -434,7 +448,7 @@ func (w *Watcher) holdPositions(ctx context.Context, d time.Duration) error {
 	db.spawn(func(life context.Context) {
 		tick := time.NewTicker(db.watchHoldEvery)
 		defer tick.Stop()
-		for {
+		for heldAt := at; ; at = w.needed() {
 			select {
 			case <-life.Done():
 				return
@@ -442,11 +456,13 @@ func (w *Watcher) holdPositions(ctx context.Context, d time.Duration) error {
 				return
 			case <-tick.C:
 			}
+			if at == heldAt {
+				continue
+			}
 			if _, next, err := db.hold(w.ctx, at, keys.Span{}, d, watchOwner); err == nil { // otherwise the old hold stays
 				_ = held.release(life)
-				held = next
+				held, heldAt = next, at
 			}
-			at = Timestamp(w.position().Oldest())
 		}
 	})
 	return nil

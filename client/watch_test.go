@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -107,6 +108,40 @@ func TestAWatchHoldsItsPositions(t *testing.T) {
 	require.EqualValues(t, 100, f.holds[0].Timestamp)
 	require.Equal(t, time.Hour.Milliseconds(), f.holds[0].DurationMs)
 	require.Contains(t, []int{1, 2}, len(f.holds)-len(f.released))
+}
+
+// The hold followed the changes that were delivered, so it left the position that a slow caller had saved. And it was made anew
+// each minute, so a caller that was stuck kept old data in the whole cluster for ever.
+func TestAHoldStaysAtThePositionThatWasTaken(t *testing.T) {
+	pages := 0
+	f, ks := feedFake(t, func(op *locuspb.ChangesRequest) *locuspb.Response {
+		if pages++; pages > 1 {
+			return nil
+		}
+		return emptyPage(op, op.From+7)
+	})
+	ks.db.watchHoldEvery = time.Millisecond
+	w, err := ks.Watch(ctx, ks.All(), From(100), Hold(time.Hour), Resolved(minResolved))
+	require.NoError(t, err)
+	defer w.Close()
+	w.Position()
+	for c, err := range w.Changes() { // the second mark comes a hundred rounds of holds after the first
+		require.NoError(t, err)
+		if c.Timestamp == 107 {
+			break
+		}
+	}
+	held := func() (at []uint64) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for _, h := range f.holds {
+			at = append(at, h.Timestamp)
+		}
+		return at
+	}
+	require.Equal(t, []uint64{100}, held())
+	w.Position()
+	awaitWatch(t, "the next position is held", func() bool { return slices.Equal(held(), []uint64{100, 107}) })
 }
 
 // A watch that has failed ends its requests and holds nothing newer, even if its caller does not close it.

@@ -245,13 +245,13 @@ func (s *app) jobResume() *cobra.Command {
 	c := &cobra.Command{
 		Use: "resume ID", Short: "Let a paused job go on where it stopped",
 		Long: "Let a paused job go on where it stopped.\n\n" +
-			"The changes that a trigger or a window job has not read are kept for an hour. After that it needs --from-now or --existing,\n" +
-			"which apply only in the ranges where changes were lost.",
+			"The changes that a trigger, a window job or a sink has not read are kept for an hour. After that it needs --from-now or\n" +
+			"--existing. A trigger or a window job applies them only in the ranges where changes were lost.",
 		Example: "  locus job resume users-v2\n  locus job resume users-v2 --version 3", Args: exactly(1),
 	}
 	c.Flags().Uint32Var(&version, "version", 0, "version of the function from here on; 0 the one that the job has")
 	c.Flags().BoolVar(&fromNow, "from-now", false, "go on without the changes that were lost")
-	c.Flags().BoolVar(&existing, "existing", false, "call a trigger's function for all records in place of the changes that were lost")
+	c.Flags().BoolVar(&existing, "existing", false, "handle all records in place of the changes that were lost")
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
 		opts := []client.FuncOption{client.Version(version)}
 		switch {

@@ -29,7 +29,7 @@ func TestScheduleCommand(t *testing.T) {
 	job := awaitShown(t, env, "s", func(j jobJSON) bool { return j.Visited > 0 })
 	require.Equal(t, []any{"schedule", "@every 1s", true}, []any{job.Kind, job.Cron, job.Next != ""})
 	cli(t, env, "job", "pause", "s").is(t, "")
-	cli(t, env, "job", "resume", "s", "--from-now").fails(t, "only a trigger or a window job")
+	cli(t, env, "job", "resume", "s", "--from-now").fails(t, "only a trigger, a window job or a sink")
 }
 
 func TestTriggerCommand(t *testing.T) {
