@@ -318,8 +318,9 @@ func (a *agenda) ended(leads uint64, d dueRecord, again hlc.Timestamp) {
 	if a.mu.started[key] == d.revision {
 		delete(a.mu.started, key)
 	}
-	// NB: if the record has changed, the agenda was told of its newer revision before the handler ended.
-	if _, known := a.mu.dueAt[key]; !known && again != 0 {
+	// NB: if the record has changed, the agenda was told of its newer revision before the handler ended. That one waits or is
+	// started. The old revision must not take its place, or the newer one could not be added again when its handler ends.
+	if _, known := a.mu.dueAt[key]; !known && again != 0 && a.mu.started[key] == 0 {
 		d.due = again
 		a.addLocked(key, d)
 	}
