@@ -100,6 +100,9 @@ func (b *batch) follow(f *Follow) (out Followed, err error) {
 		return Followed{Progress: p.told(), Stale: true}, nil
 	}
 	done, counts := f.Done, f.Counts
+	if err := checkFrontier(done); err != nil {
+		return out, err
+	}
 	if err := b.sendParts(f.Parts, stored.Resolved()); err != nil {
 		return out, err
 	}
@@ -122,6 +125,20 @@ func (b *batch) follow(f *Follow) (out Followed, err error) {
 	b.saveProgress(p)
 	out.Progress = p.told()
 	return out, nil
+}
+
+// checkFrontier refuses a frontier whose record could be too large for the engine, which would stop the store. A step or a split
+// adds at most three pieces, for which the engine's limit has room.
+func checkFrontier(f frontier.Frontier) error {
+	const pieceOverhead = 80 // lengths, timestamp and counts
+	size := 0
+	for _, p := range f {
+		size += 2*len(p.Span.Start) + len(p.Span.End) + pieceOverhead
+	}
+	if size > keys.MaxValueLen {
+		return &api.LimitError{What: "size of a job's progress in one range (split the range)", Limit: keys.MaxValueLen, Got: int64(size)}
+	}
+	return nil
 }
 
 // rests raises a frontier to the entry's own timestamp, if the range has no change above it. It reports whether it did. A
