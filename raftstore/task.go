@@ -35,6 +35,9 @@ const (
 	maxTaskResult    = 64 << 10
 	// blockedTaskPause is the pause after a run that was prevented by something else than the function (rule Q1).
 	blockedTaskPause = time.Second
+	// retryPause replaces it after a RetryError. A node answers so while it looks for a keyspace that the function sends to, and
+	// trusts for a second that there is none. A call that came later would only make it look again, and would never fail.
+	retryPause = 200 * time.Millisecond
 	// maxTaskDelay keeps timestamps far from their end.
 	maxTaskDelay = 100 * 365 * 24 * time.Hour
 )
@@ -63,7 +66,7 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 	}
 	ended := func(resp *locuspb.Response) {
 		if resp.Error != nil {
-			done(s.clock.Now().Add(blockedTaskPause))
+			done(s.clock.Now().Add(PreventedPause(api.FromProto(resp.Error))))
 			return
 		}
 		done(0)
@@ -223,6 +226,14 @@ func Prevented(err error) bool {
 		return true
 	}
 	return message.Retryable(err)
+}
+
+// PreventedPause returns how long to wait before a call that an error has prevented is made again.
+func PreventedPause(err error) time.Duration {
+	if asksForRetry(err) {
+		return retryPause
+	}
+	return blockedTaskPause
 }
 
 // shortError returns an error as a task keeps it.

@@ -28,6 +28,8 @@ type Calls struct {
 	// Argument returns the function's argument for a change. For a dead task it must not be longer than keys.MaxValueLen. It
 	// runs on the sequencer.
 	Argument func(c *locuspb.Change, forTask bool) []byte
+	// Check, if set, runs before each call, on the sequencer. Its error counts as that of the call, which is not made.
+	Check func(*locuspb.Change) error
 	// Bury: a change whose call fails becomes a dead task, until a call succeeds. Otherwise the step ends before it, and so
 	// do the later changes wait for it: a retry that ran beside them could handle k=1 after k=2.
 	Bury bool
@@ -49,7 +51,11 @@ func (b *batch) trigger(job []byte, c *Calls) (out Followed, counts FollowCounts
 		by := cause{job: string(job), depth: change.Depth + 1}
 		id := jobCallID(job, binary.BigEndian.AppendUint64(bytes.Clone(change.Key), change.Timestamp))
 		call.Key, call.Argument = change.Key, c.Argument(change, false)
-		writes, err := b.callFor(call, id, by.depth)
+		var writes []entry.DataWrite
+		err := c.check(change)
+		if err == nil {
+			writes, err = b.callFor(call, id, by.depth)
+		}
 		switch {
 		case err == nil && !first && b.bytes+callBytes(writes, b.sent, change.Key) > b.q.r.store.opts.MaxCommandBytes:
 			b.sent = nil
@@ -75,6 +81,13 @@ func (b *batch) trigger(job []byte, c *Calls) (out Followed, counts FollowCounts
 		out.Taken++
 	}
 	return out, counts
+}
+
+func (c *Calls) check(change *locuspb.Change) error {
+	if c.Check == nil {
+		return nil
+	}
+	return c.Check(change)
 }
 
 // callFor runs a trigger's function for one change. Its messages are in b.sent.

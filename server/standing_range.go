@@ -145,7 +145,7 @@ type rangeReader struct {
 // Changes implements events.Reader.
 func (r *rangeReader) Changes(ctx context.Context, op *locuspb.ChangesRequest) (_ *locuspb.ChangesResponse, err error) {
 	if r.match == nil {
-		if r.match, err = matcherOf(op.Where, r.layout); err != nil {
+		if r.match, err = triggerMatcher(op.Where, r.layout); err != nil {
 			return nil, err
 		}
 	}
@@ -167,6 +167,19 @@ func (r *rangeReader) Changes(ctx context.Context, op *locuspb.ChangesRequest) (
 		}
 		return resp.GetChanges(), err
 	}
+}
+
+// triggerMatcher is matcherOf for a trigger. It selects a record on which the condition fails, so that the trigger makes a dead
+// task of its change, and goes on.
+func triggerMatcher(where string, l keys.Layout) (func(key, value []byte) (bool, error), error) {
+	match, err := matcherOf(where, l)
+	if match == nil {
+		return nil, err
+	}
+	return func(key, value []byte) (bool, error) {
+		selected, err := match(key, value)
+		return selected || err != nil, nil
+	}, nil
 }
 
 // elsewhere asks the other replicas for changes that this one does not have. It returns the error tooOld only if all have said

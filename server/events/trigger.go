@@ -11,9 +11,10 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/operators"
 )
 
-// attemptPause is the pause after a call that has failed, or could not be made (rules Y3 and Q1).
+// attemptPause is the pause after a call that has failed (rule Y3).
 const attemptPause = time.Second
 
 // trigger is the work of a trigger in one range.
@@ -28,10 +29,15 @@ type trigger struct {
 // RunTrigger calls a trigger's function for the changes of a range until ctx ends, or until there is an error. l is the layout
 // of its keyspace.
 func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, retention time.Duration) error {
+	check, err := conditionCheck(job.Work.Options.Where, l)
+	if err != nil {
+		return err
+	}
 	f, err := follow(r, job, retention)
 	t := &trigger{follower: f, calls: raftstore.Calls{
 		Call:     &locuspb.CallRequest{Function: api.JobFunction(job.Work), Version: job.Version, Codec: locuspb.Codec_JSON},
 		Argument: func(c *locuspb.Change, forTask bool) []byte { return argumentOf(c, l, forTask) },
+		Check:    check,
 	}}
 	for err == nil {
 		var page *locuspb.ChangesResponse
@@ -46,6 +52,21 @@ func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, r
 		err = t.idle()
 	}
 	return err
+}
+
+// conditionCheck returns the Calls.Check that fails a change on which a condition can't be evaluated. Pages have such changes,
+// because an error in their place would stop the trigger there for ever.
+func conditionCheck(where string, l keys.Layout) (func(*locuspb.Change) error, error) {
+	if where == "" {
+		return nil, nil
+	}
+	filter, err := operators.NewFilter(where)
+	return func(c *locuspb.Change) (err error) {
+		if !c.Deleted {
+			_, err = filter.Match(c.Key[l.HeaderLen():], c.Value)
+		}
+		return err
+	}, err
 }
 
 // handle takes steps until the changes of a page are handled, or until the page is outdated.
@@ -76,12 +97,13 @@ func (t *trigger) handle(ctx context.Context, page *locuspb.ChangesResponse) err
 
 // failed waits after a call that has failed. The last attempt makes a dead task of the change.
 func (t *trigger) failed(err error) {
-	if !raftstore.Prevented(err) {
-		t.failures++
-		t.calls.Bury = t.failures >= raftstore.TriggerAttempts-1
-		err = fmt.Errorf("the next attempt for a change, after: %w", err)
+	if raftstore.Prevented(err) {
+		t.Pause(raftstore.PreventedPause(err), err)
+		return
 	}
-	t.Pause(attemptPause, err)
+	t.failures++
+	t.calls.Bury = t.failures >= raftstore.TriggerAttempts-1
+	t.Pause(attemptPause, fmt.Errorf("the next attempt for a change, after: %w", err))
 }
 
 // argumentOf returns the argument of a trigger's function.
