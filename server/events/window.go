@@ -84,26 +84,36 @@ func (w *window) next(ctx context.Context) error {
 		w.clear()
 	}
 	for i, c := range page.Changes {
-		if w.since.IsZero() {
-			w.since = time.Now()
-			w.Behind(max(hlc.Timestamp(c.Timestamp), w.done.Oldest()))
-		}
-		if w.fold(c); w.bytes >= foldBytes {
-			w.done = w.done.After(page, i+1)
+		if w.bytes >= foldBytes || w.bytes > 0 && w.mayFill(c) {
+			w.done = w.done.After(page, i)
 			if stale, err := w.send(ctx); err != nil || stale {
 				return err
 			}
 		}
+		if w.since.IsZero() {
+			w.since = time.Now()
+			w.Behind(max(hlc.Timestamp(c.Timestamp), w.done.Oldest()))
+		}
+		w.fold(c)
 	}
 	w.done = w.done.After(page, len(page.Changes))
 	behind := len(w.done) > 1 || len(page.Changes) > 0 && w.Now().Sub(hlc.Timestamp(page.To)) > linger
 	switch folded := time.Since(w.since); {
 	case w.since.IsZero():
 		return w.idle()
-	case folded >= longLinger || folded >= linger && !behind:
+	case w.bytes >= foldBytes || folded >= longLinger || folded >= linger && !behind:
 		_, err = w.send(ctx)
 	}
 	return err
+}
+
+// mayFill reports whether the parts of one put may need all the room that a step has beyond foldBytes. Such a put begins a step:
+// otherwise the parts of other puts could become errors, only because they were sent together with it. An aggregate keeps a text
+// at most twice, as its least and its greatest.
+func (w *window) mayFill(c *locuspb.Change) bool {
+	slide := cmp.Or(w.SlideMs, w.SizeMs)
+	windows := int((w.SizeMs + slide - 1) / slide)
+	return windows*len(w.Aggregates)*(len(c.Key)+len(c.Value)) > foldBytes/2
 }
 
 // fold adds a put to the parts of its windows. Whether it is late depends on its commit timestamp alone. So the results don't
@@ -129,7 +139,11 @@ func (w *window) fold(c *locuspb.Change) {
 			late = true
 			continue
 		}
-		w.bytes += w.partOf(c.Key, start).totals.Add(key, c.Value)
+		if p := w.partOf(c.Key, start); w.bytes > 2*raftstore.MaxPartsBytes { // no step has room, so the memory is spared
+			p.Error = errLargePut.Error()
+		} else {
+			w.bytes += p.totals.Add(key, c.Value)
+		}
 		counted = true
 	}
 	if counted {
@@ -183,8 +197,10 @@ func (w *window) clear() {
 func (w *window) encodeParts() (out []raftstore.Part) {
 	size := 0
 	for _, p := range w.parts {
-		accumulator, err := p.totals.Encode()
-		setAccumulator(p.WindowPart, accumulator, err)
+		if p.Error == "" {
+			accumulator, err := p.totals.Encode()
+			setAccumulator(p.WindowPart, accumulator, err)
+		}
 		out, size = append(out, p.Part), size+p.Size()
 	}
 	if size > raftstore.MaxPartsBytes {
@@ -192,13 +208,16 @@ func (w *window) encodeParts() (out []raftstore.Part) {
 	}
 	for i := 0; i < len(out) && size > raftstore.MaxPartsBytes; i++ {
 		size -= out[i].Size()
-		setAccumulator(out[i].WindowPart, nil, errTooLarge)
+		setAccumulator(out[i].WindowPart, nil, errLargePut)
 		size += out[i].Size()
 	}
 	return out
 }
 
-var errTooLarge = fmt.Errorf("the aggregates of the window need more than %d KiB", raftstore.MaxWindowBytes>>10)
+var (
+	errTooLarge = fmt.Errorf("the aggregates of the window need more than %d KiB", raftstore.MaxWindowBytes>>10)
+	errLargePut = fmt.Errorf("the aggregates of one put need more than %d KiB in all its windows", raftstore.MaxPartsBytes>>10)
+)
 
 // setAccumulator sets the accumulator of a part or a window, or the error that it has instead.
 func setAccumulator(p *locuspb.WindowPart, accumulator []byte, err error) {
