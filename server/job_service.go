@@ -474,7 +474,8 @@ func (s *locusService) changed(ctx context.Context, j *locuspb.Job, req *locuspb
 		if j.Wanted == running {
 			break
 		}
-		next.Wanted = running
+		// The permission to skip changes is for one Resume. A range that was at rest has a frontier below an earlier one's time.
+		next.Wanted, next.Restart, next.RestartExisting = running, 0, false
 		if req.Restart {
 			if err := checkRestart(j.Work, req.RestartExisting); err != nil {
 				return nil, err

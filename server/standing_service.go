@@ -161,6 +161,8 @@ func (n *Node) surveyWindows(ctx context.Context, name string) (watermark hlc.Ti
 		return 0, false
 	case j == nil || api.JobName(j) != name || jobs.Ended(j.State):
 		return 0, true
+	case j.State == locuspb.JobState_JOB_STATE_PAUSED:
+		return 0, false // its windows keep asking, and each count would cost every range of the job an entry
 	}
 	sum, _, _ := n.countJob(ctx, j, n.clock.Now())
 	return sum.Frontier, false
