@@ -70,6 +70,8 @@ type Cluster struct {
 	queue  queue
 	// versions are the writes that the stores have applied.
 	versions versions
+	// standing has the run's trigger, window job and schedule; nil: it has none.
+	standing *standing
 	// onStop, if not nil, is called with a store that stopped by itself, and its error.
 	onStop func(*Node, error)
 	// onJoint, if not nil, is called when a joint configuration begins, with its leader.

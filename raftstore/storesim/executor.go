@@ -166,6 +166,9 @@ func (counter) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locuspb.Ca
 	if call.Function == peek {
 		return peekAt(call.Key, tx)
 	}
+	if call.Function == noteChange || call.Function == noteText || call.Function == noteRun {
+		return &locuspb.CallResponse{}, note(call, tx)
+	}
 	if call.Function == addTally {
 		return &locuspb.CallResponse{}, addToTallies(call, tx)
 	}

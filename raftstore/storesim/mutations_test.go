@@ -183,7 +183,7 @@ var mutations = []mutation{
 		"\t\tb.q.submit(&command{\n\t\t\tact:  func(b *batch) (*locuspb.Response, error) { b.saveProgress(p); return &locuspb.Response{}, nil },\n\t\t\tdone: func(*locuspb.Response) {},\n\t\t})\n",
 	}}},
 	{name: "a job's step after the deadline (R12)", seeds: 20, edits: []edit{
-		{"step.go", "\tif b.entry.TS > s.Deadline {\n", "\tif false {\n"},
+		{"step.go", "\tif b.entry.TS > deadline {\n", "\tif false {\n"},
 	}},
 	{name: "a job's progress is removed before the deadline (R13)", seeds: 20, edits: []edit{
 		{"progress.go", "\t\t\tif b.entry.TS <= deadline {\n", "\t\t\tif false {\n"},
@@ -192,7 +192,7 @@ var mutations = []mutation{
 		{"keyrecords.go", "\t\t\tif !r.Crosses(at) {\n", "\t\t\tif true {\n"},
 	}},
 	{name: "a split copies a job's counts to both sides (J3)", seeds: 20, edits: []edit{
-		{"internal/keyrecord/frontier.go", "l, r := f, Frontier{Next: f.Next}", "l, r := f, f"},
+		{"internal/keyrecord/frontier.go", "l, r := f, Frontier{Next: f.Next, Done: f.Done}", "l, r := f, f"},
 	}},
 	{name: "a job that goes by group moves on by one key (J1)", seeds: 20, edits: []edit{
 		{"step.go", "p.Next = target.End ", "p.Next = keys.Next(r.Key) "},
@@ -297,6 +297,33 @@ var mutations = []mutation{
 	}},
 	{name: "a position covers the rest of an entry whose first change was taken", seeds: 30, edits: []edit{
 		{"../internal/frontier/frontier.go", "\treturn f.Raise(span, at-1)", "\treturn f.Raise(span, at)"},
+	}},
+	{name: "a trigger's step for old progress is taken (Y1)", seeds: 20, edits: []edit{
+		{"follow.go", "\tcase p.revision != f.Revision || ", "\tcase "},
+	}},
+	{name: "a trigger's frontier passes the whole page (Y1)", seeds: 20, edits: []edit{
+		{"follow.go", "done.After(f.Calls.Page, out.Taken)", "done.After(f.Calls.Page, len(f.Calls.Page.Changes))"},
+	}},
+	{name: "a job rests above a change that it has not read (Y5)", seeds: 20, edits: []edit{
+		{"follow.go", " || f.Resolved() < b.q.lastData", ""},
+	}},
+	{name: "a trigger's writes have no cause (Y6)", seeds: 20, edits: []edit{
+		{"trigger.go", "b.addCaused(writes, by)", "b.add(writes)"},
+	}},
+	{name: "a schedule does not save its run (Y7)", seeds: 20, edits: []edit{
+		{"schedule.go", "\tb.setRecord(rec)\n", ""},
+	}},
+	{name: "a part is merged again (V1)", seeds: 20, edits: []edit{
+		{"message.go", "if receipt == nil {", "if receipt == nil || m.Window != nil {"},
+	}},
+	{name: "the watermark passes a part on its way (V2)", seeds: 40, edits: []edit{
+		{"window.go", "after = min(after, hlc.Timestamp(m.Window.After))", "after = hlc.Max"},
+	}},
+	{name: "a result does not wait for the watermark (V4)", seeds: 20, edits: []edit{
+		{"window.go", "if watermark < wanted && !ended {", "if false {"},
+	}},
+	{name: "a window is removed with its first result (V4)", seeds: 20, edits: []edit{
+		{"window.go", "if ended || watermark >= atMillis(state.FinalMs) {", "if true {"},
 	}},
 	// The simulation has no package server.
 	{name: "a node is ready for a version before the sync", byHand: "../server TestReadyMeansDurable", edits: []edit{

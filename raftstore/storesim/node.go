@@ -120,7 +120,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		Ident: n.ident(), Engine: recordingEngine{n.eng, n.c.versions}, Log: l, Files: n.files, SnapshotDir: snapshotDir,
 		Clock: n.hlc, Monotonic: n.clock.Monotonic, TickInterval: tickInterval,
 		Reads: n.c.reads, MaxClockDrift: leaseDrift, RowCacheBytes: n.c.rowCache, ScanCacheBytes: n.c.scanCache, CellBytes: n.c.cellBytes, GapRecords: n.c.gapRecords,
-		Executor: executor{n, proc}, Transport: &transport{n}, Evaluator: counter{}, Carry: n.post, Logger: n.c.logger,
+		Executor: executor{n, proc}, Transport: &transport{n}, Evaluator: counter{}, Carry: n.post, Windows: windows{n.c}, Logger: n.c.logger,
 		Rand:    rand.New(rand.NewPCG(n.c.W.Rand.Uint64(), 1)),
 		OnFatal: func(err error) { n.failed(proc, err) },
 		// The bounds are small, so that a short run reaches them.

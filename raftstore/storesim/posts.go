@@ -145,6 +145,7 @@ func (n *Node) post(req *locuspb.Request, done func(*locuspb.Response)) {
 	answer := func(resp *locuspb.Response) {
 		if !answered {
 			answered = true
+			c.standing.carried(req, resp)
 			done(resp)
 		}
 	}

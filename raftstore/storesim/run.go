@@ -172,6 +172,9 @@ func (r *run) play() error {
 		return err
 	}
 	r.startPosts()
+	if w.Chance(0.5) { // the history that these jobs keep prevents many moves
+		r.startStanding()
+	}
 	for _, cl := range r.clients {
 		cl.Start()
 	}
@@ -237,7 +240,7 @@ func (r *run) settle() error {
 		r.quietHours()
 	}
 	rest := func() bool {
-		if !r.visitorsGone() || !r.jobs.idle || !r.posts.idle() || !r.watchersEnded() {
+		if !r.visitorsGone() || !r.jobs.idle || !r.posts.idle() || !c.standing.idle() || !r.watchersEnded() {
 			return false
 		}
 		for _, cl := range r.clients {
@@ -288,6 +291,9 @@ func (r *run) settle() error {
 		return err
 	}
 	if err := r.posts.check(); err != nil {
+		return err
+	}
+	if err := c.standing.check(); err != nil {
 		return err
 	}
 	if err := r.checkWatchers(); err != nil {
@@ -411,6 +417,9 @@ func (r *run) describe() string {
 	}
 	if j := r.jobs; j != nil && !j.idle {
 		fmt.Fprintf(&b, "\njob %d is done in %v, counted %+v, and forgotten in %v; deadline %s", j.number, j.done, j.count, j.forgot, j.deadline)
+	}
+	if s := r.c.standing; !s.idle() {
+		fmt.Fprintf(&b, "\nstanding jobs: goal %s, trigger at %s, windows at %s, forgotten %v", s.goal, s.trigger.watermark, s.window.watermark, s.forgotten())
 	}
 	return b.String()
 }

@@ -9,51 +9,56 @@ import (
 // Stats counts the events of a run. A field with the tag `must:"happen"` that is still 0 after RequiredSeeds seeds
 // means that the simulation no longer tests what it is meant to.
 type Stats struct {
-	Operations       uint64 `must:"happen"`
-	Elections        uint64 `must:"happen"`
-	Splits           uint64 `must:"happen"`
-	Snapshots        uint64 `must:"happen"`
-	ReplicaChanges   uint64 `must:"happen"`
-	Transfers        uint64 `must:"happen"`
-	Crashes          uint64
-	LostBytes        uint64 `must:"happen"` // crashes that lost bytes
-	TornWrites       uint64 `must:"happen"` // crashes between a write to the log and its sync
-	Restarts         uint64
-	Undone           uint64 `must:"happen"` // apply sequences that recovery undid
-	Checkpoints      uint64 `must:"happen"`
-	LeaseReads       uint64 `must:"happen"`
-	CachedScans      uint64 `must:"happen"` // blocks that were read from the scan cache
-	EndedBlocks      uint64 `must:"happen"` // blocks of the scan cache that a write invalidated
-	Remembered       uint64 `must:"happen"` // results of functions that later runs used
-	PassedGaps       uint64 `must:"happen"` // spans of deleted records that readers skipped
-	DividedGaps      uint64 `must:"happen"` // such spans that a put divided
-	Unknown          uint64 `must:"happen"` // operations with unknown outcome
-	Partitions       uint64 `must:"happen"`
-	Lags             uint64 `must:"happen"`
-	Pauses           uint64 `must:"happen"`
-	ClockJumps       uint64 `must:"happen"` // by an hour
-	LeadsGivenUp     uint64 `must:"happen"` // stores that had led ranges and led none when such a jump ended
-	DiskErrors       uint64 `must:"happen"` // stores that stopped for EIO or ENOSPC
-	SlowDisks        uint64 `must:"happen"`
-	BitFlips         uint64 `must:"happen"` // in segments of the log
-	Damaged          uint64 `must:"happen"` // of these, found and reported
-	SnapshotFlips    uint64 `must:"happen"` // in the files of received snapshots
-	DamagedSnapshots uint64 `must:"happen"` // of these, found and reported
-	HeldBeyond       uint64 `must:"happen"` // confirmations of a held timestamp that is older than the retention window
-	Replaced         uint64 `must:"happen"` // stores whose disk was lost
-	ToldReplaced     uint64 `must:"happen"` // writes that reported a replaced record
-	Visitors         uint64 `must:"happen"` // short-lived clients (visitors.go)
-	Repeated         uint64 `must:"happen"` // commands that a restarted client repeated, and that got their first result
-	Jobs             uint64 `must:"happen"` // jobs that add 1 to every tally (jobs.go)
-	JobSteps         uint64 `must:"happen"`
-	JobSkips         uint64 `must:"happen"` // keys that jobs skipped because the function failed
-	Posts            uint64 `must:"happen"`
-	WatchedChanges   uint64 `must:"happen"` // changes that watchers got, and that were compared with the versions (watchers.go)
-	WatchResumes     uint64 `must:"happen"` // of these watchers, at a saved position
-	WatchesElsewhere uint64 `must:"happen"` // pages from another replica, because the first was too young
-	WatchesTooOld    uint64 // watchers that ended because no replica had their position any more
-	WatchesCaughtUp  uint64 `must:"happen"` // watchers that got all changes after the faults
-	QuietEnds        uint64 `must:"happen"` // runs with two hours without faults at the end (run.quietHours)
+	Operations        uint64 `must:"happen"`
+	Elections         uint64 `must:"happen"`
+	Splits            uint64 `must:"happen"`
+	Snapshots         uint64 `must:"happen"`
+	ReplicaChanges    uint64 `must:"happen"`
+	Transfers         uint64 `must:"happen"`
+	Crashes           uint64
+	LostBytes         uint64 `must:"happen"` // crashes that lost bytes
+	TornWrites        uint64 `must:"happen"` // crashes between a write to the log and its sync
+	Restarts          uint64
+	Undone            uint64 `must:"happen"` // apply sequences that recovery undid
+	Checkpoints       uint64 `must:"happen"`
+	LeaseReads        uint64 `must:"happen"`
+	CachedScans       uint64 `must:"happen"` // blocks that were read from the scan cache
+	EndedBlocks       uint64 `must:"happen"` // blocks of the scan cache that a write invalidated
+	Remembered        uint64 `must:"happen"` // results of functions that later runs used
+	PassedGaps        uint64 `must:"happen"` // spans of deleted records that readers skipped
+	DividedGaps       uint64 `must:"happen"` // such spans that a put divided
+	Unknown           uint64 `must:"happen"` // operations with unknown outcome
+	Partitions        uint64 `must:"happen"`
+	Lags              uint64 `must:"happen"`
+	Pauses            uint64 `must:"happen"`
+	ClockJumps        uint64 `must:"happen"` // by an hour
+	LeadsGivenUp      uint64 `must:"happen"` // stores that had led ranges and led none when such a jump ended
+	DiskErrors        uint64 `must:"happen"` // stores that stopped for EIO or ENOSPC
+	SlowDisks         uint64 `must:"happen"`
+	BitFlips          uint64 `must:"happen"` // in segments of the log
+	Damaged           uint64 `must:"happen"` // of these, found and reported
+	SnapshotFlips     uint64 `must:"happen"` // in the files of received snapshots
+	DamagedSnapshots  uint64 `must:"happen"` // of these, found and reported
+	HeldBeyond        uint64 `must:"happen"` // confirmations of a held timestamp that is older than the retention window
+	Replaced          uint64 `must:"happen"` // stores whose disk was lost
+	ToldReplaced      uint64 `must:"happen"` // writes that reported a replaced record
+	Visitors          uint64 `must:"happen"` // short-lived clients (visitors.go)
+	Repeated          uint64 `must:"happen"` // commands that a restarted client repeated, and that got their first result
+	Jobs              uint64 `must:"happen"` // jobs that add 1 to every tally (jobs.go)
+	JobSteps          uint64 `must:"happen"`
+	JobSkips          uint64 `must:"happen"` // keys that jobs skipped because the function failed
+	Posts             uint64 `must:"happen"`
+	WatchedChanges    uint64 `must:"happen"` // changes that watchers got, and that were compared with the versions (watchers.go)
+	WatchResumes      uint64 `must:"happen"` // of these watchers, at a saved position
+	WatchesElsewhere  uint64 `must:"happen"` // pages from another replica, because the first was too young
+	WatchesTooOld     uint64 // watchers that ended because no replica had their position any more
+	WatchesCaughtUp   uint64 `must:"happen"` // watchers that got all changes after the faults
+	TriggeredChanges  uint64 `must:"happen"` // changes that a trigger has handled (standing.go)
+	FollowedGaps      uint64 // times that a trigger or a window job went on without changes that no replica had any more
+	ScheduledRuns     uint64 `must:"happen"`
+	WindowResults     uint64 `must:"happen"`
+	WindowCorrections uint64 `must:"happen"` // of these, those that replaced another
+	QuietEnds         uint64 `must:"happen"` // runs with two hours without faults at the end (run.quietHours)
 }
 
 // RequiredSeeds is the number of seeds in which everything must have happened at least once.
