@@ -159,6 +159,8 @@ type Options struct {
 	ReclaimKeys int64
 	// Retention is how far back a timestamp can be read. Default 10 minutes.
 	Retention time.Duration
+	// UnreadKept bounds how long changes are kept for a trigger or a window job that does not read them (rule Y4). Default 1 hour.
+	UnreadKept time.Duration
 }
 
 func setDefault[T comparable](p *T, v T) {
@@ -200,6 +202,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.MaxLagBytes, 32<<20)
 	setDefault(&o.ReclaimKeys, 100_000)
 	setDefault(&o.Retention, 10*time.Minute)
+	setDefault(&o.UnreadKept, time.Hour)
 	setDefault(&o.Logger, slog.New(slog.DiscardHandler))
 	if o.RaiseFormat == nil {
 		o.RaiseFormat = func(version.Number) error { return nil }

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"bytes"
 	"slices"
-	"time"
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
@@ -14,13 +13,9 @@ import (
 // Every replica keeps the versions that the triggers and window jobs of its range have yet to read (rule Y4). It knows their
 // frontiers from its own progress records, so this needs no other node, and works while the range has no quorum.
 
-const (
-	// unreadKept bounds how long changes are kept for a job that does not read them.
-	unreadKept = time.Hour
-	// surveysPerWindow is how often the frontiers are read within the retention window. A change that the last survey has
-	// not seen is so young that the window keeps it.
-	surveysPerWindow = 20
-)
+// surveysPerWindow is how often the frontiers are read within the retention window. A change that the last survey has not seen
+// is so young that the window keeps it.
+const surveysPerWindow = 20
 
 // surveyFrontiersDue reads the frontiers if it is time for that.
 func (s *Store) surveyFrontiersDue() {
@@ -48,7 +43,7 @@ func (s *Store) oldestUnread() (hlc.Timestamp, error) {
 	if err != nil || len(frontiers) == 0 {
 		return 0, err
 	}
-	oldest, floor := hlc.Max, s.clock.Wall().Add(-unreadKept)
+	oldest, floor := hlc.Max, s.clock.Wall().Add(-s.opts.UnreadKept)
 	for _, r := range s.allReplicas() {
 		desc := r.snapshot().desc
 		if desc == nil {

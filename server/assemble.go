@@ -84,7 +84,7 @@ func (n *Node) storeOptions() raftstore.Options {
 	return raftstore.Options{
 		Ident: n.ident, Engine: n.engine, Log: n.raftLog, Files: n.dir.fs, SnapshotDir: n.dir.file(snapshotDir),
 		Clock: n.clock, Monotonic: boottime.Now, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
-		Retention: n.o.retention, CheckpointTicks: n.o.checkpointTicks,
+		Retention: n.o.retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.state.Load().nearlyFull },
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		Gate: &n.gate, RaiseFormat: n.dir.raise,

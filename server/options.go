@@ -134,8 +134,9 @@ type Options struct {
 	// loadSampling and loadMinBusy stand in for the constants in tests.
 	loadSampling uint32
 	loadMinBusy  time.Duration
-	// retention and checkpointTicks stand in for the store's defaults in tests.
+	// retention, unreadKept and checkpointTicks stand in for the store's defaults in tests.
 	retention       time.Duration
+	unreadKept      time.Duration
 	checkpointTicks int
 	// workBytes stands in for the gateway's default in tests.
 	workBytes int

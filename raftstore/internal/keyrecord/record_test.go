@@ -145,7 +145,10 @@ func TestCut(t *testing.T) {
 var frontierDecoder = codectest.Decoder{
 	Name: "frontier",
 	Samples: func() [][]byte {
-		return [][]byte{(&Frontier{}).Encode(), (&Frontier{Next: []byte{}}).Encode(), (&Frontier{Next: []byte("k"), Visited: 300, Changed: 2, Failed: 1}).Encode()}
+		return [][]byte{
+			(&Frontier{}).Encode(), (&Frontier{Next: []byte{}}).Encode(), (&Frontier{Next: []byte("k"), Visited: 300, Changed: 2, Failed: 1}).Encode(),
+			(&Frontier{Done: 1}).Encode(), (&Frontier{Next: []byte("k"), Visited: 300, Done: 1 << 60, Late: 200}).Encode(),
+		}
 	},
 	Recode: func(b []byte) ([]byte, error) {
 		f, err := DecodeFrontier(b)
@@ -156,3 +159,30 @@ var frontierDecoder = codectest.Decoder{
 func TestDecodeFrontier(t *testing.T) { codectest.Test(t, frontierDecoder) }
 
 func FuzzFrontier(f *testing.F) { codectest.Fuzz(f, frontierDecoder) }
+
+// A frontier without a timestamp keeps the first format, which nodes without triggers read (rule R6).
+func TestFrontierEncoding(t *testing.T) {
+	for want, f := range map[string]Frontier{
+		"\x01\x00\x01k\x07\x05\x01":                                    {Next: []byte("k"), Visited: 7, Changed: 5, Failed: 1},
+		"\x02\x00\x00\x00\x00\x00\x00\x01\x02\x03\x01\x00\x07\x05\x01": {Visited: 7, Changed: 5, Failed: 1, Done: 0x102, Late: 3},
+	} {
+		if got := f.Encode(); string(got) != want {
+			t.Errorf("%+v is %x, want %x", f, got, want)
+		}
+		if got, err := DecodeFrontier([]byte(want)); err != nil || !reflect.DeepEqual(got, f) {
+			t.Errorf("%x is %+v, %v; want %+v", want, got, err, f)
+		}
+	}
+	if f, err := DecodeFrontier([]byte("\x02\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00")); err == nil {
+		t.Errorf("the second format without a timestamp is %+v", f)
+	}
+}
+
+// Both sides of a split go on at the frontier's timestamp, and the counts stay with the left one.
+func TestCutKeepsTheTimestamp(t *testing.T) {
+	whole := Frontier{Visited: 7, Done: 100, Late: 2}
+	left, right, err := cutFrontier(whole.Encode(), []byte("m"))
+	if err != nil || !bytes.Equal(left, whole.Encode()) || !bytes.Equal(right, (&Frontier{Done: 100}).Encode()) {
+		t.Errorf("cut into %x and %x, %v", left, right, err)
+	}
+}
