@@ -125,9 +125,16 @@ type JobStatus struct {
 	// SkippedKeys are the first 100 keys that were skipped, in the order of a scan. DB.Jobs leaves them out.
 	SkippedKeys []SkippedKey
 
+	// Start and End bound the job's keys; nil: the keyspace does. Start is the key of a schedule.
+	Start, End []byte
+	Argument   []byte   // of the function, encoded
+	Into       string   // the keyspace of a window job's results; empty if it was dropped
+	Options    []string // those of a trigger or a window job that are set, for people to read
+
 	// The counts of a trigger are of changes: those that it has handled, those for which its function wrote or sent something,
 	// and those that became dead tasks. The counts of a window job are of puts: those that its condition selects, those that
-	// count in a window, those without a valid time or with a group above 1 KiB, and Late. A schedule has Visited, its runs.
+	// count in a window, those without a valid time or with a group above 1 KiB, and Late. SkippedKeys has the
+	// first few of each range. A schedule has Visited, its runs, and Skipped, those that have failed so far.
 	Late uint64
 	// Lag is about the age of the oldest change that is not handled yet; 0: there is none. All changes up to Frontier are
 	// handled. For a schedule that is the time of its last run.

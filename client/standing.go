@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -33,6 +34,9 @@ type Trigger struct {
 	Existing bool
 	// Recursive runs the function for its own writes, too. A chain of more than 16 calls ends in a dead task.
 	Recursive bool
+	// Optimistic runs the function beside the range's other commands, as the option of that name does for a call. It is for
+	// functions that take long. Each change then has an entry of its own, and runs again while others write what it has read.
+	Optimistic bool
 }
 
 // CreateTrigger begins a trigger, which handles every write that begins after CreateTrigger has returned. The trigger is a job
@@ -46,7 +50,9 @@ func (db *DB) CreateTrigger(ctx context.Context, name string, t Trigger) (*Job, 
 		return nil, err
 	}
 	w := &locuspb.JobWork{Function: t.Run, Version: t.Version, Codec: uint32(locuspb.Codec_JSON)}
-	api.SetJobOptions(w, &locuspb.JobOptions{Where: t.Where, Trigger: &locuspb.Trigger{Previous: t.Previous, Existing: t.Existing, Recursive: t.Recursive}})
+	api.SetJobOptions(w, &locuspb.JobOptions{Where: t.Where, Trigger: &locuspb.Trigger{
+		Previous: t.Previous, Existing: t.Existing, Recursive: t.Recursive, Optimistic: t.Optimistic,
+	}})
 	return createJob(ctx, t.On.ks, name, w, 0, t.On.in)
 }
 
@@ -91,8 +97,8 @@ type Window struct {
 	// Size is the length of a window, in whole seconds. Windows begin at its multiples since 1970, or at those of Slide if that
 	// is set. Then they overlap, and a put counts in up to 60 of them.
 	Size, Slide time.Duration
-	// Time is the field that has a put's time: a text such as "2026-01-02T15:04:05Z", or a number of seconds, milliseconds,
-	// microseconds or nanoseconds since 1970. Empty: the time is that of the put's commit. A put without a valid time is left
+	// Time is the field that has a put's time: a text such as "2026-01-02T15:04:05Z", or a Unix time of the years 1990 to
+	// 2199 in seconds, milliseconds, microseconds or nanoseconds. Empty: the time is that of the put's commit. A put without a valid time is left
 	// out, and counted in JobStatus.Skipped.
 	Time string
 	// Lateness is for windows with Time. A put that is committed up to so long after the end of its window corrects the result.
@@ -114,9 +120,9 @@ func (db *DB) CreateWindow(ctx context.Context, name string, w Window) (*Job, er
 	case w.Into == nil || w.Into.db != db:
 		return nil, &InvalidArgumentError{Reason: "the window job has no keyspace of this DB for its results"}
 	case !reflect.DeepEqual(q, Query{Where: q.Where, GroupBy: q.GroupBy, Aggregates: q.Aggregates}):
-		return nil, &InvalidArgumentError{Reason: "the query of a window job has only a condition, groups and aggregates"}
+		return nil, &InvalidArgumentError{Reason: "the query of a window job has only a condition, groups and aggregates; parts of keys are key[0], key[1] and so on"}
 	case w.Size%time.Second != 0 || w.Slide%time.Second != 0:
-		return nil, &InvalidArgumentError{Reason: "the size and the slide of a window are whole seconds"}
+		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("the size and the slide of a window are whole seconds, not %s and %s", w.Size, w.Slide)}
 	case w.Time != "" && w.Lateness == 0:
 		w.Lateness = defaultLateness
 	}
@@ -145,8 +151,9 @@ func checkTexts(texts ...string) error {
 	return nil
 }
 
-// FromNow is an option of Job.Resume for a trigger or a window job that was paused for so long that changes which it has not
-// read are not kept any more. In the ranges where that is so, it goes on without them. Elsewhere it goes on where it stopped.
+// FromNow is an option of Job.Resume for a trigger or a window job that has paused with a *TimestampUnavailableError, because
+// changes which it has not read are not kept any more. In the ranges where that is so, it goes on without them. Elsewhere it goes
+// on where it stopped. For any other job the option is an *InvalidArgumentError.
 func FromNow() FuncOption { return restartOption{} }
 
 // FromExisting is FromNow for a trigger that first runs for all records of those ranges.
@@ -171,9 +178,19 @@ const (
 // describe adds what a job's kind has to its status.
 func (s *JobStatus) describe(j *locuspb.Job) {
 	s.Kind, s.Late, s.Lag, s.Frontier = JobOnKeys, j.Late, time.Duration(j.LagMs)*time.Millisecond, Timestamp(j.Frontier)
+	s.Start, s.End, s.Argument, s.Into = cursor(j.Keys.GetStart()), cursor(j.Keys.GetEnd()), j.GetWork().GetArgument(), j.Into
+	option := func(set bool, name string) {
+		if set {
+			s.Options = append(s.Options, name)
+		}
+	}
 	switch o := j.GetWork().GetOptions(); {
 	case o.GetTrigger() != nil:
 		s.Kind = JobTrigger
+		option(o.Trigger.Previous, "previous")
+		option(o.Trigger.Existing, "existing")
+		option(o.Trigger.Recursive, "recursive")
+		option(o.Trigger.Optimistic, "optimistic")
 	case o.GetSchedule() != nil:
 		s.Kind, s.Cron = JobSchedule, o.Schedule.Cron
 		if j.Next != 0 && s.State == JobRunning {
@@ -181,6 +198,8 @@ func (s *JobStatus) describe(j *locuspb.Job) {
 		}
 	case o.GetWindow() != nil:
 		s.Kind, s.Work = JobWindow, describeWindow(o.Window)
+		option(o.Window.Existing, "existing")
+		option(o.Window.LatenessMs > 0, "lateness "+(time.Duration(o.Window.LatenessMs)*time.Millisecond).String())
 	case o.GetSink() != nil:
 		s.Kind, s.Work = JobSink, o.Sink.Target
 	}

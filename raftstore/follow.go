@@ -48,6 +48,23 @@ type FollowCounts struct {
 	Changed uint64 // of these, those that had an effect
 	Failed  uint64 // those that became dead tasks, or have no place in a window
 	Late    uint64 // those that came after the lateness of their windows
+	// samples are the first of those that have failed.
+	samples []failedChange
+}
+
+type failedChange struct {
+	key []byte
+	err error
+}
+
+// maxSamples bounds the changes that have failed and whose keys and errors a range keeps for a job's status: the first ones.
+const maxSamples = 10
+
+// Fail counts a change that has failed.
+func (c *FollowCounts) Fail(key []byte, err error) {
+	if c.Failed++; c.Failed <= maxSamples {
+		c.samples = append(c.samples, failedChange{key, err})
+	}
 }
 
 // Followed is the outcome of a Follow.
@@ -64,7 +81,20 @@ type Followed struct {
 
 // Follow takes one step of a trigger or a window job. It calls done as Step does.
 func (s *Store) Follow(id ids.RangeID, f *Follow, done func(Followed, error)) {
-	submitAct(s, id, followShare, func(b *batch) (Followed, error) { return b.follow(f) }, done)
+	submit := func(f *Follow) {
+		submitAct(s, id, followShare, func(b *batch) (Followed, error) { return b.follow(f) }, done)
+	}
+	if f.Calls == nil || !f.Calls.Call.Optimistic {
+		submit(f)
+		return
+	}
+	s.exec.Go(QueueCall, func() {
+		if f, err := s.attemptCall(id, *f); err != nil {
+			done(Followed{}, err)
+		} else {
+			submit(f)
+		}
+	})
 }
 
 // submitAct queues a step that act evaluates, and calls done with its result once it is applied.
@@ -115,6 +145,9 @@ func (b *batch) follow(f *Follow) (out Followed, err error) {
 			return out, nil
 		}
 		done = done.After(f.Calls.Page, out.Taken)
+	}
+	for _, s := range counts.samples[:min(len(counts.samples), maxSamples-int(min(p.told().Skipped, maxSamples)))] {
+		b.noteSkipped(f.Job, s.key, s.err)
 	}
 	p.advance(done, counts)
 	if f.Calls == nil && len(f.Parts) == 0 && b.rests(p) {

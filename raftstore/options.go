@@ -48,6 +48,9 @@ type Options struct {
 	// Carry sends a request about messages to the leaseholder of its key's range, wherever that is, and calls done once,
 	// with the answer or an error. It must not wait. nil: there is no way to other ranges, so messages stay where they are.
 	Carry func(req *locuspb.Request, done func(*locuspb.Response))
+	// RetriedChange returns the argument of a trigger's function for the change of a dead task. truncated: there was no room for
+	// its previous value. Default: the change as protobuf encodes it.
+	RetriedChange func(c *locuspb.Change, truncated bool) []byte
 	// Windows computes the results of window jobs. nil: their parts stay with those who send them.
 	Windows Windows
 	// RaiseFormat makes programs that do not support a version refuse the store's data from now on, durably. The store
@@ -206,6 +209,9 @@ func (o *Options) setDefaults() {
 	setDefault(&o.Logger, slog.New(slog.DiscardHandler))
 	if o.RaiseFormat == nil {
 		o.RaiseFormat = func(version.Number) error { return nil }
+	}
+	if o.RetriedChange == nil {
+		o.RetriedChange = func(c *locuspb.Change, _ bool) []byte { return mustMarshal(c) }
 	}
 	if o.Gate == nil {
 		o.Gate = &version.Gate{}

@@ -205,10 +205,20 @@ func (b *batch) skip(job []byte, p *progressPiece, key []byte, err error) int {
 	if p.Failed++; p.Failed > api.MaxSkippedKeys {
 		return 0
 	}
-	reason := strings.TrimPrefix(err.Error(), "locus: ")
-	reason = strings.ToValidUTF8(reason[:min(len(reason), maxSkipReason)], "?")
+	return b.noteSkipped(job, key, err)
+}
+
+// noteSkipped writes down why a job has skipped a key, and returns the number of bytes written.
+func (b *batch) noteSkipped(job, key []byte, err error) int {
+	reason := reasonOf(err)
 	b.setRecord(&keyrecord.Record{Kind: keyrecord.Progress, Key: key, ID: skippedID(job), Revision: 1, Body: []byte(reason)})
 	return len(key) + len(reason)
+}
+
+// reasonOf returns the beginning of an error's text.
+func reasonOf(err error) string {
+	reason := strings.TrimPrefix(err.Error(), "locus: ")
+	return strings.ToValidUTF8(reason[:min(len(reason), maxSkipReason)], "?")
 }
 
 // Progress reads how far a job has come in the part of span that lies in a range, as of ts. So the progress that was read
@@ -273,6 +283,9 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	out.Revision, out.Next, out.Frontier = p.revision, bytes.Clone(p.next()), p.frontier().Within(part)
 	if err == nil && out.Frontier != nil {
 		out.Undelivered, err = undeliveredParts(at, job, part)
+	}
+	if err == nil && out.Ran != 0 {
+		err = failedRuns(at, job, part, &out)
 	}
 	if err != nil {
 		r.store.fatal(err)

@@ -98,7 +98,7 @@ func (f *testFollower) calls() *Calls {
 			page.Changes = append(page.Changes, change)
 		}
 	}
-	return &Calls{Call: &locuspb.CallRequest{Function: "note"}, Page: page, Argument: func(c *locuspb.Change, _ bool) []byte { return c.Value }}
+	return &Calls{Call: &locuspb.CallRequest{Function: "note"}, Page: page, Argument: func(c *locuspb.Change) []byte { return c.Value }}
 }
 
 // catchUp handles all changes, and saves the frontier if it has moved.

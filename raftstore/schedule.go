@@ -1,10 +1,13 @@
 package raftstore
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
@@ -55,10 +58,26 @@ func (b *batch) fire(t *Tick) (last hlc.Timestamp, err error) {
 		return 0, err
 	}
 	task, id := proto.CloneOf(t.Task), callIDOf(jobCallID(t.Job, binary.BigEndian.AppendUint64(nil, uint64(due))))
-	task.Created = uint64(b.entry.TS)
+	task.Created, task.Job = uint64(b.entry.TS), t.Job
 	b.setRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: t.Key, ID: id[:], Due: b.entry.TS, Revision: 1, Body: mustMarshal(task)})
 	runs.Done, runs.Visited = b.entry.TS, runs.Visited+1
 	rec.Revision, rec.Body = rec.Revision+1, runs.Encode()
 	b.setRecord(rec)
 	return runs.Done, nil
+}
+
+// failedRuns adds the runs of a schedule that have failed so far to its progress, with the error of one of them. It looks at
+// maxListedTasks tasks at most.
+func failedRuns(v *view, job []byte, span keys.Span, p *Progress) (failed error) {
+	seen := 0
+	err := v.records(keyrecord.Task, span, func(rec *keyrecord.Record) bool {
+		task, err := decodeTask(rec)
+		if failed = err; task.GetError() != nil && bytes.Equal(task.Job, job) {
+			p.Skipped++
+			p.SkippedKeys = []*locuspb.SkippedKey{{Key: rec.Key, Reason: reasonOf(api.FromProto(task.Error))}}
+		}
+		seen++
+		return failed == nil && seen < maxListedTasks
+	})
+	return cmp.Or(err, failed)
 }

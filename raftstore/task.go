@@ -80,6 +80,9 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 			Function: task.Function, Version: task.Version, Key: d.key, Argument: task.Argument, Codec: locuspb.Codec(task.Codec), Optimistic: task.Optimistic,
 		}},
 	}
+	if task.Change != nil {
+		req.GetCall().Argument = s.opts.RetriedChange(task.Change, task.Truncated)
+	}
 	s.admitCall(req, func(release func(), err error) {
 		if err != nil {
 			done(s.clock.Now().Add(blockedTaskPause))
@@ -94,7 +97,7 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 			s.callOptimistically(r, req, run, 0, reply)
 			return
 		}
-		r.seq.submit(&command{req: req, task: run, bytes: keys.CallBytes(d.key, task.Argument), done: reply})
+		r.seq.submit(&command{req: req, task: run, bytes: keys.CallBytes(d.key, req.GetCall().Argument), done: reply})
 	})
 }
 
@@ -256,6 +259,7 @@ func (b *batch) changeTask(t *locuspb.TaskRequest, by *locuspb.Session) (*locusp
 		id := callIDOf(by)
 		task := proto.CloneOf(t.Task)
 		task.Created, task.State, task.Attempts = uint64(b.entry.TS), locuspb.Task_WAITING, 0
+		task.Job, task.Change = nil, nil // a client can't make a task in the name of a job
 		b.setRecord(&keyrecord.Record{
 			Kind: keyrecord.Task, Key: t.Key, ID: id[:], Due: b.entry.TS.AddMillis(t.DelayMs), Revision: 1, Body: mustMarshal(task),
 		})
@@ -369,7 +373,7 @@ func (v *readView) tasks(t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) 
 			return false
 		}
 		if !t.Dead || task.State == locuspb.Task_DEAD {
-			task.Argument, task.Result = nil, nil
+			task.Argument, task.Change, task.Result = nil, nil, nil
 			out.Tasks, size = append(out.Tasks, task), size+proto.Size(task)
 		}
 		return true

@@ -92,7 +92,7 @@ func (n *Node) storeOptions() raftstore.Options {
 			functions: n.functions, cmap: n.cmap, node: n.ident.NodeID, needRecords: n.needRecords,
 			absences: &absences{refetch: n.refetchKeyspaces, life: n.background, now: time.Now},
 		},
-		AdmitCall: n.ownCalls.admit, Carry: n.carry, Windows: events.NewResults(n.surveyWindows),
+		AdmitCall: n.ownCalls.admit, Carry: n.carry, RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),
 	}
 }
 

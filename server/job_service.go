@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/udf"
@@ -190,7 +191,7 @@ func (s *locusService) checkJobFunction(ctx context.Context, w *locuspb.JobWork,
 func checkJobID(id string) error {
 	switch {
 	case id == "":
-		return &api.InvalidArgumentError{Reason: "the job has no id"}
+		return &api.InvalidArgumentError{Reason: "the job has no id or name"}
 	case len(id) > maxJobID:
 		return &api.LimitError{What: "length of a job's id", Limit: maxJobID, Got: int64(len(id))}
 	case strings.IndexFunc(id, func(c rune) bool { return !strings.ContainsRune("-_.:", c) && !isLetterOrDigit(c) }) >= 0:
@@ -310,11 +311,17 @@ func (s *locusService) present(j *locuspb.Job) {
 	if name := s.n.cmap.NameOf(id); name != "" { // it may have been renamed since, or dropped
 		j.Keyspace = name
 	}
+	if w := j.Work.Options.GetWindow(); w != nil {
+		j.Into = s.n.cmap.NameOf(ids.KeyspaceID(w.Into))
+	}
 	l, ok := s.n.cmap.Layout(id)
 	if !ok {
 		j.SkippedKeys = nil // they are gone with their keyspace
 		return
 	}
+	j.Keys = &locuspb.Span{}
+	j.Keys.Start, _ = l.Decode(j.Work.Span.Start) // no key: it is a bound of the keyspace
+	j.Keys.End, _ = l.Decode(j.Work.Span.End)
 	if user, err := l.Decode(j.FailedKey); err == nil {
 		j.FailedKey = user
 	}
@@ -476,10 +483,10 @@ func (s *locusService) changed(ctx context.Context, j *locuspb.Job, req *locuspb
 		}
 		// The permission to skip changes is for one Resume. A range that was at rest has a frontier below an earlier one's time.
 		next.Wanted, next.Restart, next.RestartExisting = running, 0, false
+		if err := s.checkResume(ctx, j, req); err != nil {
+			return nil, err
+		}
 		if req.Restart {
-			if err := checkRestart(j.Work, req.RestartExisting); err != nil {
-				return nil, err
-			}
 			next.Restart, next.RestartExisting = uint64(s.n.clock.Now()), req.RestartExisting
 		}
 		if req.Version != 0 {

@@ -31,7 +31,7 @@ func (r *jobRun) stand(i raftstore.RangeInfo) {
 		err = events.RunSchedule(r.ctx, s, r.job)
 	case o.Window != nil:
 		var into keys.Layout
-		if into, err = s.results(); err == nil {
+		if into, err = r.w.results(r.ctx, o.Window); err == nil {
 			err = events.RunWindow(r.ctx, s, r.job, r.layout, into, r.w.retention)
 		}
 	}
@@ -49,10 +49,10 @@ type standingRange struct {
 }
 
 // results returns the layout of the keyspace of a window job's results.
-func (s *standingRange) results() (keys.Layout, error) {
-	l, err := s.w.layout(s.run.ctx, keys.KeyspacePrefix(ids.KeyspaceID(s.run.job.Work.Options.Window.Into)))
+func (w *jobWorker) results(ctx context.Context, job *locuspb.Window) (keys.Layout, error) {
+	l, err := w.layout(ctx, keys.KeyspacePrefix(ids.KeyspaceID(job.Into)))
 	if api.CodeOf(err) == api.CodeKeyspaceNotFound { // that error would say that the job's progress is gone, too
-		err = invalid("the keyspace of the job's results was dropped or replaced")
+		err = invalid("the keyspace of the job's results was dropped or replaced: cancel the job, and create it again")
 	}
 	return l, err
 }
@@ -88,8 +88,8 @@ func awaitStep[T any](r *jobRun, deadline hlc.Timestamp, take func(done func(T, 
 }
 
 func (s *standingRange) Admit(ctx context.Context, unspent int) (int, error) {
-	if s.run.job.Work.Options.Window != nil {
-		if _, err := s.results(); err != nil {
+	if window := s.run.job.Work.Options.Window; window != nil {
+		if _, err := s.w.results(ctx, window); err != nil {
 			return 0, err
 		}
 	}

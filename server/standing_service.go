@@ -102,13 +102,23 @@ func (s *locusService) checkWindow(ctx context.Context, o *locuspb.JobOptions, o
 	return err
 }
 
-// checkRestart checks the options with which a job is resumed after it has lost changes.
-func checkRestart(w *locuspb.JobWork, existing bool) error {
+// checkResume refuses to resume a job that would pause again at once, or with options that would have no effect.
+func (s *locusService) checkResume(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJobRequest) error {
+	o := j.Work.Options
+	if o.GetWindow() != nil {
+		if _, err := s.n.jobs.worker.results(ctx, o.Window); err != nil {
+			return err
+		}
+	}
 	switch {
-	case !api.ReadsChanges(w) && w.Options.GetSink() == nil:
+	case !req.Restart || o.GetSink() != nil:
+		return nil
+	case !api.ReadsChanges(j.Work):
 		return invalid("only a trigger, a window job or a sink can lose changes, and be resumed without them")
-	case existing && w.Options.Window != nil:
+	case req.RestartExisting && o.Window != nil:
 		return invalid("a window job can't be resumed with the existing records: it would count some twice")
+	case api.Code(j.Reason.GetCode()) != api.CodeTimestampUnavailable:
+		return invalid("job %q has not said that it has lost changes: resume it without this option. To begin anew, cancel it and create it again", j.Id)
 	}
 	return nil
 }

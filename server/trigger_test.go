@@ -26,11 +26,13 @@ type eventsTest struct {
 	db      *client.DB
 	on, out *client.Keyspace
 	broken  atomic.Bool
+	// The function "copy" receives from these after its read.
+	hasRead, goOn chan struct{}
 }
 
 func newEventsTest(t *testing.T, nodes int, change ...func(*Options)) *eventsTest {
 	t.Parallel()
-	e := &eventsTest{T: t}
+	e := &eventsTest{T: t, hasRead: make(chan struct{}), goOn: make(chan struct{})}
 	var cancel context.CancelFunc
 	e.ctx, cancel = context.WithTimeout(context.Background(), 2*testTimeout)
 	t.Cleanup(cancel)
@@ -68,6 +70,18 @@ func (e *eventsTest) functions() *udf.Registry {
 			}
 			group, _, _ := strings.Cut(string(c.Key), "/")
 			return true, errors.Join(appendTo(tx, []byte(group+"/log"), text+" "), udf.Send(tx, "out", c.Key, "append", text+" "))
+		}),
+		udf.ReadWrite("copy", func(_ context.Context, tx udf.Tx, _ udf.Change) (bool, error) {
+			value, _, err := tx.Get([]byte("a/read"))
+			<-e.hasRead
+			<-e.goOn
+			return true, errors.Join(err, tx.Put([]byte("a/copy"), value))
+		}),
+		udf.ReadWrite("sizes", func(_ context.Context, tx udf.Tx, c udf.Change) (bool, error) {
+			if !c.Retried {
+				return false, errors.New("not yet")
+			}
+			return true, tx.Put(fmt.Appendf(nil, "a/%d", len(c.Value)), fmt.Appendf(nil, "%d %v", len(c.Previous), c.Truncated))
 		}),
 		udf.ReadWrite("stamp", func(_ context.Context, tx udf.Tx, c udf.Change) (bool, error) { return true, appendTo(tx, c.Key, "+") }),
 		udf.ReadWrite("echo", func(_ context.Context, tx udf.Tx, c udf.Change) (bool, error) {
@@ -343,4 +357,39 @@ func TestWindowsByField(t *testing.T) {
 	s := e.caughtUp(job)
 	require.Equal(t, []uint64{5, 3, 1, 1}, []uint64{s.Visited, s.Changed, s.Skipped, s.Late})
 	require.Len(t, e.results(), 1, "the window of tomorrow has no result yet")
+}
+
+// TestAnOptimisticTriggerHoldsUpNobody: puts go on while its function runs, and one that changes what it has read makes it run
+// again.
+func TestAnOptimisticTriggerHoldsUpNobody(t *testing.T) {
+	e := newEventsTest(t, 1)
+	e.put("a/read", "old")
+	job := e.trigger("copy", client.Trigger{On: e.on.Prefix([]byte("a/k")), Run: "copy", Optimistic: true})
+	e.put("a/k", "")
+	e.hasRead <- struct{}{}
+	e.put("a/read", "new")
+	e.goOn <- struct{}{}
+	e.hasRead <- struct{}{}
+	e.goOn <- struct{}{}
+	require.EqualValues(t, 1, e.caughtUp(job).Visited)
+	require.Equal(t, "new", e.value(e.on, "a/copy"))
+}
+
+// TestADeadChangeKeepsItsValue: as JSON a large value did not fit into the task, so the retry got none, and succeeded.
+func TestADeadChangeKeepsItsValue(t *testing.T) {
+	e := newEventsTest(t, 1)
+	e.put("a/k", "small")
+	job := e.trigger("sizes", client.Trigger{On: e.on.Prefix([]byte("a/k")), Run: "sizes", Previous: true})
+	for _, size := range []int{400 << 10, 512 << 10, 3} {
+		e.put("a/k", strings.Repeat("v", size))
+	}
+	s := e.caughtUp(job)
+	require.Contains(t, s.SkippedKeys[0].Reason, "not yet")
+	for _, task := range e.deadTasks() {
+		_, err := e.db.RetryTask(e.ctx, task.ID)
+		require.NoError(t, err)
+	}
+	e.becomes(e.on, "a/409600", "5 false")
+	e.becomes(e.on, "a/524288", "0 true")
+	e.becomes(e.on, "a/3", "0 true")
 }

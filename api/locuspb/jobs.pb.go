@@ -344,9 +344,10 @@ func (x *JobOptions) GetSink() *Sink {
 // Trigger calls the job's function for each change of its span.
 type Trigger struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Previous      bool                   `protobuf:"varint,1,opt,name=previous,proto3" json:"previous,omitempty"`   // with the value that a change has replaced
-	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"`   // first for the records that are there
-	Recursive     bool                   `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"` // also for its own writes
+	Previous      bool                   `protobuf:"varint,1,opt,name=previous,proto3" json:"previous,omitempty"`     // with the value that a change has replaced
+	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"`     // first for the records that are there
+	Recursive     bool                   `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"`   // also for its own writes
+	Optimistic    bool                   `protobuf:"varint,4,opt,name=optimistic,proto3" json:"optimistic,omitempty"` // the function runs beside the range's other commands (rule A7)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,6 +399,13 @@ func (x *Trigger) GetExisting() bool {
 func (x *Trigger) GetRecursive() bool {
 	if x != nil {
 		return x.Recursive
+	}
+	return false
+}
+
+func (x *Trigger) GetOptimistic() bool {
+	if x != nil {
+		return x.Optimistic
 	}
 	return false
 }
@@ -683,6 +691,8 @@ type Job struct {
 	LagMs         int64    `protobuf:"varint,26,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`         // age of the oldest change that a trigger, window or sink has not handled
 	Next          uint64   `protobuf:"varint,27,opt,name=next,proto3" json:"next,omitempty"`                        // timestamp at which a schedule is due
 	Frontier      uint64   `protobuf:"varint,28,opt,name=frontier,proto3" json:"frontier,omitempty"`                // the lowest of its parts (JobPart.frontier)
+	Into          string   `protobuf:"bytes,29,opt,name=into,proto3" json:"into,omitempty"`                         // name of the keyspace of a window job's results
+	Keys          *Span    `protobuf:"bytes,30,opt,name=keys,proto3" json:"keys,omitempty"`                         // the span in keys of the keyspace; a bound that is missing is that of the keyspace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -911,6 +921,20 @@ func (x *Job) GetFrontier() uint64 {
 		return x.Frontier
 	}
 	return 0
+}
+
+func (x *Job) GetInto() string {
+	if x != nil {
+		return x.Into
+	}
+	return ""
+}
+
+func (x *Job) GetKeys() *Span {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
 }
 
 type CreateJobRequest struct {
@@ -1588,11 +1612,14 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\atrigger\x18\x05 \x01(\v2\x11.locus.v1.TriggerR\atrigger\x12.\n" +
 	"\bschedule\x18\x06 \x01(\v2\x12.locus.v1.ScheduleR\bschedule\x12(\n" +
 	"\x06window\x18\a \x01(\v2\x10.locus.v1.WindowR\x06window\x12\"\n" +
-	"\x04sink\x18\b \x01(\v2\x0e.locus.v1.SinkR\x04sink\"_\n" +
+	"\x04sink\x18\b \x01(\v2\x0e.locus.v1.SinkR\x04sink\"\x7f\n" +
 	"\aTrigger\x12\x1a\n" +
 	"\bprevious\x18\x01 \x01(\bR\bprevious\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12\x1c\n" +
-	"\trecursive\x18\x03 \x01(\bR\trecursive\"\x1e\n" +
+	"\trecursive\x18\x03 \x01(\bR\trecursive\x12\x1e\n" +
+	"\n" +
+	"optimistic\x18\x04 \x01(\bR\n" +
+	"optimistic\"\x1e\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\"\xdc\x01\n" +
 	"\x06Window\x12\x17\n" +
@@ -1612,7 +1639,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xc2\x06\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfa\x06\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1643,7 +1670,9 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\x12\x15\n" +
 	"\x06lag_ms\x18\x1a \x01(\x03R\x05lagMs\x12\x12\n" +
 	"\x04next\x18\x1b \x01(\x04R\x04next\x12\x1a\n" +
-	"\bfrontier\x18\x1c \x01(\x04R\bfrontier\"s\n" +
+	"\bfrontier\x18\x1c \x01(\x04R\bfrontier\x12\x12\n" +
+	"\x04into\x18\x1d \x01(\tR\x04into\x12\"\n" +
+	"\x04keys\x18\x1e \x01(\v2\x0e.locus.v1.SpanR\x04keys\"s\n" +
 	"\x10CreateJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x04work\x18\x02 \x01(\v2\x11.locus.v1.JobWorkR\x04work\x12\x14\n" +
@@ -1760,23 +1789,24 @@ var file_locus_v1_jobs_proto_depIdxs = []int32{
 	0,  // 8: locus.v1.Job.state:type_name -> locus.v1.JobState
 	20, // 9: locus.v1.Job.reason:type_name -> locus.v1.Error
 	8,  // 10: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
-	2,  // 11: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
-	9,  // 12: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
-	9,  // 13: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
-	0,  // 14: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
-	9,  // 15: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
-	1,  // 16: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
-	9,  // 17: locus.v1.JobOrder.job:type_name -> locus.v1.Job
-	19, // 18: locus.v1.JobOrder.span:type_name -> locus.v1.Span
-	18, // 19: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
-	20, // 20: locus.v1.JobReport.error:type_name -> locus.v1.Error
-	19, // 21: locus.v1.JobPart.span:type_name -> locus.v1.Span
-	8,  // 22: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	19, // 11: locus.v1.Job.keys:type_name -> locus.v1.Span
+	2,  // 12: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
+	9,  // 13: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
+	9,  // 14: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
+	0,  // 15: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
+	9,  // 16: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
+	1,  // 17: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
+	9,  // 18: locus.v1.JobOrder.job:type_name -> locus.v1.Job
+	19, // 19: locus.v1.JobOrder.span:type_name -> locus.v1.Span
+	18, // 20: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
+	20, // 21: locus.v1.JobReport.error:type_name -> locus.v1.Error
+	19, // 22: locus.v1.JobPart.span:type_name -> locus.v1.Span
+	8,  // 23: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_jobs_proto_init() }

@@ -131,23 +131,26 @@ func (TaskRequest_Action) EnumDescriptor() ([]byte, []int) {
 // Task is a call that a key's range runs later. The range keeps it as the body of a key record, without key, id and
 // due (docs/format.md).
 type Task struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // 0: the active one when the task runs
-	Argument      []byte                 `protobuf:"bytes,3,opt,name=argument,proto3" json:"argument,omitempty"`
-	Codec         uint32                 `protobuf:"varint,4,opt,name=codec,proto3" json:"codec,omitempty"` // a Codec
-	Optimistic    bool                   `protobuf:"varint,5,opt,name=optimistic,proto3" json:"optimistic,omitempty"`
-	KeepResult    bool                   `protobuf:"varint,6,opt,name=keep_result,json=keepResult,proto3" json:"keep_result,omitempty"` // somebody may ask for the result
-	Depth         uint32                 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`                             // number of calls that led to this one by messages
-	Created       uint64                 `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`                         // timestamp
-	State         Task_State             `protobuf:"varint,9,opt,name=state,proto3,enum=locus.v1.Task_State" json:"state,omitempty"`
-	Attempts      uint32                 `protobuf:"varint,10,opt,name=attempts,proto3" json:"attempts,omitempty"` // that have failed
-	Result        []byte                 `protobuf:"bytes,11,opt,name=result,proto3" json:"result,omitempty"`      // DONE
-	Error         *Error                 `protobuf:"bytes,12,opt,name=error,proto3" json:"error,omitempty"`        // of the last attempt that failed
-	Job           []byte                 `protobuf:"bytes,16,opt,name=job,proto3" json:"job,omitempty"`            // the trigger whose change the task is
-	Key           []byte                 `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`            // global key
-	Id            []byte                 `protobuf:"bytes,14,opt,name=id,proto3" json:"id,omitempty"`
-	Due           uint64                 `protobuf:"varint,15,opt,name=due,proto3" json:"due,omitempty"` // timestamp; 0: never
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Function   string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Version    uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // 0: the active one when the task runs
+	Argument   []byte                 `protobuf:"bytes,3,opt,name=argument,proto3" json:"argument,omitempty"`
+	Codec      uint32                 `protobuf:"varint,4,opt,name=codec,proto3" json:"codec,omitempty"` // a Codec
+	Optimistic bool                   `protobuf:"varint,5,opt,name=optimistic,proto3" json:"optimistic,omitempty"`
+	KeepResult bool                   `protobuf:"varint,6,opt,name=keep_result,json=keepResult,proto3" json:"keep_result,omitempty"` // somebody may ask for the result
+	Depth      uint32                 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`                             // number of calls that led to this one by messages
+	Created    uint64                 `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`                         // timestamp
+	State      Task_State             `protobuf:"varint,9,opt,name=state,proto3,enum=locus.v1.Task_State" json:"state,omitempty"`
+	Attempts   uint32                 `protobuf:"varint,10,opt,name=attempts,proto3" json:"attempts,omitempty"` // that have failed
+	Result     []byte                 `protobuf:"bytes,11,opt,name=result,proto3" json:"result,omitempty"`      // DONE
+	Error      *Error                 `protobuf:"bytes,12,opt,name=error,proto3" json:"error,omitempty"`        // of the last attempt that failed
+	Job        []byte                 `protobuf:"bytes,16,opt,name=job,proto3" json:"job,omitempty"`            // the trigger or the schedule that has made the task
+	// A trigger's task has its change in place of an argument, with the key of the keyspace. As JSON it might not fit into a record.
+	Change        *Change `protobuf:"bytes,17,opt,name=change,proto3" json:"change,omitempty"`
+	Truncated     bool    `protobuf:"varint,18,opt,name=truncated,proto3" json:"truncated,omitempty"` // there was no room for the change's previous value
+	Key           []byte  `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`              // global key
+	Id            []byte  `protobuf:"bytes,14,opt,name=id,proto3" json:"id,omitempty"`
+	Due           uint64  `protobuf:"varint,15,opt,name=due,proto3" json:"due,omitempty"` // timestamp; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +274,20 @@ func (x *Task) GetJob() []byte {
 		return x.Job
 	}
 	return nil
+}
+
+func (x *Task) GetChange() *Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *Task) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
 }
 
 func (x *Task) GetKey() []byte {
@@ -470,7 +487,7 @@ var File_locus_v1_tasks_proto protoreflect.FileDescriptor
 
 const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/tasks.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xd6\x03\n" +
+	"\x14locus/v1/tasks.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/types.proto\"\x9e\x04\n" +
 	"\x04Task\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1a\n" +
@@ -488,7 +505,9 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	" \x01(\rR\battempts\x12\x16\n" +
 	"\x06result\x18\v \x01(\fR\x06result\x12%\n" +
 	"\x05error\x18\f \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x10\n" +
-	"\x03job\x18\x10 \x01(\fR\x03job\x12\x10\n" +
+	"\x03job\x18\x10 \x01(\fR\x03job\x12(\n" +
+	"\x06change\x18\x11 \x01(\v2\x10.locus.v1.ChangeR\x06change\x12\x1c\n" +
+	"\ttruncated\x18\x12 \x01(\bR\ttruncated\x12\x10\n" +
 	"\x03key\x18\r \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x0e \x01(\fR\x02id\x12\x10\n" +
 	"\x03due\x18\x0f \x01(\x04R\x03due\"(\n" +
@@ -540,20 +559,22 @@ var file_locus_v1_tasks_proto_goTypes = []any{
 	(*TaskRequest)(nil),     // 3: locus.v1.TaskRequest
 	(*TaskResponse)(nil),    // 4: locus.v1.TaskResponse
 	(*Error)(nil),           // 5: locus.v1.Error
-	(*Span)(nil),            // 6: locus.v1.Span
+	(*Change)(nil),          // 6: locus.v1.Change
+	(*Span)(nil),            // 7: locus.v1.Span
 }
 var file_locus_v1_tasks_proto_depIdxs = []int32{
 	0, // 0: locus.v1.Task.state:type_name -> locus.v1.Task.State
 	5, // 1: locus.v1.Task.error:type_name -> locus.v1.Error
-	1, // 2: locus.v1.TaskRequest.action:type_name -> locus.v1.TaskRequest.Action
-	2, // 3: locus.v1.TaskRequest.task:type_name -> locus.v1.Task
-	6, // 4: locus.v1.TaskRequest.span:type_name -> locus.v1.Span
-	2, // 5: locus.v1.TaskResponse.tasks:type_name -> locus.v1.Task
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	6, // 2: locus.v1.Task.change:type_name -> locus.v1.Change
+	1, // 3: locus.v1.TaskRequest.action:type_name -> locus.v1.TaskRequest.Action
+	2, // 4: locus.v1.TaskRequest.task:type_name -> locus.v1.Task
+	7, // 5: locus.v1.TaskRequest.span:type_name -> locus.v1.Span
+	2, // 6: locus.v1.TaskResponse.tasks:type_name -> locus.v1.Task
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_tasks_proto_init() }
@@ -561,6 +582,7 @@ func file_locus_v1_tasks_proto_init() {
 	if File_locus_v1_tasks_proto != nil {
 		return
 	}
+	file_locus_v1_changes_proto_init()
 	file_locus_v1_types_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

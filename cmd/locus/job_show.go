@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -37,6 +38,12 @@ type jobJSON struct {
 	Skipped     uint64           `json:"skipped,omitempty"`
 	SkippedKeys []skippedKeyJSON `json:"skipped_keys,omitempty"`
 
+	Start    string   `json:"start,omitempty"`
+	End      string   `json:"end,omitempty"`
+	Argument string   `json:"argument,omitempty"`
+	Into     string   `json:"into,omitempty"`
+	Options  []string `json:"options,omitempty"`
+
 	Late uint64 `json:"late,omitempty"`
 	// Lag is there for the jobs that read changes, also if it is 0.
 	Lag  *float64 `json:"lag_seconds,omitempty"`
@@ -54,6 +61,7 @@ func toJobJSON(j client.JobStatus, keys output.Keys) jobJSON {
 		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Total: j.Total,
 		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
 		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped, Kind: string(j.Kind), Late: j.Late, Cron: j.Cron,
+		Start: keys.Text(j.Start), End: keys.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options,
 	}
 	if hasLag(j) {
 		out.Lag = new(j.Lag.Seconds())
@@ -98,7 +106,11 @@ func (s *app) jobList() *cobra.Command {
 		t := output.NewTable("id", "keyspace", "work", "state", "visited", "left")
 		for i, j := range list {
 			out[i] = toJobJSON(j, s.keys())
-			t.Row(j.ID, j.Keyspace, workText(j), string(j.State), output.Count(int64(j.Visited)), leftText(j))
+			visited := output.Count(j.Visited)
+			if j.Kind == client.JobSink { // its process counts nothing
+				visited = ""
+			}
+			t.Row(j.ID, j.Keyspace, workText(j), string(j.State), visited, leftText(j))
 		}
 		if s.json() {
 			return output.JSON(s.out, out)
@@ -136,7 +148,7 @@ func workText(j client.JobStatus) string {
 var countNames = map[client.JobKind][3]string{
 	client.JobOnKeys:   {"visited", "changed", "skipped"},
 	client.JobTrigger:  {"changes", "effective", "failed"},
-	client.JobSchedule: {"runs"},
+	client.JobSchedule: {"runs", "", "failing"},
 	client.JobWindow:   {"puts", "counted", "invalid"},
 }
 
@@ -169,7 +181,11 @@ func (s *app) showJob(ctx context.Context, job *client.Job) error {
 	}
 	l.add("job", j.ID)
 	l.add("keyspace", j.Keyspace)
+	l.addSpan(j, s.keys())
 	l.add("work", work)
+	l.add("argument", argumentText(j))
+	l.add("into", j.Into)
+	l.add("options", strings.Join(j.Options, ", "))
 	l.add("where", output.Printable([]byte(j.Where)))
 	l.add("cron", output.Printable([]byte(j.Cron)))
 	l.add("state", string(j.State))
@@ -188,7 +204,9 @@ func (s *app) showJob(ctx context.Context, job *client.Job) error {
 	if j.Key != nil {
 		l.add("key", s.keys().Text(j.Key))
 	}
-	if j.Err != nil {
+	if errors.As(j.Err, new(*client.KeyspaceNotFoundError)) {
+		l.add("error", "the job's keyspace was dropped or replaced")
+	} else if j.Err != nil {
 		l.add("error", output.Printable([]byte(j.Err.Error())))
 	}
 	for _, w := range j.WaitsFor {
@@ -196,6 +214,27 @@ func (s *app) showJob(ctx context.Context, job *client.Job) error {
 	}
 	_, err = fmt.Fprint(s.out, l.String())
 	return err
+}
+
+// argumentText returns the beginning of a job's argument; "" if it has none.
+func argumentText(j client.JobStatus) string {
+	const most = 200
+	switch {
+	case string(j.Argument) == "null":
+		return ""
+	case len(j.Argument) > most:
+		return output.Printable(j.Argument[:most]) + "..."
+	}
+	return output.Printable(j.Argument)
+}
+
+func (l *jobLines) addSpan(j client.JobStatus, keys output.Keys) {
+	if j.Kind == client.JobSchedule {
+		l.add("on", keys.Text(j.Start))
+		return
+	}
+	l.add("start", keys.Text(j.Start))
+	l.add("end", keys.Text(j.End))
 }
 
 func (l *jobLines) addCounts(j client.JobStatus, keys output.Keys) {
@@ -211,8 +250,8 @@ func (l *jobLines) addCounts(j client.JobStatus, keys output.Keys) {
 		skipped = ""
 	case j.Kind == client.JobTrigger:
 		skipped += fmt.Sprintf(` (see "locus task list -k %s --dead")`, j.Keyspace)
-	case j.Kind == client.JobWindow:
-		skipped += " (the field of their time is missing or is no time, or their group is too long)"
+	case j.Kind == client.JobSchedule:
+		skipped += fmt.Sprintf(` (see "locus task list -k %s")`, j.Keyspace)
 	}
 	for i, text := range []string{visited, output.Count(j.Changed), skipped} {
 		if names[i] != "" {
@@ -220,12 +259,12 @@ func (l *jobLines) addCounts(j client.JobStatus, keys output.Keys) {
 		}
 	}
 	if j.Late > 0 {
-		l.add("late", output.Count(j.Late)+" (they were written after the end of their window and its lateness)")
+		l.add("late", output.Count(j.Late)+" (they were written after the end of their window and its lateness; old data needs a longer one)")
 	}
 	for _, k := range j.SkippedKeys {
 		l.add("", keys.Text(k.Key)+": "+output.Printable([]byte(k.Reason)))
 	}
-	if more := j.Skipped - uint64(len(j.SkippedKeys)); more > 0 && len(j.SkippedKeys) > 0 {
+	if more := j.Skipped - uint64(len(j.SkippedKeys)); more > 0 && len(j.SkippedKeys) > 0 && j.Kind != client.JobSchedule {
 		l.add("", "and "+output.Count(more)+" more")
 	}
 }

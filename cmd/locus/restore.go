@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -94,9 +95,18 @@ func (s *app) restore(ctx context.Context, db *client.DB, repo *backup.Repositor
 	writing := &sizeBar{reporter: reporter, name: "restoring"}
 	checking := &sizeBar{reporter: reporter, name: "reading back", before: writing}
 	o.Progress, o.Checked = writing.set, checking.set
+	var jobs []client.JobStatus
+	if o.Replace {
+		jobs, _ = db.Jobs(ctx) // they are only named afterwards, and a cluster at version 1 has none
+	}
 	done, err := backup.Restore(ctx, db, repo, id, o)
 	writing.done()
 	checking.done()
+	for _, j := range jobs {
+		if j.Ended.IsZero() && slices.ContainsFunc(done.Keyspaces, func(k backup.RestoredKeyspace) bool { return k.Name == j.Keyspace || k.Name == j.Into }) {
+			reporter.Note(fmt.Sprintf(`job %[1]s does not go on with a restored keyspace: see "locus job show %[1]s", and create it again`, j.ID))
+		}
+	}
 	if len(done.Keyspaces) > 0 {
 		err = errors.Join(s.printRestored(done, time.Since(begun)), err)
 	} else if err == nil {

@@ -111,13 +111,18 @@ func (f *webhookFlags) addHeaders(h http.Header) error {
 	if err != nil {
 		return err
 	}
-	for i, line := range strings.Split(string(text), "\n") {
+	found := false
+	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
 		if err := sink.AddHeader(h, line); err != nil {
 			return fmt.Errorf("%s, line %d: %w", f.headerFile, i+1, err)
 		}
+		found = true
+	}
+	if !found { // the requests would go out without the secret that was meant to be there
+		return fmt.Errorf("%s has no header", f.headerFile)
 	}
 	return nil
 }

@@ -69,6 +69,7 @@ func (s *app) triggerCommand() *cobra.Command {
 	on.register(c)
 	c.Flags().BoolVar(&t.Previous, "previous", false, "pass the value that a change has replaced")
 	c.Flags().BoolVar(&t.Recursive, "recursive", false, "call the function for its own writes, too")
+	c.Flags().BoolVar(&t.Optimistic, "optimistic", false, "run the function beside the range's other commands: for functions that take long")
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
 		span, err0 := on.span(s)
 		name, version, err1 := nameAndVersion(args[1])
@@ -127,7 +128,7 @@ func (s *app) windowCommand() *cobra.Command {
 			"--into, about a second after the window's end: as JSON, under a key like shop-7/2026-01-02T15:00:00Z. A put's time is that\n" +
 			"of its commit, or the field --time.",
 		Example: "  locus window create sales -k orders --into stats --size 1m --group shop --agg 'count(), sum(total)'\n" +
-			"  locus window create delays -k flights --into hourly --size 1h --time date --lateness 7d --agg 'mean(delay)' --existing",
+			"  locus window create delays -k flights --into hourly --size 1h --time date --lateness 36500d --agg 'mean(delay)' --existing",
 		Args: exactly(1),
 	}
 	on.register(c)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,6 +29,9 @@ func TestScheduleCommand(t *testing.T) {
 	cli(t, env, "schedule", "create", "s", "counter", "6", "--key", "k", "--cron", "@every 1s").fails(t, "locus job cancel s")
 	job := awaitShown(t, env, "s", func(j jobJSON) bool { return j.Visited > 0 })
 	require.Equal(t, []any{"schedule", "@every 1s", true}, []any{job.Kind, job.Cron, job.Next != ""})
+	cli(t, env, "schedule", "create", "bad", "counter", `"x"`, "--key", "k", "--cron", "@every 1s")
+	require.Equal(t, "k", awaitShown(t, env, "bad", func(j jobJSON) bool { return j.Skipped > 0 }).SkippedKeys[0].Key)
+	require.Zero(t, awaitShown(t, env, "s", func(jobJSON) bool { return true }).Skipped)
 	cli(t, env, "job", "pause", "s").is(t, "")
 	cli(t, env, "job", "resume", "s", "--from-now").fails(t, "only a trigger, a window job or a sink")
 }
@@ -63,5 +67,15 @@ func TestWindowCommand(t *testing.T) {
 	want := "x%2Fy/2001-01-01T10:00:00Z\t" +
 		`{"shop":"x/y","window_start":"2001-01-01T10:00:00Z","window_end":"2001-01-01T11:00:00Z","count()":2,"sum(n)":5}` + "\n"
 	require.Eventually(t, func() bool { return cli(t, env, "scan", "-k", "stats").out == want }, time.Minute, 50*time.Millisecond)
-	require.Contains(t, cli(t, env, "job", "show", "w").out, "puts      3\ncounted   2\ninvalid   1 (")
+	require.Contains(t, cli(t, env, "job", "show", "w").out, "puts      3\ncounted   2\ninvalid   1\n          c: it has no at\n")
+	require.Contains(t, cli(t, env, "job", "show", "w").out, "into      stats\noptions   existing, lateness 876000h0m0s\n")
+
+	cli(t, env, "job", "pause", "w").is(t, "")
+	cli(t, env, "job", "resume", "w", "--from-now").fails(t, "has not said that it has lost changes")
+	repository := t.TempDir()
+	cli(t, env, "backup", "create", repository, "--init", "-k", "stats")
+	require.Contains(t, cli(t, env, "restore", repository, "--replace").err, "job w does not go on")
+	require.Eventually(t, func() bool {
+		return strings.Contains(cli(t, env, "job", "resume", "w").err, "cancel the job, and create it again")
+	}, time.Minute, 50*time.Millisecond)
 }

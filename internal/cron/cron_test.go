@@ -115,7 +115,7 @@ var refused = map[string]string{
 	"@reboot":                        `"@reboot" is unknown`,
 	"@daily 5":                       "nothing may follow @daily",
 	"@every":                         "takes one duration",
-	"@every 1d":                      "takes one duration",
+	"@every 1w":                      "takes one duration",
 	"@every 1h 5m":                   "takes one duration",
 	"@every 999ms":                   "at least 1s",
 	"@every -5s":                     "at least 1s",

@@ -11,6 +11,8 @@ import (
 	_ "time/tzdata" // for machines without zoneinfo
 
 	robfig "github.com/robfig/cron/v3"
+
+	"github.com/locuskv/locus/internal/duration"
 )
 
 // maxLength bounds an expression, in bytes. One that lists every value of every field has less than 700.
@@ -69,10 +71,10 @@ func cutZone(words []string) (*time.Location, []string, error) {
 }
 
 func parseEvery(words []string) (*Schedule, error) {
-	d, err := time.ParseDuration(strings.Join(words, " "))
+	d, err := duration.Parse(strings.Join(words, " "))
 	switch {
 	case err != nil:
-		return nil, errors.New("@every takes one duration, such as 10s, 5m or 1h30m")
+		return nil, errors.New("@every takes one duration, such as 10s, 1h30m or 7d")
 	case d < time.Second:
 		return nil, errors.New("@every takes at least 1s")
 	case d%time.Second != 0:

@@ -89,7 +89,7 @@ func (s *standing) sourceOf(key []byte) int {
 // changeName names the change of a source key.
 func changeName(source int, ts hlc.Timestamp) string { return fmt.Sprintf("%d@%x", source, uint64(ts)) }
 
-func (s *standing) argumentOf(c *locuspb.Change, _ bool) []byte {
+func (s *standing) argumentOf(c *locuspb.Change) []byte {
 	source := s.sourceOf(c.Key)
 	return append([]byte(changeName(source, hlc.Timestamp(c.Timestamp))+" "), s.copyOf(source)...)
 }

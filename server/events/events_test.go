@@ -111,13 +111,6 @@ func TestY3Attempts(t *testing.T) {
 	require.Equal(t, []time.Duration{time.Second, time.Second, 200 * time.Millisecond, time.Second, time.Second}, r.pauses)
 }
 
-// The dead task of a change with the largest key and values must fit into a record.
-func TestTheArgumentOfADeadTaskFits(t *testing.T) {
-	c := &locuspb.Change{Key: layout.Encode(make([]byte, keys.MaxKeyLen)), Value: make([]byte, keys.MaxValueLen), Previous: make([]byte, keys.MaxValueLen)}
-	require.Greater(t, len(argumentOf(c, layout, false)), 2*keys.MaxValueLen)
-	require.LessOrEqual(t, len(argumentOf(c, layout, true)), keys.MaxValueLen)
-}
-
 // Rule V1: many groups are divided among steps, and each put counts once in each of its windows.
 func TestV1ManyGroups(t *testing.T) {
 	r := &onePage{}

@@ -17,13 +17,17 @@ import (
 // attemptPause is the pause after a call that has failed (rule Y3).
 const attemptPause = time.Second
 
+// conflictsInARow is how often an optimistic call is repeated at once. Then the trigger pauses, and says why.
+const conflictsInARow = 10
+
 // trigger is the work of a trigger in one range.
 type trigger struct {
 	*follower
 	calls raftstore.Calls
-	// failures counts the attempts for the next change that have failed.
-	failures int
-	unspent  int
+	// failures counts the attempts for the next change that have failed, and conflicts those of an optimistic
+	// trigger that had to be repeated.
+	failures, conflicts int
+	unspent             int
 }
 
 // RunTrigger calls a trigger's function for the changes of a range until ctx ends, or until there is an error. l is the layout
@@ -36,9 +40,11 @@ func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, r
 	f, err := follow(r, job, retention)
 	t := &trigger{follower: f, calls: raftstore.Calls{
 		Call:     &locuspb.CallRequest{Function: api.JobFunction(job.Work), Version: job.Version, Codec: locuspb.Codec_JSON},
-		Argument: func(c *locuspb.Change, forTask bool) []byte { return argumentOf(c, l, forTask) },
+		Argument: func(c *locuspb.Change) []byte { return argumentOf(c, udf.Change{Key: c.Key[l.HeaderLen():]}) },
+		Strip:    l.HeaderLen(),
 		Check:    check,
 	}}
+	t.calls.Call.Optimistic = job.Work.Options.Trigger.Optimistic
 	for err == nil {
 		var page *locuspb.ChangesResponse
 		if page, err = t.read(ctx, t.idleWait()); err != nil {
@@ -84,7 +90,7 @@ func (t *trigger) handle(ctx context.Context, page *locuspb.ChangesResponse) err
 			return err
 		}
 		if out.Taken > taken {
-			t.failures = 0
+			t.failures, t.conflicts = 0, 0
 		}
 		t.unspent, taken, t.calls.Bury = max(0, most-(out.Taken-taken)), out.Taken, out.Burying
 		if out.Err != nil {
@@ -97,6 +103,11 @@ func (t *trigger) handle(ctx context.Context, page *locuspb.ChangesResponse) err
 
 // failed waits after a call that has failed. The last attempt makes a dead task of the change.
 func (t *trigger) failed(err error) {
+	if err == raftstore.ErrConflict {
+		if t.conflicts++; t.conflicts%conflictsInARow != 0 {
+			return
+		}
+	}
 	if raftstore.Prevented(err) {
 		t.Pause(raftstore.PreventedPause(err), err)
 		return
@@ -106,20 +117,18 @@ func (t *trigger) failed(err error) {
 	t.Pause(attemptPause, fmt.Errorf("the next attempt for a change, after: %w", err))
 }
 
-// argumentOf returns the argument of a trigger's function.
-func argumentOf(c *locuspb.Change, l keys.Layout, forTask bool) []byte {
-	change := udf.Change{
-		Key: c.Key[l.HeaderLen():], Value: c.Value, Deleted: c.Deleted, Previous: c.Previous,
-		Timestamp: udf.Timestamp(c.Timestamp), Expires: udf.Timestamp(c.Expires), Retried: forTask,
-	}
+// RetriedChange returns the argument of a trigger's function for the change of a dead task. It is raftstore.Options.RetriedChange.
+func RetriedChange(c *locuspb.Change, truncated bool) []byte {
+	return argumentOf(c, udf.Change{Key: c.Key, Retried: true, Truncated: truncated})
+}
+
+// argumentOf completes the argument of a trigger's function, and encodes it.
+func argumentOf(c *locuspb.Change, change udf.Change) []byte {
+	change.Value, change.Deleted, change.Previous = c.Value, c.Deleted, c.Previous
+	change.Timestamp, change.Expires = udf.Timestamp(c.Timestamp), udf.Timestamp(c.Expires)
 	if !c.Deleted && c.Value == nil {
 		change.Value = []byte{}
 	}
 	const rest = 128 // the names and the numbers
-	argument := change.AppendJSON(make([]byte, 0, (len(c.Key)+len(c.Value)+len(c.Previous))*4/3+rest))
-	if forTask && len(argument) > keys.MaxValueLen {
-		change.Value, change.Previous, change.Truncated = nil, nil, true
-		return change.AppendJSON(nil)
-	}
-	return argument
+	return change.AppendJSON(make([]byte, 0, (len(c.Key)+len(c.Value)+len(c.Previous))*4/3+rest))
 }

@@ -129,12 +129,12 @@ func (w *window) fold(c *locuspb.Change) {
 	if w.Time != "" {
 		at = w.placed.Time.UnixMilli()
 	}
-	if w.Time != "" && !w.placed.HasTime || len(w.placed.Path) > maxGroupBytes {
-		w.counts.Failed++
+	if err := w.placed.NoTime; err != nil || len(w.placed.Path) > maxGroupBytes {
+		w.counts.Fail(c.Key, cmp.Or(err, errLongGroup))
 		return
 	}
 	slide, late, counted := cmp.Or(w.SlideMs, w.SizeMs), false, false
-	for start := at - at%slide; start > at-w.SizeMs; start -= slide {
+	for start := at - (at%slide+slide)%slide; start > at-w.SizeMs; start -= slide {
 		if committed >= start+w.SizeMs+w.LatenessMs {
 			late = true
 			continue
@@ -215,8 +215,9 @@ func (w *window) encodeParts() (out []raftstore.Part) {
 }
 
 var (
-	errTooLarge = fmt.Errorf("the aggregates of the window need more than %d KiB", raftstore.MaxWindowBytes>>10)
-	errLargePut = fmt.Errorf("the aggregates of one put need more than %d KiB in all its windows", raftstore.MaxPartsBytes>>10)
+	errLongGroup = fmt.Errorf("the values of its group have more than %d bytes", maxGroupBytes)
+	errTooLarge  = fmt.Errorf("the aggregates of the window need more than %d KiB", raftstore.MaxWindowBytes>>10)
+	errLargePut  = fmt.Errorf("the aggregates of one put need more than %d KiB in all its windows", raftstore.MaxPartsBytes>>10)
 )
 
 // setAccumulator sets the accumulator of a part or a window, or the error that it has instead.

@@ -281,7 +281,7 @@ func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
 // otherwise the job could not end.
 func Encode(job *locuspb.Job) ([]byte, error) {
 	job = proto.CloneOf(job)
-	job.Total, job.WaitsFor, job.LagMs, job.Next, job.Frontier = 0, nil, 0, 0, 0
+	job.Total, job.WaitsFor, job.LagMs, job.Next, job.Frontier, job.Into, job.Keys = 0, nil, 0, 0, 0, "", nil
 	for len(job.SkippedKeys) > 0 && proto.Size(job) > keys.MaxValueLen {
 		job.SkippedKeys = job.SkippedKeys[:len(job.SkippedKeys)-1]
 	}

@@ -17,6 +17,7 @@ type Windowing struct {
 	grouping *plan     // with the condition and the groups
 	totals   *plan     // with the aggregates alone
 	time     *compiled // nil: records have no time of their own
+	times    timeReader
 	record   record
 }
 
@@ -77,9 +78,9 @@ type Placed struct {
 	Path []byte
 	// Group has the members of a JSON object that name the group, each followed by a comma.
 	Group []byte
-	// Time is the record's own time, if HasTime.
-	Time    time.Time
-	HasTime bool
+	// Time is the record's own time, unless NoTime says why it has none.
+	Time   time.Time
+	NoTime error
 }
 
 // Place reports whether the condition selects a record, and sets p to where it belongs. It reuses the slices of p.
@@ -101,7 +102,7 @@ func (w *Windowing) Place(key, value []byte, p *Placed) (selected bool) {
 		p.Group = append(v.appendJSON(append(gjson.AppendJSONString(p.Group, w.grouping.names[i]), ':')), ',')
 	}
 	if w.time != nil {
-		p.Time, p.HasTime = timeOf(w.time.eval(r))
+		p.Time, p.NoTime = w.times.read(w.time.eval(r), w.time.source)
 	}
 	return true
 }
@@ -119,38 +120,6 @@ func appendPath(dst []byte, v value) []byte {
 		}
 	}
 	return dst
-}
-
-// timeLayouts are the forms of times in texts. Those without a zone are in UTC, and seconds may have a fraction.
-var timeLayouts = []string{
-	time.RFC3339, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02 15:04:05Z07", "2006-01-02T15:04:05", time.DateTime,
-	"2006-01-02T15:04Z07:00", "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly,
-}
-
-// timeOf reads a time between the years 1970 and 5000. A number counts seconds, milliseconds, microseconds or nanoseconds since
-// 1970, whichever is the first to give such a time.
-func timeOf(v value) (time.Time, bool) {
-	const lastSecond = 95_617_584_000 // the beginning of the year 5000
-	if v.kind == kindText {
-		for _, layout := range timeLayouts {
-			if t, err := time.Parse(layout, string(v.text)); err == nil {
-				return t, t.Unix() >= 0 && t.Unix() < lastSecond
-			}
-		}
-	}
-	if !v.isNumeric() || !(v.float() >= 0) {
-		return time.Time{}, false
-	}
-	for perSecond := int64(1); perSecond <= 1e9; perSecond *= 1000 {
-		switch {
-		case v.float() >= lastSecond*float64(perSecond):
-		case v.kind == kindInt:
-			return time.Unix(v.int()/perSecond, 0), true
-		default:
-			return time.Unix(int64(v.float()/float64(perSecond)), 0), true
-		}
-	}
-	return time.Time{}, false
 }
 
 // Part has the aggregates of some records.

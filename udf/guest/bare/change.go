@@ -22,7 +22,7 @@ type Change struct {
 	Expires shape.Timestamp
 	// Retried says that the change had become a dead task and was retried. Later changes of the key may have been handled since.
 	Retried bool
-	// Truncated says that Value and Previous of a retried change were too large to be kept, and are nil.
+	// Truncated says that Previous of a retried change is nil because it was not kept: with Value it had more than 512 KiB.
 	Truncated bool
 }
 

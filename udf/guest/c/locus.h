@@ -230,7 +230,7 @@ typedef struct {
     uint64_t expires;   /* 0: never */
     int deleted;
     int retried;   /* it had become a dead task and was retried: later changes of the key may have been handled since */
-    int truncated; /* with retried: value and previous were too large to be kept, and are 0 */
+    int truncated; /* with retried: previous was not kept, because with value it had more than 512 KiB */
 } locus_change;
 
 /* The parts of locus_json_change. A token is a punctuation mark, a string with its quotes, or a word; it is empty at the end. */

@@ -635,7 +635,7 @@ pub struct Change<'a> {
     pub expires: u64,
     /// The change had become a dead task and was retried. Later changes of the key may have been handled since.
     pub retried: bool,
-    /// `value` and `previous` of a retried change were too large to be kept, and are None.
+    /// `previous` of a retried change was not kept, because with `value` it had more than 512 KiB.
     pub truncated: bool,
 }
 
