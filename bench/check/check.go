@@ -21,7 +21,8 @@ const (
 )
 
 // maxOperations is the approximate maximum of operations in a run. Everything that clients were told is kept in memory
-// until it is checked, about 200 bytes per operation. So clients of long runs work more slowly.
+// until it is checked, about 200 bytes per operation. So clients of long runs work more slowly. The workloads for
+// events add about a fifth to the operations, with up to 500 bytes each.
 const maxOperations = 3_000_000
 
 // every returns the minimum time between the starts of a goroutine's operations.
@@ -39,12 +40,14 @@ type Options struct {
 	Time time.Duration
 	// Faults are the kinds of faults to inject. Nil: all; empty: none.
 	Faults []Fault
-	// Clients is the number of clients, each with six goroutines. Default: 8.
+	// Clients is the number of clients, each with six goroutines, and one more for events. Default: 8.
 	Clients int
 	// Nodes is the number of nodes. Default: 3.
 	Nodes int
 	// Seed determines the choice of faults. What the processes do between two faults does not depend on it.
 	Seed uint64
+	// NoEvents leaves out the workloads for watchers, triggers, schedules and windows.
+	NoEvents bool
 	// Keep keeps the logs and data of a run that found no violation.
 	Keep bool
 	// Log, if not nil, receives a line about each fault when it is over, for a table below Heading.
@@ -118,6 +121,9 @@ func Run(ctx context.Context, o Options) (s Summary, err error) {
 	}
 	o = o.WithDefaults()
 	s = Summary{Seed: o.Seed, Nodes: o.Nodes, Clients: o.Clients}
+	if !o.NoEvents {
+		o.Args = append(slices.Clone(o.Args), FunctionsFlag)
+	}
 	c, err := cluster.Make(cluster.Options{Binary: o.Binary, Args: o.Args, Links: slices.Contains(o.Faults, Partition)})
 	if err != nil {
 		return s, err
@@ -145,6 +151,11 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, l.Write(err), l.Close()) }()
+	if !o.NoEvents {
+		if err := l.StartEvents(ctx); err != nil {
+			return err
+		}
+	}
 	if o.Started != nil {
 		o.Started()
 	}

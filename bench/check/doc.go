@@ -17,6 +17,10 @@
 //   - A snapshot of all ranges has exactly the writes at or below its timestamp. That timestamp is not below any write
 //     that was acknowledged before the snapshot was requested (C2). Whoever reads the snapshot again, by scans or gets
 //     and from later leaseholders, finds the same (cuts.go).
+//   - Watchers get every acknowledged write of their keys, and nothing that was not written: once, in the order of each
+//     key's timestamps, and never at or below an earlier mark, also if they resume from saved positions (changes.go).
+//   - A trigger, and the calls that it sends to another keyspace, handle each change once and in order for each key.
+//   - A schedule never runs twice for one second, and the results of a window job are those of what the watchers saw.
 //   - The cluster recovers: a range that accepts no write for Pace.Patience after a fault is over is an error too.
 //
 // NB: operations have longer timeouts than any fault lasts, so that few outcomes stay unknown.

@@ -214,6 +214,8 @@ type Verdict struct {
 	Timestamps int    `json:"timestamps"`
 	Snapshots  int    `json:"snapshots"`
 	Again      int    `json:"snapshots_again"`
+
+	Events EventsVerdict `json:"events"`
 }
 
 // Judge compares everything that clients were told with the data on every replica. A *Violation describes a difference.
@@ -230,6 +232,10 @@ func (l *Load) Judge(ctx context.Context) (Verdict, error) {
 	if err != nil {
 		return Verdict{}, err
 	}
+	events, err := l.judgeEvents(ctx)
+	if err != nil {
+		return Verdict{}, err
+	}
 	digests, err := l.digestEachReplica(ctx)
 	if err != nil {
 		return Verdict{}, err
@@ -243,7 +249,7 @@ func (l *Load) Judge(ctx context.Context) (Verdict, error) {
 		return Verdict{}, err
 	}
 	v, err := l.judgeHistories()
-	v.Digest = digests[0]
+	v.Digest, v.Events = digests[0], events
 	return v, err
 }
 

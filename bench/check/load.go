@@ -41,6 +41,8 @@ type Load struct {
 	writers  []*ledger
 	counters [counters]*counterLog
 	cuts     cuts
+	events   *events // nil: there are no workloads for events
+	noEvents string  // why the cluster can't have them
 	reads    atomic.Int64
 	register struct {
 		ops         atomic.Int64 // number of operations, which determines the generation
@@ -126,6 +128,9 @@ func (l *Load) abandon() { l.fail(nil) }
 func (l *Load) Close() error {
 	l.abandon()
 	l.Stop()
+	if l.events != nil {
+		l.events.watching.Wait()
+	}
 	var errs []error
 	for _, w := range l.clients {
 		errs = append(errs, w.db.Close())

@@ -315,6 +315,9 @@ func (n *Nemesis) move(ctx context.Context, kinds []Fault, rng *rand.Rand) {
 }
 
 func (n *Nemesis) split(ctx context.Context, rng *rand.Rand) error {
+	if e := n.Load.events; e != nil {
+		defer e.split(ctx, rng)
+	}
 	id := rng.IntN(len(n.Load.writers))
 	_, err := n.Load.admin.Keyspace(keyspace).Split(ctx, uniqueKey(id, rng.IntN(n.Load.writers[id].len()+1)))
 	return err

@@ -95,6 +95,9 @@ func (l *Load) about(v *Violation) []line {
 		}
 		c.mu.Unlock()
 	}
+	if l.events != nil {
+		out = append(out, l.events.about(v.Key)...)
+	}
 	return append(out, l.seenOf(v.Key)...)
 }
 

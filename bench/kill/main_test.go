@@ -35,7 +35,7 @@ func newCluster(t *testing.T) *cluster.Cluster {
 	if testing.Short() {
 		t.Skip("starts processes; not with -short")
 	}
-	o := cluster.Options{Binary: *locus, Args: []string{"--log-level", *level}}
+	o := cluster.Options{Binary: *locus, Args: []string{"--log-level", *level, check.FunctionsFlag}}
 	if o.Binary == "" && *race {
 		o.Binary = clustertest.Binary(t, "-race")
 	}
@@ -73,6 +73,7 @@ func judge(ctx context.Context, t *testing.T, l *check.Load, nodes int) string {
 	requireRight(t, l, err)
 	t.Logf("judged %d operations on %d registers, the order of %d timestamps, and %s on each replica, in %s",
 		v.Operations, v.Registers, v.Timestamps, v.Digest, round(time.Since(begun)))
+	t.Logf("events: %s", v.Events)
 	return v.Digest
 }
 

@@ -31,7 +31,7 @@ func TestPowerLoss(t *testing.T) {
 		t.Skip("starts processes; not with -short")
 	}
 	disk := newDisk(t)
-	o := cluster.Options{Binary: *locus, Args: []string{"--log-level", *level}, Data: disk.Dir()}
+	o := cluster.Options{Binary: *locus, Args: []string{"--log-level", *level, check.FunctionsFlag}, Data: disk.Dir()}
 	if *without {
 		o.Binary = clustertest.Binary(t, "-overlay", withoutSync(t))
 	}
@@ -44,6 +44,7 @@ func TestPowerLoss(t *testing.T) {
 
 	require.NoError(t, c.Start(ctx, 3))
 	l := startLoad(ctx, t, c, 4)
+	require.NoError(t, l.StartEvents(ctx))
 	size := sizes()
 	p := &power{t: t, disk: disk, nemesis: &check.Nemesis{Cluster: c, Load: l, Rand: rng, Pace: size.Pace}}
 	err := p.losses(l.Context(), *cuts, size.writes)

@@ -31,6 +31,7 @@ func TestReleasedAndBack(t *testing.T) {
 	}
 	require.NoError(t, cluster.StartAll(ctx, c.Nodes()...))
 	l := startLoad(ctx, t, c, 4)
+	require.NoError(t, l.StartEvents(ctx), "a cluster without events is checked without them")
 	require.NoError(t, l.AwaitHealthy(ctx, 3))
 	exchange := func(n *cluster.Node, wanted bool) {
 		t.Helper()

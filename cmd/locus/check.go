@@ -36,6 +36,8 @@ still reach all of them, transfer leases and split ranges. Then end all faults, 
 - registers are linearizable, counters are exact (also with calls in optimistic mode), and no acknowledged key is missing
 - snapshots of all ranges have exactly the writes at or below their timestamp, are fresh, and never change
 - timestamps agree with real time on each key, and with each client's order over all keys
+- watchers that stop and resume get each change once and in order, and a trigger and its messages count each change once
+- a schedule never runs twice for one second, and the results of a window job are those of what the watchers saw
 - all replicas are equal
 - every range accepts writes again after each fault
 
@@ -55,9 +57,10 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	f := c.Flags()
 	f.DurationVar(&o.Time, "time", d.Time, "how long clients work and faults happen; up to 1h")
 	f.StringSliceVar(&o.nemesis, "nemesis", all, "faults to inject, or none")
-	f.IntVar(&o.Clients, "clients", d.Clients, "clients, each with six operations under way")
+	f.IntVar(&o.Clients, "clients", d.Clients, "clients, each with six operations under way, and one or two for events")
 	f.IntVar(&o.Nodes, "nodes", d.Nodes, "nodes to start")
 	f.Uint64Var(&o.Seed, "seed", 0, "seed of the choice of faults; 0: a random one")
+	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules and windows")
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation")
 	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -179,7 +182,21 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 		fmt.Fprintf(w, "logs and data  %s\n", s.Dir)
 	}
 	if ok {
+		printEvents(w, s.Verdict.Events)
 		fmt.Fprintf(w, "nothing wrong: %s operations on %s registers, %s timestamps in order, equal replicas\n",
 			output.Count(int64(s.Verdict.Operations)), output.Count(int64(s.Verdict.Registers)), output.Count(int64(s.Verdict.Timestamps)))
 	}
+}
+
+// printEvents prints how much was checked of events.
+func printEvents(w io.Writer, v check.EventsVerdict) {
+	if v.Skipped != "" {
+		fmt.Fprintf(w, "events         skipped: %s\n", v.Skipped)
+		return
+	}
+	fmt.Fprintf(w, "watchers       %d got %s changes and %s marks of %d ranges, and resumed %s times\n",
+		v.Watchers, output.Count(v.Deliveries), output.Count(v.Marks), v.Ranges, output.Count(v.Resumes))
+	fmt.Fprintf(w, "trigger        counted %s changes of %s acknowledged writes, in their groups and by messages\n",
+		output.Count(v.Changes), output.Count(v.Writes))
+	fmt.Fprintf(w, "other jobs     %s runs of a schedule, %s results of windows\n", output.Count(v.Runs), output.Count(v.Windows))
 }

@@ -36,6 +36,8 @@ func TestCheck(t *testing.T) {
 	require.Positive(t, s.Verdict.Snapshots)
 	require.Positive(t, s.Verdict.Again)
 	require.Positive(t, s.Verdict.Registers)
+	e := s.Verdict.Events
+	require.Positive(t, min(e.Changes, e.Deliveries, e.Marks, e.Runs, e.Windows), "%+v", e)
 	require.Equal(t, 1, strings.Count(p.err.String(), " lasted "), p.err.String())
 	left, err := os.ReadDir(tmp)
 	require.NoError(t, err)

@@ -1,5 +1,6 @@
-// Package native contains native range functions that "locus bench functions" compares with guests: the same work over
-// the same batches, compiled into the node. A node offers them only with the hidden flag --bench-functions.
+// Package native contains the native functions of benchmarks and checks. "locus bench functions" compares its range functions
+// with guests: the same work over the same batches, compiled into the node. "locus check" and "locus bench watch" run those of
+// events.go as triggers, schedules, tasks and messages. A node offers them only with the hidden flag --bench-functions.
 package native
 
 import (
@@ -19,11 +20,11 @@ const (
 
 // All returns the functions of this package.
 func All() []udf.Function {
-	return []udf.Function{
+	return append(eventFunctions(),
 		udf.Range(DelaysJSON, byOrigin((*delays.Accumulator).AddRecord)),
 		udf.Range(DelaysFixed, byOrigin(AddFixed)),
 		udf.Range(Sum, sum),
-	}
+	)
 }
 
 // FixedBytes is the length of a flight in the fixed layout.
