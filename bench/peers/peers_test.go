@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/bench/load/feedload"
 )
 
 // server runs one etcd server until the test ends, and returns its address.
@@ -75,6 +76,18 @@ func TestWorkloads(t *testing.T) {
 				require.True(t, report.Counter.Exact, "%+v", report.Counter)
 			}
 		})
+	}
+}
+
+func TestWatchWorkloads(t *testing.T) {
+	c, err := newClient([]string{server(t)}, 30*time.Second)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, c.Close()) }()
+	o := feedload.Options{Duration: 100 * time.Millisecond, Clients: 8, Watchers: 20, Rate: 200}
+	for _, name := range []string{feedload.Puts, feedload.Watched, feedload.Others, feedload.Delay, feedload.FanOut, feedload.CatchUp} {
+		r, err := feedload.Run(t.Context(), feeds{c}, name, o)
+		require.NoError(t, err, name)
+		require.Positive(t, r.Count, name)
 	}
 }
 

@@ -22,9 +22,9 @@ import (
 )
 
 func (s *app) benchCommand() *cobra.Command {
-	return commandGroup("bench", "Measure a cluster, compare it with etcd, and measure functions and idle ranges",
+	return commandGroup("bench", "Measure a cluster, compare it with etcd, and measure functions, watchers and idle ranges",
 		"  locus bench load --keys 100000\n  locus bench run --workload mix --clients 64\n  locus bench peers",
-		s.benchLoad(), s.benchRun(), s.benchPeers(), s.benchFunctions(), s.benchIdle(), s.benchCost())
+		s.benchLoad(), s.benchRun(), s.benchPeers(), s.benchFunctions(), s.benchIdle(), s.benchCost(), s.benchWatch())
 }
 
 // childBinary returns this binary, for nodes that are child processes. They have another working directory, so it makes
