@@ -23,14 +23,18 @@ type EventsVerdict struct {
 	// change was counted twice by the trigger.
 	Writes  int `json:"writes"`
 	Changes int `json:"changes"`
-	// Deliveries, Marks and Resumes are those of all watchers. Deliveries include the trigger's writes.
+	// Deliveries, Marks and Resumes are those of all watchers, of which one is the receiver of a webhook. Deliveries include
+	// the trigger's writes.
 	Watchers   int `json:"watchers"`
 	Deliveries int `json:"deliveries"`
 	Marks      int `json:"marks"`
 	Resumes    int `json:"resumes"`
-	Runs       int `json:"schedule_runs"`
-	Windows    int `json:"window_results"`
-	Ranges     int `json:"watched_ranges"` // at the end
+	// Failed is the number of requests that the receiver failed, and Repeated that of the changes that it got again.
+	Failed   int `json:"webhook_failures"`
+	Repeated int `json:"webhook_repeats"`
+	Runs     int `json:"schedule_runs"`
+	Windows  int `json:"window_results"`
+	Ranges   int `json:"watched_ranges"` // at the end
 }
 
 func (v EventsVerdict) String() string {
@@ -54,6 +58,9 @@ func (l *Load) judgeEvents(ctx context.Context) (v EventsVerdict, err error) {
 	if err := e.drain(ctx); err != nil {
 		return v, l.Failure(err)
 	}
+	e.receiver.stop()
+	e.watching.Wait()
+	v.Failed, v.Repeated = e.receiver.counts()
 	truth, err := e.judgeWatchers(&v)
 	if err != nil {
 		return v, err
@@ -140,7 +147,7 @@ func (e *events) judgeWatchers(v *EventsVerdict) (truth *changes, err error) {
 			err = judgeAlike(truth, got, w.from, w.to)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("watcher %d: %w", w.id, err)
+			return nil, fmt.Errorf("%s: %w", w.name, err)
 		}
 		v.Watchers, v.Resumes = v.Watchers+1, v.Resumes+int(w.resumed.Load())
 		v.Marks, v.Deliveries = v.Marks+got.marks, v.Deliveries+len(log)-got.marks
@@ -258,7 +265,7 @@ func (e *events) about(name string) (out []line) {
 	for _, w := range e.watchers {
 		for _, s := range w.seen() {
 			if s.kind == seenMark || s.key == of.key {
-				add("watcher %d: %s", w.id, s)
+				add("%s: %s", w.name, s)
 			}
 		}
 	}

@@ -151,3 +151,15 @@ func TestJudgeSchedule(t *testing.T) {
 	requireVerdict(t, "the same call", judgeSchedule(created, 3, samples, []tick{ticks[0], ticks[1], ticks[1]}))
 	requireVerdict(t, "2 times in its first 1", judgeSchedule(created, 3, samples, []tick{ticks[0], {"b", at(11_900)}, ticks[2]}))
 }
+
+// TestReceiver: a batch that comes again does no harm, and one that overtakes another is found.
+func TestReceiver(t *testing.T) {
+	a, b := putAt(0, 1, 10), putAt(0, 2, 20)
+	for want, batches := range map[string][][]seen{"": {{a}, {a, b}, {a}}, "where the first": {{b}, {a}}} {
+		r := &receiver{watcher: &watcher{}}
+		for _, batch := range batches {
+			r.take(batch)
+		}
+		requireVerdict(t, want, judgeAlike(byKeyOf([]seen{a, b}), byKeyOf(r.seen()), 0, watchedKeys))
+	}
+}

@@ -60,6 +60,7 @@ type events struct {
 	trigger, schedule, window *client.Job
 	// watchers go on after Load.Stop, until they have delivered everything. The first never stops and sees all keys.
 	watchers []*watcher
+	receiver *receiver // its watcher is the last of watchers
 	watching sync.WaitGroup
 	puts     atomic.Int64 // the number of the last put
 
@@ -102,6 +103,9 @@ func (l *Load) StartEvents(ctx context.Context) error {
 		return fmt.Errorf("creating the jobs for events: %w", err)
 	}
 	if err := e.startWatchers(); err != nil {
+		return err
+	}
+	if err := e.startSink(ctx); err != nil {
 		return err
 	}
 	for i, w := range l.clients {

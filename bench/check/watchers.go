@@ -90,7 +90,7 @@ func seenAs(c client.Change) (seen, error) {
 // watcher is a consumer of changes that saves its position together with what it has seen.
 type watcher struct {
 	load     *Load
-	id       int
+	name     string
 	from, to int  // it watches the keys [from, to), which are whole groups
 	resumes  bool // whether it stops now and then
 	// until is the timestamp at whose mark it ends; 0: not known yet. resolved is its newest mark.
@@ -106,15 +106,15 @@ type watcher struct {
 // startWatchers returns once all watchers have begun.
 func (e *events) startWatchers() error {
 	for i, w := range []*watcher{{to: watchedKeys}, {to: watchedKeys, resumes: true}, {from: 10, to: 38, resumes: true}} {
-		w.load, w.id = e.load, i+1
+		w.load, w.name = e.load, fmt.Sprintf("watcher %d", i+1)
 		feed, err := w.open(0, nil)
 		if err != nil {
-			return fmt.Errorf("watcher %d: %w", w.id, err)
+			return fmt.Errorf("%s: %w", w.name, err)
 		}
 		e.watchers = append(e.watchers, w)
 		e.watching.Go(func() {
 			if err := w.run(feed); err != nil {
-				e.load.fail(fmt.Errorf("watcher %d: %w", w.id, err))
+				e.load.fail(fmt.Errorf("%s: %w", w.name, err))
 			}
 		})
 	}
@@ -134,7 +134,7 @@ func (w *watcher) open(by int, p client.Position) (*client.Watcher, error) {
 // run watches until the mark of w.until. A watcher that resumes does so by any client. One time in three it acts like a process
 // that crashes before it has saved: it forgets what it has seen since its last position, and resumes there.
 func (w *watcher) run(feed *client.Watcher) error {
-	rng := rand.New(rand.NewPCG(uint64(w.id), rand.Uint64()))
+	rng := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	saved, length := feed.Position(), 0
 	for {
 		ended, err := w.consume(feed, 1+rng.IntN(longestWatch))
@@ -174,19 +174,23 @@ func (w *watcher) consume(feed *client.Watcher, n int) (ended bool, _ error) {
 		w.mu.Lock()
 		w.mu.log = append(w.mu.log, s)
 		w.mu.Unlock()
-		if s.kind == seenMark {
-			until := w.until.Load()
-			if ended = until != 0 && s.timestamp >= until; ended {
-				w.resolved.Store(finished)
-				return true, nil
-			}
-			w.resolved.Store(s.timestamp)
+		if s.kind == seenMark && w.marked(s.timestamp) {
+			return true, nil
 		}
 		if n--; n == 0 {
 			break
 		}
 	}
 	return false, nil
+}
+
+// marked notes a mark, and says whether the watcher has reached that of w.until.
+func (w *watcher) marked(timestamp uint64) (ended bool) {
+	if until := w.until.Load(); until != 0 && timestamp >= until {
+		timestamp = finished
+	}
+	w.resolved.Store(max(timestamp, w.resolved.Load()))
+	return timestamp == finished
 }
 
 // finished is the newest mark of a watcher that has ended.
@@ -196,7 +200,7 @@ const finished = ^uint64(0)
 func (w *watcher) await(ctx context.Context, timestamp uint64) error {
 	return Poll(ctx, eventsPatience, func() (bool, error) {
 		at := w.resolved.Load()
-		return at >= timestamp, fmt.Errorf("watcher %d does not catch up: its newest mark is %d", w.id, at)
+		return at >= timestamp, fmt.Errorf("%s does not catch up: its newest mark is %d", w.name, at)
 	})
 }
 

@@ -60,7 +60,7 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	f.IntVar(&o.Clients, "clients", d.Clients, "clients, each with six operations under way, and one or two for events")
 	f.IntVar(&o.Nodes, "nodes", d.Nodes, "nodes to start")
 	f.Uint64Var(&o.Seed, "seed", 0, "seed of the choice of faults; 0: a random one")
-	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules and windows")
+	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows and the webhook")
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation")
 	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -196,6 +196,7 @@ func printEvents(w io.Writer, v check.EventsVerdict) {
 	}
 	fmt.Fprintf(w, "watchers       %d got %s changes and %s marks of %d ranges, and resumed %s times\n",
 		v.Watchers, output.Count(v.Deliveries), output.Count(v.Marks), v.Ranges, output.Count(v.Resumes))
+	fmt.Fprintf(w, "webhook        one of them, failed %s requests and got %s changes again\n", output.Count(v.Failed), output.Count(v.Repeated))
 	fmt.Fprintf(w, "trigger        counted %s changes of %s acknowledged writes, in their groups and by messages\n",
 		output.Count(v.Changes), output.Count(v.Writes))
 	fmt.Fprintf(w, "other jobs     %s runs of a schedule, %s results of windows\n", output.Count(v.Runs), output.Count(v.Windows))

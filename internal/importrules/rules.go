@@ -174,7 +174,7 @@ var components = []component{
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
-		path: "bench", knows: with("api", "client", "examples", "internal/health", "server", "udf"),
+		path: "bench", knows: with("api", "client", "examples", "internal/health", "internal/version", "server", "sink", "udf"),
 		because: "load generators and checkers see a cluster from outside",
 	},
 	{
