@@ -50,8 +50,12 @@ func (m *measurement) functionTurn(ctx context.Context, row string) (r feedload.
 	m.awaitQuiet(ctx)
 	begun := time.Now()
 	n, err := feedload.Drive(ctx, m.o.Clients, m.o.Duration, op)
+	// Reading all counters takes CPU time from the nodes, so it begins when the counter of the last operation is complete.
 	if err == nil {
-		err = awaitSum(ctx, counters, n)
+		err = awaitSum(ctx, counters, [][]byte{counterKey(n - 1)}, (n-1)/groups+1)
+	}
+	if err == nil {
+		err = awaitSum(ctx, counters, allCounters(), n)
 	}
 	if r = feedload.Since(begun, n); err != nil {
 		return r, err
@@ -108,12 +112,15 @@ func (m *measurement) dropKeyspaces(ctx context.Context) error {
 	return nil
 }
 
-// awaitSum waits until the counters add up to n, and fails if they exceed it.
-func awaitSum(ctx context.Context, ks *client.Keyspace, n int64) error {
-	var keys [][]byte
+func allCounters() (keys [][]byte) {
 	for i := range int64(groups) {
 		keys = append(keys, counterKey(i))
 	}
+	return keys
+}
+
+// awaitSum waits until some counters add up to n, and fails if they exceed it.
+func awaitSum(ctx context.Context, ks *client.Keyspace, keys [][]byte, n int64) error {
 	for sum := int64(0); ; {
 		items, err := ks.GetMany(ctx, keys)
 		if err == nil {
