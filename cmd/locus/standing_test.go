@@ -74,7 +74,7 @@ func TestWindowCommand(t *testing.T) {
 	cli(t, env, "job", "resume", "w", "--from-now").fails(t, "has not said that it has lost changes")
 	repository := t.TempDir()
 	cli(t, env, "backup", "create", repository, "--init", "-k", "stats")
-	require.Contains(t, cli(t, env, "restore", repository, "--replace").err, "job w does not go on")
+	require.Contains(t, cli(t, env, "restore", repository, "-k", "stats", "--replace").err, "job w does not go on")
 	require.Eventually(t, func() bool {
 		return strings.Contains(cli(t, env, "job", "resume", "w").err, "cancel the job, and create it again")
 	}, time.Minute, 50*time.Millisecond)
