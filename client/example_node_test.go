@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -80,6 +81,9 @@ func done(err error) {
 // more.
 func exampleFunctions() []udf.Function {
 	return append(functions.All(),
+		udf.ReadWrite("upper", func(_ context.Context, tx udf.Tx, c udf.Change) (any, error) {
+			return nil, tx.Put(c.Key, bytes.ToUpper(c.Value))
+		}),
 		udf.Pure("shout", func(_ context.Context, s *wrapperspb.StringValue) (*wrapperspb.StringValue, error) {
 			return wrapperspb.String(s.Value + "!"), nil
 		}, udf.Proto()),

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/locuskv/locus/client"
 )
@@ -52,4 +53,25 @@ func ExampleExisting() {
 	// Output:
 	// put 1 <nil>
 	// delete 1 <nil>
+}
+
+// A mark says that all changes up to its timestamp have been delivered, also while there are none.
+func ExampleResolved() {
+	_, ks := newKeyspace("marked", client.KeyspaceOptions{})
+	first := must(ks.Put(ctx, []byte("a"), []byte("1")))
+	second := must(ks.Put(ctx, []byte("a"), []byte("2")))
+	w := must(ks.Watch(ctx, ks.All(), client.From(first), client.Resolved(100*time.Millisecond)))
+	defer w.Close()
+	for c, err := range w.Changes() {
+		if must(c, err).Kind != client.Mark {
+			fmt.Printf("%s %s, more waits: %v\n", c.Kind.String(), c.Value, w.Buffered())
+		} else if c.Timestamp >= second {
+			break
+		}
+	}
+	position := w.Position().Shorten(1000) // for a place with little room
+	fmt.Println(position.Timestamp() >= second)
+	// Output:
+	// put 2, more waits: false
+	// true
 }

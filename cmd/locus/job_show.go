@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // jobJSON is a job in --output json.
@@ -56,12 +58,12 @@ type skippedKeyJSON struct {
 	Error string `json:"error"`
 }
 
-func toJobJSON(j client.JobStatus, keys output.Keys) jobJSON {
+func toJobJSON(j client.JobStatus, form output.Keys) jobJSON {
 	out := jobJSON{
 		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Total: j.Total,
 		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
 		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped, Kind: string(j.Kind), Late: j.Late, Cron: j.Cron,
-		Start: keys.Text(j.Start), End: keys.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options,
+		Start: form.Text(j.Start), End: form.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options,
 	}
 	if hasLag(j) {
 		out.Lag = new(j.Lag.Seconds())
@@ -70,13 +72,13 @@ func toJobJSON(j client.JobStatus, keys output.Keys) jobJSON {
 		out.Next = j.Next.UTC().Format(time.RFC3339)
 	}
 	for _, k := range j.SkippedKeys {
-		out.SkippedKeys = append(out.SkippedKeys, skippedKeyJSON{Key: keys.Text(k.Key), Error: k.Reason})
+		out.SkippedKeys = append(out.SkippedKeys, skippedKeyJSON{Key: form.Text(k.Key), Error: k.Reason})
 	}
 	if !j.Ended.IsZero() {
 		out.Ended = j.Ended.UTC().Format(time.RFC3339)
 	}
 	if j.Key != nil {
-		out.Key = keys.Text(j.Key)
+		out.Key = form.Text(j.Key)
 	}
 	if j.Err != nil {
 		out.Error = j.Err.Error()
@@ -228,16 +230,19 @@ func argumentText(j client.JobStatus) string {
 	return output.Printable(j.Argument)
 }
 
-func (l *jobLines) addSpan(j client.JobStatus, keys output.Keys) {
-	if j.Kind == client.JobSchedule {
-		l.add("on", keys.Text(j.Start))
-		return
+func (l *jobLines) addSpan(j client.JobStatus, form output.Keys) {
+	switch {
+	case j.Kind == client.JobSchedule:
+		l.add("on", form.Text(j.Start))
+	case j.Start != nil && bytes.Equal(j.End, keys.PrefixEnd(j.Start)):
+		l.add("prefix", form.Text(j.Start))
+	default:
+		l.add("start", form.Text(j.Start))
+		l.add("end", form.Text(j.End))
 	}
-	l.add("start", keys.Text(j.Start))
-	l.add("end", keys.Text(j.End))
 }
 
-func (l *jobLines) addCounts(j client.JobStatus, keys output.Keys) {
+func (l *jobLines) addCounts(j client.JobStatus, form output.Keys) {
 	names := countNames[j.Kind]
 	visited, skipped := output.Count(j.Visited), output.Count(j.Skipped)
 	if j.Total > 0 {
@@ -262,7 +267,7 @@ func (l *jobLines) addCounts(j client.JobStatus, keys output.Keys) {
 		l.add("late", output.Count(j.Late)+" (they were written after the end of their window and its lateness; old data needs a longer one)")
 	}
 	for _, k := range j.SkippedKeys {
-		l.add("", keys.Text(k.Key)+": "+output.Printable([]byte(k.Reason)))
+		l.add("", form.Text(k.Key)+": "+output.Printable([]byte(k.Reason)))
 	}
 	if more := j.Skipped - uint64(len(j.SkippedKeys)); more > 0 && len(j.SkippedKeys) > 0 && j.Kind != client.JobSchedule {
 		l.add("", "and "+output.Count(more)+" more")

@@ -402,7 +402,7 @@ func TestShellCompletes(t *testing.T) {
 	p.tabTime = patience
 	defer func() { require.NoError(t, p.connection.Close()) }()
 	for typed, want := range map[string][]string{
-		"sc":                         {"scan "},
+		"sca":                        {"scan "},
 		"keyspace cr":                {"create "},
 		"scan --lim":                 {"--limit "},
 		"get -o ":                    {"text", "json", "csv"},
