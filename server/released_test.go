@@ -23,9 +23,9 @@ import (
 // TestOpensReleased opens data directories that the released version has written (testdata/released/make.sh). All
 // records and functions are there, and the node can write and finish the upgrade. One of the directories is from a node
 // that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
-// message that has arrived.
+// message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
 func TestOpensReleased(t *testing.T) {
-	for _, how := range []string{"released/stopped", "released/killed", "format2/killed"} {
+	for _, how := range []string{"released/stopped", "released/killed", "format2/killed", "format3/killed"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -48,14 +48,18 @@ func TestOpensReleased(t *testing.T) {
 			f, err := db.DescribeFunction(ctx, "area")
 			require.NoError(t, err)
 			require.Len(t, f.Versions, 2)
-			if strings.HasPrefix(how, "format2") {
+			if strings.HasPrefix(how, "format") {
 				requireFormat2(ctx, t, db)
+			}
+			latest := strings.HasPrefix(how, "format3")
+			if latest {
+				requireFormat3(ctx, t, db)
 			}
 
 			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
 			require.NoError(t, err)
 			want := listing(t, db)
-			require.Error(t, n.need(version.Supported), "a new program alone does not raise the version")
+			require.Equal(t, latest, n.need(version.Supported) == nil, "a new program alone does not raise the version")
 			eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
 			eventually(t, "the latest version", func() bool { return n.need(version.Supported) == nil })
 			require.NoError(t, n.Stop(ctx))
@@ -83,6 +87,25 @@ func requireFormat2(ctx context.Context, t *testing.T, db *client.DB) {
 		require.NoError(t, err)
 		require.Equal(t, want, string(item.Value), key)
 	}
+}
+
+// requireFormat3 checks that the jobs go on that the directory of cluster version 3 has.
+func requireFormat3(ctx context.Context, t *testing.T, db *client.DB) {
+	schedule, err := db.Job("daily").Status(ctx)
+	require.NoError(t, err)
+	require.Equal(t, "@daily", schedule.Cron)
+	for _, key := range []string{"bad/2", "ok/2"} {
+		_, err = db.Keyspace("visits").Put(ctx, []byte(key), []byte(`{"at":"2020-01-02"}`))
+		require.NoError(t, err)
+	}
+	eventually(t, "the window has both puts", func() bool {
+		item, err := db.Keyspace("days").Get(ctx, []byte("2020-01-02T00:00:00Z"))
+		return err == nil && strings.HasSuffix(string(item.Value), `"count()":2}`)
+	})
+	eventually(t, "the trigger has failed on both changes", func() bool {
+		trigger, err := db.Job("broken").Status(ctx)
+		return err == nil && trigger.Visited == 2 && trigger.Skipped == 2
+	})
 }
 
 // listing returns all records of the released directories' keyspaces, one a line, in the format of make.sh.

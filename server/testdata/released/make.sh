@@ -3,7 +3,7 @@
 # One node was stopped in order, the other was killed. Beside each directory stands what the node itself told of its records.
 #
 # make.sh BINARY ../format2, with a locus of cluster version 2, writes them with a job and a message. Only that of the killed
-# node is kept.
+# node is kept. make.sh BINARY ../format3, with one of version 3, adds a schedule, a trigger and a window job.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -39,6 +39,17 @@ for how in stopped killed; do
 		run fn call order --key order/1 --raw tea
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
+	fi
+	if [[ ${2:-} == *format3 ]]; then
+		run keyspace create visits
+		run keyspace create days
+		run schedule create daily counter 1 -k sales --key days --cron @daily
+		run trigger create broken counter -k visits --prefix bad/ # counter takes no change, so each becomes a dead task
+		run window create per-day -k visits --prefix ok/ --into days --size 1d --time at --lateness 36500d
+		run put -k visits bad/1 x
+		run put -k visits ok/1 '{"at":"2020-01-02"}'
+		run watch -k days --existing --limit 1
+		until run job show broken | grep -q '^failed'; do sleep 0.2; done
 	fi
 	for keyspace in default carts flights; do
 		run scan -k $keyspace | sed "s/^/$keyspace\t/"
