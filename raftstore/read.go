@@ -104,7 +104,7 @@ func (r *Replica) oldestReadable() hlc.Timestamp {
 func (r *Replica) tooOld(ts hlc.Timestamp) error {
 	oldest := r.oldestReadable() // read before oldestWanted, which advances with time
 	return &api.TimestampUnavailableError{
-		Timestamp: ts, Oldest: oldest, Reason: "it is older than what this replica keeps", Elsewhere: oldest > r.store.oldestWanted(),
+		Timestamp: ts, Oldest: oldest, Reason: "it is older than what this replica keeps", Elsewhere: oldest > r.oldestWanted(),
 	}
 }
 

@@ -55,6 +55,8 @@ type Replica struct {
 		desc  *topology.Descriptor
 	}
 	history *retention.History
+	// unread is the timestamp from which the triggers and window jobs of the range have yet to read changes; 0: none (unread.go).
+	unread atomic.Uint64
 
 	// leaseWanted: a read has used the lease since it was last renewed.
 	leaseWanted atomic.Bool

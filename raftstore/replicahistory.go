@@ -82,7 +82,7 @@ func (r *Replica) refuseHistoryLoss(build buildFunc) buildFunc {
 // uses the later one of the replica's oldest readable timestamp and the start of the window.
 func (r *Replica) checkHistory(from, to *topology.Descriptor) error {
 	s, own := r.snapshot(), r.oldestHere()
-	start := r.store.oldestWanted()
+	start := r.oldestWanted()
 	kept, lost, victim := hlc.Max, hlc.Max, topology.Replica{}
 	for _, rep := range from.Replicas {
 		oldest := s.oldest[rep.ID]

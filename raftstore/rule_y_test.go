@@ -291,7 +291,7 @@ func TestY4EveryReplicaKeepsUnreadChanges(t *testing.T) {
 	pass(int(feedKept/time.Second) + 2) // until then the leaseholder has the entries in memory
 	for _, n := range c.nodes {
 		want[*api.TimestampUnavailableError](t, "after UnreadKept", f.readOn(n).err())
-		if kept := n.holds.OldestHeld(n.clock.Wall()); kept != 0 {
+		if kept := n.holds.OldestKept(n.clock.Wall()); kept != 0 {
 			t.Errorf("store %s keeps %s for a job that has lost changes", n.id, kept)
 		}
 	}
@@ -299,6 +299,24 @@ func TestY4EveryReplicaKeepsUnreadChanges(t *testing.T) {
 	c.ok(testRange, put("k", "3"))
 	f.catchUp()
 	c.wantIn(testRange, "k-log", "3")
+}
+
+// Rule Y4: only a range's own jobs keep its replicas from moving.
+//
+// *Breaks:* one paused trigger, or the progress in a replica that was removed, stops every move on its store for an hour.
+func TestY4UnreadChangesConcernTheirOwnRange(t *testing.T) {
+	c := newTriggerCluster(t, 1)
+	const other, child = testRange + 1, testRange + 2
+	c.split(testRange, "y", other)
+	frontier := c.follower(testRange, "job").saved.Frontier.Oldest()
+	c.ok(testRange, put("k", "1"))
+	c.busy(20)
+	c.split(testRange, "f", child)
+	for id, own := range map[ids.RangeID]bool{testRange: true, child: true, other: false} {
+		if wanted := c.node(1).replica(id).oldestWanted(); wanted <= frontier != own {
+			t.Errorf("range %s wants its history from %s on, and the job has read up to %s", id, wanted, frontier)
+		}
+	}
 }
 
 // Rule Y5: one entry lets all jobs of an idle range rest, and closes its own timestamp. A rest needs no history.
@@ -320,7 +338,7 @@ func TestY5AnIdleRangeComesToRest(t *testing.T) {
 	if before, after := round(), round(); after != before {
 		t.Fatalf("an idle range has written %d entries", after-before)
 	}
-	if kept := c.node(1).holds.OldestHeld(c.node(1).clock.Wall()); kept != 0 {
+	if kept := c.node(1).holds.OldestKept(c.node(1).clock.Wall()); kept != 0 {
 		t.Errorf("%s is kept for jobs at rest", kept)
 	}
 	c.busy(45)

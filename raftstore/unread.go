@@ -37,33 +37,59 @@ func (s *Store) surveyFrontiersDue() {
 	})
 }
 
-// oldestUnread returns the timestamp from which changes are to be kept for the jobs of this store's ranges; 0: none.
-func (s *Store) oldestUnread() (hlc.Timestamp, error) {
+// oldestUnread returns the timestamp from which changes are to be kept for the jobs of this store's ranges; 0: none. It tells each
+// replica that of its own jobs.
+func (s *Store) oldestUnread() (oldest hlc.Timestamp, err error) {
 	frontiers, err := s.frontiers()
-	if err != nil || len(frontiers) == 0 {
+	if err != nil {
 		return 0, err
 	}
-	oldest, floor := hlc.Max, s.clock.Wall().Add(-s.opts.UnreadKept)
 	for _, r := range s.allReplicas() {
-		desc := r.snapshot().desc
-		if desc == nil {
-			continue
+		own, err := r.oldestUnread(frontiers)
+		if err != nil {
+			return 0, err
 		}
-		i, _ := slices.BinarySearchFunc(frontiers, desc.Span.Start, func(f keyFrontier, key []byte) int { return bytes.Compare(f.key, key) })
-		for ; i < len(frontiers) && desc.Span.Contains(frontiers[i].key); i++ {
-			if done := frontiers[i].done; max(done, floor) < oldest {
-				if keep, err := r.keepsFor(done, floor); err != nil {
-					return 0, err
-				} else if keep {
-					oldest = max(done, floor)
-				}
-			}
+		r.unread.Store(uint64(own))
+		if own != 0 && (oldest == 0 || own < oldest) {
+			oldest = own
 		}
-	}
-	if oldest == hlc.Max {
-		return 0, nil
 	}
 	return oldest, nil
+}
+
+// oldestUnread returns the timestamp from which the range's jobs have yet to read changes; 0: none. frontiers are in key order.
+func (r *Replica) oldestUnread(frontiers []keyFrontier) (oldest hlc.Timestamp, err error) {
+	if len(frontiers) == 0 {
+		return 0, nil
+	}
+	desc, floor := r.snapshot().desc, r.store.clock.Wall().Add(-r.store.opts.UnreadKept)
+	if desc == nil {
+		return 0, nil
+	}
+	i, _ := slices.BinarySearchFunc(frontiers, desc.Span.Start, func(f keyFrontier, key []byte) int { return bytes.Compare(f.key, key) })
+	for ; i < len(frontiers) && desc.Span.Contains(frontiers[i].key); i++ {
+		from := max(frontiers[i].done, floor)
+		if oldest != 0 && from >= oldest {
+			continue
+		}
+		if keep, err := r.keepsFor(frontiers[i].done, floor); err != nil {
+			return 0, err
+		} else if keep {
+			oldest = from
+		}
+	}
+	return oldest, nil
+}
+
+// oldestWanted returns the oldest timestamp at which somebody may still read the range, even if this replica does not have its
+// history. The engine keeps versions for the jobs of all ranges, but only a range's own jobs count here: otherwise one paused
+// trigger would keep the replicas of every range on the store from moving (rule C9).
+func (r *Replica) oldestWanted() hlc.Timestamp {
+	start := r.store.oldestWanted()
+	if unread := hlc.Timestamp(r.unread.Load()); unread != 0 {
+		return min(start, unread)
+	}
+	return start
 }
 
 // keyFrontier is the lowest timestamp of the frontier in the progress record of a key.

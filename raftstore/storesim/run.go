@@ -268,7 +268,8 @@ func (r *run) settle() error {
 		return c.Violation
 	}
 	if !rest() {
-		return errors.New("the cluster did not come to rest: " + r.describe())
+		return fmt.Errorf("the cluster did not come to rest (done: visitors %v, jobs %v, posts %v, standing jobs %v, watchers %v, replicas %v, logs %v): %s",
+			r.visitorsGone(), r.jobs.idle, r.posts.idle(), c.standing.idle(), r.watchersEnded(), r.replicated(), r.caughtUp(), r.describe())
 	}
 	if err := r.checkTiling(); err != nil {
 		return err

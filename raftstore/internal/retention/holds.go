@@ -186,7 +186,7 @@ func (h *Holds) Retain(clusterHolds []Hold) (keptFrom hlc.Timestamp) {
 }
 
 // KeepUnread holds a timestamp for the triggers of this store's ranges, in place of that of the last call (rule Y4). 0: none.
-// It counts like a hold of the cluster, except in Active.
+// Versions are kept for it as for a hold of the cluster, but OldestHeld and Active don't count it.
 func (h *Holds) KeepUnread(from hlc.Timestamp) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -208,11 +208,6 @@ func (h *Holds) OldestKept(now hlc.Timestamp) hlc.Timestamp {
 // 0: nothing is held.
 func (h *Holds) OldestHeld(now hlc.Timestamp) (oldest hlc.Timestamp) {
 	_, oldest = h.Active(now)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.unread != 0 && (oldest == 0 || h.unread < oldest) {
-		return h.unread
-	}
 	return oldest
 }
 
