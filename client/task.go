@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -111,16 +112,20 @@ func ticketID(key []byte, resp *locuspb.Response) (string, error) {
 const taskIDLen = 24
 
 func encodeTicket(key, id []byte) string {
-	return base64.RawURLEncoding.EncodeToString(append(append([]byte(nil), id...), key...))
+	return ticketPrefix + base64.RawURLEncoding.EncodeToString(append(append([]byte(nil), id...), key...))
 }
 
 func decodeTicket(ticket string) (key, id []byte, err error) {
-	b, err := base64.RawURLEncoding.DecodeString(ticket)
-	if err != nil || len(b) <= taskIDLen {
+	encoded, ok := strings.CutPrefix(ticket, ticketPrefix)
+	b, err := base64.RawURLEncoding.DecodeString(encoded)
+	if !ok || err != nil || len(b) <= taskIDLen {
 		return nil, nil, &InvalidArgumentError{Reason: api.Quote([]byte(ticket)) + " is not the id of a task"}
 	}
 	return b[taskIDLen:], b[:taskIDLen], nil
 }
+
+// ticketPrefix keeps an id from beginning with a dash, which command lines take for a flag.
+const ticketPrefix = "t"
 
 // ID names the task permanently. It may be saved, and given to another process; see Func.Ticket.
 func (t *Ticket[Out]) ID() string { return t.id }

@@ -353,9 +353,10 @@ func TestWindowsByField(t *testing.T) {
 	e.put("a/3", record(start.Add(24*time.Hour)))
 	e.put("a/4", `{"at":"yesterday","n":1}`)
 	e.put("a/5", `{"n":0}`)
+	e.put("a/6", record(start.AddDate(2, 0, 0))) // as 2026010215 is, if it is taken for seconds
 	e.becomes(e.out, key, result(2))
 	s := e.caughtUp(job)
-	require.Equal(t, []uint64{5, 3, 1, 1}, []uint64{s.Visited, s.Changed, s.Skipped, s.Late})
+	require.Equal(t, []uint64{6, 3, 2, 1}, []uint64{s.Visited, s.Changed, s.Skipped, s.Late})
 	require.Len(t, e.results(), 1, "the window of tomorrow has no result yet")
 }
 

@@ -254,7 +254,7 @@ func (l *jobLines) addCounts(j client.JobStatus, form output.Keys) {
 	case j.Skipped == 0:
 		skipped = ""
 	case j.Kind == client.JobTrigger:
-		skipped += fmt.Sprintf(` (see "locus task list -k %s --dead")`, j.Keyspace)
+		skipped += fmt.Sprintf(` in all ("locus task list -k %s --dead" has those that are left)`, j.Keyspace)
 	case j.Kind == client.JobSchedule:
 		skipped += fmt.Sprintf(` (see "locus task list -k %s")`, j.Keyspace)
 	}

@@ -104,7 +104,7 @@ func (s *app) restore(ctx context.Context, db *client.DB, repo *backup.Repositor
 	checking.done()
 	for _, j := range jobs {
 		if j.Ended.IsZero() && slices.ContainsFunc(done.Keyspaces, func(k backup.RestoredKeyspace) bool { return k.Name == j.Keyspace || k.Name == j.Into }) {
-			reporter.Note(fmt.Sprintf(`job %[1]s does not go on with a restored keyspace: see "locus job show %[1]s", and create it again`, j.ID))
+			reporter.Note(fmt.Sprintf(`job %[1]s does not go on with a restored keyspace: see "locus job show %[1]s", cancel it if it has not ended, and create it again`, j.ID))
 		}
 	}
 	if len(done.Keyspaces) > 0 {

@@ -45,8 +45,16 @@ func TestTriggerCommand(t *testing.T) {
 	require.Contains(t, cli(t, env, "trigger", "create", "t", "counter", "--prefix", "a").out, "lag       0s\n")
 	cli(t, env, "put", "a", "1").is(t, "")
 	awaitShown(t, env, "t", func(j jobJSON) bool { return j.Skipped == 1 }) // counter takes a number, and no change
-	require.Contains(t, cli(t, env, "job", "show", "t").out, `failed    1 (see "locus task list -k default --dead")`)
-	require.Contains(t, cli(t, env, "task", "list", "--dead").out, "counter")
+	require.Contains(t, cli(t, env, "job", "show", "t").out, `failed    1 in all ("locus task list -k default --dead" has those that are left)`)
+
+	// One id in 64 began with a dash, and was taken for a flag.
+	cli(t, env, "put", "ab", "1").is(t, "")
+	awaitShown(t, env, "t", func(j jobJSON) bool { return j.Skipped == 2 })
+	var dead []taskJSON
+	require.NoError(t, json.Unmarshal([]byte(cli(t, env, "task", "list", "--dead", "-o", "json").out), &dead))
+	require.Regexp(t, "^t.* t", dead[0].ID+" "+dead[1].ID)
+	cli(t, env, "task", "discard", dead[0].ID, dead[1].ID).is(t, "")
+	cli(t, env, "task", "list", "-o", "json").is(t, "[]\n")
 }
 
 func TestWindowCommand(t *testing.T) {

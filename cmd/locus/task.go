@@ -85,18 +85,24 @@ func (s *app) taskDiscard() *cobra.Command {
 	return s.taskChange("discard", "Delete a dead task", client.TaskDead, (*client.DB).DiscardTask)
 }
 
-// taskChange is a command that changes a task which has a state.
+// taskChange is a command that changes tasks which have a state. It ends at the first one that it can't change.
 func (s *app) taskChange(verb, short string, state client.TaskState, change func(*client.DB, context.Context, string) (bool, error)) *cobra.Command {
 	c := &cobra.Command{
-		Use: verb + " ID", Short: short, Example: "  locus task " + verb + " ID   # as locus task list prints it", Args: exactly(1),
+		Use: verb + " ID...", Short: short, Example: "  locus task " + verb + " ID   # as locus task list prints it",
+		Args: func(c *cobra.Command, args []string) error { return exactly(max(1, len(args)))(c, args) },
 	}
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
 		return func(ctx context.Context, db *client.DB) error {
-			changed, err := change(db, ctx, args[0])
-			if err == nil && !changed {
-				err = fmt.Errorf("there is no %s task %s: locus task list shows the tasks of a keyspace and their states", state, args[0])
+			for _, id := range args {
+				changed, err := change(db, ctx, id)
+				if err == nil && !changed {
+					err = fmt.Errorf("there is no %s task %s: locus task list shows the tasks of a keyspace and their states", state, id)
+				}
+				if err != nil {
+					return err
+				}
 			}
-			return err
+			return nil
 		}, nil
 	})
 	return c

@@ -27,6 +27,8 @@ const (
 	MaxOverlap = 60
 	// maxGroupBytes bounds the values of a group. A put with longer ones has no place in a window.
 	maxGroupBytes = 1 << 10
+	// mostAhead bounds how far a put's own time is after its commit.
+	mostAhead = 366 * 24 * time.Hour
 	// MaxAggregatesBytes bounds the aggregates of a job, which each part has.
 	MaxAggregatesBytes = 2 << 10
 )
@@ -129,8 +131,8 @@ func (w *window) fold(c *locuspb.Change) {
 	if w.Time != "" {
 		at = w.placed.Time.UnixMilli()
 	}
-	if err := w.placed.NoTime; err != nil || len(w.placed.Path) > maxGroupBytes {
-		w.counts.Fail(c.Key, cmp.Or(err, errLongGroup))
+	if err := w.checkPlace(committed); err != nil {
+		w.counts.Fail(c.Key, err)
 		return
 	}
 	slide, late, counted := cmp.Or(w.SlideMs, w.SizeMs), false, false
@@ -152,6 +154,20 @@ func (w *window) fold(c *locuspb.Change) {
 	if late {
 		w.counts.Late++
 	}
+}
+
+// checkPlace returns an error if the current put has no place in a window. A time that is far ahead was most likely misread, as
+// 2026010215 is for a Unix time of 2034. Its window would keep its state, and have no result, for years.
+func (w *window) checkPlace(committedMs int64) error {
+	switch p := &w.placed; {
+	case p.NoTime != nil:
+		return p.NoTime
+	case len(p.Path) > maxGroupBytes:
+		return fmt.Errorf("the values of its group have more than %d bytes", maxGroupBytes)
+	case w.Time != "" && p.Time.UnixMilli() > committedMs+mostAhead.Milliseconds():
+		return fmt.Errorf("%s stands for %s, which is more than a year after it was written", w.Time, p.Time.UTC().Format(time.RFC3339))
+	}
+	return nil
 }
 
 // partOf returns the part of the current put's group in the window that begins at a time.
@@ -215,9 +231,8 @@ func (w *window) encodeParts() (out []raftstore.Part) {
 }
 
 var (
-	errLongGroup = fmt.Errorf("the values of its group have more than %d bytes", maxGroupBytes)
-	errTooLarge  = fmt.Errorf("the aggregates of the window need more than %d KiB", raftstore.MaxWindowBytes>>10)
-	errLargePut  = fmt.Errorf("the aggregates of one put need more than %d KiB in all its windows", raftstore.MaxPartsBytes>>10)
+	errTooLarge = fmt.Errorf("the aggregates of the window need more than %d KiB", raftstore.MaxWindowBytes>>10)
+	errLargePut = fmt.Errorf("the aggregates of one put need more than %d KiB in all its windows", raftstore.MaxPartsBytes>>10)
 )
 
 // setAccumulator sets the accumulator of a part or a window, or the error that it has instead.

@@ -10,13 +10,14 @@ import (
 // timeLayouts are the forms of times in texts that can mean only one time. Those without a zone are in UTC, and seconds may have
 // a fraction. Zones are offsets, UTC or GMT: other abbreviations are ambiguous.
 var timeLayouts = func() (layouts []string) {
-	for _, clock := range []string{"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", "2006/01/02 15:04:05",
-		"2006/01/02 15:04", "20060102T150405", "Mon, 2 Jan 2006 15:04:05", "02/Jan/2006:15:04:05"} {
+	for _, clock := range []string{"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", "2006/1/2 15:04:05",
+		"2006/1/2 15:04", "20060102T150405", "Mon, 2 Jan 2006 15:04:05", "02/Jan/2006:15:04:05", "Monday, 02-Jan-06 15:04:05",
+		"2006-01-02 3:04:05 PM", "2006-01-02T15"} {
 		for _, zone := range []string{"Z07:00", "", "Z0700", "Z07", " Z07:00", " Z0700", " UTC", " GMT", " -0700 MST"} {
 			layouts = append(layouts, clock+zone)
 		}
 	}
-	return append(layouts, time.DateOnly, "2006/01/02", "20060102", "200601021504", "20060102150405")
+	return append(layouts, time.DateOnly, time.ANSIC, "2006/1/2", "2006.01.02", "20060102", "200601021504", "20060102150405")
 }()
 
 // A number is a time since 1970 only if that lies between these, in the years 1990 to 2199. So it can't be taken for one in
@@ -49,7 +50,7 @@ func (r *timeReader) read(v value, field string) (time.Time, error) {
 	if t, ok := r.parse(text); ok {
 		return t, nil
 	}
-	return time.Time{}, fmt.Errorf("%s is %s, which is no time like 2026-01-02T15:04:05Z, nor a Unix time of the years 1990 to 2199", field, v.example())
+	return time.Time{}, fmt.Errorf("%s is %s, which is no time like 2026-01-02T15:04:05Z of the years 1900 to 4999, nor a Unix time of the years 1990 to 2199", field, v.example())
 }
 
 func (r *timeReader) parse(text string) (time.Time, bool) {
@@ -60,7 +61,9 @@ func (r *timeReader) parse(text string) (time.Time, bool) {
 			}
 		}
 	}
-	text, _, _ = strings.Cut(text, " M=") // the reading of the monotonic clock, as Go prints it
+	text, _, _ = strings.Cut(text, " M=")                        // the reading of the monotonic clock, as Go prints it
+	text, _, _ = strings.Cut(strings.TrimPrefix(text, "["), "[") // the name of the zone behind its offset, as Java prints it
+	text = strings.TrimSuffix(text, "]")                         // with the bracket before, as in Apache's logs
 	for i := range timeLayouts {
 		layout := (r.layout + i) % len(timeLayouts)
 		if t, err := time.Parse(timeLayouts[layout], text); err == nil {
