@@ -66,12 +66,16 @@ func (s *nodeService) AwaitMap(ctx context.Context, _ *locuspb.AwaitMapRequest) 
 }
 
 // RegisterFunction checks the module on this node, so that a bad module costs no other node anything. The node that
-// runs the driver stores it.
+// runs the driver stores it, and relies on that check: a registration would otherwise wait for its compiler without a bound.
 func (s *locusService) RegisterFunction(ctx context.Context, req *locuspb.RegisterFunctionRequest) (*locuspb.RegisterFunctionResponse, error) {
-	info, err := s.n.functions.inspect(ctx, req.Name, req.Module)
+	if !s.n.guard.FromNode(ctx) {
+		req.Checked = nil
+	}
+	info, err := s.n.functions.inspect(ctx, req.Name, req.Module, req.Checked)
 	if err != nil {
 		return nil, err
 	}
+	req.Checked = info
 	if !req.Inactive && !forwarded(ctx) {
 		s.n.prepareEverywhere(ctx, info, req.Module)
 	}

@@ -98,7 +98,7 @@ func TestRegistrationAndCallsShareTheCompiler(t *testing.T) {
 				f.release()
 			})
 			all.Go(func() {
-				described, err := p.functions.inspect(context.Background(), "f1", []byte("f1"))
+				described, err := p.functions.inspect(context.Background(), "f1", []byte("f1"), nil)
 				require.NoError(t, err)
 				require.Equal(t, "pure", described.Kind)
 			})
@@ -119,7 +119,7 @@ func TestRegistrationAndCallsShareTheCompiler(t *testing.T) {
 		})
 		synctest.Wait()
 		all.Go(func() {
-			_, err := p.functions.inspect(context.Background(), "f2", []byte("f2"))
+			_, err := p.functions.inspect(context.Background(), "f2", []byte("f2"), nil)
 			require.NoError(t, err)
 		})
 		synctest.Wait()

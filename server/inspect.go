@@ -11,8 +11,9 @@ import (
 	"github.com/locuskv/locus/udf/host"
 )
 
-// inspect compiles a module that is to be registered, and describes it. A module that can't run is never stored.
-func (f *functions) inspect(ctx context.Context, name string, module []byte) (*locuspb.FunctionInfo, error) {
+// inspect compiles a module that is to be registered, and describes it. A module that can't run is never stored. If another
+// node has done so already, checked is its description, and nothing is compiled.
+func (f *functions) inspect(ctx context.Context, name string, module []byte, checked *locuspb.FunctionInfo) (*locuspb.FunctionInfo, error) {
 	if err := host.CheckModule(name, module); err != nil {
 		return nil, err
 	}
@@ -20,6 +21,10 @@ func (f *functions) inspect(ctx context.Context, name string, module []byte) (*l
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is native on this node; choose another name", name)}
 	}
 	info := &locuspb.FunctionInfo{Name: name, Runtime: "wasm", Hash: hashOf(module), Size: uint64(len(module))}
+	if checked != nil {
+		info.Kind, info.Codec = checked.Kind, checked.Codec
+		return info, nil
+	}
 	fn, ok := f.cached(info)
 	if !ok {
 		var err error

@@ -2,13 +2,19 @@ package server
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -65,18 +71,35 @@ func TestAllNodesCompileBeforeAVersionBecomesActive(t *testing.T) {
 	require.Equal(t, len(nodes), compiledBy(info.Hash))
 }
 
-// TestASlowCompilerDoesNotStopARegistration: the change takes at most half of its caller's time for the compilers.
+// TestASlowCompilerDoesNotStopARegistration: the change takes at most half of its caller's time for the compilers. The slow one
+// is that of the driver's node, which stores the module.
 func TestASlowCompilerDoesNotStopARegistration(t *testing.T) {
 	t.Parallel()
 	c, _ := threeNodes(t)
-	nodes := c.nodes()
-	db := on(t, nodes[0])
+	var driver *Node
+	eventually(t, "a driver", func() bool { driver = c.leader(ids.SystemRange); return driver != nil })
 	held := make(chan struct{})
-	nodes[1].functions.compiler = heldCompiler{nodes[1].functions.compiler, held}
+	driver.functions.compiler = heldCompiler{driver.functions.compiler, held}
 	defer close(held)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	asked := slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n == driver })[0]
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	info, err := db.RegisterFunction(ctx, "vcall", versionGuest('1'))
+	resp, err := newTestClient(t, one(asked)).locus(asked).RegisterFunction(ctx, &locuspb.RegisterFunctionRequest{Name: "vcall", Module: versionGuest('1')})
 	require.NoError(t, err)
-	require.True(t, info.Active)
+	require.True(t, resp.Function.Active)
+	require.Equal(t, "pure", resp.Function.Kind)
+}
+
+// TestOnlyNodesVouchForAModule: a client can't have a module stored that no node has compiled.
+func TestOnlyNodesVouchForAModule(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, testOptions(t, t.TempDir()))
+	conn, err := grpc.NewClient(n.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(t, err)
+	defer conn.Close()
+	ctx := metadata.AppendToOutgoingContext(t.Context(), forwardedKey, "1")
+	_, err = locuspb.NewLocusClient(conn).RegisterFunction(ctx, &locuspb.RegisterFunctionRequest{
+		Name: "vcall", Module: versionGuest('1')[:40], Checked: &locuspb.FunctionInfo{Kind: "pure", Codec: "raw"},
+	})
+	require.Equal(t, api.CodeInvalidArgument, api.CodeOf(api.FromStatus(err)), "%v", err)
 }

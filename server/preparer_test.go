@@ -306,7 +306,7 @@ func TestClosingWaitsForTheCompiler(t *testing.T) {
 		let()
 		wg.Wait()
 		require.True(t, c.closed)
-		_, err := p.functions.inspect(context.Background(), "f2", []byte("f2"))
+		_, err := p.functions.inspect(context.Background(), "f2", []byte("f2"), nil)
 		require.ErrorIs(t, err, errClosing)
 
 		p, _ = preparedNode(t, dir)
@@ -334,7 +334,7 @@ func TestACompilerThatPanics(t *testing.T) {
 	var invalid *api.InvalidArgumentError
 	require.ErrorAs(t, err, &invalid)
 	require.ErrorContains(t, err, "no such register")
-	_, err = p.functions.inspect(context.Background(), "f1", []byte("f1"))
+	_, err = p.functions.inspect(context.Background(), "f1", []byte("f1"), nil)
 	require.ErrorAs(t, err, &invalid)
 	c.failure = nil
 	f, err := p.functions.load(context.Background(), registered(1)[0], nil)

@@ -4129,6 +4129,7 @@ type RegisterFunctionRequest struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Module        []byte                 `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`      // WebAssembly
 	Inactive      bool                   `protobuf:"varint,3,opt,name=inactive,proto3" json:"inactive,omitempty"` // do not activate the new version
+	Checked       *FunctionInfo          `protobuf:"bytes,4,opt,name=checked,proto3" json:"checked,omitempty"`    // what the node that forwards the request has found by compiling the module; ignored from clients
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4182,6 +4183,13 @@ func (x *RegisterFunctionRequest) GetInactive() bool {
 		return x.Inactive
 	}
 	return false
+}
+
+func (x *RegisterFunctionRequest) GetChecked() *FunctionInfo {
+	if x != nil {
+		return x.Checked
+	}
+	return nil
 }
 
 type RegisterFunctionResponse struct {
@@ -5443,11 +5451,12 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\x12$\n" +
 	"\x0emin_free_bytes\x18\x04 \x01(\x04R\fminFreeBytes\x12\x14\n" +
 	"\x05stuck\x18\x05 \x01(\bR\x05stuck\x12!\n" +
-	"\fsystem_stays\x18\x06 \x01(\bR\vsystemStays\"a\n" +
+	"\fsystem_stays\x18\x06 \x01(\bR\vsystemStays\"\x93\x01\n" +
 	"\x17RegisterFunctionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06module\x18\x02 \x01(\fR\x06module\x12\x1a\n" +
-	"\binactive\x18\x03 \x01(\bR\binactive\"N\n" +
+	"\binactive\x18\x03 \x01(\bR\binactive\x120\n" +
+	"\achecked\x18\x04 \x01(\v2\x16.locus.v1.FunctionInfoR\achecked\"N\n" +
 	"\x18RegisterFunctionResponse\x122\n" +
 	"\bfunction\x18\x01 \x01(\v2\x16.locus.v1.FunctionInfoR\bfunction\"\xfc\x01\n" +
 	"\fFunctionInfo\x12\x12\n" +
@@ -5736,75 +5745,76 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	56,  // 55: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
 	90,  // 56: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	90,  // 57: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	59,  // 58: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	59,  // 59: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	59,  // 60: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	59,  // 61: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	59,  // 62: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	70,  // 63: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	73,  // 64: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	74,  // 65: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	3,   // 66: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	23,  // 67: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	29,  // 68: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	31,  // 69: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	33,  // 70: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	35,  // 71: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	37,  // 72: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	39,  // 73: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	41,  // 74: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	43,  // 75: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	46,  // 76: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	48,  // 77: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	50,  // 78: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	52,  // 79: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	54,  // 80: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	57,  // 81: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	60,  // 82: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	64,  // 83: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	66,  // 84: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	68,  // 85: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	71,  // 86: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	91,  // 87: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	62,  // 88: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	92,  // 89: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	93,  // 90: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	94,  // 91: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	95,  // 92: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	96,  // 93: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	4,   // 94: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	24,  // 95: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	30,  // 96: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	32,  // 97: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	34,  // 98: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	36,  // 99: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	38,  // 100: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	40,  // 101: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	42,  // 102: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	44,  // 103: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	47,  // 104: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	49,  // 105: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	51,  // 106: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	53,  // 107: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	55,  // 108: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	58,  // 109: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	61,  // 110: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	65,  // 111: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	67,  // 112: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	69,  // 113: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	72,  // 114: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	97,  // 115: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	63,  // 116: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	98,  // 117: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	99,  // 118: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	100, // 119: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	101, // 120: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	102, // 121: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	94,  // [94:122] is the sub-list for method output_type
-	66,  // [66:94] is the sub-list for method input_type
-	66,  // [66:66] is the sub-list for extension type_name
-	66,  // [66:66] is the sub-list for extension extendee
-	0,   // [0:66] is the sub-list for field type_name
+	59,  // 58: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	59,  // 59: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	59,  // 60: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	59,  // 61: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	59,  // 62: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	59,  // 63: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	70,  // 64: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	73,  // 65: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	74,  // 66: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	3,   // 67: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	23,  // 68: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	29,  // 69: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	31,  // 70: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	33,  // 71: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	35,  // 72: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	37,  // 73: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	39,  // 74: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	41,  // 75: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	43,  // 76: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	46,  // 77: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	48,  // 78: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	50,  // 79: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	52,  // 80: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	54,  // 81: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	57,  // 82: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	60,  // 83: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	64,  // 84: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	66,  // 85: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	68,  // 86: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	71,  // 87: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	91,  // 88: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	62,  // 89: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	92,  // 90: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	93,  // 91: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	94,  // 92: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	95,  // 93: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	96,  // 94: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	4,   // 95: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	24,  // 96: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	30,  // 97: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	32,  // 98: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	34,  // 99: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	36,  // 100: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	38,  // 101: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	40,  // 102: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	42,  // 103: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	44,  // 104: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	47,  // 105: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	49,  // 106: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	51,  // 107: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	53,  // 108: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	55,  // 109: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	58,  // 110: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	61,  // 111: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	65,  // 112: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	67,  // 113: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	69,  // 114: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	72,  // 115: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	97,  // 116: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	63,  // 117: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	98,  // 118: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	99,  // 119: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	100, // 120: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	101, // 121: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	102, // 122: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	95,  // [95:123] is the sub-list for method output_type
+	67,  // [67:95] is the sub-list for method input_type
+	67,  // [67:67] is the sub-list for extension type_name
+	67,  // [67:67] is the sub-list for extension extendee
+	0,   // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
