@@ -1,6 +1,7 @@
 package flights
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -24,6 +25,7 @@ import (
 
 var (
 	records = flag.Int("flights.records", 3000, "TestWindows: how many flights are written, chosen at random; 0: all")
+	block   = flag.Int("flights.block", 0, "TestWindows: shuffle only within blocks of so many flights of the file; 0: all are one block")
 	seed    = flag.Uint64("flights.seed", 0, "TestWindows: seed of the choice and order of the flights; 0: a new one")
 )
 
@@ -140,7 +142,10 @@ func shuffled(t *testing.T) (all []flight) {
 		s = rand.Uint64()
 	}
 	t.Logf("seed %d", s)
-	rand.New(rand.NewPCG(s, 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	random := rand.New(rand.NewPCG(s, 0))
+	for part := range slices.Chunk(all, cmp.Or(*block, len(all))) {
+		random.Shuffle(len(part), func(i, j int) { part[i], part[j] = part[j], part[i] })
+	}
 	if *records > 0 && *records < len(all) {
 		all = slices.Clone(all[:*records])
 	}
