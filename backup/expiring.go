@@ -9,9 +9,9 @@ import (
 	"github.com/locuskv/locus/internal/packed"
 )
 
-// delay is how much later than in the backup a restored record may expire. Its time to live begins when the cluster takes
-// it, so a write that has to be repeated makes it later. A write that takes longer than this is an error, because the
-// machine may have slept for any time (rule O9).
+// delay is how much later than in the backup a restored record may expire. A node of the first release takes only a time to
+// live, which begins with the write, so a write that has to be repeated makes it later. A write that takes longer than this
+// is an error, because the machine may have slept for any time (rule O9).
 const delay = time.Minute
 
 // expiring compares the records that expire in a file with those that were restored, in the order of the file.

@@ -196,12 +196,13 @@ func (f *filler) copy(ctx context.Context, w *client.BulkWriter, i int, read met
 			d.add(r.Key(), r.Value())
 		} else {
 			f.expiring[i] = true
-			left, ok := f.clock.Left(client.Timestamp(r.Expires()).Time())
+			expires := client.Timestamp(r.Expires()).Time()
+			left, ok := f.clock.Left(expires)
 			if !ok {
 				f.expired.Add(1)
 				continue
 			}
-			o = append(o, client.TTL(left))
+			o = append(o, client.ExpiresAt(expires), client.TTL(left))
 		}
 		if err := w.Put(r.Key(), r.Value(), o...); err != nil {
 			return err

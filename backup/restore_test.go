@@ -90,7 +90,7 @@ func TestRestoreToAnotherCluster(t *testing.T) {
 	require.NoError(t, err)
 	after, err := db.Keyspace("range").Get(t.Context(), []byte("k00003"))
 	require.NoError(t, err)
-	require.InDelta(t, before.Expires.Time().Unix(), after.Expires.Time().Unix(), 60)
+	require.Equal(t, before.Expires.Time(), after.Expires.Time())
 }
 
 // TestRestoreChecksNamesFirst: nothing is written if a name is taken, wrong or given twice.

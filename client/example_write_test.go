@@ -61,6 +61,20 @@ func ExampleTTL() {
 	// gone
 }
 
+func ExampleExpiresAt() {
+	_, db := startNode()
+	ks := db.Keyspace("default")
+	must(ks.Put(ctx, []byte("offer"), []byte("10%"), client.ExpiresAt(time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC))))
+	fmt.Println(must(ks.Get(ctx, []byte("offer"))).Expires.Time().UTC())
+
+	must(ks.Put(ctx, []byte("offer"), []byte("20%"), client.ExpiresAt(time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC))))
+	_, err := ks.Get(ctx, []byte("offer"))
+	fmt.Println(errors.Is(err, client.ErrNotFound))
+	// Output:
+	// 2100-01-01 00:00:00 +0000 UTC
+	// true
+}
+
 func ExampleIfAbsent() {
 	_, db := startNode()
 	ks := db.Keyspace("default")

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -16,12 +17,13 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// WriteOption is an option of writes: TTL, IfAbsent, IfValue, IfTimestamp or WithRequestID. A write has at most one
-// condition.
+// WriteOption is an option of writes: TTL, ExpiresAt, IfAbsent, IfValue, IfTimestamp or WithRequestID. A write has at
+// most one condition.
 type WriteOption interface{ applyWrite(*writeOptions) }
 
 type writeOptions struct {
 	ttl        time.Duration
+	expires    time.Time
 	condition  *locuspb.Condition // its key is set by put
 	conditions int                // how many were given
 	id         *RequestID
@@ -36,6 +38,15 @@ func (f writeOptionFunc) applyWrite(o *writeOptions) { f(o) }
 // millisecond, is an *InvalidArgumentError.
 func TTL(d time.Duration) WriteOption {
 	return writeOptionFunc(func(o *writeOptions) { o.ttl = d })
+}
+
+// ExpiresAt lets the record expire at a time of the cluster's clock, cut to whole milliseconds. If that time has passed, the
+// write deletes the key. The zero time sets no expiry.
+//
+// It takes precedence over TTL. A node of the first release knows only times to live: it takes that of TTL if it is given
+// too, and otherwise the time that is left until t on this machine's clock.
+func ExpiresAt(t time.Time) WriteOption {
+	return writeOptionFunc(func(o *writeOptions) { o.expires = t })
 }
 
 // IfAbsent writes only if the key does not exist. Otherwise the write fails with *ConditionError.
@@ -267,12 +278,15 @@ func writeOptionsOf(opts []WriteOption) writeOptions {
 	return o
 }
 
+// expiring says whether the options let a record expire.
+func (o *writeOptions) expiring() bool { return o.ttl != 0 || !o.expires.IsZero() }
+
 // check returns an error for options that are invalid, alone or together.
 func (o *writeOptions) check(deletion bool) error {
 	switch {
 	case o.ttl != 0 && o.ttl < time.Millisecond:
 		return &InvalidArgumentError{Reason: fmt.Sprintf("a time to live is at least a millisecond, not %s", o.ttl)}
-	case o.ttl != 0 && deletion:
+	case o.expiring() && deletion:
 		return &InvalidArgumentError{Reason: "a deletion has no time to live"}
 	case o.conditions > 1:
 		return &InvalidArgumentError{Reason: fmt.Sprintf("a write has one condition, not %d; a Batch takes further ones with Require", o.conditions)}
@@ -286,6 +300,10 @@ func (o *writeOptions) check(deletion bool) error {
 // put adds the options of one mutation to a write.
 func (o *writeOptions) put(w *locuspb.WriteRequest, m *locuspb.Mutation) {
 	m.TtlMs = o.ttl.Milliseconds()
+	if !o.expires.IsZero() {
+		m.ExpiresMs = max(1, o.expires.UnixMilli())
+		m.TtlMs = cmp.Or(m.TtlMs, max(1, time.Until(o.expires).Milliseconds()))
+	}
 	if c := o.condition; c != nil {
 		// The caller may use the option again, so its message must not be changed.
 		w.Conditions = append(w.Conditions, &locuspb.Condition{Key: m.Key, Kind: c.Kind, Value: c.Value, Timestamp: c.Timestamp})
@@ -363,7 +381,7 @@ func (k *Keyspace) Apply(ctx context.Context, g Group, b *Batch, opts ...WriteOp
 		return 0, &InvalidArgumentError{Reason: "the batch is empty"}
 	}
 	o := writeOptionsOf(opts)
-	if o.ttl != 0 || o.conditions > 0 {
+	if o.expiring() || o.conditions > 0 {
 		return 0, &InvalidArgumentError{Reason: "a time to live and a condition are of one write: give them to the batch's Put, Delete and Require"}
 	}
 	if err := o.id.check(); err != nil {
@@ -400,7 +418,7 @@ func (b *Batch) check() error {
 		switch {
 		case x.opts.id != nil:
 			return &InvalidArgumentError{Reason: "a request id is of a whole batch: give it to Apply"}
-		case x.m == nil && (x.opts.conditions == 0 || x.opts.ttl != 0):
+		case x.m == nil && (x.opts.conditions == 0 || x.opts.expiring()):
 			return &InvalidArgumentError{Reason: fmt.Sprintf("what the batch requires of the key %s is no condition", api.Quote(x.key))}
 		}
 	}

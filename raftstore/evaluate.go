@@ -431,7 +431,7 @@ func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Re
 		if !b.desc.Span.Contains(m.Key) {
 			return nil, nil, api.ErrNotOneGroup
 		}
-		writes = append(writes, entry.DataWrite{Key: m.Key, Value: m.Value, Delete: m.Delete, Expires: b.expiry(m.TtlMs, m.Delete)})
+		writes = append(writes, b.writeOf(m))
 	}
 	if w.TellReplaced && (!w.PresumedNew || b.shared(by)) {
 		replaced, err := b.replaced(w.Mutations)
@@ -441,6 +441,17 @@ func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Re
 		resp.GetWrite().Replaced = proto.Uint64(uint64(replaced))
 	}
 	return resp, writes, nil
+}
+
+// writeOf returns what a mutation writes. A put of a record that has expired already is a delete.
+func (b *batch) writeOf(m *locuspb.Mutation) entry.DataWrite {
+	if m.Delete || m.ExpiresMs <= 0 {
+		return entry.DataWrite{Key: m.Key, Value: m.Value, Delete: m.Delete, Expires: b.expiry(m.TtlMs, m.Delete)}
+	}
+	if at := atMillis(m.ExpiresMs); at > b.entry.TS {
+		return entry.DataWrite{Key: m.Key, Value: m.Value, Expires: at}
+	}
+	return entry.DataWrite{Key: m.Key, Delete: true}
 }
 
 // expiry is the time at which a record with a time to live expires; 0: never. It counts from the entry's timestamp, not

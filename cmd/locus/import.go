@@ -216,7 +216,7 @@ func (l *load) put(w *client.BulkWriter, r keyed) error {
 			l.counts.hasExpired()
 			return nil
 		}
-		opts = append(opts[:len(opts):len(opts)], client.TTL(left))
+		opts = append(opts[:len(opts):len(opts)], client.ExpiresAt(r.expires), client.TTL(left))
 	}
 	if err := w.Put(r.key, r.value, opts...); err != nil {
 		if failed := new(client.BulkError); errors.As(err, &failed) && bytes.Equal(failed.Key, r.key) {

@@ -82,10 +82,7 @@ func TestExportAndImport(t *testing.T) {
 		got := contentsOf(t, to)
 		require.Len(t, got, len(want))
 		for key, item := range want {
-			// Both expire when the same time has passed since the writes, up to the time that an import's write takes.
-			require.InDelta(t, item.Expires.Time().UnixMilli(), got[key].Expires.Time().UnixMilli(), float64(10*time.Second/time.Millisecond))
-			require.Equal(t, item.Expires == 0, got[key].Expires == 0)
-			item.Expires = got[key].Expires
+			require.Equal(t, item.Expires.Time(), got[key].Expires.Time())
 			require.True(t, string(item.Value) == string(got[key].Value), "%q", key)
 		}
 		cli(t, env, "keyspace", "drop", "to").is(t, "")

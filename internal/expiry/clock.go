@@ -1,8 +1,8 @@
 // Package expiry says how long copied records have to live.
 //
-// A record expires at a time of the cluster, and is written with a time to live. So a copy that is to expire at the same
-// moment needs the cluster's clock. The clock of this machine may be wrong: it only counts the time since the cluster was
-// asked, also while the machine sleeps.
+// A record expires at a time of the cluster. So it takes the cluster's clock to leave out those that have expired, and to give
+// a time to live to nodes that take nothing else. The clock of this machine may be wrong: it only counts the time since the
+// cluster was asked, also while the machine sleeps.
 package expiry
 
 import (
