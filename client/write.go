@@ -41,11 +41,20 @@ func TTL(d time.Duration) WriteOption {
 }
 
 // ExpiresAt lets the record expire at a time of the cluster's clock, cut to whole milliseconds. If that time has passed, the
-// write deletes the key. The zero time sets no expiry.
+// write deletes the key. The zero time sets no expiry, and neither does that of Timestamp 0: ExpiresAt(item.Expires.Time())
+// keeps the expiry of every item.
 //
 // It takes precedence over TTL. A node of the first release knows only times to live: it takes that of TTL if it is given
 // too, and otherwise the time that is left until t on this machine's clock.
 func ExpiresAt(t time.Time) WriteOption {
+	switch last := hlc.Max.Time(); {
+	case t.Equal(Timestamp(0).Time()):
+		t = time.Time{}
+	case t.After(last):
+		t = last
+	case !t.IsZero() && t.Before(time.UnixMilli(1)):
+		t = time.UnixMilli(1)
+	}
 	return writeOptionFunc(func(o *writeOptions) { o.expires = t })
 }
 
@@ -301,7 +310,7 @@ func (o *writeOptions) check(deletion bool) error {
 func (o *writeOptions) put(w *locuspb.WriteRequest, m *locuspb.Mutation) {
 	m.TtlMs = o.ttl.Milliseconds()
 	if !o.expires.IsZero() {
-		m.ExpiresMs = max(1, o.expires.UnixMilli())
+		m.ExpiresMs = o.expires.UnixMilli()
 		m.TtlMs = cmp.Or(m.TtlMs, max(1, time.Until(o.expires).Milliseconds()))
 	}
 	if c := o.condition; c != nil {

@@ -106,6 +106,16 @@ func TestImportLeavesOutExpired(t *testing.T) {
 	cli(t, env, "scan", "--keys-only").is(t, "new\n")
 }
 
+// TestExpiryBeyondTheYear9999: JSON has no form for such a time, and one record ended a whole scan.
+func TestExpiryBeyondTheYear9999(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	require.Zero(t, cliWith(t, `{"key":"k","value":"v","timestamp":"0.00000","expires":"9999-12-31T23:59:59-05:00"}`, env, "import", "-").code)
+	for _, command := range [][]string{{"get", "k"}, {"scan"}} {
+		require.Contains(t, cli(t, env, append(command, "-o", "json")...).out, `"expires":"9999-12-31T23:59:59.999Z"`)
+	}
+}
+
 func TestImportOfExportedFiles(t *testing.T) {
 	t.Parallel()
 	env := node(t)

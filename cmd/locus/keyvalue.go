@@ -7,12 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/recordtext"
 )
 
 // errKeyNotFound reports that a key does not exist.
@@ -23,8 +24,8 @@ type itemJSON struct {
 	Key       string `json:"key"`                  // as "scan" prints it
 	KeyBase64 []byte `json:"key_base64,omitempty"` // if Key has escapes, or is hexadecimal
 	output.Value
-	Timestamp string     `json:"timestamp"`
-	Expires   *time.Time `json:"expires,omitempty"`
+	Timestamp string `json:"timestamp"`
+	Expires   string `json:"expires,omitempty"`
 }
 
 func (s *app) itemJSON(i client.Item) itemJSON {
@@ -33,8 +34,7 @@ func (s *app) itemJSON(i client.Item) itemJSON {
 		out.KeyBase64 = i.Key
 	}
 	if i.Expires != 0 {
-		at := i.Expires.Time().UTC()
-		out.Expires = &at
+		out.Expires = string(recordtext.AppendExpiry(nil, hlc.Timestamp(i.Expires)))
 	}
 	return out
 }

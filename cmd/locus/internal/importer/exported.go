@@ -50,11 +50,12 @@ func LacksTimestamps(head []byte) bool {
 // exportedFields returns the names of the fields of the first record, or none if an exported record can't have them.
 // whole is false if the record is longer than head, or broken, which the reader reports.
 func exportedFields(head []byte) (seen map[string]bool, whole bool) {
-	d := json.NewDecoder(bytes.NewReader(bytes.TrimLeft(head, "[ \t\r\n"+byteOrderMark)))
+	head = bytes.TrimLeft(head, "[ \t\r\n"+byteOrderMark)
+	d := json.NewDecoder(bytes.NewReader(head))
 	if begin, err := d.Token(); err != nil || begin != json.Delim('{') {
 		return nil, false
 	}
-	seen = map[string]bool{}
+	seen, odd := map[string]bool{}, false
 	for d.More() {
 		name, err := d.Token()
 		if err != nil {
@@ -72,14 +73,19 @@ func exportedFields(head []byte) (seen map[string]bool, whole bool) {
 		default:
 			return nil, false
 		}
-		value, err := d.Token()
-		if err != nil {
+		rest := bytes.TrimLeft(head[d.InputOffset():], ": \t\r\n")
+		odd = odd || len(rest) > 0 && rest[0] != '"' && rest[0] != 'n' // neither a text nor null
+		var value any
+		if d.Decode(&value) != nil {
 			break
 		}
 		text, ok := value.(string)
-		if !ok && value != nil || field == exportedTimestamp && !isTimestamp(text) {
+		if field == exportedTimestamp && !isTimestamp(text) || field == exportedKey && !ok && value != nil {
 			return nil, false
 		}
+	}
+	if odd && !seen[exportedTimestamp] { // with a timestamp it was exported and then edited, and the reader names the fault
+		return nil, false
 	}
 	_, err := d.Token()
 	return seen, err == nil
@@ -150,11 +156,21 @@ func (r *exportedReader) decode(fields map[string]json.RawMessage, out *Record) 
 	}
 	out.Value = r.value
 	if at, ok := fields[exportedExpires]; ok && string(at) != "null" {
-		if err := json.Unmarshal(at, &out.Expires); err != nil || out.Expires.IsZero() {
-			return fmt.Errorf("field %q is no time such as %s", exportedExpires, time.Unix(1767225600, 0).UTC().Format(time.RFC3339))
+		out.Expires, err = decodeExpiry(at)
+	}
+	return err
+}
+
+// decodeExpiry reads a time as exports write it, or as other programs write it anew. Without a zone it is in UTC. The zero time
+// of Go stands for none.
+func decodeExpiry(field json.RawMessage) (time.Time, error) {
+	text, _ := appendString(nil, field)
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05", time.DateOnly} {
+		if at, err := time.Parse(layout, strings.Replace(string(text), " ", "T", 1)); err == nil {
+			return at, nil
 		}
 	}
-	return nil
+	return time.Time{}, fmt.Errorf("field %q is no time such as 2026-01-01T00:00:00Z: %.40s", exportedExpires, field)
 }
 
 // decodeKey returns the key of a record. A key with characters that an export escapes has a second field with its

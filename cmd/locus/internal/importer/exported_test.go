@@ -163,18 +163,31 @@ func TestExportedAndChanged(t *testing.T) {
 	}
 }
 
+func TestFormsOfExpiries(t *testing.T) {
+	for _, text := range []string{
+		"2030-01-01T00:00:00.000Z", "2030-01-01 00:00:00Z", "2030-01-01T01:00:00+0100", "2030-01-01 01:00:00+01", "2030-01-01T00:00:00", "2030-01-01",
+	} {
+		at, err := decodeExpiry([]byte(`"` + text + `"`))
+		require.NoError(t, err)
+		require.Equal(t, "2030-01-01T00:00:00Z", at.UTC().Format(time.RFC3339Nano), text)
+	}
+}
+
 func TestIsExported(t *testing.T) {
 	for text, want := range map[string]bool{
 		"":    true,
 		"\n ": true,
-		`{"key":"a","value":"1","timestamp":"1.00000"}`:                  true,
-		`{"incomplete":"no"}`:                                            true,
-		`{"key":"a","value":"` + strings.Repeat("x", 1000):               true, // the beginning of a long record
-		`{"key":"a","value":"1"}`:                                        false,
-		`{"key":"a","value":"1","timestamp":"2026-01-01T00:00:00Z"}`:     false, // a message of another system
-		`{"key":"a","value":"1","timestamp":1767225600000}`:              false,
-		`{"key":"a","value":"1","timestamp":"1.00000","topic":"orders"}`: false,
-		`{"key":5,"value":"1","timestamp":"1.00000"}`:                    false,
+		`{"key":"a","value":"1","timestamp":"1.00000"}`:                      true,
+		`{"incomplete":"no"}`:                                                true,
+		`{"key":"a","value":"` + strings.Repeat("x", 1000):                   true, // the beginning of a long record
+		`{"key":"a","value":"1"}`:                                            false,
+		`{"key":"a","value":"1","timestamp":"2026-01-01T00:00:00Z"}`:         false, // a message of another system
+		`{"key":"a","value":"1","timestamp":1767225600000}`:                  false,
+		`{"key":"a","value":"1","timestamp":"1.00000","topic":"orders"}`:     false,
+		`{"key":5,"value":"1","timestamp":"1.00000"}`:                        false,
+		`{"key":"a","value":{"b":1},"timestamp":"1.00000"}`:                  true, // edited: the reader says what is wrong
+		`{"key":"a","value":"1","timestamp":"1.00000","expires":1893456000}`: true,
+		`{"key":"a","value":{"b":"` + strings.Repeat("x", 1000):              false,
 		`{"id":7}`:                   false,
 		`[1]`:                        false,
 		`key,value,timestamp` + "\n": false,
