@@ -86,10 +86,16 @@ type conns struct {
 	}
 }
 
+// clusterID is empty until the cluster is known.
+func (c *conns) clusterID() string {
+	id, _ := c.cluster.Load().(string)
+	return id
+}
+
 // withCluster adds the id of the DB's cluster to a call. A node of another cluster, which may have taken over the
 // address of a former node, refuses the call.
 func (c *conns) withCluster(ctx context.Context) context.Context {
-	if id, _ := c.cluster.Load().(string); id != "" {
+	if id := c.clusterID(); id != "" {
 		return metadata.AppendToOutgoingContext(ctx, api.ClientClusterKey, id)
 	}
 	return ctx

@@ -209,7 +209,7 @@ func (w *Watcher) firstPosition(ctx context.Context, span keys.Span, o *watchOpt
 	var at Timestamp
 	switch {
 	case len(o.position) > 0:
-		return o.position.of(span)
+		return o.position.of(w.ks.db.conns.clusterID(), span)
 	case o.from != nil:
 		at = *o.from
 	case o.existing || o.hold > 0:
@@ -391,7 +391,7 @@ func (w *Watcher) Position() Position {
 	defer w.mu.Unlock()
 	f := w.mu.feed.Position()
 	w.mu.taken = f.Oldest()
-	return f.Encode()
+	return f.EncodeIn(w.ks.db.conns.clusterID())
 }
 
 // needed returns the timestamp from which the caller may want to go on: that of the last position that it has taken, or of the

@@ -70,7 +70,8 @@ func watchOptionsOf(opts []WatchOption) (o watchOptions, err error) {
 	return o, err
 }
 
-// Position says how far a watch has come. It is for Resume, and takes about 20 bytes and one key for each range.
+// Position says how far a watch has come. It is for Resume in the same cluster. It takes about 50 bytes, and for each range
+// 20 more and one key.
 type Position []byte
 
 // Timestamp returns the timestamp up to which the position is done in all of its span; 0 if it is not valid, or if existing
@@ -86,19 +87,22 @@ func (p Position) Timestamp() Timestamp {
 // Shorten returns a position of at most so many bytes, as far as that is possible. Neighbouring ranges then share the lower
 // timestamp, so a watch that resumes there delivers some changes again, and misses none.
 func (p Position) Shorten(bytes int) Position {
-	f, err := frontier.Decode(p)
+	f, cluster, err := frontier.DecodeIn(p)
 	for err == nil && len(p) > bytes && len(f) > 1 {
 		f = f.Coarser()
-		p = f.Encode()
+		p = f.EncodeIn(cluster)
 	}
 	return p
 }
 
-// of decodes the position of a watch of a span.
-func (p Position) of(span keys.Span) (frontier.Frontier, error) {
-	f, err := frontier.Decode(append(Position(nil), p...))
+// of decodes the position of a watch of a span in a cluster.
+func (p Position) of(cluster string, span keys.Span) (frontier.Frontier, error) {
+	f, named, err := frontier.DecodeIn(append(Position(nil), p...))
 	if err != nil {
 		return nil, &InvalidArgumentError{Reason: "the position can't be used: " + err.Error()}
+	}
+	if named != "" && named != cluster {
+		return nil, &InvalidArgumentError{Reason: "the position is of another cluster; one that was restored from its backup has other changes"}
 	}
 	was, _ := keys.KeyspaceOf(f.Span().Start)
 	if is, _ := keys.KeyspaceOf(span.Start); was != is {

@@ -323,3 +323,14 @@ func TestRequestsForChangesThatAreRefused(t *testing.T) {
 		require.EqualValues(t, x.want, ask(t, d, fromClient, x.req).GetError().GetCode(), "request %d", i)
 	}
 }
+
+// TestAPositionOfAnotherCluster: after a restore the ids of keyspaces may be the same. The watch would skip changes.
+func TestAPositionOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	a, b := streamNode(t).Keyspace("default"), streamNode(t).Keyspace("default")
+	w, err := a.Watch(t.Context(), a.All())
+	require.NoError(t, err)
+	w.Close()
+	_, err = b.Watch(t.Context(), b.All(), client.Resume(w.Position().Shorten(1)))
+	require.ErrorContains(t, err, "another cluster")
+}

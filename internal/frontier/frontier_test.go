@@ -107,14 +107,19 @@ func TestPositions(t *testing.T) {
 			require.ErrorIs(t, err, ErrDamaged)
 		}
 	}
-	body[0]++
+	inCluster := sample.EncodeIn("id")
+	require.Equal(t, sealed(append([]byte("\x02\x02id"), body[1:]...)), inCluster)
+	got, cluster, _ := DecodeIn(inCluster)
+	require.Equal(t, sample, got)
+	require.Equal(t, "id", cluster)
+	body[0] = 3
 	_, err := Decode(sealed(body))
 	require.ErrorIs(t, err, ErrNewer)
 }
 
 // FuzzDecode adds the checksum itself, or no input would get past it.
 func FuzzDecode(f *testing.F) {
-	position := sample.Encode()
+	position := sample.EncodeIn("id")
 	for n := range len(position) - crc32.Size + 1 {
 		f.Add(position[:n])
 	}

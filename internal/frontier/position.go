@@ -11,11 +11,14 @@ import (
 
 // A position is an encoded frontier (docs/format.md):
 //
-//	u8 format (1) | bytes start | pieces | u32 CRC-32C of all before
+//	u8 format | in format 2: bytes cluster | bytes start | pieces | u32 CRC-32C of all before
 //	piece: u8 existing | u64 done | bytes end
 //
 // Numbers are big endian, and bytes have their length before them as a uvarint. An empty end is the end of all keys.
-const positionFormat = 1
+const (
+	formatPlain     = 1
+	formatOfCluster = 2
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -25,9 +28,16 @@ var (
 	ErrNewer   = errors.New("it was made by a later release")
 )
 
-// Encode returns the frontier as a position.
-func (f Frontier) Encode() []byte {
-	out := appendBytes([]byte{positionFormat}, f[0].Span.Start)
+// Encode returns the frontier as a position that names no cluster.
+func (f Frontier) Encode() []byte { return f.EncodeIn("") }
+
+// EncodeIn returns the frontier as a position in a cluster. In any other one its timestamps mean nothing.
+func (f Frontier) EncodeIn(cluster string) []byte {
+	out := []byte{formatPlain}
+	if cluster != "" {
+		out = appendBytes([]byte{formatOfCluster}, []byte(cluster))
+	}
+	out = appendBytes(out, f[0].Span.Start)
 	for _, p := range f {
 		existing := byte(0)
 		if p.Existing {
@@ -43,15 +53,28 @@ func appendBytes(dst, b []byte) []byte {
 }
 
 // Decode decodes a position. The keys of the result point into it.
-func Decode(position []byte) (f Frontier, err error) {
+func Decode(position []byte) (Frontier, error) {
+	f, _, err := DecodeIn(position)
+	return f, err
+}
+
+// DecodeIn is Decode, and also returns the cluster that the position names, if any.
+func DecodeIn(position []byte) (f Frontier, cluster string, err error) {
 	n := len(position) - crc32.Size
 	if n < 1 || crc32.Checksum(position[:n], castagnoli) != binary.BigEndian.Uint32(position[n:]) {
-		return nil, ErrDamaged
+		return nil, "", ErrDamaged
 	}
-	if position[0] != positionFormat {
-		return nil, ErrNewer
+	rest := position[1:n]
+	switch position[0] {
+	case formatPlain:
+	case formatOfCluster:
+		var id []byte
+		id, rest, _ = cutBytes(rest) // a failure leaves nothing, which the next field notices
+		cluster = string(id)
+	default:
+		return nil, "", ErrNewer
 	}
-	start, rest, ok := cutBytes(position[1:n])
+	start, rest, ok := cutBytes(rest)
 	for ok && len(rest) > 9 && rest[0] <= 1 && start != nil {
 		p := Piece{Span: keys.Span{Start: start}, Existing: rest[0] == 1, Done: hlc.Timestamp(binary.BigEndian.Uint64(rest[1:]))}
 		p.Span.End, rest, ok = cutBytes(rest[9:])
@@ -59,9 +82,9 @@ func Decode(position []byte) (f Frontier, err error) {
 		f, start = f.Append(p), p.Span.End
 	}
 	if !ok || len(rest) > 0 || len(f) == 0 {
-		return nil, ErrDamaged
+		return nil, "", ErrDamaged
 	}
-	return f, nil
+	return f, cluster, nil
 }
 
 // cutBytes reads what appendBytes has written. An empty field is nil.
