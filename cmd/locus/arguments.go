@@ -72,7 +72,13 @@ func takesNext(flags *pflag.FlagSet, arg string) bool {
 // durationFlag is a duration flag that also accepts a bare number of seconds, and days.
 type durationFlag struct{ pflag.Value }
 
-func (f durationFlag) Set(text string) error { return f.Value.Set(duration.WithUnit(text)) }
+func (f durationFlag) Set(text string) error {
+	d, err := duration.Parse(text)
+	if err != nil {
+		return err
+	}
+	return f.Value.Set(d.String())
+}
 
 // takeSeconds makes every duration flag of a command, and of the commands below it, a durationFlag.
 func takeSeconds(c *cobra.Command) {

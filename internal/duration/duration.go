@@ -2,17 +2,24 @@
 package duration
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
 )
 
 // Parse is time.ParseDuration, but also takes bare numbers, which are seconds, and days.
-func Parse(text string) (time.Duration, error) { return time.ParseDuration(WithUnit(text)) }
+func Parse(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(withUnit(text))
+	if err != nil {
+		return 0, fmt.Errorf("%q is no duration such as 90 (seconds), 500ms, 1h30m or 7d, of at most 292 years", text)
+	}
+	return d, nil
+}
 
-// WithUnit appends "s" to a bare number and converts days to hours, which time.ParseDuration does not know. Times to
+// withUnit appends "s" to a bare number and converts days to hours, which time.ParseDuration does not know. Times to
 // live are often given in days.
-func WithUnit(text string) string {
+func withUnit(text string) string {
 	if text != "" && strings.Trim(text, "+-.0123456789") == "" {
 		return text + "s"
 	}

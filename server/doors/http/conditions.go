@@ -126,11 +126,10 @@ func writeIfAny(ctx context.Context, match tags, do func(context.Context, ...cli
 
 // idempotencyKey reads the header of that name; nil if there is none.
 func idempotencyKey(h http.Header) (*client.RequestID, error) {
-	text := strings.Trim(h.Get("Idempotency-Key"), `"`) // the draft standard of this header wants quotes
-	if text == "" {
+	if len(h.Values("Idempotency-Key")) == 0 {
 		return nil, nil
 	}
-	id, err := client.ParseRequestID(text)
+	id, err := client.ParseRequestID(strings.Trim(h.Get("Idempotency-Key"), `"`)) // the draft standard of this header wants quotes
 	if err != nil {
 		return nil, invalid("an Idempotency-Key is an id that POST /v1/request-id has returned")
 	}
