@@ -182,9 +182,8 @@ type jobHost struct {
 	worker  *jobWorker
 	// read has the records of each range, and how much the range had applied when they were read.
 	read map[ids.RangeID]jobRange
-	// unfinished and stuck count the jobs whose records lie here: those that have not ended, and those that an error has
-	// paused.
-	unfinished, stuck atomic.Int64
+	// These are the jobs.Counts of the jobs whose records lie here.
+	unfinished, stuck, notReading atomic.Int64
 }
 
 type jobRange struct {
@@ -282,6 +281,7 @@ func (h *jobHost) look(ctx context.Context) {
 	counts := h.host.Update(ctx, records)
 	h.unfinished.Store(counts.Unfinished)
 	h.stuck.Store(counts.Stuck)
+	h.notReading.Store(counts.NotReading)
 }
 
 // scan reads the records in a span, and deletes those of jobs that ended long ago.

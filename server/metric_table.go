@@ -40,8 +40,8 @@ type sample struct {
 	held, driverHeld heldStats
 	// cluster is what the driver knows of the cluster, if it runs here and the nodes have reported to it.
 	cluster *locuspb.StatusResponse
-	// jobs are those whose records lie here and that have not ended; stuck are those of them that an error has paused.
-	jobs, stuck int64
+	// These are the jobs.Counts of the jobs whose records lie here.
+	jobs, stuck, notReading int64
 	// taskWaiters are the requests that are parked here.
 	taskWaiters int
 	watchers    int           // requests for changes that are parked here
@@ -79,7 +79,7 @@ func takeSample(n *Node) *sample {
 		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(),
 		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
 		jobs: n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
-		lag: n.jobs.worker.lags.longest(n.clock.Wall()),
+		lag: n.jobs.worker.lags.longest(n.clock.Wall()), notReading: n.jobs.notReading.Load(),
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -176,6 +176,7 @@ var metricTable = []struct {
 	{"locus_log_bytes", "Bytes of the Raft log's segments.", gauge, func(s *sample) float64 { return float64(s.logBytes) }},
 	{"locus_jobs", "Jobs that have not ended, on the nodes that coordinate them.", gauge, func(s *sample) float64 { return float64(s.jobs) }},
 	{"locus_jobs_stuck", "Jobs of these that an error has paused (locus job list).", gauge, func(s *sample) float64 { return float64(s.stuck) }},
+	{"locus_triggers_paused", "Triggers, window jobs and sinks that are paused, on the nodes that coordinate them; they lose changes after an hour.", gauge, func(s *sample) float64 { return float64(s.notReading) }},
 	{"locus_tasks_dead", "Tasks that have failed too often, in the ranges that this node leads (locus task list --dead).", gauge, func(s *sample) float64 { return float64(s.deadTasks) }},
 	{"locus_trigger_lag_seconds", "Age of the oldest change that a running trigger or window job is handling in the ranges that are led here; locus job list names the job.", gauge, func(s *sample) float64 { return s.lag.Seconds() }},
 	{"locus_task_waiters", "Requests that are parked here until their task has run; beyond 16,384, or 4,096 of one stream, clients ask every second.", gauge, func(s *sample) float64 { return float64(s.taskWaiters) }},

@@ -102,6 +102,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A trigger or a window job is {{ $value | humanizeDuration }} behind, and loses changes after an hour: locus job list"
+      - alert: LocusTriggerPaused
+        expr: sum without (instance) (locus_triggers_paused) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} triggers, window jobs or sinks are paused, and lose changes after an hour: locus job list"
       - alert: LocusTasksDead
         expr: sum without (instance) (locus_tasks_dead) > 0
         for: 5m

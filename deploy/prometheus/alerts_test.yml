@@ -158,6 +158,8 @@ tests:
     input_series:
       - {series: 'locus_session_table_fullest{instance="a"}', values: "0.9x60"}
       - {series: 'locus_session_table_fullest{instance="b"}', values: "0.3x60"}
+      - {series: 'locus_triggers_paused{job="well", instance="a"}', values: "0x60"}
+      - {series: 'locus_triggers_paused{job="bad", instance="a"}', values: "2x60"}
       - {series: 'locus_jobs_stuck{job="well", instance="a"}', values: "0x60"}
       - {series: 'locus_jobs_stuck{job="bad", instance="a"}', values: "0x60"}
       - {series: 'locus_jobs_stuck{job="bad", instance="b"}', values: "2x60"}
@@ -192,6 +194,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
             exp_annotations: {summary: "A trigger or a window job is 15m 0s behind, and loses changes after an hour: locus job list"}
+      - alertname: LocusTriggerPaused
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations: {summary: "2 triggers, window jobs or sinks are paused, and lose changes after an hour: locus job list"}
       - alertname: LocusTasksDead
         eval_time: 10m
         exp_alerts:

@@ -61,6 +61,7 @@ type record struct {
 type Counts struct {
 	Unfinished int64
 	Stuck      int64 // of these, those that an error has paused
+	NotReading int64 // paused triggers, window jobs and sinks: the changes that they have not read are kept for an hour
 }
 
 func (c *Counts) add(j *locuspb.Job) {
@@ -69,6 +70,9 @@ func (c *Counts) add(j *locuspb.Job) {
 	}
 	if Stuck(j) {
 		c.Stuck++
+	}
+	if j.State == locuspb.JobState_JOB_STATE_PAUSED && (api.ReadsChanges(j.Work) || j.GetWork().GetOptions().GetSink() != nil) {
+		c.NotReading++
 	}
 }
 

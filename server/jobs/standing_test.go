@@ -45,3 +45,13 @@ func TestCoordinatorOfASink(t *testing.T) {
 	}
 	require.Equal(t, now.Millis(), record.EndedMs)
 }
+
+// A trigger that somebody has paused has no error and no lag in the metrics, and loses its changes after an hour.
+func TestPausedTriggersAreCounted(t *testing.T) {
+	var c Counts
+	for _, o := range []*locuspb.JobOptions{{Trigger: &locuspb.Trigger{}}, {Schedule: &locuspb.Schedule{}}, nil} {
+		c.add(&locuspb.Job{State: locuspb.JobState_JOB_STATE_PAUSED, Work: &locuspb.JobWork{Options: o}})
+		c.add(&locuspb.Job{State: locuspb.JobState_JOB_STATE_RUNNING, Work: &locuspb.JobWork{Options: o}})
+	}
+	require.Equal(t, Counts{Unfinished: 6, NotReading: 1}, c)
+}
