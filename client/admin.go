@@ -192,7 +192,7 @@ type rangeMap struct {
 
 func (db *DB) rangesOf(ctx context.Context, span keys.Span) (*rangeMap, error) {
 	spaces, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ListKeyspacesResponse, error) {
-		return c.ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{LocalViewWillDo: true})
+		return c.ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{LocalViewWillDo: true, Own: true})
 	})
 	if err != nil {
 		return nil, err

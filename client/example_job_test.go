@@ -8,6 +8,16 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
+func ExampleDB_JobStates() {
+	_, db := startNode()
+	ks := db.Keyspace("default")
+	done(must(db.DeleteSpan(ctx, ks.All(), client.JobID("clear"))).Wait(ctx))
+	for _, job := range must(db.JobStates(ctx)) {
+		fmt.Println(job.ID, job.State)
+	}
+	// Output: clear succeeded
+}
+
 // A job calls a function on each key of a span, exactly once, also if nodes fail meanwhile. A program that runs twice begins
 // it once, because it names the job.
 func ExampleFunc_Apply() {

@@ -207,6 +207,8 @@ func (db *DB) DeleteSpan(ctx context.Context, span Span, opts ...JobOption) (*Jo
 // ExpireSpan begins a job that lets all records that a span has when ExpireSpan is called expire after a time to live, which
 // replaces the one that they have. It spares what is written after ExpireSpan has returned. Options and errors are those of
 // DeleteSpan.
+//
+// Each record is put again. So watchers and triggers get it once more, and window jobs count it once more.
 func (db *DB) ExpireSpan(ctx context.Context, span Span, ttl time.Duration, opts ...JobOption) (*Job, error) {
 	if ttl < time.Millisecond {
 		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("the time to live %s is less than a millisecond", ttl)}
@@ -280,6 +282,11 @@ func (db *DB) Job(id string) *Job { return &Job{db, id} }
 // Jobs lists the jobs that have not ended, and those that have ended within 7 days, by id.
 func (db *DB) Jobs(ctx context.Context) ([]JobStatus, error) {
 	return db.jobs(ctx, &locuspb.ListJobsRequest{Progress: true})
+}
+
+// JobStates is like Jobs, but leaves out the counts and lags of jobs that have not ended, for which Jobs asks all their ranges.
+func (db *DB) JobStates(ctx context.Context) ([]JobStatus, error) {
+	return db.jobs(ctx, &locuspb.ListJobsRequest{})
 }
 
 func (db *DB) jobs(ctx context.Context, req *locuspb.ListJobsRequest) ([]JobStatus, error) {

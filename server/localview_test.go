@@ -34,6 +34,8 @@ func TestAnswersWithoutADriver(t *testing.T) {
 	_, err := client.locus(c.nodes()[0]).CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "flights"})
 	require.NoError(t, err)
 
+	require.NoError(t, c.nodes()[0].ensureJobKeyspace(ctx)) // a keyspace that users don't see
+
 	var last *Node
 	var dir string
 	driver := c.leader(ids.SystemRange)
@@ -42,7 +44,7 @@ func TestAnswersWithoutADriver(t *testing.T) {
 			last, dir = n, d
 		}
 	}
-	eventually(t, "the last node to know the keyspace", func() bool { _, ok := last.cmap.Keyspace("flights"); return ok })
+	eventually(t, "the last node to know the keyspaces", func() bool { return len(last.knownKeyspaces()) == 3 })
 	for d, n := range c.by {
 		if n != last {
 			c.set(d, nil)

@@ -139,11 +139,13 @@ func (n *Node) createKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRe
 
 func (s *locusService) ListKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 	resp, err := s.allKeyspaces(ctx, req)
-	if err == nil && !s.n.guard.FromNode(ctx) { // nodes need those of the cluster itself, too
-		resp.Keyspaces = slices.DeleteFunc(resp.Keyspaces, func(k *locuspb.Keyspace) bool { return placement.IsOwn(k.Name) })
+	if err == nil && !req.Own && !s.n.guard.FromNode(ctx) {
+		resp.Keyspaces = slices.DeleteFunc(resp.Keyspaces, isOwn)
 	}
 	return resp, err
 }
+
+func isOwn(k *locuspb.Keyspace) bool { return placement.IsOwn(k.Name) }
 
 func (s *locusService) allKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 	if !req.LocalViewWillDo {
@@ -309,7 +311,7 @@ func (s *locusService) Status(ctx context.Context, req *locuspb.StatusRequest) (
 		func(ctx context.Context) (*locuspb.StatusResponse, error) { return s.status(ctx, req) },
 		func(h *locuspb.LocalView) *locuspb.StatusResponse {
 			resp := s.n.buildLocalView().status()
-			resp.Keyspaces, resp.LocalView = uint64(len(s.n.knownKeyspaces())), h
+			resp.Keyspaces, resp.LocalView = uint64(len(slices.DeleteFunc(s.n.knownKeyspaces(), isOwn))), h
 			resp.ClusterVersion = &locuspb.ClusterVersion{Number: uint32(s.n.gate.Version())}
 			return resp
 		})

@@ -2825,6 +2825,7 @@ func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
 type ListKeyspacesRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	LocalViewWillDo bool                   `protobuf:"varint,1,opt,name=local_view_will_do,json=localViewWillDo,proto3" json:"local_view_will_do,omitempty"` // if no placement driver answers, return what the node itself knows
+	Own             bool                   `protobuf:"varint,2,opt,name=own,proto3" json:"own,omitempty"`                                                    // also the keyspaces of the cluster itself, as nodes always get them
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2862,6 +2863,13 @@ func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
 func (x *ListKeyspacesRequest) GetLocalViewWillDo() bool {
 	if x != nil {
 		return x.LocalViewWillDo
+	}
+	return false
+}
+
+func (x *ListKeyspacesRequest) GetOwn() bool {
+	if x != nil {
+		return x.Own
 	}
 	return false
 }
@@ -5366,9 +5374,10 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"split_into\x18\x05 \x01(\rR\tsplitInto\x12\x1a\n" +
 	"\breplicas\x18\x06 \x01(\rR\breplicas\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
-	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"C\n" +
+	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"U\n" +
 	"\x14ListKeyspacesRequest\x12+\n" +
-	"\x12local_view_will_do\x18\x01 \x01(\bR\x0flocalViewWillDo\"}\n" +
+	"\x12local_view_will_do\x18\x01 \x01(\bR\x0flocalViewWillDo\x12\x10\n" +
+	"\x03own\x18\x02 \x01(\bR\x03own\"}\n" +
 	"\x15ListKeyspacesResponse\x120\n" +
 	"\tkeyspaces\x18\x01 \x03(\v2\x12.locus.v1.KeyspaceR\tkeyspaces\x122\n" +
 	"\n" +

@@ -121,8 +121,8 @@ func (s *fullDisk) leave(free int64) {
 // status returns the output of "locus status".
 func (s *fullDisk) status() string {
 	cmd := exec.CommandContext(s.ctx, s.binary, "status", "--addr", strings.Join(s.c.Addrs(), ","))
-	out, err := cmd.CombinedOutput()
-	require.NoError(s.t, err, "%s", out)
+	out, _ := cmd.CombinedOutput()
+	require.Contains(s.t, string(out), "\nstate ") // its exit status is 5 while no placement driver answers
 	return string(out)
 }
 

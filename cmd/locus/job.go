@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -135,27 +136,58 @@ func (s *app) expireCommand() *cobra.Command {
 	var part spanFlags
 	var j jobFlags
 	var ttl time.Duration
+	var force bool
 	c := &cobra.Command{
 		Use: "expire", Short: "Let the records of a keyspace or a part of it expire, as a job",
 		Long: "Let all records that --keyspace, or a part of it, has now expire after --ttl, which replaces the time that they have.\n" +
-			"Records that are written later are spared. The job goes on if the command is interrupted.",
+			"Records that are written later are spared. The job goes on if the command is interrupted.\n\n" +
+			"Each record is put again. If triggers or window jobs of the keyspace would handle it once more, that needs --force.",
 		Example: "  locus expire -k sessions --prefix eu/ --ttl 24h\n  locus expire -k sessions --where 'user == null' --ttl 1h", Args: exactly(0),
 	}
 	part.register(c)
 	j.register(c)
 	c.Flags().DurationVar(&ttl, "ttl", 0, "time to live from now on: 30 (seconds), 5m, 7d")
+	c.Flags().BoolVar(&force, "force", false, "even if triggers run for the records again, and window jobs count them again")
 	c.RunE = s.withChosenDeadline(func([]string) (action, error) {
 		span, err := part.span(s)
 		if err == nil && ttl <= 0 {
 			err = errors.New("expire needs a --ttl above 0")
 		}
 		return func(ctx context.Context, db *client.DB) error {
+			if !force {
+				if err := s.refuseHandlingAgain(ctx, db); err != nil {
+					return err
+				}
+			}
 			return s.watchJob(ctx, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				return db.ExpireSpan(ctx, span(db.Keyspace(s.keyspace)), ttl, opts...)
 			})
 		}, err
 	})
 	return c
+}
+
+// refuseHandlingAgain returns an error if the keyspace has a trigger or a window job.
+func (s *app) refuseHandlingAgain(ctx context.Context, db *client.DB) error {
+	ids, err := unfinishedJobs(ctx, db, func(j client.JobStatus) bool {
+		return j.Keyspace == s.keyspace && (j.Kind == client.JobTrigger || j.Kind == client.JobWindow)
+	})
+	if len(ids) > 0 {
+		return fmt.Errorf("expire puts each record again, and these triggers or window jobs would take that for new data: %s; "+
+			"give --force if that does no harm, or if their keys are others", strings.Join(ids, ", "))
+	}
+	return err
+}
+
+// unfinishedJobs returns the ids of some of the jobs that have not ended.
+func unfinishedJobs(ctx context.Context, db *client.DB, wanted func(client.JobStatus) bool) (ids []string, err error) {
+	jobs, err := db.JobStates(ctx)
+	for _, j := range jobs {
+		if j.Ended.IsZero() && wanted(j) {
+			ids = append(ids, j.ID)
+		}
+	}
+	return ids, err
 }
 
 // deleteSpan is "locus delete" with --prefix or --where instead of keys.

@@ -55,7 +55,7 @@ func (s *app) functionRegister() *cobra.Command {
 		Long: "Store a WebAssembly module as the next version of a function, and make it the active one: calls that begin afterwards\n" +
 			"run it, on every node. If the function already has this module, no version is added. A warning says so if the module is of\n" +
 			"another kind or codec than the version that it replaces; \"locus fn rollback NAME\" goes back.",
-		Example: "  locus fn register flights-delays examples/flights/flights.wasm\n  locus fn register --inactive counter counter.wasm", Args: exactly(2),
+		Example: "  locus fn register flights-delays examples/flights/flights.wasm\n  locus fn register --inactive total total.wasm", Args: exactly(2),
 	}
 	c.Flags().BoolVar(&inactive, "inactive", false, "keep the active version; the new one runs only for calls that name it")
 	c.RunE = s.withAtLeast(registerTimeout, func(args []string) (action, error) {
@@ -291,12 +291,24 @@ func (s *app) functionRemove() *cobra.Command {
 	}
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
 		name, version, err := nameAndVersion(args[0])
-		return func(ctx context.Context, db *client.DB) error {
+		return func(ctx context.Context, db *client.DB) (err error) {
 			if version != 0 {
-				return db.RemoveFunctionVersion(ctx, name, version)
+				err = db.RemoveFunctionVersion(ctx, name, version)
+			} else {
+				_, err = db.RemoveFunction(ctx, name)
 			}
-			_, err := db.RemoveFunction(ctx, name)
-			return err
+			if err != nil {
+				return err
+			}
+			limited, cancel := context.WithTimeout(ctx, jobsWait)
+			defer cancel()
+			ids, _ := unfinishedJobs(limited, db, func(j client.JobStatus) bool { // the function is gone, whether or not they can be named
+				return j.Work == name && j.Version != 0 && (version == 0 || j.Version == version)
+			})
+			if len(ids) > 0 {
+				s.progress().Note("these jobs use it, and pause at their next call: " + strings.Join(ids, ", "))
+			}
+			return nil
 		}, err
 	})
 	return c

@@ -33,8 +33,8 @@ A keyspace gets its name when all of its records are there and were read back. -
 -k orders --as orders-test. A name that is taken is refused, before anything is written. With --replace the restored keyspace
 takes the name, and the one that had it is dropped at the same moment.
 
-Records that have expired since the backup are left out. Functions are restored without -k, if the cluster has none of their
-name.`,
+Records that have expired since the backup are left out. Without -k the active version of each function is restored, if
+the cluster has none of its name; it gets a new number. Triggers, schedules and other jobs are not in a backup.`,
 		Example: "  locus restore /mnt/backups/locus\n" +
 			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +
 			"  locus restore /mnt/backups/locus -k orders --as orders-test",
@@ -97,7 +97,7 @@ func (s *app) restore(ctx context.Context, db *client.DB, repo *backup.Repositor
 	o.Progress, o.Checked = writing.set, checking.set
 	var jobs []client.JobStatus
 	if o.Replace {
-		jobs, _ = db.Jobs(ctx) // they are only named afterwards, and a cluster at version 1 has none
+		jobs, _ = db.JobStates(ctx) // they are only named afterwards, and a cluster at version 1 has none
 	}
 	done, err := backup.Restore(ctx, db, repo, id, o)
 	writing.done()
@@ -110,7 +110,7 @@ func (s *app) restore(ctx context.Context, db *client.DB, repo *backup.Repositor
 	if len(done.Keyspaces) > 0 {
 		err = errors.Join(s.printRestored(done, time.Since(begun)), err)
 	} else if err == nil {
-		reporter.Note(fmt.Sprintf("backup %s has no records", done.Backup.ID))
+		reporter.Note(fmt.Sprintf(`backup %s has no records; "locus backup list" shows the ids of others, also those of other clusters`, done.Backup.ID))
 	}
 	return err
 }

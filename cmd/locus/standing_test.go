@@ -53,8 +53,27 @@ func TestTriggerCommand(t *testing.T) {
 	var dead []taskJSON
 	require.NoError(t, json.Unmarshal([]byte(cli(t, env, "task", "list", "--dead", "-o", "json").out), &dead))
 	require.Regexp(t, "^t.* t", dead[0].ID+" "+dead[1].ID)
-	cli(t, env, "task", "discard", dead[0].ID, dead[1].ID).is(t, "")
+	cli(t, env, "task", "cancel", "--all").is(t, "0 tasks\n") // none waits
+	cli(t, env, "task", "discard", "--all", dead[0].ID).fails(t, "either ids or --all")
+	cli(t, env, "task", "discard", dead[0].ID).is(t, "")
+	cli(t, env, "task", "discard", "--all").is(t, "1 task\n")
 	cli(t, env, "task", "list", "-o", "json").is(t, "[]\n")
+}
+
+// TestCommandsKnowOfStandingJobs: commands that would harm a standing job say so, and status tells of one that stands still.
+func TestCommandsKnowOfStandingJobs(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	require.Zero(t, cli(t, env, "fn", "register", "sum", "../../examples/guests/go/counter.wasm").code)
+	require.Zero(t, cli(t, env, "trigger", "create", "t", "sum").code)
+	cli(t, env, "expire", "--ttl", "1h").fails(t, "would take that for new data: t;")
+	require.Zero(t, cli(t, env, "expire", "--ttl", "1h", "--force").code)
+	require.Contains(t, cli(t, env, "range", "list").out, "~jobs")
+
+	require.NotContains(t, cli(t, env, "status").out, "jobs")
+	require.Zero(t, cli(t, env, "job", "pause", "t").code)
+	require.Contains(t, cli(t, env, "status").out, "jobs       paused: t;")
+	require.Contains(t, cli(t, env, "fn", "remove", "sum").err, "pause at their next call: t")
 }
 
 func TestWindowCommand(t *testing.T) {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -74,6 +75,9 @@ func (s *app) noteLocalView(h *client.LocalView) {
 // takes half a minute until a node that is gone for good counts as dead again.
 const waitTimeout = 90 * time.Second
 
+// jobsWait is how long status waits for the list of jobs, whose ranges may just have lost their leaseholders.
+const jobsWait = 2 * time.Second
+
 func (s *app) statusCommand() *cobra.Command {
 	var await bool
 	c := &cobra.Command{
@@ -83,7 +87,7 @@ func (s *app) statusCommand() *cobra.Command {
 			"--timeout if it is given. " +
 			"So a node that was stopped just before is not taken for live, and it is safe to stop the next one afterwards.\n\n" +
 			"Any living node answers. Without a placement driver, which needs a majority of the replicas of range 1, it says what\n" +
-			"it knows itself, and how old that is.",
+			"it knows itself, and how old that is. The exit status is 5 then.",
 		Example: "  locus status\n  locus status --wait --timeout 1m\n  locus status --output json",
 		Args:    exactly(0),
 	}
@@ -107,7 +111,17 @@ func (s *app) statusCommand() *cobra.Command {
 		if st.Unavailable > 0 && err == nil {
 			ranges, _ = db.Ranges(ctx)
 		}
-		return s.printStatus(st, nodes, append(health.Warnings(st, ranges, nodes), s.ownCertificate()...))
+		var jobs []client.JobStatus
+		if st.Unavailable == 0 && st.LocalView == nil {
+			limited, cancel := context.WithTimeout(ctx, jobsWait)
+			defer cancel()
+			jobs, _ = db.JobStates(limited)
+		}
+		err = s.printStatus(st, nodes, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(jobs), s.ownCertificate()))
+		if err == nil && st.LocalView != nil { // scripts take success to mean that the cluster answers
+			return &printedError{&client.UnavailableError{Reason: "no placement driver answers"}}
+		}
+		return err
 	}))
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		s.waitForNode = await

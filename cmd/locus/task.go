@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -85,14 +86,30 @@ func (s *app) taskDiscard() *cobra.Command {
 	return s.taskChange("discard", "Delete a dead task", client.TaskDead, (*client.DB).DiscardTask)
 }
 
+// taskChanger changes a task, and returns false if it does not have the state for that.
+type taskChanger func(db *client.DB, ctx context.Context, id string) (bool, error)
+
 // taskChange is a command that changes tasks which have a state. It ends at the first one that it can't change.
-func (s *app) taskChange(verb, short string, state client.TaskState, change func(*client.DB, context.Context, string) (bool, error)) *cobra.Command {
+func (s *app) taskChange(verb, short string, state client.TaskState, change taskChanger) *cobra.Command {
+	var all bool
 	c := &cobra.Command{
-		Use: verb + " ID...", Short: short, Example: "  locus task " + verb + " ID   # as locus task list prints it",
-		Args: func(c *cobra.Command, args []string) error { return exactly(max(1, len(args)))(c, args) },
+		Use: verb + " ID...", Short: short,
+		Example: "  locus task " + verb + " ID   # as locus task list prints it\n  locus task " + verb + " --all -k images",
+		Args: func(c *cobra.Command, args []string) error {
+			if all && len(args) > 0 {
+				return errors.New("give either ids or --all")
+			} else if all {
+				return nil
+			}
+			return exactly(max(1, len(args)))(c, args)
+		},
 	}
-	c.RunE = s.withDeadline(func(args []string) (action, error) {
+	c.Flags().BoolVar(&all, "all", false, fmt.Sprintf("all %s tasks of the keyspace", state))
+	c.RunE = s.withoutDeadline(func(args []string) (action, error) {
 		return func(ctx context.Context, db *client.DB) error {
+			if all {
+				return s.changeAllTasks(ctx, db, state, change)
+			}
 			for _, id := range args {
 				changed, err := change(db, ctx, id)
 				if err == nil && !changed {
@@ -106,4 +123,32 @@ func (s *app) taskChange(verb, short string, state client.TaskState, change func
 		}, nil
 	})
 	return c
+}
+
+// changeAllTasks changes the tasks of the keyspace that have a state, in the order of their list, and prints their number.
+func (s *app) changeAllTasks(ctx context.Context, db *client.DB, state client.TaskState, change taskChanger) error {
+	var ids []string // all are listed first, so that a task that fails again at once is not retried twice
+	for t, err := range db.Keyspace(s.keyspace).Tasks(ctx, state == client.TaskDead) {
+		if err != nil {
+			return err
+		}
+		if t.State == state {
+			ids = append(ids, t.ID)
+		}
+	}
+	var count int64
+	for i, id := range ids {
+		changed, err := change(db, ctx, id)
+		if err != nil {
+			return fmt.Errorf("after %d of %d tasks: %w", i, len(ids), err)
+		}
+		if changed {
+			count++
+		}
+	}
+	if s.json() {
+		return output.JSON(s.out, map[string]int64{"tasks": count})
+	}
+	_, err := fmt.Fprintln(s.out, quantity(count, "task"))
+	return err
 }

@@ -14,7 +14,7 @@ import (
 
 // Warning is something that an operator should know about a cluster, healthy or not.
 type Warning struct {
-	About string   `json:"about"` // one word: majority, disks, clocks, certs, sessions, holds, upgrade
+	About string   `json:"about"` // one word: majority, disks, clocks, certs, sessions, holds, upgrade, jobs
 	Lines []string `json:"lines"` // at least one
 }
 

@@ -1,0 +1,43 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/locuskv/locus/client"
+)
+
+// namedJobs bounds the ids in a line.
+const namedJobs = 5
+
+// Jobs warns of jobs that will not go on until somebody acts.
+func Jobs(jobs []client.JobStatus) []Warning {
+	var stuck, unread, failed []string
+	for _, j := range jobs {
+		switch {
+		case j.State == client.JobFailed:
+			failed = append(failed, j.ID)
+		case j.State != client.JobPaused:
+		case j.Err != nil:
+			stuck = append(stuck, j.ID)
+		case j.Kind != client.JobOnKeys && j.Kind != client.JobSchedule:
+			unread = append(unread, j.ID)
+		}
+	}
+	var lines []string
+	add := func(ids []string, text string) {
+		if len(ids) > namedJobs {
+			ids = append(ids[:namedJobs], fmt.Sprintf("and %d more", len(ids)-namedJobs))
+		}
+		if len(ids) > 0 {
+			lines = append(lines, fmt.Sprintf(text, strings.Join(ids, ", ")))
+		}
+	}
+	add(stuck, `paused by an error: %s; "locus job show ID" says why`)
+	add(unread, "paused: %s; changes that are not read within an hour are lost")
+	add(failed, `failed within the last 7 days: %s; "locus job show ID" says why`)
+	if len(lines) == 0 {
+		return nil
+	}
+	return []Warning{{"jobs", lines}}
+}
