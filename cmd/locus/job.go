@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // jobFlags are the flags of commands that begin a job.
@@ -141,7 +142,7 @@ func (s *app) expireCommand() *cobra.Command {
 		Use: "expire", Short: "Let the records of a keyspace or a part of it expire, as a job",
 		Long: "Let all records that --keyspace, or a part of it, has now expire after --ttl, which replaces the time that they have.\n" +
 			"Records that are written later are spared. The job goes on if the command is interrupted.\n\n" +
-			"Each record is put again. If triggers or window jobs of the keyspace would handle it once more, that needs --force.",
+			"Each record is put again. If triggers or window jobs would handle it once more, that needs --force.",
 		Example: "  locus expire -k sessions --prefix eu/ --ttl 24h\n  locus expire -k sessions --where 'user == null' --ttl 1h", Args: exactly(0),
 	}
 	part.register(c)
@@ -155,7 +156,7 @@ func (s *app) expireCommand() *cobra.Command {
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			if !force {
-				if err := s.refuseHandlingAgain(ctx, db); err != nil {
+				if err := s.refuseHandlingAgain(ctx, db, &part); err != nil {
 					return err
 				}
 			}
@@ -167,14 +168,19 @@ func (s *app) expireCommand() *cobra.Command {
 	return c
 }
 
-// refuseHandlingAgain returns an error if the keyspace has a trigger or a window job.
-func (s *app) refuseHandlingAgain(ctx context.Context, db *client.DB) error {
+// refuseHandlingAgain returns an error if a trigger or a window job handles some of the selected keys.
+func (s *app) refuseHandlingAgain(ctx context.Context, db *client.DB, part *spanFlags) error {
+	_, bounds, err := part.parse(s)
+	if err != nil {
+		return err
+	}
 	ids, err := unfinishedJobs(ctx, db, func(j client.JobStatus) bool {
-		return j.Keyspace == s.keyspace && (j.Kind == client.JobTrigger || j.Kind == client.JobWindow)
+		return j.Keyspace == s.keyspace && (j.Kind == client.JobTrigger || j.Kind == client.JobWindow) &&
+			bounds.Overlaps(keys.Span{Start: j.Start, End: j.End})
 	})
 	if len(ids) > 0 {
 		return fmt.Errorf("expire puts each record again, and these triggers or window jobs would take that for new data: %s; "+
-			"give --force if that does no harm, or if their keys are others", strings.Join(ids, ", "))
+			"give --force if that does no harm", strings.Join(ids, ", "))
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/recordtext"
 )
 
@@ -168,6 +169,17 @@ func (f *spanFlags) register(c *cobra.Command) {
 
 // span returns the selected part of a keyspace. Without any flag that is all of it.
 func (f *spanFlags) span(s *app) (func(*client.Keyspace) client.Span, error) {
+	prefix, bounds, err := f.parse(s)
+	return func(ks *client.Keyspace) client.Span {
+		if prefix != nil {
+			return ks.Prefix(prefix)
+		}
+		return ks.Span(bounds.Start, bounds.End)
+	}, err
+}
+
+// parse returns the prefix, if there is one, and the bounds of the selected keys.
+func (f *spanFlags) parse(s *app) (prefix []byte, bounds keys.Span, err error) {
 	parse := func(text string) ([]byte, error) {
 		if text == "" {
 			return nil, nil
@@ -175,19 +187,17 @@ func (f *spanFlags) span(s *app) (func(*client.Keyspace) client.Span, error) {
 		return s.keys().Parse(text)
 	}
 	if f.prefix != "" && (f.start != "" || f.end != "") {
-		return nil, errors.New("--prefix goes with neither --start nor --end")
+		return nil, bounds, errors.New("--prefix goes with neither --start nor --end")
 	}
 	prefix, err1 := parse(f.prefix)
 	start, err2 := parse(f.start)
 	end, err3 := parse(f.end)
-	err := cmp.Or(err1, err2, err3)
+	err = cmp.Or(err1, err2, err3)
 	if err == nil && end != nil && bytes.Compare(start, end) >= 0 {
 		err = fmt.Errorf("--start %s is not before --end %s", f.start, f.end)
 	}
-	return func(ks *client.Keyspace) client.Span {
-		if prefix != nil {
-			return ks.Prefix(prefix)
-		}
-		return ks.Span(start, end)
-	}, err
+	if prefix != nil {
+		return prefix, keys.PrefixSpan(prefix), err
+	}
+	return nil, keys.Span{Start: start, End: end}, err
 }

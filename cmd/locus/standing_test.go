@@ -65,14 +65,17 @@ func TestCommandsKnowOfStandingJobs(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	require.Zero(t, cli(t, env, "fn", "register", "sum", "../../examples/guests/go/counter.wasm").code)
-	require.Zero(t, cli(t, env, "trigger", "create", "t", "sum").code)
+	require.Zero(t, cli(t, env, "trigger", "create", "t", "sum", "--prefix", "eu/").code)
 	cli(t, env, "expire", "--ttl", "1h").fails(t, "would take that for new data: t;")
+	cli(t, env, "expire", "--ttl", "1h", "--prefix", "eu/de/").fails(t, "new data")
+	require.Zero(t, cli(t, env, "expire", "--ttl", "1h", "--prefix", "us/").code)
 	require.Zero(t, cli(t, env, "expire", "--ttl", "1h", "--force").code)
 	require.Contains(t, cli(t, env, "range", "list").out, "~jobs")
 
 	require.NotContains(t, cli(t, env, "status").out, "jobs")
 	require.Zero(t, cli(t, env, "job", "pause", "t").code)
 	require.Contains(t, cli(t, env, "status").out, "jobs       paused: t;")
+	require.Contains(t, cli(t, env, "status", "-o", "json").out, `"about": "jobs"`)
 	require.Contains(t, cli(t, env, "fn", "remove", "sum").err, "pause at their next call: t")
 }
 

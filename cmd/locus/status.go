@@ -17,27 +17,28 @@ import (
 
 // statusJSON is the state of the cluster, in --output json.
 type statusJSON struct {
-	Cluster            string   `json:"cluster"`
-	Healthy            bool     `json:"healthy"`
-	LiveNodes          uint64   `json:"live_nodes"`
-	SuspectNodes       uint64   `json:"suspect_nodes"`
-	DeadNodes          uint64   `json:"dead_nodes"`
-	NearlyFull         []uint64 `json:"nearly_full_stores"`
-	StuckFull          []uint64 `json:"stuck_full_stores"` // nearly full stores with replicas that fit nowhere else
-	ClockOff           []uint64 `json:"clock_off_stores"`
-	CrowdedRanges      []uint64 `json:"crowded_ranges"`
-	EndingCertificates []uint64 `json:"ending_certificates"` // stores whose certificate or authority should be replaced
-	Holds              uint64   `json:"holds"`
-	OldestHold         string   `json:"oldest_hold,omitempty"`
-	Keyspaces          uint64   `json:"keyspaces"`
-	Ranges             uint64   `json:"ranges"`
-	WantedReplicas     uint64   `json:"wanted_replicas"`
-	UnderReplicated    uint64   `json:"under_replicated"`
-	Unavailable        uint64   `json:"unavailable"`
-	Driver             string   `json:"driver"`
-	AnsweredBy         string   `json:"answered_by"`
-	Version            string   `json:"version"`
-	ClusterVersion     uint32   `json:"cluster_version"` // 0: the placement driver's release has none
+	Cluster            string           `json:"cluster"`
+	Healthy            bool             `json:"healthy"`
+	LiveNodes          uint64           `json:"live_nodes"`
+	SuspectNodes       uint64           `json:"suspect_nodes"`
+	DeadNodes          uint64           `json:"dead_nodes"`
+	NearlyFull         []uint64         `json:"nearly_full_stores"`
+	StuckFull          []uint64         `json:"stuck_full_stores"` // nearly full stores with replicas that fit nowhere else
+	ClockOff           []uint64         `json:"clock_off_stores"`
+	CrowdedRanges      []uint64         `json:"crowded_ranges"`
+	EndingCertificates []uint64         `json:"ending_certificates"` // stores whose certificate or authority should be replaced
+	Holds              uint64           `json:"holds"`
+	OldestHold         string           `json:"oldest_hold,omitempty"`
+	Keyspaces          uint64           `json:"keyspaces"`
+	Ranges             uint64           `json:"ranges"`
+	WantedReplicas     uint64           `json:"wanted_replicas"`
+	UnderReplicated    uint64           `json:"under_replicated"`
+	Unavailable        uint64           `json:"unavailable"`
+	Driver             string           `json:"driver"`
+	AnsweredBy         string           `json:"answered_by"`
+	Version            string           `json:"version"`
+	ClusterVersion     uint32           `json:"cluster_version"` // 0: the placement driver's release has none
+	Warnings           []health.Warning `json:"warnings"`        // the lines of the text that are not always there
 	localViewJSON
 }
 
@@ -189,8 +190,9 @@ func (s *app) printStatus(st client.Status, nodes []client.NodeInfo, warnings []
 	}
 	if s.json() {
 		return output.JSON(s.out, statusJSON{
-			localViewJSON: toLocalViewJSON(st.LocalView), StuckFull: stuck, CrowdedRanges: numbers(st.CrowdedRanges),
-			NearlyFull: numbers(st.NearlyFull), ClockOff: numbers(st.ClockOff), EndingCertificates: numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,
+			localViewJSON: toLocalViewJSON(st.LocalView), StuckFull: stuck, Warnings: append([]health.Warning{}, warnings...),
+			CrowdedRanges: numbers(st.CrowdedRanges),
+			NearlyFull:    numbers(st.NearlyFull), ClockOff: numbers(st.ClockOff), EndingCertificates: numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,
 			Cluster: st.ClusterID, Healthy: missing == "", LiveNodes: st.LiveNodes, SuspectNodes: st.SuspectNodes,
 			DeadNodes: st.DeadNodes,
 			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -15,6 +16,7 @@ func Jobs(jobs []client.JobStatus) []Warning {
 	var stuck, unread, failed []string
 	for _, j := range jobs {
 		switch {
+		case j.State == client.JobFailed && errors.As(j.Err, new(*client.KeyspaceNotFoundError)): // somebody has dropped it
 		case j.State == client.JobFailed:
 			failed = append(failed, j.ID)
 		case j.State != client.JobPaused:

@@ -161,11 +161,15 @@ func (r *exportedReader) decode(fields map[string]json.RawMessage, out *Record) 
 	return err
 }
 
+var expiryLayouts = []string{
+	time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly,
+}
+
 // decodeExpiry reads a time as exports write it, or as other programs write it anew. Without a zone it is in UTC. The zero time
 // of Go stands for none.
 func decodeExpiry(field json.RawMessage) (time.Time, error) {
 	text, _ := appendString(nil, field)
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05", time.DateOnly} {
+	for _, layout := range expiryLayouts {
 		if at, err := time.Parse(layout, strings.Replace(string(text), " ", "T", 1)); err == nil {
 			return at, nil
 		}
