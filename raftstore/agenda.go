@@ -85,6 +85,7 @@ type agendas struct {
 
 // begin is called when the replica has become the leaseholder.
 func (a *agenda) begin() {
+	a.r.outbox.reset(true)
 	a.mu.Lock()
 	a.clearLocked()
 	a.mu.open, a.mu.unread, a.mu.unmeasured = true, true, true
@@ -96,6 +97,7 @@ func (a *agenda) begin() {
 
 // end is called when the replica is not the leaseholder any more.
 func (a *agenda) end() {
+	a.r.outbox.reset(false)
 	a.mu.Lock()
 	a.clearLocked()
 	a.mu.Unlock()

@@ -323,6 +323,9 @@ func (a *applier) publish(o *outcome, last bool) {
 	if o.child != nil {
 		a.s.openChild(r, o.child) // before the update below ends the parent's claim on the child's span
 	}
+	if o.accepted {
+		r.outbox.applying(o.entry.Records, o.seq)
+	}
 	var current ids.Term
 	var woken tail.Woken[*feedRequest]
 	r.update(func(s *replicaState) {

@@ -63,6 +63,7 @@ func (a *applier) whenNoIngest(f func()) {
 
 // beginIngest opens the snapshot's file, sets the ingest flag and queues the first step.
 func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
+	r.outbox.reset(false)
 	if r.snapshot().gone {
 		// The replica was removed meanwhile, and its data is being wiped. New data might be left behind.
 		a.s.removeFile(in.path)

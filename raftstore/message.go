@@ -202,9 +202,9 @@ func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) 
 	if !v.desc.Span.Contains(from) {
 		return out, nil // a split has moved them
 	}
-	at, size := view{store: r.store, seq: v.seq, overlay: &overlay{}}, 0
+	size := 0
 	var failed error
-	err = at.records(keyrecord.Outbox, keys.KeySpan(from), func(rec *keyrecord.Record) bool {
+	err = r.messages(v.seq, keys.KeySpan(from), func(rec *keyrecord.Record) bool {
 		m, err := decodeMessageRecord(rec)
 		if failed = err; err != nil {
 			return false

@@ -282,7 +282,7 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	p.fill(part)
 	out.Revision, out.Next, out.Frontier = p.revision, bytes.Clone(p.next()), p.frontier().Within(part)
 	if err == nil && out.Frontier != nil {
-		out.Undelivered, err = undeliveredParts(at, job, part)
+		out.Undelivered, err = r.undeliveredParts(v.seq, job, part)
 	}
 	if err == nil && out.Ran != 0 {
 		err = failedRuns(at, job, part, &out)

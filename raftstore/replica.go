@@ -47,6 +47,7 @@ type Replica struct {
 	agenda   agenda
 	dead     deadTasks
 	outgoing outgoing
+	outbox   outbox
 
 	// apply is accessed on the apply queue only. It is the state to which the next entry is applied. mu.state.applied
 	// follows once that state is visible to readers.

@@ -42,9 +42,9 @@ type windowTest struct {
 	end, final hlc.Timestamp
 }
 
-func newWindowTest(t *testing.T) *windowTest {
+func newWindowTest(t *testing.T, tune ...func(*Options)) *windowTest {
 	w := &windowTest{testWindows: &testWindows{}, end: hlc.FromTime(testEpoch.Add(-time.Hour)), final: hlc.FromTime(testEpoch.Add(-time.Minute))}
-	w.testCluster = newTriggerCluster(t, 1, func(o *Options) { o.Windows = w.testWindows })
+	w.testCluster = newTriggerCluster(t, 1, append(tune, func(o *Options) { o.Windows = w.testWindows })...)
 	w.split(testRange, "y", 20)
 	w.f = w.follower(testRange, "job")
 	return w

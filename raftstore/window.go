@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -79,10 +80,10 @@ func (b *batch) sendParts(parts []Part, after hlc.Timestamp) error {
 
 // undeliveredParts returns the highest timestamp up to which the puts of a job's steps in a span have all reached their
 // windows; hlc.Max if no part is on its way. Otherwise a window would be closed before its last part arrives (rule V2).
-func undeliveredParts(v *view, job []byte, span keys.Span) (hlc.Timestamp, error) {
+func (r *Replica) undeliveredParts(seq ids.Seq, job []byte, span keys.Span) (hlc.Timestamp, error) {
 	after := hlc.Max
 	var failed error
-	err := v.records(keyrecord.Outbox, span, func(rec *keyrecord.Record) bool {
+	err := r.messages(seq, span, func(rec *keyrecord.Record) bool {
 		m, err := decodeMessageRecord(rec)
 		if failed = err; bytes.Equal(m.GetWindow().GetJob(), job) {
 			after = min(after, hlc.Timestamp(m.Window.After))

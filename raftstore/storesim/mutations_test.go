@@ -316,6 +316,9 @@ var mutations = []mutation{
 	{name: "a part is merged again (V1)", seeds: 20, edits: []edit{
 		{"message.go", "if receipt == nil {", "if receipt == nil || m.Window != nil {"},
 	}},
+	{name: "the outbox lacks the messages from before the lease (V2, Q2)", seeds: 20, edits: []edit{
+		{"outbox.go", "range found {", "range found[:0] {"},
+	}},
 	{name: "the watermark passes a part on its way (V2)", seeds: 40, edits: []edit{
 		{"window.go", "after = min(after, hlc.Timestamp(m.Window.After))", "after = hlc.Max"},
 	}},
