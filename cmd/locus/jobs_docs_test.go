@@ -23,5 +23,5 @@ func TestJobsPage(t *testing.T) {
 	c.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "LOCUS_ADDR="+node(t)["LOCUS_ADDR"], asLocus+"=1")
 	got, err := c.Output()
 	require.NoError(t, err)
-	require.Equal(t, want, string(got))
+	require.Equal(t, want, withoutProgress(string(got)))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -72,20 +73,25 @@ func node(t *testing.T) map[string]string {
 	return map[string]string{"LOCUS_ADDR": n.Addr()}
 }
 
+// progressLine is what a command prints every two seconds of a step. On a busy machine any step may take that long.
+var progressLine = regexp.MustCompile(`(?m)^  \S.*: .*[0-9] ?s( left)?\n`)
+
+func withoutProgress(text string) string { return progressLine.ReplaceAllString(text, "") }
+
 // fails checks that a command line failed with one line on the error stream and nothing on standard output.
 // TestExitStatus checks the status.
 func (a answer) fails(t *testing.T, want string) {
 	t.Helper()
 	require.NotZero(t, a.code, "exit status")
 	require.Empty(t, a.out)
-	require.Equal(t, 1, strings.Count(a.err, "\n"), "one line: %q", a.err)
+	require.Equal(t, 1, strings.Count(withoutProgress(a.err), "\n"), "one line: %q", a.err)
 	require.Contains(t, a.err, want)
 }
 
 // is checks that a command line succeeded with this answer and wrote nothing to the error stream.
 func (a answer) is(t *testing.T, want string) {
 	t.Helper()
-	require.Empty(t, a.err)
+	require.Empty(t, withoutProgress(a.err))
 	require.Zero(t, a.code, "exit status")
 	require.Equal(t, want, a.out)
 }

@@ -64,7 +64,7 @@ func TestWrongUse(t *testing.T) {
 		"keyspace ls":                      `unknown command "ls" for "locus keyspace"; did you mean "list"?`,
 		"set a b":                          `unknown command "set" for "locus"; did you mean "put"?`,
 		"scan --perfix a":                  "locus scan: unknown flag: --perfix; did you mean --prefix?",
-		"scan --timeout 5min":              `unknown unit "min" in duration "5min"`,
+		"scan --timeout 5min":              `"5min" is no duration such as 90 (seconds), 500ms`,
 		"get --bogus a":                    "locus get: unknown flag: --bogus (see locus get --help)",
 		"scan --limit many":                `invalid argument "many" for "--limit"`,
 		"scan --limit -1":                  "--limit -1 is negative",
