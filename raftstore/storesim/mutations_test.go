@@ -185,7 +185,7 @@ var mutations = []mutation{
 	{name: "a job's step after the deadline (R12)", seeds: 20, edits: []edit{
 		{"step.go", "\tif b.entry.TS > deadline {\n", "\tif false {\n"},
 	}},
-	{name: "a job's progress is removed before the deadline (R13)", seeds: 20, edits: []edit{
+	{name: "a job's progress is removed before the deadline (R13)", byHand: ". TestR13ProgressOutlivesTheGrant", edits: []edit{
 		{"progress.go", "\t\t\tif b.entry.TS <= deadline {\n", "\t\t\tif false {\n"},
 	}},
 	{name: "a split does not cut a job's progress (R7)", seeds: 20, edits: []edit{
