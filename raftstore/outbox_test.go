@@ -31,8 +31,8 @@ func (w *windowTest) undelivered() (at hlc.Timestamp) {
 	return at
 }
 
-// An iterator walks over every message that was delivered within the last hour. With one for each watermark, a window job took
-// all processors after 40 minutes.
+// An iterator walks over every message that was delivered within the last hour. With one for each watermark, a window job would
+// leave no worker for other reads.
 func TestDeliveredMessagesCostNothing(t *testing.T) {
 	walks := &outboxWalks{}
 	w := newWindowTest(t, func(o *Options) { walks.Engine, o.Engine = o.Engine, walks })

@@ -82,7 +82,7 @@ func TestASlowCompilerDoesNotStopARegistration(t *testing.T) {
 	driver.functions.compiler = heldCompiler{driver.functions.compiler, held}
 	defer close(held)
 	asked := slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n == driver })[0]
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	resp, err := newTestClient(t, one(asked)).locus(asked).RegisterFunction(ctx, &locuspb.RegisterFunctionRequest{Name: "vcall", Module: versionGuest('1')})
 	require.NoError(t, err)

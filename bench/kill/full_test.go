@@ -121,8 +121,12 @@ func (s *fullDisk) leave(free int64) {
 // status returns the output of "locus status".
 func (s *fullDisk) status() string {
 	cmd := exec.CommandContext(s.ctx, s.binary, "status", "--addr", strings.Join(s.c.Addrs(), ","))
-	out, _ := cmd.CombinedOutput()
-	require.Contains(s.t, string(out), "\nstate ") // its exit status is 5 while no placement driver answers
+	out, err := cmd.CombinedOutput()
+	if strings.Contains(string(out), "none answers") { // there is no placement driver at the moment
+		require.Equal(s.t, 5, cmd.ProcessState.ExitCode(), "%s", out)
+	} else {
+		require.NoError(s.t, err, "%s", out)
+	}
 	return string(out)
 }
 

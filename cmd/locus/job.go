@@ -185,7 +185,7 @@ func (s *app) refuseHandlingAgain(ctx context.Context, db *client.DB, part *span
 	return err
 }
 
-// unfinishedJobs returns the ids of some of the jobs that have not ended.
+// unfinishedJobs returns the ids of the wanted jobs among those that have not ended.
 func unfinishedJobs(ctx context.Context, db *client.DB, wanted func(client.JobStatus) bool) (ids []string, err error) {
 	jobs, err := db.JobStates(ctx)
 	for _, j := range jobs {

@@ -76,7 +76,7 @@ func (s *app) noteLocalView(h *client.LocalView) {
 // takes half a minute until a node that is gone for good counts as dead again.
 const waitTimeout = 90 * time.Second
 
-// jobsWait is how long status waits for the list of jobs, whose ranges may just have lost their leaseholders.
+// jobsWait is how long a command waits for the list of jobs, if it needs that only for a warning.
 const jobsWait = 2 * time.Second
 
 func (s *app) statusCommand() *cobra.Command {

@@ -84,7 +84,8 @@ func exportedFields(head []byte) (seen map[string]bool, whole bool) {
 			return nil, false
 		}
 	}
-	if odd && !seen[exportedTimestamp] { // with a timestamp it was exported and then edited, and the reader names the fault
+	// An export has only texts. A record with other values and a timestamp was exported and then edited: the reader says what is wrong.
+	if odd && !seen[exportedTimestamp] {
 		return nil, false
 	}
 	_, err := d.Token()
