@@ -100,12 +100,12 @@ func (r *Replica) oldestReadable() hlc.Timestamp {
 }
 
 // tooOld returns the error for a timestamp that can't be read here. Elsewhere is set if another replica may still have
-// it: this one was created by a snapshot, or its store was told too late of a hold.
+// it: this one was created by a snapshot, its store was told too late of a hold, or its store's clock is not confirmed, so
+// that it can't know where the retention window begins.
 func (r *Replica) tooOld(ts hlc.Timestamp) error {
 	oldest := r.oldestReadable() // read before oldestWanted, which advances with time
-	return &api.TimestampUnavailableError{
-		Timestamp: ts, Oldest: oldest, Reason: "it is older than what this replica keeps", Elsewhere: oldest > r.oldestWanted(),
-	}
+	elsewhere := !r.store.clock.Anchored() || oldest > r.oldestWanted()
+	return &api.TimestampUnavailableError{Timestamp: ts, Oldest: oldest, Reason: "it is older than what this replica keeps", Elsewhere: elsewhere}
 }
 
 // read serves a get or a scan at the consistency level of the request. arrived is as in Store.Do.

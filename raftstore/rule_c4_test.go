@@ -378,3 +378,19 @@ func TestLateProbes(t *testing.T) {
 		t.Error("a late answer counts")
 	}
 }
+
+// Rule C6: a store that has started with a wrong clock can't know where the retention window begins.
+//
+// *Breaks:* it says that no replica has a timestamp of a few seconds ago, and a watch ends although another one has it.
+func TestC6AStoreWithoutAConfirmedClockSpeaksOnlyForItself(t *testing.T) {
+	c := newSteadyCluster(t, 3)
+	at := c.ok(testRange, put("x", "0")).ts()
+	n := c.node(c.leaseholder(testRange).id%3 + 1)
+	n.crash(true)
+	n.wall = n.wall.Add(time.Hour)
+	n.start()
+	c.tick(30)
+	if !want[*api.TimestampUnavailableError](t, "the refusal", n.replica(testRange).tooOld(at)).Elsewhere {
+		t.Error("it says that the other replicas don't have the timestamp either")
+	}
+}
