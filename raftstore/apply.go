@@ -324,7 +324,10 @@ func (a *applier) publish(o *outcome, last bool) {
 		a.s.openChild(r, o.child) // before the update below ends the parent's claim on the child's span
 	}
 	if o.accepted {
-		r.outbox.applying(o.entry.Records, o.seq)
+		if err := r.outbox.applying(o.entry.Records); err != nil {
+			a.s.fatal(err)
+			return
+		}
 	}
 	var current ids.Term
 	var woken tail.Woken[*feedRequest]

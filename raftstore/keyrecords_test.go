@@ -205,7 +205,7 @@ func TestADroppedKeyspaceKeepsItsMessages(t *testing.T) {
 	c := newTestCluster(t, 3)
 	c.ok(testRange, put("x", "1"))
 	message := taskOf("d", "2")
-	message.Kind = keyrecord.Outbox
+	message.Kind, message.Body = keyrecord.Outbox, mustMarshal(&locuspb.Message{Key: key("e")})
 	c.setRecords(testRange, taskOf("d", "1"), taskOf("e", "1"), message)
 	erase := &locuspb.Request{Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
 		DeleteSpan: true, Limit: 2, Span: &locuspb.Span{Start: key(""), End: key("zz")},

@@ -117,7 +117,7 @@ func (b *batch) post(from []byte, depth uint32) {
 
 func decodeMessageRecord(rec *keyrecord.Record) (*locuspb.Message, error) {
 	m := &locuspb.Message{}
-	if err := proto.Unmarshal(rec.Body, m); err != nil {
+	if err := m.UnmarshalVT(rec.Body); err != nil {
 		return nil, fmt.Errorf("raftstore: message %x: %w", rec.ID, err)
 	}
 	m.Id = rec.ID
@@ -180,7 +180,7 @@ func (s *Store) deliverNext(r *Replica, from, to []byte, ended func(ok bool)) {
 		// If the request was late, the range of the sender has been idle. An entry brings its timestamp up to date.
 		r.seq.submit(&command{act: func(b *batch) (*locuspb.Response, error) {
 			b.closing = b.closing || answer.GetLate()
-			return b.delivered(from, ids[:min(delivered, len(ids))])
+			return b.delivered(from, ids[:min(delivered, len(ids))], answer.GetPartsLeft())
 		}, done: func(resp *locuspb.Response) {
 			if resp.Error != nil || delivered == 0 {
 				ended(false)
@@ -223,11 +223,18 @@ func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) 
 	return out, err
 }
 
-// delivered deletes messages that their receiver has.
-func (b *batch) delivered(from []byte, ids [][]byte) (*locuspb.Response, error) {
-	for _, id := range ids {
-		if rec := b.dueNow(&dueRecord{kind: keyrecord.Outbox, key: from, id: id, revision: 1}); rec != nil {
-			b.dropRecord(rec)
+// delivered deletes messages that their receiver has, and sends the parts anew that it has left.
+func (b *batch) delivered(from []byte, ids [][]byte, partsLeft []uint32) (*locuspb.Response, error) {
+	for i, id := range ids {
+		rec := b.dueNow(&dueRecord{kind: keyrecord.Outbox, key: from, id: id, revision: 1})
+		if rec == nil {
+			continue
+		}
+		b.dropRecord(rec)
+		if i < len(partsLeft) && partsLeft[i] > 0 {
+			if err := b.postPartsLeft(rec, int(partsLeft[i])); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return &locuspb.Response{}, nil
@@ -253,28 +260,45 @@ func (b *batch) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
 			return nil, err
 		}
 		if receipt == nil {
-			if err := b.receiveOne(d, m); err != nil {
+			if receipt, err = b.receiveOne(d, m); err != nil {
 				if answer.Done > 0 && b.failed == nil {
 					break
 				}
 				return nil, err
 			}
 		}
-		answer.Done++
+		answer.Done, answer.PartsLeft = answer.Done+1, append(answer.PartsLeft, partsLeft(receipt))
 	}
 	return resp, nil
 }
 
-func (b *batch) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) error {
-	run := b.runMessage
-	if m.Window != nil {
-		run = b.mergeWindow
+// receiveOne lets a message take effect, and returns its receipt.
+func (b *batch) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) (_ *keyrecord.Record, err error) {
+	left := 0
+	if len(m.Parts) > 0 {
+		left, err = b.mergeParts(d.Key, m.Parts)
+	} else {
+		err = b.runMessage(d.Key, m)
 	}
-	if err := run(d.Key, m); err != nil {
-		return err
+	if err != nil {
+		return nil, err
 	}
-	b.setRecord(&keyrecord.Record{Kind: keyrecord.Receipt, Key: d.Key, ID: m.Id, Due: b.entry.TS.Add(settleAfter), Revision: 1, Body: d.From})
-	return nil
+	receipt := &keyrecord.Record{Kind: keyrecord.Receipt, Key: d.Key, ID: m.Id, Due: b.entry.TS.Add(settleAfter), Revision: 1, Body: d.From}
+	if left > 0 {
+		receipt.Pieces = []keyrecord.Piece{{Span: keys.KeySpan(d.Key), Data: binary.AppendUvarint(nil, uint64(left))}}
+	}
+	b.setRecord(receipt)
+	return receipt, nil
+}
+
+// partsLeft returns how many parts of a receipt's message were not merged. A repeated Deliver must get the same number, whatever
+// has become of the range since.
+func partsLeft(receipt *keyrecord.Record) uint32 {
+	if len(receipt.Pieces) == 0 {
+		return 0
+	}
+	left, _ := binary.Uvarint(receipt.Pieces[0].Data)
+	return uint32(left)
 }
 
 // runMessage runs the call of a message. It returns an error if the message has to be delivered again.

@@ -293,7 +293,7 @@ func TestR9SettleWaitsForWhatItHasSeen(t *testing.T) {
 	n := c.leaseholder(testRange)
 	n.exec.hold(true, QueueApply)
 	n.replica(testRange).seq.submit(&command{act: func(b *batch) (*locuspb.Response, error) {
-		return b.delivered(sent.From, [][]byte{sent.Messages[0].Id})
+		return b.delivered(sent.From, [][]byte{sent.Messages[0].Id}, nil)
 	}, done: func(*locuspb.Response) {}})
 	c.settle()
 	p := n.send(testRange, settle)

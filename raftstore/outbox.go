@@ -1,10 +1,14 @@
 package raftstore
 
 import (
+	"bytes"
+	"cmp"
+	"iter"
 	"sync"
 
 	"github.com/tidwall/btree"
 
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
@@ -15,7 +19,7 @@ import (
 // deleted records for up to an hour. Whoever walked over these for each delivery and for each watermark would become slower
 // and slower, and leave no worker for other reads.
 //
-// Invariant: within span, the index has each message of every view, unless an applied entry has deleted it. It may have more.
+// Invariant: within span, the index has the messages as of one entry, which is at least as new as every view.
 type outbox struct {
 	mu struct {
 		sync.Mutex
@@ -25,9 +29,28 @@ type outbox struct {
 		open, filling bool
 		// span is the part of the key space for which the index is complete; nil: it has not been filled.
 		span *keys.Span
-		// messages has the keys of the records, each with a sequence at which the engine has had it.
-		messages btree.Map[string, ids.Seq]
+		// messages has them by the keys of their records.
+		messages btree.Map[string, waitingMessage]
+		// partsBytes has the size of these messages for each window job that has any.
+		partsBytes map[string]int
+		// delivered has the keys of the records that were deleted while the older messages are being read.
+		delivered map[string]bool
 	}
+}
+
+// waitingMessage is what window jobs need to know of a message.
+type waitingMessage struct {
+	job   []byte        // of its parts; nil: it is a call
+	after hlc.Timestamp // the puts of its parts are above it
+	bytes int
+}
+
+func waitingOf(rec *keyrecord.Record) (waitingMessage, error) {
+	m, err := decodeMessageRecord(rec)
+	if err != nil || len(m.Parts) == 0 {
+		return waitingMessage{}, err
+	}
+	return waitingMessage{job: m.Parts[0].Job, after: hlc.Timestamp(m.Parts[0].After), bytes: rec.Stored}, nil
 }
 
 // reset empties the index. It is open while the replica leads, and so changes by entries alone.
@@ -35,14 +58,36 @@ func (o *outbox) reset(open bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.leads++
-	o.mu.open, o.mu.filling, o.mu.span = open, false, nil
+	o.mu.open, o.mu.filling, o.mu.span, o.mu.delivered = open, false, nil, nil
 	o.mu.messages.Clear()
+	o.mu.partsBytes = nil
+}
+
+func (o *outbox) addLocked(key string, m waitingMessage) {
+	if _, known := o.mu.messages.Set(key, m); known || m.job == nil {
+		return
+	}
+	if o.mu.partsBytes == nil {
+		o.mu.partsBytes = make(map[string]int)
+	}
+	o.mu.partsBytes[string(m.job)] += m.bytes
+}
+
+func (o *outbox) removeLocked(key string) {
+	if o.mu.delivered != nil {
+		o.mu.delivered[key] = true
+	}
+	if m, _ := o.mu.messages.Delete(key); m.job != nil {
+		if o.mu.partsBytes[string(m.job)] -= m.bytes; o.mu.partsBytes[string(m.job)] == 0 {
+			delete(o.mu.partsBytes, string(m.job))
+		}
+	}
 }
 
 // applying tells the index of the key records of an entry. REQUIRES: the engine has the entry, and no view can see it yet.
-func (o *outbox) applying(writes []entry.RecordWrite, seq ids.Seq) {
+func (o *outbox) applying(writes []entry.RecordWrite) error {
 	if len(writes) == 0 {
-		return
+		return nil
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -50,50 +95,103 @@ func (o *outbox) applying(writes []entry.RecordWrite, seq ids.Seq) {
 		switch {
 		case !o.mu.open || keyrecord.Kind(w.Key[0]) != keyrecord.Outbox:
 		case w.Value == nil:
-			o.mu.messages.Delete(string(w.Key))
+			o.removeLocked(string(w.Key))
 		default:
-			o.mu.messages.Set(string(w.Key), seq)
-		}
-	}
-}
-
-// messages calls f with the messages that keys in span have at a sequence, in order, until it returns false. It may leave out
-// those that were delivered since.
-func (r *Replica) messages(seq ids.Seq, span keys.Span, f func(*keyrecord.Record) bool) error {
-	if err := r.fillOutbox(); err != nil {
-		return err
-	}
-	index := r.outbox.copyFor(span)
-	if index == nil {
-		return (&view{store: r.store, seq: seq, overlay: &overlay{}}).records(keyrecord.Outbox, span, f)
-	}
-	span = keyrecord.KindSpan(keyrecord.Outbox, span)
-	it := index.Iter()
-	for ok := it.Seek(string(span.Start)); ok && it.Key() < string(span.End); ok = it.Next() {
-		key := []byte(it.Key())
-		value, _, found, err := r.store.engine.Get(recordKey(key), seq)
-		switch {
-		case err != nil:
-			return err
-		case found:
-			if rec, err := keyrecord.Decode(key, value); err != nil || !f(rec) {
+			rec, err := keyrecord.Decode(w.Key, w.Value)
+			if err != nil {
 				return err
 			}
-		case it.Value() <= seq: // it was delivered while the index was being filled
-			r.outbox.applying([]entry.RecordWrite{{Key: key}}, seq)
+			m, err := waitingOf(rec)
+			if err != nil {
+				return err
+			}
+			o.addLocked(string(w.Key), m)
 		}
 	}
 	return nil
 }
 
-// copyFor returns a copy of the index, which costs next to nothing; nil if it is not complete for a span.
-func (o *outbox) copyFor(span keys.Span) *btree.Map[string, ids.Seq] {
+// partsBytes returns the size of a job's undelivered parts, as far as the index has them.
+func (o *outbox) partsBytes(job []byte) int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.partsBytes[string(job)]
+}
+
+// messages calls f with the messages that keys in span have at a sequence, in order, until it returns false. It may leave out
+// those that were delivered since.
+func (r *Replica) messages(seq ids.Seq, span keys.Span, f func(*keyrecord.Record) bool) error {
+	index, err := r.outboxFor(span)
+	if err != nil {
+		return err
+	}
+	if index == nil {
+		return (&view{store: r.store, seq: seq, overlay: &overlay{}}).records(keyrecord.Outbox, span, f)
+	}
+	for key := range index {
+		value, _, found, err := r.store.engine.Get(recordKey([]byte(key)), seq)
+		if err != nil {
+			return err
+		}
+		if found {
+			if rec, err := keyrecord.Decode([]byte(key), value); err != nil || !f(rec) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// undeliveredParts returns the highest timestamp up to which the puts of a job's steps in a span, as of a sequence, have all
+// reached their windows; hlc.Max if no part is on its way. Otherwise a window would be closed before its last part arrives (rule
+// V2). Newer messages count, too: one may have the parts that were left of a message that is gone.
+func (r *Replica) undeliveredParts(seq ids.Seq, job []byte, span keys.Span) (hlc.Timestamp, error) {
+	after := hlc.Max
+	note := func(m waitingMessage) {
+		if bytes.Equal(m.job, job) {
+			after = min(after, m.after)
+		}
+	}
+	index, err := r.outboxFor(span)
+	if err != nil {
+		return 0, err
+	}
+	if index == nil {
+		err := r.store.readWaiting(seq, span, func(_ *keyrecord.Record, m waitingMessage) { note(m) })
+		return after, err
+	}
+	for _, m := range index {
+		note(m)
+	}
+	return after, nil
+}
+
+// readWaiting calls f with the messages that the engine has for the keys in span.
+func (s *Store) readWaiting(seq ids.Seq, span keys.Span, f func(*keyrecord.Record, waitingMessage)) (failed error) {
+	err := (&view{store: s, seq: seq, overlay: &overlay{}}).records(keyrecord.Outbox, span, func(rec *keyrecord.Record) bool {
+		var m waitingMessage
+		m, failed = waitingOf(rec)
+		f(rec, m)
+		return failed == nil
+	})
+	return cmp.Or(err, failed)
+}
+
+// outboxFor returns the messages that the index has for the keys in span, in order; nil if it is not complete there.
+func (r *Replica) outboxFor(span keys.Span) (iter.Seq2[string, waitingMessage], error) {
+	if err := r.fillOutbox(); err != nil {
+		return nil, err
+	}
+	o := &r.outbox
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.mu.span == nil || !o.mu.span.ContainsSpan(span) {
-		return nil
+		return nil, nil
 	}
-	return o.mu.messages.Copy()
+	index, span := o.mu.messages.Copy(), keyrecord.KindSpan(keyrecord.Outbox, span) // a copy costs next to nothing
+	return func(yield func(string, waitingMessage) bool) {
+		index.Ascend(string(span.Start), func(key string, m waitingMessage) bool { return key < string(span.End) && yield(key, m) })
+	}, nil
 }
 
 // fillOutbox adds the messages from before the replica began to lead, unless that is done or under way.
@@ -101,32 +199,33 @@ func (r *Replica) fillOutbox() error {
 	o, s := &r.outbox, r.store
 	o.mu.Lock()
 	leads, fill := o.mu.leads, o.mu.open && !o.mu.filling
-	o.mu.filling = o.mu.open
+	if fill {
+		o.mu.filling, o.mu.delivered = true, make(map[string]bool)
+	}
 	o.mu.Unlock()
 	if !fill {
 		return nil
 	}
 	// The index hears of all entries above this sequence. The span is read second, so none of it has been wiped by then.
-	all := view{store: s, seq: s.holds.Acquire(s.engine.MaxSeq()), overlay: &overlay{}}
-	defer s.holds.Release(all.seq)
+	seq := s.holds.Acquire(s.engine.MaxSeq())
+	defer s.holds.Release(seq)
 	s.yield()
 	desc := r.snapshot().desc
 	if desc == nil {
 		return nil
 	}
-	var found []string
-	err := all.records(keyrecord.Outbox, desc.Span, func(rec *keyrecord.Record) bool {
-		found = append(found, string(rec.EncodeKey()))
-		return true
-	})
+	var found btree.Map[string, waitingMessage]
+	err := s.readWaiting(seq, desc.Span, func(rec *keyrecord.Record, m waitingMessage) { found.Load(string(rec.EncodeKey()), m) })
 	s.yield()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if err == nil && o.mu.leads == leads {
-		for _, key := range found {
-			o.mu.messages.Set(key, all.seq)
+		for key, m := range found.Scan {
+			if !o.mu.delivered[key] {
+				o.addLocked(key, m)
+			}
 		}
-		o.mu.span = &desc.Span
+		o.mu.span, o.mu.delivered = &desc.Span, nil
 	}
 	return err
 }

@@ -1,6 +1,9 @@
 package raftstore
 
 import (
+	"bytes"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,13 +53,17 @@ func newWindowTest(t *testing.T, tune ...func(*Options)) *windowTest {
 	return w
 }
 
-// sendPart puts a value, and takes the step that sends it as a part.
-func (w *windowTest) sendPart(value string) hlc.Timestamp {
+// sendPart puts a value, and takes the step that sends it as a part to z, and to some more results.
+func (w *windowTest) sendPart(value string, more ...string) hlc.Timestamp {
 	at := w.ok(testRange, put("k", value)).ts()
 	page := w.f.calls().Page
-	w.f.step(Follow{Done: w.f.saved.Frontier.After(page, len(page.Changes)), Parts: []Part{{From: key("k"), To: key("z"), WindowPart: &locuspb.WindowPart{
-		Job: []byte("job"), EndMs: w.end.Millis(), FinalMs: w.final.Millis(), Accumulator: []byte(value),
-	}}}})
+	var parts []Part
+	for _, to := range append(more, "z") {
+		parts = append(parts, Part{From: key("k"), To: key(to), WindowPart: &locuspb.WindowPart{
+			Job: []byte("job"), EndMs: w.end.Millis(), FinalMs: w.final.Millis(), Accumulator: []byte(value),
+		}})
+	}
+	w.f.step(Follow{Done: w.f.saved.Frontier.After(page, len(page.Changes)), Parts: parts})
 	return at
 }
 
@@ -89,6 +96,67 @@ func TestV1APartIsMergedOnce(t *testing.T) {
 	w.want("", 1)
 	w.watermark = w.final
 	w.want("12", 0)
+}
+
+// Rule V1: the parts for one range share a message.
+//
+// *Breaks:* with a message and a receipt for each part, puts in random order swamp both ranges.
+func TestV1PartsTravelTogether(t *testing.T) {
+	w := newWindowTest(t)
+	var more []string
+	for i := range maxMessageParts {
+		more = append(more, fmt.Sprintf("y%03d", i))
+	}
+	w.sendPart("1", more...)
+	w.want("", maxMessageParts+1)
+	if n := w.countRecords(20, keyrecord.Receipt); n != 2 {
+		t.Errorf("%d parts have needed %d messages, want 2", maxMessageParts+1, n)
+	}
+}
+
+// Rule V1: a repeated Deliver is told of the parts that the first one has left, not of those that it would leave itself.
+//
+// *Breaks:* the answer is lost, and the range splits between two parts that it has merged. The second is sent anew, and counts
+// twice. Or the receipt does not say that a part was left, and that one is lost.
+func TestV1PartsThatAreLeftAreSentOnce(t *testing.T) {
+	w := newWindowTest(t)
+	w.split(20, "z", 22)
+	losing := true
+	w.watchCarry = func(req *locuspb.Request, done func(*locuspb.Response)) bool {
+		if losing {
+			w.carryNow(req, func(*locuspb.Response) { done(&locuspb.Response{Error: api.ToProto(&api.UnavailableError{})}) })
+		}
+		return losing
+	}
+	w.sendPart("1", "y2", "y1")
+	w.tick(10)
+	w.split(20, "y2", 21)
+	losing, w.watermark = false, w.final
+	w.tick(2 * int(longestWindowPause/testTick))
+	w.wantIn(20, "y1", "1")
+	w.wantIn(21, "y2", "1")
+	w.wantIn(22, "z", "1")
+}
+
+// Rule V1: a job waits while many of its parts are on their way.
+//
+// *Breaks:* it fills its ranges with parts until they split, and its status shows no lag.
+func TestV1AJobWaitsForItsParts(t *testing.T) {
+	w := newWindowTest(t)
+	w.watchCarry = func(_ *locuspb.Request, done func(*locuspb.Response)) bool {
+		done(&locuspb.Response{Error: api.ToProto(&api.UnavailableError{})})
+		return true
+	}
+	large := strings.Repeat("1", MaxWindowBytes/2)
+	for range maxWaitingPartsBytes / len(large) / 8 {
+		w.sendPart(large, "y1", "y2", "y3", "y4", "y5", "y6", "y7")
+	}
+	step := Follow{Done: w.f.saved.Frontier, Parts: []Part{{From: key("k"), To: key("z"), WindowPart: &locuspb.WindowPart{Job: []byte("job")}}}}
+	_, err := w.f.try(step)
+	want[*api.OverloadedError](t, "one more step", err)
+	w.watchCarry = nil
+	w.tick(10)
+	w.f.step(step)
 }
 
 // Rule V1: parts that no entry has room for are refused, and don't stop the store.
@@ -124,6 +192,35 @@ func TestV2AnUndeliveredPartHoldsTheWatermarkBack(t *testing.T) {
 	w.tick(10)
 	if p := progress(); p.Undelivered != hlc.Max {
 		t.Errorf("all parts are delivered, but only up to %s is told", p.Undelivered)
+	}
+}
+
+// Rule V2: parts that were left hold the watermark back, also for a view from before they were sent anew.
+//
+// *Breaks:* the index has lost the first message, and the view does not have the second.
+func TestV2PartsThatAreLeftHoldTheWatermarkBack(t *testing.T) {
+	w := newWindowTest(t)
+	w.split(20, "z", 22)
+	open := key("none")
+	w.watchCarry = func(req *locuspb.Request, done func(*locuspb.Response)) bool {
+		refused := !bytes.Equal(req.GetDeliver().GetKey(), open)
+		if refused {
+			done(&locuspb.Response{Error: api.ToProto(&api.UnavailableError{})})
+		}
+		return refused
+	}
+	put := w.sendPart("1", "y1")
+	n := w.leaseholder(testRange)
+	before := n.holds.Acquire(n.engine.MaxSeq())
+	defer n.holds.Release(before)
+	open = key("y1")
+	w.tick(10)
+	if n := w.countRecords(20, keyrecord.Window); n != 1 {
+		t.Fatalf("the first message has made %d windows, want 1", n)
+	}
+	at, err := n.replica(testRange).undeliveredParts(before, []byte("job"), followedSpan.Intersect(w.info(testRange, n.id).Descriptor.Span))
+	if w.must(err); at >= put {
+		t.Errorf("a part of the put at %s is on its way, but up to %s all is said to be delivered", put, at)
 	}
 }
 

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -10,7 +11,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -19,7 +19,10 @@ import (
 // A window job folds the puts of each range into parts: one for each group and window of time. A step sends them as messages
 // to the keys of the results, where each is merged exactly once into the window's key record (rule V1):
 //
-//	range of the puts: [frontier, parts] -- Deliver --> range of the result: [window, receipt] ... [result, window removed]
+//	range of the puts: [frontier, parts] -- Deliver --> range of the result: [windows, receipt] ... [result, window removed]
+//
+// One message has the parts for many neighbouring keys, and goes to the first. The sender does not know where the receiver's
+// range ends, so the receipt and the answer say how many parts are left. The entry that removes the message sends those anew.
 //
 // The result is put when the job's watermark has passed the window's end: every put committed before has been merged by then.
 // Parts that come later correct it, until the watermark passes the time from which no put counts any more (rule V4).
@@ -35,7 +38,7 @@ type Windows interface {
 	Watermark(job []byte, wanted hlc.Timestamp, done func(watermark hlc.Timestamp, ended bool))
 }
 
-// Part is a message of a window job. From is a key of the range, under which it is kept until it is delivered.
+// Part is what a step sends to one window. From is a key of the range, under which it may be kept until it is delivered.
 type Part struct {
 	From, To []byte
 	*locuspb.WindowPart
@@ -45,6 +48,13 @@ const (
 	// MaxWindowBytes bounds the accumulator of a part or a window, and MaxPartsBytes what the parts of one step take (Part.Size).
 	MaxWindowBytes = 256 << 10
 	MaxPartsBytes  = keys.MaxWriteBytes
+	// maxMessageParts and maxMessagePartsBytes bound the parts of one message, unless it has only one. The receiver merges them
+	// in one turn of its sequencer.
+	maxMessageParts      = 128
+	maxMessagePartsBytes = 64 << 10
+	// maxWaitingPartsBytes bounds the undelivered parts of a job in a range, but for those of one step. Puts are better left
+	// unread: they take no room, count as lag, and are folded into fewer parts when many are read at once.
+	maxWaitingPartsBytes = 2 * MaxPartsBytes
 	// correctionPause is the least time between two results of a window.
 	correctionPause = time.Second
 	// A window whose job is behind asks for the watermark again after a quarter of the time that it has waited, within these
@@ -70,35 +80,49 @@ func (b *batch) sendParts(parts []Part, after hlc.Timestamp) error {
 	if err := b.roomFor(false); err != nil {
 		return err
 	}
-	for _, p := range parts {
-		p.After = uint64(after)
-		b.sent = []*locuspb.Message{{Key: p.To, Window: p.WindowPart}}
-		b.post(p.From, 0)
+	if b.q.r.outbox.partsBytes(parts[0].Job) >= maxWaitingPartsBytes {
+		return &api.OverloadedError{What: "the delivery to the job's results", RetryAfter: retryAfter}
+	}
+	parts = slices.SortedStableFunc(slices.Values(parts), func(x, y Part) int { return bytes.Compare(x.To, y.To) })
+	for len(parts) > 0 {
+		from, size := parts[0].From, 0
+		var together []*locuspb.WindowPart
+		for _, p := range parts[:min(len(parts), maxMessageParts)] {
+			if size += p.Size(); size > maxMessagePartsBytes && len(together) > 0 {
+				break
+			}
+			p.After, p.Key = uint64(after), p.To
+			together = append(together, p.WindowPart)
+		}
+		b.postParts(from, together)
+		parts = parts[len(together):]
 	}
 	return nil
 }
 
-// undeliveredParts returns the highest timestamp up to which the puts of a job's steps in a span have all reached their
-// windows; hlc.Max if no part is on its way. Otherwise a window would be closed before its last part arrives (rule V2).
-func (r *Replica) undeliveredParts(seq ids.Seq, job []byte, span keys.Span) (hlc.Timestamp, error) {
-	after := hlc.Max
-	var failed error
-	err := r.messages(seq, span, func(rec *keyrecord.Record) bool {
-		m, err := decodeMessageRecord(rec)
-		if failed = err; bytes.Equal(m.GetWindow().GetJob(), job) {
-			after = min(after, hlc.Timestamp(m.Window.After))
-		}
-		return failed == nil
-	})
-	if err == nil {
-		err = failed
+// postParts writes a message with parts, which are in the order of their keys.
+func (b *batch) postParts(from []byte, parts []*locuspb.WindowPart) {
+	b.sent = []*locuspb.Message{{Key: parts[0].Key, Parts: parts}}
+	b.post(from, 0)
+}
+
+// postPartsLeft sends the last parts of a message anew.
+func (b *batch) postPartsLeft(rec *keyrecord.Record, left int) error {
+	m, err := decodeMessageRecord(rec)
+	if err == nil && left >= len(m.Parts) {
+		err = fmt.Errorf("raftstore: %d of the %d parts of message %x are said to be left", left, len(m.Parts), rec.ID)
 	}
-	return after, err
+	if err != nil {
+		b.failed = err
+		return err
+	}
+	b.postParts(rec.Key, m.Parts[len(m.Parts)-left:])
+	return nil
 }
 
 func decodeWindow(rec *keyrecord.Record) (*locuspb.WindowPart, error) {
 	w := &locuspb.WindowPart{}
-	if err := proto.Unmarshal(rec.Body, w); err != nil {
+	if err := w.UnmarshalVT(rec.Body); err != nil {
 		return nil, fmt.Errorf("raftstore: window of job %q: %w", rec.ID, err)
 	}
 	return w, nil
@@ -107,13 +131,27 @@ func decodeWindow(rec *keyrecord.Record) (*locuspb.WindowPart, error) {
 // atMillis returns the first timestamp of a Unix time, and at least 1: a record that is due at 0 is never due.
 func atMillis(ms int64) hlc.Timestamp { return max(1, hlc.Timestamp(0).AddMillis(ms)) }
 
-// mergeWindow merges the part that a message brings into its window.
-func (b *batch) mergeWindow(key []byte, m *locuspb.Message) error {
-	windows := b.q.r.store.opts.Windows
-	if windows == nil {
-		return &api.UnavailableError{Reason: "this store computes no windows"}
+// mergeParts merges the parts of a message to a key into their windows, as far as these are in the range and the entry has room.
+// It merges at least the first, and returns how many are left.
+func (b *batch) mergeParts(key []byte, parts []*locuspb.WindowPart) (left int, err error) {
+	if b.q.r.store.opts.Windows == nil {
+		return 0, &api.UnavailableError{Reason: "this store computes no windows"}
 	}
-	state := m.Window
+	for i, part := range parts {
+		if i > 0 {
+			if key = part.Key; b.full() || !b.desc.Span.Contains(key) {
+				return len(parts) - i, nil
+			}
+		}
+		if err := b.mergePart(key, part); err != nil {
+			return 0, err
+		}
+	}
+	return 0, nil
+}
+
+func (b *batch) mergePart(key []byte, part *locuspb.WindowPart) error {
+	state := part
 	rec, err := b.view.record(keyrecord.Window, key, state.Job)
 	if rec != nil {
 		state, err = decodeWindow(rec)
@@ -124,10 +162,10 @@ func (b *batch) mergeWindow(key []byte, m *locuspb.Message) error {
 		return err
 	case rec == nil:
 		state = proto.CloneOf(state)
-		state.After = 0
+		state.After, state.Key = 0, nil
 		rec = &keyrecord.Record{Kind: keyrecord.Window, Key: key, ID: state.Job, Revision: 1, Due: atMillis(state.EndMs)}
 	default:
-		windows.Merge(state, m.Window)
+		b.q.r.store.opts.Windows.Merge(state, part)
 	}
 	// NB: the revision rises only with the due time. If each merge raised it, parts that keep arriving would keep the result
 	// from being put.

@@ -67,7 +67,7 @@ func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 		call := &locuspb.CallRequest{Key: m.Key, Function: x.Function, Codec: locuspb.Codec(x.Codec)}
 		var f function
 		var err error
-		if x.Window == nil {
+		if len(x.Parts) == 0 {
 			f, _, err = d.admitCall(ctx, admitted, call, true)
 		} else if err = d.checkKeyspace(ctx, m.Key); err == nil {
 			err = d.diskAdmission.check(ids.RangeID(req.RangeId))

@@ -33,7 +33,7 @@ type Message struct {
 	Id            []byte                 `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`            // 24 bytes, in the order in which messages were sent
 	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"` // of the function, set by the node that receives the message
 	Refused       *Error                 `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"`  // set by that node: the function can't be called
-	Window        *WindowPart            `protobuf:"bytes,9,opt,name=window,proto3" json:"window,omitempty"`    // in place of a call
+	Parts         []*WindowPart          `protobuf:"bytes,9,rep,name=parts,proto3" json:"parts,omitempty"`      // in place of a call; in the order of their keys, of which the first is the message's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -124,9 +124,9 @@ func (x *Message) GetRefused() *Error {
 	return nil
 }
 
-func (x *Message) GetWindow() *WindowPart {
+func (x *Message) GetParts() []*WindowPart {
 	if x != nil {
-		return x.Window
+		return x.Parts
 	}
 	return nil
 }
@@ -144,6 +144,7 @@ type WindowPart struct {
 	Accumulator []byte                 `protobuf:"bytes,7,opt,name=accumulator,proto3" json:"accumulator,omitempty"` // of the aggregates, as queries encode it
 	Error       string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`             // why there is no accumulator; it is the window's result
 	After       uint64                 `protobuf:"varint,9,opt,name=after,proto3" json:"after,omitempty"`            // in a message: its puts are above this timestamp (rule V2)
+	Key         []byte                 `protobuf:"bytes,12,opt,name=key,proto3" json:"key,omitempty"`                // in a message: global key of the result; empty: that of the message
 	// In a record:
 	Shown         bool `protobuf:"varint,10,opt,name=shown,proto3" json:"shown,omitempty"`     // a result has been put
 	Changed       bool `protobuf:"varint,11,opt,name=changed,proto3" json:"changed,omitempty"` // parts were merged since
@@ -244,6 +245,13 @@ func (x *WindowPart) GetAfter() uint64 {
 	return 0
 }
 
+func (x *WindowPart) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 func (x *WindowPart) GetShown() bool {
 	if x != nil {
 		return x.Shown
@@ -329,9 +337,11 @@ func (x *DeliverRequest) GetMessages() []*Message {
 }
 
 type DeliverResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Done          uint32                 `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"` // this many of the messages have been delivered, by this request or before
-	Late          bool                   `protobuf:"varint,2,opt,name=late,proto3" json:"late,omitempty"` // refused, because `shown` is too old
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Done  uint32                 `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"` // this many of the messages have been delivered, by this request or before
+	Late  bool                   `protobuf:"varint,2,opt,name=late,proto3" json:"late,omitempty"` // refused, because `shown` is too old
+	// For each of the messages that are done, the number of its last parts that were not merged. The sender sends them anew.
+	PartsLeft     []uint32 `protobuf:"varint,3,rep,packed,name=parts_left,json=partsLeft,proto3" json:"parts_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -378,6 +388,13 @@ func (x *DeliverResponse) GetLate() bool {
 		return x.Late
 	}
 	return false
+}
+
+func (x *DeliverResponse) GetPartsLeft() []uint32 {
+	if x != nil {
+		return x.PartsLeft
+	}
+	return nil
 }
 
 // SettleRequest asks what has become of a message.
@@ -489,7 +506,7 @@ var File_locus_v1_messages_proto protoreflect.FileDescriptor
 
 const file_locus_v1_messages_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x82\x02\n" +
+	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x80\x02\n" +
 	"\aMessage\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1a\n" +
@@ -498,8 +515,8 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x05depth\x18\x05 \x01(\rR\x05depth\x12\x0e\n" +
 	"\x02id\x18\x06 \x01(\fR\x02id\x12\x18\n" +
 	"\aversion\x18\a \x01(\rR\aversion\x12)\n" +
-	"\arefused\x18\b \x01(\v2\x0f.locus.v1.ErrorR\arefused\x12,\n" +
-	"\x06window\x18\t \x01(\v2\x14.locus.v1.WindowPartR\x06window\"\x9f\x02\n" +
+	"\arefused\x18\b \x01(\v2\x0f.locus.v1.ErrorR\arefused\x12*\n" +
+	"\x05parts\x18\t \x03(\v2\x14.locus.v1.WindowPartR\x05parts\"\xb1\x02\n" +
 	"\n" +
 	"WindowPart\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\fR\x03job\x12\x19\n" +
@@ -512,7 +529,8 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x05group\x18\x06 \x01(\fR\x05group\x12 \n" +
 	"\vaccumulator\x18\a \x01(\fR\vaccumulator\x12\x14\n" +
 	"\x05error\x18\b \x01(\tR\x05error\x12\x14\n" +
-	"\x05after\x18\t \x01(\x04R\x05after\x12\x14\n" +
+	"\x05after\x18\t \x01(\x04R\x05after\x12\x10\n" +
+	"\x03key\x18\f \x01(\fR\x03key\x12\x14\n" +
 	"\x05shown\x18\n" +
 	" \x01(\bR\x05shown\x12\x18\n" +
 	"\achanged\x18\v \x01(\bR\achanged\"{\n" +
@@ -520,10 +538,12 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x14\n" +
 	"\x05shown\x18\x03 \x01(\x04R\x05shown\x12-\n" +
-	"\bmessages\x18\x04 \x03(\v2\x11.locus.v1.MessageR\bmessages\"9\n" +
+	"\bmessages\x18\x04 \x03(\v2\x11.locus.v1.MessageR\bmessages\"X\n" +
 	"\x0fDeliverResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\rR\x04done\x12\x12\n" +
-	"\x04late\x18\x02 \x01(\bR\x04late\"1\n" +
+	"\x04late\x18\x02 \x01(\bR\x04late\x12\x1d\n" +
+	"\n" +
+	"parts_left\x18\x03 \x03(\rR\tpartsLeft\"1\n" +
 	"\rSettleRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\"8\n" +
@@ -555,7 +575,7 @@ var file_locus_v1_messages_proto_goTypes = []any{
 }
 var file_locus_v1_messages_proto_depIdxs = []int32{
 	6, // 0: locus.v1.Message.refused:type_name -> locus.v1.Error
-	1, // 1: locus.v1.Message.window:type_name -> locus.v1.WindowPart
+	1, // 1: locus.v1.Message.parts:type_name -> locus.v1.WindowPart
 	0, // 2: locus.v1.DeliverRequest.messages:type_name -> locus.v1.Message
 	3, // [3:3] is the sub-list for method output_type
 	3, // [3:3] is the sub-list for method input_type

@@ -314,13 +314,19 @@ var mutations = []mutation{
 		{"schedule.go", "\tb.setRecord(rec)\n", ""},
 	}},
 	{name: "a part is merged again (V1)", seeds: 20, edits: []edit{
-		{"message.go", "if receipt == nil {", "if receipt == nil || m.Window != nil {"},
+		{"message.go", "if receipt == nil {", "if receipt == nil || len(m.Parts) > 0 {"},
+	}},
+	{name: "parts that are left are not sent anew (V1)", seeds: 20, edits: []edit{
+		{"message.go", "partsLeft[i] > 0 {", "false {"},
+	}},
+	{name: "a part is merged in another range than that of its window (V1)", seeds: 20, edits: []edit{
+		{"window.go", "b.full() || !b.desc.Span.Contains(key) {", "b.full() {"},
 	}},
 	{name: "the outbox lacks the messages from before the lease (V2, Q2)", seeds: 20, edits: []edit{
-		{"outbox.go", "range found {", "range found[:0] {"},
+		{"outbox.go", "if !o.mu.delivered[key] {", "if false {"},
 	}},
 	{name: "the watermark passes a part on its way (V2)", seeds: 40, edits: []edit{
-		{"window.go", "after = min(after, hlc.Timestamp(m.Window.After))", "after = hlc.Max"},
+		{"outbox.go", "after = min(after, m.after)", "after = hlc.Max"},
 	}},
 	{name: "a result does not wait for the watermark (V4)", seeds: 20, edits: []edit{
 		{"window.go", "if watermark < wanted && !ended {", "if false {"},

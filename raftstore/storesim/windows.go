@@ -67,9 +67,12 @@ func (w windows) Watermark(_ []byte, wanted hlc.Timestamp, done func(hlc.Timesta
 
 // carried notes the parts that the answer to a request says have arrived.
 func (s *standing) carried(req *locuspb.Request, resp *locuspb.Response) {
-	for _, m := range req.GetDeliver().GetMessages()[:resp.GetDeliver().GetDone()] {
-		for _, name := range strings.Fields(string(m.GetWindow().GetAccumulator())) {
-			s.delivered[name] = true
+	for i, left := range resp.GetDeliver().GetPartsLeft() {
+		parts := req.GetDeliver().Messages[i].Parts
+		for _, part := range parts[:len(parts)-int(left)] {
+			for _, name := range strings.Fields(string(part.Accumulator)) {
+				s.delivered[name] = true
+			}
 		}
 	}
 }
