@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
@@ -136,6 +137,35 @@ func TestV1PartsThatAreLeftAreSentOnce(t *testing.T) {
 	w.wantIn(20, "y1", "1")
 	w.wantIn(21, "y2", "1")
 	w.wantIn(22, "z", "1")
+}
+
+// Parts for many ranges reach them in few rounds.
+func TestPartsDoNotVisitRangesOneAfterAnother(t *testing.T) {
+	w := newWindowTest(t)
+	var more []string
+	for i := range ids.RangeID(14) {
+		more = append(more, fmt.Sprintf("y%02d", i))
+		w.split(20+i, fmt.Sprintf("y%02d+", i), 21+i)
+	}
+	var round []func()
+	w.watchCarry = func(req *locuspb.Request, done func(*locuspb.Response)) bool {
+		if req.GetDeliver() != nil {
+			round = append(round, func() { w.carryNow(req, done) })
+		}
+		return req.GetDeliver() != nil
+	}
+	w.sendPart("1", more...)
+	for range 4 {
+		w.tick(1)
+		carries := round
+		round = nil
+		for _, carry := range carries {
+			carry()
+		}
+	}
+	if w.tick(1); w.undelivered() != hlc.Max {
+		t.Error("the parts for 15 ranges need more than 4 rounds")
+	}
 }
 
 // Rule V1: a job waits while many of its parts are on their way.

@@ -106,7 +106,8 @@ func (b *batch) postParts(from []byte, parts []*locuspb.WindowPart) {
 	b.post(from, 0)
 }
 
-// postPartsLeft sends the last parts of a message anew.
+// postPartsLeft sends the last parts of a message anew. If they are most of it, they may be for many ranges. They then go in two
+// messages, so that they don't have to visit these one after another.
 func (b *batch) postPartsLeft(rec *keyrecord.Record, left int) error {
 	m, err := decodeMessageRecord(rec)
 	if err == nil && left >= len(m.Parts) {
@@ -116,7 +117,13 @@ func (b *batch) postPartsLeft(rec *keyrecord.Record, left int) error {
 		b.failed = err
 		return err
 	}
-	b.postParts(rec.Key, m.Parts[len(m.Parts)-left:])
+	merged, each := len(m.Parts)-left, left
+	if left > merged {
+		each = (left + 1) / 2
+	}
+	for parts := range slices.Chunk(m.Parts[merged:], each) {
+		b.postParts(rec.Key, parts)
+	}
 	return nil
 }
 
