@@ -389,7 +389,6 @@ func TestC6AStoreWithoutAConfirmedClockSpeaksOnlyForItself(t *testing.T) {
 	n.crash(true)
 	n.wall = n.wall.Add(time.Hour)
 	n.start()
-	c.tick(30)
 	if !want[*api.TimestampUnavailableError](t, "the refusal", n.replica(testRange).tooOld(at)).Elsewhere {
 		t.Error("it says that the other replicas don't have the timestamp either")
 	}
