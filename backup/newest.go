@@ -11,9 +11,7 @@ import (
 // keyspaces. One that can't be read is an error, not a reason to take an older one.
 func (s *restorer) find(ctx context.Context, id string) (err error) {
 	if id != "" {
-		if s.place, s.manifest, err = s.repo.complete(ctx, id); err == nil {
-			err = s.hasWanted()
-		}
+		s.place, s.manifest, err = s.repo.complete(ctx, id, s.o.Keyspaces...)
 		return err
 	}
 	status, err := s.db.Status(ctx)
@@ -33,18 +31,24 @@ func (s *restorer) find(ctx context.Context, id string) (err error) {
 		own = first
 	}
 	places = slices.DeleteFunc(places, func(p place) bool { return !own(p) })
-	missing := &NotFoundError{Repository: s.repo.name}
-	s.place, s.manifest, err = s.repo.newest(ctx, places, func(p place, m *manifest) bool {
+	s.place, s.manifest, err = s.repo.newestWith(ctx, places, s.o.Keyspaces, len(s.o.Keyspaces) == 0)
+	return err
+}
+
+// newestWith returns the newest complete backup that has some keyspaces. ofAll: it must have been made of all that there were.
+func (r *Repository) newestWith(ctx context.Context, places []place, keyspaces []string, ofAll bool) (place, *manifest, error) {
+	missing := &NotFoundError{Repository: r.name, Wanted: keyspaces}
+	p, m, err := r.newest(ctx, places, func(_ place, m *manifest) bool {
 		if missing.Newest == nil {
 			missing.Newest = m.info().Keyspaces
 		}
-		s.place, s.manifest = p, m
-		return (len(s.o.Keyspaces) > 0 || len(m.Selected) == 0) && s.hasWanted() == nil
+		_, lacks := m.lacks(keyspaces)
+		return !lacks && (!ofAll || len(m.Selected) == 0)
 	})
-	if err == nil && s.manifest == nil {
+	if err == nil && m == nil {
 		err = missing
 	}
-	return err
+	return p, m, err
 }
 
 // newest returns the first of several places that has a complete backup that suits; the manifest is nil if none does.
@@ -69,11 +73,12 @@ func (r *Repository) newest(ctx context.Context, places []place, suits func(plac
 }
 
 // hasWanted returns an error if the backup lacks a keyspace that is to be restored.
-func (s *restorer) hasWanted() error {
-	for _, name := range s.o.Keyspaces {
-		if !slices.ContainsFunc(s.manifest.Keyspaces, func(k keyspace) bool { return k.Name == name }) {
-			return fmt.Errorf("backup %s has no keyspace %q", s.place.id, name)
+// lacks returns the first of some keyspaces that the backup does not have.
+func (m *manifest) lacks(keyspaces []string) (name string, lacks bool) {
+	for _, name := range keyspaces {
+		if !slices.ContainsFunc(m.Keyspaces, func(k keyspace) bool { return k.Name == name }) {
+			return name, true
 		}
 	}
-	return nil
+	return "", false
 }

@@ -128,7 +128,7 @@ func TestRestoreChecksNamesFirst(t *testing.T) {
 	require.Equal(t, some.ID, verified.ID, "the newest")
 	require.NoError(t, r.Delete(t.Context(), info.ID))
 	_, err = Restore(t.Context(), db, r, "", RestoreOptions{})
-	require.ErrorContains(t, err, "has no complete backup of these keyspaces; the newest has orders only")
+	require.ErrorContains(t, err, "has no complete backup of all keyspaces; the newest has orders only")
 
 	done, err := Restore(t.Context(), db, r, "", RestoreOptions{Keyspaces: []string{"orders"}, As: map[string]string{"orders": "orders2"}})
 	require.NoError(t, err)

@@ -16,7 +16,9 @@ import (
 
 // VerifyOptions configure Repository.Verify.
 type VerifyOptions struct {
-	Progress Progress // counts the bytes of the files; nil: not wanted
+	// Keyspaces must be in the backup. All of it is read nevertheless.
+	Keyspaces []string
+	Progress  Progress // counts the bytes of the files; nil: not wanted
 }
 
 // find returns the place of a backup, and the names of its files.
@@ -38,6 +40,7 @@ func (r *Repository) find(ctx context.Context, id string) (p place, names []stri
 type NotFoundError struct {
 	ID         string // empty: no complete backup has what is wanted
 	Repository string
+	Wanted     []string // without an id: the keyspaces that were asked for; empty: all
 	Newest     []string // without an id: the keyspaces of the newest complete backup; nil if there is none
 }
 
@@ -48,24 +51,25 @@ func (e *NotFoundError) Error() string {
 	case e.Newest == nil:
 		return e.Repository + " has no complete backup"
 	}
-	return fmt.Sprintf("%s has no complete backup of these keyspaces; the newest has %s only: name what you want of it", e.Repository, strings.Join(e.Newest, ", "))
+	wanted := "all keyspaces"
+	if len(e.Wanted) > 0 {
+		wanted = strings.Join(e.Wanted, ", ")
+	}
+	return fmt.Sprintf("%s has no complete backup of %s; the newest has %s only: name what you want of it (-k)",
+		e.Repository, wanted, strings.Join(e.Newest, ", "))
 }
 
 // errIncomplete says that a backup can't be read.
 var errIncomplete = errors.New("it is incomplete: its process was stopped, or is still running")
 
-// complete returns the place and the manifest of a complete backup. Without an id it is the newest one.
-func (r *Repository) complete(ctx context.Context, id string) (place, *manifest, error) {
+// complete returns the place and the manifest of a complete backup that has some keyspaces. Without an id it is the newest one.
+func (r *Repository) complete(ctx context.Context, id string, keyspaces ...string) (place, *manifest, error) {
 	if id == "" {
 		places, err := r.places(ctx)
 		if err != nil {
 			return place{}, nil, err
 		}
-		p, m, err := r.newest(ctx, places, func(place, *manifest) bool { return true })
-		if err == nil && m == nil {
-			err = &NotFoundError{Repository: r.name}
-		}
-		return p, m, err
+		return r.newestWith(ctx, places, keyspaces, false)
 	}
 	p, names, err := r.find(ctx, id)
 	if err == nil && !isComplete(names) {
@@ -75,13 +79,19 @@ func (r *Repository) complete(ctx context.Context, id string) (place, *manifest,
 		return p, nil, err
 	}
 	m, err := r.manifest(ctx, p)
+	if err == nil {
+		if name, lacks := m.lacks(keyspaces); lacks {
+			err = fmt.Errorf("backup %s has no keyspace %q", p.id, name)
+		}
+	}
 	return p, m, err
 }
 
 // Verify reads a whole backup, and checks that it has each file with the content that was written, and each record in
-// its place. It needs no cluster. Without an id it is the newest complete backup. An error about a file is a *FileError.
+// its place. It needs no cluster. Without an id it is the newest complete backup that has o.Keyspaces. An error about a file
+// is a *FileError.
 func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (Info, error) {
-	p, m, err := r.complete(ctx, id)
+	p, m, err := r.complete(ctx, id, o.Keyspaces...)
 	if err == nil {
 		_, err = r.plan(ctx, p) // Keep reads it
 	}

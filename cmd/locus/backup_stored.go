@@ -94,19 +94,25 @@ func (s *app) backupVerify() *cobra.Command {
 	c := &cobra.Command{
 		Use: "verify REPO [ID]", Short: "Read a whole backup, and check that nothing is missing or damaged",
 		Long: `Read a whole backup, and check that it has each file with the content that was written, and each record in its place. No
-cluster is needed. Without an ID it is the newest complete backup.`,
+cluster is needed. Without an ID it is the newest complete backup, or with -k the newest that has these keyspaces.`,
 		Example: "  locus backup verify /mnt/backups/locus\n  locus backup verify /mnt/backups/locus 20261218T035700Z-7c1e09ab",
 		Args:    repositoryAndBackup,
 	}
 	flags.register(c)
+	chosen := keyspacesFlag(c)
+	c.Flags().Lookup("keyspace").Usage = "keyspaces that the backup must have: NAME,..."
 	c.RunE = s.inRepository(&flags, func(ctx context.Context, repo *backup.Repository, args []string) error {
 		begun, bar := time.Now(), &sizeBar{reporter: s.progress(), name: "verifying"}
-		info, err := repo.Verify(ctx, strings.Join(args, ""), backup.VerifyOptions{Progress: bar.set})
+		info, err := repo.Verify(ctx, strings.Join(args, ""), backup.VerifyOptions{Keyspaces: chosen(), Progress: bar.set})
 		bar.done()
 		if err != nil {
 			return err
 		}
 		took := time.Since(begun)
+		if len(info.Selected) > 0 && len(args)+len(chosen()) == 0 {
+			fmt.Fprintf(s.err, "the newest backup has %s only, and a restore of all keyspaces takes another one: choose with -k or an ID\n",
+				strings.Join(info.Keyspaces, ", "))
+		}
 		if s.json() {
 			out := toBackupJSON(info)
 			out.Seconds = took.Seconds()

@@ -70,6 +70,24 @@ func TestBackupCommands(t *testing.T) {
 	require.Len(t, left, 2)
 }
 
+// TestVerifyChoosesAsRestoreDoes: otherwise one backup is called whole, and another one is needed.
+func TestVerifyChoosesAsRestoreDoes(t *testing.T) {
+	t.Parallel()
+	env, repo := node(t), t.TempDir()
+	cli(t, env, "keyspace", "create", "orders")
+	cli(t, env, "backup", "create", repo, "--init", "-k", "orders")
+	cli(t, env, "restore", repo).fails(t, "no complete backup of all keyspaces; the newest has orders only")
+	all := strings.Fields(cli(t, env, "backup", "create", repo).out)[1]
+	part := strings.Fields(cli(t, env, "backup", "create", repo, "-k", "orders").out)[1]
+
+	got := cli(t, nil, "backup", "verify", repo)
+	require.Contains(t, got.out, part)
+	require.Contains(t, got.err, "has orders only")
+	require.Contains(t, cli(t, nil, "backup", "verify", repo, "-k", "default").out, all)
+	cli(t, nil, "backup", "verify", repo, part, "-k", "default").fails(t, `no keyspace "default"`)
+	cli(t, nil, "backup", "verify", repo, "-k", "users").fails(t, "no complete backup of users")
+}
+
 // TestForgottenKeyFile: a repository that was made with a key file takes no backups without it, which anybody could read, nor
 // with another one.
 func TestForgottenKeyFile(t *testing.T) {
