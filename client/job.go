@@ -28,6 +28,7 @@ type JobOption interface{ applyJob(*jobOptions) }
 
 type jobOptions struct {
 	id        string
+	named     bool // JobID was given
 	rate      uint64
 	where     []string
 	byGroup   bool
@@ -51,7 +52,7 @@ func (o *jobOptions) addTo(w *locuspb.JobWork) error {
 
 type jobID string
 
-func (o jobID) applyJob(j *jobOptions) { j.id = string(o) }
+func (o jobID) applyJob(j *jobOptions) { j.id, j.named = string(o), true }
 
 // JobID names a job. If a job with this id exists, and its definition is the same, it is returned and no other begins. So
 // a program that may run twice begins the job once. Ids have up to 100 letters, digits, '-', '_', '.' and ':'. Without the
@@ -226,7 +227,10 @@ func beginJob(ctx context.Context, span Span, work *locuspb.JobWork, opts []JobO
 	if err := o.addTo(work); err != nil {
 		return nil, err
 	}
-	if o.id == "" {
+	if o.named && o.id == "" {
+		return nil, &InvalidArgumentError{Reason: "the id of the job is empty"}
+	}
+	if !o.named {
 		var id [8]byte
 		_, _ = crand.Read(id[:]) // never fails (crypto/rand)
 		o.id = hex.EncodeToString(id[:])
@@ -254,18 +258,20 @@ func createJob(ctx context.Context, ks *Keyspace, id string, work *locuspb.JobWo
 			return &InvalidArgumentError{Reason: "the span is empty"}
 		}
 		work.Span = api.SpanToProto(global)
+		sent := false
 		_, err = jobCall(ctx, db, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.CreateJobResponse, error) {
+			sent = sent || ctx.Err() == nil
 			return c.CreateJob(ctx, &locuspb.CreateJobRequest{Id: id, Work: work, Rate: rate, Clock: max(uint64(db.Token()), uint64(tokenOf(ctx)))})
 		})
 		ks.invalidateLayout(err)
-		return ambiguousIfEnded(ctx, public(err, ks))
+		return ambiguousIfEnded(ctx, sent, public(err, ks))
 	})
 }
 
 // ambiguousIfEnded returns the error of a request that changes a job. Such requests are repeated until ctx ends, and any of the
-// attempts may have taken effect.
-func ambiguousIfEnded(ctx context.Context, err error) error {
-	if (ctx.Err() != nil || errors.Is(err, ErrClosed)) && err != nil && !errors.As(err, new(*AmbiguousError)) {
+// attempts may have taken effect, if one was sent.
+func ambiguousIfEnded(ctx context.Context, sent bool, err error) error {
+	if sent && (ctx.Err() != nil || errors.Is(err, ErrClosed)) && err != nil && !errors.As(err, new(*AmbiguousError)) {
 		return &AmbiguousError{Cause: err}
 	}
 	return err
@@ -411,12 +417,14 @@ func (j *Job) change(ctx context.Context, req *locuspb.ChangeJobRequest) error {
 	ctx, cancel := j.db.limitedTo(ctx, min(j.db.o.Timeout, unlimited)+longestStop)
 	defer cancel()
 	req.Id = j.id
+	sent := false
 	for {
 		resp, err := jobCall(ctx, j.db, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ChangeJobResponse, error) {
+			sent = sent || ctx.Err() == nil
 			return c.ChangeJob(ctx, req)
 		})
 		if err != nil {
-			return ambiguousIfEnded(ctx, public(err, nil))
+			return ambiguousIfEnded(ctx, sent, public(err, nil))
 		}
 		if resp.Done {
 			return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"iter"
 	"strings"
 	"time"
@@ -102,6 +103,9 @@ func taskRequest(t *locuspb.TaskRequest) *locuspb.Request {
 
 // ticketID is the public id of a task: its own, and its global key, by which its range is found.
 func ticketID(key []byte, resp *locuspb.Response) (string, error) {
+	if resp.GetWrite() != nil || resp.GetCall() != nil {
+		return "", &InvalidArgumentError{Reason: "the request id was used for another command, which was no task"}
+	}
 	t := resp.GetTask().GetTasks()
 	if len(t) != 1 || len(t[0].Id) != taskIDLen {
 		return "", &InternalError{Reason: "a node answered without the id of a task"}
@@ -184,6 +188,13 @@ func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	var failure error // of the last attempt that is known
+	explained := func(err error) error {
+		if failure == nil {
+			return err
+		}
+		return fmt.Errorf("%w; the task waits for its next attempt, after this error: %s", err, failure.Error())
+	}
 	for pause := firstTaskPoll; ; pause = min(2*pause, lastTaskPoll) {
 		asked := time.Now()
 		resp, err := db.askForTask(ctx, key, id)
@@ -192,18 +203,20 @@ func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 		case errors.As(err, new(*KeyspaceNotFoundError)):
 			return nil, errors.Join(ErrNoTask, err)
 		case err != nil:
-			return nil, err
+			return nil, explained(err)
 		case len(found) == 0:
 			return nil, ErrNoTask
 		case found[0].State == locuspb.Task_DONE:
 			return found[0].Result, nil
 		case found[0].State == locuspb.Task_DEAD:
 			return nil, api.FromProto(found[0].Error)
+		default:
+			failure = api.FromProto(found[0].Error)
 		}
 		select {
 		case <-time.After(pause - time.Since(asked)):
 		case <-ctx.Done():
-			return nil, contextError(ctx)
+			return nil, explained(contextError(ctx))
 		}
 	}
 }

@@ -50,7 +50,7 @@ func ExpiresAt(t time.Time) WriteOption {
 	switch last := hlc.Max.Time(); {
 	case t.Equal(Timestamp(0).Time()):
 		t = time.Time{}
-	case t.After(last):
+	case t.After(last), t.Unix() > last.Unix(): // After overflows for the largest Unix times
 		t = last
 	case !t.IsZero() && t.Before(time.UnixMilli(1)):
 		t = time.UnixMilli(1)

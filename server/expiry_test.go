@@ -17,6 +17,7 @@ func TestOddTimesOfExpiry(t *testing.T) {
 	never, last := client.Timestamp(0).Time(), hlc.Max.Time()
 	for _, c := range []struct{ given, want time.Time }{ // a zero want: the key is deleted
 		{time.Time{}, never}, {never, never}, {time.Unix(1<<62, 0), last}, {time.Unix(1<<63-62135596801, 999999999), last},
+		{time.Unix(1<<63-1, 0), last},
 		{time.Unix(4e9, 1999999), time.Unix(4e9, 1e6)}, {time.Unix(-1<<62, 0), time.Time{}}, {time.Unix(0, 1), time.Time{}},
 	} {
 		_, err := ks.Put(t.Context(), key, []byte("before"))

@@ -196,11 +196,30 @@ func TestBadOptionsOfJobs(t *testing.T) {
 	refused("true or false")(db.ExpireSpan(ctx, ks.All(), time.Hour, client.Where("age + 1")))
 	refused("calls a function")(db.DeleteSpan(ctx, ks.All(), client.ByGroup()))
 	refused("calls a function")(db.ExpireSpan(ctx, ks.All(), time.Hour, client.MaxErrors(1)))
+	refused("id of the job is empty")(countFunc.Apply(ctx, ks.All(), 1, client.JobID("")))
 	refused("negative")(countFunc.Apply(ctx, ks.All(), 1, client.MaxErrors(-1)))
 	refused("condition")(countFunc.Apply(ctx, ks.All(), 1, client.ByGroup(), client.Where("age > 1")))
 	list, err := db.Jobs(ctx)
 	require.NoError(t, err)
 	require.Empty(t, list)
+}
+
+// A caller must not be told that records may be being deleted, if no request has left its process.
+func TestJobsThatWereNotSentHaveAKnownOutcome(t *testing.T) {
+	db := openClient(t, []*Node{newJobTest(t, 0).n})
+	ks := jobKeyspaceOf(t, db, "users", client.KeyspaceOptions{}, map[string]string{"a": "1"})
+	known := func(ctx context.Context, want error) {
+		_, err := db.DeleteSpan(ctx, ks.All())
+		for _, err := range []error{err, db.Job("j").Cancel(ctx)} {
+			require.ErrorIs(t, err, want)
+			require.NotErrorAs(t, err, new(*client.AmbiguousError))
+		}
+	}
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	known(canceled, context.Canceled)
+	require.NoError(t, db.Close())
+	known(t.Context(), client.ErrClosed)
 }
 
 // Rule R3: a node that does not know an option of a job neither begins the job nor works on it.

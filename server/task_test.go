@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -122,6 +123,13 @@ func TestFailedTask(t *testing.T) {
 	log, err := db.FunctionLog(ctx, "fragile", nil)
 	require.NoError(t, err)
 	require.Equal(t, "a", string(log.Calls[0].Key))
+	eventually(t, "a wait has ended with the error of an attempt", func() bool {
+		short, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		_, err := ticket.Wait(short)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		return strings.Contains(err.Error(), "broken")
+	})
 	broken.Store(false)
 	got, err := ticket.Wait(ctx)
 	require.NoError(t, err)
