@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -139,3 +140,24 @@ func (c anyCompiler) Compile(context.Context, string, []byte) (udf.Runnable, err
 }
 
 func (anyCompiler) Close() error { return nil }
+
+// deadlineCompiler notes how long it may take.
+type deadlineCompiler struct {
+	anyCompiler
+	left *time.Duration
+}
+
+func (c deadlineCompiler) Compile(ctx context.Context, name string, module []byte) (udf.Runnable, error) {
+	deadline, _ := ctx.Deadline()
+	*c.left = time.Until(deadline)
+	return c.anyCompiler.Compile(ctx, name, module)
+}
+
+// On a busy node a module in Go takes longer than a request may. If the compiler gave up then, no repetition would succeed.
+func TestACompilationOutlastsARequest(t *testing.T) {
+	var left time.Duration
+	f := &functions{compiler: deadlineCompiler{anyCompiler{t}, &left}}
+	_, err := f.compile(t.Context(), &locuspb.FunctionInfo{Name: "f"}, []byte("module"))
+	require.NoError(t, err)
+	require.Greater(t, left, 2*defaultTimeout)
+}

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/singleflight"
 
@@ -97,12 +98,15 @@ func (f *functions) start(ctx context.Context, info *locuspb.FunctionInfo, modul
 	return func() bool { return mine }, loaded
 }
 
+// compileTimeout bounds the compilation of a module. One in Go takes seconds, and on a busy node more than a request may.
+const compileTimeout = 5 * time.Minute
+
 // compile fetches a module if necessary and compiles it. It returns nil if the module is compiled already.
 func (f *functions) compile(ctx context.Context, info *locuspb.FunctionInfo, module []byte) (udf.Runnable, error) {
 	if f.isCompiled(info) {
 		return nil, nil
 	}
-	ctx, cancel := f.detached(ctx)
+	ctx, cancel := f.detached(ctx, compileTimeout)
 	defer cancel()
 	if module == nil {
 		var err error
@@ -115,8 +119,8 @@ func (f *functions) compile(ctx context.Context, info *locuspb.FunctionInfo, mod
 
 // detached returns a context for work that other callers may join: it ends with the node, and not with the first
 // caller.
-func (f *functions) detached(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), defaultTimeout)
+func (f *functions) detached(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	if f.life == nil {
 		return ctx, cancel
 	}
@@ -215,7 +219,7 @@ func (f *functions) module(ctx context.Context, hash string) ([]byte, error) {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("%q is not the hash of a module", hash)}
 	}
 	fetched := f.fetches.DoChan(hash, func() (any, error) {
-		ctx, cancel := f.detached(ctx)
+		ctx, cancel := f.detached(ctx, defaultTimeout)
 		defer cancel()
 		return f.fetchModule(ctx, hash)
 	})

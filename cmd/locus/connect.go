@@ -35,9 +35,10 @@ func (s *app) withDeadline(p prepare) runE {
 		if err != nil {
 			return err
 		}
+		begun := time.Now()
 		ctx, cancel := s.limited(cmd.Context())
 		defer cancel()
-		return s.explainTimeout(cmd, s.with(ctx, f))
+		return s.explainTimeout(cmd, begun, s.with(ctx, f))
 	}
 }
 
@@ -48,7 +49,8 @@ func (s *app) withoutDeadline(p prepare) runE {
 		if err != nil {
 			return err
 		}
-		return s.explainTimeout(cmd, s.with(cmd.Context(), f))
+		begun := time.Now()
+		return s.explainTimeout(cmd, begun, s.with(cmd.Context(), f))
 	}
 }
 

@@ -61,8 +61,12 @@ func reasons(err error) string {
 	return strings.Join(out, "; ")
 }
 
-// explainTimeout replaces the error of a command that --timeout has ended by one that explains it.
-func (s *app) explainTimeout(cmd *cobra.Command, err error) error {
+// explainTimeout replaces the error of a command that --timeout has ended by one that explains it. A command that has
+// ended much earlier has met another limit.
+func (s *app) explainTimeout(cmd *cobra.Command, begun time.Time, err error) error {
+	if time.Since(begun) < s.timeout/2 {
+		return err
+	}
 	var waited *health.Error    // its message already says what it waited for
 	var write *client.BulkError // from an import, whose writes have a timeout of their own; its message names the key
 	if !errors.Is(err, context.DeadlineExceeded) || errors.As(err, &waited) || errors.As(err, &write) {

@@ -65,8 +65,11 @@ func TestTimeoutOfRegister(t *testing.T) {
 		require.Equal(t, c.want, got)
 	}
 	s := &app{timeout: time.Second}
-	err := s.explainTimeout(&cobra.Command{Use: "register"}, &client.AmbiguousError{Cause: context.DeadlineExceeded})
+	err := s.explainTimeout(&cobra.Command{Use: "register"}, time.Time{}, &client.AmbiguousError{Cause: context.DeadlineExceeded})
 	require.ErrorContains(t, err, "may have had its effect; repeat it: a module that is stored already gets no second version")
+
+	s.timeout = time.Hour
+	require.NotContains(t, s.explainTimeout(&cobra.Command{Use: "register"}, time.Now(), context.DeadlineExceeded).Error(), "--timeout")
 }
 
 // TestImportsEndWithTheirWrite: an import ends when one of its writes has not been accepted for a minute, whatever
@@ -74,7 +77,7 @@ func TestTimeoutOfRegister(t *testing.T) {
 func TestImportsEndWithTheirWrite(t *testing.T) {
 	t.Parallel()
 	err := fmt.Errorf("after 7 records: %w", &client.BulkError{Key: []byte("k"), Cause: context.DeadlineExceeded})
-	require.Equal(t, err, (&app{}).explainTimeout(&cobra.Command{Use: "import"}, err))
+	require.Equal(t, err, (&app{}).explainTimeout(&cobra.Command{Use: "import"}, time.Time{}, err))
 }
 
 // TestTimeoutOfRuns: a query and a function over a range without a majority end after --timeout, with the status for
