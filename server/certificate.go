@@ -104,6 +104,9 @@ func (c *certificate) authorityExpires() time.Time {
 	return time.Time{}
 }
 
+// refusesFiles reports whether the files have changed and can't be used.
+func (c *certificate) refusesFiles() bool { return c != nil && c.files.Problem() != nil }
+
 // expired returns which certificate has expired, so that new connections fail; empty if none has. Existing connections
 // go on, so the node may still lead ranges.
 func (c *certificate) expired() string {

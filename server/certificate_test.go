@@ -48,9 +48,10 @@ func TestRenewedCertificate(t *testing.T) {
 
 	next := ca.issue(t, dir, "next", serial(11))
 	require.NoError(t, os.Rename(next.Cert, files.Cert))
-	eventually(t, "the node looks at the files", func() bool { return shown() == 10 && n.creds.own.files.Problem() != nil })
+	eventually(t, "the node looks at the files", func() bool { return shown() == 10 && n.creds.own.refusesFiles() })
 	require.NoError(t, os.Rename(next.Key, files.Key))
 	eventually(t, "the new certificate is shown", func() bool { return shown() == 11 })
+	require.False(t, n.creds.own.refusesFiles())
 }
 
 // TestExpiredCertificate: a node whose certificate has expired does not start. Otherwise it would report that it is

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func (n *Node) members() []string {
 func (n *Node) askToJoin(ctx context.Context, addresses []string, req *locuspb.JoinRequest) (*locuspb.JoinResponse, error) {
 	pool := rpc.NewPool(n.o.dialOptions(n.creds)...)
 	defer pool.Close()
-	last := errors.New("the only node to join is this one")
+	var failures []error
 	var other *OtherClusterError
 	for _, address := range addresses {
 		if address == n.address {
@@ -93,13 +94,13 @@ func (n *Node) askToJoin(ctx context.Context, addresses []string, req *locuspb.J
 		case err == nil || permanent(err):
 			return resp, err
 		default:
-			last = fmt.Errorf("%s: %w", address, err)
+			failures = append(failures, fmt.Errorf("%s: %w", address, err))
 		}
 	}
 	if other != nil {
 		return nil, other
 	}
-	return nil, last
+	return nil, cmp.Or(errors.Join(failures...), errors.New("the only node to join is this one"))
 }
 
 // refuseCopy fails if another process runs with the original of this node's directory (rule L20). Two nodes with one

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/pprof"
 	"regexp"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,7 +24,7 @@ import (
 // schedulerMetric is how long goroutines wait for a processor. The rest is what Prometheus's collectors have by default.
 var schedulerMetric = regexp.MustCompile(`^/sched/latencies:seconds$`)
 
-// serveHTTP starts the last listener: once it is open, the node has started.
+// serveHTTP starts the last listener: once it is served, the node has started.
 //
 // On loopback, health checks, metrics and profiles are for everybody on this machine. The data is too, but only if the node
 // runs with --insecure: with TLS, it belongs to those who have a certificate, and the HTTP port asks for none. Elsewhere
@@ -67,6 +69,36 @@ func (n *Node) serveHTTP(context.Context) error {
 	})
 	return nil
 }
+
+// answerWhileJoining answers HTTP requests until stop is called. A node may wait for its cluster for hours, and its port is bound
+// already, so health checks would hang.
+func (n *Node) answerWhileJoining() (stop func()) {
+	port := n.web.(*net.TCPListener)
+	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/healthz" {
+			n.healthz(w, r)
+			return
+		}
+		http.Error(w, "the node waits to join its cluster; its log says why", http.StatusServiceUnavailable)
+	})}
+	server.SetKeepAlivesEnabled(false)
+	listener := net.Listener(lentListener{port})
+	if n.o.exposesHTTP() {
+		listener = n.creds.own.secure(server, listener, n.log)
+	}
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(listener) }) // after an error requests wait, as they do during the rest of the start
+	return func() {
+		_ = server.Close()
+		serving.Wait()
+		_ = port.SetDeadline(time.Time{})
+	}
+}
+
+// lentListener stays open when it is closed: only its calls of Accept fail, until its deadline is removed.
+type lentListener struct{ *net.TCPListener }
+
+func (l lentListener) Close() error { return l.SetDeadline(time.Unix(1, 0)) }
 
 // servePage adds the page about the cluster. It tells names and keys, so mux must be for those who may read the data.
 func (n *Node) servePage(mux *http.ServeMux) {

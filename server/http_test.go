@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,8 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/child"
 )
 
 func fetch(t testing.TB, n *Node, path string) (int, string) {
@@ -122,4 +126,42 @@ func TestOtherNamesAreRefused(t *testing.T) {
 			require.Contains(t, string(body), "use one of these in the URL")
 		}
 	}
+}
+
+// A node that waits for its cluster says so to health checks, and serves the same port once it has joined.
+func TestANodeAnswersWhileItWaitsToJoin(t *testing.T) {
+	t.Parallel()
+	free := func() string {
+		address, err := child.FreeAddress("127.0.0.1")
+		require.NoError(t, err)
+		return address
+	}
+	first := testOptions(t, t.TempDir())
+	first.Listen = free()
+	o := testOptions(t, t.TempDir(), first.Listen, free())
+	o.HTTPListen = free()
+	ask := func(path string) string {
+		resp, err := (&http.Client{Timeout: time.Second}).Get("http://" + o.HTTPListen + path)
+		if err != nil {
+			return err.Error()
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		return resp.Status + " " + string(body)
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	failed := make(chan error, 1)
+	go func() { _, err := Start(ctx, o); failed <- err }()
+	eventually(t, "the node says that it waits", func() bool { return strings.HasPrefix(ask("/readyz"), "503 Service Unavailable the node waits") })
+	eventually(t, "it needs no restart", func() bool { return ask("/healthz") == "200 OK ok\n" })
+	cancel()
+	err := <-failed
+	for _, address := range o.Join {
+		require.ErrorContains(t, err, address+": ", "each node has its own reason")
+	}
+
+	startNode(t, first)
+	startNode(t, o)
+	eventually(t, "the node is ready", func() bool { return ask("/readyz") == "200 OK ok\n" })
 }

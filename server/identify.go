@@ -126,6 +126,7 @@ func (n *Node) join(ctx context.Context) error {
 		return err
 	}
 	req := &locuspb.JoinRequest{Node: n.joining(nodeID), GossipMac: mac}
+	defer n.answerWhileJoining()()
 	begun, quiet := time.Now(), joinWarnAfter
 	for {
 		resp, err := n.askToJoin(ctx, n.o.Join, req)

@@ -35,6 +35,7 @@ type sample struct {
 	expires       time.Time     // the node's certificate
 	lifetime      time.Duration // of that, from its beginning to its end
 	authority     time.Time     // when the authority of that expires
+	refusesFiles  bool          // the files of the certificate have changed and can't be used
 	// held are the timestamps that this store keeps beyond the retention window; driverHeld are those that the driver
 	// knows, if it runs here.
 	held, driverHeld heldStats
@@ -78,7 +79,8 @@ func takeSample(n *Node) *sample {
 		splitter: n.reporter.splitter.stats(), disk: *n.disk.state.Load(), diskRefusals: n.dispatcher.diskAdmission.refused.Load(), requests: n.loads.requests(),
 		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(),
 		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
-		jobs: n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
+		refusesFiles: n.creds.own.refusesFiles(),
+		jobs:         n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 		lag: n.jobs.worker.lags.longest(n.clock.Wall()), notReading: n.jobs.notReading.Load(),
 	}
 	for _, r := range n.store.Ranges() {
@@ -184,6 +186,7 @@ var metricTable = []struct {
 	{"locus_tls_certificate_expires_timestamp_seconds", "When the node's certificate expires, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.expires) }},
 	{"locus_tls_certificate_lifetime_seconds", "Time from the beginning of the node's certificate to its end; 0 without TLS.", gauge, func(s *sample) float64 { return s.lifetime.Seconds() }},
 	{"locus_tls_authority_expires_timestamp_seconds", "When the authority expires that signed the node's certificate, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.authority) }},
+	{"locus_tls_files_refused", "1 if the files of the node's certificate have changed and can't be used, so that it goes on with the old ones.", gauge, func(s *sample) float64 { return flag(s.refusesFiles) }},
 	{"locus_driver", "1 if the placement driver runs here.", gauge, func(s *sample) float64 { return flag(s.driver) }},
 	{"locus_driver_nodes_silent", "Nodes that have sent no heartbeat for a while, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetDeadNodes() + s.cluster.GetSuspectNodes()) }},
 	{"locus_driver_ranges", "Ranges of the cluster, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetRanges()) }},

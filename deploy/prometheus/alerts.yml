@@ -84,6 +84,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The authority of the certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}; then nobody can connect to it{{ else }}has ended: nobody can connect to it{{ end }}"
+      - alert: LocusCertificateFilesRefused
+        expr: locus_tls_files_refused == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The changed certificate files of {{ $labels.instance }} can't be used; a restart would cut the node off"
       - alert: LocusSessionTableFull
         expr: locus_session_table_fullest > 0.8
         for: 5m

@@ -110,7 +110,14 @@ tests:
       - {series: 'locus_tls_authority_expires_timestamp_seconds{instance="soon"}', values: "172800"}
       - {series: 'locus_tls_authority_expires_timestamp_seconds{instance="well"}', values: "3456000"}
       - {series: 'locus_tls_authority_expires_timestamp_seconds{instance="without"}', values: "0"}
+      - {series: 'locus_tls_files_refused{instance="soon"}', values: "1x6"}
+      - {series: 'locus_tls_files_refused{instance="well"}', values: "1 0x5"}
     alert_rule_test:
+      - alertname: LocusCertificateFilesRefused
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: soon}
+            exp_annotations: {summary: "The changed certificate files of soon can't be used; a restart would cut the node off"}
       - alertname: LocusAuthorityEnds
         eval_time: 0m
         exp_alerts:
