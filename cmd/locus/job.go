@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
-	"github.com/locuskv/locus/internal/keys"
 )
 
 // jobFlags are the flags of commands that begin a job.
@@ -53,7 +51,7 @@ func registerWhere(c *cobra.Command, where *whereFlag) {
 		f := c.Flags().Lookup(name)
 		f.Value = &onceValue{Value: f.Value}
 	}
-	c.PreRunE = refuseEmptyBounds
+	c.PreRunE = refuseEmptyFlags
 }
 
 // onceValue is the value of a flag that must not be repeated. Usually the last one counts, but a job that ignored the others
@@ -71,12 +69,12 @@ func (v *onceValue) Set(text string) error {
 	return v.Value.Set(text)
 }
 
-// refuseEmptyBounds refuses a bound of a job that was given and is empty, as with a variable that is not set. The job would
-// change more records than were meant.
-func refuseEmptyBounds(c *cobra.Command, _ []string) error {
-	for _, name := range []string{"prefix", "start", "end"} {
-		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
-			return wrongUse(fmt.Errorf("--%s is empty: leave it out if the job needs no such bound", name))
+// refuseEmptyFlags refuses a bound or an id of a job that was given and is empty, as with a variable that is not set. The job
+// would change more records than were meant, or change them twice.
+func refuseEmptyFlags(c *cobra.Command, _ []string) error {
+	for _, name := range []string{"prefix", "start", "end", "job"} {
+		if f := c.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
+			return wrongUse(fmt.Errorf("--%s is empty: leave it out if the job needs none", name))
 		}
 	}
 	return nil
@@ -118,7 +116,7 @@ func (s *app) functionApply() *cobra.Command {
 		argument, err1 := f.argument(s, args[1:])
 		span, err2 := part.span(s)
 		return func(ctx context.Context, db *client.DB) error {
-			return s.watchJob(ctx, &j, func(opts ...client.JobOption) (*client.Job, error) {
+			return s.watchJob(ctx, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				where := span(db.Keyspace(s.keyspace))
 				if opts = append(opts, client.MaxErrors(maxErrors)); byGroup {
 					opts = append(opts, client.ByGroup())
@@ -160,7 +158,7 @@ func (s *app) expireCommand() *cobra.Command {
 					return err
 				}
 			}
-			return s.watchJob(ctx, &j, func(opts ...client.JobOption) (*client.Job, error) {
+			return s.watchJob(ctx, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				return db.ExpireSpan(ctx, span(db.Keyspace(s.keyspace)), ttl, opts...)
 			})
 		}, err
@@ -168,40 +166,12 @@ func (s *app) expireCommand() *cobra.Command {
 	return c
 }
 
-// refuseHandlingAgain returns an error if a trigger or a window job handles some of the selected keys.
-func (s *app) refuseHandlingAgain(ctx context.Context, db *client.DB, part *spanFlags) error {
-	_, bounds, err := part.parse(s)
-	if err != nil {
-		return err
-	}
-	ids, err := unfinishedJobs(ctx, db, func(j client.JobStatus) bool {
-		return j.Keyspace == s.keyspace && (j.Kind == client.JobTrigger || j.Kind == client.JobWindow) &&
-			bounds.Overlaps(keys.Span{Start: j.Start, End: j.End})
-	})
-	if len(ids) > 0 {
-		return fmt.Errorf("expire puts each record again, and these triggers or window jobs would take that for new data: %s; "+
-			"give --force if that does no harm", strings.Join(ids, ", "))
-	}
-	return err
-}
-
-// unfinishedJobs returns the ids of the wanted jobs among those that have not ended.
-func unfinishedJobs(ctx context.Context, db *client.DB, wanted func(client.JobStatus) bool) (ids []string, err error) {
-	jobs, err := db.JobStates(ctx)
-	for _, j := range jobs {
-		if j.Ended.IsZero() && wanted(j) {
-			ids = append(ids, j.ID)
-		}
-	}
-	return ids, err
-}
-
 // deleteSpan is "locus delete" with --prefix or --where instead of keys.
 func (s *app) deleteSpan(part *spanFlags, j *jobFlags) runE {
 	return s.withChosenDeadline(func([]string) (action, error) {
 		span, err := part.span(s)
 		return func(ctx context.Context, db *client.DB) error {
-			return s.watchJob(ctx, j, func(opts ...client.JobOption) (*client.Job, error) {
+			return s.watchJob(ctx, db, j, func(opts ...client.JobOption) (*client.Job, error) {
 				return db.DeleteSpan(ctx, span(db.Keyspace(s.keyspace)), opts...)
 			})
 		}, err
@@ -209,7 +179,7 @@ func (s *app) deleteSpan(part *spanFlags, j *jobFlags) runE {
 }
 
 // watchJob begins a job and shows its progress until it has ended.
-func (s *app) watchJob(ctx context.Context, f *jobFlags, begin func(...client.JobOption) (*client.Job, error)) error {
+func (s *app) watchJob(ctx context.Context, db *client.DB, f *jobFlags, begin func(...client.JobOption) (*client.Job, error)) error {
 	job, err := begin(f.options()...)
 	if errors.As(err, new(*client.AmbiguousError)) {
 		return &advisedError{err, fmt.Sprintf(`"locus job show %s" says whether the job has begun`, job.ID())}
@@ -217,7 +187,11 @@ func (s *app) watchJob(ctx context.Context, f *jobFlags, begin func(...client.Jo
 	if err != nil {
 		return err
 	}
+	s.warnOfOverlaps(ctx, db, job.ID())
 	if f.detach {
+		if j, err := job.Status(ctx); err == nil && !j.Ended.IsZero() && j.State != client.JobSucceeded {
+			return job.Wait(ctx) // the id is that of a job that was canceled or has failed
+		}
 		_, err := fmt.Fprintln(s.out, job.ID())
 		return err
 	}

@@ -263,6 +263,9 @@ func (l *jobLines) addCounts(j client.JobStatus, form output.Keys) {
 			l.add(names[i], text)
 		}
 	}
+	if spares(j) && j.Where == "" && j.Visited > j.Changed+j.Skipped {
+		l.add("spared", output.Count(j.Visited-j.Changed-j.Skipped)+" (they were written after the job began, perhaps by another job)")
+	}
 	if j.Late > 0 {
 		l.add("late", output.Count(j.Late)+" (they were written after the end of their window and its lateness; old data needs a longer one)")
 	}

@@ -19,6 +19,7 @@ func TestOptionsOfJobs(t *testing.T) {
 	cli(t, env, "delete", "--where", "").fails(t, "the expression is empty")
 	cli(t, env, "delete", "--prefix", "a", "--where", "").fails(t, "the expression is empty")
 	cli(t, env, "delete", "--prefix", "", "--where", "true").fails(t, "--prefix is empty")
+	cli(t, env, "delete", "--prefix", "a", "--job", "").fails(t, "--job is empty")
 	cli(t, env, "delete", "--start", "a", "--end", "").fails(t, "--end is empty")
 	cli(t, env, "expire", "--ttl", "1", "--prefix", "").fails(t, "--prefix is empty")
 	cli(t, env, "fn", "apply", "counter", "1", "--start", "").fails(t, "--start is empty")

@@ -215,19 +215,17 @@ func (s *app) selected(ctx context.Context, db *client.DB, f *queryFlags, span c
 	if n > 0 && !slices.Contains(filled, false) && (f.q.Where == "" || !whole) {
 		return nil
 	}
-	return s.explainSelected(ctx, db, f, span)
+	return s.explain(ctx, db, f.q, span, explainTime)
 }
 
 // explainTime bounds the query that finds out why rows or values may be missing.
 const explainTime = 10 * time.Second
 
-// explainSelected prints which fields of --select and --where no record has, and which records --where left out because
-// of the type of a value. It is only a help: if it fails or takes too long, nothing is printed and the command does not
-// fail.
-func (s *app) explainSelected(ctx context.Context, db *client.DB, f *queryFlags, span client.Span) error {
-	limited, cancel := context.WithTimeout(ctx, explainTime)
+// explain prints which fields of a query no record has, and which values it takes for missing because of their type. It is only
+// a help: if it fails or takes longer than limit, nothing is printed and the command does not fail.
+func (s *app) explain(ctx context.Context, db *client.DB, q client.Query, span client.Span, limit time.Duration) error {
+	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	q := f.q
 	if r, err := db.Query(limited, span, q); err == nil {
 		for _, note := range append(missingNotes(r.Missing), skippedNotes(r.Skipped)...) {
 			if _, err := fmt.Fprintln(s.err, note); err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -31,6 +32,7 @@ func (s *app) createStanding(create func(context.Context, *client.DB) (*client.J
 		case err != nil:
 			return err
 		}
+		s.warnOfOverlaps(ctx, db, job.ID())
 		return s.showJob(ctx, job)
 	}
 }
@@ -139,16 +141,39 @@ func (s *app) windowCommand() *cobra.Command {
 	flags.DurationVar(&w.Size, "size", 0, "length of a window: 30 (seconds), 5m, 1d")
 	flags.DurationVar(&w.Slide, "slide", 0, "time between the beginnings of two windows, which then overlap; 0: --size")
 	flags.StringVar(&w.Time, "time", "", "field with a put's time: 2026-01-02T15:04:05Z, or seconds or milliseconds since 1970")
-	flags.DurationVar(&w.Lateness, "lateness", 0, "with --time: a put that comes so long after the end of its window still counts; 0: 1h")
+	flags.DurationVar(&w.Lateness, "lateness", 0, "with --time: a put that comes so long after the end of its window still counts; default: 1h")
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
 		span, err := on.span(s)
 		if into == "" || w.Size == 0 {
 			err = errors.New("a window job needs --into and --size")
 		}
+		if flags.Changed("lateness") && w.Time != "" {
+			w.Lateness = cmp.Or(w.Lateness, time.Millisecond) // the least; for the client 0 means the default
+		}
 		return s.createStanding(func(ctx context.Context, db *client.DB) (*client.Job, error) {
 			w.On, w.Into, w.Query.Where, w.Existing = span(db.Keyspace(s.keyspace)), db.Keyspace(into), on.where.expression, on.existing
-			return db.CreateWindow(ctx, args[0], w)
+			job, err := db.CreateWindow(ctx, args[0], w)
+			if err == nil {
+				s.explainWindow(ctx, db, w)
+			}
+			return job, err
 		}), cmp.Or(err, on.check())
 	})
 	return standingGroup("window", "Aggregate puts over windows of time", c)
+}
+
+// windowExplainTime bounds each of the queries of explainWindow.
+const windowExplainTime = time.Second
+
+// explainWindow tries the expressions of a window job on the records that are there. A misspelt field would otherwise show only as
+// results that are null. The groups are tried as a projection, which needs no memory for them.
+func (s *app) explainWindow(ctx context.Context, db *client.DB, w client.Window) {
+	_ = s.explain(ctx, db, client.Query{Where: w.Query.Where, Aggregates: w.Query.Aggregates}, w.On, windowExplainTime)
+	fields := w.Query.GroupBy
+	if w.Time != "" {
+		fields = append([]string{w.Time}, fields...)
+	}
+	if len(fields) > 0 {
+		_ = s.explain(ctx, db, client.Query{Select: fields}, w.On, windowExplainTime)
+	}
 }

@@ -2,10 +2,12 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -108,4 +110,48 @@ func TestWindowCommand(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return strings.Contains(cli(t, env, "job", "resume", "w").err, "cancel the job, and create it again")
 	}, time.Minute, 50*time.Millisecond)
+}
+
+func TestWindowCommandNamesMistakes(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	cli(t, env, "keyspace", "create", "stats")
+	cli(t, env, "put", "a", `{"order-date":"2001-01-01","shop":"x","total":2}`).is(t, "")
+	create := []string{"window", "create", "w", "--into", "stats", "--size", "1h", "--existing", "--lateness", "0",
+		"--time", "order-date", "--group", "shpo", "--agg", "sum(totl)"}
+	require.EventuallyWithT(t, func(c *assert.CollectT) { // on a busy machine the notes may be left out
+		got := cli(t, env, create...)
+		for _, note := range []string{"did you mean total?", "did you mean shop?", `did you mean value["order-date"]?`} {
+			assert.Contains(c, got.err, note)
+		}
+		assert.Contains(c, got.out, "lateness 1ms")
+		assert.Contains(c, got.out, `its name is value["order-date"]`)
+	}, time.Minute, 50*time.Millisecond)
+}
+
+// TestJobsOnTheSameKeys: a delete that leaves most records, because another job has put them again, must not look like any other.
+func TestJobsOnTheSameKeys(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	cli(t, env, "keyspace", "create", "stats")
+	var records strings.Builder
+	for i := range 300 {
+		fmt.Fprintf(&records, "a/%03d\t1\n", i)
+	}
+	cliWith(t, records.String(), env, "put", "-").is(t, "")
+	begin := func(id string, args ...string) answer {
+		return cli(t, env, append(args, "--prefix", "a/", "--job", id, "--rate", "1", "--detach")...)
+	}
+	require.Empty(t, begin("e", "expire", "--ttl", "1h").err)
+	require.Contains(t, begin("d", "delete").err, "job d (delete) spares the records that job e writes")
+	require.Contains(t, cli(t, env, "window", "create", "w", "--into", "stats", "--size", "1h").err, "job w takes them for new data")
+	require.NotContains(t, cli(t, env, "delete", "--prefix", "b/").err, "warning")
+
+	cli(t, env, "job", "pause", "d").is(t, "")
+	cli(t, env, "put", "a/299", "2").is(t, "")
+	cli(t, env, "job", "cancel", "e").is(t, "")
+	begin("e", "expire", "--ttl", "1h", "--force").fails(t, "canceled")
+	cli(t, env, "job", "rate", "d", "0").is(t, "")
+	cli(t, env, "job", "resume", "d").is(t, "")
+	require.Regexp(t, `spared +\d+ \(they were written after`, cli(t, env, "delete", "--prefix", "a/", "--job", "d").out)
 }

@@ -83,7 +83,7 @@ func newPlan(q *Query) (*plan, error) {
 		return nil, err
 	}
 	if len(q.Select) > 0 && (!q.Notes || len(q.GroupBy)+len(q.Aggregates) > 0) {
-		return nil, errors.New("a projection is streamed (in Go by DB.Select), and goes with no groups and no aggregates")
+		return nil, errors.New("a projection is streamed (by locus.select, in Go by DB.Select), and goes with no groups and no aggregates")
 	}
 	groups, sources := split(q.GroupBy), split(q.Aggregates)
 	if len(sources) == 0 {

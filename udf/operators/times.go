@@ -37,6 +37,8 @@ type timeReader struct{ layout int }
 func (r *timeReader) read(v value, field string) (time.Time, error) {
 	var text string
 	switch {
+	case v.kind == kindNull && strings.ContainsAny(field, "-.") && !strings.Contains(field, "["):
+		return time.Time{}, fmt.Errorf("it has no %s (a field with all of that as its name is value[%[1]q])", field)
 	case v.kind == kindNull:
 		return time.Time{}, fmt.Errorf("it has no %s", field)
 	case v.isNumeric():

@@ -52,10 +52,10 @@ func runOf(r *http.Request, span client.Span, argument []byte) ([]byte, error) {
 const queryFunction = "locus.query"
 
 // withNotes lets a query tell which of its fields no record has, unless it says itself what it wants. It returns nil if
-// there is nothing to add.
+// there is nothing to add. With notes a projection would not be refused, but left out.
 func withNotes(query []byte) []byte {
 	var fields map[string]json.RawMessage
-	if json.Unmarshal(query, &fields) != nil || fields == nil || fields["notes"] != nil {
+	if json.Unmarshal(query, &fields) != nil || fields == nil || fields["notes"] != nil || fields["select"] != nil {
 		return nil
 	}
 	fields["notes"] = json.RawMessage("true")

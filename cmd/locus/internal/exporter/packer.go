@@ -26,8 +26,9 @@ func packerOf(name string) (packer, error) {
 		}, nil
 	case ".bz2", ".xz", ".lz4", ".zip", ".7z":
 		return nil, fmt.Errorf("%s: an export is not compressed as %s: name it .gz or .zst", name, ext)
-	case ".csv", ".tsv":
-		return nil, fmt.Errorf("%s: an export has lines of JSON; for a table use locus scan --output csv > %[1]s", name)
+	case ".csv", ".tsv", ".xlsx", ".xls", ".ods", ".parquet", ".avro", ".orc", ".arrow", ".feather", ".sqlite", ".sql", ".xml", ".yaml":
+		return nil, fmt.Errorf("%s: an export has lines of JSON; for a table use locus scan --output csv > %s.csv",
+			name, strings.TrimSuffix(name, filepath.Ext(name)))
 	}
 	return nil, nil
 }
