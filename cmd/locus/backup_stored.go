@@ -109,8 +109,8 @@ cluster is needed. Without an ID it is the newest complete backup, or with -k th
 			return err
 		}
 		took := time.Since(begun)
-		if len(info.Selected) > 0 && len(args)+len(chosen()) == 0 {
-			fmt.Fprintf(s.err, "the newest backup has %s only, and a restore of all keyspaces takes another one: choose with -k or an ID\n",
+		if len(info.Selected) > 0 && strings.Join(args, "") == "" && len(chosen()) == 0 {
+			fmt.Fprintf(s.err, "the newest backup has %s only, so a restore of all keyspaces does not take it; -k or an ID chooses another\n",
 				strings.Join(info.Keyspaces, ", "))
 		}
 		if s.json() {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 )
 
@@ -191,6 +192,9 @@ func (s *app) watchJob(ctx context.Context, db *client.DB, f *jobFlags, begin fu
 	if f.detach {
 		if j, err := job.Status(ctx); err == nil && !j.Ended.IsZero() && j.State != client.JobSucceeded {
 			return job.Wait(ctx) // the id is that of a job that was canceled or has failed
+		}
+		if s.json() {
+			return output.JSON(s.out, map[string]string{"id": job.ID()})
 		}
 		_, err := fmt.Fprintln(s.out, job.ID())
 		return err

@@ -67,7 +67,7 @@ func disturbance(writer, other client.JobStatus) string {
 	switch {
 	case writer.Kind != client.JobOnKeys || writer.Work == "delete":
 	case spares(other):
-		return fmt.Sprintf("job %s (%s) spares the records that job %s writes from now on; begin it again when both have ended",
+		return fmt.Sprintf("job %s (%s) spares the records that job %s writes from now on; when both have ended, begin a new job for them",
 			other.ID, other.Work, writer.ID)
 	case writer.Work == "expire" && (other.Kind == client.JobTrigger || other.Kind == client.JobWindow):
 		return fmt.Sprintf("job %s (expire) puts records again, and job %s takes them for new data", writer.ID, other.ID)
@@ -78,4 +78,12 @@ func disturbance(writer, other client.JobStatus) string {
 // spares reports whether a job leaves the records alone that were written after it began.
 func spares(j client.JobStatus) bool {
 	return j.Kind == client.JobOnKeys && (j.Work == "delete" || j.Work == "expire")
+}
+
+// spared returns how many records a job has spared; 0 also if these can't be told from those that its condition has left out.
+func spared(j client.JobStatus) uint64 {
+	if !spares(j) || j.Where != "" {
+		return 0
+	}
+	return j.Visited - min(j.Visited, j.Changed+j.Skipped)
 }

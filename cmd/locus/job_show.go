@@ -25,6 +25,7 @@ type jobJSON struct {
 	State    string   `json:"state"`
 	Visited  uint64   `json:"visited"`
 	Changed  uint64   `json:"changed"`
+	Spared   uint64   `json:"spared,omitempty"`
 	Total    uint64   `json:"total,omitempty"`
 	Left     float64  `json:"left_seconds,omitempty"`
 	Rate     uint64   `json:"rate,omitempty"`
@@ -60,7 +61,7 @@ type skippedKeyJSON struct {
 
 func toJobJSON(j client.JobStatus, form output.Keys) jobJSON {
 	out := jobJSON{
-		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Total: j.Total,
+		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Spared: spared(j), Total: j.Total,
 		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
 		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped, Kind: string(j.Kind), Late: j.Late, Cron: j.Cron,
 		Start: form.Text(j.Start), End: form.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options,
@@ -263,8 +264,8 @@ func (l *jobLines) addCounts(j client.JobStatus, form output.Keys) {
 			l.add(names[i], text)
 		}
 	}
-	if spares(j) && j.Where == "" && j.Visited > j.Changed+j.Skipped {
-		l.add("spared", output.Count(j.Visited-j.Changed-j.Skipped)+" (they were written after the job began, perhaps by another job)")
+	if n := spared(j); n > 0 {
+		l.add("spared", output.Count(n)+" (they were written after the job began, perhaps by another job)")
 	}
 	if j.Late > 0 {
 		l.add("late", output.Count(j.Late)+" (they were written after the end of their window and its lateness; old data needs a longer one)")

@@ -154,4 +154,6 @@ func TestJobsOnTheSameKeys(t *testing.T) {
 	cli(t, env, "job", "rate", "d", "0").is(t, "")
 	cli(t, env, "job", "resume", "d").is(t, "")
 	require.Regexp(t, `spared +\d+ \(they were written after`, cli(t, env, "delete", "--prefix", "a/", "--job", "d").out)
+	require.Contains(t, cli(t, env, "job", "show", "d", "-o", "json").out, `"spared": `)
+	require.JSONEq(t, `{"id": "d"}`, begin("d", "delete", "-o", "json").out)
 }

@@ -96,7 +96,7 @@ func TestWrongUse(t *testing.T) {
 		"export":                                             "locus export takes 1 argument, not 0: locus export FILE",
 		"export .":                                           ". is a directory",
 		"export usage_test.go":                               "usage_test.go exists; --replace replaces it once the export is complete",
-		"export f.csv":                                       "locus scan --output csv > f.csv",
+		"export f.csv":                                       "locus scan --output csv",
 		"export - --prefix a --start b":                      "--prefix goes with neither --start nor --end",
 		"export - -o csv":                                    "locus export has no --output csv: there are text and json",
 		"fn register f /nonexistent":                         "/nonexistent: no such file or directory",

@@ -215,7 +215,7 @@ func TestFunctions(t *testing.T) {
 	a := ask(t, address, "POST /v1/run/locus.query?keyspace="+ks.Name(), `{"aggregates":["sum(n)"]}`)
 	require.Equal(t, http.StatusOK, a.code, a.body)
 	require.NotContains(t, a.body, "missing")
-	require.Contains(t, ask(t, address, "POST /v1/run/locus.query?keyspace="+ks.Name(), `{"select":["n"]}`).body, "locus.select")
+	require.Contains(t, ask(t, address, "POST /v1/run/locus.query?keyspace="+ks.Name(), `{"Select":["n"]}`).body, "locus.select")
 	a = ask(t, address, "POST /v1/run/locus.query?keyspace="+ks.Name(), `{"where":"nn > 0"}`)
 	require.Contains(t, a.body, `"missing":[{"field":"nn"}]`)
 	a = ask(t, address, "POST /v1/run/find?stream=true&prefix=b&keyspace="+ks.Name(), `"n"`)

@@ -55,7 +55,11 @@ const queryFunction = "locus.query"
 // there is nothing to add. With notes a projection would not be refused, but left out.
 func withNotes(query []byte) []byte {
 	var fields map[string]json.RawMessage
-	if json.Unmarshal(query, &fields) != nil || fields == nil || fields["notes"] != nil || fields["select"] != nil {
+	if json.Unmarshal(query, &fields) != nil || fields == nil || fields["notes"] != nil {
+		return nil
+	}
+	var projection struct{ Select []string }
+	if json.Unmarshal(query, &projection) != nil || len(projection.Select) > 0 {
 		return nil
 	}
 	fields["notes"] = json.RawMessage("true")

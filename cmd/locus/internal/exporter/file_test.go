@@ -118,6 +118,7 @@ func TestWrongNames(t *testing.T) {
 		filepath.Join(dir, "no", "f"):  "no such file or directory",
 		filepath.Join(dir, "f.csv"):    "locus scan --output csv",
 		filepath.Join(dir, "f.xlsx"):   "has lines of JSON",
+		filepath.Join(dir, "f.csv.gz"): "has lines of JSON",
 		filepath.Join(dir, "f.XZ"):     "name it .gz or .zst",
 		filepath.Join(dir, "f.tar.7z"): "name it .gz or .zst",
 	} {

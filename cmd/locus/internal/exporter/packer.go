@@ -16,19 +16,24 @@ type packer func(io.Writer) io.WriteCloser
 // packerOf chooses the compression by the extension of a file's name. It is nil if there is none. Extensions of forms
 // that an export does not have are refused, because programs and people would believe them.
 func packerOf(name string) (packer, error) {
-	switch ext := strings.ToLower(filepath.Ext(name)); ext {
+	var p packer
+	plain := strings.TrimSuffix(name, filepath.Ext(name))
+	switch strings.ToLower(filepath.Ext(name)) {
 	case ".gz", ".gzip":
-		return func(w io.Writer) io.WriteCloser { return gzip.NewWriter(w) }, nil
+		p = func(w io.Writer) io.WriteCloser { return gzip.NewWriter(w) }
 	case ".zst", ".zstd":
-		return func(w io.Writer) io.WriteCloser {
+		p = func(w io.Writer) io.WriteCloser {
 			p, _ := zstd.NewWriter(w) // fails for wrong options only
 			return p
-		}, nil
-	case ".bz2", ".xz", ".lz4", ".zip", ".7z":
-		return nil, fmt.Errorf("%s: an export is not compressed as %s: name it .gz or .zst", name, ext)
-	case ".csv", ".tsv", ".xlsx", ".xls", ".ods", ".parquet", ".avro", ".orc", ".arrow", ".feather", ".sqlite", ".sql", ".xml", ".yaml":
-		return nil, fmt.Errorf("%s: an export has lines of JSON; for a table use locus scan --output csv > %s.csv",
-			name, strings.TrimSuffix(name, filepath.Ext(name)))
+		}
+	default:
+		plain = name
 	}
-	return nil, nil
+	switch ext := strings.ToLower(filepath.Ext(plain)); ext {
+	case ".bz2", ".xz", ".lz4", ".zip", ".7z", ".tar", ".tgz":
+		return nil, fmt.Errorf("%s: an export is not packed as %s: name it .gz or .zst", name, ext)
+	case ".csv", ".tsv", ".xlsx", ".xls", ".ods", ".parquet", ".avro", ".orc", ".arrow", ".feather", ".sqlite", ".sql", ".xml", ".yaml", ".yml":
+		return nil, fmt.Errorf("%s: an export has lines of JSON; for a table use locus scan --output csv, with the same keyspace and keys", name)
+	}
+	return p, nil
 }
