@@ -72,7 +72,6 @@ func (r *Repository) newest(ctx context.Context, places []place, suits func(plac
 	return place{}, nil, nil
 }
 
-// hasWanted returns an error if the backup lacks a keyspace that is to be restored.
 // lacks returns the first of some keyspaces that the backup does not have.
 func (m *manifest) lacks(keyspaces []string) (name string, lacks bool) {
 	for _, name := range keyspaces {

@@ -291,3 +291,17 @@ func TestABurstOfWaiters(t *testing.T) {
 	}
 	require.NoError(t, all.Wait())
 }
+
+func TestATaskWithTheRequestIDOfAPut(t *testing.T) {
+	t.Parallel()
+	o := testOptions(t, t.TempDir())
+	o.Functions = taskFunctions(t, new(atomic.Bool))
+	db, ctx := openClient(t, []*Node{startNode(t, o)}), t.Context()
+	made, err := db.NewRequestID(ctx)
+	require.NoError(t, err)
+	ks, id := db.Keyspace("default"), client.WithRequestID(made)
+	_, err = ks.Put(ctx, []byte("a"), nil, id)
+	require.NoError(t, err)
+	_, err = client.NewFunc[int, int]("fragile").Later(ctx, ks.Key([]byte("b")), 2, id)
+	require.ErrorContains(t, err, "used for another command")
+}
