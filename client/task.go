@@ -89,8 +89,11 @@ func later(ctx context.Context, t Target, task *locuspb.Task, opts []CallOption)
 	err := ks.withLayout(ctx, func(l *keys.Layout) error {
 		req := &locuspb.TaskRequest{Key: l.Encode(key), Task: task, DelayMs: (o.delay + time.Millisecond - 1).Milliseconds()}
 		resp, err := db.run(ctx, ks, taskRequest(req), o.id)
-		if err == nil {
-			id, err = ticketID(req.Key, resp)
+		if err != nil {
+			return err
+		}
+		if id, err = ticketID(req.Key, resp); err != nil && o.id != nil { // the answer is the one that the id has got before
+			return &InvalidArgumentError{Reason: "the request id was used for another command, which was no task"}
 		}
 		return err
 	})
@@ -103,9 +106,6 @@ func taskRequest(t *locuspb.TaskRequest) *locuspb.Request {
 
 // ticketID is the public id of a task: its own, and its global key, by which its range is found.
 func ticketID(key []byte, resp *locuspb.Response) (string, error) {
-	if resp.GetWrite() != nil || resp.GetCall() != nil {
-		return "", &InvalidArgumentError{Reason: "the request id was used for another command, which was no task"}
-	}
 	t := resp.GetTask().GetTasks()
 	if len(t) != 1 || len(t[0].Id) != taskIDLen {
 		return "", &InternalError{Reason: "a node answered without the id of a task"}
