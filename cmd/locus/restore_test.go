@@ -26,7 +26,7 @@ func TestRestoreCommand(t *testing.T) {
 	cli(t, env, "put", "b", "2", "-k", "orders").is(t, "")
 
 	cli(t, env, "restore", repo).fails(t, `keyspace "orders" exists already`)
-	cli(t, env, "restore", repo, "-k", "none").fails(t, "has no complete backup of these keyspaces")
+	cli(t, env, "restore", repo, "-k", "none").fails(t, "has no complete backup of none")
 	cli(t, env, "restore", repo, made, "-k", "none").fails(t, `has no keyspace "none"`)
 	for _, wrong := range [][]string{{"--as", "x"}, {"-k", "orders", "--as", "x,y"}} {
 		got := cli(t, env, append([]string{"restore", repo}, wrong...)...)
