@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// A part costs several entries in two ranges, however many puts it has. So puts are folded for linger before a step sends
+	// A part costs writes in two ranges, however many puts it has. So puts are folded for linger before a step sends
 	// them, and for longLinger while more pages wait.
 	linger     = 200 * time.Millisecond
 	longLinger = 5 * time.Second
