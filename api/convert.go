@@ -1,6 +1,8 @@
 package api
 
 import (
+	"time"
+
 	"fmt"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -88,6 +90,8 @@ func RouteToProto(r Route) *locuspb.Route {
 		ApproxBytes:      r.Bytes,
 		ApproxRecords:    r.Records,
 		Requests:         r.Requests,
+		WorkUs:           uint64(r.Work.Microseconds()),
+		HotGroup:         r.HotGroup,
 	}
 }
 
@@ -105,6 +109,8 @@ func RouteFromProto(m *locuspb.Route) (Route, error) {
 		Bytes:       m.ApproxBytes,
 		Records:     m.ApproxRecords,
 		Requests:    m.Requests,
+		Work:        time.Duration(m.WorkUs) * time.Microsecond,
+		HotGroup:    m.HotGroup,
 	}, nil
 }
 

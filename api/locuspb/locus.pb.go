@@ -3766,7 +3766,9 @@ type StatusResponse struct {
 	ClusterVersion *ClusterVersion `protobuf:"bytes,23,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // unset: the driver's release knows no versions
 	NextVersion    uint32          `protobuf:"varint,24,opt,name=next_version,json=nextVersion,proto3" json:"next_version,omitempty"`         // the next version that the cluster can get, or is preparing for; 0: none
 	// awaited are the stores that do not support next_version, or are not ready for the version that is being prepared.
-	Awaited       []uint64 `protobuf:"varint,25,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`
+	Awaited       []uint64  `protobuf:"varint,25,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`
+	Damage        []*Damage `protobuf:"bytes,26,rep,name=damage,proto3" json:"damage,omitempty"`        // the first few hundred damaged replicas
+	Misplaced     uint64    `protobuf:"varint,27,opt,name=misplaced,proto3" json:"misplaced,omitempty"` // ranges whose replicas or lease are not where the rules of their keyspace want them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3976,6 +3978,80 @@ func (x *StatusResponse) GetAwaited() []uint64 {
 	return nil
 }
 
+func (x *StatusResponse) GetDamage() []*Damage {
+	if x != nil {
+		return x.Damage
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetMisplaced() uint64 {
+	if x != nil {
+		return x.Misplaced
+	}
+	return 0
+}
+
+type Damage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	StoreId       uint64                 `protobuf:"varint,2,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
+	Repairing     bool                   `protobuf:"varint,3,opt,name=repairing,proto3" json:"repairing,omitempty"` // the replica is being replaced; otherwise that waits for RepairRange
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Damage) Reset() {
+	*x = Damage{}
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Damage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Damage) ProtoMessage() {}
+
+func (x *Damage) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Damage.ProtoReflect.Descriptor instead.
+func (*Damage) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *Damage) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *Damage) GetStoreId() uint64 {
+	if x != nil {
+		return x.StoreId
+	}
+	return 0
+}
+
+func (x *Damage) GetRepairing() bool {
+	if x != nil {
+		return x.Repairing
+	}
+	return false
+}
+
 type FinishUpgradeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3984,7 +4060,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +4072,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +4085,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 type FinishUpgradeResponse struct {
@@ -4021,7 +4097,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4109,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4122,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -4071,7 +4147,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4083,7 +4159,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4096,7 +4172,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -4153,7 +4229,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +4241,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +4254,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -4218,7 +4294,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4230,7 +4306,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4243,7 +4319,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -4271,7 +4347,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4359,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4372,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -4377,7 +4453,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4389,7 +4465,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4402,7 +4478,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 type ListFunctionsResponse struct {
@@ -4414,7 +4490,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4426,7 +4502,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4439,7 +4515,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -4458,7 +4534,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4546,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4559,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -4502,7 +4578,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4514,7 +4590,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4527,7 +4603,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -4548,7 +4624,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4560,7 +4636,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4573,7 +4649,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -4607,7 +4683,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4619,7 +4695,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4632,7 +4708,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -4659,7 +4735,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4671,7 +4747,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4684,7 +4760,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -4710,7 +4786,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4722,7 +4798,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4735,7 +4811,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -4754,7 +4830,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4766,7 +4842,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4779,7 +4855,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -4799,7 +4875,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4811,7 +4887,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4824,7 +4900,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -4854,7 +4930,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4866,7 +4942,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4879,7 +4955,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -4920,7 +4996,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4932,7 +5008,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4945,7 +5021,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -4972,7 +5048,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5060,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5073,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -5037,7 +5113,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5049,7 +5125,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5062,7 +5138,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -5153,7 +5229,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -5428,7 +5504,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x122\n" +
 	"\n" +
 	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\"\x0f\n" +
-	"\rStatusRequest\"\x86\a\n" +
+	"\rStatusRequest\"\xce\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -5461,7 +5537,13 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\fnodes_needed\x18\x16 \x01(\x04R\vnodesNeeded\x12A\n" +
 	"\x0fcluster_version\x18\x17 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\x12!\n" +
 	"\fnext_version\x18\x18 \x01(\rR\vnextVersion\x12\x18\n" +
-	"\aawaited\x18\x19 \x03(\x04R\aawaited\"\x16\n" +
+	"\aawaited\x18\x19 \x03(\x04R\aawaited\x12(\n" +
+	"\x06damage\x18\x1a \x03(\v2\x10.locus.v1.DamageR\x06damage\x12\x1c\n" +
+	"\tmisplaced\x18\x1b \x01(\x04R\tmisplaced\"\\\n" +
+	"\x06Damage\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
+	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1c\n" +
+	"\trepairing\x18\x03 \x01(\bR\trepairing\"\x16\n" +
 	"\x14FinishUpgradeRequest\"Z\n" +
 	"\x15FinishUpgradeResponse\x12A\n" +
 	"\x0fcluster_version\x18\x01 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"\xca\x01\n" +
@@ -5554,7 +5636,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xbf\x10\n" +
+	"\x05PROTO\x10\x022\xe5\x14\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12;\n" +
@@ -5563,14 +5645,22 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x0eCreateKeyspace\x12\x1f.locus.v1.CreateKeyspaceRequest\x1a .locus.v1.CreateKeyspaceResponse\x12P\n" +
 	"\rListKeyspaces\x12\x1e.locus.v1.ListKeyspacesRequest\x1a\x1f.locus.v1.ListKeyspacesResponse\x12M\n" +
 	"\fDropKeyspace\x12\x1d.locus.v1.DropKeyspaceRequest\x1a\x1e.locus.v1.DropKeyspaceResponse\x12S\n" +
-	"\x0eRenameKeyspace\x12\x1f.locus.v1.RenameKeyspaceRequest\x1a .locus.v1.RenameKeyspaceResponse\x125\n" +
+	"\x0eRenameKeyspace\x12\x1f.locus.v1.RenameKeyspaceRequest\x1a .locus.v1.RenameKeyspaceResponse\x12P\n" +
+	"\rAlterKeyspace\x12\x1e.locus.v1.AlterKeyspaceRequest\x1a\x1f.locus.v1.AlterKeyspaceResponse\x125\n" +
 	"\x04Hold\x12\x15.locus.v1.HoldRequest\x1a\x16.locus.v1.HoldResponse\x12>\n" +
 	"\aRelease\x12\x18.locus.v1.ReleaseRequest\x1a\x19.locus.v1.ReleaseResponse\x12G\n" +
 	"\n" +
 	"SplitRange\x12\x1b.locus.v1.SplitRangeRequest\x1a\x1c.locus.v1.SplitRangeResponse\x12P\n" +
 	"\rTransferRange\x12\x1e.locus.v1.TransferRangeRequest\x1a\x1f.locus.v1.TransferRangeResponse\x12D\n" +
 	"\tListNodes\x12\x1a.locus.v1.ListNodesRequest\x1a\x1b.locus.v1.ListNodesResponse\x12;\n" +
-	"\x06Status\x12\x17.locus.v1.StatusRequest\x1a\x18.locus.v1.StatusResponse\x12P\n" +
+	"\x06Status\x12\x17.locus.v1.StatusRequest\x1a\x18.locus.v1.StatusResponse\x12D\n" +
+	"\tDrainNode\x12\x1a.locus.v1.DrainNodeRequest\x1a\x1b.locus.v1.DrainNodeResponse\x12Y\n" +
+	"\x10DecommissionNode\x12!.locus.v1.DecommissionNodeRequest\x1a\".locus.v1.DecommissionNodeResponse\x12G\n" +
+	"\n" +
+	"NodeStatus\x12\x1b.locus.v1.NodeStatusRequest\x1a\x1c.locus.v1.NodeStatusResponse\x12M\n" +
+	"\fExplainRange\x12\x1d.locus.v1.ExplainRangeRequest\x1a\x1e.locus.v1.ExplainRangeResponse\x12M\n" +
+	"\fPlacementLog\x12\x1d.locus.v1.PlacementLogRequest\x1a\x1e.locus.v1.PlacementLogResponse\x12J\n" +
+	"\vRepairRange\x12\x1c.locus.v1.RepairRangeRequest\x1a\x1d.locus.v1.RepairRangeResponse\x12P\n" +
 	"\rFinishUpgrade\x12\x1e.locus.v1.FinishUpgradeRequest\x1a\x1f.locus.v1.FinishUpgradeResponse\x12Y\n" +
 	"\x10RegisterFunction\x12!.locus.v1.RegisterFunctionRequest\x1a\".locus.v1.RegisterFunctionResponse\x12P\n" +
 	"\rListFunctions\x12\x1e.locus.v1.ListFunctionsRequest\x1a\x1f.locus.v1.ListFunctionsResponse\x12Y\n" +
@@ -5600,7 +5690,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -5656,55 +5746,70 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*ListNodesResponse)(nil),        // 51: locus.v1.ListNodesResponse
 	(*StatusRequest)(nil),            // 52: locus.v1.StatusRequest
 	(*StatusResponse)(nil),           // 53: locus.v1.StatusResponse
-	(*FinishUpgradeRequest)(nil),     // 54: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 55: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 56: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 57: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 58: locus.v1.RegisterFunctionResponse
-	(*FunctionInfo)(nil),             // 59: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 60: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 61: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 62: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 63: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 64: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 65: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 66: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 67: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 68: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 69: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 70: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 71: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 72: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 73: locus.v1.FunctionStats
-	nil,                              // 74: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 75: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 76: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 77: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 78: locus.v1.ChangesRequest
-	(*Error)(nil),                    // 79: locus.v1.Error
-	(*TaskResponse)(nil),             // 80: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 81: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 82: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 83: locus.v1.ChangesResponse
-	(*Span)(nil),                     // 84: locus.v1.Span
-	(*Route)(nil),                    // 85: locus.v1.Route
-	(*NodeInfo)(nil),                 // 86: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 87: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 88: locus.v1.GroupRule
-	(*LocalView)(nil),                // 89: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 90: locus.v1.ClusterVersion
-	(*FunctionLogRequest)(nil),       // 91: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 92: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 93: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 94: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 95: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 96: locus.v1.ReportSinkRequest
-	(*FunctionLogResponse)(nil),      // 97: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 98: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 99: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 100: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 101: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 102: locus.v1.ReportSinkResponse
+	(*Damage)(nil),                   // 54: locus.v1.Damage
+	(*FinishUpgradeRequest)(nil),     // 55: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 56: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 57: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 58: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 59: locus.v1.RegisterFunctionResponse
+	(*FunctionInfo)(nil),             // 60: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 61: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 62: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 63: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 64: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 65: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 66: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 67: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 68: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 69: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 70: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 71: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 72: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 73: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 74: locus.v1.FunctionStats
+	nil,                              // 75: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 76: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 77: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 78: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 79: locus.v1.ChangesRequest
+	(*Error)(nil),                    // 80: locus.v1.Error
+	(*TaskResponse)(nil),             // 81: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 82: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 83: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 84: locus.v1.ChangesResponse
+	(*Span)(nil),                     // 85: locus.v1.Span
+	(*Route)(nil),                    // 86: locus.v1.Route
+	(*NodeInfo)(nil),                 // 87: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 88: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 89: locus.v1.GroupRule
+	(*LocalView)(nil),                // 90: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 91: locus.v1.ClusterVersion
+	(*AlterKeyspaceRequest)(nil),     // 92: locus.v1.AlterKeyspaceRequest
+	(*DrainNodeRequest)(nil),         // 93: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 94: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 95: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 96: locus.v1.ExplainRangeRequest
+	(*PlacementLogRequest)(nil),      // 97: locus.v1.PlacementLogRequest
+	(*RepairRangeRequest)(nil),       // 98: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 99: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 100: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 101: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 102: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 103: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 104: locus.v1.ReportSinkRequest
+	(*AlterKeyspaceResponse)(nil),    // 105: locus.v1.AlterKeyspaceResponse
+	(*DrainNodeResponse)(nil),        // 106: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 107: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 108: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 109: locus.v1.ExplainRangeResponse
+	(*PlacementLogResponse)(nil),     // 110: locus.v1.PlacementLogResponse
+	(*RepairRangeResponse)(nil),      // 111: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 112: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 113: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 114: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 115: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 116: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 117: locus.v1.ReportSinkResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	7,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -5718,123 +5823,138 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	19,  // 8: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	21,  // 9: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	8,   // 10: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	75,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	76,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	77,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	78,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	76,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	77,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	78,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	79,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
 	9,   // 15: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	79,  // 16: locus.v1.Response.error:type_name -> locus.v1.Error
+	80,  // 16: locus.v1.Response.error:type_name -> locus.v1.Error
 	12,  // 17: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	14,  // 18: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	18,  // 19: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	20,  // 20: locus.v1.Response.call:type_name -> locus.v1.CallResponse
 	22,  // 21: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	80,  // 22: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	81,  // 23: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	82,  // 24: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	83,  // 25: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	84,  // 26: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	81,  // 22: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	82,  // 23: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	83,  // 24: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	84,  // 25: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	85,  // 26: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 27: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	15,  // 28: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	16,  // 29: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	84,  // 30: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	85,  // 30: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	1,   // 31: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	15,  // 32: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
 	1,   // 33: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	84,  // 34: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	85,  // 34: locus.v1.RunRequest.span:type_name -> locus.v1.Span
 	28,  // 35: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	79,  // 36: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	84,  // 37: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	84,  // 38: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	80,  // 36: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	85,  // 37: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	85,  // 38: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
 	25,  // 39: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
 	27,  // 40: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
 	26,  // 41: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	84,  // 42: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	84,  // 43: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	85,  // 44: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	86,  // 45: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	87,  // 46: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	88,  // 47: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	87,  // 48: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	87,  // 49: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	89,  // 50: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	86,  // 51: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	89,  // 52: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	56,  // 53: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	89,  // 54: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	56,  // 55: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	90,  // 56: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	90,  // 57: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	59,  // 58: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	59,  // 59: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	59,  // 60: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	59,  // 61: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	59,  // 62: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	59,  // 63: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	70,  // 64: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	73,  // 65: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	74,  // 66: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	3,   // 67: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	23,  // 68: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	29,  // 69: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	31,  // 70: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	33,  // 71: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	35,  // 72: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	37,  // 73: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	39,  // 74: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	41,  // 75: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	43,  // 76: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	46,  // 77: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	48,  // 78: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	50,  // 79: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	52,  // 80: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	54,  // 81: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	57,  // 82: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	60,  // 83: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	64,  // 84: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	66,  // 85: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	68,  // 86: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	71,  // 87: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	91,  // 88: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	62,  // 89: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	92,  // 90: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	93,  // 91: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	94,  // 92: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	95,  // 93: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	96,  // 94: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	4,   // 95: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	24,  // 96: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	30,  // 97: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	32,  // 98: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	34,  // 99: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	36,  // 100: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	38,  // 101: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	40,  // 102: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	42,  // 103: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	44,  // 104: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	47,  // 105: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	49,  // 106: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	51,  // 107: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	53,  // 108: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	55,  // 109: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	58,  // 110: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	61,  // 111: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	65,  // 112: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	67,  // 113: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	69,  // 114: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	72,  // 115: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	97,  // 116: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	63,  // 117: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	98,  // 118: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	99,  // 119: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	100, // 120: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	101, // 121: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	102, // 122: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	95,  // [95:123] is the sub-list for method output_type
-	67,  // [67:95] is the sub-list for method input_type
-	67,  // [67:67] is the sub-list for extension type_name
-	67,  // [67:67] is the sub-list for extension extendee
-	0,   // [0:67] is the sub-list for field type_name
+	85,  // 42: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	85,  // 43: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	86,  // 44: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	87,  // 45: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	88,  // 46: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	89,  // 47: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	88,  // 48: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	88,  // 49: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	90,  // 50: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	87,  // 51: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	90,  // 52: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	57,  // 53: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	90,  // 54: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	57,  // 55: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	91,  // 56: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	54,  // 57: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	91,  // 58: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	60,  // 59: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	60,  // 60: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	60,  // 61: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	60,  // 62: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	60,  // 63: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	60,  // 64: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	71,  // 65: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	74,  // 66: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	75,  // 67: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	3,   // 68: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	23,  // 69: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	29,  // 70: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	31,  // 71: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	33,  // 72: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	35,  // 73: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	37,  // 74: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	39,  // 75: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	92,  // 76: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	41,  // 77: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	43,  // 78: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	46,  // 79: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	48,  // 80: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	50,  // 81: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	52,  // 82: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	93,  // 83: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	94,  // 84: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	95,  // 85: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	96,  // 86: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	97,  // 87: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	98,  // 88: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	55,  // 89: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	58,  // 90: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	61,  // 91: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	65,  // 92: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	67,  // 93: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	69,  // 94: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	72,  // 95: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	99,  // 96: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	63,  // 97: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	100, // 98: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	101, // 99: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	102, // 100: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	103, // 101: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	104, // 102: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	4,   // 103: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	24,  // 104: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	30,  // 105: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	32,  // 106: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	34,  // 107: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	36,  // 108: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	38,  // 109: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	40,  // 110: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	105, // 111: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	42,  // 112: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	44,  // 113: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	47,  // 114: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	49,  // 115: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	51,  // 116: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	53,  // 117: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	106, // 118: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	107, // 119: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	108, // 120: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	109, // 121: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	110, // 122: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	111, // 123: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	56,  // 124: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	59,  // 125: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	62,  // 126: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	66,  // 127: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	68,  // 128: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	70,  // 129: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	73,  // 130: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	112, // 131: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	64,  // 132: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	113, // 133: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	114, // 134: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	115, // 135: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	116, // 136: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	117, // 137: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	103, // [103:138] is the sub-list for method output_type
+	68,  // [68:103] is the sub-list for method input_type
+	68,  // [68:68] is the sub-list for extension type_name
+	68,  // [68:68] is the sub-list for extension extendee
+	0,   // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -5846,6 +5966,7 @@ func file_locus_v1_locus_proto_init() {
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_messages_proto_init()
+	file_locus_v1_placement_proto_init()
 	file_locus_v1_sinks_proto_init()
 	file_locus_v1_tasks_proto_init()
 	file_locus_v1_types_proto_init()
@@ -5880,7 +6001,7 @@ func file_locus_v1_locus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   72,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

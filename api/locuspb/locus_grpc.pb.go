@@ -27,12 +27,19 @@ const (
 	Locus_ListKeyspaces_FullMethodName    = "/locus.v1.Locus/ListKeyspaces"
 	Locus_DropKeyspace_FullMethodName     = "/locus.v1.Locus/DropKeyspace"
 	Locus_RenameKeyspace_FullMethodName   = "/locus.v1.Locus/RenameKeyspace"
+	Locus_AlterKeyspace_FullMethodName    = "/locus.v1.Locus/AlterKeyspace"
 	Locus_Hold_FullMethodName             = "/locus.v1.Locus/Hold"
 	Locus_Release_FullMethodName          = "/locus.v1.Locus/Release"
 	Locus_SplitRange_FullMethodName       = "/locus.v1.Locus/SplitRange"
 	Locus_TransferRange_FullMethodName    = "/locus.v1.Locus/TransferRange"
 	Locus_ListNodes_FullMethodName        = "/locus.v1.Locus/ListNodes"
 	Locus_Status_FullMethodName           = "/locus.v1.Locus/Status"
+	Locus_DrainNode_FullMethodName        = "/locus.v1.Locus/DrainNode"
+	Locus_DecommissionNode_FullMethodName = "/locus.v1.Locus/DecommissionNode"
+	Locus_NodeStatus_FullMethodName       = "/locus.v1.Locus/NodeStatus"
+	Locus_ExplainRange_FullMethodName     = "/locus.v1.Locus/ExplainRange"
+	Locus_PlacementLog_FullMethodName     = "/locus.v1.Locus/PlacementLog"
+	Locus_RepairRange_FullMethodName      = "/locus.v1.Locus/RepairRange"
 	Locus_FinishUpgrade_FullMethodName    = "/locus.v1.Locus/FinishUpgrade"
 	Locus_RegisterFunction_FullMethodName = "/locus.v1.Locus/RegisterFunction"
 	Locus_ListFunctions_FullMethodName    = "/locus.v1.Locus/ListFunctions"
@@ -65,6 +72,7 @@ type LocusClient interface {
 	ListKeyspaces(ctx context.Context, in *ListKeyspacesRequest, opts ...grpc.CallOption) (*ListKeyspacesResponse, error)
 	DropKeyspace(ctx context.Context, in *DropKeyspaceRequest, opts ...grpc.CallOption) (*DropKeyspaceResponse, error)
 	RenameKeyspace(ctx context.Context, in *RenameKeyspaceRequest, opts ...grpc.CallOption) (*RenameKeyspaceResponse, error)
+	AlterKeyspace(ctx context.Context, in *AlterKeyspaceRequest, opts ...grpc.CallOption) (*AlterKeyspaceResponse, error)
 	// Hold keeps a timestamp readable beyond the retention window. Release ends a hold before its deadline.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
@@ -72,6 +80,12 @@ type LocusClient interface {
 	TransferRange(ctx context.Context, in *TransferRangeRequest, opts ...grpc.CallOption) (*TransferRangeResponse, error)
 	ListNodes(ctx context.Context, in *ListNodesRequest, opts ...grpc.CallOption) (*ListNodesResponse, error)
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
+	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
+	DecommissionNode(ctx context.Context, in *DecommissionNodeRequest, opts ...grpc.CallOption) (*DecommissionNodeResponse, error)
+	NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
+	ExplainRange(ctx context.Context, in *ExplainRangeRequest, opts ...grpc.CallOption) (*ExplainRangeResponse, error)
+	PlacementLog(ctx context.Context, in *PlacementLogRequest, opts ...grpc.CallOption) (*PlacementLogResponse, error)
+	RepairRange(ctx context.Context, in *RepairRangeRequest, opts ...grpc.CallOption) (*RepairRangeResponse, error)
 	// FinishUpgrade begins to raise the cluster's version to the highest that all nodes support. It does not wait for the
 	// end; Status tells how far it is.
 	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
@@ -195,6 +209,16 @@ func (c *locusClient) RenameKeyspace(ctx context.Context, in *RenameKeyspaceRequ
 	return out, nil
 }
 
+func (c *locusClient) AlterKeyspace(ctx context.Context, in *AlterKeyspaceRequest, opts ...grpc.CallOption) (*AlterKeyspaceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AlterKeyspaceResponse)
+	err := c.cc.Invoke(ctx, Locus_AlterKeyspace_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *locusClient) Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HoldResponse)
@@ -249,6 +273,66 @@ func (c *locusClient) Status(ctx context.Context, in *StatusRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusResponse)
 	err := c.cc.Invoke(ctx, Locus_Status_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DrainNodeResponse)
+	err := c.cc.Invoke(ctx, Locus_DrainNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) DecommissionNode(ctx context.Context, in *DecommissionNodeRequest, opts ...grpc.CallOption) (*DecommissionNodeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DecommissionNodeResponse)
+	err := c.cc.Invoke(ctx, Locus_DecommissionNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NodeStatusResponse)
+	err := c.cc.Invoke(ctx, Locus_NodeStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) ExplainRange(ctx context.Context, in *ExplainRangeRequest, opts ...grpc.CallOption) (*ExplainRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExplainRangeResponse)
+	err := c.cc.Invoke(ctx, Locus_ExplainRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) PlacementLog(ctx context.Context, in *PlacementLogRequest, opts ...grpc.CallOption) (*PlacementLogResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlacementLogResponse)
+	err := c.cc.Invoke(ctx, Locus_PlacementLog_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) RepairRange(ctx context.Context, in *RepairRangeRequest, opts ...grpc.CallOption) (*RepairRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RepairRangeResponse)
+	err := c.cc.Invoke(ctx, Locus_RepairRange_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -411,6 +495,7 @@ type LocusServer interface {
 	ListKeyspaces(context.Context, *ListKeyspacesRequest) (*ListKeyspacesResponse, error)
 	DropKeyspace(context.Context, *DropKeyspaceRequest) (*DropKeyspaceResponse, error)
 	RenameKeyspace(context.Context, *RenameKeyspaceRequest) (*RenameKeyspaceResponse, error)
+	AlterKeyspace(context.Context, *AlterKeyspaceRequest) (*AlterKeyspaceResponse, error)
 	// Hold keeps a timestamp readable beyond the retention window. Release ends a hold before its deadline.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
@@ -418,6 +503,12 @@ type LocusServer interface {
 	TransferRange(context.Context, *TransferRangeRequest) (*TransferRangeResponse, error)
 	ListNodes(context.Context, *ListNodesRequest) (*ListNodesResponse, error)
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
+	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
+	DecommissionNode(context.Context, *DecommissionNodeRequest) (*DecommissionNodeResponse, error)
+	NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error)
+	ExplainRange(context.Context, *ExplainRangeRequest) (*ExplainRangeResponse, error)
+	PlacementLog(context.Context, *PlacementLogRequest) (*PlacementLogResponse, error)
+	RepairRange(context.Context, *RepairRangeRequest) (*RepairRangeResponse, error)
 	// FinishUpgrade begins to raise the cluster's version to the highest that all nodes support. It does not wait for the
 	// end; Status tells how far it is.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
@@ -473,6 +564,9 @@ func (UnimplementedLocusServer) DropKeyspace(context.Context, *DropKeyspaceReque
 func (UnimplementedLocusServer) RenameKeyspace(context.Context, *RenameKeyspaceRequest) (*RenameKeyspaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenameKeyspace not implemented")
 }
+func (UnimplementedLocusServer) AlterKeyspace(context.Context, *AlterKeyspaceRequest) (*AlterKeyspaceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AlterKeyspace not implemented")
+}
 func (UnimplementedLocusServer) Hold(context.Context, *HoldRequest) (*HoldResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Hold not implemented")
 }
@@ -490,6 +584,24 @@ func (UnimplementedLocusServer) ListNodes(context.Context, *ListNodesRequest) (*
 }
 func (UnimplementedLocusServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedLocusServer) DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DrainNode not implemented")
+}
+func (UnimplementedLocusServer) DecommissionNode(context.Context, *DecommissionNodeRequest) (*DecommissionNodeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecommissionNode not implemented")
+}
+func (UnimplementedLocusServer) NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method NodeStatus not implemented")
+}
+func (UnimplementedLocusServer) ExplainRange(context.Context, *ExplainRangeRequest) (*ExplainRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExplainRange not implemented")
+}
+func (UnimplementedLocusServer) PlacementLog(context.Context, *PlacementLogRequest) (*PlacementLogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlacementLog not implemented")
+}
+func (UnimplementedLocusServer) RepairRange(context.Context, *RepairRangeRequest) (*RepairRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RepairRange not implemented")
 }
 func (UnimplementedLocusServer) FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishUpgrade not implemented")
@@ -680,6 +792,24 @@ func _Locus_RenameKeyspace_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_AlterKeyspace_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AlterKeyspaceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).AlterKeyspace(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_AlterKeyspace_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).AlterKeyspace(ctx, req.(*AlterKeyspaceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Locus_Hold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HoldRequest)
 	if err := dec(in); err != nil {
@@ -784,6 +914,114 @@ func _Locus_Status_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LocusServer).Status(ctx, req.(*StatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_DrainNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DrainNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).DrainNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_DrainNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).DrainNode(ctx, req.(*DrainNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_DecommissionNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DecommissionNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).DecommissionNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_DecommissionNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).DecommissionNode(ctx, req.(*DecommissionNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_NodeStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NodeStatusRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).NodeStatus(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_NodeStatus_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).NodeStatus(ctx, req.(*NodeStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_ExplainRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExplainRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).ExplainRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_ExplainRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).ExplainRange(ctx, req.(*ExplainRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_PlacementLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlacementLogRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).PlacementLog(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_PlacementLog_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).PlacementLog(ctx, req.(*PlacementLogRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_RepairRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RepairRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).RepairRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_RepairRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).RepairRange(ctx, req.(*RepairRangeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1072,6 +1310,10 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Locus_RenameKeyspace_Handler,
 		},
 		{
+			MethodName: "AlterKeyspace",
+			Handler:    _Locus_AlterKeyspace_Handler,
+		},
+		{
 			MethodName: "Hold",
 			Handler:    _Locus_Hold_Handler,
 		},
@@ -1094,6 +1336,30 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Status",
 			Handler:    _Locus_Status_Handler,
+		},
+		{
+			MethodName: "DrainNode",
+			Handler:    _Locus_DrainNode_Handler,
+		},
+		{
+			MethodName: "DecommissionNode",
+			Handler:    _Locus_DecommissionNode_Handler,
+		},
+		{
+			MethodName: "NodeStatus",
+			Handler:    _Locus_NodeStatus_Handler,
+		},
+		{
+			MethodName: "ExplainRange",
+			Handler:    _Locus_ExplainRange_Handler,
+		},
+		{
+			MethodName: "PlacementLog",
+			Handler:    _Locus_PlacementLog_Handler,
+		},
+		{
+			MethodName: "RepairRange",
+			Handler:    _Locus_RepairRange_Handler,
 		},
 		{
 			MethodName: "FinishUpgrade",

@@ -800,8 +800,9 @@ type RangeReport struct {
 	ApproxBytes   uint64                 `protobuf:"varint,4,opt,name=approx_bytes,json=approxBytes,proto3" json:"approx_bytes,omitempty"`
 	ApproxRecords uint64                 `protobuf:"varint,5,opt,name=approx_records,json=approxRecords,proto3" json:"approx_records,omitempty"`
 	Progress      []*ReplicaProgress     `protobuf:"bytes,6,rep,name=progress,proto3" json:"progress,omitempty"`
-	Split         *SplitWish             `protobuf:"bytes,7,opt,name=split,proto3" json:"split,omitempty"`          // unset: none
-	Unsettled     bool                   `protobuf:"varint,8,opt,name=unsettled,proto3" json:"unsettled,omitempty"` // replicas that are not in the descriptor any more may still be needed
+	Split         *SplitWish             `protobuf:"bytes,7,opt,name=split,proto3" json:"split,omitempty"`                  // unset: none
+	Unsettled     bool                   `protobuf:"varint,8,opt,name=unsettled,proto3" json:"unsettled,omitempty"`         // replicas that are not in the descriptor any more may still be needed
+	WorkUs        uint64                 `protobuf:"varint,9,opt,name=work_us,json=workUs,proto3" json:"work_us,omitempty"` // CPU time that the range needs here in a second; it changes only by large steps
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -892,13 +893,21 @@ func (x *RangeReport) GetUnsettled() bool {
 	return false
 }
 
+func (x *RangeReport) GetWorkUs() uint64 {
+	if x != nil {
+		return x.WorkUs
+	}
+	return 0
+}
+
 // SplitWish is the leaseholder's request to split its range at key, which begins a group. It is for the bounds in the
 // report.
 type SplitWish struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Requests      uint64                 `protobuf:"varint,3,opt,name=requests,proto3" json:"requests,omitempty"` // requests per second to the range; 0: the reason for the split is not its load
+	Requests      uint64                 `protobuf:"varint,3,opt,name=requests,proto3" json:"requests,omitempty"`              // requests per second to the range; 0: the reason for the split is not its load
+	ForWork       bool                   `protobuf:"varint,4,opt,name=for_work,json=forWork,proto3" json:"for_work,omitempty"` // the reason is the CPU time that the range needs, not the number of its requests
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -952,6 +961,13 @@ func (x *SplitWish) GetRequests() uint64 {
 		return x.Requests
 	}
 	return 0
+}
+
+func (x *SplitWish) GetForWork() bool {
+	if x != nil {
+		return x.ForWork
+	}
+	return false
 }
 
 type ReplicaProgress struct {
@@ -1463,6 +1479,7 @@ type HeartbeatResponse struct {
 	FunctionsUnconfirmed bool            `protobuf:"varint,13,opt,name=functions_unconfirmed,json=functionsUnconfirmed,proto3" json:"functions_unconfirmed,omitempty"`
 	Silences             *Silences       `protobuf:"bytes,14,opt,name=silences,proto3" json:"silences,omitempty"` // unset: the driver's release does not send silences, and earlier ones are void
 	ClusterVersion       *ClusterVersion `protobuf:"bytes,15,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	Left                 bool            `protobuf:"varint,16,opt,name=left,proto3" json:"left,omitempty"` // the store has been decommissioned; the response has nothing else
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1600,6 +1617,13 @@ func (x *HeartbeatResponse) GetClusterVersion() *ClusterVersion {
 		return x.ClusterVersion
 	}
 	return nil
+}
+
+func (x *HeartbeatResponse) GetLeft() bool {
+	if x != nil {
+		return x.Left
+	}
+	return false
 }
 
 // GoneReplica tells a store that its replicas of the range with an id below next_replica_id do not belong to the
@@ -2859,7 +2883,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12(\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x12\x14\n" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x12A\n" +
-	"\x0fcluster_version\x18\x05 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"\xc0\x02\n" +
+	"\x0fcluster_version\x18\x05 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"\xd9\x02\n" +
 	"\vRangeReport\x129\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x19.locus.v1.RangeDescriptorR\n" +
@@ -2870,11 +2894,13 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x0eapprox_records\x18\x05 \x01(\x04R\rapproxRecords\x125\n" +
 	"\bprogress\x18\x06 \x03(\v2\x19.locus.v1.ReplicaProgressR\bprogress\x12)\n" +
 	"\x05split\x18\a \x01(\v2\x13.locus.v1.SplitWishR\x05split\x12\x1c\n" +
-	"\tunsettled\x18\b \x01(\bR\tunsettled\"Q\n" +
+	"\tunsettled\x18\b \x01(\bR\tunsettled\x12\x17\n" +
+	"\awork_us\x18\t \x01(\x04R\x06workUs\"l\n" +
 	"\tSplitWish\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
-	"\brequests\x18\x03 \x01(\x04R\brequests\"^\n" +
+	"\brequests\x18\x03 \x01(\x04R\brequests\x12\x19\n" +
+	"\bfor_work\x18\x04 \x01(\bR\aforWork\"^\n" +
 	"\x0fReplicaProgress\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x14\n" +
@@ -2913,7 +2939,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
 	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\x83\x05\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\x97\x05\n" +
 	"\x11HeartbeatResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x04R\n" +
@@ -2931,7 +2957,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\ffunctions_ms\x18\f \x01(\x03R\vfunctionsMs\x123\n" +
 	"\x15functions_unconfirmed\x18\r \x01(\bR\x14functionsUnconfirmed\x12.\n" +
 	"\bsilences\x18\x0e \x01(\v2\x12.locus.v1.SilencesR\bsilences\x12A\n" +
-	"\x0fcluster_version\x18\x0f \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"P\n" +
+	"\x0fcluster_version\x18\x0f \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\x12\x12\n" +
+	"\x04left\x18\x10 \x01(\bR\x04left\"P\n" +
 	"\vGoneReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12&\n" +
 	"\x0fnext_replica_id\x18\x02 \x01(\x04R\rnextReplicaId\"\xa2\x03\n" +

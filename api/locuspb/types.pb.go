@@ -288,6 +288,8 @@ type Keyspace struct {
 	Creating      bool                   `protobuf:"varint,7,opt,name=creating,proto3" json:"creating,omitempty"`                         // the initial ranges do not have all their replicas yet
 	SplitAt       [][]byte               `protobuf:"bytes,8,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"`             // only while creating: global keys at which the initial ranges are split
 	RenamedFrom   string                 `protobuf:"bytes,9,opt,name=renamed_from,json=renamedFrom,proto3" json:"renamed_from,omitempty"` // the name before RenameKeyspace, by which a repeated request is recognized; empty: none
+	Zones         []string               `protobuf:"bytes,10,rep,name=zones,proto3" json:"zones,omitempty"`                               // where its replicas should be; empty: anywhere
+	LeaseZone     string                 `protobuf:"bytes,11,opt,name=lease_zone,json=leaseZone,proto3" json:"lease_zone,omitempty"`      // where its leases should be; empty: anywhere
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -385,6 +387,20 @@ func (x *Keyspace) GetRenamedFrom() string {
 	return ""
 }
 
+func (x *Keyspace) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+func (x *Keyspace) GetLeaseZone() string {
+	if x != nil {
+		return x.LeaseZone
+	}
+	return ""
+}
+
 // Route says where a range can be reached, as far as the sender knows.
 type Route struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -393,7 +409,9 @@ type Route struct {
 	Term             uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`                                                 // Raft term in which leaseholder_store led; the hint with the higher term is newer
 	ApproxBytes      uint64                 `protobuf:"varint,4,opt,name=approx_bytes,json=approxBytes,proto3" json:"approx_bytes,omitempty"`
 	ApproxRecords    uint64                 `protobuf:"varint,5,opt,name=approx_records,json=approxRecords,proto3" json:"approx_records,omitempty"`
-	Requests         uint64                 `protobuf:"varint,6,opt,name=requests,proto3" json:"requests,omitempty"` // approximate number of requests per second; only in responses with sizes
+	Requests         uint64                 `protobuf:"varint,6,opt,name=requests,proto3" json:"requests,omitempty"`                // approximate number of requests per second; only in responses with sizes
+	WorkUs           uint64                 `protobuf:"varint,7,opt,name=work_us,json=workUs,proto3" json:"work_us,omitempty"`      // CPU time that the range needs on its leaseholder in a second; only in responses with sizes
+	HotGroup         []byte                 `protobuf:"bytes,8,opt,name=hot_group,json=hotGroup,proto3" json:"hot_group,omitempty"` // global key of a group that causes more than half of that work; only in responses with sizes
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -470,6 +488,20 @@ func (x *Route) GetRequests() uint64 {
 	return 0
 }
 
+func (x *Route) GetWorkUs() uint64 {
+	if x != nil {
+		return x.WorkUs
+	}
+	return 0
+}
+
+func (x *Route) GetHotGroup() []byte {
+	if x != nil {
+		return x.HotGroup
+	}
+	return nil
+}
+
 type NodeInfo struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	StoreId          uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
@@ -497,6 +529,13 @@ type NodeInfo struct {
 	Certificate   *CertificateInfo `protobuf:"bytes,21,opt,name=certificate,proto3" json:"certificate,omitempty"`                                  // absent without TLS
 	Supports      uint32           `protobuf:"varint,22,opt,name=supports,proto3" json:"supports,omitempty"`                                       // the highest cluster version that its program supports; 0: 1
 	Ready         uint32           `protobuf:"varint,23,opt,name=ready,proto3" json:"ready,omitempty"`                                             // the cluster version for which its data directory is ready; 0: 1
+	// draining: it hands over its leases, and gets none. It sets clock_off too, which drivers of all releases obey.
+	Draining      bool    `protobuf:"varint,24,opt,name=draining,proto3" json:"draining,omitempty"`
+	Zone          string  `protobuf:"bytes,25,opt,name=zone,proto3" json:"zone,omitempty"`                                   // empty: none
+	Leaving       bool    `protobuf:"varint,26,opt,name=leaving,proto3" json:"leaving,omitempty"`                            // it is being decommissioned; set by the driver
+	WithoutJoin   bool    `protobuf:"varint,27,opt,name=without_join,json=withoutJoin,proto3" json:"without_join,omitempty"` // with an empty directory it would begin another cluster
+	Checks        *Checks `protobuf:"bytes,28,opt,name=checks,proto3" json:"checks,omitempty"`                               // absent: its release does not check replicas
+	Started       uint64  `protobuf:"varint,29,opt,name=started,proto3" json:"started,omitempty"`                            // its clock when its process began
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -692,6 +731,178 @@ func (x *NodeInfo) GetReady() uint32 {
 	return 0
 }
 
+func (x *NodeInfo) GetDraining() bool {
+	if x != nil {
+		return x.Draining
+	}
+	return false
+}
+
+func (x *NodeInfo) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *NodeInfo) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
+func (x *NodeInfo) GetWithoutJoin() bool {
+	if x != nil {
+		return x.WithoutJoin
+	}
+	return false
+}
+
+func (x *NodeInfo) GetChecks() *Checks {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
+func (x *NodeInfo) GetStarted() uint64 {
+	if x != nil {
+		return x.Started
+	}
+	return 0
+}
+
+// Checks is what a node knows from the comparison of replicas.
+type Checks struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Damaged []*DamagedReplica      `protobuf:"bytes,1,rep,name=damaged,proto3" json:"damaged,omitempty"` // on this store
+	// The other fields are about the ranges that it leads.
+	Unclear       []uint64 `protobuf:"varint,2,rep,packed,name=unclear,proto3" json:"unclear,omitempty"`            // ranges whose replicas differ without a majority that agrees
+	Equal         uint64   `protobuf:"varint,3,opt,name=equal,proto3" json:"equal,omitempty"`                       // number of ranges whose replicas were equal when they were last compared
+	Unchecked     uint64   `protobuf:"varint,4,opt,name=unchecked,proto3" json:"unchecked,omitempty"`               // number of ranges without a verdict
+	OldestMs      int64    `protobuf:"varint,5,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"` // the longest time for which one of the ranges has had no verdict
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Checks) Reset() {
+	*x = Checks{}
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Checks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Checks) ProtoMessage() {}
+
+func (x *Checks) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Checks.ProtoReflect.Descriptor instead.
+func (*Checks) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Checks) GetDamaged() []*DamagedReplica {
+	if x != nil {
+		return x.Damaged
+	}
+	return nil
+}
+
+func (x *Checks) GetUnclear() []uint64 {
+	if x != nil {
+		return x.Unclear
+	}
+	return nil
+}
+
+func (x *Checks) GetEqual() uint64 {
+	if x != nil {
+		return x.Equal
+	}
+	return 0
+}
+
+func (x *Checks) GetUnchecked() uint64 {
+	if x != nil {
+		return x.Unchecked
+	}
+	return 0
+}
+
+func (x *Checks) GetOldestMs() int64 {
+	if x != nil {
+		return x.OldestMs
+	}
+	return 0
+}
+
+type DamagedReplica struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	ReplicaId     uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DamagedReplica) Reset() {
+	*x = DamagedReplica{}
+	mi := &file_locus_v1_types_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DamagedReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DamagedReplica) ProtoMessage() {}
+
+func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
+func (*DamagedReplica) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *DamagedReplica) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *DamagedReplica) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
 // ClusterVersion is the version at which a cluster runs. Where it is absent, the version is 1.
 type ClusterVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -703,7 +914,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -715,7 +926,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -728,7 +939,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClusterVersion) GetNumber() uint32 {
@@ -760,7 +971,7 @@ type CertificateInfo struct {
 
 func (x *CertificateInfo) Reset() {
 	*x = CertificateInfo{}
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +983,7 @@ func (x *CertificateInfo) String() string {
 func (*CertificateInfo) ProtoMessage() {}
 
 func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +996,7 @@ func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateInfo.ProtoReflect.Descriptor instead.
 func (*CertificateInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CertificateInfo) GetExpires() int64 {
@@ -842,7 +1053,7 @@ type LocalView struct {
 
 func (x *LocalView) Reset() {
 	*x = LocalView{}
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +1065,7 @@ func (x *LocalView) String() string {
 func (*LocalView) ProtoMessage() {}
 
 func (x *LocalView) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1078,7 @@ func (x *LocalView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalView.ProtoReflect.Descriptor instead.
 func (*LocalView) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LocalView) GetStoreId() uint64 {
@@ -923,7 +1134,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1146,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1159,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Error) GetCode() uint32 {
@@ -1129,7 +1340,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\tGroupRule\x12\x1c\n" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\rR\x06length\"\x87\x02\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\"\xbc\x02\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1139,7 +1350,11 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\adropped\x18\x06 \x01(\bR\adropped\x12\x1a\n" +
 	"\bcreating\x18\a \x01(\bR\bcreating\x12\x19\n" +
 	"\bsplit_at\x18\b \x03(\fR\asplitAt\x12!\n" +
-	"\frenamed_from\x18\t \x01(\tR\vrenamedFrom\"\xe9\x01\n" +
+	"\frenamed_from\x18\t \x01(\tR\vrenamedFrom\x12\x14\n" +
+	"\x05zones\x18\n" +
+	" \x03(\tR\x05zones\x12\x1d\n" +
+	"\n" +
+	"lease_zone\x18\v \x01(\tR\tleaseZone\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x19.locus.v1.RangeDescriptorR\n" +
@@ -1148,7 +1363,9 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12!\n" +
 	"\fapprox_bytes\x18\x04 \x01(\x04R\vapproxBytes\x12%\n" +
 	"\x0eapprox_records\x18\x05 \x01(\x04R\rapproxRecords\x12\x1a\n" +
-	"\brequests\x18\x06 \x01(\x04R\brequests\"\xfb\x05\n" +
+	"\brequests\x18\x06 \x01(\x04R\brequests\x12\x17\n" +
+	"\awork_us\x18\a \x01(\x04R\x06workUs\x12\x1b\n" +
+	"\thot_group\x18\b \x01(\fR\bhotGroup\"\xac\a\n" +
 	"\bNodeInfo\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
@@ -1175,7 +1392,23 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x0ecrowded_ranges\x18\x14 \x03(\x04R\rcrowdedRanges\x12;\n" +
 	"\vcertificate\x18\x15 \x01(\v2\x19.locus.v1.CertificateInfoR\vcertificate\x12\x1a\n" +
 	"\bsupports\x18\x16 \x01(\rR\bsupports\x12\x14\n" +
-	"\x05ready\x18\x17 \x01(\rR\x05ready\"F\n" +
+	"\x05ready\x18\x17 \x01(\rR\x05ready\x12\x1a\n" +
+	"\bdraining\x18\x18 \x01(\bR\bdraining\x12\x12\n" +
+	"\x04zone\x18\x19 \x01(\tR\x04zone\x12\x18\n" +
+	"\aleaving\x18\x1a \x01(\bR\aleaving\x12!\n" +
+	"\fwithout_join\x18\x1b \x01(\bR\vwithoutJoin\x12(\n" +
+	"\x06checks\x18\x1c \x01(\v2\x10.locus.v1.ChecksR\x06checks\x12\x18\n" +
+	"\astarted\x18\x1d \x01(\x04R\astarted\"\xa7\x01\n" +
+	"\x06Checks\x122\n" +
+	"\adamaged\x18\x01 \x03(\v2\x18.locus.v1.DamagedReplicaR\adamaged\x12\x18\n" +
+	"\aunclear\x18\x02 \x03(\x04R\aunclear\x12\x14\n" +
+	"\x05equal\x18\x03 \x01(\x04R\x05equal\x12\x1c\n" +
+	"\tunchecked\x18\x04 \x01(\x04R\tunchecked\x12\x1b\n" +
+	"\toldest_ms\x18\x05 \x01(\x03R\boldestMs\"J\n" +
+	"\x0eDamagedReplica\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"F\n" +
 	"\x0eClusterVersion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1c\n" +
 	"\tpreparing\x18\x02 \x01(\rR\tpreparing\"\xdf\x01\n" +
@@ -1226,7 +1459,7 @@ func file_locus_v1_types_proto_rawDescGZIP() []byte {
 	return file_locus_v1_types_proto_rawDescData
 }
 
-var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_locus_v1_types_proto_goTypes = []any{
 	(*Span)(nil),            // 0: locus.v1.Span
 	(*Replica)(nil),         // 1: locus.v1.Replica
@@ -1235,25 +1468,29 @@ var file_locus_v1_types_proto_goTypes = []any{
 	(*Keyspace)(nil),        // 4: locus.v1.Keyspace
 	(*Route)(nil),           // 5: locus.v1.Route
 	(*NodeInfo)(nil),        // 6: locus.v1.NodeInfo
-	(*ClusterVersion)(nil),  // 7: locus.v1.ClusterVersion
-	(*CertificateInfo)(nil), // 8: locus.v1.CertificateInfo
-	(*LocalView)(nil),       // 9: locus.v1.LocalView
-	(*Error)(nil),           // 10: locus.v1.Error
+	(*Checks)(nil),          // 7: locus.v1.Checks
+	(*DamagedReplica)(nil),  // 8: locus.v1.DamagedReplica
+	(*ClusterVersion)(nil),  // 9: locus.v1.ClusterVersion
+	(*CertificateInfo)(nil), // 10: locus.v1.CertificateInfo
+	(*LocalView)(nil),       // 11: locus.v1.LocalView
+	(*Error)(nil),           // 12: locus.v1.Error
 }
 var file_locus_v1_types_proto_depIdxs = []int32{
 	0,  // 0: locus.v1.RangeDescriptor.span:type_name -> locus.v1.Span
 	1,  // 1: locus.v1.RangeDescriptor.replicas:type_name -> locus.v1.Replica
 	3,  // 2: locus.v1.Keyspace.group:type_name -> locus.v1.GroupRule
 	2,  // 3: locus.v1.Route.descriptor:type_name -> locus.v1.RangeDescriptor
-	8,  // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
-	5,  // 5: locus.v1.Error.routes:type_name -> locus.v1.Route
-	0,  // 6: locus.v1.Error.span:type_name -> locus.v1.Span
-	10, // 7: locus.v1.Error.cause:type_name -> locus.v1.Error
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
+	7,  // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
+	8,  // 6: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
+	5,  // 7: locus.v1.Error.routes:type_name -> locus.v1.Route
+	0,  // 8: locus.v1.Error.span:type_name -> locus.v1.Span
+	12, // 9: locus.v1.Error.cause:type_name -> locus.v1.Error
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_types_proto_init() }
@@ -1267,7 +1504,7 @@ func file_locus_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_types_proto_rawDesc), len(file_locus_v1_types_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

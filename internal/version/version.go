@@ -34,6 +34,8 @@ const (
 	Records Number = 2
 	// Events adds triggers, schedules, windows and sinks: their jobs and progress records.
 	Events Number = 3
+	// Placement adds the records of decommissions and repairs, and the rules of keyspaces.
+	Placement Number = 4
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster

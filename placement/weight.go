@@ -1,0 +1,59 @@
+package placement
+
+import (
+	"math"
+	"time"
+)
+
+// A range's *work* is the CPU time that it needs on its leaseholder in a second. Its lease has a *weight*: 1, plus 1 for
+// each workPerWeight. So an idle cluster is balanced by the number of leases, and a busy one by work.
+
+const (
+	workPerWeight = 10 * time.Millisecond
+	// workMemory is the time constant of the average. Its samples are as old, on average, as those of a window of 30 s.
+	workMemory = 15 * time.Second
+	// weighingTime is how long a leaseholder measures until its average is of use. For so long after a change of the
+	// leaseholder or the bounds, the driver goes by the work that it knew before.
+	weighingTime = 10 * time.Second
+)
+
+func weightOf(work time.Duration) int { return 1 + int(min(work, time.Hour)/workPerWeight) }
+
+// Meter averages the work of one range on its leaseholder. The zero value has measured nothing.
+type Meter struct {
+	sum      float64       // exponentially weighted work, in nanoseconds a second
+	age      time.Duration // of the measurement
+	reported time.Duration
+}
+
+// Add adds the CPU time that the range has needed in the time since the last call.
+func (m *Meter) Add(used, elapsed time.Duration) {
+	if elapsed <= 0 {
+		return
+	}
+	m.age += elapsed
+	m.sum += share(elapsed) * (float64(used)/elapsed.Seconds() - m.sum)
+	m.reported = calm(m.reported, m.Average())
+}
+
+// Average is the work over about the last 30 s. A young measurement is extrapolated from weighingTime on.
+func (m *Meter) Average() time.Duration { return time.Duration(m.sum / share(max(m.age, weighingTime))) }
+
+// Reported is the work for heartbeats. It follows Average in large steps only, so that the reports of a range under
+// steady load stay the same, and noise moves no lease (rule L11).
+func (m *Meter) Reported() time.Duration { return m.reported }
+
+// share is the weight that the newest stretch of time has in the average.
+func share(d time.Duration) float64 { return 1 - math.Exp(-d.Seconds()/workMemory.Seconds()) }
+
+// calm returns the old work, unless the new one differs from it by more than a fifth, and by half a unit of weight. Work
+// that has all but ended is none.
+func calm(old, now time.Duration) time.Duration {
+	switch {
+	case now < workPerWeight/10:
+		return 0
+	case (now - old).Abs() > max(old/5, workPerWeight/2):
+		return now
+	}
+	return old
+}
