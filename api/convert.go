@@ -1,9 +1,8 @@
 package api
 
 import (
-	"time"
-
 	"fmt"
+	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
