@@ -110,6 +110,7 @@ func (n *Node) connectStore(s store) {
 		},
 	}
 	n.reporter = newReporter()
+	n.reporter.operatorLog.store, n.drain.wake = n.ident.StoreID, make(chan struct{}, 1)
 	n.session = newSession(n.clock)
 	n.system = &system{peers: n.peers, cmap: n.cmap, store: s, session: n.session, refresh: n.reporter.refresh}
 	n.catalog = newCatalog(n.background, n.system, n.clock.Now)
@@ -190,6 +191,9 @@ func (n *Node) self() *locuspb.NodeInfo {
 	if n.store != nil {
 		c := n.store.ClockState()
 		info.ClockOff, info.ClockOffsetUs = c.Off, c.Ahead.Microseconds()
+	}
+	if n.drain.draining() {
+		info.Draining, info.ClockOff = true, true // drivers of all releases give no lease to a store whose clock is off (rule L1)
 	}
 	return info
 }

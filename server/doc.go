@@ -32,7 +32,7 @@
 //
 // # Stop
 //
-//  1. /readyz reports that the node is not ready. Leases are transferred to other voters, for at most 2 s.
+//  1. /readyz reports that the node is not ready. It drains (drain.go): its leases go to other voters, for at most 5 s.
 //  2. The placement driver stops, heartbeats end, and gossip announces that the node leaves.
 //  3. Requests by HTTP are refused, and then gRPC accepts no new connections. Requests under way have 1 s to end. Then
 //     all streams are ended, and with them the contexts of range functions, which are waited for.

@@ -58,6 +58,7 @@ const (
 	stateUp      = "up"
 	stateSuspect = "suspect"
 	stateDead    = "dead"
+	stateLeft    = "left"
 )
 
 // localView is the cluster according to this node.
@@ -101,16 +102,17 @@ func (n *Node) buildLocalView() localView {
 	return v
 }
 
-// knownNodes returns the nodes of the map and this one, ordered by store id.
+// knownNodes returns the nodes of the map that have not left, and this one, ordered by store id.
 func (n *Node) knownNodes() []*locuspb.NodeInfo {
 	self := n.self()
 	self.State, self.ClockOff = stateUp, n.store.ClockState().Wrong
 	out := []*locuspb.NodeInfo{self}
 	for _, known := range n.cmap.Nodes() {
-		if known.StoreId == self.StoreId {
+		if known.StoreId == self.StoreId || known.State == stateLeft {
 			continue
 		}
 		info := proto.CloneOf(known)
+		info.ClockOff = info.ClockOff && !info.Draining // a draining node sets both (rule L1)
 		// Gossip takes seconds to notice that a node is gone, but the search for a driver has just called all nodes.
 		if address, alive := n.gossipAddressOf(ids.StoreID(info.StoreId)); alive && !n.pool.Unreachable(address, rpc.Control) {
 			info.State = stateUp

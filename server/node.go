@@ -75,6 +75,7 @@ type Node struct {
 	finder     *finder
 	driverHost *driverHost
 	reporter   *reporter
+	drain      drainState
 	jobs       *jobHost
 	jobsReady  atomic.Bool // jobs is set
 	gossip     *gossip.Gossip
@@ -138,6 +139,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		}
 	}
 	n.ready.Store(true)
+	go n.stopWhenLeft()
 	n.log.Info("node started", "cluster", n.ident.ClusterID, "node", n.ident.NodeID, "store", n.ident.StoreID,
 		"address", n.address, "http", n.httpAddress, "gossip", n.gossip.Address())
 	return n, nil
@@ -173,7 +175,8 @@ func (n *Node) NodeID() string { return n.ident.NodeID }
 func (n *Node) StoreID() uint64 { return uint64(n.ident.StoreID) }
 
 // Wait waits until the node has been stopped or has failed: a write or a sync failed, or data was found damaged.
-// After a failure the process must end, because what it would acknowledge could be lost.
+// After a failure the process must end, because what it would acknowledge could be lost. A node that has been
+// decommissioned stops by itself (Left).
 func (n *Node) Wait() error {
 	select {
 	case <-n.failed:
@@ -320,6 +323,7 @@ func (n *Node) startLoops(context.Context) error {
 	})
 	n.wg.Go(func() { n.reporter.run(n.background) })
 	n.wg.Go(func() { n.askForHeartbeats(n.background, n.driverHost.awaited) })
+	n.wg.Go(func() { n.drainWhenAsked(n.background) })
 	n.wg.Go(func() { n.runKeys.run(n.background) })
 	if n.creds.own != nil {
 		n.wg.Go(func() { n.creds.own.watch(n.background, n.log) })

@@ -61,6 +61,12 @@ type reporter struct {
 	heartbeatFailures heartbeatFailures
 	// silences are what the last driver said about silent nodes, to be passed on to the next one; used by run only.
 	silences *locuspb.Silences
+	// operatorLog has the operators that were run here.
+	operatorLog operatorLog
+	// left is closed when the driver says that the store has been decommissioned. No heartbeat follows.
+	left chan struct{}
+	// next is closed when the next heartbeat that begins has been answered or has failed.
+	next atomic.Pointer[chan struct{}]
 
 	kick      chan struct{}
 	checks    chan struct{}
@@ -82,7 +88,34 @@ type reporter struct {
 }
 
 func newReporter() *reporter {
-	return &reporter{kick: make(chan struct{}, 1), checks: make(chan struct{}, 1), operators: make(chan struct{}, operatorsAtOnce)}
+	r := &reporter{
+		kick: make(chan struct{}, 1), checks: make(chan struct{}, 1), operators: make(chan struct{}, operatorsAtOnce), left: make(chan struct{}),
+	}
+	r.next.Store(new(make(chan struct{})))
+	return r
+}
+
+// awaitReport requests a heartbeat, and waits until it has been answered or has failed, for at most limit.
+func (r *reporter) awaitReport(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	ended := *r.next.Load()
+	r.refresh()
+	select {
+	case <-ended:
+	case <-r.left:
+	case <-ctx.Done():
+	}
+}
+
+// hasLeft reports whether the driver has said that the store was decommissioned.
+func (r *reporter) hasLeft() bool {
+	select {
+	case <-r.left:
+		return true
+	default:
+		return false
+	}
 }
 
 // refresh requests a heartbeat soon, and with it a new map.
@@ -118,7 +151,7 @@ func (r *reporter) sinceAnswer() (time.Duration, bool) {
 	return time.Since(time.Unix(0, at)), true
 }
 
-// run sends heartbeats until ctx ends, and then waits for the operators under way.
+// run sends heartbeats until ctx ends or the store has left, and then waits for the operators under way.
 func (r *reporter) run(ctx context.Context) {
 	defer r.wg.Wait()
 	var buffer []raftstore.RangeInfo // reused: no caller keeps the list
@@ -127,9 +160,10 @@ func (r *reporter) run(ctx context.Context) {
 		return buffer
 	}
 	n := changeDetector{ranges: ranges, changes: r.changes}
-	for ctx.Err() == nil {
-		began := time.Now()
+	for ctx.Err() == nil && !r.hasLeft() {
+		began, ended := time.Now(), *r.next.Swap(new(make(chan struct{})))
 		due := time.NewTimer(r.report(ctx, n.snapshot()))
+		close(ended)
 		for waiting := true; waiting; {
 			select {
 			case <-ctx.Done():
@@ -205,6 +239,10 @@ func (r *reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) tim
 	if err != nil {
 		r.log.Debug("heartbeat not answered", "error", err)
 		return min(r.interval, 250*time.Millisecond)
+	}
+	if resp.Left {
+		close(r.left)
+		return 0
 	}
 	if err := r.clock.Update(hlc.Timestamp(resp.Clock)); err != nil {
 		r.log.Warn("the placement driver's clock is too far ahead", "error", err)
@@ -305,7 +343,9 @@ func (r *reporter) runOperator(op *locuspb.Operator) {
 		return
 	}
 	r.log.Debug("operator", "range", op.RangeId, "reason", op.Reason)
+	before, _ := r.store.Range(ids.RangeID(op.RangeId))
 	r.store.RunOperator(op, func(err error) {
+		r.operatorLog.note(op, before.Descriptor, err)
 		<-r.operators
 		r.running.Delete(op.RangeId)
 		if err != nil {

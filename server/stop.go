@@ -4,18 +4,9 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/raftstore"
 )
 
 const (
-	// handOverTime bounds how long a stopping node tries to transfer its leases. The ranges that are left elect a new
-	// leader, which takes longer but needs no help from this node.
-	handOverTime = 2 * time.Second
-	// handOverPoll is how often a stopping node checks whether other nodes lead; a transfer takes a few milliseconds.
-	handOverPoll = 5 * time.Millisecond
 	// graceTime bounds how long requests under way may take to end.
 	graceTime = time.Second
 	// closeTime bounds the wait for the store's last checkpoint.
@@ -43,7 +34,7 @@ func (n *Node) stop(ctx context.Context) error {
 	n.ready.Store(false)
 	n.log.Info("node stops", "node", n.ident.NodeID)
 	if n.failure() == nil {
-		n.handOver(ctx)
+		n.handOverToStop(ctx)
 	}
 	n.cancel()
 	err := n.gossip.Stop()
@@ -58,62 +49,6 @@ func (n *Node) stop(ctx context.Context) error {
 	}
 	n.endBackground()
 	return errors.Join(err, n.closeFiles())
-}
-
-// handOver transfers the leases of this node's ranges to voters that are up to date, and waits until those lead: if
-// the node ended in the middle of a transfer, the range would need an election.
-func (n *Node) handOver(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, handOverTime)
-	defer cancel()
-	handed := make(map[ids.RangeID]bool)
-	for _, info := range n.store.Ranges() {
-		to, ok := successor(info, n.ident.StoreID)
-		if !ok {
-			continue
-		}
-		handed[info.Descriptor.ID] = true
-		n.store.RunOperator(&locuspb.Operator{
-			RangeId: uint64(info.Descriptor.ID), ConfEpoch: info.Descriptor.Epoch.Conf, BoundsEpoch: info.Descriptor.Epoch.Bounds,
-			Step:   &locuspb.Operator_Transfer{Transfer: &locuspb.TransferLease{StoreId: uint64(to)}},
-			Reason: "the node stops",
-		}, func(error) {}) // errors need no handling: leadsAny shows which transfers failed
-	}
-	tick := time.NewTicker(handOverPoll)
-	defer tick.Stop()
-	for n.leadsAny(handed) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
-}
-
-// leadsAny reports whether one of the ranges has no other leader yet.
-func (n *Node) leadsAny(ranges map[ids.RangeID]bool) bool {
-	for _, info := range n.store.Ranges() {
-		if ranges[info.Descriptor.ID] && (info.Leader == 0 || info.Leader == n.ident.StoreID) {
-			return true
-		}
-	}
-	return false
-}
-
-// successor returns the store of the active voter that has most of a range's log.
-func successor(info raftstore.RangeInfo, self ids.StoreID) (ids.StoreID, bool) {
-	if !info.Leaseholder {
-		return 0, false
-	}
-	var best ids.StoreID
-	var match ids.Index
-	for _, v := range info.Descriptor.Voters() {
-		for _, p := range info.Progress {
-			if p.Replica == v.ID && v.Store != self && p.Active && (best == 0 || p.Match > match) {
-				best, match = v.Store, p.Match
-			}
-		}
-	}
-	return best, best != 0
 }
 
 // endRequests gives requests under way some time to end, and then ends every stream. It does not wait for the streams

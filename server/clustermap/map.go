@@ -260,6 +260,9 @@ func (m *Map) Keyspace(name string) (*locuspb.Keyspace, bool) {
 // NameOf is the name of a keyspace; empty if it is not known.
 func (m *Map) NameOf(id ids.KeyspaceID) string { return m.load().keyspaces[id].GetName() }
 
+// LeaseZone returns the zone in which a keyspace wants its leases; empty if it names none, or is not known.
+func (m *Map) LeaseZone(id ids.KeyspaceID) string { return m.load().keyspaces[id].GetLeaseZone() }
+
 // Own reports whether a keyspace belongs to the cluster itself, beside the system keyspace: its name begins with "~". Users
 // can't access it.
 func (m *Map) Own(id ids.KeyspaceID) bool { return id != 0 && id == m.load().own }

@@ -1,0 +1,197 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/rpc"
+)
+
+// A node drains when somebody has asked for it, until it is restarted or the request is undone, and while it stops. It
+// says so in each heartbeat, so that it gets no leases (rule L1), and hands over those that it has or wins (handover.go).
+// No record is written.
+
+const (
+	// handOverTime bounds how long a stopping node tries to transfer its leases; Docker kills a process after 10 s. The
+	// ranges that are left elect a new leader, which takes longer but needs no help from this node.
+	handOverTime = 5 * time.Second
+	// handOverPoll is how often a node looks at its ranges while transfers are under way, which take a few milliseconds.
+	handOverPoll = 5 * time.Millisecond
+	// drainPoll is how often a draining node looks for leases that it has won, or that another voter can take by now.
+	drainPoll = 100 * time.Millisecond
+	// drainRetry is how long a draining node waits before it offers a lease to the same store again.
+	drainRetry = 2 * time.Second
+	// announceWait bounds the wait for the heartbeat that announces a drain. There may be no driver to answer it.
+	announceWait = 200 * time.Millisecond
+	// drainCallTime bounds a call of DrainNode that is passed on. A client waits three seconds for one node.
+	drainCallTime = 2 * time.Second
+	// electionTicks is the store's election timeout, which the node leaves at its default.
+	electionTicks = 10
+)
+
+// drainState says why a node drains.
+type drainState struct {
+	asked, stopping atomic.Bool
+	wake            chan struct{} // for drainWhenAsked
+}
+
+func (d *drainState) draining() bool { return d.asked.Load() || d.stopping.Load() }
+
+// DrainNode makes the node of a store begin or end to drain. It does not wait until the leases have moved; NodeStatus
+// tells how far that is.
+func (s *locusService) DrainNode(ctx context.Context, req *locuspb.DrainNodeRequest) (*locuspb.DrainNodeResponse, error) {
+	store := ids.StoreID(req.StoreId)
+	switch {
+	case store == s.n.ident.StoreID:
+		s.n.setDraining(ctx, !req.Undo)
+		return &locuspb.DrainNodeResponse{}, nil
+	case forwarded(ctx):
+		return nil, &api.UnavailableError{Reason: fmt.Sprintf("the node of store %d is at that address", s.n.ident.StoreID)}
+	}
+	return s.n.passDrainOn(ctx, store, req)
+}
+
+// setDraining begins or ends a drain. If there is a driver, it usually knows that when setDraining returns.
+func (n *Node) setDraining(ctx context.Context, on bool) {
+	if n.drain.asked.Swap(on) != on {
+		n.log.Info("draining", "on", on)
+	}
+	n.reporter.awaitReport(ctx, announceWait)
+	select {
+	case n.drain.wake <- struct{}{}:
+	default:
+	}
+}
+
+// passDrainOn sends a request to the node that it is about.
+func (n *Node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.DrainNodeRequest) (*locuspb.DrainNodeResponse, error) {
+	if _, known := n.cmap.Node(store); !known {
+		n.reporter.awaitReport(ctx, announceWait) // it may have joined a moment ago
+	}
+	switch info, known := n.cmap.Node(store); {
+	case !known:
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no store %d", store)}
+	case info.State == stateLeft:
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("store %d has left the cluster", store)}
+	}
+	limited, cancel := context.WithTimeout(ctx, drainCallTime)
+	defer cancel()
+	resp, err := askStore(limited, n, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DrainNodeResponse, error) {
+		resp, err := locuspb.NewLocusClient(conn).DrainNode(ctx, req)
+		if status.Code(err) == codes.Unimplemented {
+			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the node of store %d is of an earlier release, which can't be drained: "+
+				"stop it with SIGTERM, and it hands over its leases", store)}
+		}
+		return resp, err
+	})
+	if err != nil && ctx.Err() == nil && (limited.Err() != nil || message.Retryable(err) || api.CodeOf(err) == api.CodeClusterMismatch) {
+		return nil, &api.UnavailableError{Reason: fmt.Sprintf("the node of store %d does not answer (%v)", store, err)}
+	}
+	return resp, err
+}
+
+// askStore calls the node of another store, which must answer the call itself.
+func askStore[T any](ctx context.Context, n *Node, store ids.StoreID, call func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
+	address, err := n.peers.address(store)
+	if err != nil {
+		var zero T
+		return zero, err
+	}
+	return askOne(ctx, n.finder, rpc.Control, address, nil, call)
+}
+
+// drainWhenAsked hands over leases whenever the node has been asked to drain, until ctx ends.
+func (n *Node) drainWhenAsked(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.drain.wake:
+		}
+		h := n.newHandOver("the node drains", drainRetry)
+		var ranges []raftstore.RangeInfo
+		for n.drain.asked.Load() && !n.drain.stopping.Load() && ctx.Err() == nil {
+			ranges = n.store.AppendRanges(ranges[:0])
+			pause := drainPoll
+			if h.step(time.Now(), ranges); h.underWay() {
+				pause = handOverPoll
+			}
+			_ = retry.Sleep(ctx, pause)
+		}
+	}
+}
+
+// handOverToStop transfers the leases of a node that stops, and waits until other nodes lead: if the node ended in the
+// middle of a transfer, the range would need an election. Each lease is offered to each store once, so that nodes which
+// stop together don't pass it around.
+func (n *Node) handOverToStop(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, handOverTime)
+	defer cancel()
+	n.drain.stopping.Store(true)
+	if n.hasCompany() {
+		// The answer also says which other nodes drain. The last one may be from before a neighbour's restart.
+		n.reporter.awaitReport(ctx, announceWait)
+	}
+	h := n.newHandOver("the node stops", handOverTime)
+	for h.step(time.Now(), n.store.Ranges()) && retry.Sleep(ctx, handOverPoll) == nil {
+	}
+}
+
+// hasCompany reports whether the cluster has another node that is not known to be gone.
+func (n *Node) hasCompany() bool {
+	gone := n.goneStores()
+	for _, info := range n.cmap.Nodes() {
+		if store := ids.StoreID(info.StoreId); store != n.ident.StoreID && !gone[store] {
+			return true
+		}
+	}
+	return false
+}
+
+// goneStores returns the stores whose nodes have left gossip or failed there. A node that gossip has never seen is not
+// among them.
+func (n *Node) goneStores() map[ids.StoreID]bool {
+	gone := make(map[ids.StoreID]bool)
+	for _, m := range n.gossip.Members() {
+		gone[m.Store] = !m.Alive
+	}
+	return gone
+}
+
+func (n *Node) newHandOver(reason string, retry time.Duration) *handOver {
+	return &handOver{
+		self: n.ident.StoreID, reason: reason, retry: retry, patience: 2 * electionTicks * n.o.TickInterval,
+		run: n.store.RunOperator, note: n.reporter.operatorLog.note, node: n.cmap.Node, gone: n.goneStores,
+		leaseZone: func(span keys.Span) string {
+			id, _ := keys.KeyspaceOf(span.Start)
+			return n.cmap.LeaseZone(id)
+		},
+	}
+}
+
+// Left reports whether the node has been decommissioned. It then stops by itself, and its directory can be deleted.
+func (n *Node) Left() bool { return n.reporter.hasLeft() }
+
+// stopWhenLeft stops the node once the driver says that it has left the cluster. It ends when the node stops for another
+// reason. Stop can't wait for this goroutine, which calls it.
+func (n *Node) stopWhenLeft() {
+	select {
+	case <-n.reporter.left:
+		n.log.Info("the node has been decommissioned", "store", n.ident.StoreID)
+		_ = n.Stop(context.Background()) // Wait returns the error
+	case <-n.background.Done():
+	}
+}

@@ -1,0 +1,158 @@
+package server
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore"
+)
+
+// successorLag is how many entries a voter may be behind the leaseholder and still get the lease. The range takes no writes
+// while its successor catches up. It is the default of placement.Limits.CatchUp, so both agree on which leases can move.
+const successorLag = 256
+
+// handOver transfers the leases of a store to others: each to the caught-up voter whose store has received the fewest, and
+// none to a store that drains (rule L2). It needs no placement driver, and never waits. One goroutine calls step again and
+// again.
+type handOver struct {
+	self   ids.StoreID
+	reason string
+	// retry is how long a lease is not offered again to a store that it was offered to. Two draining nodes that have not heard
+	// of each other would otherwise pass it to and fro as fast as they can.
+	retry time.Duration
+	// patience is how long a transfer may take. Raft gives up after one election timeout, and the store may wait for another
+	// one before it begins.
+	patience time.Duration
+
+	run       func(op *locuspb.Operator, done func(error))
+	note      func(op *locuspb.Operator, d *topology.Descriptor, refusal error)
+	node      func(ids.StoreID) (*locuspb.NodeInfo, bool) // by the cluster map
+	gone      func() map[ids.StoreID]bool                 // by gossip
+	leaseZone func(keys.Span) string
+
+	received  map[ids.StoreID]int // leases that were transferred, or are being transferred
+	transfers map[ids.RangeID]*transfer
+	offered   map[offer]time.Time // within the last retry
+}
+
+type offer struct {
+	lease ids.RangeID
+	to    ids.StoreID
+}
+
+// transfer is the transfer of one lease that is under way.
+type transfer struct {
+	op      *locuspb.Operator
+	to      ids.StoreID
+	term    ids.Term
+	began   time.Time
+	refused chan error
+}
+
+var (
+	errSuccessorGone = &api.UnavailableError{Reason: "the other node has gone"}
+	errNotTakenOver  = &api.UnavailableError{Reason: "the other replica did not take over"}
+)
+
+// step ends the transfers that have succeeded or failed, and begins new ones. ranges are all replicas of the store. It
+// reports whether to go on: a transfer is under way, or a voter is about to be ready for one.
+func (h *handOver) step(now time.Time, ranges []raftstore.RangeInfo) (more bool) {
+	if h.received == nil {
+		h.received, h.offered = make(map[ids.StoreID]int), make(map[offer]time.Time)
+	}
+	maps.DeleteFunc(h.offered, func(_ offer, at time.Time) bool { return now.Sub(at) >= h.retry })
+	gone, earlier := h.gone(), h.transfers
+	h.transfers = make(map[ids.RangeID]*transfer) // without those of replicas that were removed
+	for _, info := range ranges {
+		if t := earlier[info.Descriptor.ID]; t != nil && !h.finish(now, t, info, gone) {
+			h.transfers[info.Descriptor.ID] = t
+			continue
+		}
+		if info.Leader != h.self {
+			continue
+		}
+		to, soon := h.successor(info, gone)
+		if to != 0 {
+			h.begin(now, info, to)
+		}
+		more = more || soon
+	}
+	return more || h.underWay()
+}
+
+func (h *handOver) underWay() bool { return len(h.transfers) > 0 }
+
+// successor returns the store that is to get a lease. If there is none, soon says whether a voter that may lead is still
+// catching up, or this replica has only just been elected.
+func (h *handOver) successor(info raftstore.RangeInfo, gone map[ids.StoreID]bool) (best ids.StoreID, soon bool) {
+	zone, bestInZone := h.leaseZone(info.Descriptor.Span), false
+	for _, v := range info.Descriptor.Voters() {
+		node, _ := h.node(v.Store)
+		if _, offered := h.offered[offer{info.Descriptor.ID, v.Store}]; offered || v.Store == h.self || gone[v.Store] || !mayLead(node) {
+			continue
+		}
+		at := slices.IndexFunc(info.Progress, func(p raftstore.ReplicaProgress) bool { return p.Replica == v.ID })
+		if at < 0 { // the leader notes its followers with its next tick
+			soon = true
+			continue
+		}
+		switch p, inZone := info.Progress[at], zone != "" && node.GetZone() == zone; {
+		case !p.Active || p.Snapshotting:
+		case !info.Leaseholder || p.Match == 0 || p.Match+successorLag < info.Applied:
+			soon = true
+		case best == 0, inZone && !bestInZone, inZone == bestInZone && h.received[v.Store] < h.received[best]:
+			best, bestInZone = v.Store, inZone
+		}
+	}
+	return best, soon
+}
+
+// mayLead reports whether the driver would give a node leases. node is nil if the map does not have it yet.
+func mayLead(node *locuspb.NodeInfo) bool {
+	return !node.GetDraining() && !node.GetClockOff() && !node.GetLeaving() && !node.GetCertificate().GetExpired()
+}
+
+func (h *handOver) begin(now time.Time, info raftstore.RangeInfo, to ids.StoreID) {
+	d := info.Descriptor
+	t := &transfer{to: to, term: info.Term, began: now, refused: make(chan error, 1), op: &locuspb.Operator{
+		RangeId: uint64(d.ID), ConfEpoch: d.Epoch.Conf, BoundsEpoch: d.Epoch.Bounds, Reason: h.reason,
+		Step: &locuspb.Operator_Transfer{Transfer: &locuspb.TransferLease{StoreId: uint64(to)}},
+	}}
+	h.transfers[d.ID], h.offered[offer{d.ID, to}] = t, now
+	h.received[to]++
+	h.run(t.op, func(err error) {
+		if err != nil {
+			t.refused <- err
+		}
+	})
+}
+
+// finish reports whether a transfer has ended, and logs it then.
+func (h *handOver) finish(now time.Time, t *transfer, info raftstore.RangeInfo, gone map[ids.StoreID]bool) bool {
+	var err error
+	switch {
+	case len(t.refused) > 0:
+		err = <-t.refused
+	case info.Leader == t.to:
+	case info.Leader != 0 && info.Term > t.term: // an election was won by a third replica, or by this one
+		err = errNotTakenOver
+	case gone[t.to]:
+		err = errSuccessorGone
+	case now.Sub(t.began) >= h.patience:
+		err = errNotTakenOver
+	default:
+		return false
+	}
+	if err != nil {
+		h.received[t.to]--
+		h.offered[offer{info.Descriptor.ID, t.to}] = now // so that the other voters get their turn
+	}
+	h.note(t.op, info.Descriptor, err)
+	return true
+}
