@@ -38,13 +38,40 @@ func (s *Store) searchGaps() {
 // hintGaps reports some of the keys that entries have deleted to the gap cache, so that it knows the gap before the
 // first reader comes. REQUIRES: it runs on the apply queue.
 func (a *applier) hintGaps(batches []engine.Batch) {
+	every := deletesPerHint * a.s.gaps.Threshold()
 	for i := range batches {
+		var first []byte
+		n := 0
 		for j := range batches[i].Ops {
-			if op := &batches[i].Ops[j]; op.Delete && op.Key[0] == prefixData {
-				if a.deletes++; a.deletes%(deletesPerHint*a.s.gaps.Threshold()) == 0 {
-					a.s.gaps.Missed(op.Key)
-				}
+			op := &batches[i].Ops[j]
+			if !op.Delete || op.Key[0] != prefixData {
+				continue
 			}
+			if n++; n == 1 {
+				first = op.Key
+			}
+			if n == every {
+				a.s.gaps.Missed(first) // a gap is searched forward, so later keys would not find its beginning
+				a.s.expectReader(first[1:])
+			}
+			if a.deletes++; a.deletes%every == 0 {
+				a.s.gaps.Missed(op.Key)
+			}
+		}
+	}
+}
+
+// expectReader has the lease of the range with a key renewed, as a read would. Whoever deletes many records usually
+// reads on behind them. Writes don't renew a lease, so that read would wait for a quorum of followers that are still
+// busy with the deletions.
+func (s *Store) expectReader(key []byte) {
+	for _, r := range s.allReplicas() {
+		r.mu.RLock()
+		leads := r.mu.state.leaseholder && r.mu.state.desc.Span.Contains(key)
+		r.mu.RUnlock()
+		if leads {
+			r.leaseWanted.Store(true)
+			return
 		}
 	}
 }

@@ -126,6 +126,27 @@ func TestTheFirstRecordBehindDeletedOnes(t *testing.T) {
 	}
 }
 
+// The first reader after many deletions waits neither for a quorum nor for records that the gap cache has missed, although
+// no read has used the lease for long.
+func TestTheFirstReadAfterDeletionsIsReady(t *testing.T) {
+	c, engines := queueCluster(t, 3, nil)
+	c.ok(testRange, items(0, 1001, func(*locuspb.Mutation) {}))
+	lead := c.leaseholder(testRange)
+	for i := 0; i < 1000; i += 100 {
+		c.ok(testRange, items(i, i+100, func(m *locuspb.Mutation) { m.Delete = true }))
+		c.tick(3)
+	}
+	engines[lead.id].records = 0
+	rounds := lead.Collect().ReadRounds
+	c.ok(testRange, head(1, false))
+	if n := lead.Collect().ReadRounds - rounds; n != 0 {
+		t.Errorf("the read took %d ReadIndex rounds", n)
+	}
+	if n := engines[lead.id].records; n > lead.gaps.Threshold()+1 {
+		t.Errorf("%d records were walked over", n)
+	}
+}
+
 // A reader does not visit expired records either.
 func TestTheFirstRecordBehindExpiredOnes(t *testing.T) {
 	c, engines := queueCluster(t, 1, nil)

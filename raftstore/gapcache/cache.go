@@ -171,13 +171,36 @@ func (c *Cache) Applied(batches []engine.Batch) {
 		return
 	}
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	deletes := 0
 	for i := range batches {
 		for j := range batches[i].Ops {
-			if op := &batches[i].Ops[j]; !op.Delete && len(op.Key) > 0 && op.Key[0] == c.o.Data {
+			switch op := &batches[i].Ops[j]; {
+			case len(op.Key) == 0 || op.Key[0] != c.o.Data:
+			case op.Delete:
+				deletes++
+				c.deleted(op.Key)
+			default:
 				c.put(op.Key)
 			}
 		}
+	}
+	// A few deletions don't pay for a search, since readers walk over so many anyway. Their hints wait for the next one.
+	start := deletes >= c.o.Threshold && c.needSearcher()
+	c.mu.Unlock()
+	if start {
+		c.o.Search()
+	}
+}
+
+// deleted adds a hint if a gap ends at the deleted key, because that gap can grow. Samples of the deleted keys are not
+// enough for this: deletions arrive out of order, and each run of them without a sample would leave a hole between two
+// gaps.
+func (c *Cache) deleted(key []byte) {
+	if s := c.mu.search; s != nil && s.Span.Contains(key) {
+		s.deleted = true
+	}
+	if g := c.before(key); g != nil && bytes.Equal(g.Span.End, key) {
+		c.addHint(hint{key: g.Span.End, exact: true})
 	}
 }
 

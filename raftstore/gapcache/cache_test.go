@@ -239,3 +239,60 @@ func TestMemoryIsBounded(t *testing.T) {
 	require.Greater(t, s.Gaps, int64(1800))
 	require.Greater(t, s.Dead/s.Gaps, int64(800))
 }
+
+// deleteRun deletes the records of [from, to) in one batch.
+func (w *world) deleteRun(from, to int) {
+	var ops []engine.Op
+	for i := from; i < to; i++ {
+		ops = append(ops, remove(i))
+	}
+	w.write(ops...)
+}
+
+// TestDeletionsOutOfOrderLeaveNoHoles: a bulk writer's deletions arrive out of order. The runs that close the holes
+// between gaps may have no hint of their own, and the first reader would walk over all of them.
+func TestDeletionsOutOfOrderLeaveNoHoles(t *testing.T) {
+	const runs, run = 20, 50
+	w := newWorld(t, 1, 0)
+	for i := range runs*run + 1 {
+		w.write(put(i, 0))
+	}
+	for i := 0; i < runs*run; i += 2 * run {
+		w.deleteRun(i, i+run)
+		w.c.Missed(key(i))
+		w.settle()
+	}
+	for i := run; i < runs*run; i += 2 * run {
+		w.deleteRun(i, i+run)
+		w.settle()
+	}
+	found, visited := w.scan(engine.ScanOptions{Span: keys.Span{Start: key(0), End: key(9999)}, Seq: w.seq, At: w.now, Limit: 1, Gaps: w.c})
+	require.Equal(t, []string{string(key(runs * run))}, found)
+	require.LessOrEqual(t, visited, DefaultThreshold+1)
+}
+
+// TestDeletionsDuringASearch: the record at which a search has stopped is deleted before the gap is in the cache.
+func TestDeletionsDuringASearch(t *testing.T) {
+	w := newWorld(t, 1, 0)
+	w.write(put(50, 0), put(100, 0))
+	w.deleteRun(0, 50)
+	w.c.Missed(key(0))
+	for w.found == nil {
+		w.step()
+	}
+	w.deleteRun(50, 100)
+	w.settle()
+	require.EqualValues(t, 100, w.c.Stats().Dead)
+}
+
+// TestOneSearchServesAllItsHints: a large batch of deletions brings many hints, which all lie in one gap.
+func TestOneSearchServesAllItsHints(t *testing.T) {
+	w := newWorld(t, 1, 0)
+	w.write(put(1000, 0))
+	w.deleteRun(0, 1000)
+	for i := 0; i < 1000; i += 64 {
+		w.c.Missed(key(i))
+	}
+	w.settle()
+	require.Equal(t, Stats{Searches: 1, Gaps: 1, Dead: 1000}, w.c.Stats())
+}

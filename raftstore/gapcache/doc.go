@@ -26,7 +26,8 @@
 //
 // Readers don't create gaps. Every put must be recorded while a gap is searched for, and doing that for each reader
 // would slow down all writes. Instead, readers report where no gap was known, and the applier reports some of the
-// deleted keys. One searcher at a time follows these hints.
+// deleted keys. Applied itself notices when the record at which a gap ends is deleted. One searcher at a time follows
+// these hints.
 //
 // # Readers of the past
 //

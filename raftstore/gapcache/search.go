@@ -17,6 +17,10 @@ type Search struct {
 	bounded bool // the span ends where a known gap begins, or at the key of a hint
 	// written is the lowest key of the span that was put since Begin; nil if there was none.
 	written []byte
+	// deleted: a key of the span was deleted since Begin, perhaps the live record at which the search has stopped.
+	deleted bool
+	// earlier is how many of the waiting hints were given before Begin. They are the first ones.
+	earlier int
 }
 
 // hint is a key at which a gap may begin, or that may lie in one.
@@ -32,16 +36,30 @@ func (c *Cache) Missed(key []byte) {
 		return
 	}
 	c.mu.Lock()
-	known := slices.ContainsFunc(c.mu.hints, func(h hint) bool { return bytes.Equal(h.key, key) })
-	if !known && len(c.mu.hints) < maxHints {
-		c.mu.hints = append(c.mu.hints, hint{key: bytes.Clone(key)})
-	}
-	start := !c.mu.searching
-	c.mu.searching = true
+	c.addHint(hint{key: bytes.Clone(key)})
+	start := c.needSearcher()
 	c.mu.Unlock()
 	if start {
 		c.o.Search()
 	}
+}
+
+// addHint appends a hint, unless its key waits already or there are too many. REQUIRES: mu.
+func (c *Cache) addHint(h hint) {
+	known := slices.ContainsFunc(c.mu.hints, func(x hint) bool { return bytes.Equal(x.key, h.key) })
+	if !known && len(c.mu.hints) < maxHints {
+		c.mu.hints = append(c.mu.hints, h)
+	}
+}
+
+// needSearcher returns true if hints wait and no searcher runs. Then the caller must call Options.Search, after it has
+// released the lock. REQUIRES: mu.
+func (c *Cache) needSearcher() bool {
+	if c.mu.searching || len(c.mu.hints) == 0 {
+		return false
+	}
+	c.mu.searching = true
+	return true
 }
 
 // Longest returns the starts of the longest gaps, at most n: they are searched for again after a restart.
@@ -100,7 +118,7 @@ func (c *Cache) Begin() (*Search, bool) {
 		s.Span, s.bounded = keys.Span{Start: g.Span.End, End: h.key}, true
 		c.mu.hints = slices.Insert(c.mu.hints, 0, hint{key: h.key, exact: true})
 	}
-	c.mu.search = s
+	c.mu.search, s.earlier = s, len(c.mu.hints)
 	c.watching.Store(true)
 	c.mu.stats.Searches++
 	return s, true
@@ -133,9 +151,18 @@ func (c *Cache) End(s *Search, found engine.FoundGap) {
 		return
 	}
 	c.add(&gap{Gap: found.Gap, dead: found.Dead})
-	if found.More {
+	if !found.Ended && s.written == nil {
+		c.dropHints(s.earlier, found.Span)
+	}
+	if found.More || s.deleted && !found.Ended {
 		c.mu.hints = slices.Insert(c.mu.hints, 0, hint{key: found.Span.End, exact: true})
 	}
+}
+
+// dropHints drops those of the first n hints that lie in a gap whose end is known. Each would only find that end again.
+func (c *Cache) dropHints(n int, gap keys.Span) {
+	kept := slices.DeleteFunc(c.mu.hints[:n], func(h hint) bool { return gap.Contains(h.key) })
+	c.mu.hints = slices.Delete(c.mu.hints, len(kept), n)
 }
 
 // add adds a gap, and joins it with a neighbour if both are small.
