@@ -319,6 +319,17 @@ func TestBalance(t *testing.T) {
 	}
 }
 
+// TestZone: the client knows the zones of the nodes, and prefers its own (rule L19).
+func TestZone(t *testing.T) {
+	f := newFake(t, 3)
+	db := f.open(func(o *Options) { o.Zone = "zone-s2" })
+	for range 20 {
+		_, err := NewFunc[int, int]("square").Call(ctx, db, 2)
+		require.NoError(t, err)
+	}
+	require.Equal(t, map[ids.StoreID]int{2: 20}, f.calls)
+}
+
 func TestRangeFunction(t *testing.T) {
 	f := newFake(t, 3)
 	db := f.open()

@@ -71,6 +71,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 		AttemptTimeout: o.Retry.Attempt,
 		Policy:         policies[o.Balance.Policy],
 		Weight:         o.Balance.weight,
+		Zone:           o.Zone,
 	}, db)
 
 	ctx, cancel := context.WithTimeout(ctx, budget(ctx, o.Timeout))

@@ -71,6 +71,13 @@
 //	ErrResultNotKept, *ResultError       it did; only its result is missing
 //	any other error                      it did not
 //
+// # Which node answers
+//
+// Writes, calls on keys and linearizable reads go to the leaseholder. Reads with [MaxStaleness] or [Eventual], reads at a
+// timestamp that is more than 3 s old, and calls that touch no key can be served by several nodes. Of these the client
+// leaves out those that are down or have just refused a request, prefers those in [Options].Zone, and chooses among the
+// rest by [Options].Balance.
+//
 // # How it works
 //
 //	caller --> driver --> clientcore.Core     chooses the store, numbers commands, decides about retries

@@ -41,6 +41,7 @@ func ExampleOpen() {
 	db, err := client.Open(ctx, client.Options{
 		Addrs:   []string{addr}, // of some nodes; the client learns of the others
 		Timeout: 5 * time.Second,
+		Zone:    "eu-1a", // stale reads prefer the nodes that were started with --zone eu-1a
 		Balance: client.BalanceOptions{Policy: client.RoundRobin},
 		Retry:   client.RetryOptions{Max: 100 * time.Millisecond},
 	})

@@ -455,7 +455,7 @@ func (n *fakeNode) Routes(_ context.Context, r *locuspb.RoutesRequest) (*locuspb
 	defer n.f.mu.Unlock()
 	out := &locuspb.RoutesResponse{Clock: uint64(n.f.now()), Routes: api.RoutesToProto(n.f.routes(api.SpanFromProto(r.Span), r.Limit))}
 	for _, x := range n.f.nodes {
-		out.Nodes = append(out.Nodes, &locuspb.NodeInfo{StoreId: uint64(x.store), Address: x.addr, State: cmp.Or(x.state, "up")})
+		out.Nodes = append(out.Nodes, &locuspb.NodeInfo{StoreId: uint64(x.store), Address: x.addr, State: cmp.Or(x.state, "up"), Zone: "zone-" + x.store.String()})
 	}
 	if n.f.young > 0 {
 		n.f.young--

@@ -47,6 +47,9 @@ type Options struct {
 	Retry RetryOptions
 	// Balance chooses between nodes that can serve the same request.
 	Balance BalanceOptions
+	// Zone is the zone in which the client runs, as in "locus start --zone". Requests that Balance applies to go to the
+	// nodes of that zone while one of them can serve them. Default: none, so all nodes are alike.
+	Zone string
 	// MaxInFlight is the maximum number of operations that wait for an answer, and MaxInFlightBytes the maximum size of
 	// their keys, values and arguments. An operation above a limit fails with *OverloadedError; a BulkWriter waits
 	// instead. Defaults, also for negative values: 32,768 operations and 128 MiB. Watches don't count: together they
@@ -70,8 +73,9 @@ type RetryOptions struct {
 	Attempt time.Duration
 }
 
-// BalanceOptions choose the node for function calls that touch no key, and the replica for reads with MaxStaleness or
-// Eventual.
+// BalanceOptions choose the node for function calls that touch no key, and the replica for reads with MaxStaleness, with
+// Eventual, or at a timestamp that is more than 3 s old. Every policy avoids a node that has refused a request because of
+// overload, for the time that the node asks for and at most a second.
 type BalanceOptions struct {
 	Policy BalancePolicy
 	// Weights are the relative shares of nodes, by their address as host:port. Nodes that are not listed have weight
@@ -85,7 +89,7 @@ type BalancePolicy uint8
 // The balance policies.
 const (
 	// LeastOutstanding chooses two nodes at random and takes the one with fewer unanswered requests of this client.
-	// It is the default.
+	// For gets it also avoids a node that takes more than twice as long as the other. It is the default.
 	LeastOutstanding BalancePolicy = iota
 	// Random takes a random node.
 	Random

@@ -52,7 +52,7 @@ type TimestampOption struct{ at Timestamp }
 
 // AtTimestamp reads the data as of timestamp t: exactly the writes at or below t, on all ranges. t has to be within
 // the retention window, the last 10 minutes by default, or be held (see Hold). Otherwise the read fails with
-// *TimestampUnavailableError.
+// *TimestampUnavailableError. If t is more than 3 s old, any replica may answer (see BalanceOptions).
 func AtTimestamp(t Timestamp) TimestampOption { return TimestampOption{t} }
 
 func (t TimestampOption) applyRead(o *readOptions) { o.consistency = snapshotAt(t.at) }

@@ -2,17 +2,22 @@ package clientcore
 
 import (
 	"math/rand/v2"
+	"slices"
+	"time"
 
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 )
 
-// Policy says how a store is chosen for requests that more than one store can serve: calls that touch no key, and
-// reads that allow staleness.
+// Policy says how a store is chosen for requests that more than one store can serve: calls that touch no key,
+// reads that allow staleness, and reads of old snapshots.
 type Policy uint8
 
 const (
 	// LeastOutstanding chooses two stores at random and takes the one with fewer unanswered requests (Mitzenmacher,
-	// "The Power of Two Choices in Randomized Load Balancing", 2001).
+	// "The Power of Two Choices in Randomized Load Balancing", 2001). For gets it also considers how long the two
+	// take to answer (latency.go).
 	LeastOutstanding Policy = iota
 	// Random takes a random store.
 	Random
@@ -38,6 +43,44 @@ type store struct {
 	lastErr error
 	// listed: the last routes response listed the store as up or suspect.
 	listed bool
+	// near: the store is in Options.Zone.
+	near bool
+	// restUntil is the end of the pause that the store asked for when it last refused a request.
+	restUntil Instant
+	latency   latency
+}
+
+// oldSnapshot is the age from which a read at a timestamp may go to any replica (rule L17). Under writes a follower has
+// closed what is a second old, and clocks may be half a second apart.
+const oldSnapshot = 3 * time.Second
+
+// readsOldSnapshot says whether an operation is a get or a scan at a timestamp that followers have probably closed.
+func (c *Core) readsOldSnapshot(o *op) bool {
+	at := o.tmpl.GetConsistency()
+	return at.GetLevel() == locuspb.ConsistencyLevel_SNAPSHOT && (o.tmpl.GetGet() != nil || o.tmpl.GetScan() != nil) &&
+		hlc.Timestamp(at.Timestamp) < c.clock && c.clock.Sub(hlc.Timestamp(at.Timestamp)) > oldSnapshot
+}
+
+// balance chooses the store for an operation that all candidates can serve, nil if there are none. It modifies
+// candidates. Each preference holds only among the stores that the ones before it leave, and only if it leaves one.
+func (c *Core) balance(o *op, candidates []*store) *store {
+	// A retry goes elsewhere, or the only store of the client's zone would get every attempt.
+	candidates = prefer(candidates, func(s *store) bool { return s != o.store })
+	candidates = prefer(candidates, func(s *store) bool { return s.restUntil <= c.now }) // rule L18
+	candidates = prefer(candidates, func(s *store) bool { return s.near && s.listed })   // rule L19
+	if c.o.Policy == LeastOutstanding && o.tmpl.GetGet() != nil && len(candidates) > 1 {
+		a, b := twoOf(c.o.Rand, candidates)
+		return quicker(c.now, a, b)
+	}
+	return pick(c.o.Policy, c.o.Rand, candidates)
+}
+
+// prefer returns the good stores, or all if none is good. It modifies stores.
+func prefer(stores []*store, good func(*store) bool) []*store {
+	if !slices.ContainsFunc(stores, good) {
+		return stores
+	}
+	return slices.DeleteFunc(stores, func(s *store) bool { return !good(s) })
 }
 
 // pick chooses a store, nil if there are no candidates. It may reorder candidates.
@@ -54,13 +97,21 @@ func pick(p Policy, rng *rand.Rand, candidates []*store) *store {
 	case RoundRobin:
 		return roundRobin(candidates)
 	}
+	return lessBusy(twoOf(rng, candidates))
+}
+
+// twoOf returns two different stores at random. REQUIRES: there are two.
+func twoOf(rng *rand.Rand, candidates []*store) (a, b *store) {
 	i := rng.IntN(len(candidates))
 	j := rng.IntN(len(candidates) - 1)
 	if j >= i {
 		j++
 	}
-	a, b := candidates[i], candidates[j]
-	// Compares the requests per weight of the two stores, without a division.
+	return candidates[i], candidates[j]
+}
+
+// lessBusy returns the store with fewer unanswered requests for its weight.
+func lessBusy(a, b *store) *store {
 	if b.outstanding*a.weight < a.outstanding*b.weight {
 		return b
 	}

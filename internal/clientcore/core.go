@@ -51,6 +51,8 @@ type Options struct {
 	// stores equally.
 	Policy Policy
 	Weight func(*locuspb.NodeInfo) int
+	// Zone is the zone whose stores the policy prefers. Default: none.
+	Zone string
 }
 
 func (o *Options) setDefaults() {

@@ -75,6 +75,7 @@ func (c *Core) RoutesArrived(now Instant, m *locuspb.RoutesResponse) {
 		}
 		s := c.store(ids.StoreID(n.StoreId))
 		s.listed = n.GetState() == "up" || n.GetState() == "suspect" || n.GetState() == ""
+		s.near = c.o.Zone != "" && n.GetZone() == c.o.Zone
 		if c.o.Weight != nil {
 			s.weight = max(c.o.Weight(n), 1)
 		}
@@ -205,6 +206,9 @@ func (c *Core) handleResponse(m *locuspb.Response) {
 // confirm records that the current attempt's store serves the range.
 func (c *Core) confirm(o *op) {
 	o.store.failures, o.store.downUntil = 0, 0
+	if o.stale && !o.pinned && o.tmpl.GetGet() != nil {
+		o.store.latency.measure(o.sentAt, c.now)
+	}
 	if r := o.route; r != nil && r.leaseholder == 0 && !o.stale && !o.refusals.Any() {
 		r.leaseholder = o.store.id
 	}
@@ -248,6 +252,7 @@ func (c *Core) handleError(o *op, m *locuspb.Error, current bool) {
 		if current {
 			o.refused, o.overloaded = true, o.overloaded || code == api.CodeOverloaded
 			after := time.Duration(m.RetryAfterMs) * time.Millisecond
+			o.store.restUntil = max(o.store.restUntil, c.now+min(after, maxOverloadDelay))
 			if code == api.CodeOverloaded && after >= noRoomDelay && o.session != nil && o.session.pool == c.long && !o.mayHaveApplied {
 				c.dropNumber(o)
 				o.brief, after = true, 0 // there may be room for it at once
@@ -334,7 +339,7 @@ func (c *Core) reject(o *op, m *locuspb.Error) {
 
 // maxOverloadDelay is the longest time that a command waits before the next attempt after it was refused because of
 // overload. The server may ask for a longer wait, until the time at which it knows that there will be room, but other
-// clients may free some earlier.
+// clients may free some earlier. For the same reason a store rests no longer (rule L18).
 const maxOverloadDelay = time.Second
 
 // noRoomDelay tells a range without room for a long command from one that has much to do. The latter asks for a pause of

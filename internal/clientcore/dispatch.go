@@ -44,6 +44,7 @@ func (c *Core) dispatch(o *op) {
 		}
 		return
 	}
+	o.stale = o.stale || c.readsOldSnapshot(o)
 	s := c.chooseStore(o, r)
 	if s == nil {
 		c.end(o, o.refusals.Err())
@@ -191,7 +192,7 @@ func (c *Core) dispatchAnywhere(o *op) {
 			}
 		}
 	}
-	s := pick(c.o.Policy, c.o.Rand, c.candidates)
+	s := c.balance(o, c.candidates)
 	if s == nil {
 		c.park(o)
 		return
@@ -201,14 +202,14 @@ func (c *Core) dispatchAnywhere(o *op) {
 }
 
 // chooseStore is the store for a request to a range. It is the leaseholder, unless that is unknown or its connection
-// just failed; then it is one replica after another. Stale reads go to any replica. If replicas have refused the
+// just failed; then it is one replica after another. Stale reads go to any voter. If replicas have refused the
 // read's timestamp, it is one that has not; nil if all have.
 func (c *Core) chooseStore(o *op, r *route) *store {
 	if o.refusals.Any() {
 		return c.chooseLeft(o, r)
 	}
 	if o.stale && !o.pinned {
-		if s := pick(c.o.Policy, c.o.Rand, c.replicas(r)); s != nil {
+		if s := c.balance(o, c.voters(r)); s != nil {
 			return s
 		}
 	}
@@ -222,8 +223,8 @@ func (c *Core) chooseStore(o *op, r *route) *store {
 	for range n {
 		replica := r.desc.Replicas[r.rotation%n]
 		r.rotation++
-		if replica.Role != topology.Voter && replica.Role != topology.VoterIncoming {
-			continue // a learner, or a voter that is being removed
+		if !staysVoter(replica) {
+			continue
 		}
 		s := c.store(replica.Store)
 		if s.downUntil <= c.now && (s != o.store || n == 1) {
@@ -249,11 +250,16 @@ func (c *Core) chooseLeft(o *op, r *route) (s *store) {
 	return s
 }
 
-// replicas lists the stores of a range's replicas, without those whose connection just failed.
-func (c *Core) replicas(r *route) []*store {
+// staysVoter is false for a learner, which may have no data yet, and for a voter that is being removed (rule L16).
+func staysVoter(r topology.Replica) bool {
+	return r.Role == topology.Voter || r.Role == topology.VoterIncoming
+}
+
+// voters lists the stores of a range's voters, without those that are being removed or whose connection just failed.
+func (c *Core) voters(r *route) []*store {
 	c.candidates = c.candidates[:0]
 	for _, x := range r.desc.Replicas {
-		if s := c.store(x.Store); s.downUntil <= c.now {
+		if s := c.store(x.Store); staysVoter(x) && s.downUntil <= c.now {
 			c.candidates = append(c.candidates, s)
 		}
 	}

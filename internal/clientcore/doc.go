@@ -31,6 +31,7 @@
 // What it never does: it never fails a command because the retry budget is empty (the budget only delays retries),
 // never changes the until of a command that may have taken effect, and never replaces a route by an older one.
 //
-// Start reading at Core, then op.go for the life of an operation and deliver.go for the reaction to each error. A Feed
-// (feed.go) stands on top of a Core, and reads the changes of a span.
+// Start reading at Core, then op.go for the life of an operation and deliver.go for the reaction to each error.
+// balance.go chooses among stores that can serve the same request. A Feed (feed.go) stands on top of a Core, and
+// reads the changes of a span.
 package clientcore

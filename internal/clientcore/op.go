@@ -101,7 +101,7 @@ type op struct {
 	key      []byte
 	span     keys.Span // of scan, fresh and locate; for a child of fresh, the part of the span that it covers
 	reverse  bool
-	stale    bool // a read that any replica may answer
+	stale    bool // a read that any replica may answer: it allows staleness, or is of an old snapshot
 	deadline Instant
 	token    hlc.Timestamp // Op.Token
 	tag      any

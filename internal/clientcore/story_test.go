@@ -139,7 +139,7 @@ func (s *story) submit(d *datadriven.TestData) {
 		}
 	case "snapshot-get":
 		op.Request = &locuspb.Request{
-			Consistency: &locuspb.Consistency{Level: locuspb.ConsistencyLevel_SNAPSHOT, Timestamp: 3},
+			Consistency: &locuspb.Consistency{Level: locuspb.ConsistencyLevel_SNAPSHOT, Timestamp: uint64(storyClock(0))},
 			Op:          &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: storyKey(key)}},
 		}
 	case "scan":
