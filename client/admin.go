@@ -69,6 +69,10 @@ type NodeInfo struct {
 	GossipAddress  string
 	Version        string
 	State          string // up, suspect, dead, left
+	Zone           string // empty: none
+	Draining       bool   // it hands over its leases and takes none; see DB.DrainNode
+	Leaving        bool   // it is being decommissioned
+	WithoutJoin    bool   // it is not on loopback, and with an empty directory it would begin another cluster
 	Replicas       uint64
 	Leases         uint64
 	CapacityBytes  uint64
@@ -145,6 +149,9 @@ type Status struct {
 	// hour.
 	CrowdedRanges []RangeID
 	Upgrade       Upgrade // at which version the cluster is, and what the next one needs
+	// Misplaced counts the ranges that are not in the zones that their keyspace names, or could be in more zones.
+	// DB.ExplainRange says what happens to one.
+	Misplaced uint64
 }
 
 // FullStore describes a store whose disk is nearly full. The cluster moves its replicas to stores that have room.
@@ -307,8 +314,8 @@ func (db *DB) TransferRange(ctx context.Context, id RangeID, to StoreID) error {
 	return public(err, nil)
 }
 
-// Nodes lists the nodes of the cluster. Without a placement driver the result is what one node knows; see
-// NodeInfo.LocalView.
+// Nodes lists the nodes of the cluster, without those that have left it. Without a placement driver the result is what one
+// node knows; see NodeInfo.LocalView.
 func (db *DB) Nodes(ctx context.Context) ([]NodeInfo, error) {
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
@@ -323,18 +330,28 @@ func (db *DB) Nodes(ctx context.Context) ([]NodeInfo, error) {
 		if n == nil {
 			continue
 		}
-		out = append(out, NodeInfo{
-			Store: StoreID(n.StoreId), ID: n.NodeId, Address: n.Address, HTTPAddress: n.HttpAddress,
-			GossipAddress: n.GossipAddress, Version: n.Version, State: n.State, Replicas: n.Replicas, Leases: n.Leases,
-			CapacityBytes: n.CapacityBytes, AvailableBytes: n.AvailableBytes, UsedBytes: n.UsedBytes,
-			NearlyFull:     n.NearlyFull,
-			ClockOff:       n.ClockOff,
-			ClockOffset:    time.Duration(n.ClockOffsetUs) * time.Microsecond,
-			SinceHeartbeat: time.Duration(n.SinceHeartbeatMs) * time.Millisecond,
-			Unheard:        n.Unheard, Certificate: certificateInfo(n.Certificate), LocalView: localView(m.LocalView),
-		})
+		info := nodeInfo(n)
+		info.LocalView = localView(m.LocalView)
+		out = append(out, info)
 	}
 	return out, nil
+}
+
+func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
+	if n == nil {
+		return NodeInfo{}
+	}
+	return NodeInfo{
+		Store: StoreID(n.StoreId), ID: n.NodeId, Address: n.Address, HTTPAddress: n.HttpAddress,
+		GossipAddress: n.GossipAddress, Version: n.Version, State: n.State, Replicas: n.Replicas, Leases: n.Leases,
+		Zone: n.Zone, Draining: n.Draining, Leaving: n.Leaving, WithoutJoin: n.WithoutJoin,
+		CapacityBytes: n.CapacityBytes, AvailableBytes: n.AvailableBytes, UsedBytes: n.UsedBytes,
+		NearlyFull:     n.NearlyFull,
+		ClockOff:       n.ClockOff && !n.Draining, // a node that drains says both, for drivers of earlier releases
+		ClockOffset:    time.Duration(n.ClockOffsetUs) * time.Microsecond,
+		SinceHeartbeat: time.Duration(n.SinceHeartbeatMs) * time.Millisecond,
+		Unheard:        n.Unheard, Certificate: certificateInfo(n.Certificate),
+	}
 }
 
 func storeIDs(raw []uint64) []StoreID {
@@ -374,6 +391,6 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 		ClusterID: m.ClusterId, NodeID: m.NodeId, Store: StoreID(m.StoreId), Version: m.Version, Ranges: m.Ranges,
 		UnderReplicated: m.Underreplicated, Unavailable: m.Unavailable, LiveNodes: m.LiveNodes, DeadNodes: m.DeadNodes, SuspectNodes: m.SuspectNodes,
 		DriverAddress: m.DriverAddress, Keyspaces: m.Keyspaces, WantedReplicas: m.WantedReplicas,
-		Holds: m.Holds, OldestHold: Timestamp(m.OldestHold), Upgrade: upgradeOf(m),
+		Holds: m.Holds, OldestHold: Timestamp(m.OldestHold), Upgrade: upgradeOf(m), Misplaced: m.Misplaced,
 	}, nil
 }

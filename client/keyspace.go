@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -59,7 +60,18 @@ type KeyspaceInfo struct {
 	ID        uint32
 	Partition Partition
 	Group     GroupRule
-	Replicas  int
+	Replicas  int // 0: 3
+	// zones has the names of Zones, separated by commas, so that two descriptions can be compared with ==.
+	zones     string
+	LeaseZone string // where its leases should be; empty: anywhere
+}
+
+// Zones returns the zones in which the keyspace's replicas should be; nil: all. DB.AlterKeyspace sets them.
+func (k KeyspaceInfo) Zones() []string {
+	if k.zones == "" {
+		return nil
+	}
+	return strings.Split(k.zones, ",")
 }
 
 // CreateKeyspace creates a keyspace. It returns when the keyspace's ranges have all replicas that the number of nodes
@@ -148,6 +160,7 @@ func (db *DB) Keyspaces(ctx context.Context) ([]KeyspaceInfo, error) {
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
 	return KeyspaceInfo{
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
+		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(),
 		Group: GroupRule{
 			Delimiter: byte(k.GetGroup().GetDelimiter()), Depth: int(k.GetGroup().GetDepth()), Length: int(k.GetGroup().GetLength()),
 		},

@@ -2,7 +2,6 @@ package placement
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -16,43 +15,48 @@ import (
 //
 // The steps, by priority:
 //
-//  1. Repair of each range. Learners on dead stores are removed. Missing voters are added as learners, and promoted
-//     once they are caught up; the same joint change removes dead voters. Then dead and surplus voters are removed, and
-//     moves are completed.
-//  2. Transfers of leases from stores that new clients can't connect to.
+//  1. Repair of each range (repair.go), those with the fewest healthy voters first. Missing voters are added as learners,
+//     and promoted once they are caught up; the same joint change removes the voters that they replace. Then surplus
+//     voters are removed, and moves are completed.
+//  2. Transfers of leases that must not stay where they are (leases.go).
 //  3. Splits that leaseholders propose. The caller gives such an operator the id of the new range.
-//  4. In a settled cluster, moves of replicas off disks that are nearly full.
-//  5. In a settled cluster without suspects, balancing of replicas and of leases by count.
+//  4. In a settled cluster, moves of replicas off disks that are nearly full (fulldisk.go).
+//  5. In a settled cluster without suspects: moves for zones (rules.go), then balancing of replicas by number
+//     (balance.go) and of leases by weight (leases.go).
 //
 // Invariant: before and after every removal or promotion, a quorum of voters is up and caught up. Without that there is
 // no operator, so the last healthy replicas are never removed.
 func Plan(v *View, limits Limits) []*locuspb.Operator {
-	p := newPlanner(v, limits.withDefaults())
-	for i := range p.ranges {
-		if r := &p.ranges[i]; r.free {
-			p.repair(r)
-		}
-	}
-	p.leaveUnreachable()
-	p.splitRanges()
-	if v.Settled {
-		p.drainFullStores()
-	}
-	if v.Settled && !p.suspects {
-		p.balanceReplicas()
-		p.balanceLeases()
-	}
+	p := newPlanner(v, limits)
+	p.plan()
 	return p.out
 }
 
-// planner is the state of one call of Plan.
+func (p *planner) plan() {
+	p.repairAll()
+	p.relocateLeases()
+	p.splitRanges()
+	if p.settled {
+		p.drainFullStores()
+	}
+	p.moveForZones()
+	if p.settled && p.suspect < 0 {
+		p.balanceReplicas()
+		p.balanceLeases()
+	}
+}
+
+// planner is the state of one call of Plan. It names stores by their index in the view.
 type planner struct {
-	lim      Limits
-	stores   []storeLoad // in the view's order
-	index    map[ids.StoreID]int
-	ranges   []plannedRange
-	suspects bool
-	out      []*locuspb.Operator
+	lim     Limits
+	stores  []storeLoad
+	index   map[ids.StoreID]int
+	zones   []zone // the first one has the stores without a zone
+	ranges  []plannedRange
+	settled bool
+	suspect int // a store that is suspect; -1: none
+	unzoned int // a store that stays and has no zone; -1: none
+	out     []*locuspb.Operator
 
 	moves     int // ranges that are being moved, and have a replica too many meanwhile
 	transfers int
@@ -62,22 +66,39 @@ type planner struct {
 // storeLoad is a store with the counts of what it has, all operators under way counted as done.
 type storeLoad struct {
 	StoreView
+	zone     int // index in planner.zones
 	replicas int
 	leases   int
+	weight   int    // of its leases
 	filling  int    // cost of the learners that are catching up
 	incoming uint64 // bytes of the learners that are catching up
+	// balancing says that the store has given or got a lease in this plan, or got one a moment ago.
+	balancing bool
+}
+
+// stays says whether the store is up and not being decommissioned.
+func (s *storeLoad) stays() bool { return s.State == Up && !s.Leaving }
+
+// takesLeases says whether the store may get leases.
+func (s *storeLoad) takesLeases() bool {
+	return s.stays() && !s.ClockOff && !s.Unreachable && !s.Draining
 }
 
 // plannedRange is a range as the planner sees it: its replicas have the state of their stores.
 type plannedRange struct {
 	*RangeView
 	wanted   int
+	weight   int // of its lease
 	voters   []member
 	learners []member
-	dead     int  // number of voters on dead stores
+	going    int  // number of voters that are to be replaced
 	leader   int  // index of the leader's store
-	victim   int  // index of the voter that is removed when the move under way ends; -1: no move
+	adding   int  // index of the store that gets a learner by the pending operator; -1: none
+	victim   int  // index of the voter that is removed when the move under way ends; -1: none
+	forWork  bool // the learner of the move under way is to get the lease (rule L12)
 	free     bool // an operator may be planned
+	// explanation collects why the planner does what it does; nil: nobody asks.
+	explanation *Explanation
 }
 
 // member is one replica.
@@ -85,30 +106,36 @@ type member struct {
 	topology.Replica
 	at      int // index of the store, -1 if unknown
 	state   Liveness
-	ready   bool // up and caught up
-	kept    bool // the leaseholder refused its removal a moment ago
-	mayLead bool // ready, the store's clock is right, and clients can connect to it
+	damaged bool
+	going   bool // it is to be replaced: its store is dead or leaves, or it is damaged and may be repaired
+	ready   bool // up, caught up, and not damaged
+	kept    bool // the leaseholder refused its removal a moment ago, or probably would
+	mayLead bool // ready, on a store that takes leases, and in the lease zone if such a voter is there
 	founder bool // ready, and in RangeView.Founders
 	leader  bool
 }
 
 func newPlanner(v *View, lim Limits) *planner {
 	p := &planner{
-		lim:    lim,
-		stores: make([]storeLoad, len(v.Stores)),
-		index:  make(map[ids.StoreID]int, len(v.Stores)),
-		ranges: make([]plannedRange, len(v.Ranges)),
+		lim:     lim.withDefaults().forStores(v.Stores),
+		stores:  make([]storeLoad, len(v.Stores)),
+		index:   make(map[ids.StoreID]int, len(v.Stores)),
+		ranges:  make([]plannedRange, len(v.Ranges)),
+		settled: v.Settled, suspect: -1,
 	}
 	for i, s := range v.Stores {
 		p.stores[i].StoreView = s
 		p.index[s.ID] = i
-		p.suspects = p.suspects || s.State == Suspect
+		if s.State == Suspect {
+			p.suspect = i
+		}
 	}
+	p.findZones()
 	total := 0
 	for i := range v.Ranges {
 		total += len(v.Ranges[i].Desc.Replicas)
 	}
-	arena := make([]member, 0, 2*total)
+	arena := make([]member, 0, total)
 	for i := range v.Ranges {
 		arena = p.resolve(&p.ranges[i], &v.Ranges[i], arena)
 		p.count(&p.ranges[i])
@@ -122,9 +149,9 @@ func newPlanner(v *View, lim Limits) *planner {
 // resolve fills r from its view. It appends the members to the arena, which saves an allocation per range, and returns
 // the arena.
 func (p *planner) resolve(r *plannedRange, view *RangeView, arena []member) []member {
-	*r = plannedRange{RangeView: view, wanted: view.Wanted, leader: p.at(view.Leader), victim: -1}
-	if r.wanted == 0 {
-		r.wanted = p.lim.Replicas
+	*r = plannedRange{
+		RangeView: view, wanted: cmp.Or(view.Wanted, p.lim.Replicas), weight: weightOf(view.Work),
+		leader: p.at(view.Leader), adding: -1, victim: -1,
 	}
 	for _, wantVoter := range []bool{true, false} {
 		from := len(arena)
@@ -140,23 +167,28 @@ func (p *planner) resolve(r *plannedRange, view *RangeView, arena []member) []me
 		}
 	}
 	for _, m := range r.voters {
-		if m.state == Dead {
-			r.dead++
+		if m.going {
+			r.going++
 		}
 	}
 	p.keepFounders(r)
+	p.preferLeaseZone(r)
 	r.free = r.leader >= 0 && p.stores[r.leader].State == Up && view.Pending == nil && !view.BackingOff && !view.Desc.Joint()
 	return arena
 }
 
 func (p *planner) member(view *RangeView, rep topology.Replica) member {
 	m := member{Replica: rep, at: p.at(rep.Store), state: Suspect, leader: rep.Store == view.Leader}
-	if m.at >= 0 {
-		m.state = p.stores[m.at].State
+	if m.at < 0 {
+		return m
 	}
-	m.ready = m.state == Up && (m.leader || p.caughtUp(view, rep.ID))
-	m.kept = m.state != Dead && slices.Contains(view.Kept, rep.ID)
-	m.mayLead = m.ready && !p.stores[m.at].ClockOff && !p.stores[m.at].Unreachable
+	s := &p.stores[m.at]
+	m.state = s.State
+	m.damaged = slices.Contains(view.Damaged, rep.ID)
+	m.going = m.state == Dead || s.Leaving || slices.Contains(view.ToRepair, rep.ID)
+	m.ready = m.state == Up && !m.damaged && (m.leader || p.caughtUp(view, rep.ID))
+	m.kept = m.state != Dead && !m.damaged && slices.Contains(view.Kept, rep.ID)
+	m.mayLead = m.ready && s.takesLeases()
 	m.founder = m.ready && slices.Contains(view.Founders, rep.ID)
 	return m
 }
@@ -194,12 +226,15 @@ func (p *planner) count(r *plannedRange) {
 		}
 	}
 	if r.leader >= 0 {
-		p.stores[r.leader].leases++
+		s := &p.stores[r.leader]
+		s.leases++
+		s.weight += r.weight
+		s.balancing = s.balancing || r.LeaseCooldown && r.Desc.ID != ids.SystemRange
 	}
 	switch step := r.Pending.GetStep().(type) {
 	case *locuspb.Operator_AddLearner:
-		if at := p.at(ids.StoreID(step.AddLearner.StoreId)); at >= 0 {
-			p.countLearner(r, at)
+		if r.adding = p.at(ids.StoreID(step.AddLearner.StoreId)); r.adding >= 0 {
+			p.countLearner(r, r.adding)
 		}
 	case *locuspb.Operator_Replace:
 		for _, id := range step.Replace.Remove {
@@ -209,34 +244,48 @@ func (p *planner) count(r *plannedRange) {
 		p.countRemoved(r, ids.ReplicaID(step.Remove.ReplicaId))
 	case *locuspb.Operator_Transfer:
 		p.transfers++
-		p.moveLease(r.leader, p.at(ids.StoreID(step.Transfer.StoreId)))
+		p.moveLease(r, p.at(ids.StoreID(step.Transfer.StoreId)))
 	case *locuspb.Operator_Split:
 		p.splits++
 	}
 }
 
-// countMove counts a move under way, and takes the voter that it will remove off its store's load.
+// countMove counts a move under way. It takes the voter that the move will remove off its store's load, and counts the
+// lease where it will be.
 func (p *planner) countMove(r *plannedRange) {
-	moving := r.Pending.GetAddLearner() != nil && len(r.learners) == 0
+	to := r.adding
 	for _, m := range r.learners {
-		moving = moving || (m.Role == topology.Learner && m.state != Dead)
+		if m.Role == topology.Learner && !m.going {
+			to = m.at
+		}
 	}
-	if !moving || len(r.voters)-r.dead < r.wanted {
+	if to < 0 || len(r.voters)-r.going < r.wanted {
 		return
 	}
 	p.moves++
-	if r.Pending.GetReplace() != nil {
+	if len(r.Pending.GetReplace().GetRemove()) > 0 {
 		return // count has counted its removals
 	}
-	if r.victim = p.fullest(r, true); r.victim >= 0 {
-		p.addReplicas(r.voters[r.victim].at, -1)
+	if r.victim = p.worst(r, anyVoter); r.victim < 0 {
+		return
+	}
+	from := r.voters[r.victim].at
+	p.addReplicas(from, -1)
+	if r.forWork = p.relieves(r, to) && p.score(r, from, none).compare(p.score(r, to, none)) <= 0; r.forWork {
+		p.moveLease(r, to)
 	}
 }
 
-// countRemoved takes a replica off its store's load.
+// countRemoved takes a replica off its store's load. A damaged one that has no successor will be made anew there.
 func (p *planner) countRemoved(r *plannedRange, id ids.ReplicaID) {
-	if rep, ok := r.Desc.Replica(id); ok {
-		p.addReplicas(p.at(rep.Store), -1)
+	rep, ok := r.Desc.Replica(id)
+	at := p.at(rep.Store)
+	if !ok || at < 0 {
+		return
+	}
+	p.addReplicas(at, -1)
+	if slices.Contains(r.ToRepair, id) && len(r.Desc.Replicas) <= r.wanted {
+		p.countFill(r, at)
 	}
 }
 
@@ -246,87 +295,14 @@ func (p *planner) addReplicas(at, n int) {
 	}
 }
 
-func (p *planner) moveLease(from, to int) {
-	if from >= 0 && to >= 0 {
-		p.stores[from].leases--
-		p.stores[to].leases++
+// moveLease counts the range's lease on another store.
+func (p *planner) moveLease(r *plannedRange, to int) {
+	if r.leader < 0 || to < 0 {
+		return
 	}
-}
-
-// fillCost is the cost of a learner of the range while it catches up.
-func (p *planner) fillCost(r *plannedRange) int {
-	if r.Bytes <= p.lim.SmallRange {
-		return fillSmall
-	}
-	return fillLarge
-}
-
-// repair plans the most urgent step of one range, if it needs any.
-func (p *planner) repair(r *plannedRange) {
-	coming := 0
-	for _, l := range r.learners {
-		if l.state == Dead {
-			p.emit(r, removeReplica(l.ID), fmt.Sprintf("learner on dead store %s", l.Store))
-			return
-		}
-		// The range takes no puts while the learner is there, and the learner would fill the disk further.
-		if l.Role == topology.Learner && l.at >= 0 && p.stores[l.at].NearlyFull && !l.kept {
-			p.addReplicas(l.at, -1)
-			p.emit(r, removeReplica(l.ID), fmt.Sprintf("learner on store %s, whose disk is nearly full", l.Store))
-			return
-		}
-		coming++
-	}
-	healthy := len(r.voters) - r.dead
-	missing := r.wanted - healthy
-	switch {
-	case missing > coming && p.addLearner(r, p.repairReason(r, healthy)):
-	case missing > 0:
-		p.promote(r, missing)
-	case r.dead > 0 || len(r.voters) > r.wanted:
-		p.removeVoter(r)
-	case coming > 0:
-		p.finishMove(r)
-	}
-}
-
-func (p *planner) repairReason(r *plannedRange, healthy int) string {
-	if r.dead > 0 {
-		return fmt.Sprintf("%d of %d voters are on dead stores", r.dead, len(r.voters))
-	}
-	return fmt.Sprintf("%d of %d wanted voters", healthy, r.wanted)
-}
-
-// addLearner plans a learner on the best store. It returns false if no store can take one at present.
-func (p *planner) addLearner(r *plannedRange, reason string) bool {
-	best := -1
-	for i := range p.stores {
-		if p.canHost(r, i, repairMargin) && (best < 0 || p.stores[i].compare(&p.stores[best]) < 0) {
-			best = i
-		}
-	}
-	if best < 0 {
-		return false
-	}
-	p.countLearner(r, best)
-	p.emit(r, addLearner(p.stores[best].ID), reason)
-	return true
-}
-
-// compare orders stores by how well they suit a new replica, the best first.
-func (s *storeLoad) compare(o *storeLoad) int {
-	return cmp.Or(cmp.Compare(s.replicas, o.replicas), cmp.Compare(s.filling, o.filling), cmp.Compare(s.ID, o.ID))
-}
-
-// canHost says whether a store may get a learner of the range at present, and still has the margin of free space then
-// (fulldisk.go).
-func (p *planner) canHost(r *plannedRange, at int, margin uint64) bool {
-	s := &p.stores[at]
-	if s.State != Up || s.NotReady || s.filling+p.fillCost(r) > p.lim.FillsPerStore*fillLarge || !s.keepsFree(r, margin) {
-		return false
-	}
-	_, has := r.Desc.On(s.ID)
-	return !has
+	src, dst := &p.stores[r.leader], &p.stores[to]
+	src.leases, src.weight, src.balancing = src.leases-1, src.weight-r.weight, true
+	dst.leases, dst.weight, dst.balancing = dst.leases+1, dst.weight+r.weight, true
 }
 
 // countLearner adds a new learner to a store's load.
@@ -341,196 +317,50 @@ func (p *planner) countFill(r *plannedRange, at int) {
 	p.stores[at].incoming += copyShare * r.Bytes
 }
 
-// promote plans to make caught-up learners voters, in exchange for dead voters if there are any.
-func (p *planner) promote(r *plannedRange, missing int) {
-	ready, filling := r.ready()
-	n := min(missing, len(ready))
-	if n == 0 {
-		return
+// fillCost is the cost of a learner of the range while it catches up.
+func (p *planner) fillCost(r *plannedRange) int {
+	if r.Bytes <= p.lim.SmallRange {
+		return fillSmall
 	}
-	dead := r.deadVoters()
-	remove := dead[:min(n, len(dead))]
-	// An even number of voters tolerates no more failures than the odd number below it, and two voters tolerate none.
-	// So wait for a learner that is still catching up, and promote both at once.
-	if after := len(r.voters) + n - len(remove); after%2 == 0 && n < missing && filling > 0 {
-		return
-	}
-	p.replace(r, ready[:n], remove, fmt.Sprintf("learner caught up; %d of %d voters were healthy", len(r.voters)-r.dead, r.wanted))
+	return fillLarge
 }
-
-// ready lists the caught-up learners, and counts those that are still catching up on stores that are up.
-func (r *plannedRange) ready() (ready []member, filling int) {
-	for _, l := range r.learners {
-		switch {
-		case l.Role != topology.Learner:
-		case l.ready:
-			ready = append(ready, l)
-		case l.state == Up:
-			filling++
-		}
-	}
-	return ready, filling
-}
-
-func (r *plannedRange) deadVoters() []member {
-	var out []member
-	for _, m := range r.voters {
-		if m.state == Dead {
-			out = append(out, m)
-		}
-	}
-	return out
-}
-
-// removeVoter plans the removal of dead voters that have been replaced, or of one surplus voter. It never removes the
-// leader: that would have to transfer the lease first, and there is always another voter to remove.
-func (p *planner) removeVoter(r *plannedRange) {
-	if dead := r.deadVoters(); len(dead) > 0 {
-		p.replace(r, nil, dead, fmt.Sprintf("voter on dead store %s has been replaced", dead[0].Store))
-		return
-	}
-	if v := p.fullest(r, false); v >= 0 {
-		p.replace(r, nil, r.voters[v:v+1], fmt.Sprintf("%d voters, %d wanted", len(r.voters), r.wanted))
-	}
-}
-
-// fullest is the index of the voter whose store has the most replicas. Stores whose disk is nearly full come first. At
-// equal load, voters that do not lead are preferred. orLeader says whether the leader may be chosen at all.
-func (p *planner) fullest(r *plannedRange, orLeader bool) int {
-	best := -1
-	better := func(a, b *member) bool {
-		if fa, fb := p.stores[a.at].NearlyFull, p.stores[b.at].NearlyFull; fa != fb {
-			return fa
-		}
-		la, lb := p.stores[a.at].replicas, p.stores[b.at].replicas
-		if la != lb {
-			return la > lb
-		}
-		if a.leader != b.leader {
-			return b.leader
-		}
-		return a.Store > b.Store
-	}
-	for i := range r.voters {
-		m := &r.voters[i]
-		if m.at < 0 || m.kept || (m.leader && !orLeader) {
-			continue
-		}
-		if best < 0 || better(m, &r.voters[best]) {
-			best = i
-		}
-	}
-	return best
-}
-
-// finishMove ends a move: the learner replaces the voter on the fullest store, or is removed if the move would not help
-// any more.
-func (p *planner) finishMove(r *plannedRange) {
-	ready, _ := r.ready()
-	if len(ready) == 0 {
-		return
-	}
-	l := ready[0]
-	if r.victim < 0 {
-		if !l.kept {
-			p.addReplicas(l.at, -1)
-			p.emit(r, removeReplica(l.ID), fmt.Sprintf("no voter can make room for it on store %s", l.Store))
-		}
-		return
-	}
-	v := r.voters[r.victim]
-	// countMove has taken the victim off its store's load. The load of l's store includes l. A move that only swaps the
-	// counts of two stores is given up too: it would make a new replica, whose short history keeps others from being
-	// removed, and the next plan would begin another move.
-	if !p.stores[v.at].NearlyFull && p.stores[v.at].replicas+1 <= p.stores[l.at].replicas {
-		p.addReplicas(v.at, 1)
-		p.addReplicas(l.at, -1)
-		p.emit(r, removeReplica(l.ID), fmt.Sprintf("moving it to store %s would no longer help", l.Store))
-		return
-	}
-	if v.leader {
-		p.handOver(r, fmt.Sprintf("its replica on store %s is to be removed", v.Store))
-		return
-	}
-	p.replace(r, ready[:1], r.voters[r.victim:r.victim+1], fmt.Sprintf("move from store %s to store %s", v.Store, l.Store))
-}
-
-// handOver plans a transfer of the lease to the caught-up voter whose store has the fewest leases.
-func (p *planner) handOver(r *plannedRange, reason string) {
-	best := -1
-	for _, m := range r.voters {
-		if m.mayLead && !m.leader && (best < 0 || p.stores[m.at].leases < p.stores[best].leases) {
-			best = m.at
-		}
-	}
-	if best >= 0 {
-		p.transfer(r, best, reason)
-	}
-}
-
-func (p *planner) transfer(r *plannedRange, to int, reason string) {
-	p.transfers++
-	p.moveLease(r.leader, to)
-	p.emit(r, transferLease(p.stores[to].ID), reason)
-}
-
-// replace plans a joint change if it is safe, which means a quorum of healthy, caught-up voters before and after it.
-// (Entries in the joint configuration need both quorums to commit.)
-func (p *planner) replace(r *plannedRange, promote, remove []member, reason string) {
-	isRemoved := func(m member) bool {
-		return slices.ContainsFunc(remove, func(o member) bool { return o.ID == m.ID })
-	}
-	ready, readyAfter, after := 0, len(promote), len(promote)
-	for _, m := range r.voters {
-		if m.ready {
-			ready++
-		}
-		if !isRemoved(m) {
-			after++
-			if m.ready {
-				readyAfter++
-			}
-		}
-	}
-	if ready < quorum(len(r.voters)) || readyAfter < quorum(after) {
-		return
-	}
-	for _, m := range remove {
-		if r.victim < 0 || r.voters[r.victim].ID != m.ID {
-			p.addReplicas(m.at, -1)
-		}
-	}
-	p.emit(r, replaceVoters(promote, remove), reason)
-}
-
-func quorum(voters int) int { return voters/2 + 1 }
 
 // splitRanges plans the splits that leaseholders propose. A range with a learner waits, because the learner should keep
 // the bounds that its snapshot was made with.
 func (p *planner) splitRanges() {
 	for i := range p.ranges {
 		r := &p.ranges[i]
-		if r.Split == nil || !r.free || len(r.learners) > 0 || (r.Split.Requests > 0 && !p.busy(r.leader)) {
+		if r.Split == nil || !r.free || len(r.learners) > 0 {
 			continue
 		}
-		if p.splits >= p.lim.Splits {
-			return
+		switch {
+		case r.Split.Requests > 0 && !p.busy(r.leader, r.Split.ForWork):
+			r.waits("split it", "%s has no more load than the other nodes", r.Leader)
+		case p.splits >= p.lim.Splits:
+			r.queues("split it", "%d other ranges are being split", p.splits)
+		default:
+			p.splits++
+			p.emit(r, splitAt(r.Split.Key, 0), r.Split.Reason)
 		}
-		p.splits++
-		p.emit(r, splitAt(r.Split.Key, 0), r.Split.Reason)
 	}
 }
 
-// busy says whether a store has notably more load than the average of those that are up. If the load is even, or there
-// is only one store, a split for load would not help, as no store could take over one half.
-func (p *planner) busy(at int) bool {
+// busy says whether a store has notably more requests, or work, than the average of those that are up. If the load is
+// even, or there is only one store, a split for load would not help, as no store could take over one half.
+func (p *planner) busy(at int, byWork bool) bool {
+	load := func(s *storeLoad) uint64 {
+		if byWork {
+			return uint64(s.weight - s.leases)
+		}
+		return s.Requests
+	}
 	sum, n := uint64(0), uint64(0)
 	for i := range p.stores {
-		if p.stores[i].State == Up {
-			sum, n = sum+p.stores[i].Requests, n+1
+		if p.stores[i].stays() {
+			sum, n = sum+load(&p.stores[i]), n+1
 		}
 	}
-	return p.stores[at].Requests*n*100 > sum*uint64(100+p.lim.BusyPercent)
+	return load(&p.stores[at])*n*100 > sum*uint64(100+p.lim.BusyPercent)
 }
 
 // emit adds an operator to the plan. The range gets no other operator in this plan.
@@ -539,13 +369,14 @@ func (p *planner) emit(r *plannedRange, op *locuspb.Operator, reason string) {
 	op.ConfEpoch, op.BoundsEpoch = r.Desc.Epoch.Conf, r.Desc.Epoch.Bounds
 	op.Reason = reason
 	removed := removedBy(op)
-	// The range takes no puts until a replica on a full disk is gone.
+	// The range takes no puts until a replica on a full disk is gone, and nobody can read a damaged one.
 	op.Repair = len(removed) > 0 && (r.ledByFounder() || !slices.ContainsFunc(removed, func(id uint64) bool {
 		rep, _ := r.Desc.Replica(ids.ReplicaID(id))
 		at := p.at(rep.Store)
-		return at < 0 || !p.stores[at].NearlyFull
+		return at < 0 || !p.stores[at].NearlyFull && !slices.Contains(r.Damaged, rep.ID)
 	}))
 	r.free = false
+	r.takes(op)
 	p.out = append(p.out, op)
 }
 

@@ -26,6 +26,7 @@ type cluster struct {
 	// (leaderless.go).
 	remembered map[ids.RangeID]*rangeState
 	children   map[ids.RangeID]*childOf // ranges that splits are about to make, if they will have founders
+	repaired   []*rangeState            // ranges with toRepair
 	// version rises with every change that nodes or clients need to know.
 	version uint64
 	// allRoutesChanged is the last version in which any route may have changed. rangeState.changed has the changes of
@@ -57,6 +58,11 @@ type node struct {
 	// supports and ready are what the node's latest heartbeat said of cluster versions; 0: there was none.
 	supports, ready version.Number
 	toldDead        bool // the latest notice about the node was StoresDead (notices.go)
+	leaving         bool // it is being decommissioned
+	// leftBefore is what was on a leaving store when this driver began to empty it; nil: it has not yet.
+	leftBefore *usage
+	// succeeded says that a new store has joined at its address since its last heartbeat.
+	succeeded bool
 }
 
 // rangeState is a range with the operator that is under way for it.
@@ -74,12 +80,19 @@ type rangeState struct {
 	claimed  uint64             // the heartbeat, by cluster.beat, in which leader last reported that it leads
 	changed  uint64             // the version of the map in which the route last changed
 	settled  bool               // replicas that desc no longer has are not needed any more
+	// work is what the planner goes by, and reportedWork what the leader has last reported. The first follows the second from
+	// weighedAt on (weight.go).
+	work, reportedWork, weighedAt time.Duration
+	// toRepair are damaged replicas that may be replaced, and repairedOn their stores (damage.go).
+	toRepair   []ids.ReplicaID
+	repairedOn []ids.StoreID
 
 	op       *inflight
 	failures int    // operators without effect, in a row
 	refused  string // the reason that the leaseholder gave for the last refusal
 	// kept are the replicas whose removal was refused. Until the given time no other attempt is made.
 	kept               map[ids.ReplicaID]time.Duration
+	keptBecause        string
 	backoffUntil       time.Duration
 	leaseCooldownUntil time.Duration
 	moveCooldownUntil  time.Duration
@@ -134,12 +147,11 @@ func (c *cluster) observe(now time.Duration, n *node, req *locuspb.HeartbeatRequ
 	if req.Clock < n.clock && now-n.heard < suspectAfter {
 		return false
 	}
-	if infoChanged(n.info, req.Node) || n.info.GetNearlyFull() != req.Node.NearlyFull || n.info.GetClockOff() != req.Node.ClockOff ||
-		n.info.GetCertificate().GetExpired() != req.Node.GetCertificate().GetExpired() {
+	if infoChanged(n.info, req.Node) || stateChanged(n.info, req.Node) {
 		c.version++
 	}
 	n.info, n.heard, n.mapVersion = req.Node, now, req.MapVersion
-	n.heardFrom, n.priorSilence = true, 0
+	n.heardFrom, n.priorSilence, n.succeeded = true, 0, false
 	n.supports, n.ready = numberOf(req.Node.Supports), numberOf(req.Node.Ready)
 	n.holdsVersion, n.readableFrom = req.HoldsVersion, hlc.Timestamp(req.ReadableFrom)
 	if n.taken = req.Base == 0 || req.Base == n.clock; !n.taken {
@@ -148,7 +160,7 @@ func (c *cluster) observe(now time.Duration, n *node, req *locuspb.HeartbeatRequ
 	n.clock, n.reported = req.Clock, true
 	c.beat++
 	for _, report := range req.Leading {
-		if r := c.report(n.id, report); r != nil && r.leader == n.id {
+		if r := c.report(now, n.id, report); r != nil && r.leader == n.id {
 			r.claimed = c.beat
 		}
 	}
@@ -185,11 +197,19 @@ func (c *cluster) claim(n *node, givenUp []ids.RangeID, reports []*locuspb.Range
 	n.leading = slices.Compact(leading)
 }
 
-// infoChanged says whether the addresses or the version of a node differ between two descriptions.
+// infoChanged says whether the addresses, the zone or the version of a node differ between two descriptions.
 func infoChanged(a, b *locuspb.NodeInfo) bool {
 	return a.GetAddress() != b.GetAddress() || a.GetHttpAddress() != b.GetHttpAddress() ||
-		a.GetGossipAddress() != b.GetGossipAddress() || a.GetVersion() != b.GetVersion() ||
+		a.GetGossipAddress() != b.GetGossipAddress() || a.GetVersion() != b.GetVersion() || a.GetZone() != b.GetZone() ||
 		!bytes.Equal(a.GetCertificate().GetHash(), b.GetCertificate().GetHash())
+}
+
+// stateChanged says whether two descriptions of a node differ in something that is not recorded, and that other nodes need
+// to know.
+func stateChanged(a, b *locuspb.NodeInfo) bool {
+	return a.GetNearlyFull() != b.NearlyFull || a.GetClockOff() != b.ClockOff || a.GetDraining() != b.Draining ||
+		a.GetCertificate().GetExpired() != b.GetCertificate().GetExpired() || a.GetStarted() != b.Started ||
+		(len(a.GetChecks().GetDamaged()) > 0) != (len(b.GetChecks().GetDamaged()) > 0)
 }
 
 // clearLeader removes the node as the leader of those of the given ranges that its newest heartbeat does not report as
@@ -204,7 +224,7 @@ func (c *cluster) clearLeader(n *node, before []ids.RangeID) {
 }
 
 // report takes a leader's report on its range. It returns nil if the descriptor is invalid.
-func (c *cluster) report(from ids.StoreID, m *locuspb.RangeReport) *rangeState {
+func (c *cluster) report(now time.Duration, from ids.StoreID, m *locuspb.RangeReport) *rangeState {
 	d, err := api.DescriptorFromProto(m.GetDescriptor_())
 	if err != nil || d.Span.Empty() {
 		return nil
@@ -222,13 +242,14 @@ func (c *cluster) report(from ids.StoreID, m *locuspb.RangeReport) *rangeState {
 	if r.desc == nil || newer(d, term, r) {
 		if r.desc == nil || !r.desc.Span.Equal(d.Span) || r.desc.Epoch.Bounds != d.Epoch.Bounds {
 			c.retile()
+			r.weighAgain(now)
 		}
 		r.desc, r.wire, r.split, r.settled = d, m.Descriptor_, nil, false
 		c.change(r)
 		c.takeFounders(r)
 	}
 	r.settled = r.settled || d.Epoch == r.desc.Epoch && !m.Unsettled
-	c.updateLeader(r, from, term, m)
+	c.updateLeader(now, r, from, term, m)
 	return r
 }
 
@@ -244,13 +265,17 @@ func newer(d *topology.Descriptor, term ids.Term, r *rangeState) bool {
 
 // updateLeader takes the leader and its numbers from a report, unless the report is of an earlier Raft term, or of an
 // earlier applied index of the same leader.
-func (c *cluster) updateLeader(r *rangeState, from ids.StoreID, term ids.Term, m *locuspb.RangeReport) {
+func (c *cluster) updateLeader(now time.Duration, r *rangeState, from ids.StoreID, term ids.Term, m *locuspb.RangeReport) {
 	if term < r.term || (term == r.term && r.leader == from && ids.Index(m.Applied) < r.applied) {
 		return
 	}
 	if r.leader != from {
 		c.change(r)
 	}
+	if r.term != term {
+		r.weighAgain(now)
+	}
+	r.reportedWork = time.Duration(min(m.WorkUs, uint64(time.Hour/time.Microsecond))) * time.Microsecond
 	r.leader, r.term, r.applied = from, term, ids.Index(m.Applied)
 	r.bytes, r.records = m.ApproxBytes, m.ApproxRecords
 	r.split = m.Split
@@ -263,9 +288,12 @@ func (c *cluster) updateLeader(r *rangeState, from ids.StoreID, term ids.Term, m
 // updateLiveness recomputes the liveness of all nodes.
 func (c *cluster) updateLiveness(now, since time.Duration, o *Options) {
 	for _, n := range c.nodes {
-		state := Up
+		state, deadAfter := Up, o.DeadAfter
+		if n.leaving || n.succeeded { // nobody waits for its data (rules L4 and L6)
+			deadAfter = o.SuspectAfter
+		}
 		switch silence := n.silence(now); {
-		case silence >= o.DeadAfter && now-since+n.priorSilence >= o.Grace && (n.priorSilence == 0 || now-since >= o.reportWait()):
+		case silence >= deadAfter && now-since+n.priorSilence >= o.Grace && (n.priorSilence == 0 || now-since >= o.reportWait()):
 			state = Dead
 		case silence >= o.SuspectAfter || !n.reported:
 			state = Suspect
@@ -328,10 +356,10 @@ func (c *cluster) countNeeded(replicas map[ids.StoreID]uint64) (n int) {
 	return n
 }
 
-// countLeft counts the suspect nodes that have said nothing in this driver term, for at least a given time, and that no
+// countReplaced counts the suspect nodes that have said nothing in this driver term, for at least a given time, and that no
 // range needs: they were replaced long ago. After all nodes have restarted, nobody remembers for how long they have been
 // silent.
-func (c *cluster) countLeft(replicas map[ids.StoreID]uint64, now, silent time.Duration) (n int) {
+func (c *cluster) countReplaced(replicas map[ids.StoreID]uint64, now, silent time.Duration) (n int) {
 	if c.tile().holes > 0 {
 		return 0
 	}

@@ -42,7 +42,7 @@ func TestReportsInAnyOrder(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		c := newCluster()
 		for _, i := range rng.Perm(len(history)) {
-			c.report(from[i], history[i])
+			c.report(0, from[i], history[i])
 		}
 		r := c.ranges[7]
 		if got := r.desc.Epoch; got != (topology.Epoch{Conf: 5, Bounds: 2}) {
@@ -83,7 +83,7 @@ func TestMalformedReports(t *testing.T) {
 		{Descriptor_: &locuspb.RangeDescriptor{RangeId: 4, Replicas: []*locuspb.Replica{{Role: 77}}}},
 	}
 	for i, m := range bad {
-		if c.report(1, m) != nil {
+		if c.report(0, 1, m) != nil {
 			t.Errorf("report %d was taken", i)
 		}
 	}
@@ -118,7 +118,7 @@ func TestTiling(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			c := newCluster()
 			for _, r := range tc.ranges {
-				c.report(1, report(r.id, span(r.start, r.end), 1, r.bounds, 5, 1))
+				c.report(0, 1, report(r.id, span(r.start, r.end), 1, r.bounds, 5, 1))
 			}
 			var tiles, holes []string
 			for _, r := range c.tile().list {
@@ -147,7 +147,7 @@ func TestRoutesOfSpan(t *testing.T) {
 		if i == 5 {
 			continue // f is missing
 		}
-		c.report(1, report(ids.RangeID(i+1), s, 1, 1, 5, 1))
+		c.report(0, 1, report(ids.RangeID(i+1), s, 1, 1, 5, 1))
 	}
 	for _, tc := range []struct {
 		span  keys.Span

@@ -131,9 +131,15 @@ func (d *core) complete(id ids.KeyspaceID) bool {
 }
 
 // underreplicated says whether a range has fewer voters on stores that are not dead than it should: the wanted number,
-// or the number of stores that are not dead if that is lower.
+// or the number of stores that can get a replica if that is lower. Nobody waits for a silent store to be declared dead.
 func (d *core) underreplicated(r *rangeState) bool {
-	return d.cl.healthyVoters(r.desc) < min(d.wanted(r), len(d.cl.nodes)-d.cl.countNodes(Dead))
+	heard, now := 0, d.o.Now()
+	for _, n := range d.cl.nodes {
+		if n.state != Dead && !n.leaving && n.silence(now) < d.o.SuspectAfter {
+			heard++
+		}
+	}
+	return d.cl.healthyVoters(r.desc) < min(d.wanted(r), heard)
 }
 
 // endCreation records that a keyspace is complete.

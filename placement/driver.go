@@ -138,6 +138,8 @@ func (d *Driver) Tick() {
 			c.eraseDropped(now)
 			c.expire()
 			c.finishPreparing()
+			c.finishLeaves(now)
+			c.beginRepairs()
 			c.giveNotices(now)
 		}
 	})
@@ -370,6 +372,9 @@ func (d *core) serve() {
 	d.phase, d.since, d.planned = serving, now, now
 	for _, info := range d.cat.stores {
 		d.cl.admit(now, info)
+	}
+	for id, record := range d.cat.leaves {
+		d.setLeave(id, record)
 	}
 	d.cl.updateLiveness(now, now, &d.o)
 	for id, ks := range d.cat.byID {

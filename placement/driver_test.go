@@ -82,7 +82,7 @@ func newBench(t *testing.T, rec *table) *bench {
 	d, err := NewDriver(Options{
 		ClusterID: "c1", Self: &locuspb.NodeInfo{StoreId: 1, NodeId: "n1", Address: "a1"},
 		Records: rec, Eraser: rec, Now: func() time.Duration { return b.now },
-		OnLost: func(err error) { b.lost = err },
+		OnLost: func(err error) { b.lost = err }, DeadAfter: 30 * time.Second,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -443,7 +443,7 @@ func TestOptionsValidate(t *testing.T) {
 			t.Errorf("spoiled options %d are accepted", i)
 		}
 	}
-	if o := good.withDefaults(); o.DeadAfter != 30*time.Second || o.SuspectAfter != 5*time.Second || o.Limits.Replicas != 3 {
+	if o := good.withDefaults(); o.DeadAfter != 5*time.Minute || o.SuspectAfter != 5*time.Second || o.Limits.Replicas != 3 {
 		t.Errorf("defaults: %+v", o)
 	}
 }

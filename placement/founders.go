@@ -141,11 +141,13 @@ func (p *planner) keepFounders(r *plannedRange) {
 			founders++
 		}
 	}
-	if founders > 1 && r.ledByFounder() {
-		return
-	}
+	safe := founders > 1 && r.ledByFounder()
 	for i := range r.voters {
-		m := &r.voters[i]
-		m.kept = m.kept || m.founder && !p.stores[m.at].NearlyFull
+		switch m := &r.voters[i]; {
+		case m.going: // its removal is tried in any case, and an earlier refusal does not hold under a founder
+			m.kept = m.kept && !r.ledByFounder()
+		case !safe:
+			m.kept = m.kept || m.founder && !p.stores[m.at].NearlyFull
+		}
 	}
 }

@@ -50,28 +50,19 @@ func (s *storeLoad) needs(r *plannedRange, margin uint64) uint64 {
 func (p *planner) drainFullStores() {
 	var byStore [][]*plannedRange // built when the first move is needed
 	for src := range p.stores {
-		if s := &p.stores[src]; s.State != Up || !s.NearlyFull {
+		if s := &p.stores[src]; !s.stays() || !s.NearlyFull {
 			continue
 		}
 		if byStore == nil {
 			byStore = p.rangesByStore(nil)
 		}
-		for p.moves < p.lim.Moves && p.moveOff(src, byStore[src]) {
+		slices.SortFunc(byStore[src], func(a, b *plannedRange) int { return cheaper(a, b, src) })
+		for _, r := range byStore[src] {
+			if r.free && r.complete() {
+				p.moveOff(r, src, drainMargin, fmt.Sprintf("the disk of store %s is nearly full", p.stores[src].ID))
+			}
 		}
 	}
-}
-
-// moveOff begins one move from a store to the best store that can take one of its replicas.
-func (p *planner) moveOff(src int, on []*plannedRange) bool {
-	up := p.upStores()
-	slices.SortFunc(up, func(a, b int) int { return p.stores[a].compare(&p.stores[b]) })
-	for _, dst := range up {
-		if r := p.pickMove(src, dst, on, drainMargin); r != nil {
-			p.beginMoveOf(r, src, dst, fmt.Sprintf("the disk of store %s is nearly full", p.stores[src].ID))
-			return true
-		}
-	}
-	return false
 }
 
 // stuck says whether a store has a voter that no other store has room for. A replica that only waits for its turn to
@@ -81,7 +72,7 @@ func (p *planner) stuck(src int) (others, system bool) {
 	for _, r := range p.rangesByStore(nil)[src] {
 		if slices.ContainsFunc(p.stores, func(s storeLoad) bool {
 			_, has := r.Desc.On(s.ID)
-			return !has && s.State == Up && s.keepsFree(r, drainMargin)
+			return !has && s.stays() && s.keepsFree(r, drainMargin)
 		}) || len(r.learners) > 0 {
 			continue
 		}
@@ -127,13 +118,13 @@ func (p *planner) withoutRoom() (out []*locuspb.FullStore) {
 	needs := make([]uint64, len(p.stores)) // the largest that a range needs; 0: no range waits for this store
 	alive := 0
 	for i := range p.stores {
-		if p.stores[i].State != Dead {
+		if p.stores[i].State != Dead && !p.stores[i].Leaving {
 			alive++
 		}
 	}
 	for i := range p.ranges {
 		r := &p.ranges[i]
-		if len(r.voters)-r.dead+len(r.learners) >= min(r.wanted, alive) {
+		if len(r.voters)-r.going+len(r.learners) >= min(r.wanted, alive) {
 			continue
 		}
 		if hosts, full := p.hosts(r, repairMargin); hosts == 0 {
@@ -154,7 +145,7 @@ func (p *planner) withoutRoom() (out []*locuspb.FullStore) {
 func (p *planner) hosts(r *plannedRange, margin uint64) (n int, full []int) {
 	for i := range p.stores {
 		s := &p.stores[i]
-		if _, has := r.Desc.On(s.ID); has || s.State != Up {
+		if _, has := r.Desc.On(s.ID); has || !s.stays() {
 			continue
 		}
 		if s.keepsFree(r, margin) {

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
 )
 
 // After an operator has begun, all nodes are asked to report often, for busyIntervals times BusyReportInterval.
@@ -21,7 +22,11 @@ const busyIntervals = 5
 
 // heartbeat processes a node's report and composes the answer.
 func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*locuspb.HeartbeatResponse, error) {
-	n := d.cl.nodes[ids.StoreID(req.GetNode().GetStoreId())]
+	id := ids.StoreID(req.GetNode().GetStoreId())
+	if d.cat.leaves[id].GetLeft() && d.cat.stores[id].NodeId == req.Node.NodeId {
+		return &locuspb.HeartbeatResponse{Left: true}, nil
+	}
+	n := d.cl.nodes[id]
 	if n == nil || n.info.NodeId != req.Node.NodeId {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("node %q with store id %d is not a member of cluster %s: it must join",
 			req.GetNode().GetNodeId(), req.GetNode().GetStoreId(), d.o.ClusterID)}
@@ -129,7 +134,7 @@ func (d *core) recordAddress(n *node) {
 func durableInfo(n *locuspb.NodeInfo) *locuspb.NodeInfo {
 	return &locuspb.NodeInfo{
 		StoreId: n.StoreId, NodeId: n.NodeId, Address: n.Address, HttpAddress: n.HttpAddress,
-		GossipAddress: n.GossipAddress, Version: n.Version,
+		GossipAddress: n.GossipAddress, Version: n.Version, Zone: n.Zone,
 	}
 }
 
@@ -142,7 +147,7 @@ func (d *core) nodeInfos(now time.Duration) []*locuspb.NodeInfo {
 	for _, id := range d.cl.storeIDs() {
 		n := d.cl.nodes[id]
 		info := proto.CloneOf(n.info)
-		info.State = n.state.String()
+		info.State, info.Leaving = n.state.String(), n.leaving
 		info.Replicas, info.Leases = uint64(len(n.holding)), uint64(len(n.leading))
 		if n.state == Dead { // what it last reported may be elsewhere by now
 			if described == nil {
@@ -166,17 +171,27 @@ func (d *core) keyspaces(withDropped bool) []*locuspb.Keyspace {
 	return out
 }
 
-// wanted is the number of voters that a range should have: what its keyspace asks for, or Limits.Replicas.
-func (d *core) wanted(r *rangeState) int {
-	if r.id == ids.SystemRange {
-		return d.wantedOfSystem(r)
-	}
+// keyspaceOf returns the keyspace of a range; nil if it has none.
+func (d *core) keyspaceOf(r *rangeState) *locuspb.Keyspace {
 	if id, ok := keys.KeyspaceOf(r.desc.Span.Start); ok {
-		if n := d.cat.byID[id].GetReplicas(); n > 0 {
-			return int(n)
-		}
+		return d.cat.byID[id]
 	}
-	return d.o.Limits.Replicas
+	return nil
+}
+
+// wanted is the number of voters that a range should have: what its keyspace asks for, or Limits.Replicas. A range that
+// nobody can alter does with the nodes that stay, so that it keeps no node from leaving (rule L4).
+func (d *core) wanted(r *rangeState) int {
+	ks := d.keyspaceOf(r)
+	n := d.replicasOf(ks)
+	if r.id == ids.SystemRange {
+		n = d.wantedOfSystem(r)
+	}
+	leaves := func(rep topology.Replica) bool { return d.cat.leaves[rep.Store] != nil }
+	if (ks == nil || IsOwn(ks.Name)) && slices.ContainsFunc(r.desc.Replicas, leaves) {
+		return max(1, min(n, len(d.cl.staying())))
+	}
+	return n
 }
 
 // systemReplicas is the number of voters of the system range in a cluster with at least as many nodes. Without the
@@ -191,7 +206,7 @@ func (d *core) wantedOfSystem(r *rangeState) int {
 	nodes, size := 0, &plannedRange{RangeView: &RangeView{Bytes: r.bytes}}
 	for id, n := range d.cl.nodes {
 		store := storeLoad{StoreView: d.storeView(n)}
-		if _, has := r.desc.On(id); n.state != Dead && (has || !store.NotReady && store.keepsFree(size, repairMargin)) {
+		if _, has := r.desc.On(id); n.state != Dead && !n.leaving && (has || !store.NotReady && store.keepsFree(size, repairMargin)) {
 			nodes++
 		}
 	}

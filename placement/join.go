@@ -57,6 +57,9 @@ func (d *core) mayJoin(req *locuspb.JoinRequest) error {
 	if got := ids.StoreID(req.Node.StoreId); got != 0 && got != store {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("node %s says it has store id %d, but its store id is %d", id, got, store)}
 	}
+	if d.cat.leaves[store].GetLeft() {
+		return hasLeft(store)
+	}
 	if n := d.cl.nodes[store]; n.reported && n.info.Address != address && d.o.Now()-n.heard < d.o.SuspectAfter {
 		return &api.UnavailableError{Reason: fmt.Sprintf("node %s is running at %s; a copy of its data directory can't join", id, n.info.Address)}
 	}
@@ -69,6 +72,9 @@ func (d *core) prepareJoin(node, info *locuspb.NodeInfo) ([]*locuspb.Mutation, e
 	id, known := d.cat.byNode[info.NodeId]
 	if err := d.checkProgram(node, known); err != nil {
 		return nil, err
+	}
+	if d.cat.leaves[id].GetLeft() {
+		return nil, hasLeft(id)
 	}
 	if known {
 		info.StoreId = uint64(id)
@@ -85,6 +91,11 @@ func (d *core) prepareJoin(node, info *locuspb.NodeInfo) ([]*locuspb.Mutation, e
 }
 
 func (d *core) commitJoin(now time.Duration, info *locuspb.NodeInfo) {
+	if info.StoreId >= d.cat.nextStore { // rule L6: the data of a store that was at this address can't come back
+		for _, n := range d.cl.nodes {
+			n.succeeded = n.succeeded || n.info.Address == info.Address
+		}
+	}
 	d.cat.nextStore = max(d.cat.nextStore, info.StoreId+1)
 	d.cat.putStore(info)
 	d.cl.admit(now, info)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 
@@ -143,9 +142,6 @@ func splitPoints(l keys.Layout, req *locuspb.CreateKeyspaceRequest) [][]byte {
 }
 
 func validateCreate(req *locuspb.CreateKeyspaceRequest) error {
-	invalid := func(format string, args ...any) error {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf(format, args...)}
-	}
 	if err := validateName(req.Name); err != nil {
 		return err
 	}

@@ -1,6 +1,8 @@
 package placement
 
 import (
+	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -82,10 +84,10 @@ func (d *core) refuse(now time.Duration, n *node, refused []*locuspb.RefusedOper
 		}
 		r.op = nil
 		delete(d.running, r.id)
-		r.keepReplicas(now, f.op)
+		err := api.FromProto(m.Error)
+		r.keepReplicas(now, f.op, err)
 		r.backOff(now, f.op)
 		r.backoffUntil = min(r.backoffUntil, now+maxRefusal)
-		err := api.FromProto(m.Error)
 		if err == nil || err.Error() == r.refused {
 			continue
 		}
@@ -107,13 +109,16 @@ func (r *rangeState) backOff(now time.Duration, failed *locuspb.Operator) {
 }
 
 // keepReplicas notes that the replicas which a refused operator was to remove stay for a while.
-func (r *rangeState) keepReplicas(now time.Duration, op *locuspb.Operator) {
+func (r *rangeState) keepReplicas(now time.Duration, op *locuspb.Operator, why error) {
 	for _, id := range removedBy(op) {
 		if r.kept == nil {
 			r.kept = make(map[ids.ReplicaID]time.Duration)
 		}
 		r.kept[ids.ReplicaID(id)] = now + keptFor
 		r.moveCooldownUntil = now + moveCooldown
+		if retry, ok := errors.AsType[*api.RetryError](why); ok {
+			r.keptBecause = retry.Reason
+		}
 	}
 }
 
@@ -178,7 +183,8 @@ func (d *core) idle(now time.Duration, r *rangeState) bool {
 
 func (d *core) storeView(n *node) StoreView {
 	return StoreView{
-		ID: n.id, State: n.state, Capacity: n.info.CapacityBytes, Available: n.info.AvailableBytes, NearlyFull: n.info.NearlyFull,
+		ID: n.id, State: n.state, Zone: n.info.Zone, Draining: n.info.Draining, Leaving: n.leaving,
+		Capacity: n.info.CapacityBytes, Available: n.info.AvailableBytes, NearlyFull: n.info.NearlyFull,
 		MinFree: n.info.MinFreeBytes, Requests: n.info.Requests, ClockOff: n.info.ClockOff,
 		Unreachable: n.info.GetCertificate().GetExpired(),
 		NotReady:    n.ready < d.cat.version.newest(),
@@ -186,21 +192,44 @@ func (d *core) storeView(n *node) StoreView {
 }
 
 // view is the input of the allocator.
-func (d *core) view(now time.Duration) *View {
-	v := &View{Settled: d.settled(now)}
-	for _, id := range d.cl.storeIDs() {
-		v.Stores = append(v.Stores, d.storeView(d.cl.nodes[id]))
+func (d *core) view(now time.Duration) *View { return d.viewOf(now, d.cl.order) }
+
+// wholeView is a view for people: it also has the ranges that no leader has reported in this term. The list has the same
+// ranges in the same order.
+func (d *core) wholeView(now time.Duration) (*View, []*rangeState) {
+	leaderless, _ := d.cl.leaderless()
+	ranges := slices.Concat(d.cl.order, slices.DeleteFunc(slices.Clone(leaderless), func(r *rangeState) bool { return d.cl.ranges[r.id] != nil }))
+	return d.viewOf(now, ranges), ranges
+}
+
+func (d *core) viewOf(now time.Duration, ranges []*rangeState) *View {
+	v := &View{Settled: d.settled(now), Ranges: make([]RangeView, len(ranges))}
+	for _, id := range slices.Sorted(maps.Keys(d.cat.stores)) {
+		if n := d.cl.nodes[id]; n != nil {
+			v.Stores = append(v.Stores, d.storeView(n))
+		} else { // it has left, but a deposed driver may have placed a learner there
+			v.Stores = append(v.Stores, StoreView{ID: id, State: Dead})
+		}
 	}
-	v.Ranges = make([]RangeView, len(d.cl.order))
-	for i, r := range d.cl.order {
+	damaged := map[ids.RangeID][]ids.ReplicaID{}
+	for _, x := range d.cl.damages() {
+		damaged[x.r.id] = append(damaged[x.r.id], x.ID)
+	}
+	for i, r := range ranges {
+		ks := d.keyspaceOf(r)
 		v.Ranges[i] = RangeView{
-			Desc: r.desc, Leader: d.cl.leaseholder(r), Applied: r.applied, Progress: r.progress, Bytes: r.bytes,
-			Wanted: d.wanted(r), BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r),
+			Desc: r.desc, Leader: d.cl.leaseholder(r), Applied: r.applied, Progress: r.progress, Bytes: r.bytes, Work: r.weigh(now),
+			Wanted: d.wanted(r), Zones: ks.GetZones(), LeaseZone: ks.GetLeaseZone(), Damaged: damaged[r.id], ToRepair: r.toRepair,
+			BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r),
 			// A transfer of the system range's lease moves the driver, which is not worth it for balance.
 			LeaseCooldown: now < r.leaseCooldownUntil || r.id == ids.SystemRange,
 			MoveCooldown:  now < r.moveCooldownUntil,
 			Kept:          r.keptReplicas(now),
 			Founders:      d.foundersOf(now, r),
+			Refusal:       r.refused,
+		}
+		if now < r.moveCooldownUntil {
+			v.Ranges[i].Refusal = cmp.Or(r.keptBecause, r.refused)
 		}
 		if r.op != nil {
 			v.Ranges[i].Pending = r.op.op

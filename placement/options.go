@@ -45,7 +45,7 @@ type Options struct {
 	// SuspectAfter is the silence after which a node is suspect and gets no new replicas and leases. Default 5 s.
 	SuspectAfter time.Duration
 	// DeadAfter is the silence after which a node's replicas are replaced. A shorter time repairs sooner, but copies
-	// data needlessly when a node merely restarts. Default 30 s.
+	// data needlessly when a node merely restarts. Default 5 min.
 	DeadAfter time.Duration
 	// Grace is for how long drivers must have served before any node is declared dead. Default 10 s.
 	Grace time.Duration
@@ -105,7 +105,7 @@ func (o *Options) Validate() error {
 }
 
 func (o Options) withDefaults() Options {
-	def(&o.DeadAfter, 30*time.Second)
+	def(&o.DeadAfter, 5*time.Minute)
 	def(&o.SuspectAfter, min(5*time.Second, o.DeadAfter))
 	def(&o.Grace, 10*time.Second)
 	def(&o.OperatorTimeout, 5*time.Second)

@@ -24,15 +24,18 @@ import (
 //	id/keyspace      the next keyspace id
 //	store/<id>       NodeInfo of the node to which the store id belongs for ever
 //	keyspace/<name>  Keyspace
+//	leave/<id>       Leave of a store that is being decommissioned, or has left
 //	dropped/<id>     Keyspace whose name is free and whose data is being deleted
 //	hold/<id>        Hold, its id in hexadecimal
 //	conf/version     ClusterVersion; absent at version 1
+//	conf/repair      Repairs; absent until a damaged replica is found
 //
 // Numbers in values are 8 bytes, big endian.
 const (
 	prefixID       = "id/"
 	prefixStore    = "store/"
 	prefixKeyspace = "keyspace/"
+	prefixLeave    = "leave/"
 	prefixDropped  = "dropped/"
 	prefixHold     = "hold/"
 	prefixConf     = "conf/"
@@ -42,11 +45,12 @@ const (
 	keyNextStore    = prefixID + "store"
 	keyNextKeyspace = prefixID + "keyspace"
 	keyVersion      = prefixConf + "version"
+	keyRepair       = prefixConf + "repair"
 )
 
 // loadedSpans have the records that a driver loads when it begins its term. Neighbours share a request.
 var loadedSpans = []keys.Span{
-	recordSpan(prefixID), recordSpan(prefixStore), recordSpan(prefixKeyspace),
+	recordSpan(prefixID), recordSpan(prefixStore), {Start: recordSpan(prefixKeyspace).Start, End: recordSpan(prefixLeave).End},
 	{Start: recordSpan(prefixConf).Start, End: recordSpan(prefixDropped).End}, recordSpan(prefixHold),
 }
 
@@ -58,6 +62,9 @@ func recordSpan(prefix string) keys.Span { return keys.PrefixSpan(recordKey(pref
 
 func storeKey(id uint64) []byte   { return recordKey(prefixStore + strconv.FormatUint(id, 10)) }
 func spaceKey(name string) []byte { return recordKey(prefixKeyspace + name) }
+func leaveKey(id ids.StoreID) []byte {
+	return recordKey(prefixLeave + strconv.FormatUint(uint64(id), 10))
+}
 func droppedKey(id uint32) []byte {
 	return recordKey(prefixDropped + strconv.FormatUint(uint64(id), 10))
 }
@@ -96,6 +103,8 @@ type catalog struct {
 	byID    map[ids.KeyspaceID]*locuspb.Keyspace // without the dropped ones
 	dropped map[ids.KeyspaceID]*locuspb.Keyspace
 	holds   map[string]*locuspb.Hold // by id
+	leaves  map[ids.StoreID]*locuspb.Leave
+	repairs []*locuspb.Repair
 	version clusterVersion
 }
 
@@ -104,7 +113,7 @@ func newCatalog() catalog {
 		stores: map[ids.StoreID]*locuspb.NodeInfo{}, byNode: map[string]ids.StoreID{},
 		spaces: map[string]*locuspb.Keyspace{}, byID: map[ids.KeyspaceID]*locuspb.Keyspace{},
 		dropped: map[ids.KeyspaceID]*locuspb.Keyspace{},
-		holds:   map[string]*locuspb.Hold{},
+		holds:   map[string]*locuspb.Hold{}, leaves: map[ids.StoreID]*locuspb.Leave{},
 		version: clusterVersion{at: version.First},
 	}
 }
@@ -148,6 +157,18 @@ func (c *catalog) parse(user string, v []byte) error {
 			return err
 		}
 		c.holds[string(h.Id)] = &h
+	case strings.HasPrefix(user, prefixLeave):
+		var l locuspb.Leave
+		if err := proto.Unmarshal(v, &l); err != nil {
+			return err
+		}
+		c.leaves[ids.StoreID(l.StoreId)] = &l
+	case user == keyRepair:
+		var m locuspb.Repairs
+		if err := proto.Unmarshal(v, &m); err != nil {
+			return err
+		}
+		c.repairs = m.Repairs
 	case user == keyVersion:
 		var m locuspb.ClusterVersion
 		if err := proto.Unmarshal(v, &m); err != nil {

@@ -1,7 +1,6 @@
 package placement
 
 import (
-	"fmt"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -93,9 +92,6 @@ func validateRename(req *locuspb.RenameKeyspaceRequest) error {
 		if err := validateName(name); err != nil {
 			return err
 		}
-	}
-	invalid := func(format string, args ...any) error {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf(format, args...)}
 	}
 	switch {
 	case strings.HasPrefix(req.From, keys.RestoringPrefix) && req.To == keys.RestoredName(req.From):

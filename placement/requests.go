@@ -120,16 +120,19 @@ func (d *core) requestTransfer(req *locuspb.TransferRangeRequest, done func(erro
 
 // mayTransfer returns the reason why a transfer is impossible, or nil.
 func (d *core) mayTransfer(r *rangeState, req *locuspb.TransferRangeRequest) error {
-	if r == nil && d.cl.tile().holes > 0 { // after a change of the driver, until all leaseholders have reported
-		return &api.UnavailableError{Reason: fmt.Sprintf("range r%d is not known at the moment", req.RangeId)}
-	}
 	if r == nil {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("range r%d is not known", req.RangeId)}
+		return d.unknownRange(ids.RangeID(req.RangeId))
 	}
 	to := ids.StoreID(req.ToStore)
 	n := d.cl.nodes[to]
 	if n == nil || n.state != Up {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("store %s is not up", to)}
+	}
+	if n.info.Draining || n.leaving {
+		return invalid("store %s is being drained or decommissioned, and takes no lease before locus node recommission %d", to, to)
+	}
+	if zone := d.keyspaceOf(r).GetLeaseZone(); zone != "" && zone != n.info.Zone && r.leader != to {
+		return invalid("store %s is not in zone %s, where the keyspace of range %s wants its leases", to, zone, r.id)
 	}
 	if n.info.ClockOff {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the clock of store %s is off: it leads no range", to)}

@@ -26,7 +26,7 @@ func (d *Driver) Routes(span keys.Span) (routes []*locuspb.Route, holes []keys.S
 	return routes, holes, err
 }
 
-// Nodes describes all nodes that have ever joined, by store id.
+// Nodes describes all nodes that have joined and not left, by store id.
 func (d *Driver) Nodes() (nodes []*locuspb.NodeInfo, err error) {
 	d.step(func(c *core) {
 		if err = c.ready(); err == nil {
@@ -52,11 +52,15 @@ func (d *Driver) Status() (s *locuspb.StatusResponse, err error) {
 // silent before its term, or has had the time to report. Until then the driver would call live nodes suspect and their
 // ranges unavailable.
 func (d *Driver) CheckNodesReported() (err error) {
-	d.step(func(c *core) {
-		if err = c.ready(); err == nil && !c.cl.allAccountedFor(c.o.SuspectAfter) && c.o.Now()-c.since < c.o.SuspectAfter {
-			err = &api.UnavailableError{Reason: "the placement driver has just begun, and waits for the nodes to report"}
-		}
-	})
+	d.step(func(c *core) { err = c.nodesReported() })
+	return err
+}
+
+func (d *core) nodesReported() error {
+	err := d.ready()
+	if err == nil && !d.cl.allAccountedFor(d.o.SuspectAfter) && d.o.Now()-d.since < d.o.SuspectAfter {
+		return &api.UnavailableError{Reason: "the placement driver has just begun, and waits for the nodes to report"}
+	}
 	return err
 }
 
@@ -85,15 +89,15 @@ func (d *core) status() *locuspb.StatusResponse {
 	ranges := slices.Concat(d.cl.tile().list, leaderless)
 	dead := d.cl.countNodes(Dead)
 	replicas := d.cl.replicasByStore()
-	left := d.cl.countLeft(replicas, d.o.Now(), d.o.SuspectAfter)
-	needed := d.cl.countNeeded(replicas) - left
+	replaced := d.cl.countReplaced(replicas, d.o.Now(), d.o.SuspectAfter)
+	needed := d.cl.countNeeded(replicas) - replaced
 	s := &locuspb.StatusResponse{
 		ClusterId:      d.o.ClusterID,
 		Ranges:         uint64(len(ranges) + unknown),
 		Unavailable:    uint64(unknown),
 		LiveNodes:      uint64(d.cl.countNodes(Up)),
-		DeadNodes:      uint64(dead + left),
-		SuspectNodes:   uint64(d.cl.countNodes(Suspect) - left),
+		DeadNodes:      uint64(dead + replaced),
+		SuspectNodes:   uint64(d.cl.countNodes(Suspect) - replaced),
 		Keyspaces:      d.userKeyspaces(),
 		WantedReplicas: uint64(min(d.o.Limits.Replicas, needed)),
 	}
@@ -107,7 +111,7 @@ func (d *core) status() *locuspb.StatusResponse {
 		if n.info.NearlyFull {
 			s.NearlyFull = append(s.NearlyFull, uint64(id))
 		}
-		if n.info.ClockOff {
+		if n.info.ClockOff && !n.info.Draining {
 			s.ClockOff = append(s.ClockOff, uint64(id))
 		}
 		s.CrowdedRanges = append(s.CrowdedRanges, n.info.CrowdedRanges...)
@@ -127,6 +131,8 @@ func (d *core) status() *locuspb.StatusResponse {
 	}
 	d.describeDisks(s)
 	d.describeVersion(s)
+	d.describeDamage(s)
+	s.Misplaced = d.misplaced()
 	return s
 }
 

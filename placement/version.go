@@ -94,8 +94,8 @@ func (d *core) finishUpgrade(done func(*locuspb.ClusterVersion, error)) {
 
 // nextVersion is the highest version that a member supports, if all support it; 0: the cluster is at that version.
 func (d *core) nextVersion() (version.Number, error) {
-	if now := d.o.Now(); !d.cl.allAccountedFor(d.o.SuspectAfter) && now-d.since < d.o.SuspectAfter {
-		return 0, &api.UnavailableError{Reason: "the placement driver has just begun, and waits for the nodes to report"}
+	if err := d.nodesReported(); err != nil {
+		return 0, err
 	}
 	members := d.members()
 	next := d.highestSupported(members)
@@ -177,6 +177,13 @@ func (d *core) finishPreparing() {
 		},
 		commit: func() { d.cat.version = next },
 	})
+}
+
+// needVersion returns an error that says what to do, unless the cluster is at least at a version.
+func (d *core) needVersion(n version.Number) error {
+	var g version.Gate
+	g.Raise(d.cat.version.at)
+	return g.Need(n)
 }
 
 // checkProgram refuses a program that does not support what it would have to read. A member may return with an older

@@ -39,6 +39,12 @@ type View struct {
 type StoreView struct {
 	ID    ids.StoreID
 	State Liveness
+	// Zone names what fails together with the store, such as a rack or a data center; empty: not known.
+	Zone string
+	// Draining says that the store hands over its leases. It gets none.
+	Draining bool
+	// Leaving says that the store is being decommissioned. Its leases move, and its replicas are replaced.
+	Leaving bool
 	// Capacity and Available are bytes of its disk; a Capacity of 0 means they are not known.
 	Capacity, Available uint64
 	// MinFree is the free space, in bytes, below which the store is nearly full.
@@ -68,6 +74,16 @@ type RangeView struct {
 	Progress []Progress
 	Bytes    uint64 // approximate size
 	Wanted   int    // voters that its keyspace asks for; 0 means Limits.Replicas
+	// Zones are where its keyspace wants the replicas, and LeaseZone where it wants the lease; empty: anywhere.
+	Zones     []string
+	LeaseZone string
+	// Work is the CPU time that the range needs on its leaseholder in a second.
+	Work time.Duration
+	// Damaged are replicas that differ from the others. They get no lease and count for no quorum. Those of them that
+	// are in ToRepair are replaced.
+	Damaged, ToRepair []ids.ReplicaID
+	// Refusal is the reason that the leaseholder gave when it last refused an operator. Only Explain reads it.
+	Refusal string
 	// Split is the split that the leaseholder proposes, with the reason; nil: none.
 	Split *locuspb.SplitWish
 	// Pending is the operator that is under way. It is counted as done, and no other is planned.
@@ -107,9 +123,11 @@ type Limits struct {
 	// SmallRange is the size in bytes up to which a range's learner counts as an eighth of a large one. So small
 	// clusters replicate at once, and large snapshots don't pile up. Default 1 MiB.
 	SmallRange uint64
-	// Moves is how many ranges of the whole cluster change stores for balance at a time. Default 4.
+	// Moves is how many ranges of the whole cluster change stores for balance at a time. Default: half the number of
+	// stores, and at least 4.
 	Moves int
-	// Transfers is how many leases of the whole cluster are moved for balance at a time. Default 8.
+	// Transfers is how many leases of the whole cluster are moved for balance at a time. Default: a quarter of the number
+	// of stores, and at least 8.
 	Transfers int
 	// BusyPercent is by how many percent a store's load must exceed the average of all stores before ranges that it
 	// leads are split for their load. Default 10.
@@ -134,11 +152,22 @@ func (l Limits) withDefaults() Limits {
 	def(&l.CatchUp, 256)
 	def(&l.FillsPerStore, 2)
 	def(&l.SmallRange, 1<<20)
-	def(&l.Moves, 4)
-	def(&l.Transfers, 8)
 	def(&l.BusyPercent, 10)
 	def(&l.Splits, 16)
 	def(&l.TolerancePercent, 5)
+	return l
+}
+
+// forStores sets the defaults that depend on the size of the cluster.
+func (l Limits) forStores(stores []StoreView) Limits {
+	up := 0
+	for i := range stores {
+		if stores[i].State == Up {
+			up++
+		}
+	}
+	def(&l.Moves, max(4, up/2))
+	def(&l.Transfers, max(8, up/4))
 	return l
 }
 

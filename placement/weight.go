@@ -37,7 +37,9 @@ func (m *Meter) Add(used, elapsed time.Duration) {
 }
 
 // Average is the work over about the last 30 s. A young measurement is extrapolated from weighingTime on.
-func (m *Meter) Average() time.Duration { return time.Duration(m.sum / share(max(m.age, weighingTime))) }
+func (m *Meter) Average() time.Duration {
+	return time.Duration(m.sum / share(max(m.age, weighingTime)))
+}
 
 // Reported is the work for heartbeats. It follows Average in large steps only, so that the reports of a range under
 // steady load stay the same, and noise moves no lease (rule L11).
@@ -56,4 +58,21 @@ func calm(old, now time.Duration) time.Duration {
 		return now
 	}
 	return old
+}
+
+// weighAgain notes that the leaseholder measures the range's work anew. A range that had none is weighed at once: whatever
+// is reported is better than nothing.
+func (r *rangeState) weighAgain(now time.Duration) {
+	if r.work > 0 {
+		r.weighedAt = now + weighingTime
+	}
+}
+
+// weigh returns the work by which the planner goes. A new leaseholder would seem to have none for some seconds, and get more
+// and more leases.
+func (r *rangeState) weigh(now time.Duration) time.Duration {
+	if now >= r.weighedAt {
+		r.work = calm(r.work, r.reportedWork)
+	}
+	return r.work
 }

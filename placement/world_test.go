@@ -118,6 +118,7 @@ func newWorld(t testing.TB, seed uint64, lossy bool) *world {
 	w := &world{
 		t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 7)), lossy: lossy,
 		stores: map[ids.StoreID]*simStore{}, ranges: map[ids.RangeID]*simRange{}, records: map[string][]byte{},
+		options: Options{DeadAfter: 30 * time.Second},
 	}
 	w.addStore(1, "node-1")
 	bounds := [][]byte{nil, keys.KeyspacePrefix(1), keys.KeyspacePrefix(2), nil}

@@ -181,6 +181,8 @@ func (n *Node) self() *locuspb.NodeInfo {
 		StoreId: uint64(n.ident.StoreID), NodeId: n.ident.NodeID, Address: n.address, HttpAddress: n.httpAddress,
 		Version: n.o.Version, Supports: uint32(n.o.supports), Ready: uint32(n.dir.ready()), Certificate: n.creds.own.info(),
 	}
+	// On loopback a cluster is an experiment, and the advice to add --join would only be in the way.
+	info.Zone, info.WithoutJoin = n.o.Zone, len(n.o.Join) == 0 && !onLoopback(n.address)
 	if n.gossip != nil {
 		info.GossipAddress = n.gossip.Address()
 	}

@@ -56,7 +56,7 @@ func (o Options) validateNumbers() error {
 		within("SnapshotRate", o.SnapshotRate, leastSnapshotRate, 0, func(n int64) string { return signed(n) + " bytes per second" }),
 		within("TickInterval", int64(o.TickInterval), int64(leastTick), 0, duration),
 		within("HeartbeatInterval", int64(o.HeartbeatInterval), 1, int64(mostHeartbeat), duration),
-		within("DeadAfter", int64(o.DeadAfter), int64(silentHeartbeats*o.HeartbeatInterval), 0, duration),
+		within("--dead-after", int64(o.DeadAfter), int64(silentHeartbeats*o.HeartbeatInterval), 0, duration),
 		within("MaxClockOffset", int64(o.MaxClockOffset), int64(leastClockOffset), 0, duration),
 	)
 }

@@ -33,7 +33,7 @@ func TestNumbersThatCannotWork(t *testing.T) {
 		{"heartbeats that are too rare", Options{HeartbeatInterval: time.Minute, DeadAfter: time.Hour}, Options{HeartbeatInterval: 2 * time.Second},
 			"server: HeartbeatInterval: 1m0s is too large: the maximum is 4s"},
 		{"everybody dead", Options{DeadAfter: time.Second}, Options{DeadAfter: 2 * time.Second},
-			"server: DeadAfter: 1s is too small: the minimum is 2s"},
+			"server: --dead-after: 1s is too small: the minimum is 2s"},
 		{"clocks that agree to the nanosecond", Options{MaxClockOffset: 1}, Options{MaxClockOffset: 10 * time.Millisecond},
 			"server: MaxClockOffset: 1ns is too small: the minimum is 10ms"},
 	} {

@@ -27,7 +27,7 @@ import (
 const (
 	DefaultListen  = "127.0.0.1:7400"
 	DefaultData    = "locus-data"
-	DefaultDeadFor = 30 * time.Second
+	DefaultDeadFor = 5 * time.Minute
 	// DefaultMaxRangeBytes is the default of Options.MaxRangeBytes.
 	DefaultMaxRangeBytes = 96 << 20
 	// DefaultMaxRangeRequests is the default of Options.MaxRangeRequests.
@@ -109,8 +109,12 @@ type Options struct {
 	// advertiseIP is that of Advertise, once the options are resolved; nil without Advertise.
 	advertiseIP net.IP
 	// DeadAfter is how long a store may be silent before its replicas are replaced. A shorter time also replaces those
-	// of nodes that merely restart; a longer one leaves ranges at two replicas for longer. Default 30 s.
+	// of nodes that merely restart; a longer one leaves ranges at two replicas for longer. That of the node with the
+	// placement driver counts, so give all nodes the same. Default 5 min.
 	DeadAfter time.Duration
+	// Zone names what fails together with this node, such as a rack or a data center. Once all nodes have one, the
+	// replicas of each range are spread over the zones. Default: none.
+	Zone string
 	// TickInterval is the unit of Raft's timeouts: elections take 10 to 20 of it. Default 100 ms.
 	TickInterval time.Duration
 	// Reads says whether linearizable reads may rely on a lease ("lease", the default), which assumes that the rates
@@ -282,6 +286,11 @@ func (o Options) Validate() error {
 	if o.RedisKeyspace != "" {
 		if err := keys.CheckName(o.RedisKeyspace); err != nil {
 			return optionError("--redis-keyspace", "%v", err)
+		}
+	}
+	if o.Zone != "" {
+		if err := keys.CheckZone(o.Zone); err != nil {
+			return optionError("--zone", "%v", err)
 		}
 	}
 	if o.Reads != readLease && o.Reads != readIndex {

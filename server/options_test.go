@@ -49,7 +49,7 @@ func TestOptionsValidate(t *testing.T) {
 		{"join nowhere", Options{Insecure: true, Join: []string{"there"}}, "--join"},
 		{"a new cluster to join", Options{Insecure: true, NewCluster: true, Join: []string{"127.0.0.1:1"}}, "--new-cluster"},
 		{"join port 0", Options{Insecure: true, Join: []string{"127.0.0.1:0"}}, "--join"},
-		{"negative time", Options{Insecure: true, DeadAfter: -1}, "DeadAfter"},
+		{"negative time", Options{Insecure: true, DeadAfter: -1}, "--dead-after"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := c.o.Validate()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,9 +18,9 @@ import (
 )
 
 func (s *app) keyspaceCommand() *cobra.Command {
-	return commandGroup("keyspace", "Create, show and drop keyspaces",
+	return commandGroup("keyspace", "Create, show, alter and drop keyspaces",
 		"  locus keyspace create flights --split-at D,K,O\n  locus keyspace list",
-		s.keyspaceCreate(), s.keyspaceList(), s.keyspaceShow(), s.keyspaceDescribe(), s.keyspaceRename(), s.keyspaceDrop())
+		s.keyspaceCreate(), s.keyspaceList(), s.keyspaceShow(), s.keyspaceDescribe(), s.keyspaceAlter(), s.keyspaceRename(), s.keyspaceDrop())
 }
 
 // keyspaceFlags holds the flags of "keyspace create".
@@ -30,13 +31,14 @@ type keyspaceFlags struct {
 	length    int
 	splitAt   []string
 	splitInto int
+	replicas  int
 }
 
 func (s *app) keyspaceCreate() *cobra.Command {
 	var f keyspaceFlags
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create a keyspace, and wait until its ranges have their replicas",
-		Long: `Create a keyspace. The command returns when its ranges have min(3, live nodes) replicas.
+		Long: `Create a keyspace. The command returns when its ranges have their replicas, or one on each live node.
 
 A range-partitioned keyspace keeps its keys in order. A hash-partitioned one distributes them evenly, and scans
 return them in the order of their hashes. A group rule says which keys always stay in the same range, so that they can be
@@ -53,6 +55,7 @@ key is a group.`,
 	c.Flags().IntVar(&f.length, "group-len", 0, "length of a group's prefix in bytes")
 	c.Flags().StringSliceVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... (range partition)")
 	c.Flags().IntVar(&f.splitInto, "split-into", 0, "number of ranges to begin with (hash partition)")
+	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
 		o, err := f.options(s.keys())
 		return func(ctx context.Context, db *client.DB) error {
@@ -82,6 +85,12 @@ func explainMissingReplicas(ctx context.Context, db *client.DB, err error) error
 // options validates the flags and translates them to the client's options.
 func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error) {
 	o := client.KeyspaceOptions{SplitInto: f.splitInto}
+	if f.replicas < 1 {
+		return o, errNoReplicas
+	}
+	if f.replicas != defaultReplicas {
+		o.Replicas = f.replicas
+	}
 	switch f.partition {
 	case "range":
 		o.Partition = client.PartitionRange
@@ -144,9 +153,9 @@ func (s *app) keyspaceList() *cobra.Command {
 			}
 			return output.JSON(s.out, out)
 		}
-		t := output.NewTable("name", "partition", "group")
+		t := output.NewTable("name", "partition", "group", "replicas")
 		for _, k := range spaces {
-			t.Row(k.Name, partitionName(k.Partition), groupText(k.Group))
+			t.Row(k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k))
 		}
 		return t.Write(s.out, "")
 	}))
@@ -221,12 +230,16 @@ type keyspaceJSON struct {
 	GroupDelim string      `json:"group_delim,omitempty"`
 	GroupDepth int         `json:"group_depth,omitempty"`
 	GroupLen   int         `json:"group_len,omitempty"`
+	Replicas   int         `json:"replicas"`
+	Zones      []string    `json:"zones,omitempty"`
+	LeaseZone  string      `json:"lease_zone,omitempty"`
 	Ranges     []rangeJSON `json:"ranges,omitempty"`
 }
 
 func toKeyspaceJSON(k client.KeyspaceInfo) keyspaceJSON {
 	out := keyspaceJSON{
 		Name: k.Name, Partition: partitionName(k.Partition), GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
+		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone,
 	}
 	if k.Group.Depth > 0 {
 		out.GroupDelim = string([]byte{k.Group.Delimiter})
@@ -250,8 +263,8 @@ func (s *app) showKeyspace(ctx context.Context, db *client.DB, name string) erro
 		out.Ranges = s.toRangesJSON(ranges)
 		return output.JSON(s.out, out)
 	}
-	if _, err := fmt.Fprintf(s.out, "keyspace   %s\npartition  %s\ngroup      %s\nranges     %d\n",
-		info.Name, partitionName(info.Partition), groupText(info.Group), len(ranges)); err != nil {
+	if _, err := fmt.Fprintf(s.out, "keyspace   %s\npartition  %s\ngroup      %s\nreplicas   %s\nranges     %d\n",
+		info.Name, partitionName(info.Partition), groupText(info.Group), replicasText(info), len(ranges)); err != nil {
 		return err
 	}
 	return s.rangeTable(ranges).Write(s.out, "  ")

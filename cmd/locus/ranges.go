@@ -16,7 +16,7 @@ import (
 
 func (s *app) rangeCommand() *cobra.Command {
 	return commandGroup("range", "List and split ranges, and transfer their leases",
-		"  locus range list\n  locus range split --at LAS -k flights", s.rangeList(), s.rangeSplit(), s.rangeTransfer())
+		"  locus range list\n  locus range split --at LAS -k flights", s.rangeList(), s.rangeSplit(), s.rangeTransfer(), s.rangeExplain())
 }
 
 func (s *app) rangeList() *cobra.Command {

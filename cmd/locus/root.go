@@ -99,7 +99,7 @@ func newRoot(s *app) *cobra.Command {
 		s.putCommand(), s.getCommand(), s.deleteCommand(), s.scanCommand(), s.importCommand(), s.exportCommand(), s.queryCommand(),
 		s.keyspaceCommand(), s.backupCommand(), s.restoreCommand(), s.rangeCommand(), s.nodeCommand(), s.functionCommand(), s.benchCommand(),
 		s.certCommand(), s.taskCommand(), s.jobCommand(), s.expireCommand(), s.upgradeCommand(),
-		s.watchCommand(), s.sinkCommand(),
+		s.watchCommand(), s.sinkCommand(), s.placementCommand(),
 	)
 	root.AddCommand(s.triggerCommand(), s.scheduleCommand(), s.windowCommand(), s.shellCommand())
 	takeSeconds(root)

@@ -18,6 +18,7 @@ import (
 
 	benchnative "github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/cmd/locus/internal/nodelog"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/readiness"
 	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/server"
@@ -63,6 +64,8 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.StringVar(&o.RedisListen, "redis-listen", "", "HOST:PORT for programs that speak Redis's protocol, with TLS unless --insecure (default: none)")
 	f.StringVar(&o.RedisKeyspace, "redis-keyspace", "default", "the keyspace that these programs see")
 	f.StringSliceVar(&o.Join, "join", nil, "nodes of the cluster to join, HOST:PORT,...")
+	f.StringVar(&o.Zone, "zone", "", "what fails together with this node, such as its rack or data center; once all nodes have one, replicas are spread over the zones")
+	f.DurationVar(&o.DeadAfter, "dead-after", server.DefaultDeadFor, "silence after which a node's replicas are made anew on others; the same on all nodes")
 	f.StringVar(&o.TLSNodeName, "tls-node-name", "", "a DNS name that only certificates of nodes have; needed if clients' certificates name hosts, too")
 	f.BoolVar(&o.NewCluster, "new-cluster", false, "begin a new cluster at once, without listening for an old cluster that this node may belong to; only for a start by hand")
 	f.StringVar(&o.GossipKey, "gossip-key", "", "base64 of 16, 24 or 32 bytes that encrypt gossip (LOCUS_GOSSIP_KEY)")
@@ -172,6 +175,9 @@ func (s *app) runNode(ctx context.Context, o server.Options) error {
 	go func() { failed <- node.Wait() }()
 	select {
 	case err := <-failed:
+		if node.Left() {
+			return errors.Join(err, s.announceLeft(node, o))
+		}
 		return fmt.Errorf("the node can't go on: %w", err)
 	case <-signals:
 	case <-ctx.Done():
@@ -265,4 +271,15 @@ func (s *app) announce(n *server.Node, o server.Options) error {
 		return b.WriteJSON(s.out)
 	}
 	return b.WriteText(s.out)
+}
+
+// announceLeft prints that the node has been decommissioned.
+func (s *app) announceLeft(n *server.Node, o server.Options) error {
+	text := fmt.Sprintf("store %d has been decommissioned and has left the cluster; its directory %s can be deleted. "+
+		"The next start needs --join: without it, the node would begin another cluster", n.StoreID(), o.Data)
+	if s.json() {
+		return output.JSONLine(s.out, map[string]any{"msg": text, "store": n.StoreID(), "left": true})
+	}
+	_, err := fmt.Fprintln(s.out, text)
+	return err
 }

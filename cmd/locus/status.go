@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 	"github.com/locuskv/locus/internal/health"
 	"github.com/locuskv/locus/internal/tlsfiles"
+	"github.com/locuskv/locus/server"
 )
 
 // statusJSON is the state of the cluster, in --output json.
@@ -34,6 +35,7 @@ type statusJSON struct {
 	WantedReplicas     uint64           `json:"wanted_replicas"`
 	UnderReplicated    uint64           `json:"under_replicated"`
 	Unavailable        uint64           `json:"unavailable"`
+	Misplaced          uint64           `json:"misplaced"`
 	Driver             string           `json:"driver"`
 	AnsweredBy         string           `json:"answered_by"`
 	Version            string           `json:"version"`
@@ -72,9 +74,9 @@ func (s *app) noteLocalView(h *client.LocalView) {
 	}
 }
 
-// waitTimeout is how long status --wait waits unless --timeout says otherwise. After a restart of the whole cluster it
-// takes half a minute until a node that is gone for good counts as dead again.
-const waitTimeout = 90 * time.Second
+// waitTimeout is how long status --wait waits unless --timeout says otherwise: until a node that is gone for good counts
+// as dead, and its replicas are replaced.
+const waitTimeout = server.DefaultDeadFor + time.Minute
 
 // jobsWait is how long a command waits for the list of jobs, if it needs that only for a warning.
 const jobsWait = 2 * time.Second
@@ -84,7 +86,7 @@ func (s *app) statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Print the state of the cluster",
 		Long: "Print the state of the cluster. With --wait, first wait until every range has its replicas on live nodes, and\n" +
-			"a leaseholder, until every node has reported or is known to be dead, and until a node answers at all, for up to 90 s, or\n" +
+			"a leaseholder, until every node has reported or is known to be dead, and until a node answers at all, for up to 6 minutes, or\n" +
 			"--timeout if it is given. " +
 			"So a node that was stopped just before is not taken for live, and it is safe to stop the next one afterwards.\n\n" +
 			"Any living node answers. Without a placement driver, which needs a majority of the replicas of range 1, it says what\n" +
@@ -196,7 +198,7 @@ func (s *app) printStatus(st client.Status, nodes []client.NodeInfo, warnings []
 			Cluster: st.ClusterID, Healthy: missing == "", LiveNodes: st.LiveNodes, SuspectNodes: st.SuspectNodes,
 			DeadNodes: st.DeadNodes,
 			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,
-			UnderReplicated: st.UnderReplicated, Unavailable: st.Unavailable, Driver: st.DriverAddress,
+			UnderReplicated: st.UnderReplicated, Unavailable: st.Unavailable, Misplaced: st.Misplaced, Driver: st.DriverAddress,
 			AnsweredBy: st.NodeID, Version: st.Version, ClusterVersion: st.Upgrade.Version,
 		})
 	}
@@ -220,91 +222,4 @@ ranges     %d, %d replicas each wanted, %d with fewer, %d unavailable
 `, st.ClusterID, state, st.LiveNodes, st.SuspectNodes, st.DeadNodes, keyspaces, st.Ranges, st.WantedReplicas, st.UnderReplicated,
 		st.Unavailable, text, driver)
 	return err
-}
-
-func (s *app) nodeCommand() *cobra.Command {
-	list := &cobra.Command{
-		Use: "list", Short: "List the nodes of the cluster",
-		Example: "  locus node list\n  locus node list --output json", Args: exactly(0),
-	}
-	list.RunE = s.withDeadline(plain(func(ctx context.Context, db *client.DB) error {
-		nodes, err := db.Nodes(ctx)
-		if err != nil {
-			return err
-		}
-		return s.printNodes(nodes)
-	}))
-	return commandGroup("node", "List nodes", "  locus node list", list)
-}
-
-// nodeJSON is a node in --output json.
-type nodeJSON struct {
-	Store          uint64  `json:"store"`
-	ID             string  `json:"id"`
-	State          string  `json:"state"`
-	Address        string  `json:"address"`
-	HTTP           string  `json:"http"`
-	Gossip         string  `json:"gossip"`
-	Version        string  `json:"version"`
-	Replicas       uint64  `json:"replicas"`
-	Leases         uint64  `json:"leases"`
-	UsedBytes      uint64  `json:"used_bytes"`
-	AvailableBytes uint64  `json:"available_bytes"`
-	NearlyFull     bool    `json:"nearly_full"`
-	ClockOff       bool    `json:"clock_off"`
-	ClockOffset    float64 `json:"clock_offset_seconds"`
-	Heartbeat      float64 `json:"seconds_since_heartbeat"`
-	Unheard        bool    `json:"heartbeat_unknown"` // the true value of seconds_since_heartbeat may be larger
-	localViewJSON
-}
-
-// clockOf formats the offset of a node's wall clock from the others'.
-func clockOf(n client.NodeInfo) string {
-	text := fmt.Sprintf("%+d ms", n.ClockOffset.Milliseconds())
-	if n.ClockOff {
-		text += ", off"
-	}
-	return text
-}
-
-func (s *app) printNodes(nodes []client.NodeInfo) error {
-	if s.json() {
-		out := make([]nodeJSON, 0, len(nodes))
-		for _, n := range nodes {
-			out = append(out, nodeJSON{
-				uint64(n.Store), n.ID, n.State, n.Address, n.HTTPAddress, n.GossipAddress, n.Version, n.Replicas, n.Leases,
-				n.UsedBytes, n.AvailableBytes, n.NearlyFull, n.ClockOff, n.ClockOffset.Seconds(), n.SinceHeartbeat.Seconds(), n.Unheard,
-				toLocalViewJSON(n.LocalView),
-			})
-		}
-		return output.JSON(s.out, out)
-	}
-	if len(nodes) > 0 {
-		s.noteLocalView(nodes[0].LocalView)
-	}
-	t := output.NewTable(">store", "state", "address", "http", ">replicas", ">leases", ">used", ">clock", ">heartbeat", "version")
-	for _, n := range nodes {
-		used, clock, leases := output.Bytes(n.UsedBytes), clockOf(n), output.Count(n.Leases)
-		if n.State != "up" {
-			leases = "-" // others lead its ranges by now
-		}
-		if n.State == "dead" {
-			used, clock = "-", "-" // these values are from its last heartbeat, and may be outdated
-		}
-		t.Row(fmt.Sprint(n.Store), n.State, n.Address, n.HTTPAddress, output.Count(n.Replicas), leases,
-			used, clock, heartbeatOf(n), n.Version)
-	}
-	return t.Write(s.out, "")
-}
-
-// heartbeatOf formats the time since the last heartbeat of a node.
-func heartbeatOf(n client.NodeInfo) string {
-	switch since := output.Duration(n.SinceHeartbeat.Round(time.Millisecond)); {
-	case n.LocalView != nil:
-		return "-"
-	case n.Unheard:
-		return "over " + since + " ago"
-	default:
-		return since + " ago"
-	}
 }

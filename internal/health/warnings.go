@@ -14,7 +14,7 @@ import (
 
 // Warning is something that an operator should know about a cluster, healthy or not.
 type Warning struct {
-	About string   `json:"about"` // one word: majority, disks, clocks, certs, sessions, holds, upgrade, jobs
+	About string   `json:"about"` // one word: majority, disks, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
 	Lines []string `json:"lines"` // at least one
 }
 
@@ -40,6 +40,7 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 			"results of killed clients go when the timeouts of their writes end, those of request ids after an hour; let clients close (DB.Close), and use fewer request ids",
 		}})
 	}
+	out = append(out, placement(s, nodes)...)
 	if s.Holds > 0 {
 		out = append(out, Warning{"holds", []string{fmt.Sprintf("%d, the oldest at %s (%s): what was overwritten since then is kept, for a backup, a sink or a long run; each ends by itself, an hour after it was last renewed",
 			s.Holds, s.OldestHold, s.OldestHold.Time().UTC().Format(time.RFC3339))}})

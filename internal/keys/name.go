@@ -3,6 +3,7 @@ package keys
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -36,14 +37,33 @@ func CheckName(name string) error {
 	if err := checkLen("length of a keyspace's name", len(name), MaxNameLen); err != nil {
 		return err
 	}
-	for _, c := range []byte(name) {
-		if !letterOrDigit(c) && c != '-' && c != '_' && c != '.' {
-			return fmt.Errorf("keyspace name %q has a character other than letters, digits, '-', '_' and '.'", name)
-		}
+	if !plainName(name) {
+		return fmt.Errorf("keyspace name %q has a character other than letters, digits, '-', '_' and '.'", name)
 	}
 	return nil
 }
 
 func letterOrDigit(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
+}
+
+// maxZoneLen bounds the name of a zone, in bytes.
+const maxZoneLen = 64
+
+// CheckZone returns an error unless a zone's name has 1 to 64 letters, digits, '-', '_' and '.'. Letter case counts.
+func CheckZone(name string) error {
+	if name == "" {
+		return errors.New("the name of a zone is empty")
+	}
+	if err := checkLen("length of a zone's name", len(name), maxZoneLen); err != nil {
+		return err
+	}
+	if !plainName(name) {
+		return fmt.Errorf("zone %q has a character other than letters, digits, '-', '_' and '.'", name)
+	}
+	return nil
+}
+
+func plainName(name string) bool {
+	return !slices.ContainsFunc([]byte(name), func(c byte) bool { return !letterOrDigit(c) && c != '-' && c != '_' && c != '.' })
 }

@@ -40,7 +40,7 @@ const (
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Events
+const Supported = Placement
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

@@ -1,0 +1,135 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// KeyspaceChange says where the replicas of a keyspace should be. nil and 0 leave a field as it is.
+type KeyspaceChange struct {
+	// Replicas is the number of replicas of each range, as in KeyspaceOptions.
+	Replicas int
+	// Zones are the zones over which the replicas are spread. An empty list that is not nil allows all zones. A range
+	// has a replica elsewhere only while it would have too few otherwise.
+	Zones []string
+	// LeaseZone is the zone whose replicas lead the ranges while they can. An empty name allows all zones.
+	LeaseZone *string
+}
+
+// AlterKeyspace changes where the replicas and leases of a keyspace should be. It returns when the change is recorded; the
+// ranges then follow, each by adding replicas before it removes any. Status.Misplaced and Status.UnderReplicated count those
+// that have not yet.
+//
+// If the nodes can't keep the new rules, the error is an *InvalidArgumentError that says what to do. The cluster must be at
+// version 4; see FinishUpgrade.
+func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) error {
+	if err := keys.CheckName(name); err != nil {
+		return &InvalidArgumentError{Reason: err.Error()}
+	}
+	req := &locuspb.AlterKeyspaceRequest{Name: name, Zones: c.Zones}
+	if c.Replicas < 0 {
+		return &InvalidArgumentError{Reason: "the number of replicas is negative"}
+	}
+	if c.Replicas > 0 {
+		req.Changes, req.Replicas = append(req.Changes, api.AlterReplicas), uint32(min(c.Replicas, 1<<30))
+	}
+	if c.Zones != nil {
+		req.Changes = append(req.Changes, api.AlterZones)
+	}
+	if c.LeaseZone != nil {
+		req.Changes, req.LeaseZone = append(req.Changes, api.AlterLeaseZone), *c.LeaseZone
+	}
+	for _, zone := range c.Zones {
+		if err := keys.CheckZone(zone); err != nil {
+			return &InvalidArgumentError{Reason: err.Error()}
+		}
+	}
+	if err := keys.CheckZone(req.LeaseZone); err != nil && req.LeaseZone != "" {
+		return &InvalidArgumentError{Reason: err.Error()}
+	}
+	ctx, cancel := db.limited(ctx)
+	defer cancel()
+	_, err := callNew(ctx, db, "rules of keyspaces", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.AlterKeyspaceResponse, error) {
+		return c.AlterKeyspace(ctx, req)
+	})
+	return public(err, nil)
+}
+
+// RangeExplanation says why a range's replicas are where they are, and what happens next. The texts are for people.
+type RangeExplanation struct {
+	Range  RangeInfo
+	Nodes  []NodeInfo // those with a replica
+	Wanted string     // where the replicas should be, and how they differ from that
+	Next   string     // the next step; empty: none is needed, or none can be planned
+	Waits  string     // why no step is taken at present; empty: it is, or none is needed
+}
+
+// ExplainRange runs the placement driver's planner for a range, and returns what it does and why. PlacementLog has what was
+// done before.
+func (db *DB) ExplainRange(ctx context.Context, id RangeID) (RangeExplanation, error) {
+	ctx, cancel := db.limited(ctx)
+	defer cancel()
+	m, err := callNew(ctx, db, "explanations of ranges", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ExplainRangeResponse, error) {
+		return c.ExplainRange(ctx, &locuspb.ExplainRangeRequest{RangeId: uint64(id)})
+	})
+	var route api.Route
+	if err == nil {
+		route, err = api.RouteFromProto(m.Route)
+	}
+	if err != nil {
+		return RangeExplanation{}, public(err, nil)
+	}
+	keyspace, _ := keys.KeyspaceOf(route.Descriptor.Span.Start)
+	e := RangeExplanation{
+		Range:  rangeInfo(route, route.Descriptor.Span, map[ids.KeyspaceID]string{keyspace: m.Keyspace}),
+		Wanted: m.Wanted, Next: m.Next, Waits: m.Waits,
+	}
+	for _, n := range m.Nodes {
+		e.Nodes = append(e.Nodes, nodeInfo(n))
+	}
+	return e, nil
+}
+
+// PlacementStep is a change of a range's replicas, lease or bounds that a node has tried.
+type PlacementStep struct {
+	Time    time.Time // by the clock of that node
+	Store   StoreID   // the range's leaseholder at that time
+	Range   RangeID
+	Step    string
+	Reason  string
+	Refused string // why the range did not take the step; empty: it did
+}
+
+// PlacementLogOptions select steps.
+type PlacementLogOptions struct {
+	Range RangeID // 0: all ranges
+	Limit int     // the newest so many; 0: 1,000
+}
+
+// PlacementLog returns what was moved, when and why, the oldest step first. Each node keeps its last 1,000 steps in memory,
+// so they are lost with its process. silent are the stores whose nodes did not answer.
+func (db *DB) PlacementLog(ctx context.Context, o PlacementLogOptions) (steps []PlacementStep, silent []StoreID, err error) {
+	if o.Limit < 0 {
+		return nil, nil, &InvalidArgumentError{Reason: "the limit is negative"}
+	}
+	ctx, cancel := db.limited(ctx)
+	defer cancel()
+	m, err := callNew(ctx, db, "log of placement", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.PlacementLogResponse, error) {
+		return c.PlacementLog(ctx, &locuspb.PlacementLogRequest{RangeId: uint64(o.Range), Limit: uint64(o.Limit)})
+	})
+	if err != nil {
+		return nil, nil, public(err, nil)
+	}
+	for _, op := range m.Operators {
+		steps = append(steps, PlacementStep{
+			Time: time.Unix(0, op.GetTime()), Store: StoreID(op.GetStoreId()), Range: RangeID(op.GetRangeId()),
+			Step: op.GetStep(), Reason: op.GetReason(), Refused: op.GetRefused(),
+		})
+	}
+	return steps, storeIDs(m.Silent), nil
+}

@@ -1,0 +1,231 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+)
+
+// Explanation says what the planner does with a range, and why.
+type Explanation struct {
+	Range  ids.RangeID
+	Wanted string // where its replicas should be
+	Fault  string // how they differ from that; empty: they don't
+	Next   string // the next step; empty: none is needed, or none can be planned
+	Waits  string // why no step is taken at present; empty: it is, or none is needed
+	Queued bool   // it only waits for its turn
+}
+
+// Explain runs the planner as Plan does, and explains what it does with the ranges that which accepts. Each condition
+// that passes over a range notes why, so the text can't differ from what is done.
+func Explain(v *View, limits Limits, which func(*RangeView) bool) []Explanation {
+	p := newPlanner(v, limits)
+	var asked []*plannedRange
+	for i := range p.ranges {
+		if r := &p.ranges[i]; which(r.RangeView) {
+			r.explanation = &Explanation{Range: r.Desc.ID, Wanted: p.wantedText(r), Fault: p.fault(r)}
+			r.explainBusy()
+			asked = append(asked, r)
+		}
+	}
+	p.plan()
+	out := make([]Explanation, len(asked))
+	for i, r := range asked {
+		out[i] = *r.explanation
+	}
+	return out
+}
+
+// explainBusy notes why nothing is planned for a range that is not free.
+func (r *plannedRange) explainBusy() {
+	switch {
+	case r.free:
+	case r.Leader == 0:
+		why := "it has no leaseholder"
+		for _, m := range r.voters {
+			if m.state != Up {
+				why += ", and " + m.whyNotReady()
+			}
+		}
+		r.waits("", "%s", why)
+	case r.Pending != nil:
+		r.takes(r.Pending)
+	case r.Desc.Joint():
+		r.explanation.Next = "complete the change of its voters"
+	default:
+		r.waits("try again", "%s", cmp.Or(r.Refusal, "the last step had no effect"))
+	}
+}
+
+// takes notes the step that the range takes.
+func (r *plannedRange) takes(op *locuspb.Operator) {
+	if e := r.explanation; e != nil {
+		e.Next, e.Waits, e.Queued = DescribeStep(op, r.Desc)+": "+op.Reason, "", false
+	}
+}
+
+// waits notes why a step is not taken. The first such step is the most urgent.
+func (r *plannedRange) waits(step, format string, args ...any) {
+	if e := r.explanation; e != nil && e.Waits == "" {
+		e.Next, e.Waits = step, fmt.Sprintf(format, args...)
+	}
+}
+
+// queues is waits for a step that follows when others have ended.
+func (r *plannedRange) queues(step, format string, args ...any) {
+	if e := r.explanation; e != nil && e.Waits == "" {
+		r.waits(step, format, args...)
+		e.Queued = true
+	}
+}
+
+// waitsForHistory notes that a step would remove a replica that is kept (rule C9).
+func (r *plannedRange) waitsForHistory(step string) {
+	r.waits(step, "%s", cmp.Or(r.Refusal, "no other replica can be read as far back, for up to 11 minutes after the keyspace was created"))
+}
+
+func (p *planner) wantedText(r *plannedRange) string {
+	text := count(r.wanted, "replica")
+	zones := 0
+	for _, z := range p.zones[1:] {
+		if len(z.stores) > 0 {
+			zones++
+		}
+	}
+	switch {
+	case len(r.Zones) == 1:
+		text += " in zone " + r.Zones[0]
+	case len(r.Zones) > 1:
+		text += " in zones " + list(r.Zones)
+	case min(zones, r.wanted) > 1:
+		text += " in " + count(min(zones, r.wanted), "zone")
+	}
+	if r.LeaseZone != "" {
+		text += ", led from zone " + r.LeaseZone
+	}
+	return text
+}
+
+// fault says how a range's replicas differ from what is wanted; empty if they don't.
+func (p *planner) fault(r *plannedRange) string {
+	var faults []string
+	if len(r.voters) != r.wanted {
+		faults = append(faults, "it has "+count(len(r.voters), "voter"))
+	}
+	for _, m := range r.voters {
+		switch {
+		case m.damaged && !m.going:
+			faults = append(faults, fmt.Sprintf("%s, and stays until locus range check %d --repair", m.whyNotReady(), r.Desc.ID))
+		case m.state != Up || m.damaged:
+			faults = append(faults, m.whyNotReady())
+		case m.going:
+			faults = append(faults, fmt.Sprintf("%s is being decommissioned", m.Store))
+		}
+	}
+	if zones := p.zoneFault(r); zones != "" {
+		faults = append(faults, zones)
+	}
+	return strings.Join(faults, "; ")
+}
+
+// zoneFault says which rule of its keyspace a range breaks, or that it could be in more zones. It is empty if neither is so.
+func (p *planner) zoneFault(r *plannedRange) string {
+	for _, m := range r.voters {
+		if m.at != none && !m.going && !r.allows(p.stores[m.at].Zone) {
+			return fmt.Sprintf("%s is not in zone %s", m.Store, strings.Join(r.Zones, " or "))
+		}
+	}
+	if r.LeaseZone != "" && r.leader != none && p.stores[r.leader].Zone != r.LeaseZone {
+		return fmt.Sprintf("%s leads it, and is not in zone %s", r.Leader, r.LeaseZone)
+	}
+	from := p.improvement(r)
+	if from == none {
+		return ""
+	}
+	var sharing []string
+	for _, m := range r.voters {
+		if m.at != none && p.stores[m.at].zone == p.stores[from].zone {
+			sharing = append(sharing, m.Store.String())
+		}
+	}
+	return fmt.Sprintf("%s share zone %s", list(sharing), p.stores[from].Zone)
+}
+
+// count returns a number with a noun in the singular or the plural.
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// list joins words as in "a, b and c".
+func list(words []string) string {
+	if len(words) < 2 {
+		return strings.Join(words, "")
+	}
+	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+}
+
+// ExplainRange says where a range's replicas should be, and what the driver does about it.
+func (d *Driver) ExplainRange(id ids.RangeID) (resp *locuspb.ExplainRangeResponse, err error) {
+	d.step(func(c *core) {
+		if err = c.ready(); err == nil {
+			resp, err = c.explainRange(id)
+		}
+	})
+	return resp, err
+}
+
+func (d *core) explainRange(id ids.RangeID) (*locuspb.ExplainRangeResponse, error) {
+	now := d.o.Now()
+	v, ranges := d.wholeView(now)
+	i := slices.IndexFunc(ranges, func(r *rangeState) bool { return r.id == id })
+	if i < 0 {
+		return nil, d.unknownRange(id)
+	}
+	r := ranges[i]
+	e := Explain(v, d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == id })[0]
+	resp := &locuspb.ExplainRangeResponse{Route: d.cl.route(r), Wanted: e.Wanted, Next: e.Next, Waits: e.Waits}
+	resp.Route.WorkUs = uint64(r.work.Microseconds())
+	if e.Fault != "" {
+		resp.Wanted += "; " + e.Fault
+	}
+	resp.Keyspace = d.keyspaceOf(r).GetName()
+	resp.Nodes = slices.DeleteFunc(d.nodeInfos(now), func(n *locuspb.NodeInfo) bool {
+		_, has := r.desc.On(ids.StoreID(n.StoreId))
+		return !has
+	})
+	return resp, nil
+}
+
+// unknownRange is the error for a range that no leader has reported.
+func (d *core) unknownRange(id ids.RangeID) error {
+	if d.cl.tile().holes > 0 { // after a change of the driver, until all leaseholders have reported
+		return &api.UnavailableError{Reason: fmt.Sprintf("range %s is not known at the moment", id)}
+	}
+	return &api.InvalidArgumentError{Reason: fmt.Sprintf("range %s is not known", id)}
+}
+
+// misplaced counts the ranges that break a rule of their keyspace, or could be in more zones.
+func (d *core) misplaced() (n uint64) {
+	zoned := false
+	for _, node := range d.cl.nodes {
+		zoned = zoned || node.info.Zone != ""
+	}
+	if !zoned {
+		return 0
+	}
+	p := newPlanner(d.view(d.o.Now()), d.o.Limits)
+	for i := range p.ranges {
+		if p.zoneFault(&p.ranges[i]) != "" {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,294 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/internal/ids"
+)
+
+// Leases are balanced by weight (weight.go). A lease moves only if its weight is at most half of the difference between
+// the two stores (rule L10). So each transfer lowers the sum of the squares of all stores' weights, and balancing
+// terminates.
+
+const (
+	// workTolerancePercent is by how much the work of two stores must differ, in percent of the mean, before balancing
+	// begins. It then goes on until Limits.TolerancePercent is reached, which leaves room for the load to vary.
+	workTolerancePercent = 30
+	// leastMovedWork is the smallest difference between the weights of two stores that is worth copying a range: a tenth
+	// of a core.
+	leastMovedWork = 10
+	// chainSearch is the number of stores after which the search for a chain takes the best that it has found.
+	chainSearch = 64
+)
+
+// relocateLeases hands over the leases that are outside their lease zone, or on stores that new clients can't connect to.
+// If there is no better store for a range, its lease stays. Stores that drain, or whose clock is off, hand over their leases
+// themselves.
+func (p *planner) relocateLeases() {
+	for i := range p.ranges {
+		r := &p.ranges[i]
+		if !r.free {
+			continue
+		}
+		var reason string
+		switch s := &p.stores[r.leader]; {
+		case s.Unreachable:
+			reason = fmt.Sprintf("the certificate of store %s has expired", s.ID)
+		case r.LeaseZone != "" && s.Zone != r.LeaseZone && !s.Draining && p.leadsIn(r, r.LeaseZone):
+			reason = "its leases belong in zone " + r.LeaseZone
+		default:
+			continue
+		}
+		if p.transfers < p.lim.Transfers {
+			p.handOver(r, reason)
+		} else {
+			r.queues("move its lease", "%d other leases are being moved", p.transfers)
+		}
+	}
+}
+
+// leadsIn says whether a voter in a zone may lead the range.
+func (p *planner) leadsIn(r *plannedRange, zone string) bool {
+	return slices.ContainsFunc(r.voters, func(m member) bool { return m.mayLead && p.stores[m.at].Zone == zone })
+}
+
+// successor returns the store with the least weight among the other voters that may lead the range, or none.
+func (p *planner) successor(r *plannedRange) int {
+	best := none
+	for _, m := range r.voters {
+		if m.mayLead && !m.leader && (best == none || p.stores[m.at].weight < p.stores[best].weight) {
+			best = m.at
+		}
+	}
+	return best
+}
+
+// handOver plans a transfer of the lease to its successor.
+func (p *planner) handOver(r *plannedRange, reason string) {
+	if to := p.successor(r); to != none {
+		p.transfer(r, to, reason)
+	} else {
+		r.waits("move its lease", "no other voter has caught up and may lead")
+	}
+}
+
+func (p *planner) transfer(r *plannedRange, to int, reason string) {
+	p.transfers++
+	p.moveLease(r, to)
+	p.emit(r, transferLease(p.stores[to].ID), reason)
+}
+
+// relieves says whether the lease of a range with work would be better on another store.
+func (p *planner) relieves(r *plannedRange, to int) bool {
+	if r.weight == 1 || r.leader == none || r.LeaseCooldown {
+		return false
+	}
+	src, dst := &p.stores[r.leader], &p.stores[to]
+	return 2*r.weight <= src.weight-dst.weight && dst.balancesLeases() && (src.Zone != r.LeaseZone || dst.Zone == src.Zone || r.LeaseZone == "")
+}
+
+// balancesLeases says whether the store takes part in the balancing of leases.
+func (s *storeLoad) balancesLeases() bool { return s.takesLeases() && !s.NearlyFull }
+
+// workReason says why a lease moves from one store to another.
+func (p *planner) workReason(from, to int) string {
+	src, dst := &p.stores[from], &p.stores[to]
+	if src.weight == src.leases && dst.weight == dst.leases {
+		return fmt.Sprintf("balance: %d leases on store %s, %d on store %s", src.leases, src.ID, dst.leases, dst.ID)
+	}
+	work := func(s *storeLoad) time.Duration { return time.Duration(s.weight-s.leases) * workPerWeight }
+	return fmt.Sprintf("balance: store %s has %d leases that need %s of CPU time a second, store %s has %d that need %s",
+		src.ID, src.leases, work(src), dst.ID, dst.leases, work(dst))
+}
+
+// leaseBalance is the state of balanceLeases.
+type leaseBalance struct {
+	*planner
+	up []int // by weight, the heaviest first
+	// begin is the smallest difference between two stores for which balancing begins, and goOn that for which it goes on.
+	begin, goOn int
+	led         [][]*plannedRange // by store
+	// spent has the stores from which no lease can move in this plan, and unchained those from which no chain leads to a
+	// lighter store.
+	spent, unchained []bool
+}
+
+// balanceLeases evens out the weights of the stores.
+func (p *planner) balanceLeases() {
+	b := leaseBalance{planner: p, up: p.storesThat((*storeLoad).balancesLeases)}
+	if len(b.up) < 2 {
+		return
+	}
+	leases, work := 0, 0
+	for _, i := range b.up {
+		leases, work = leases+p.stores[i].leases, work+p.stores[i].weight-p.stores[i].leases
+	}
+	b.goOn = max(2, (leases+work)*p.lim.TolerancePercent/(100*len(b.up)))
+	b.begin = max(b.goOn, (leases*p.lim.TolerancePercent+work*workTolerancePercent)/(100*len(b.up)))
+	if b.sort(); b.aboveLightest(b.up[0]) < b.goOn {
+		return
+	}
+	b.led, b.spent, b.unchained = make([][]*plannedRange, len(p.stores)), make([]bool, len(p.stores)), make([]bool, len(p.stores))
+	for i := range p.ranges {
+		if r := &p.ranges[i]; r.leader != none && r.Desc.ID != ids.SystemRange { // whose lease never moves for balance
+			b.led[r.leader] = append(b.led[r.leader], r)
+		}
+	}
+	for p.transfers < p.lim.Transfers && slices.ContainsFunc(b.up, b.relieve) {
+		b.sort()
+	}
+	for _, src := range b.up {
+		if b.spent[src] && p.moves < p.lim.Moves {
+			b.moveForWork(src)
+		}
+	}
+}
+
+func (b *leaseBalance) sort() {
+	slices.SortFunc(b.up, func(x, y int) int {
+		return cmp.Or(cmp.Compare(b.stores[y].weight, b.stores[x].weight), cmp.Compare(x, y))
+	})
+}
+
+func (b *leaseBalance) aboveLightest(at int) int {
+	return b.stores[at].weight - b.stores[b.up[len(b.up)-1]].weight
+}
+
+// uneven says whether the difference between two stores is worth a transfer.
+func (b *leaseBalance) uneven(from, to int) bool {
+	src, dst := &b.stores[from], &b.stores[to]
+	if src.balancing || dst.balancing {
+		return src.weight-dst.weight >= b.goOn
+	}
+	return src.weight-dst.weight >= b.begin
+}
+
+// relieve moves one lease off a store, if that helps.
+func (b *leaseBalance) relieve(src int) bool {
+	if b.spent[src] || b.aboveLightest(src) < b.goOn {
+		return false
+	}
+	b.spent[src] = !b.moveHeavy(src) && !b.moveChain(src)
+	return !b.spent[src]
+}
+
+// leaseMayMove says whether balancing may transfer the range's lease at present.
+func (r *plannedRange) leaseMayMove() bool { return r.free && !r.LeaseCooldown && len(r.learners) == 0 }
+
+// takes says whether balancing may give a voter the lease.
+func (b *leaseBalance) takes(m *member) bool {
+	return m.mayLead && !m.leader && !b.stores[m.at].NearlyFull
+}
+
+// moveHeavy plans the transfer of a lease with work that lowers the sum of squares most.
+func (b *leaseBalance) moveHeavy(src int) bool {
+	var best *plannedRange
+	to, most := none, 0
+	for _, r := range b.led[src] {
+		if r.weight == 1 || !r.leaseMayMove() {
+			continue
+		}
+		for i := range r.voters {
+			m := &r.voters[i]
+			if !b.takes(m) || !b.relieves(r, m.at) || !b.uneven(src, m.at) {
+				continue
+			}
+			if gain := r.weight * (b.stores[src].weight - b.stores[m.at].weight - r.weight); gain > most {
+				best, to, most = r, m.at, gain
+			}
+		}
+	}
+	if best != nil {
+		b.transfer(best, to, b.workReason(src, to))
+	}
+	return best != nil
+}
+
+// moveChain moves leases of weight 1. A lease can only go to a store with a voter of its range, so two stores may need a
+// chain of transfers to become even: one from a to b, and one from b to c. The chain is a shortest one from src to the
+// lightest store that chains reach.
+func (b *leaseBalance) moveChain(src int) bool {
+	if b.unchained[src] {
+		return false
+	}
+	by := map[int]*plannedRange{src: nil} // the range whose lease each store that was reached would get
+	reached, dst := []int{src}, src
+	for next := 0; next < len(reached) && (len(reached) < chainSearch || !b.uneven(src, dst)); next++ {
+		for _, r := range b.led[reached[next]] {
+			if r.weight > 1 || !r.leaseMayMove() {
+				continue
+			}
+			for i := range r.voters {
+				m := &r.voters[i]
+				if _, known := by[m.at]; known || !b.takes(m) || b.unchained[m.at] {
+					continue
+				}
+				by[m.at], reached = r, append(reached, m.at)
+				if b.stores[m.at].weight < b.stores[dst].weight {
+					dst = m.at
+				}
+			}
+		}
+	}
+	if !b.uneven(src, dst) {
+		for _, at := range reached { // they are no heavier than src, or were tried before, and reach no other stores
+			b.unchained[at] = true
+		}
+		return false
+	}
+	reason := b.workReason(src, dst)
+	for at := dst; at != src; at = by[at].leader {
+		b.transfer(by[at], at, reason)
+	}
+	return true
+}
+
+// moveForWork gives the heaviest range of a store that rule L10 allows a learner on a light store, if no lease can leave
+// for the replicas that there are (rule L12).
+func (b *leaseBalance) moveForWork(src int) {
+	if b.aboveLightest(src) < leastMovedWork || slices.ContainsFunc(b.led[src], b.leaseHelpsSoon) {
+		return
+	}
+	heavy := slices.DeleteFunc(slices.Clone(b.led[src]), func(r *plannedRange) bool { return r.weight == 1 || !r.movable() })
+	slices.SortStableFunc(heavy, func(x, y *plannedRange) int { return cmp.Compare(y.weight, x.weight) })
+	for _, r := range heavy {
+		for _, dst := range slices.Backward(b.up) {
+			if b.stores[src].weight-b.stores[dst].weight < max(b.begin, leastMovedWork, 2*r.weight) {
+				break
+			}
+			if !b.relieves(r, dst) || !b.canHost(r, dst, balanceMargin) {
+				continue
+			}
+			if victim := b.replaceable(r, b.stores[dst].zone); victim != none {
+				reason := b.workReason(src, dst)
+				b.moveLease(r, dst)
+				b.beginMoveOf(r, victim, dst, reason)
+				return
+			}
+		}
+	}
+}
+
+// leaseHelpsSoon says whether the range's lease would relieve its store on another voter, once that has caught up and the
+// lease may move again.
+func (b *leaseBalance) leaseHelpsSoon(r *plannedRange) bool {
+	src := &b.stores[r.leader]
+	return slices.ContainsFunc(r.voters, func(m member) bool {
+		return m.at != none && !m.damaged && b.stores[m.at].balancesLeases() && b.uneven(r.leader, m.at) &&
+			2*r.weight <= src.weight-b.stores[m.at].weight && (r.LeaseZone == "" || b.stores[m.at].Zone == r.LeaseZone)
+	})
+}
+
+// replaceable returns the store of a voter whose place a replica in a zone can take without a worse score, or none.
+func (p *planner) replaceable(r *plannedRange, zone int) int {
+	now := p.score(r, none, none)
+	for _, m := range r.voters {
+		if !m.kept && p.score(r, m.at, zone).compare(now) <= 0 {
+			return m.at
+		}
+	}
+	return none
+}

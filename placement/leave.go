@@ -1,0 +1,207 @@
+package placement
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/version"
+)
+
+// A decommission is a record of its own, leave/<store> (rule L3):
+//
+//	member ── Decommission ──▶ leaving ── nothing is on the store any more ──▶ left
+//	   ▲────────── undo ─────────┘
+//
+// The planner replaces the voters of a leaving store (repair.go). A store that has left is no node of the cluster any
+// more: it is in no map and no status, and its node is told so when it reports. Its id is never used again.
+
+// Decommission begins to move everything off a store, or with req.Undo stops that. It calls done when the record is
+// durable. The request can be repeated. If the other nodes can't have the replicas that a keyspace wants, the error is an
+// *api.InvalidArgumentError that says what to do.
+func (d *Driver) Decommission(req *locuspb.DecommissionNodeRequest, done func(error)) {
+	d.step(func(c *core) { c.decommission(req, done) })
+}
+
+func (d *core) decommission(req *locuspb.DecommissionNodeRequest, done func(error)) {
+	if err := d.ready(); err != nil {
+		d.effect(func() { done(err) })
+		return
+	}
+	id := ids.StoreID(req.StoreId)
+	var record *locuspb.Leave
+	d.enqueue(job{
+		prepare: func() (m []*locuspb.Mutation, err error) {
+			switch record, err = d.prepareLeave(id, req.Undo); {
+			case err != nil || record == d.cat.leaves[id]:
+				return nil, err
+			case record == nil:
+				return []*locuspb.Mutation{deleteKey(leaveKey(id))}, nil
+			}
+			return []*locuspb.Mutation{putMessage(leaveKey(id), record)}, nil
+		},
+		commit: func() { d.setLeave(id, record) },
+		done:   done,
+	})
+}
+
+// prepareLeave decides the record that a store is to have; nil: none.
+func (d *core) prepareLeave(id ids.StoreID, undo bool) (*locuspb.Leave, error) {
+	old := d.cat.leaves[id]
+	switch {
+	case d.cat.stores[id] == nil:
+		return nil, unknownStore(id)
+	case undo && old.GetLeft():
+		return nil, hasLeft(id)
+	case undo:
+		return nil, nil
+	case old != nil:
+		return old, nil
+	}
+	if err := d.needVersion(version.Placement); err != nil {
+		return nil, err
+	}
+	if err := d.nodesReported(); err != nil {
+		return nil, err
+	}
+	replicas := d.cl.replicasByStore()[id]
+	if replicas > 0 || d.cl.nodes[id].state != Dead {
+		if err := d.mayLeave(id); err != nil {
+			return nil, err
+		}
+	}
+	return &locuspb.Leave{StoreId: uint64(id), Replicas: replicas}, nil
+}
+
+// mayLeave returns an error if the nodes that stay without a store are too few for a keyspace.
+func (d *core) mayLeave(id ids.StoreID) error {
+	staying := slices.DeleteFunc(d.cl.staying(), func(n *node) bool { return n.id == id })
+	if len(staying) == 0 {
+		return invalid("no node would be left without %s: add one first", id)
+	}
+	for _, ks := range d.keyspaces(false) {
+		replicas, hosts := d.replicasOf(ks), len(inZones(staying, ks.Zones))
+		where := ""
+		if len(ks.Zones) > 0 {
+			where = " in its zones"
+		}
+		switch {
+		case IsOwn(ks.Name):
+		case hosts == 0:
+			return invalid("no node would be left in the zones of keyspace %s: add one, or alter its --zones", ks.Name)
+		case hosts < replicas:
+			return invalid("keyspace %s has %d replicas and %s would be left%s: add a node, or alter it to --replicas %d",
+				ks.Name, replicas, count(hosts, "node"), where, hosts-1+hosts%2)
+		case ks.LeaseZone != "" && len(inZones(staying, []string{ks.LeaseZone})) == 0 && d.cl.nodes[id].info.Zone == ks.LeaseZone:
+			return invalid("no node would be left in zone %s, which leads keyspace %s: add one, or alter its --lease-zone", ks.LeaseZone, ks.Name)
+		}
+	}
+	return nil
+}
+
+// setLeave applies a store's record, which may be nil, to the state in memory.
+func (d *core) setLeave(id ids.StoreID, record *locuspb.Leave) {
+	if d.cat.leaves[id] = record; record == nil {
+		delete(d.cat.leaves, id)
+	}
+	n := d.cl.nodes[id]
+	switch {
+	case n == nil || !record.GetLeft() && n.leaving == (record != nil):
+		return
+	case record.GetLeft():
+		delete(d.cl.nodes, id)
+	default:
+		n.leaving, n.leftBefore = record != nil, nil
+	}
+	d.cl.version++
+}
+
+// finishLeaves records that a store has left (rule L5), once all ranges have reported to this driver, none has a replica
+// there or is about to get one, and the store, if it is heard, has deleted its replicas: a removed replica stays for as long
+// as its vote may be needed.
+func (d *core) finishLeaves(now time.Duration) {
+	for _, id := range slices.Sorted(maps.Keys(d.cat.leaves)) {
+		n := d.cl.nodes[id]
+		if n == nil || len(d.jobs) > 0 || d.writing {
+			continue // it has left, or the queue is busy: the next tick tries again
+		}
+		on := d.cl.usageOf(id, now)
+		if n.leftBefore == nil && d.cl.tile().holes == 0 {
+			n.leftBefore = &on
+		}
+		if on.replicas > 0 || d.keepsEmpty(n) != "" {
+			continue
+		}
+		left := proto.CloneOf(d.cat.leaves[id])
+		left.Left = true
+		d.enqueue(job{ // the queue is empty, so nothing comes between the check and the write
+			prepare: func() ([]*locuspb.Mutation, error) { return []*locuspb.Mutation{putMessage(leaveKey(id), left)}, nil },
+			commit:  func() { d.setLeave(id, left) },
+		})
+	}
+}
+
+// keepsEmpty says why a store that no descriptor names can't leave yet; empty if it can.
+func (d *core) keepsEmpty(n *node) string {
+	for _, r := range d.running {
+		if ids.StoreID(r.op.op.GetAddLearner().GetStoreId()) == n.id {
+			return "a learner may be on its way to it"
+		}
+	}
+	switch {
+	case d.cl.tile().holes > 0:
+		return "some ranges have no leaseholder, and may have a replica there"
+	case n.state == Suspect:
+		return "it has not reported lately"
+	case n.state == Up && len(n.holding) > 0:
+		return fmt.Sprintf("it has yet to delete %s", count(len(n.holding), "replica"))
+	}
+	return ""
+}
+
+// usage is what the descriptors place on a store at some time.
+type usage struct {
+	at              time.Duration
+	replicas, bytes uint64
+}
+
+func (c *cluster) usageOf(id ids.StoreID, now time.Duration) usage {
+	u := usage{at: now}
+	leaderless, _ := c.leaderless()
+	for _, ranges := range [][]*rangeState{c.order, leaderless} {
+		for _, r := range ranges {
+			if _, has := r.desc.On(id); has {
+				u.replicas, u.bytes = u.replicas+1, u.bytes+r.bytes
+			}
+		}
+	}
+	return u
+}
+
+// staying lists the nodes that are neither dead nor leaving, by store id.
+func (c *cluster) staying() (out []*node) {
+	for _, id := range c.storeIDs() {
+		if n := c.nodes[id]; n.state != Dead && !n.leaving {
+			out = append(out, n)
+		}
+	}
+	return out
+}
+
+func unknownStore(id ids.StoreID) error {
+	return invalid("there is no store %s: see locus node list", id)
+}
+
+func hasLeft(id ids.StoreID) error {
+	return invalid("store %s has been decommissioned and has left for good: start the node with an empty directory and --join", id)
+}
+
+func invalid(format string, args ...any) error {
+	return &api.InvalidArgumentError{Reason: fmt.Sprintf(format, args...)}
+}
