@@ -391,15 +391,15 @@ func (s *Store) giveUpLeadership() {
 	}
 }
 
-// giveUpLeadership voids the lease of a fenced leader, and transfers its leadership to another replica. Without a
-// transfer, Raft would replace the leader only after an election timeout of silence. A transfer may fail, so this is
-// called again at every tick.
+// giveUpLeadership voids the lease of a fenced or damaged leader, and transfers its leadership to another replica.
+// Without a transfer, Raft would replace the leader only after an election timeout of silence. A transfer may fail, so
+// this is called again at every tick.
 func (r *Replica) giveUpLeadership() {
 	s := r.snapshot()
-	if r.raft.stopped || !s.isLeader || !r.fenced(s.desc) {
+	if r.raft.stopped || !s.isLeader || !r.unfit(&s) {
 		return
 	}
-	r.wake() // a fenced leader does not quiesce again (canQuiesce)
+	r.wake() // such a leader does not quiesce again (canQuiesce)
 	r.update(func(s *replicaState) { s.leaseVoid = true })
 	r.seq.rejectAll()
 	r.transferToBest(&s)

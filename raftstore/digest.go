@@ -10,8 +10,9 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
-// Digest returns a SHA-256 over a replica's replicated state: descriptor, applied state, sessions, data and key records as of its
-// visible sequence. Replicas with equal applied indices have equal digests (Invariant: I2).
+// Digest is for tests; live ranges are compared by DigestRange. It returns a SHA-256 over a replica's replicated state:
+// descriptor, applied state, sessions, data and key records as of its visible sequence. Replicas with equal applied
+// indices have equal digests (Invariant: I2).
 func (s *Store) Digest(id ids.RangeID) ([]byte, error) {
 	r := s.replica(id)
 	if r == nil {

@@ -39,6 +39,7 @@
 //   - checkpoints and recovery: checkpoint.go, recover.go
 //   - the removal of a replica: retire.go, destroy.go
 //   - stores whose wall clock is wrong: clocks.go
+//   - the comparison of replicas, and those that differ: rangedigest.go, digestqueue.go, damage.go
 //   - how long old versions are kept: retain.go, internal/retention
 //   - records that a leaseholder acts on when they are due: keyrecords.go, agenda.go
 //   - requests that wait for a task, and the number of dead tasks: taskwait.go, deadtasks.go
@@ -49,7 +50,7 @@
 //
 // Order: Store.mu, then Replica.mu, then a lock of internal/retention or internal/tail, or feeds.mu.
 // sequencer.mu, Replica.inbox, logWriter.mu,
-// taskWaiters.mu and applier.mu are leaf locks: whoever holds one may take the internal lock of an Executor's queue, and no
+// taskWaiters.mu, digests.mu and applier.mu are leaf locks: whoever holds one may take the internal lock of an Executor's queue, and no
 // other.
 // Order: agendas.mu, then agenda.mu, and no other under them but that of hlc.Clock. Under clockWatch.mu only the lock of hlc.Clock may be taken.
 package raftstore

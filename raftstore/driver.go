@@ -153,8 +153,10 @@ func (r *Replica) step(m *raftpb.Message) {
 		return
 	}
 	m = r.asRetired(m)
-	if m.GetType() == raftpb.MsgTimeoutNow && r.fenced(r.snapshot().desc) {
-		return // this store must not lead (rule C4); the leader tries another successor
+	if m.GetType() == raftpb.MsgTimeoutNow {
+		if s := r.snapshot(); r.unfit(&s) {
+			return // this replica must not lead (rules C4 and O12); the leader tries another successor
+		}
 	}
 	if r.overrules(m) {
 		r.store.fatal(fmt.Errorf("range %s: %w", r.id, errOverruled))
@@ -379,13 +381,8 @@ func (r *Replica) roleChanged() {
 	})
 	if was || began {
 		r.raft.transferAttempts = 0
-		r.raft.pendingTransfer.finish(r.notLeaseholder())
 		clear(r.raft.late)
-		r.raft.reads.fail(r.notLeaseholder())
-		r.seq.stop(term)
-		r.agenda.end()
-		r.wakeAllWaiters()
-		r.closeFeed()
+		r.stopServing(term)
 	}
 	if began {
 		r.store.metrics.elected()
@@ -393,12 +390,22 @@ func (r *Replica) roleChanged() {
 	}
 }
 
+// stopServing ends all work of a leaseholder up to a term, and answers those who wait for it.
+func (r *Replica) stopServing(term ids.Term) {
+	r.raft.pendingTransfer.finish(r.notLeaseholder())
+	r.raft.reads.fail(r.notLeaseholder())
+	r.seq.stop(term)
+	r.agenda.end()
+	r.wakeAllWaiters()
+	r.closeFeed()
+}
+
 // maybeBecomeLeaseholder makes a leader the leaseholder once it has applied an entry of its own term.
 func (r *Replica) maybeBecomeLeaseholder() {
 	became := false
 	var term ids.Term
 	r.update(func(s *replicaState) {
-		if s.isLeader && !s.leaseholder && !s.gone && s.applied.Term == s.term && !r.fenced(s.desc) {
+		if s.isLeader && !s.leaseholder && !s.gone && s.applied.Term == s.term && !r.unfit(s) {
 			s.leaseholder, became, term = true, true, s.term
 		}
 	})

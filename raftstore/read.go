@@ -48,6 +48,11 @@ func (r *Replica) acquireViewLocked(bounds uint64, ts hlc.Timestamp) (*readView,
 	if err := r.servable(s, bounds); err != nil {
 		return nil, err
 	}
+	return r.viewLocked(s, published, ts)
+}
+
+// viewLocked fixes the sequence of a view. published is as for rowsAt. REQUIRES: r.mu, and the replica is readable.
+func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestamp) (*readView, error) {
 	v := &readView{r: r, desc: s.desc, at: s.applied.TS}
 	if ts == 0 || ts >= s.applied.TS {
 		if ts > s.applied.Closed {
@@ -80,6 +85,14 @@ func (r *Replica) acquireViewLocked(bounds uint64, ts hlc.Timestamp) (*readView,
 
 // servable returns an error if this replica can't serve a read for a range with these bounds.
 func (r *Replica) servable(s *replicaState, bounds uint64) error {
+	if s.damaged && !s.gone {
+		return r.damagedError(s)
+	}
+	return r.readable(s, bounds)
+}
+
+// readable returns an error if this replica does not have the state of a range with these bounds.
+func (r *Replica) readable(s *replicaState, bounds uint64) error {
 	switch {
 	case s.gone || s.desc == nil || r.retired(s.desc):
 		return &api.RangeNotFoundError{Range: r.id}

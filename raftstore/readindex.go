@@ -66,7 +66,7 @@ func (r *Replica) confirmLeadership(token hlc.Timestamp, f func(error)) {
 			return
 		}
 		s := r.snapshot()
-		if !s.isLeader {
+		if !s.isLeader || s.damaged {
 			f(r.notLeaseholder())
 			return
 		}

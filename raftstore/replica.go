@@ -97,6 +97,8 @@ type replicaState struct {
 	change    replicaChange
 	// gone: the replica was removed for good, and its data is being wiped.
 	gone bool
+	// damaged: a check has found that the replica's state differs from that of a majority (damage.go).
+	damaged bool
 	// peers has the stores of replicas that are not in the descriptor (see notePeer).
 	peers map[ids.ReplicaID]ids.StoreID
 	// progress is the leader's view of the followers, refreshed on ticks.
@@ -177,7 +179,7 @@ func (r *Replica) info() (RangeInfo, bool) {
 		Descriptor: s.desc, Replica: r.self, Term: s.term, Leaseholder: s.leaseholder,
 		Applied: s.applied.Index, LastIndex: s.lastIndex, Bytes: bytes, Records: records, Closed: s.applied.Closed,
 		Settled: s.change.settled, Sessions: float64(r.seq.filled.Load()) / 1000,
-		Crowded: r.seq.crowded(),
+		Crowded: r.seq.crowded(), Damaged: s.damaged,
 	}
 	if lead, ok := s.desc.Replica(s.leader); ok {
 		i.Leader = lead.Store

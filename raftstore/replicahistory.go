@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -19,7 +20,10 @@ import (
 //
 // A replica that is not heard may be removed regardless of its history: nobody can read it, and repair must not wait.
 // The same goes for one on a disk that is nearly full (Operator.repair): the range takes no puts as long as it is
-// there.
+// there. A damaged replica shows its history to nobody, so it reports that it has none (rule O13).
+
+// noHistory is the oldest readable timestamp of a damaged replica.
+const noHistory = hlc.Max
 
 // oldestHere returns the oldest timestamp at which this replica can be read; 0 if that is not known or about to change.
 func (r *Replica) oldestHere() hlc.Timestamp {
@@ -28,14 +32,18 @@ func (r *Replica) oldestHere() hlc.Timestamp {
 	if s := &r.mu.state; s.desc == nil || s.ingesting || r.history == nil {
 		return 0
 	}
+	if r.mu.state.damaged {
+		return noHistory
+	}
 	return max(r.history.Oldest(), 1)
 }
 
 // noteOldest records the oldest readable timestamp that a follower has reported. It never decreases for a replica, so
-// messages may arrive out of order.
+// messages may arrive out of order. The exception is noHistory: a restart or a snapshot takes the mark of damage away.
 func (st *replicaState) noteOldest(env *locuspb.RaftEnvelope) {
 	from, oldest := ids.ReplicaID(env.FromReplica), hlc.Timestamp(env.Oldest)
-	if !st.isLeader || st.desc == nil || st.oldest[from] >= oldest {
+	known := st.oldest[from]
+	if !st.isLeader || st.desc == nil || known == oldest || known > oldest && known != noHistory {
 		return
 	}
 	if _, ok := st.desc.Replica(from); !ok {
@@ -103,6 +111,25 @@ func (r *Replica) checkHistory(from, to *topology.Descriptor) error {
 	if kept <= lost {
 		return nil
 	}
-	return &api.RetryError{Reason: fmt.Sprintf("no other replica of range %s is known to be readable as far back as replica %s on store %s, at %s",
-		r.id, victim.ID, victim.Store, lost)}
+	return &api.RetryError{Reason: r.store.historyRefusal(victim.Store, kept)}
+}
+
+// historyRefusal says why the replica on a store must stay, and until when. kept is the oldest timestamp at which the
+// other replicas can be read. The refusal ends once that is outside of the retention window and no older timestamp is
+// held.
+func (s *Store) historyRefusal(store ids.StoreID, kept hlc.Timestamp) string {
+	reason := fmt.Sprintf("no other replica can be read as far back as the one on %s", store)
+	if kept == noHistory {
+		return reason // no replica that stays has told how far back it can be read
+	}
+	now, until := s.clock.Wall(), kept.Add(s.opts.Retention)
+	if held := s.holds.HeldBelow(kept); held > max(until, now) {
+		until, reason = held, reason+", which a hold needs"
+	}
+	layout := "15:04:05 UTC"
+	if until.Sub(now) > 12*time.Hour {
+		layout = "2006-01-02 " + layout
+	}
+	// The time is rounded up, so that the refusal has ended by then.
+	return "until " + until.AddMillis(999).Time().UTC().Format(layout) + " " + reason
 }

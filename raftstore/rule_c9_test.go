@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -53,7 +52,8 @@ func TestC9TheLastThatCanBeReadFarBackStays(t *testing.T) {
 	c.elect(testRange, 2) // a leader can't be removed in any case
 	c.tick(5)
 	refused := want[*api.RetryError](t, "its removal", c.remove(testRange, 1))
-	if !strings.Contains(refused.Reason, "readable as far back as replica 1 on store s1") {
+	ends := min(c.node(2).replica(testRange).oldestHere(), c.node(3).replica(testRange).oldestHere()).Add(time.Minute + 999*time.Millisecond)
+	if refused.Reason != "until "+ends.Time().UTC().Format(time.TimeOnly)+" UTC no other replica can be read as far back as the one on s1" {
 		t.Fatalf("the reason: %s", refused.Reason)
 	}
 	c.must(c.remove(testRange, 3))

@@ -54,7 +54,7 @@ type pinnedSnapshot struct {
 func (r *Replica) pinSnapshot() (*raftpb.Snapshot, error) {
 	r.mu.RLock()
 	s := r.mu.state
-	if s.desc == nil || s.frozen || s.ingesting || s.gone {
+	if s.desc == nil || s.frozen || s.ingesting || s.gone || s.damaged {
 		r.mu.RUnlock()
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}

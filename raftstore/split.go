@@ -111,6 +111,7 @@ func (s *Store) openChild(parent *Replica, c *childRange) {
 	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = c.desc, c.state, c.seq
 	r.mu.state.gen = from.gen // the data stays where it is
 	r.mu.state.change.settled = true
+	r.mu.state.damaged = from.damaged // the damage may be on either side
 	r.unread.Store(parent.unread.Load())
 	lead := from.isLeader
 	s.addChild(c.desc.ID, r)

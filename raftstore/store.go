@@ -51,6 +51,7 @@ type Store struct {
 	agendas     agendas
 	waiters     taskWaiters
 	feeds       feeds
+	digests     digests
 	surveying   atomic.Bool // the frontiers of triggers are being read
 	// handlers act on key records that are due. Records of other kinds are never due.
 	handlers map[keyrecord.Kind]dueHandler
@@ -272,6 +273,7 @@ func (s *Store) Tick() {
 	s.tickAgendas()
 	s.tickWaiters()
 	s.tickFeeds()
+	s.tickDigests()
 	if s.ticks.Load()%housekeepingTicks == 0 {
 		s.housekeeping()
 	}

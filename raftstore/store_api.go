@@ -134,6 +134,8 @@ type RangeInfo struct {
 	DeadTasks uint64
 	// Settled: replicas that were removed from Descriptor are not needed as voters any more (see retire.go).
 	Settled bool
+	// Damaged: a check has found that this replica differs from a majority of the voters. It serves nothing (rule O12).
+	Damaged bool
 	// Progress has an element for each replica. It is set on the leader only.
 	Progress []ReplicaProgress
 }

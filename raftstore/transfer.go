@@ -73,6 +73,10 @@ func (r *Replica) transferTo(store ids.StoreID, done func(error)) {
 			done(invalidArgument("store %s has no voter of range %s", store, r.id))
 			return
 		}
+		if s.reportsDamage(rep.ID) {
+			done(&api.RetryError{Reason: "the replica is damaged"})
+			return
+		}
 		for _, p := range s.progress {
 			if p.Replica != rep.ID {
 				continue
@@ -103,6 +107,9 @@ func (r *Replica) transferToBest(s *replicaState) {
 	}
 	var to []ReplicaProgress
 	for _, p := range s.progress {
+		if s.reportsDamage(p.Replica) {
+			continue
+		}
 		rep, _ := s.desc.Replica(p.Replica)
 		if (rep.Role == topology.Voter || rep.Role == topology.VoterIncoming) && p.Active && !p.Snapshotting && p.Replica != r.self && r.recentlyHeard(rep.Store) {
 			to = append(to, p)

@@ -5229,7 +5229,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -5636,7 +5636,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xe5\x14\n" +
+	"\x05PROTO\x10\x022\xae\x15\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12;\n" +
@@ -5659,7 +5659,9 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
 	"NodeStatus\x12\x1b.locus.v1.NodeStatusRequest\x1a\x1c.locus.v1.NodeStatusResponse\x12M\n" +
 	"\fExplainRange\x12\x1d.locus.v1.ExplainRangeRequest\x1a\x1e.locus.v1.ExplainRangeResponse\x12M\n" +
-	"\fPlacementLog\x12\x1d.locus.v1.PlacementLogRequest\x1a\x1e.locus.v1.PlacementLogResponse\x12J\n" +
+	"\fPlacementLog\x12\x1d.locus.v1.PlacementLogRequest\x1a\x1e.locus.v1.PlacementLogResponse\x12G\n" +
+	"\n" +
+	"CheckRange\x12\x1b.locus.v1.CheckRangeRequest\x1a\x1c.locus.v1.CheckRangeResponse\x12J\n" +
 	"\vRepairRange\x12\x1c.locus.v1.RepairRangeRequest\x1a\x1d.locus.v1.RepairRangeResponse\x12P\n" +
 	"\rFinishUpgrade\x12\x1e.locus.v1.FinishUpgradeRequest\x1a\x1f.locus.v1.FinishUpgradeResponse\x12Y\n" +
 	"\x10RegisterFunction\x12!.locus.v1.RegisterFunctionRequest\x1a\".locus.v1.RegisterFunctionResponse\x12P\n" +
@@ -5790,26 +5792,28 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*NodeStatusRequest)(nil),        // 95: locus.v1.NodeStatusRequest
 	(*ExplainRangeRequest)(nil),      // 96: locus.v1.ExplainRangeRequest
 	(*PlacementLogRequest)(nil),      // 97: locus.v1.PlacementLogRequest
-	(*RepairRangeRequest)(nil),       // 98: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 99: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 100: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 101: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 102: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 103: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 104: locus.v1.ReportSinkRequest
-	(*AlterKeyspaceResponse)(nil),    // 105: locus.v1.AlterKeyspaceResponse
-	(*DrainNodeResponse)(nil),        // 106: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 107: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 108: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 109: locus.v1.ExplainRangeResponse
-	(*PlacementLogResponse)(nil),     // 110: locus.v1.PlacementLogResponse
-	(*RepairRangeResponse)(nil),      // 111: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 112: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 113: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 114: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 115: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 116: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 117: locus.v1.ReportSinkResponse
+	(*CheckRangeRequest)(nil),        // 98: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 99: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 100: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 101: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 102: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 103: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 104: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 105: locus.v1.ReportSinkRequest
+	(*AlterKeyspaceResponse)(nil),    // 106: locus.v1.AlterKeyspaceResponse
+	(*DrainNodeResponse)(nil),        // 107: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 108: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 109: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 110: locus.v1.ExplainRangeResponse
+	(*PlacementLogResponse)(nil),     // 111: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 112: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 113: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 114: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 115: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 116: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 117: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 118: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 119: locus.v1.ReportSinkResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	7,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -5900,58 +5904,60 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	95,  // 85: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
 	96,  // 86: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
 	97,  // 87: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	98,  // 88: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	55,  // 89: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	58,  // 90: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	61,  // 91: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	65,  // 92: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	67,  // 93: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	69,  // 94: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	72,  // 95: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	99,  // 96: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	63,  // 97: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	100, // 98: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	101, // 99: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	102, // 100: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	103, // 101: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	104, // 102: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	4,   // 103: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	24,  // 104: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	30,  // 105: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	32,  // 106: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	34,  // 107: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	36,  // 108: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	38,  // 109: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	40,  // 110: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	105, // 111: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	42,  // 112: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	44,  // 113: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	47,  // 114: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	49,  // 115: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	51,  // 116: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	53,  // 117: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	106, // 118: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	107, // 119: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	108, // 120: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	109, // 121: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	110, // 122: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	111, // 123: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	56,  // 124: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	59,  // 125: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	62,  // 126: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	66,  // 127: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	68,  // 128: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	70,  // 129: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	73,  // 130: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	112, // 131: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	64,  // 132: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	113, // 133: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	114, // 134: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	115, // 135: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	116, // 136: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	117, // 137: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	103, // [103:138] is the sub-list for method output_type
-	68,  // [68:103] is the sub-list for method input_type
+	98,  // 88: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	99,  // 89: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	55,  // 90: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	58,  // 91: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	61,  // 92: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	65,  // 93: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	67,  // 94: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	69,  // 95: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	72,  // 96: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	100, // 97: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	63,  // 98: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	101, // 99: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	102, // 100: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	103, // 101: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	104, // 102: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	105, // 103: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	4,   // 104: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	24,  // 105: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	30,  // 106: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	32,  // 107: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	34,  // 108: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	36,  // 109: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	38,  // 110: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	40,  // 111: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	106, // 112: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	42,  // 113: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	44,  // 114: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	47,  // 115: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	49,  // 116: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	51,  // 117: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	53,  // 118: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	107, // 119: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	108, // 120: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	109, // 121: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	110, // 122: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	111, // 123: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	112, // 124: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	113, // 125: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	56,  // 126: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	59,  // 127: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	62,  // 128: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	66,  // 129: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	68,  // 130: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	70,  // 131: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	73,  // 132: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	114, // 133: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	64,  // 134: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	115, // 135: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	116, // 136: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	117, // 137: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	118, // 138: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	119, // 139: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	104, // [104:140] is the sub-list for method output_type
+	68,  // [68:104] is the sub-list for method input_type
 	68,  // [68:68] is the sub-list for extension type_name
 	68,  // [68:68] is the sub-list for extension extendee
 	0,   // [0:68] is the sub-list for field type_name
@@ -5963,6 +5969,7 @@ func file_locus_v1_locus_proto_init() {
 		return
 	}
 	file_locus_v1_changes_proto_init()
+	file_locus_v1_check_proto_init()
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_messages_proto_init()

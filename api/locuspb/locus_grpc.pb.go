@@ -39,6 +39,7 @@ const (
 	Locus_NodeStatus_FullMethodName       = "/locus.v1.Locus/NodeStatus"
 	Locus_ExplainRange_FullMethodName     = "/locus.v1.Locus/ExplainRange"
 	Locus_PlacementLog_FullMethodName     = "/locus.v1.Locus/PlacementLog"
+	Locus_CheckRange_FullMethodName       = "/locus.v1.Locus/CheckRange"
 	Locus_RepairRange_FullMethodName      = "/locus.v1.Locus/RepairRange"
 	Locus_FinishUpgrade_FullMethodName    = "/locus.v1.Locus/FinishUpgrade"
 	Locus_RegisterFunction_FullMethodName = "/locus.v1.Locus/RegisterFunction"
@@ -85,6 +86,7 @@ type LocusClient interface {
 	NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
 	ExplainRange(ctx context.Context, in *ExplainRangeRequest, opts ...grpc.CallOption) (*ExplainRangeResponse, error)
 	PlacementLog(ctx context.Context, in *PlacementLogRequest, opts ...grpc.CallOption) (*PlacementLogResponse, error)
+	CheckRange(ctx context.Context, in *CheckRangeRequest, opts ...grpc.CallOption) (*CheckRangeResponse, error)
 	RepairRange(ctx context.Context, in *RepairRangeRequest, opts ...grpc.CallOption) (*RepairRangeResponse, error)
 	// FinishUpgrade begins to raise the cluster's version to the highest that all nodes support. It does not wait for the
 	// end; Status tells how far it is.
@@ -329,6 +331,16 @@ func (c *locusClient) PlacementLog(ctx context.Context, in *PlacementLogRequest,
 	return out, nil
 }
 
+func (c *locusClient) CheckRange(ctx context.Context, in *CheckRangeRequest, opts ...grpc.CallOption) (*CheckRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckRangeResponse)
+	err := c.cc.Invoke(ctx, Locus_CheckRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *locusClient) RepairRange(ctx context.Context, in *RepairRangeRequest, opts ...grpc.CallOption) (*RepairRangeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RepairRangeResponse)
@@ -508,6 +520,7 @@ type LocusServer interface {
 	NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error)
 	ExplainRange(context.Context, *ExplainRangeRequest) (*ExplainRangeResponse, error)
 	PlacementLog(context.Context, *PlacementLogRequest) (*PlacementLogResponse, error)
+	CheckRange(context.Context, *CheckRangeRequest) (*CheckRangeResponse, error)
 	RepairRange(context.Context, *RepairRangeRequest) (*RepairRangeResponse, error)
 	// FinishUpgrade begins to raise the cluster's version to the highest that all nodes support. It does not wait for the
 	// end; Status tells how far it is.
@@ -599,6 +612,9 @@ func (UnimplementedLocusServer) ExplainRange(context.Context, *ExplainRangeReque
 }
 func (UnimplementedLocusServer) PlacementLog(context.Context, *PlacementLogRequest) (*PlacementLogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlacementLog not implemented")
+}
+func (UnimplementedLocusServer) CheckRange(context.Context, *CheckRangeRequest) (*CheckRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckRange not implemented")
 }
 func (UnimplementedLocusServer) RepairRange(context.Context, *RepairRangeRequest) (*RepairRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RepairRange not implemented")
@@ -1008,6 +1024,24 @@ func _Locus_PlacementLog_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_CheckRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).CheckRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_CheckRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).CheckRange(ctx, req.(*CheckRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Locus_RepairRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RepairRangeRequest)
 	if err := dec(in); err != nil {
@@ -1356,6 +1390,10 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PlacementLog",
 			Handler:    _Locus_PlacementLog_Handler,
+		},
+		{
+			MethodName: "CheckRange",
+			Handler:    _Locus_CheckRange_Handler,
 		},
 		{
 			MethodName: "RepairRange",

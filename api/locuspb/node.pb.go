@@ -2810,7 +2810,7 @@ var File_locus_v1_node_proto protoreflect.FileDescriptor
 
 const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
+	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
 	"\tRaftFrame\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -3045,7 +3045,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x15FunctionStateResponse\x12.\n" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xf7\x05\n" +
+	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xc3\x06\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
@@ -3057,7 +3057,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bAwaitMap\x12\x19.locus.v1.AwaitMapRequest\x1a\x1a.locus.v1.AwaitMapResponse\x12P\n" +
 	"\rFunctionState\x12\x1e.locus.v1.FunctionStateRequest\x1a\x1f.locus.v1.FunctionStateResponse\x12V\n" +
 	"\x0fPrepareFunction\x12 .locus.v1.PrepareFunctionRequest\x1a!.locus.v1.PrepareFunctionResponse\x12.\n" +
-	"\x03Job\x12\x12.locus.v1.JobOrder\x1a\x13.locus.v1.JobReportB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\x03Job\x12\x12.locus.v1.JobOrder\x1a\x13.locus.v1.JobReport\x12J\n" +
+	"\vDigestRange\x12\x1c.locus.v1.DigestRangeRequest\x1a\x1d.locus.v1.DigestRangeResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_node_proto_rawDescOnce sync.Once
@@ -3126,7 +3127,9 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*FunctionStats)(nil),           // 50: locus.v1.FunctionStats
 	(*FunctionLogResponse)(nil),     // 51: locus.v1.FunctionLogResponse
 	(*JobOrder)(nil),                // 52: locus.v1.JobOrder
-	(*JobReport)(nil),               // 53: locus.v1.JobReport
+	(*DigestRangeRequest)(nil),      // 53: locus.v1.DigestRangeRequest
+	(*JobReport)(nil),               // 54: locus.v1.JobReport
+	(*DigestRangeResponse)(nil),     // 55: locus.v1.DigestRangeResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
@@ -3181,19 +3184,21 @@ var file_locus_v1_node_proto_depIdxs = []int32{
 	37, // 49: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
 	35, // 50: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
 	52, // 51: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	4,  // 52: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 53: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 54: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	19, // 55: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	32, // 56: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	28, // 57: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	30, // 58: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	34, // 59: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	38, // 60: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	36, // 61: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	53, // 62: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	52, // [52:63] is the sub-list for method output_type
-	41, // [41:52] is the sub-list for method input_type
+	53, // 52: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	4,  // 53: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 54: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 55: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	19, // 56: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	32, // 57: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	28, // 58: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	30, // 59: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	34, // 60: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	38, // 61: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	36, // 62: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	54, // 63: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	55, // 64: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	53, // [53:65] is the sub-list for method output_type
+	41, // [41:53] is the sub-list for method input_type
 	41, // [41:41] is the sub-list for extension type_name
 	41, // [41:41] is the sub-list for extension extendee
 	0,  // [0:41] is the sub-list for field type_name
@@ -3204,6 +3209,7 @@ func file_locus_v1_node_proto_init() {
 	if File_locus_v1_node_proto != nil {
 		return
 	}
+	file_locus_v1_check_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_types_proto_init()

@@ -30,6 +30,7 @@ const (
 	Node_FunctionState_FullMethodName   = "/locus.v1.Node/FunctionState"
 	Node_PrepareFunction_FullMethodName = "/locus.v1.Node/PrepareFunction"
 	Node_Job_FullMethodName             = "/locus.v1.Node/Job"
+	Node_DigestRange_FullMethodName     = "/locus.v1.Node/DigestRange"
 )
 
 // NodeClient is the client API for Node service.
@@ -65,6 +66,8 @@ type NodeClient interface {
 	PrepareFunction(ctx context.Context, in *PrepareFunctionRequest, opts ...grpc.CallOption) (*PrepareFunctionResponse, error)
 	// Job carries out an order of a job's coordinator in the ranges that this node leads.
 	Job(ctx context.Context, in *JobOrder, opts ...grpc.CallOption) (*JobReport, error)
+	// DigestRange returns the digest of this node's replica of a range, or tells the replica the result of a check.
+	DigestRange(ctx context.Context, in *DigestRangeRequest, opts ...grpc.CallOption) (*DigestRangeResponse, error)
 }
 
 type nodeClient struct {
@@ -191,6 +194,16 @@ func (c *nodeClient) Job(ctx context.Context, in *JobOrder, opts ...grpc.CallOpt
 	return out, nil
 }
 
+func (c *nodeClient) DigestRange(ctx context.Context, in *DigestRangeRequest, opts ...grpc.CallOption) (*DigestRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DigestRangeResponse)
+	err := c.cc.Invoke(ctx, Node_DigestRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NodeServer is the server API for Node service.
 // All implementations must embed UnimplementedNodeServer
 // for forward compatibility.
@@ -224,6 +237,8 @@ type NodeServer interface {
 	PrepareFunction(context.Context, *PrepareFunctionRequest) (*PrepareFunctionResponse, error)
 	// Job carries out an order of a job's coordinator in the ranges that this node leads.
 	Job(context.Context, *JobOrder) (*JobReport, error)
+	// DigestRange returns the digest of this node's replica of a range, or tells the replica the result of a check.
+	DigestRange(context.Context, *DigestRangeRequest) (*DigestRangeResponse, error)
 	mustEmbedUnimplementedNodeServer()
 }
 
@@ -266,6 +281,9 @@ func (UnimplementedNodeServer) PrepareFunction(context.Context, *PrepareFunction
 }
 func (UnimplementedNodeServer) Job(context.Context, *JobOrder) (*JobReport, error) {
 	return nil, status.Error(codes.Unimplemented, "method Job not implemented")
+}
+func (UnimplementedNodeServer) DigestRange(context.Context, *DigestRangeRequest) (*DigestRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DigestRange not implemented")
 }
 func (UnimplementedNodeServer) mustEmbedUnimplementedNodeServer() {}
 func (UnimplementedNodeServer) testEmbeddedByValue()              {}
@@ -464,6 +482,24 @@ func _Node_Job_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_DigestRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DigestRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).DigestRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_DigestRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).DigestRange(ctx, req.(*DigestRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Node_ServiceDesc is the grpc.ServiceDesc for Node service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -506,6 +542,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Job",
 			Handler:    _Node_Job_Handler,
+		},
+		{
+			MethodName: "DigestRange",
+			Handler:    _Node_DigestRange_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

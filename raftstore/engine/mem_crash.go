@@ -62,6 +62,15 @@ func survivors(n int, rng Random) []bool {
 	return kept
 }
 
+// Lose drops all versions of a key without an error, as a disk does that loses a part of a file. It reports whether
+// the key was there. What was written since the last Sync may return in a crash.
+func (m *Memory) Lose(key []byte) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, found := m.mu.tree.Delete(memKey{key: key})
+	return found
+}
+
 // Durable is the highest sequence that survives every crash.
 func (m *Memory) Durable() ids.Seq {
 	m.mu.Lock()

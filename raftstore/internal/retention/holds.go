@@ -227,6 +227,18 @@ func (h *Holds) Active(now hlc.Timestamp) (n int, oldest hlc.Timestamp) {
 	return n, oldest
 }
 
+// HeldBelow returns the latest deadline of the cluster's holds of timestamps below t; 0 if there is none.
+func (h *Holds) HeldBelow(t hlc.Timestamp) (until hlc.Timestamp) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, p := range h.clusterHolds {
+		if p.Timestamp < t {
+			until = max(until, p.Deadline)
+		}
+	}
+	return until
+}
+
 func (h *Holds) oldestKeptLocked(now hlc.Timestamp) (oldest hlc.Timestamp) {
 	if h.unread != 0 {
 		oldest = max(h.unread, h.keptFrom)
