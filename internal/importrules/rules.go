@@ -56,7 +56,7 @@ var components = []component{
 		because: "the store knows api and leaf packages; network, functions and placement reach it through its interfaces",
 	},
 	{
-		path: "raftstore/storesim", knows: with("api", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "bench/history"), never: []string{"net", "os"},
+		path: "raftstore/storesim", knows: with("api", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "bench/history", "server/checker"), never: []string{"net", "os"},
 		because: "the simulation puts stores and clients into one goroutine: no network, no disk",
 	},
 	{
@@ -144,6 +144,10 @@ var components = []component{
 	{
 		path: "server/jobs", knows: with("api"), never: []string{"net", "os", "google.golang.org/grpc"},
 		because: "what becomes of a job is decided without I/O; package server carries it out",
+	},
+	{
+		path: "server/checker", knows: with("api"), never: []string{"net", "google.golang.org/grpc"},
+		because: "the checker reaches stores through an interface, so that the simulation runs it too",
 	},
 	{
 		path: "server/events", knows: with("api", "internal/frontier", "raftstore", "udf"), never: []string{"net", "os", "google.golang.org/grpc"},

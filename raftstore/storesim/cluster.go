@@ -68,6 +68,7 @@ type Cluster struct {
 	past   []hlc.Timestamp
 	holds  holds
 	queue  queue
+	checks checks
 	// versions are the writes that the stores have applied.
 	versions versions
 	// standing has the run's trigger, window job and schedule; nil: it has none.
@@ -85,6 +86,7 @@ func newCluster(w *sim.World, n int, f Faults, logger *slog.Logger) (*Cluster, e
 		logger: logger, ledger: newLedger(), versions: make(versions), holds: holds{confirmed: make(map[hlc.Timestamp]map[ids.StoreID]bool)},
 	}
 	c.watch = newWatch(c)
+	c.checks.digests = make(map[checkedState]storeDigest)
 	for i := range n {
 		if _, err := c.add(i == 0); err != nil {
 			return nil, err

@@ -277,7 +277,7 @@ var mutations = []mutation{
 		{"feedwait.go", "case o.child != nil:", "case false:"},
 	}},
 	{name: "a lost lead leaves requests for changes parked (W6)", byHand: ". TestW6FeedsHaveNoDeadEnds", edits: []edit{
-		{"driver.go", "\t\tr.closeFeed()\n", ""},
+		{"driver.go", "\tr.closeFeed()\n", ""},
 	}},
 	{name: "a store that stops leaves requests for changes parked (W6)", byHand: ". TestW6FeedsHaveNoDeadEnds", edits: []edit{
 		{"taskwait.go", "\ts.refuseFeeds()\n", ""},
@@ -333,6 +333,40 @@ var mutations = []mutation{
 	}},
 	{name: "a window is removed with its first result (V4)", seeds: 20, edits: []edit{
 		{"window.go", "if ended || watermark >= atMillis(state.FinalMs) {", "if true {"},
+	}},
+	{name: "check: the digest has the applied index (I2)", seeds: 20, edits: []edit{
+		{"rangedigest.go", "d.resp.Entries = applied.Count", "d.resp.Entries = uint64(applied.Index)"},
+	}},
+	{name: "check: the digest is of the newest state (O11)", seeds: 5, edits: []edit{
+		{"rangedigest.go", "r.viewLocked(s, 0, ts)", "r.viewLocked(s, 0, 0)"},
+	}},
+	{name: "check: a damaged replica answers reads (O12)", seeds: 10, edits: []edit{
+		{"read.go", "if s.damaged && !s.gone {", "if false {"},
+	}},
+	{name: "check: a damaged replica becomes the leaseholder (O12)", seeds: 10, edits: []edit{
+		{"damage.go", "return s.damaged || r.fenced(s.desc)", "return r.fenced(s.desc)"},
+	}},
+	{name: "check: a damaged replica is fenced, and does not campaign (O12)", seeds: 10, edits: []edit{
+		{"lease.go", "|| r.fenced(r.snapshot().desc))", "|| r.fenced(r.snapshot().desc) || r.snapshot().damaged)"},
+	}},
+	{name: "check: the child of a damaged replica has no mark (O12)", seeds: 30, edits: []edit{
+		{"split.go", "r.mu.state.damaged = from.damaged", "r.mu.state.damaged = false"},
+	}},
+	{name: "check: a replica with a newer id does not replace the damaged one (O14)", seeds: 20, edits: []edit{
+		{"destroy.go", "r != nil && r.self < next {", "r != nil && r.self < next && !r.snapshot().damaged {"},
+	}},
+	// In the simulation no follower needs a snapshot while a damaged replica leads, and all replicas are old by then.
+	{name: "check: a damaged replica sends snapshots (O12)", byHand: ". TestO12ADamagedReplicaServesNothing", edits: []edit{
+		{"snapshot.go", " || s.damaged {", " {"},
+	}},
+	{name: "check: a damaged replica counts as one with history (O13)", byHand: ". TestO13ADamagedReplicaKeepsNoHistory", edits: []edit{
+		{"replicahistory.go", "if r.mu.state.damaged {", "if false {"},
+	}},
+	{name: "check: a voter that does not answer passes (O10)", byHand: "../server/checker TestO10UncheckedIsNeverAPass", edits: []edit{
+		{"../server/checker/verdict.go", "case len(failures) > 0:", "case false:"},
+	}},
+	{name: "check: one timestamp is enough for a verdict", byHand: "../server/checker TestADifferenceNeedsTwoTimestamps", edits: []edit{
+		{"../server/checker/check.go", "_EQUAL || first.marked:", "_EQUAL || true:"},
 	}},
 	// The simulation has no package server.
 	{name: "a node is ready for a version before the sync", byHand: "../server TestReadyMeansDurable", edits: []edit{

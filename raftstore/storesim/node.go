@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
+	"github.com/locuskv/locus/server/checker"
 )
 
 const (
@@ -34,6 +35,9 @@ type Node struct {
 	proc  *sim.Process
 	log   raftlog.Log
 	Store *raftstore.Store
+
+	checker *checker.Checker
+	started uint64 // identifies the process, as NodeInfo.started does
 
 	// lost says that its disk is damaged, and that it never returns.
 	lost bool
@@ -107,6 +111,7 @@ func (n *Node) Start() error {
 	n.Store = store
 	n.sendHolds() // as the answer to its first heartbeat would
 	n.tick(proc)
+	n.startChecker()
 	return nil
 }
 

@@ -2,6 +2,7 @@ package storesim
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -66,6 +67,13 @@ func (r *run) operator(n *Node, d *topology.Descriptor) *locuspb.Operator {
 			}
 		}
 		op.Step = &locuspb.Operator_Replace{Replace: &locuspb.ReplaceVoters{Promote: promote, Remove: remove}}
+		r.c.Stats.ReplicaChanges++
+	case len(d.Replicas) == want && r.toRepair(d) != 0 && r.freeStore(d) == 0:
+		// The replica is removed first, and then created anew on its store (rule O14).
+		if slices.ContainsFunc(info.Progress, func(p raftstore.ReplicaProgress) bool { return !p.Active || p.Match < info.Applied }) {
+			return nil
+		}
+		op.Step = &locuspb.Operator_Remove{Remove: &locuspb.RemoveReplica{ReplicaId: uint64(lost)}}
 		r.c.Stats.ReplicaChanges++
 	case len(d.Replicas) < want, len(d.Replicas) == want && lost != 0,
 		r.chaos && len(r.c.Nodes) > want && len(d.Replicas) == want && w.Chance(0.02):

@@ -168,6 +168,9 @@ func (r *run) play() error {
 	if !r.replicated() {
 		return errors.New("the ranges did not get their replicas: " + r.describe())
 	}
+	if err := r.writeColdKeys(); err != nil {
+		return err
+	}
 	if err := r.startJobs(); err != nil {
 		return err
 	}
@@ -190,7 +193,13 @@ func (r *run) play() error {
 	if c.Violation != nil {
 		return c.Violation
 	}
-	return r.settle()
+	if err := r.settle(); err != nil {
+		return err
+	}
+	if w.Chance(0.5) {
+		return r.loseKeys()
+	}
+	return nil
 }
 
 // every wraps a costly condition so that it is evaluated at most once per pause, and is false in between.
@@ -209,6 +218,9 @@ func every(w *sim.World, pause time.Duration, ask func() bool) func() bool {
 func (r *run) compare() {
 	w := r.c.W
 	w.After(w.Between(500*time.Millisecond, 3*time.Second), "compare", func() {
+		if r.c.checks.loss != nil {
+			return
+		}
 		all := r.c.Descriptors()
 		if err := r.c.digests(all[w.Rand.IntN(len(all))]); err != nil {
 			r.c.violate(err)
@@ -350,14 +362,14 @@ func (r *run) replicated() bool {
 	return true
 }
 
-// lost is a replica on a store that never returns, or 0 if there is none.
+// lost is a replica on a store that never returns, or one that is damaged (rule O13), or 0 if there is none.
 func (r *run) lost(d *topology.Descriptor) ids.ReplicaID {
 	for _, rep := range d.Replicas {
 		if r.c.node(rep.Store).lost {
 			return rep.ID
 		}
 	}
-	return 0
+	return r.toRepair(d)
 }
 
 // caughtUp says whether the replicas of every range have applied the same index and know the newest descriptor.

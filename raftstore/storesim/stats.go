@@ -58,6 +58,11 @@ type Stats struct {
 	ScheduledRuns     uint64 `must:"happen"`
 	WindowResults     uint64 `must:"happen"`
 	WindowCorrections uint64 `must:"happen"` // of these, those that replaced another
+	EqualReplicas     uint64 `must:"happen"` // replicas that were told that a check has found them equal (checks.go)
+	LostKeys          uint64 `must:"happen"` // keys that a store lost without an error (lostkeys.go)
+	LongestLogs       uint64 `must:"happen"` // leaseholders that died while a damaged replica had the longest log of the others
+	RepairsInPlace    uint64 `must:"happen"` // damaged replicas that were created anew on their stores
+	RepairsElsewhere  uint64 `must:"happen"`
 	QuietEnds         uint64 `must:"happen"` // runs with two hours without faults at the end (run.quietHours)
 }
 

@@ -57,6 +57,8 @@ func (r *run) startVisitors() {
 func (r *run) quietHours() {
 	c, w := r.c, r.c.W
 	r.c.Stats.QuietEnds++
+	c.checks.rarely = true
+	defer func() { c.checks.rarely = false }()
 	end := w.Now() + 2*time.Hour
 	var next func()
 	next = func() {
