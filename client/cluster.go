@@ -15,9 +15,13 @@ import (
 // compareTime bounds how long Open waits for other nodes that may belong to a larger cluster.
 const compareTime = time.Second
 
-// askRoutes asks a node for its cluster and nodes, with a single route.
+// firstRoutes is how many routes Open asks for. These are all routes of a small cluster, whose clients then need no second
+// request for them.
+const firstRoutes = 16
+
+// askRoutes asks a node for its cluster, its nodes and the first routes.
 func askRoutes(ctx context.Context, c locuspb.LocusClient) (*locuspb.RoutesResponse, error) {
-	return c.Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: 1})
+	return c.Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: firstRoutes})
 }
 
 // findCluster asks the configured addresses until one answers (rule L9). If that is the only node of its cluster, it

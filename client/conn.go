@@ -70,6 +70,38 @@ func (c *countingConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// firstBufferSize is the size with which the read buffer of a connection begins.
+const firstBufferSize = 2 << 10
+
+// bufferedConn has a read buffer that grows with the traffic, up to bufferSize. gRPC's own has its full size from the
+// start, which would be two thirds of all that a short-lived client allocates.
+type bufferedConn struct {
+	net.Conn
+	buf    []byte
+	unread []byte // a part of buf
+	filled bool   // the last read has filled buf, so a larger one would have got more
+	err    error  // came with the unread bytes
+}
+
+func (c *bufferedConn) Read(b []byte) (int, error) {
+	if len(c.unread) == 0 && c.err == nil && len(b) > 0 {
+		if c.buf == nil || c.filled && len(c.buf) < bufferSize {
+			c.buf = make([]byte, max(firstBufferSize, 4*len(c.buf)))
+		}
+		var n int
+		n, c.err = c.Conn.Read(c.buf)
+		c.unread, c.filled = c.buf[:n], n == len(c.buf)
+	}
+	if len(c.unread) == 0 {
+		err := c.err
+		c.err = nil
+		return 0, err
+	}
+	n := copy(b, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
+
 // conns are the gRPC connections of a DB, one per address.
 type conns struct {
 	opts    []grpc.DialOption
@@ -112,7 +144,7 @@ func newConns(creds credentials.TransportCredentials, dialer func(context.Contex
 	c.opts = []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(c.dial),
-		grpc.WithReadBufferSize(bufferSize),
+		grpc.WithReadBufferSize(0), // see bufferedConn
 		grpc.WithWriteBufferSize(bufferSize),
 		grpc.WithStaticStreamWindowSize(streamWindow),
 		grpc.WithStaticConnWindowSize(connWindow),
@@ -169,7 +201,7 @@ func (c *conns) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &countingConn{Conn: conn, traffic: &c.traffic}, nil
+	return &bufferedConn{Conn: &countingConn{Conn: conn, traffic: &c.traffic}}, nil
 }
 
 // get returns the connection to an address. It may not be established yet.
@@ -188,6 +220,18 @@ func (c *conns) get(addr string) (*grpc.ClientConn, error) {
 	}
 	c.mu.byAddr[addr] = cc
 	return cc, nil
+}
+
+// established returns the addresses whose connections are ready for calls.
+func (c *conns) established() (addrs []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for addr, cc := range c.mu.byAddr {
+		if cc.GetState() == connectivity.Ready {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
 }
 
 // retain closes the connections to all addresses that are not in the set.

@@ -81,6 +81,9 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 		return nil, errors.Join(err, db.Close())
 	}
 	db.conns.cluster.Store(m.ClusterId) // nodes of other clusters refuse requests that name this one
+	if addrs := db.conns.established(); len(addrs) == 1 {
+		db.nodes.beginWith(addrs[0])
+	}
 	db.learn(m)
 	return db, nil
 }
@@ -242,6 +245,8 @@ type directory struct {
 	seeds     []string
 	addrs     []string // of the nodes, except those that are known to be dead
 	turn      int
+	first     string               // the address that answered Open
+	firstLeft int                  // how many more calls begin with it
 	silent    map[string]time.Time // when a node last failed to answer in time
 	keyspaces map[string]*Keyspace
 }
@@ -267,6 +272,17 @@ func (d *directory) set(nodes []*locuspb.NodeInfo) map[string]bool {
 	return keep
 }
 
+// firstCalls is how many calls after Open go to the node that has answered it: enough to look up a keyspace and its routes.
+// If they took turns like later ones, a client that makes a single request would connect to three nodes.
+const firstCalls = 2
+
+// beginWith makes the next firstCalls calls try an address first.
+func (d *directory) beginWith(addr string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.first, d.firstLeft = addr, firstCalls
+}
+
 // silentFor is how long a node that did not answer is asked after all others. After that time gRPC has noticed a dead
 // connection.
 const silentFor = 15 * time.Second
@@ -282,13 +298,17 @@ func (d *directory) markSilent(addr string) {
 }
 
 // order lists all addresses in the order in which to try them: the known nodes, beginning with a different one each
-// time, then the configured addresses. Nodes that did not answer lately come last.
+// time (but see firstCalls), then the configured addresses. Nodes that did not answer lately come last.
 func (d *directory) order() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.turn++
 	var out []string
 	seen := make(map[string]bool)
+	if d.firstLeft > 0 {
+		d.firstLeft--
+		out, seen[d.first] = append(out, d.first), true
+	}
 	for _, list := range [][]string{d.addrs, d.seeds} {
 		for i := range list {
 			if a := list[(i+d.turn)%len(list)]; !seen[a] {

@@ -93,7 +93,9 @@ func (s *session) idle() bool { return s.floor == s.next }
 // Each range has a session of its own, as long as there are enough. So a range that does not answer holds up no other,
 // and a floor says exactly which results of its range are still needed.
 type sessionPool struct {
-	sessions []*session
+	base     SessionID
+	size     int        // the most sessions
+	sessions []*session // made when they are first needed: most clients need one
 	byRange  map[ids.RangeID]*session
 	free     []*session // of no range, and idle
 	next     int        // the session to try next if ranges have to share
@@ -104,17 +106,15 @@ type sessionPool struct {
 // newSessionPool makes a pool of n sessions, whose ids are derived from base. Pools with the same base need different
 // numbers.
 func newSessionPool(base SessionID, number byte, n, window int) *sessionPool {
-	p := &sessionPool{window: window, byRange: make(map[ids.RangeID]*session)}
-	for i := range n {
-		id := base
-		id[len(id)-1] ^= byte(i)
-		id[len(id)-2] ^= number
-		p.sessions = append(p.sessions, &session{id: id, pool: p, floor: 1, next: 1})
-	}
-	for i := range p.sessions {
-		p.free = append(p.free, p.sessions[n-1-i]) // the first session is used first
-	}
-	return p
+	base[len(base)-2] ^= number
+	return &sessionPool{base: base, size: n, window: window, byRange: make(map[ids.RangeID]*session)}
+}
+
+// grow adds a free session.
+func (p *sessionPool) grow() {
+	s := &session{id: p.base, pool: p, floor: 1, next: 1}
+	s.id[len(s.id)-1] ^= byte(len(p.sessions))
+	p.sessions, p.free = append(p.sessions, s), append(p.free, s)
 }
 
 // assign gives a command for a range its session and number; false if all windows are full.
@@ -126,6 +126,9 @@ func (p *sessionPool) assign(o *op, to ids.RangeID) bool {
 	if s != nil { // its window is full
 		s.of = 0
 		delete(p.byRange, to)
+	}
+	if len(p.free) == 0 && len(p.sessions) < p.size {
+		p.grow()
 	}
 	if len(p.free) == 0 {
 		p.reclaim()
@@ -171,9 +174,9 @@ func (o *op) takeFrom(s *session) bool {
 
 // room is how many numbers can be taken before a floor has to rise.
 func (p *sessionPool) room() int {
-	n := 0
+	n := p.size * p.window
 	for _, s := range p.sessions {
-		n += p.window - int(s.next-s.floor)
+		n -= int(s.next - s.floor)
 	}
 	return n
 }
