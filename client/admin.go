@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 )
 
 // systemName is the value of RangeInfo.Keyspace for the range of the system keyspace. No other keyspace can have this
@@ -32,7 +33,13 @@ type RangeInfo struct {
 	Records uint64
 	// Requests is the approximate number of requests per second to the leaseholder, averaged over some seconds. Below
 	// 100 it is rough. 0: none, or the leaseholder did not answer, or is of an older release.
-	Requests  uint64
+	Requests uint64
+	// Work is the CPU time that the range needs on its leaseholder in a second, averaged over about 30 s. It is measured anew
+	// when the lease moves or the range is split, and is too low for the first 10 s. 0: as for Requests.
+	Work time.Duration
+	// HotGroup is the key, or the common prefix of the keys, of a group that causes more than half of Work, so that no split
+	// can help. nil: there is none, or the range has less than 10 ms of work.
+	HotGroup  []byte
 	LocalView *LocalView // nil: the placement driver answered
 }
 
@@ -191,10 +198,11 @@ func (db *DB) Ranges(ctx context.Context) ([]RangeInfo, error) {
 
 // rangeMap is what the cluster knows of the ranges in a span.
 type rangeMap struct {
-	routes []api.Route // in key order
-	names  map[ids.KeyspaceID]string
-	silent map[StoreID]bool // stores that don't answer
-	view   *LocalView
+	routes  []api.Route // in key order
+	names   map[ids.KeyspaceID]string
+	layouts map[ids.KeyspaceID]keys.Layout
+	silent  map[StoreID]bool // stores that don't answer
+	view    *LocalView
 }
 
 func (db *DB) rangesOf(ctx context.Context, span keys.Span) (*rangeMap, error) {
@@ -204,12 +212,16 @@ func (db *DB) rangesOf(ctx context.Context, span keys.Span) (*rangeMap, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &rangeMap{names: make(map[ids.KeyspaceID]string), silent: make(map[StoreID]bool), view: localView(spaces.LocalView)}
+	out := &rangeMap{
+		names: make(map[ids.KeyspaceID]string), layouts: make(map[ids.KeyspaceID]keys.Layout), silent: make(map[StoreID]bool),
+		view: localView(spaces.LocalView),
+	}
 	for _, s := range spaces.Keyspaces {
 		if s.GetDropped() {
 			continue
 		}
 		out.names[ids.KeyspaceID(s.GetId())] = s.GetName()
+		out.layouts[ids.KeyspaceID(s.GetId())] = message.Layout(s)
 	}
 	m, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RoutesResponse, error) {
 		m, err := c.Routes(ctx, &locuspb.RoutesRequest{
@@ -238,6 +250,11 @@ func (m *rangeMap) info(r api.Route, span keys.Span) RangeInfo {
 	if m.silent[info.Leaseholder] {
 		info.Leaseholder = 0 // the last leaseholder does not answer, and no successor is known
 	}
+	if id, ok := keys.KeyspaceOf(r.HotGroup); ok {
+		if l, known := m.layouts[id]; known {
+			info.HotGroup, _ = l.Decode(r.HotGroup) // nil if it is no key of the keyspace
+		}
+	}
 	info.LocalView = m.view
 	return info
 }
@@ -246,7 +263,7 @@ func rangeInfo(r api.Route, span keys.Span, names map[ids.KeyspaceID]string) Ran
 	d := r.Descriptor
 	info := RangeInfo{
 		ID: RangeID(d.ID), Leaseholder: StoreID(r.Leaseholder), Term: uint64(r.Term),
-		ConfEpoch: d.Epoch.Conf, BoundsEpoch: d.Epoch.Bounds, Bytes: r.Bytes, Records: r.Records, Requests: r.Requests,
+		ConfEpoch: d.Epoch.Conf, BoundsEpoch: d.Epoch.Bounds, Bytes: r.Bytes, Records: r.Records, Requests: r.Requests, Work: r.Work,
 	}
 	id, ok := keys.KeyspaceOf(span.Start)
 	if len(span.Start) == 0 { // the very first range begins before the first key of keyspace 0

@@ -89,7 +89,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		Gate: &n.gate, RaiseFormat: n.dir.raise,
 		Evaluator: &evaluator{
-			functions: n.functions, cmap: n.cmap, node: n.ident.NodeID, needRecords: n.needRecords,
+			functions: n.functions, cmap: n.cmap, node: n.ident.NodeID, loads: n.loads, needRecords: n.needRecords,
 			absences: &absences{refetch: n.refetchKeyspaces, life: n.background, now: time.Now},
 		},
 		AdmitCall: n.ownCalls.admit, Carry: n.carry, RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),

@@ -42,7 +42,7 @@ type dispatcher struct {
 	pure chan struct{}
 	// diskAdmission refuses requests that add data while a disk is nearly full.
 	diskAdmission *diskAdmission
-	// loads counts the requests of each range, by sampling.
+	// loads counts the requests and the work of each range, by sampling.
 	loads *loads
 	// latencies are the durations of requests, by sampling.
 	latencies latencies
@@ -71,9 +71,12 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 	}
 	d.underWay.Add(1)
 	draw := rand.Uint32() // one for both samples, because it is what they cost most requests
-	done = d.latencies.timed(req, draw, done)
+	done = d.loads.noted(req, draw, d.latencies.timed(req, draw, done))
 	finish := func(resp *locuspb.Response) {
 		d.underWay.Add(-1)
+		if scan := resp.GetScan(); scan != nil {
+			d.loads.spend(ids.RangeID(req.RangeId), nil, scanCost(scan))
+		}
 		done(d.enrich(req, resp))
 	}
 	// A token is the highest timestamp that a session has seen. The clock follows it, unless it is too far ahead.
@@ -81,7 +84,6 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 		finish(errorResponse(err))
 		return
 	}
-	d.loads.note(req, draw)
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get:
 		d.read(ctx, req, keys.KeySpan(op.Get.GetKey()), from, arrived, finish)

@@ -20,6 +20,7 @@ type evaluator struct {
 	functions *functions
 	cmap      *clustermap.Map
 	node      string
+	loads     *loads
 	// needRecords returns an error while the cluster's version has no messages.
 	needRecords func() error
 	absences    *absences
@@ -60,6 +61,7 @@ func (e *evaluator) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 		u.recordsWritten, u.bytesWritten = c.Used.RecordsWritten, c.Used.BytesWritten
 	}
 	e.functions.accounts.add(functionVersion{call.Function, f.version}, &u)
+	e.loads.spend(u.rangeID, call.Key, callCost(&u))
 	if worthKeeping(&c.Log, err) {
 		id := tx.CallID()
 		e.functions.logs.note(call.Function, &c.Log, &locuspb.LoggedCall{

@@ -23,7 +23,7 @@ func (t *memTx) Range() ids.RangeID { return 7 }
 
 func TestEvaluate(t *testing.T) {
 	d := newTestDispatcher(t, &fakeStore{})
-	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here"}
+	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here", loads: d.loads}
 	tx := newMemTx()
 	call := func(function string, key []byte) (string, error) {
 		resp, err := e.Evaluate(&locuspb.CallRequest{Function: function, Key: key, Argument: []byte("3"), Codec: locuspb.Codec_JSON}, tx)
@@ -60,7 +60,7 @@ func TestOptimisticCallEndsWithItsCaller(t *testing.T) {
 	require.NoError(t, err)
 	d := newTestDispatcher(t, nil)
 	d.functions.native = registry
-	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here"}
+	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here", loads: d.loads}
 	call := &locuspb.CallRequest{Function: "waits", Key: grouped.Encode([]byte("a/n")), Argument: []byte("3"), Codec: locuspb.Codec_JSON, Optimistic: true}
 	ctx, leave := context.WithCancel(context.Background())
 	defer d.functions.callers.add(ctx, call, time.Minute)()

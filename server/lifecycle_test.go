@@ -552,7 +552,7 @@ func TestModuleGC(t *testing.T) {
 // TestEvaluateEvicted: if the sequencer does not find a function, the caller is asked to retry.
 func TestEvaluateEvicted(t *testing.T) {
 	d := newTestDispatcher(t, &fakeStore{})
-	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here"}
+	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here", loads: d.loads}
 	_, err := e.Evaluate(&locuspb.CallRequest{Function: "gone", Version: 3, Key: grouped.Encode([]byte("a/n"))}, newMemTx())
 	var retry *api.RetryError
 	require.ErrorAs(t, err, &retry)

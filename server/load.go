@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -14,20 +13,29 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/raftstore"
 )
 
 const (
 	// loadSampling: one of this many requests is sampled; the others only cost a random number. It is a power of two.
 	// A range at DefaultMaxRangeRequests gets 39 samples a second.
 	loadSampling = 64
+	// loadQuantum is the measured work from which each piece is counted. Smaller pieces are sampled in proportion to their
+	// cost, so that a core's work takes the lock at most 2,000 times a second.
+	loadQuantum = 500 * time.Microsecond
 	// loadMinBusy is how long a range must be busy before it is split for its load. A shorter peak is over before a
 	// split could help.
 	loadMinBusy = 10 * time.Second
+	// busyWork is the work in a second from which a range is busy, however few its requests are: a quarter of a core.
+	busyWork = 250 * time.Millisecond
+	// hotWork is the work in a second from which a range's keys are sampled, to find a hot group. Below it the range's
+	// lease weighs no more than an idle one.
+	hotWork = 10 * time.Millisecond
+	// leastWork is the average work below which a range is forgotten.
+	leastWork = 10 * time.Microsecond
 	// loadWindow is the shortest time over which rates are measured.
 	loadWindow = time.Second
-	// loadKeys bounds the sampled keys of a busy range; leastLoadKeys is how many are needed to choose a split key.
-	loadKeys      = 256
-	leastLoadKeys = 64
 	// loadRanges bounds the ranges that are tracked at a time.
 	loadRanges = 1 << 14
 	// loadMemory is how long a window counts for the average rate of a range, which people see. At 100 requests a second
@@ -35,8 +43,12 @@ const (
 	loadMemory = 5 * time.Second
 )
 
-// loads measures, by sampling, how many requests ranges receive on this node. For busy ranges it keeps some of the
-// requested keys, to find a split key that gives both sides about the same load.
+// loads measures, by sampling, how many requests ranges receive on this node, and their work: the CPU time that they need
+// in a second (cost.go). For ranges with much work it keeps some keys, to find a split key that halves the work, or a
+// group that has most of it.
+//
+// Work on a span, which is that of runs and of the records of scans, has no key. It counts for the weight of the lease, and
+// is no reason to split.
 type loads struct {
 	limit    uint64 // requests per second of one range
 	sampling uint32
@@ -47,45 +59,70 @@ type loads struct {
 		sync.Mutex
 		windowStart time.Time
 		ranges      map[ids.RangeID]*rangeLoad
-		averages    map[ids.RangeID]float64 // requests per second of each range, exponentially weighted over loadMemory
-		count       uint64                  // samples of all ranges in the current window
-		rate        uint64                  // requests per second of all ranges, in the last window
+		count       uint64 // samples of all ranges in the current window
+		rate        uint64 // requests per second of all ranges, in the last window
 	}
 }
 
 // rangeLoad is the load of one range.
 type rangeLoad struct {
-	bounds uint64 // bounds epoch that the samples belong to; 0: not known yet
-	count  uint64 // samples in the current window
-	rate   uint64 // requests per second, in the last window
-	busy   time.Duration
-	// keys are a random selection of the keys that were sampled since the range became busy. seen counts those, up to a
-	// bound.
-	keys [][]byte
-	seen int
+	// term and bounds are those of the leaseholder that the fields below belong to; 0: the range is not led here.
+	term   ids.Term
+	bounds uint64
+
+	count       uint64        // samples of requests in the current window
+	used, keyed time.Duration // CPU time in the current window, and the part of it that has keys
+
+	rate    uint64  // requests per second, in the last window
+	average float64 // requests per second, exponentially weighted over loadMemory
+	// work is what heartbeats report, and keyedWork the part of it that has keys.
+	work, keyedWork placement.Meter
+	// manyRequests and muchWork say for how long the range has been above each limit.
+	manyRequests, muchWork time.Duration
+	keys                   keySample
 }
 
 func newLoads(limit uint64, sampling uint32, minBusy time.Duration) *loads {
 	l := &loads{limit: limit, sampling: sampling, minBusy: minBusy, now: time.Now}
-	l.mu.ranges, l.mu.averages = make(map[ids.RangeID]*rangeLoad), make(map[ids.RangeID]float64)
+	l.mu.ranges = make(map[ids.RangeID]*rangeLoad)
 	l.mu.windowStart = l.now()
 	return l
 }
 
-// note counts a request. Every request passes here, so it must cost next to nothing. The low bits of draw, a random number,
-// decide whether it is sampled.
-func (l *loads) note(req *locuspb.Request, draw uint32) {
-	if draw&(l.sampling-1) == 0 {
-		if key := message.RoutingKey(req); key != nil {
-			l.sample(ids.RangeID(req.RangeId), key)
-		}
+// noted returns done, or for a sampled request a function that also counts it. Every request passes here, so it must cost
+// next to nothing. The low bits of draw, a random number, decide whether it is sampled.
+func (l *loads) noted(req *locuspb.Request, draw uint32, done func(*locuspb.Response)) func(*locuspb.Response) {
+	if draw&(l.sampling-1) != 0 {
+		return done
+	}
+	return func(resp *locuspb.Response) {
+		l.note(req, resp)
+		done(resp)
 	}
 }
 
-func (l *loads) sample(id ids.RangeID, key []byte) {
+// note counts a sampled request after its execution. One that was sent to the wrong place counts where it is repeated.
+func (l *loads) note(req *locuspb.Request, resp *locuspb.Response) {
+	switch api.Code(resp.GetError().GetCode()) {
+	case api.CodeRangeNotFound, api.CodeNotLeaseholder, api.CodeEpochMismatch:
+		return
+	}
+	if key := message.RoutingKey(req); len(key) > 0 {
+		l.add(ids.RangeID(req.RangeId), key, 1, costOf(req, resp)*time.Duration(l.sampling))
+	}
+}
+
+// spend counts work whose cost is known for each piece: a function's call on a key or, with a nil key, work on a span.
+func (l *loads) spend(id ids.RangeID, key []byte, cost time.Duration) {
+	if cost >= loadQuantum || rand.N(loadQuantum) < cost {
+		l.add(id, key, 0, max(cost, loadQuantum))
+	}
+}
+
+func (l *loads) add(id ids.RangeID, key []byte, samples uint64, cost time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.count++
+	l.mu.count += samples
 	r := l.mu.ranges[id]
 	if r == nil {
 		if len(l.mu.ranges) >= loadRanges {
@@ -94,21 +131,17 @@ func (l *loads) sample(id ids.RangeID, key []byte) {
 		r = &rangeLoad{}
 		l.mu.ranges[id] = r
 	}
-	r.count++
-	if r.busy == 0 {
-		return
-	}
-	// Vitter's algorithm R, with a bound on seen, so that new keys keep some weight when the load moves.
-	r.seen = min(r.seen+1, 4*loadKeys)
-	if len(r.keys) < loadKeys {
-		r.keys = append(r.keys, bytes.Clone(key))
-	} else if i := rand.IntN(r.seen); i < loadKeys {
-		r.keys[i] = bytes.Clone(key)
+	r.count += samples
+	r.used += cost
+	if key != nil {
+		r.keyed += cost
+		r.keys.add(key, cost)
 	}
 }
 
-// rollWindow ends the current window if it is long enough, and computes the rates.
-func (l *loads) rollWindow() {
+// rollWindow ends the current window if it is long enough, and computes the rates. ranges are all replicas of the store.
+// Those that it does not lead are forgotten, and so are those that have all but no work.
+func (l *loads) rollWindow(ranges []raftstore.RangeInfo) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
@@ -116,51 +149,93 @@ func (l *loads) rollWindow() {
 	if elapsed < loadWindow {
 		return
 	}
-	rate := func(samples uint64) uint64 { return uint64(float64(samples*uint64(l.sampling)) / elapsed.Seconds()) }
-	l.mu.windowStart, l.mu.rate, l.mu.count = now, rate(l.mu.count), 0
-	l.average(elapsed)
-	for id, r := range l.mu.ranges {
-		if r.count == 0 {
-			delete(l.mu.ranges, id)
+	l.mu.windowStart, l.mu.rate, l.mu.count = now, l.rateOf(l.mu.count, elapsed), 0
+	if len(l.mu.ranges) == 0 {
+		return
+	}
+	kept := make(map[ids.RangeID]*rangeLoad, len(l.mu.ranges))
+	for _, info := range ranges {
+		r := l.mu.ranges[info.Descriptor.ID]
+		if r == nil || !info.Leaseholder {
 			continue
 		}
-		r.rate, r.count = rate(r.count), 0
-		if r.rate > l.limit {
-			r.busy += elapsed
-		} else {
-			r.reset()
+		if r.term != 0 && !r.of(info.Term, info.Descriptor) {
+			continue // the window has work of other keys, or a gap; the next sample begins anew
+		}
+		r.term, r.bounds = info.Term, info.Descriptor.Epoch.Bounds
+		if l.roll(r, elapsed) {
+			kept[info.Descriptor.ID] = r
 		}
 	}
+	l.mu.ranges = kept
 }
 
-// average adds the window that ends to the average rates. A range that is hardly asked any more has none.
-func (l *loads) average(elapsed time.Duration) {
-	weight := 1 - math.Exp(-elapsed.Seconds()/loadMemory.Seconds())
-	for id := range l.mu.ranges {
-		l.mu.averages[id] += 0 // a range that had no load begins at 0
-	}
-	for id, old := range l.mu.averages {
-		var rate float64
-		if r := l.mu.ranges[id]; r != nil {
-			rate = float64(r.count*uint64(l.sampling)) / elapsed.Seconds()
-		}
-		if l.mu.averages[id] = old + weight*(rate-old); l.mu.averages[id] < 1 {
-			delete(l.mu.averages, id)
-		}
-	}
+func (l *loads) rateOf(samples uint64, elapsed time.Duration) uint64 {
+	return uint64(float64(samples*uint64(l.sampling)) / elapsed.Seconds())
 }
 
-// takeAverages gives routes the average rates of their ranges on this node.
-func (l *loads) takeAverages(routes []api.Route) {
+// roll ends the window of a range, and reports whether the range still has a load.
+func (l *loads) roll(r *rangeLoad, elapsed time.Duration) bool {
+	active, keyed := r.used > 0, time.Duration(float64(r.keyed)/elapsed.Seconds())
+	r.rate = l.rateOf(r.count, elapsed)
+	r.average += (1 - math.Exp(-elapsed.Seconds()/loadMemory.Seconds())) * (float64(r.rate) - r.average)
+	r.work.Add(r.used, elapsed)
+	r.keyedWork.Add(r.keyed, elapsed)
+	r.count, r.used, r.keyed = 0, 0, 0
+
+	if r.manyRequests += elapsed; r.rate <= l.limit {
+		r.manyRequests = 0
+	}
+	if r.muchWork += elapsed; keyed < busyWork {
+		r.muchWork = 0
+	}
+	if work := max(keyed, r.keyedWork.Average()); work >= hotWork || r.manyRequests > 0 {
+		r.keys.cover(l.minBusy*3/4, work) // so that a split goes by keys of the time in which the range was busy
+	} else {
+		r.keys = keySample{}
+	}
+	return active || r.work.Average() >= leastWork
+}
+
+// of reports whether the load was measured in a term, and for the bounds of a descriptor.
+func (r *rangeLoad) of(term ids.Term, d *topology.Descriptor) bool {
+	return r != nil && r.term == term && r.bounds == d.Epoch.Bounds
+}
+
+// reportedWork returns the work of a range that is led here, for heartbeats. It changes in large steps only (rule L11).
+func (l *loads) reportedWork(info raftstore.RangeInfo) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i := range routes {
-		routes[i].Requests = uint64(math.Round(l.mu.averages[routes[i].Descriptor.ID]))
+	if r := l.mu.ranges[info.Descriptor.ID]; r.of(info.Term, info.Descriptor) {
+		return r.work.Reported()
+	}
+	return 0
+}
+
+// describe gives the route of a range that is led here its average requests and work, and its hot group.
+func (l *loads) describe(route *api.Route, layout keys.Layout) {
+	r, ok := l.copyOf(route.Term, route.Descriptor)
+	if !ok {
+		return
+	}
+	route.Requests, route.Work = uint64(math.Round(r.average)), r.work.Average()
+	if group, share := largestGroup(r.keys.ring, layout); share*float64(r.keyedWork.Average()) > float64(route.Work)/2 {
+		route.HotGroup = group
 	}
 }
 
-// reset makes a range count as not busy.
-func (r *rangeLoad) reset() { r.busy, r.keys, r.seen = 0, nil, 0 }
+// copyOf returns the load of a range in a term, with a key sample that the caller owns.
+func (l *loads) copyOf(term ids.Term, d *topology.Descriptor) (rangeLoad, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r := l.mu.ranges[d.ID]
+	if !r.of(term, d) {
+		return rangeLoad{}, false
+	}
+	out := *r
+	out.keys.ring = slices.Clone(r.keys.ring)
+	return out, true
+}
 
 // idle reports whether no range has any known load.
 func (l *loads) idle() bool {
@@ -176,64 +251,29 @@ func (l *loads) requests() uint64 {
 	return l.mu.rate
 }
 
-// proposal returns where a range that is led here should be split for its load; nil if it should not. It is called
-// for every heartbeat, so that samples from before a split are discarded.
-func (l *loads) proposal(d *topology.Descriptor, layout keys.Layout) *locuspb.SplitWish {
-	sampled, rate := l.busy(d)
-	if sampled == nil {
+// proposal returns where a range that is led here should be split for its load; nil if it should not.
+func (l *loads) proposal(info raftstore.RangeInfo, layout keys.Layout) *locuspb.SplitWish {
+	wish, sampled := l.busy(info)
+	if wish == nil {
 		return nil
 	}
-	key := evenSplit(sampled, d.Span, layout)
-	if key == nil {
+	if wish.Key = evenSplit(sampled, info.Descriptor.Span, layout); wish.Key == nil {
 		return nil
 	}
-	return &locuspb.SplitWish{Key: key, Reason: "more than " + uitoa(l.limit) + " requests per second", Requests: rate}
+	return wish
 }
 
-// busy returns the sampled keys of a range that has been busy for long enough, else nil.
-func (l *loads) busy(d *topology.Descriptor) (sampled [][]byte, rate uint64) {
+// busy returns a proposal without a key, and the sampled keys, for a range that has been busy for long enough; else nil.
+func (l *loads) busy(info raftstore.RangeInfo) (wish *locuspb.SplitWish, sampled [][]byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := l.mu.ranges[d.ID]
-	if r == nil {
-		return nil, 0
+	switch r := l.mu.ranges[info.Descriptor.ID]; {
+	case !r.of(info.Term, info.Descriptor):
+	case r.muchWork >= l.minBusy:
+		// Drivers that don't know ForWork take a proposal without requests for one of size, and would always follow it.
+		return &locuspb.SplitWish{Reason: "more than a quarter of a core", Requests: max(r.rate, 1), ForWork: true}, slices.Clone(r.keys.ring)
+	case r.manyRequests >= l.minBusy:
+		return &locuspb.SplitWish{Reason: "more than " + uitoa(l.limit) + " requests per second", Requests: r.rate}, slices.Clone(r.keys.ring)
 	}
-	if r.bounds != d.Epoch.Bounds {
-		if r.bounds != 0 {
-			r.reset()
-		}
-		r.bounds = d.Epoch.Bounds
-	}
-	if r.busy < l.minBusy {
-		return nil, 0
-	}
-	return slices.Clone(r.keys), r.rate
-}
-
-// evenSplit returns the start of the group that divides the sampled keys most evenly. It returns nil if there are too
-// few keys, if more than half are of one group, which no split relieves, or if one side would get more than five
-// eighths. It sorts the sample.
-func evenSplit(sampled [][]byte, span keys.Span, layout keys.Layout) []byte {
-	sampled = slices.DeleteFunc(sampled, func(k []byte) bool { return !span.Contains(k) })
-	n := len(sampled)
-	if n < leastLoadKeys {
-		return nil
-	}
-	slices.SortFunc(sampled, bytes.Compare)
-	var best []byte
-	least := n / 4 // the smallest difference between the sides so far
-	for i := 0; i < n; {
-		group := layout.GroupOf(sampled[i])
-		first := i
-		for i < n && bytes.Equal(layout.GroupOf(sampled[i]), group) {
-			i++
-		}
-		if i-first > n/2 {
-			return nil
-		}
-		if diff := max(2*first, n) - min(2*first, n); diff <= least && bytes.Compare(group, span.Start) > 0 {
-			best, least = group, diff
-		}
-	}
-	return best
+	return nil, nil
 }

@@ -27,7 +27,7 @@ func TestPinnedUntilTheAnswer(t *testing.T) {
 	info := &locuspb.FunctionInfo{Name: "guest", Version: 3, Hash: "h", Active: true}
 	d.cmap.Apply(&locuspb.HeartbeatResponse{MapVersion: 2, Functions: []*locuspb.FunctionInfo{info}})
 	d.functions.keep(info, r, d.functions.nextUse())
-	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here"}
+	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here", loads: d.loads}
 	evaluated := 0
 	s.do = func(req *locuspb.Request, done func(*locuspb.Response)) {
 		evaluated++

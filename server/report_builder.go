@@ -2,6 +2,7 @@ package server
 
 import (
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -29,15 +30,21 @@ type reportBuilder struct {
 	age         int // reports since the last full one
 }
 
-// replicaReport is what a report says of a replica. Only a leaseholder proposes a split.
+// replicaReport is what a report says of a replica.
 type replicaReport struct {
-	info     raftstore.RangeInfo
+	info raftstore.RangeInfo
+	loadReport
+}
+
+// loadReport is what only a leaseholder says: the range's work, and where it should be split.
+type loadReport struct {
+	work     time.Duration
 	proposal *locuspb.SplitWish
 }
 
 // build adds the ranges to a heartbeat, and returns those that have changed. ranges has all ranges of the store,
 // ordered by id.
-func (l *reportBuilder) build(req *locuspb.HeartbeatRequest, ranges []raftstore.RangeInfo, proposal func(raftstore.RangeInfo) *locuspb.SplitWish) (changed []raftstore.RangeInfo) {
+func (l *reportBuilder) build(req *locuspb.HeartbeatRequest, ranges []raftstore.RangeInfo, load func(raftstore.RangeInfo) loadReport) (changed []raftstore.RangeInfo) {
 	full := l.base == 0 || l.age+1 >= fullReportEvery || !slices.EqualFunc(l.acked, ranges, sameRange)
 	l.age++
 	if full {
@@ -48,7 +55,7 @@ func (l *reportBuilder) build(req *locuspb.HeartbeatRequest, ranges []raftstore.
 	for at, info := range ranges {
 		now := replicaReport{info: info}
 		if info.Leaseholder {
-			now.proposal = proposal(info)
+			now.loadReport = load(info)
 		}
 		l.sent = append(l.sent, now)
 		if full {
@@ -60,7 +67,7 @@ func (l *reportBuilder) build(req *locuspb.HeartbeatRequest, ranges []raftstore.
 		switch {
 		case info.Leaseholder:
 			report := reportOf(info)
-			report.Split = now.proposal
+			report.Split, report.WorkUs = now.proposal, uint64(now.work.Microseconds())
 			req.Leading = append(req.Leading, report)
 		case !full && l.acked[at].info.Leaseholder:
 			req.Released = append(req.Released, uint64(info.Descriptor.ID))
@@ -91,5 +98,5 @@ func (t replicaReport) same(o replicaReport) bool {
 	a, b := &t.info, &o.info
 	return a.Descriptor == b.Descriptor && a.Term == b.Term && a.Leader == b.Leader && a.Leaseholder == b.Leaseholder &&
 		a.Applied == b.Applied && a.Bytes == b.Bytes && a.Records == b.Records && a.Settled == b.Settled &&
-		slices.Equal(a.Progress, b.Progress) && proto.Equal(t.proposal, o.proposal)
+		slices.Equal(a.Progress, b.Progress) && t.work == o.work && proto.Equal(t.proposal, o.proposal)
 }

@@ -58,7 +58,7 @@ func newReportBench(t *testing.T) *reportBench {
 func (b *reportBench) report() *locuspb.HeartbeatRequest {
 	b.clock++
 	req := &locuspb.HeartbeatRequest{Clock: b.clock}
-	b.l.build(req, b.ranges, func(i raftstore.RangeInfo) *locuspb.SplitWish { return b.proposals[i.Descriptor.ID] })
+	b.l.build(req, b.ranges, func(i raftstore.RangeInfo) loadReport { return loadReport{proposal: b.proposals[i.Descriptor.ID]} })
 	return req
 }
 

@@ -223,7 +223,7 @@ func (n *changeDetector) changed() bool {
 func (r *reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) time.Duration {
 	began := boottime.Now()
 	r.splitter.measureNextOf(ranges)
-	r.splitter.loads.rollWindow()
+	r.splitter.loads.rollWindow(ranges)
 	req := r.request(ranges)
 	ctx, cancel := context.WithTimeout(ctx, max(r.interval, tryTimeout))
 	defer cancel()
@@ -258,16 +258,18 @@ func (r *reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) tim
 
 func (r *reporter) request(ranges []raftstore.RangeInfo) *locuspb.HeartbeatRequest {
 	req := &locuspb.HeartbeatRequest{Node: r.self(), MapVersion: r.cmap.Version()}
-	proposal := r.splitter.proposal
+	load := func(i raftstore.RangeInfo) loadReport {
+		return loadReport{work: r.splitter.loads.reportedWork(i), proposal: r.splitter.proposal(i)}
+	}
 	if r.splitter.idle() {
-		proposal = func(raftstore.RangeInfo) *locuspb.SplitWish { return nil }
+		load = func(raftstore.RangeInfo) loadReport { return loadReport{} }
 	}
 	for _, i := range ranges {
 		if i.Crowded {
 			req.Node.CrowdedRanges = append(req.Node.CrowdedRanges, uint64(i.Descriptor.ID))
 		}
 	}
-	r.cmap.Learn(routesOf(r.reportBuilder.build(req, ranges, proposal)))
+	r.cmap.Learn(routesOf(r.reportBuilder.build(req, ranges, load)))
 	if req.Base == 0 {
 		req.Silences = r.silences // a new driver receives a full report from each node first
 	}

@@ -25,7 +25,7 @@ type rangeRunner struct {
 	store      store
 	clock      *hlc.Clock
 	functions  *functions
-	dispatcher *dispatcher // for layouts
+	dispatcher *dispatcher // for layouts and loads
 	// slots bound how many requests work at a time, because functions need CPU, as does everything else on the node.
 	slots chan struct{}
 	// unsuitable functions make results that can't be remembered.
@@ -183,6 +183,7 @@ func (r *rangeRunner) part(ctx context.Context, f function, w *work) (*locuspb.R
 		r.functions.logs.note(w.req.Function, log, &locuspb.LoggedCall{Version: f.version, RangeId: w.req.RangeId}, err)
 	}
 	r.functions.accounts.add(functionVersion{w.req.Function, f.version}, u)
+	r.dispatcher.loads.spend(u.rangeID, nil, u.time)
 	if err != nil {
 		return nil, withLog(err, log)
 	}

@@ -27,7 +27,11 @@ func (n *Node) ledSizes(span keys.Span) []api.Route {
 	routes := routesOf(slices.DeleteFunc(n.store.Ranges(), func(i raftstore.RangeInfo) bool {
 		return !i.Leaseholder || !i.Descriptor.Span.Overlaps(span)
 	}))
-	n.loads.takeAverages(routes)
+	for i := range routes {
+		id, _ := keys.KeyspaceOf(routes[i].Descriptor.Span.Start)
+		layout, _ := n.cmap.Layout(id) // without one each key is a group
+		n.loads.describe(&routes[i], layout)
+	}
 	return routes
 }
 
@@ -69,9 +73,9 @@ func takeSizes(routes, told []api.Route) {
 	}
 	for i := range routes {
 		r := &routes[i]
-		r.Requests = 0
+		r.Requests, r.Work, r.HotGroup = 0, 0, nil
 		if led, ok := by[r.Descriptor.ID]; ok && led.Descriptor.Epoch.Bounds == r.Descriptor.Epoch.Bounds {
-			r.Bytes, r.Records, r.Requests = led.Bytes, led.Records, led.Requests
+			r.Bytes, r.Records, r.Requests, r.Work, r.HotGroup = led.Bytes, led.Records, led.Requests, led.Work, led.HotGroup
 		}
 	}
 }

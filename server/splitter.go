@@ -200,7 +200,7 @@ func (s *splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key
 	}
 }
 
-// idle reports whether no range can be proposed for a split: none is too large, and none has received requests
+// idle reports whether no range can be proposed for a split: none is too large, and none has had work
 // lately.
 func (s *splitter) idle() bool {
 	s.mu.Lock()
@@ -214,11 +214,10 @@ func (s *splitter) proposal(i raftstore.RangeInfo) *locuspb.SplitWish {
 	if !ok {
 		return nil
 	}
-	load := s.loads.proposal(i.Descriptor, l)
 	if size := s.tooLarge(i); size != nil {
 		return size
 	}
-	return load
+	return s.loads.proposal(i, l)
 }
 
 // tooLarge returns the split that is proposed because of a range's size.

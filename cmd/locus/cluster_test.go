@@ -121,6 +121,8 @@ func TestKeyspacesAndRanges(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(do("range list -k flights -o json").out), &ranges))
 	require.Len(t, ranges, 4)
 	require.Greater(t, strings.Count(do("range list").out, "\n"), 5, "all keyspaces")
+	require.Zero(t, do("range hot -k flights").code)
+	do("range hot --limit -1").fails(t, "must not be negative")
 	do("range transfer 999999 1").fails(t, "r999999")
 	do(fmt.Sprintf("range transfer %d 1", ranges[0].ID)).is(t, fmt.Sprintf("range %d is led by store 1\n", ranges[0].ID))
 	do(fmt.Sprintf("range transfer %d 1 -o json", ranges[0].ID)).is(t, fmt.Sprintf("{\"range\":%d,\"leaseholder\":1}\n", ranges[0].ID))

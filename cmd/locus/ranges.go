@@ -16,7 +16,7 @@ import (
 
 func (s *app) rangeCommand() *cobra.Command {
 	return commandGroup("range", "List and split ranges, and transfer their leases",
-		"  locus range list\n  locus range split --at LAS -k flights", s.rangeList(), s.rangeSplit(), s.rangeTransfer(), s.rangeExplain())
+		"  locus range list\n  locus range split --at LAS -k flights", s.rangeList(), s.rangeHot(), s.rangeSplit(), s.rangeTransfer(), s.rangeExplain())
 }
 
 func (s *app) rangeList() *cobra.Command {
@@ -26,13 +26,8 @@ func (s *app) rangeList() *cobra.Command {
 		Example: "  locus range list\n  locus range list -k flights", Args: exactly(0),
 	}
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		one := cmd.Flags().Changed("keyspace") || s.getenv("LOCUS_KEYSPACE") != ""
 		return s.withDeadline(plain(func(ctx context.Context, db *client.DB) error {
-			list := db.Ranges
-			if one {
-				list = db.Keyspace(s.keyspace).Ranges
-			}
-			ranges, err := list(ctx)
+			ranges, err := s.chosenRanges(ctx, cmd, db)
 			if err != nil {
 				return err
 			}
@@ -48,6 +43,14 @@ func (s *app) rangeList() *cobra.Command {
 	return c
 }
 
+// chosenRanges returns the ranges of --keyspace if it is given, else all.
+func (s *app) chosenRanges(ctx context.Context, cmd *cobra.Command, db *client.DB) ([]client.RangeInfo, error) {
+	if cmd.Flags().Changed("keyspace") || s.getenv("LOCUS_KEYSPACE") != "" {
+		return db.Keyspace(s.keyspace).Ranges(ctx)
+	}
+	return db.Ranges(ctx)
+}
+
 // rangeJSON is a range in --output json. Without a start or an end it reaches to that end of its keyspace.
 type rangeJSON struct {
 	ID          uint64        `json:"id"`
@@ -61,6 +64,8 @@ type rangeJSON struct {
 	Records     uint64        `json:"records"`
 	Bytes       uint64        `json:"bytes"`
 	Requests    uint64        `json:"requests_per_second"`
+	Work        float64       `json:"cpu_seconds_per_second"`
+	HotGroup    *string       `json:"hot_group,omitempty"`
 	Replicas    []replicaJSON `json:"replicas"`
 	localViewJSON
 }
@@ -84,7 +89,8 @@ func (s *app) toRangesJSON(ranges []client.RangeInfo) []rangeJSON {
 		j := rangeJSON{
 			ID: uint64(r.ID), Keyspace: r.Keyspace, Start: bound(r.Start), End: bound(r.End),
 			Leaseholder: uint64(r.Leaseholder), Term: r.Term, ConfEpoch: r.ConfEpoch, BoundsEpoch: r.BoundsEpoch,
-			Records: r.Records, Bytes: r.Bytes, Requests: r.Requests, Replicas: []replicaJSON{}, localViewJSON: toLocalViewJSON(r.LocalView),
+			Records: r.Records, Bytes: r.Bytes, Requests: r.Requests, Work: r.Work.Seconds(), HotGroup: bound(r.HotGroup),
+			Replicas: []replicaJSON{}, localViewJSON: toLocalViewJSON(r.LocalView),
 		}
 		for _, x := range r.Replicas {
 			j.Replicas = append(j.Replicas, replicaJSON{uint64(x.Store), x.ID, x.Role})
