@@ -176,7 +176,10 @@ func (s *app) runNode(ctx context.Context, o server.Options) error {
 	select {
 	case err := <-failed:
 		if node.Left() {
-			return errors.Join(err, s.announceLeft(node, o))
+			// Whoever started the node may have closed its output after the first line. The status is 0 all the same.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+			_ = s.announceLeft(node, o)
+			return err
 		}
 		return fmt.Errorf("the node can't go on: %w", err)
 	case <-signals:
