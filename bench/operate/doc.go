@@ -1,0 +1,10 @@
+// Package operate contains tests of what operators do to a cluster of five real processes while clients work: a rolling
+// restart, a drain, and the decommission of a live and of a killed node. No request may fail, and every acknowledged write
+// must be there afterwards. A second test measures how the cluster follows a hot spot.
+//
+//	go test ./bench/operate -v                                                 a small version, without the hot spot
+//	go test ./bench/operate -run TestOperations -operate.full -timeout 30m -v  more ranges, data and clients
+//	go test ./bench/operate -run TestHotSpot -operate.full -timeout 30m -v     about six minutes
+//
+// Start reading at TestOperations.
+package operate

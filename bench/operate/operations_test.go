@@ -1,0 +1,193 @@
+package operate
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/bench/check"
+	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/client"
+)
+
+// TestOperations restarts all nodes in turn, drains one, and decommissions a live and a killed one. No request fails
+// meanwhile, and no acknowledged write is lost.
+//
+// The live node is not the first. In the cluster's first ten minutes only that one can be read as far back as the beginning,
+// and its decommission would wait until they are over (rule C9).
+func TestOperations(t *testing.T) {
+	ranges, workers, pause, ballast := 8, 4, 5*time.Millisecond, 0
+	if *full {
+		ranges, workers, pause, ballast = 50, 32, 0, 10<<10
+	}
+	s := newSite(t, ranges)
+	if ballast > 0 {
+		s.fill(ballast)
+	}
+	load := startTraffic(s.open().Keyspace(keyspace), workers, pause)
+	defer load.stop()
+	for _, step := range []struct {
+		name string
+		do   func()
+	}{
+		{"rolling restart", s.restartAll},
+		{"drain", func() { s.drain(s.busiest()) }},
+		{"decommission of a live node", func() { s.decommission(s.moveDriver()) }},
+		{"decommission of a killed node", func() { s.decommissionKilled(s.Nodes()[0]) }},
+	} {
+		began := time.Now()
+		step.do()
+		took, after := time.Since(began), load.written()
+		s.await(func(context.Context) error { // so that requests which the step has delayed count for it
+			if load.written() < after+25*workers {
+				return errors.New("puts don't go on")
+			}
+			return nil
+		})
+		tally := load.takeTally()
+		t.Logf("%s: %s, %d requests, %d failed, the slowest took %s", step.name, round(took), tally.requests, len(tally.failed), round(tally.slowest))
+		require.NoError(t, errors.Join(tally.failed...), step.name)
+	}
+	load.stop()
+	require.NoError(t, errors.Join(load.takeTally().failed...))
+	s.awaitHealthy(nodes - 2)
+	ctx, cancel := context.WithTimeout(t.Context(), stepWithin)
+	defer cancel()
+	lost, err := load.lost(ctx)
+	require.NoError(t, err)
+	t.Logf("%d acknowledged puts, %d lost", load.written(), len(lost))
+	require.Empty(t, lost)
+}
+
+// fill puts a record of so many random bytes at each place.
+func (s *site) fill(size int) {
+	const writers = 32
+	k := s.admin.Keyspace(keyspace)
+	var wg sync.WaitGroup
+	for w := range writers {
+		wg.Go(func() {
+			for place := w; place < places; place += writers {
+				value := make([]byte, size)
+				_, _ = rand.Read(value) // never fails
+				if _, err := k.Put(s.t.Context(), placeKey(place), value); !assert.NoError(s.t, err) {
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// restartAll stops and starts each node, as soon as the cluster says that this is safe.
+func (s *site) restartAll() {
+	for _, n := range s.Nodes() {
+		s.awaitSafeToStop(n)
+		began := time.Now()
+		require.NoError(s.t, n.Stop(s.t.Context()))
+		s.t.Logf("%s stopped in %s", n.Name(), round(time.Since(began)))
+		require.NoError(s.t, n.Start(s.t.Context()))
+		require.NoError(s.t, check.AwaitReady(s.t.Context(), stepWithin, n))
+	}
+	s.awaitHealthy(nodes)
+}
+
+func (s *site) awaitSafeToStop(n *cluster.Node) {
+	s.awaitStatus(n, func(st client.NodeStatus) bool { return st.SafeToStop })
+}
+
+func (s *site) awaitStatus(n *cluster.Node, holds func(client.NodeStatus) bool) {
+	s.t.Helper()
+	s.await(func(ctx context.Context) error {
+		st, err := s.admin.NodeStatus(ctx, storeOf(n))
+		if err == nil && !holds(st) {
+			err = fmt.Errorf("the status of %s is %+v", n.Name(), st)
+		}
+		return err
+	})
+}
+
+// drain drains a node until it leads nothing, and recommissions it.
+func (s *site) drain(n *cluster.Node) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), stepWithin)
+	defer cancel()
+	require.NoError(s.t, s.admin.DrainNode(ctx, storeOf(n)))
+	s.awaitStatus(n, func(st client.NodeStatus) bool { return st.Draining && st.Leases == 0 && st.SafeToStop })
+	require.NoError(s.t, s.admin.RecommissionNode(ctx, storeOf(n)))
+}
+
+// decommission decommissions a node that runs. Its process must end by itself.
+func (s *site) decommission(n *cluster.Node) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), stepWithin)
+	defer cancel()
+	ended, err := n.ExpectEnd()
+	require.NoError(s.t, err)
+	s.awaitLeft(ctx, n)
+	status, err := ended(ctx)
+	require.NoError(s.t, err)
+	require.Zero(s.t, status, n.LastLines(3))
+}
+
+func (s *site) decommissionKilled(n *cluster.Node) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), stepWithin)
+	defer cancel()
+	s.awaitSafeToStop(n)
+	require.NoError(s.t, n.Kill())
+	s.awaitLeft(ctx, n)
+}
+
+// awaitLeft decommissions a node, and checks that no range has a replica there afterwards.
+func (s *site) awaitLeft(ctx context.Context, n *cluster.Node) {
+	if err := s.admin.DecommissionNode(ctx, storeOf(n)); err != nil {
+		st, _ := s.admin.NodeStatus(s.t.Context(), storeOf(n))
+		s.t.Fatalf("decommissioning %s: %v; its status is %+v", n.Name(), err, st)
+	}
+	s.await(func(ctx context.Context) error { // the map of the node that is asked may be a heartbeat behind
+		ranges, err := s.admin.Ranges(ctx)
+		for _, r := range ranges {
+			for _, x := range r.Replicas {
+				if x.Store == storeOf(n) {
+					return fmt.Errorf("range %d has a replica on %s, which has left", r.ID, n.Name())
+				}
+			}
+		}
+		return err
+	})
+}
+
+// busiest returns the node that leads most ranges.
+func (s *site) busiest() *cluster.Node {
+	ranges, err := s.admin.Ranges(s.t.Context())
+	require.NoError(s.t, err)
+	leases := make(map[client.StoreID]int)
+	for _, r := range ranges {
+		leases[r.Leaseholder]++
+	}
+	return slices.MaxFunc(s.Nodes(), func(a, b *cluster.Node) int { return leases[storeOf(a)] - leases[storeOf(b)] })
+}
+
+// moveDriver makes a node other than the first run the placement driver, and returns it. Its decommission is then begun by
+// one driver and finished by another.
+func (s *site) moveDriver() (driver *cluster.Node) {
+	s.await(func(ctx context.Context) error {
+		ranges, err := s.admin.Ranges(ctx)
+		if err != nil {
+			return err
+		}
+		system := ranges[0]
+		for _, driver = range s.Nodes()[1:] {
+			if slices.ContainsFunc(system.Replicas, func(r client.ReplicaInfo) bool { return r.Store == storeOf(driver) && r.Role == "voter" }) {
+				return s.admin.TransferRange(ctx, system.ID, storeOf(driver))
+			}
+		}
+		return errors.New("only the first node has a voter of the system range")
+	})
+	return driver
+}
