@@ -340,19 +340,19 @@ var mutations = []mutation{
 	{name: "check: the digest is of the newest state (O11)", seeds: 5, edits: []edit{
 		{"rangedigest.go", "r.viewLocked(s, 0, ts)", "r.viewLocked(s, 0, 0)"},
 	}},
-	{name: "check: a damaged replica answers reads (O12)", seeds: 10, edits: []edit{
+	{name: "check: a damaged replica answers reads (O12)", seeds: 40, edits: []edit{
 		{"read.go", "if s.damaged && !s.gone {", "if false {"},
 	}},
-	{name: "check: a damaged replica becomes the leaseholder (O12)", seeds: 10, edits: []edit{
+	{name: "check: a damaged replica becomes the leaseholder (O12)", seeds: 40, edits: []edit{
 		{"damage.go", "return s.damaged || r.fenced(s.desc)", "return r.fenced(s.desc)"},
 	}},
-	{name: "check: a damaged replica is fenced, and does not campaign (O12)", seeds: 10, edits: []edit{
-		{"lease.go", "|| r.fenced(r.snapshot().desc))", "|| r.fenced(r.snapshot().desc) || r.snapshot().damaged)"},
+	{name: "check: a damaged replica is fenced, and does not campaign (O12)", seeds: 40, edits: []edit{
+		{"clocks.go", "return r.store.clocks.off.Load() && d != nil", "return (r.store.clocks.off.Load() || r.mu.state.damaged) && d != nil"},
 	}},
-	{name: "check: the child of a damaged replica has no mark (O12)", seeds: 30, edits: []edit{
+	{name: "check: the child of a damaged replica has no mark (O12)", seeds: 40, edits: []edit{
 		{"split.go", "r.mu.state.damaged = from.damaged", "r.mu.state.damaged = false"},
 	}},
-	{name: "check: a replica with a newer id does not replace the damaged one (O14)", seeds: 20, edits: []edit{
+	{name: "check: a replica with a newer id does not replace the damaged one (O14)", seeds: 40, edits: []edit{
 		{"destroy.go", "r != nil && r.self < next {", "r != nil && r.self < next && !r.snapshot().damaged {"},
 	}},
 	// In the simulation no follower needs a snapshot while a damaged replica leads, and all replicas are old by then.
