@@ -96,6 +96,7 @@ type NodeInfo struct {
 	// Unheard: the current placement driver has not had a heartbeat of the node yet, so the time since the last one
 	// may be longer than SinceHeartbeat.
 	Unheard     bool
+	Checks      *NodeChecks      // nil if the node is of a release that does not compare replicas
 	Certificate *CertificateInfo // nil without TLS, and if the node is of a release that does not tell
 	LocalView   *LocalView       // nil: the placement driver answered
 }
@@ -159,6 +160,7 @@ type Status struct {
 	// Misplaced counts the ranges that are not in the zones that their keyspace names, or could be in more zones.
 	// DB.ExplainRange says what happens to one.
 	Misplaced uint64
+	Damage    []Damage // the first few hundred damaged replicas; see DB.CheckRange
 }
 
 // FullStore describes a store whose disk is nearly full. The cluster moves its replicas to stores that have room.
@@ -367,7 +369,7 @@ func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
 		ClockOff:       n.ClockOff && !n.Draining, // a node that drains says both, for drivers of earlier releases
 		ClockOffset:    time.Duration(n.ClockOffsetUs) * time.Microsecond,
 		SinceHeartbeat: time.Duration(n.SinceHeartbeatMs) * time.Millisecond,
-		Unheard:        n.Unheard, Certificate: certificateInfo(n.Certificate),
+		Unheard:        n.Unheard, Certificate: certificateInfo(n.Certificate), Checks: nodeChecks(n.Checks),
 	}
 }
 
@@ -408,6 +410,6 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 		ClusterID: m.ClusterId, NodeID: m.NodeId, Store: StoreID(m.StoreId), Version: m.Version, Ranges: m.Ranges,
 		UnderReplicated: m.Underreplicated, Unavailable: m.Unavailable, LiveNodes: m.LiveNodes, DeadNodes: m.DeadNodes, SuspectNodes: m.SuspectNodes,
 		DriverAddress: m.DriverAddress, Keyspaces: m.Keyspaces, WantedReplicas: m.WantedReplicas,
-		Holds: m.Holds, OldestHold: Timestamp(m.OldestHold), Upgrade: upgradeOf(m), Misplaced: m.Misplaced,
+		Holds: m.Holds, OldestHold: Timestamp(m.OldestHold), Upgrade: upgradeOf(m), Misplaced: m.Misplaced, Damage: damageOf(m.Damage),
 	}, nil
 }

@@ -183,6 +183,7 @@ func (n *Node) self() *locuspb.NodeInfo {
 	}
 	// On loopback a cluster is an experiment, and the advice to add --join would only be in the way.
 	info.Zone, info.WithoutJoin = n.o.Zone, len(n.o.Join) == 0 && !onLoopback(n.address)
+	info.Started = uint64(hlc.FromTime(n.started))
 	if n.gossip != nil {
 		info.GossipAddress = n.gossip.Address()
 	}
@@ -193,6 +194,7 @@ func (n *Node) self() *locuspb.NodeInfo {
 	if n.store != nil {
 		c := n.store.ClockState()
 		info.ClockOff, info.ClockOffsetUs = c.Off, c.Ahead.Microseconds()
+		info.Checks = n.checks.info()
 	}
 	if n.drain.draining() {
 		info.Draining, info.ClockOff = true, true // drivers of all releases give no lease to a store whose clock is off (rule L1)

@@ -25,8 +25,8 @@
 //  5. open the store: recovery (undo, replay). From here on Raft could send messages, but none comes in.
 //  6. gossip.
 //  7. serve gRPC.
-//  8. loops: ticks, the placement driver, heartbeats, and the compilation of functions that were ready before the
-//     restart (preparer.go).
+//  8. loops: ticks, the placement driver, heartbeats, checks of replicas, and the compilation of functions that were
+//     ready before the restart (preparer.go).
 //  9. serve HTTP: health checks and metrics and, to those who may read it, data (doors/http) and the page (web). An open
 //     HTTP port means that the node has started; /readyz says whether it is ready.
 //

@@ -48,6 +48,7 @@ type sample struct {
 	watchers    int           // requests for changes that are parked here
 	lag         time.Duration // of the triggers and window jobs in the ranges that are led here
 	deadTasks   uint64        // in the ranges that are led here
+	checks      *locuspb.Checks
 }
 
 // heldStats count held timestamps.
@@ -81,7 +82,7 @@ func takeSample(n *Node) *sample {
 		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
 		refusesFiles: n.creds.own.refusesFiles(),
 		jobs:         n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
-		lag: n.jobs.worker.lags.longest(n.clock.Wall()), notReading: n.jobs.notReading.Load(),
+		lag: n.jobs.worker.lags.longest(n.clock.Wall()), notReading: n.jobs.notReading.Load(), checks: n.checks.info(),
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -166,6 +167,9 @@ var metricTable = []struct {
 	{"locus_replicas", "Replicas on this store.", gauge, func(s *sample) float64 { return float64(s.replicas) }},
 	{"locus_leases", "Ranges that this store is the leaseholder of.", gauge, func(s *sample) float64 { return float64(s.leases) }},
 	{"locus_replicas_leaderless", "Replicas here that know no leader.", gauge, func(s *sample) float64 { return float64(s.leaderless) }},
+	{"locus_replicas_damaged", "Replicas here that differ from the majority of their range, and serve nothing.", gauge, func(s *sample) float64 { return float64(len(s.checks.Damaged)) }},
+	{"locus_ranges_unclear", "Ranges led here whose replicas differ without a majority that agrees.", gauge, func(s *sample) float64 { return float64(len(s.checks.Unclear)) }},
+	{"locus_range_check_age_seconds", "The longest time for which the replicas of a range led here have not been compared with a verdict; ranges with one voter don't count.", gauge, func(s *sample) float64 { return float64(s.checks.OldestMs) / 1000 }},
 	{"locus_engine_bytes", "Bytes of the engine's files, about.", gauge, func(s *sample) float64 { return float64(s.engineBytes) }},
 	{"locus_disk_available_bytes", "Bytes that are free for the store.", gauge, func(s *sample) float64 { return float64(s.disk.available) }},
 	{"locus_disk_min_free_bytes", "Bytes that must stay free (see --min-free-bytes).", gauge, func(s *sample) float64 { return float64(s.disk.limit) }},

@@ -2,6 +2,9 @@ package server
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/server/checker"
 )
 
 // collector exports the counters of the store and the transport to Prometheus when they are scraped. The metrics are
@@ -11,6 +14,9 @@ type collector struct {
 	metrics    []metric
 	histograms []*prometheus.Desc // of histogramTable
 }
+
+var rangeChecks = prometheus.NewDesc("locus_range_checks_total",
+	"Comparisons of the replicas of ranges by this node, by result: equal, damaged, unclear or unchecked.", []string{"result"}, nil)
 
 type metric struct {
 	desc  *prometheus.Desc
@@ -40,6 +46,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 		ch <- d
 	}
 	ch <- requestDuration
+	ch <- rangeChecks
 }
 
 // Collect implements prometheus.Collector.
@@ -54,5 +61,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for kind, name := range requestKindNames {
 		h := c.node.dispatcher.latencies[kind].Snapshot()
 		ch <- newHistogram(requestDuration, &h, name)
+	}
+	for number := range locuspb.CheckResult_name {
+		result := locuspb.CheckResult(number)
+		ch <- prometheus.MustNewConstMetric(rangeChecks, counter, float64(c.node.checks.Count(result)), checker.ResultName(result))
 	}
 }

@@ -42,6 +42,7 @@ type Node struct {
 	ident       raftstore.Ident
 	address     string // gRPC, as advertised
 	httpAddress string
+	started     time.Time
 
 	dir  *directory
 	gate version.Gate
@@ -77,6 +78,7 @@ type Node struct {
 	reporter   *reporter
 	drain      drainState
 	jobs       *jobHost
+	checks     *checks
 	jobsReady  atomic.Bool // jobs is set
 	gossip     *gossip.Gossip
 	gossiped   atomic.Pointer[map[ids.StoreID]string] // addresses of living members
@@ -126,7 +128,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err // before any data is touched
 	}
-	n := &Node{o: o, creds: creds, failed: make(chan struct{}), stopped: make(chan struct{}), cmap: &clustermap.Map{}}
+	n := &Node{o: o, started: time.Now(), creds: creds, failed: make(chan struct{}), stopped: make(chan struct{}), cmap: &clustermap.Map{}}
 	n.log = n.o.Logger
 	n.background, n.cancel = context.WithCancel(context.Background())
 	steps := []func(context.Context) error{
@@ -266,7 +268,7 @@ func (n *Node) openStore(context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.store = s
+	n.store, n.checks = s, newChecks(n, s)
 	n.connectStore(s)
 	n.jobs = newJobHost(n, s)
 	n.jobsReady.Store(true)
@@ -330,6 +332,7 @@ func (n *Node) startLoops(context.Context) error {
 	}
 	n.wg.Go(func() { n.preparer.run(n.background) })
 	n.wg.Go(func() { n.jobs.run(n.background) })
+	n.wg.Go(func() { n.checks.run(n.background) })
 	n.wg.Go(func() { n.disk.run(n.background, n.reporter.refresh) })
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/tlsfiles"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/checker"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/udf"
 )
@@ -28,6 +29,8 @@ const (
 	DefaultListen  = "127.0.0.1:7400"
 	DefaultData    = "locus-data"
 	DefaultDeadFor = 5 * time.Minute
+	// DefaultCheckPeriod is the default of Options.CheckPeriod.
+	DefaultCheckPeriod = checker.DefaultPeriod
 	// DefaultMaxRangeBytes is the default of Options.MaxRangeBytes.
 	DefaultMaxRangeBytes = 96 << 20
 	// DefaultMaxRangeRequests is the default of Options.MaxRangeRequests.
@@ -115,6 +118,10 @@ type Options struct {
 	// Zone names what fails together with this node, such as a rack or a data center. Once all nodes have one, the
 	// replicas of each range are spread over the zones. Default: none.
 	Zone string
+	// CheckPeriod is the time between two comparisons of the replicas of a range that this node leads. A shorter one finds
+	// damage earlier, and reads all data more often, with at most a tenth of a core. Default 24 h; at least a second. With a
+	// negative value the node compares replicas only when it is asked to.
+	CheckPeriod time.Duration
 	// TickInterval is the unit of Raft's timeouts: elections take 10 to 20 of it. Default 100 ms.
 	TickInterval time.Duration
 	// Reads says whether linearizable reads may rely on a lease ("lease", the default), which assumes that the rates
@@ -202,6 +209,7 @@ func (o Options) withDefaults() Options {
 		v time.Duration
 	}{
 		{&o.DeadAfter, DefaultDeadFor},
+		{&o.CheckPeriod, DefaultCheckPeriod},
 		{&o.TickInterval, 100 * time.Millisecond},
 		{&o.HeartbeatInterval, time.Second},
 		{&o.loadMinBusy, loadMinBusy},
@@ -292,6 +300,9 @@ func (o Options) Validate() error {
 		if err := keys.CheckZone(o.Zone); err != nil {
 			return optionError("--zone", "%v", err)
 		}
+	}
+	if o.CheckPeriod > 0 && o.CheckPeriod < time.Second {
+		return optionError("--check-period", "%s is less than a second", o.CheckPeriod)
 	}
 	if o.Reads != readLease && o.Reads != readIndex {
 		return optionError("--reads", "%q is neither %s nor %s", o.Reads, readLease, readIndex)

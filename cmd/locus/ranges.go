@@ -15,8 +15,8 @@ import (
 )
 
 func (s *app) rangeCommand() *cobra.Command {
-	return commandGroup("range", "List and split ranges, and transfer their leases",
-		"  locus range list\n  locus range split --at LAS -k flights", s.rangeList(), s.rangeHot(), s.rangeSplit(), s.rangeTransfer(), s.rangeExplain())
+	return commandGroup("range", "List, split and check ranges, and transfer their leases",
+		"  locus range list\n  locus range split --at LAS -k flights", s.rangeList(), s.rangeHot(), s.rangeSplit(), s.rangeTransfer(), s.rangeExplain(), s.rangeCheck())
 }
 
 func (s *app) rangeList() *cobra.Command {

@@ -36,6 +36,8 @@ type statusJSON struct {
 	UnderReplicated    uint64           `json:"under_replicated"`
 	Unavailable        uint64           `json:"unavailable"`
 	Misplaced          uint64           `json:"misplaced"`
+	DamagedRanges      []uint64         `json:"damaged_ranges"` // with a replica that differs from the majority
+	UnclearRanges      []uint64         `json:"unclear_ranges"` // whose replicas differ without a majority
 	Driver             string           `json:"driver"`
 	AnsweredBy         string           `json:"answered_by"`
 	Version            string           `json:"version"`
@@ -193,8 +195,8 @@ func (s *app) printStatus(st client.Status, nodes []client.NodeInfo, warnings []
 	if s.json() {
 		return output.JSON(s.out, statusJSON{
 			localViewJSON: toLocalViewJSON(st.LocalView), StuckFull: stuck, Warnings: append([]health.Warning{}, warnings...),
-			CrowdedRanges: numbers(st.CrowdedRanges),
-			NearlyFull:    numbers(st.NearlyFull), ClockOff: numbers(st.ClockOff), EndingCertificates: numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,
+			CrowdedRanges: numbers(st.CrowdedRanges), DamagedRanges: numbers(health.DamagedRanges(st, nodes)), UnclearRanges: numbers(health.Unclear(nodes)),
+			NearlyFull: numbers(st.NearlyFull), ClockOff: numbers(st.ClockOff), EndingCertificates: numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,
 			Cluster: st.ClusterID, Healthy: missing == "", LiveNodes: st.LiveNodes, SuspectNodes: st.SuspectNodes,
 			DeadNodes: st.DeadNodes,
 			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,

@@ -90,6 +90,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The changed certificate files of {{ $labels.instance }} can't be used; a restart would cut the node off"
+      - alert: LocusReplicaDamaged
+        # The counter shows damage that was repaired between two scrapes: the disk or the memory is still to be looked at.
+        expr: sum without (instance) (locus_replicas_damaged) > 0 or sum without (instance, result) (increase(locus_range_checks_total{result="damaged"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica has differed from the majority of its range: locus status, and the nodes' logs"
+      - alert: LocusRangesUnclear
+        expr: sum without (instance) (locus_ranges_unclear) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The replicas of {{ $value }} ranges differ without a majority, and clients may get wrong answers: locus status"
+      - alert: LocusRangesUnchecked
+        # Three times the default of --check-period.
+        expr: max without (instance) (locus_range_check_age_seconds) > 3 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The replicas of a range have not been compared for {{ $value | humanizeDuration }}: locus range check"
       - alert: LocusSessionTableFull
         expr: locus_session_table_fullest > 0.8
         for: 5m

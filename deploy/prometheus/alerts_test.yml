@@ -221,3 +221,40 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "One in a hundred fsyncs on a takes longer than 778.2ms: writes wait for them"}
+  - name: replicas differ, or are not compared
+    interval: 1m
+    input_series:
+      - {series: 'locus_replicas_damaged{job="waits", instance="a"}', values: "0 1x130"}
+      - {series: 'locus_replicas_damaged{job="repaired", instance="a"}', values: "0x130"}
+      - {series: 'locus_range_checks_total{job="repaired", instance="a", result="damaged"}', values: "0 1x130"}
+      - {series: 'locus_range_checks_total{job="well", instance="a", result="damaged"}', values: "0x130"}
+      - {series: 'locus_range_checks_total{job="well", instance="a", result="equal"}', values: "0+1x130"}
+      - {series: 'locus_ranges_unclear{job="bad", instance="a"}', values: "2x130"}
+      - {series: 'locus_ranges_unclear{job="well", instance="a"}', values: "0x130"}
+      - {series: 'locus_range_check_age_seconds{job="bad", instance="a"}', values: "345600x130"}
+      - {series: 'locus_range_check_age_seconds{job="well", instance="a"}', values: "90000x130"}
+    alert_rule_test:
+      - {alertname: LocusReplicaDamaged, eval_time: 0m}
+      - alertname: LocusReplicaDamaged
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: waits}
+            exp_annotations: {summary: "A replica has differed from the majority of its range: locus status, and the nodes' logs"}
+          - exp_labels: {severity: warning, job: repaired}
+            exp_annotations: {summary: "A replica has differed from the majority of its range: locus status, and the nodes' logs"}
+      - alertname: LocusReplicaDamaged
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: waits}
+            exp_annotations: {summary: "A replica has differed from the majority of its range: locus status, and the nodes' logs"}
+      - alertname: LocusRangesUnclear
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations: {summary: "The replicas of 2 ranges differ without a majority, and clients may get wrong answers: locus status"}
+      - {alertname: LocusRangesUnchecked, eval_time: 59m}
+      - alertname: LocusRangesUnchecked
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations: {summary: "The replicas of a range have not been compared for 4d 0h 0m 0s: locus range check"}

@@ -32,10 +32,10 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.Cause }
 
 // Missing says what a cluster lacks. It is empty if the cluster is healthy: every range has its replicas, a leaseholder
-// and room on its disks, no node is suspected to be dead, and all live ones take new connections. nodes may be nil;
-// without them nothing is said about certificates.
+// and room on its disks, no replicas are known to differ, no node is suspected to be dead, and all live ones take new
+// connections. nodes may be nil; without them nothing is said about certificates and unclear ranges.
 func Missing(s client.Status, nodes []client.NodeInfo) string {
-	out := incomplete(s)
+	out := append(incomplete(s), damageText(s, nodes)...)
 	if len(s.NearlyFull) > 0 {
 		out = append(out, fmt.Sprintf("the disk of %s is nearly full", stores(s.NearlyFull)))
 	}
@@ -78,7 +78,7 @@ func incomplete(s client.Status) []string {
 	if s.Unavailable > 0 {
 		out = append(out, fmt.Sprintf("%d of %d ranges have no leaseholder", s.Unavailable, s.Ranges))
 	}
-	return out
+	return append(out, repairText(s)...)
 }
 
 // WithoutRoom says which disks have no room for the replicas that ranges lack. It is empty if that is not the reason.

@@ -14,7 +14,7 @@ import (
 
 // Warning is something that an operator should know about a cluster, healthy or not.
 type Warning struct {
-	About string   `json:"about"` // one word: majority, disks, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
+	About string   `json:"about"` // one word: majority, damage, disks, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
 	Lines []string `json:"lines"` // at least one
 }
 
@@ -25,6 +25,7 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 	if lost := lostMajorities(ranges, nodes); lost != "" {
 		out = append(out, Warning{"majority", []string{lost}})
 	}
+	out = append(out, damage(s, nodes)...)
 	if disks := disks(s); len(disks) > 0 {
 		out = append(out, Warning{"disks", disks})
 	}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"math"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/server/rpc"
+)
+
+// Rule O10: a range without a verdict does not end the command with success.
+func TestRangeCheckOnOneNode(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	got := cli(t, env, "range", "check", "1")
+	require.Equal(t, answer{"range 1: unchecked: the range has only one voter\n", "ranges: 1 unchecked\n", statusUnavailable}, got)
+	cli(t, env, "range", "check", "99").fails(t, "the cluster has no range 99")
+	cli(t, env, "range", "check", "x").fails(t, `"x" is not the number of a range`)
+	cli(t, env, "range", "check", "1", "-k", "default").fails(t, "either numbers of ranges or --keyspace")
+	cli(t, env, "range", "check", "-k", "missing").fails(t, "missing")
+}
+
+// checkOf returns the result of a command that checks one range.
+func checkOf(t *testing.T, env map[string]string, args ...string) (check rangeCheckJSON) {
+	got := cli(t, env, append([]string{"range", "check", "--output", "json"}, args...)...)
+	require.NoError(t, json.Unmarshal([]byte(got.out), &check), "%+v", got)
+	return check
+}
+
+func TestRangeCheckAndRepair(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("three nodes")
+	}
+	nodes := make(map[client.StoreID]*server.Node)
+	var join []string
+	for range 3 {
+		n, err := server.Start(t.Context(), server.Options{
+			Data: t.TempDir(), Listen: "127.0.0.1:0", Join: join, Insecure: true, MinFreeBytes: 1, Logger: slog.New(slog.DiscardHandler),
+			TickInterval: 30 * time.Millisecond, HeartbeatInterval: 200 * time.Millisecond,
+		})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
+		nodes[client.StoreID(n.StoreID())], join = n, append(join, n.Addr())
+	}
+	env := map[string]string{"LOCUS_ADDR": strings.Join(join, ",")}
+	await := func(text string, args ...string) {
+		t.Helper()
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			got := cli(t, env, args...)
+			require.Contains(c, got.out+got.err, text)
+		}, 2*time.Minute, 50*time.Millisecond)
+	}
+	await("3 replicas each wanted, 0 with fewer", "status")
+	await("ranges: 3 equal\n", "range", "check")
+
+	// mark tells a replica of the default keyspace that it is damaged, as a check would.
+	mark := func(store client.StoreID) (id string) {
+		check := checkOf(t, env, "-k", "default")
+		require.Equal(t, client.CheckEqual, check.Result)
+		var ranges []rangeJSON
+		require.NoError(t, json.Unmarshal([]byte(cli(t, env, "range", "list", "-k", "default", "--output", "json").out), &ranges))
+		conn, err := grpc.NewClient(nodes[store].Addr(), append(rpc.DialOptions(insecure.NewCredentials()), rpc.Identify(nodes[store].ClusterID())...)...)
+		require.NoError(t, err)
+		defer conn.Close()
+		for _, r := range check.Replicas {
+			if r.Store == store {
+				_, err = locuspb.NewNodeClient(conn).DigestRange(t.Context(), &locuspb.DigestRangeRequest{
+					Kind: locuspb.DigestRangeRequest_VERDICT, RangeId: uint64(check.Range), ReplicaId: r.ID, BoundsEpoch: ranges[0].BoundsEpoch,
+					Timestamp: math.MaxInt64, Result: locuspb.CheckResult_CHECK_RESULT_DAMAGED, Damaged: []uint64{r.ID},
+				})
+				require.NoError(t, err)
+			}
+		}
+		return fmt.Sprint(check.Range)
+	}
+	id := mark(2) // the cluster repairs the first store by itself
+	await("range "+id+": equal on s1 s2 s3\n", "range", "check", id)
+	mark(3)
+	await("not healthy: 1 damaged replica waits for repair", "status")
+	await("\ndamage     on s3 in range "+id+": ", "status")
+	got := cli(t, env, "range", "check", id)
+	require.Equal(t, statusFailed, got.code)
+	require.Contains(t, got.out, "range "+id+": damaged on s3\n")
+	got = cli(t, env, "range", "check", id, "--repair")
+	require.Zero(t, got.code, "%+v", got)
+	require.True(t, strings.HasSuffix(got.out, "range "+id+": equal on s1 s2 s3\n"), got.out)
+	await("state      healthy", "status")
+}
+
+// A node of the released program gives no digest and leads no check, so its ranges are unchecked.
+func TestRangeCheckBesideAReleasedNode(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("builds the released program")
+	}
+	start := func(binary string, more ...string) string {
+		args := []string{"start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", filepath.Join(t.TempDir(), "data"), "--min-free-bytes", "1"}
+		return spawnIn(t, nil, binary, nil, append(args, more...)...).serves(t).Address
+	}
+	old := start(clustertest.Released(t))
+	env := map[string]string{"LOCUS_ADDR": start("", "--join", old)}
+	start("", "--join", old)
+	for store, reason := range map[string]string{"1": "the leaseholder can't check it: ", "2": "no digest from s1: "} {
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			cli(t, env, "range", "transfer", "2", store)
+			got := cli(t, env, "range", "check", "2")
+			require.Equal(c, "range 2: unchecked: "+reason+"its node is of an earlier release, which does not compare replicas\n", got.out)
+		}, 2*time.Minute, 100*time.Millisecond)
+	}
+}
+
+func TestCheckText(t *testing.T) {
+	check := client.RangeCheck{
+		Result: client.CheckDamaged, Store: 1, File: "damage/1-r7.json", Differing: 1000, More: true,
+		Replicas: []client.CheckedReplica{{Store: 1, Digest: 10, Records: 5000}, {Store: 2, Digest: 11, Records: 3000, Damaged: true}, {Store: 3, Failure: "no answer"}},
+	}
+	require.Equal(t, `damaged on s2
+  s1 has 5,000 records, digest 000000000000000a
+  s2 has 3,000 records, digest 000000000000000b
+  s3: no answer
+  records that differ: at least 1,000, listed in damage/1-r7.json on the node of s1`, checkText(check))
+}
