@@ -141,6 +141,7 @@ func TestInBrowser(t *testing.T) {
 	t.Run("users' text stays text", func(t *testing.T) { textStaysText(t, b) })
 	t.Run("10,000 ranges", func(t *testing.T) { manyRanges(t, b) })
 	t.Run("jobs", func(t *testing.T) { jobsShown(t, b) })
+	t.Run("damage", func(t *testing.T) { damageShown(t, b) })
 	t.Run("HTTPS", func(t *testing.T) { overTLS(t, b) })
 	t.Run("keyboard", func(t *testing.T) { keyboard(t, b) })
 	t.Run("phone", func(t *testing.T) { onPhone(t, b) })
@@ -202,6 +203,21 @@ func jobsShown(t *testing.T, b context.Context) {
 		require.Zero(t, eval[int](p, `document.querySelectorAll("img").length`))
 		require.True(t, eval[bool](p, `document.documentElement.scrollWidth <= innerWidth`))
 		eval[bool](p, `document.getElementById("jobs").scrollIntoView() === undefined`)
+		p.look(name)
+		p.clean()
+	}
+}
+
+// damageShown: nodes say what their checks have found, and the map leads to the ranges whose replicas differ.
+func damageShown(t *testing.T, b context.Context) {
+	c := damagedCluster()
+	for name, s := range map[string]screen{"damage": laptop, "damage-phone": phone} {
+		p := openTab(t, b, serve(t, c), s)
+		require.Contains(t, eval[string](p, `document.getElementById("state").textContent`), "locus range check RANGE --repair")
+		require.Contains(t, eval[string](p, `document.getElementById("nodes").textContent`), "1 of 2 equal 1 damaged here")
+		eval[bool](p, `document.querySelector("button.trouble").click() === undefined`)
+		require.Contains(t, eval[string](p, `document.querySelector(".details").textContent`), "s3 damaged they differ")
+		require.True(t, eval[bool](p, `document.documentElement.scrollWidth <= innerWidth`))
 		p.look(name)
 		p.clean()
 	}

@@ -74,3 +74,12 @@ func newCluster(keyspace string, starts ...string) *cluster {
 	}
 	return c
 }
+
+// damagedCluster has six ranges. Range 11 is damaged on store 3, range 13 is unclear, and store 2 is of an earlier release.
+func damagedCluster() *cluster {
+	c := newCluster("orders", "d", "g", "k", "o", "t")
+	c.status.Damage = []client.Damage{{Range: 11, Store: 3}}
+	c.nodes[0].Checks = &client.NodeChecks{Equal: 1, Unclear: []client.RangeID{13}, Oldest: 3 * time.Hour}
+	c.nodes[2].Checks = &client.NodeChecks{Equal: 1, Unchecked: 1, Damaged: []client.RangeID{11}, Oldest: time.Minute}
+	return c
+}

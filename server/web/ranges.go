@@ -19,6 +19,7 @@ const (
 	served      = iota
 	fewReplicas // than there should be
 	unserved    // it has no leaseholder, or no node knows it
+	differing   // a check has found that its replicas differ
 )
 
 type replica struct {
@@ -45,6 +46,10 @@ func mapOf(in *facts) ([]*keyspace, [][]replica) {
 	up, dead := health.Up(in.nodes), make(map[client.StoreID]bool)
 	for _, n := range in.nodes {
 		dead[n.Store] = n.State == "dead"
+	}
+	differs := make(map[client.RangeID]bool)
+	for _, id := range append(health.DamagedRanges(in.status, in.nodes), health.Unclear(in.nodes)...) {
+		differs[id] = true
 	}
 	options := make(map[string]client.KeyspaceInfo)
 	for _, k := range in.keyspaces {
@@ -73,7 +78,7 @@ func mapOf(in *facts) ([]*keyspace, [][]replica) {
 			r.Leaseholder = 0 // without a placement driver the last one may still be named
 		}
 		last := i+1 == len(in.ranges) || in.ranges[i+1].Keyspace != r.Keyspace
-		k.add(r, k.bound(r.Start, startBefore(in.ranges, i), r.End), placed.of(r.Replicas), stateOf(r, wanted, dead))
+		k.add(r, k.bound(r.Start, startBefore(in.ranges, i), r.End), placed.of(r.Replicas), stateOf(r, wanted, dead, differs[r.ID]))
 		if last && r.End != nil {
 			k.add(client.RangeInfo{Start: r.End}, k.bound(r.End, r.Start, nil), -1, unserved)
 		}
@@ -99,7 +104,7 @@ func (k *keyspace) add(r client.RangeInfo, start string, placed, state int) {
 	k.State = append(k.State, state)
 }
 
-func stateOf(r client.RangeInfo, wanted int, dead map[client.StoreID]bool) int {
+func stateOf(r client.RangeInfo, wanted int, dead map[client.StoreID]bool, differs bool) int {
 	voters := 0
 	for _, rep := range r.Replicas {
 		if rep.Role == "voter" && !dead[rep.Store] {
@@ -109,6 +114,8 @@ func stateOf(r client.RangeInfo, wanted int, dead map[client.StoreID]bool) int {
 	switch {
 	case r.Leaseholder == 0:
 		return unserved
+	case differs:
+		return differing
 	case voters < wanted:
 		return fewReplicas
 	}

@@ -82,3 +82,9 @@ func manyStarts() (starts []string) {
 	}
 	return starts
 }
+
+func TestRangesWhoseReplicasDiffer(t *testing.T) {
+	v := newView(&damagedCluster().facts)
+	require.Equal(t, []int{served, differing, served, differing, served, served}, v.Keyspaces[0].State)
+	require.NotEmpty(t, v.Missing)
+}

@@ -65,6 +65,23 @@ type node struct {
 	Clock     float64 `json:"clock"`     // seconds ahead of the others
 	Heartbeat float64 `json:"heartbeat"` // seconds since the last one
 	Unheard   bool    `json:"unheard"`   // it may be longer
+	Checks    *checks `json:"checks"`    // null: its release does not compare replicas
+}
+
+// checks is what a node knows from the comparison of replicas.
+type checks struct {
+	Damaged   []client.RangeID `json:"damaged"` // on this node
+	Unclear   []client.RangeID `json:"unclear"` // of the ranges that it leads, like the rest
+	Equal     uint64           `json:"equal"`
+	Unchecked uint64           `json:"unchecked"`
+	Oldest    float64          `json:"oldest"` // seconds for which one of them has had no verdict
+}
+
+func checksOf(c *client.NodeChecks) *checks {
+	if c == nil {
+		return nil
+	}
+	return &checks{append([]client.RangeID{}, c.Damaged...), append([]client.RangeID{}, c.Unclear...), c.Equal, c.Unchecked, c.Oldest.Seconds()}
 }
 
 // function is a version of a function, and what it has done on all nodes since these were started.
@@ -104,6 +121,7 @@ func nodesOf(list []client.NodeInfo) []node {
 			Store: uint64(n.Store), State: n.State, Address: n.Address, HTTP: n.HTTPAddress, Version: n.Version, Replicas: n.Replicas,
 			Leases: n.Leases, Used: n.UsedBytes, Available: n.AvailableBytes, Capacity: n.CapacityBytes, Full: n.NearlyFull,
 			ClockOff: n.ClockOff, Clock: n.ClockOffset.Seconds(), Heartbeat: n.SinceHeartbeat.Seconds(), Unheard: n.Unheard,
+			Checks: checksOf(n.Checks),
 		})
 	}
 	return out

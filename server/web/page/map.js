@@ -1,7 +1,7 @@
 // The map of a keyspace: its ranges in key order, in rows like a text. A wider range has more data, a warmer one gets more
 // requests. It is one canvas, because a browser would need a second for 10,000 elements.
 
-const served = 0, fewReplicas = 1, unserved = 2;
+const served = 0, fewReplicas = 1, unserved = 2, differing = 3;
 
 // heatOf maps requests per second to 0…1. A range with the most, 2,500, is split unless the node was told otherwise.
 const hottest = 2500;
@@ -155,14 +155,14 @@ class RangeMap {
     const k = this.k, small = [];
     this.lines.forEach((cells, line) => {
       for (const cell of cells) {
-        const { i } = cell, b = this.box(line, cell), lost = k.state[i] === unserved;
+        const { i } = cell, b = this.box(line, cell), lost = k.state[i] === unserved, differs = k.state[i] === differing;
         g.globalAlpha = !this.store || this.stands(i) ? 1 : 0.2;
         const ground = lost ? colour.lost : colour.heat(k.requests[i]);
         g.fillStyle = ground.fill;
         g.fillRect(...b);
         if (k.state[i] !== served) {
-          if (this.height >= 12) this.hatch(g, b, dots, lost ? colour.ground : colour.ink);
-          else small.push([b, lost ? colour.lost.fill : ground.fill]);
+          if (this.height >= 12) this.hatch(g, b, dots, lost ? colour.ground : differs ? colour.lost.fill : colour.ink);
+          else small.push([b, lost || differs ? colour.lost.fill : ground.fill]);
         }
         if (this.height >= 22 && cell.w >= 40) this.label(g, b, dots, i, ground.text);
       }
@@ -237,7 +237,7 @@ function commonPrefix(texts) {
 // rangeText describes a range in a line.
 function rangeText(k, i) {
   const what = k.id[i] ? `range ${k.id[i]}` : "no range is known";
-  const trouble = ["", ", too few replicas", ", no leaseholder"][k.state[i]];
+  const trouble = ["", ", too few replicas", ", no leaseholder", ", its replicas differ"][k.state[i]];
   return `${what}, from ${k.start[i] || "the start"} to ${k.start[i + 1] ?? "the end"}, ${bytes(k.bytes[i])}, ${rate(k.requests[i])}${trouble}`;
 }
 

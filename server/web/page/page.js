@@ -163,11 +163,21 @@ function renderNodes() {
         { label: "disk", class: "number", of: known && n.capacity ? meter(full, `${bytes(n.available)} free`, n.full && h("em", {}, " nearly full")) : "–" },
         { label: "data", class: "number", of: known ? bytes(n.used) : "–" },
         { label: "clock", class: "number", of: known ? [`${n.clock < 0 ? "−" : "+"}${Math.abs(Math.round(n.clock * 1000))} ms`, n.clock_off && h("em", {}, " off")] : "–" },
+        { label: "checked", class: "row", of: known && n.checks ? checksOf(n.checks) : "–" },
         { label: "address", class: "row", of: [n.address, n.store !== view.store && known && pageOf(n) && [" ", h("a", { href: pageOf(n).href, rel: "noreferrer", "aria-label": `page of ${storeName(n.store)}` }, "page")]] },
         { label: "version", class: "row", of: n.version || "–" },
       ],
     };
   })));
+}
+
+// checksOf says how many of the ranges that a node leads had equal replicas when they were last compared, and what is wrong.
+function checksOf(c) {
+  const led = c.equal + c.unchecked + c.unclear.length;
+  return h("span", { title: c.oldest ? `Of the ranges that it leads, one has had no verdict for ${duration(c.oldest)}` : "" },
+    led ? `${count(c.equal)} of ${count(led)} equal` : "–",
+    c.unclear.length > 0 && h("em", {}, ` ${count(c.unclear.length)} unclear`),
+    c.damaged.length > 0 && h("em", {}, ` ${count(c.damaged.length)} damaged here`));
 }
 
 // stateOf has a sign and a word for the state of a node.
@@ -201,7 +211,7 @@ function renderMap() {
     map.update(k, at, node, (i) => k.leader[i] === node || (k.leader[i] === 0 && placed[k.placed[i]]));
     show(map.head, h("h3", {}, userText(k.title)), h("span", {},
       [plural(k.id.length, "range"), bytes(k.size), k.load && rate(k.load), k.hash && "by hash"].filter(Boolean).join(" · "),
-      trouble(k, at, unserved, "without a leaseholder"), trouble(k, at, fewReplicas, "with too few replicas")));
+      trouble(k, at, unserved, "without a leaseholder"), trouble(k, at, differing, "whose replicas differ"), trouble(k, at, fewReplicas, "with too few replicas")));
     show(map.details, ...(map.selected < 0 ? [] : details(k, map.selected)));
   });
   renderLegend(list, shown.length > many && more("keyspaces", `all ${count(shown.length)} keyspaces`));
@@ -222,6 +232,7 @@ function renderLegend(list, button) {
     button,
     node !== 0 && h("span", {}, `led by ${storeName(node)} `, h("button", { "data-node": node, "data-key": "show none" }, "show all")),
     has(unserved) && h("span", {}, h("i", { class: "unserved" }), "no leaseholder"),
+    has(differing) && h("span", {}, h("i", { class: "differing" }), "replicas differ"),
     has(fewReplicas) && h("span", {}, h("i", { class: "few" }), "too few replicas"),
     h("span", {}, "wider: more data"),
     h("span", {}, "requests/s 0", h("i", { class: "heat" }), `${count(hottest)}+`));
@@ -237,7 +248,7 @@ function select(keyspace, at) {
 function details(k, at) {
   const replicas = (view.placements[k.placed[at]] ?? []).map((r) => {
     const n = view.nodes.find((n) => n.store === r.store);
-    return [storeName(r.store), r.store === k.leader[at] && "leads", r.role, n && n.state !== "up" && n.state].filter(Boolean).join(" ");
+    return [storeName(r.store), r.store === k.leader[at] && "leads", r.role, n?.checks?.damaged.includes(k.id[at]) && "damaged", n && n.state !== "up" && n.state].filter(Boolean).join(" ");
   });
   const term = (label, ...of) => [h("dt", {}, label), h("dd", {}, ...of)];
   const step = (label, sign, to) => h("button", { "data-range": to, "data-keyspace": k.name, "data-key": label, "aria-label": label, disabled: to < 0 || to >= k.id.length }, sign);
@@ -251,7 +262,8 @@ function details(k, at) {
       k.id[at] > 0 && [
         term("size", `${bytes(k.bytes[at])}, ${plural(k.records[at], "record")}`),
         term("requests", rate(k.requests[at])),
-        term("replicas", replicas.join(", "), k.state[at] === fewReplicas && h("em", {}, " too few"), k.state[at] === unserved && h("em", {}, " none leads")),
+        term("replicas", replicas.join(", "), k.state[at] === fewReplicas && h("em", {}, " too few"), k.state[at] === unserved && h("em", {}, " none leads"),
+          k.state[at] === differing && h("em", {}, " they differ")),
       ]),
   ];
 }
