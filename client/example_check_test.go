@@ -10,16 +10,13 @@ import (
 func ExampleDB_CheckRange() {
 	db, ks := newKeyspace("checked", client.KeyspaceOptions{})
 	for _, r := range must(ks.Ranges(ctx)) {
-		var check client.RangeCheck = must(db.CheckRange(ctx, r.ID))
-		var result client.CheckResult = check.Result
-		switch result {
+		switch check := must(db.CheckRange(ctx, r.ID)); check.Result {
 		case client.CheckEqual:
 			fmt.Println("all voters agree as of", check.Timestamp)
 		case client.CheckUnchecked:
 			fmt.Println("unchecked:", check.Reason)
 		case client.CheckDamaged, client.CheckUnclear:
-			var replica client.CheckedReplica
-			for _, replica = range check.Replicas {
+			for _, replica := range check.Replicas {
 				fmt.Printf("s%d has %d records; damaged: %v\n", replica.Store, replica.Records, replica.Damaged)
 			}
 			fmt.Printf("see %s on the node of s%d\n", check.File, check.Store)
@@ -31,7 +28,7 @@ func ExampleDB_CheckRange() {
 // RepairRange allows the repairs that the cluster does not begin by itself.
 func ExampleDB_RepairRange() {
 	_, db := startNode()
-	var damage []client.Damage = must(db.Status(ctx)).Damage
+	damage := must(db.Status(ctx)).Damage
 	for _, d := range damage {
 		if !d.Repairing {
 			fmt.Println("replacing the replicas on", must(db.RepairRange(ctx, d.Range)))
