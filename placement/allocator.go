@@ -140,9 +140,7 @@ func newPlanner(v *View, lim Limits) *planner {
 		arena = p.resolve(&p.ranges[i], &v.Ranges[i], arena)
 		p.count(&p.ranges[i])
 	}
-	for i := range p.ranges {
-		p.countMove(&p.ranges[i])
-	}
+	p.countMoves()
 	return p
 }
 
@@ -250,30 +248,52 @@ func (p *planner) count(r *plannedRange) {
 	}
 }
 
-// countMove counts a move under way. It takes the voter that the move will remove off its store's load, and counts the
-// lease where it will be.
-func (p *planner) countMove(r *plannedRange) {
-	to := r.adding
-	for _, m := range r.learners {
-		if m.Role == topology.Learner && !m.going {
-			to = m.at
+// countMoves counts the moves under way, each of which has a learner or a surplus voter. It takes the voters that will be
+// removed off their stores' loads, and counts the leases where they will be.
+func (p *planner) countMoves() {
+	var moving []*plannedRange
+	for i := range p.ranges {
+		r := &p.ranges[i]
+		if surplus := len(r.voters) - r.going - r.wanted; surplus > 0 || surplus == 0 && r.target() != none {
+			p.moves++
+			if len(r.Pending.GetReplace().GetRemove()) == 0 { // otherwise count has counted its removals
+				moving = append(moving, r)
+			}
 		}
 	}
-	if to < 0 || len(r.voters)-r.going < r.wanted {
-		return
+	// The second round chooses with all other moves counted as done, as the plan did that began the move. By the loads of the
+	// first round a move may seem useless, be given up, and begin again.
+	for range 2 {
+		for _, r := range moving {
+			p.addReplicas(r.victimAt(), 1)
+			r.victim = p.worst(r)
+			p.addReplicas(r.victimAt(), -1)
+		}
 	}
-	p.moves++
-	if len(r.Pending.GetReplace().GetRemove()) > 0 {
-		return // count has counted its removals
+	for _, r := range moving {
+		from, to := r.victimAt(), r.target()
+		if r.forWork = from != none && to != none && p.relieves(r, to) && p.score(r, from, none).compare(p.score(r, to, none)) <= 0; r.forWork {
+			p.moveLease(r, to)
+		}
 	}
-	if r.victim = p.worst(r, anyVoter); r.victim < 0 {
-		return
+}
+
+// target returns the store of the learner that the range has, or is about to get; none if there is no such learner.
+func (r *plannedRange) target() int {
+	for _, m := range r.learners {
+		if m.Role == topology.Learner && !m.going {
+			return m.at
+		}
 	}
-	from := r.voters[r.victim].at
-	p.addReplicas(from, -1)
-	if r.forWork = p.relieves(r, to) && p.score(r, from, none).compare(p.score(r, to, none)) <= 0; r.forWork {
-		p.moveLease(r, to)
+	return r.adding
+}
+
+// victimAt returns the store of the voter that the move under way removes, or none.
+func (r *plannedRange) victimAt() int {
+	if r.victim == none {
+		return none
 	}
+	return r.voters[r.victim].at
 }
 
 // countRemoved takes a replica off its store's load. A damaged one that has no successor will be made anew there.

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
 
@@ -16,35 +17,42 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 )
 
-// TestPlan runs the stories in testdata/plan. Each has a view and the plan that results from it:
+// TestPlan runs the stories in testdata. Each has a view and the plan that results from it:
 //
 //	stores s1 s2 s3?          (s3? is suspect, s3x dead, s3% has a full disk, s3& is nearly full, s3@9 has a load of 9)
 //	r1 lead=s1: s1 s2 s3+     a range led by s1 with voters on s1 and s2 and a learner on s3
 //
-// Marks behind a replica: + learner, > incoming voter, < outgoing voter, ~ not caught up, ! not heard from. The id of
-// the replica on store s is s.
+// Also s3- is leaving, s3^ draining, and s3/a in zone a. The command "explain" prints the explanations too.
+//
+// Marks behind a replica: + learner, > incoming voter, < outgoing voter, ~ not caught up, ! not heard from, # damaged,
+// * damaged and to be repaired, $ its removal was refused. The id of the replica on store s is s.
 //
 // Options of a range: lead, wanted, bytes, held (an operator failed a moment ago), leaseheld (its lease was moved a
 // moment ago), adding=sN (pending), split=KEY (proposed for its size), busy=KEY (proposed for its load), splitting=KEY
-// (pending).
+// (pending), work=MILLISECONDS, zones=a,b, leasezone=a.
 func TestPlan(t *testing.T) {
-	datadriven.RunTest(t, "testdata/plan", func(t *testing.T, td *datadriven.TestData) string {
-		if td.Cmd != "plan" {
-			t.Fatalf("unknown command %q", td.Cmd)
-		}
-		v := &View{Settled: !td.HasArg("unsettled")}
-		for line := range strings.Lines(td.Input) {
-			parseLine(t, v, strings.TrimSpace(line))
-		}
-		var out strings.Builder
-		for _, op := range Plan(v, Limits{Splits: 2}) {
-			fmt.Fprintf(&out, "r%d: %s (%s)\n", op.RangeId, stepString(op), op.Reason)
-		}
-		if out.Len() == 0 {
-			return "nothing\n"
-		}
-		return out.String()
-	})
+	datadriven.Walk(t, "testdata", func(t *testing.T, path string) { datadriven.RunTest(t, path, playStory) })
+}
+
+func playStory(t *testing.T, td *datadriven.TestData) string {
+	if td.Cmd != "plan" && td.Cmd != "explain" {
+		t.Fatalf("unknown command %q", td.Cmd)
+	}
+	v := &View{Settled: !td.HasArg("unsettled")}
+	for line := range strings.Lines(td.Input) {
+		parseLine(t, v, strings.TrimSpace(line))
+	}
+	var out strings.Builder
+	for _, op := range Plan(v, Limits{Splits: 2}) {
+		fmt.Fprintf(&out, "r%d: %s (%s)\n", op.RangeId, stepString(op), op.Reason)
+	}
+	for _, e := range Explain(v, Limits{Splits: 2}, func(*RangeView) bool { return td.Cmd == "explain" }) {
+		fmt.Fprintf(&out, "%s: wanted %q, fault %q, next %q, waits %q\n", e.Range, e.Wanted, e.Fault, e.Next, e.Waits)
+	}
+	if out.Len() == 0 {
+		return "nothing\n"
+	}
+	return out.String()
 }
 
 func stepString(op *locuspb.Operator) string {
@@ -90,6 +98,12 @@ func parseLine(t *testing.T, v *View, line string) {
 			r.Wanted = int(parseID(t, value, ""))
 		case "bytes":
 			r.Bytes = parseID(t, value, "")
+		case "work":
+			r.Work = time.Duration(parseID(t, value, "")) * time.Millisecond
+		case "zones":
+			r.Zones = strings.Split(value, ",")
+		case "leasezone":
+			r.LeaseZone = value
 		case "held":
 			r.BackingOff = true
 		case "leaseheld":
@@ -111,6 +125,7 @@ func parseLine(t *testing.T, v *View, line string) {
 
 func parseStore(t *testing.T, w string) StoreView {
 	s := StoreView{Capacity: 100 << 30, Available: 50 << 30, MinFree: 5 << 30}
+	w, s.Zone, _ = strings.Cut(w, "/")
 	if name, load, ok := strings.Cut(w, "@"); ok {
 		w, s.Requests = name, parseID(t, load, "")
 	}
@@ -121,6 +136,10 @@ func parseStore(t *testing.T, w string) StoreView {
 		s.State, w = Dead, id
 	case '%':
 		s.Available, w = 1<<30, id
+	case '-':
+		s.Leaving, w = true, id
+	case '^':
+		s.Draining, w = true, id
 	case '&':
 		s.NearlyFull, w = true, id
 	}
@@ -129,7 +148,7 @@ func parseStore(t *testing.T, w string) StoreView {
 }
 
 func parseReplica(t *testing.T, r *RangeView, w string) {
-	name := strings.TrimRight(w, "+><~!")
+	name := strings.TrimRight(w, "+><~!#*$")
 	id := parseID(t, name, "s")
 	rep := topology.Replica{Store: ids.StoreID(id), ID: ids.ReplicaID(id), Role: topology.Voter}
 	progress := Progress{Replica: rep.ID, Match: r.Applied - 100, Active: true}
@@ -143,6 +162,13 @@ func parseReplica(t *testing.T, r *RangeView, w string) {
 			rep.Role = topology.VoterOutgoing
 		case '~':
 			progress.Match = r.Applied - 1000
+		case '*':
+			r.ToRepair = append(r.ToRepair, rep.ID)
+			fallthrough
+		case '#':
+			r.Damaged = append(r.Damaged, rep.ID)
+		case '$':
+			r.Kept, r.Refusal = append(r.Kept, rep.ID), "history"
 		case '!':
 			progress.Active = false
 		}

@@ -66,7 +66,7 @@ func (b *replicaBalance) moveFrom(src int) bool {
 		if s.replicas-d.replicas < b.need {
 			return false
 		}
-		if d.NearlyFull || d.NotReady || d.filling >= b.lim.FillsPerStore*fillLarge {
+		if d.NearlyFull || d.Draining || d.NotReady || d.filling >= b.lim.FillsPerStore*fillLarge {
 			continue
 		}
 		if candidates[d.zone] == nil {
@@ -98,7 +98,8 @@ func (b *replicaBalance) candidates(src, zone int) []*plannedRange {
 // pickMove chooses the range that is cheapest to move from src to dst.
 func (p *planner) pickMove(src, dst int, candidates []*plannedRange) (best *plannedRange) {
 	for _, r := range candidates {
-		if (best == nil || cheaper(r, best, src) < 0) && p.canHost(r, dst, balanceMargin) {
+		if (best == nil || cheaper(r, best, src) < 0) && p.canHost(r, dst, balanceMargin) &&
+			(r.leader != src || p.successor(r) != none || p.couldLead(r, dst)) {
 			best = r
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 )
 
-// Leases are balanced by weight (weight.go). A lease moves only if its weight is at most half of the difference between
-// the two stores (rule L10). So each transfer lowers the sum of the squares of all stores' weights, and balancing
+// Leases are balanced by weight (weight.go). A lease moves only if its weight is at most two thirds of the difference
+// between the two stores (rule L10). So each transfer lowers the sum of the squares of all stores' weights, and balancing
 // terminates.
 
 const (
@@ -81,13 +81,23 @@ func (p *planner) transfer(r *plannedRange, to int, reason string) {
 	p.emit(r, transferLease(p.stores[to].ID), reason)
 }
 
+// fits says whether rule L10 lets a range's lease move between two stores. With half as the limit, the two halves of a hot
+// range that was split would stay together as soon as the other store has one idle lease more.
+func (p *planner) fits(r *plannedRange, from, to int) bool {
+	return 3*r.weight <= 2*(p.stores[from].weight-p.stores[to].weight)
+}
+
 // relieves says whether the lease of a range with work would be better on another store.
 func (p *planner) relieves(r *plannedRange, to int) bool {
-	if r.weight == 1 || r.leader == none || r.LeaseCooldown {
+	return r.weight > 1 && !r.LeaseCooldown && p.couldLead(r, to) && !p.stores[to].NearlyFull && p.fits(r, r.leader, to)
+}
+
+// couldLead says whether a voter on a store, which may be none, could take over the range's lease and keep it.
+func (p *planner) couldLead(r *plannedRange, at int) bool {
+	if at == none || r.leader == none || !p.stores[at].takesLeases() {
 		return false
 	}
-	src, dst := &p.stores[r.leader], &p.stores[to]
-	return 2*r.weight <= src.weight-dst.weight && dst.balancesLeases() && (src.Zone != r.LeaseZone || dst.Zone == src.Zone || r.LeaseZone == "")
+	return r.LeaseZone == "" || p.stores[at].Zone == r.LeaseZone || p.stores[r.leader].Zone != r.LeaseZone
 }
 
 // balancesLeases says whether the store takes part in the balancing of leases.
@@ -256,7 +266,7 @@ func (b *leaseBalance) moveForWork(src int) {
 	slices.SortStableFunc(heavy, func(x, y *plannedRange) int { return cmp.Compare(y.weight, x.weight) })
 	for _, r := range heavy {
 		for _, dst := range slices.Backward(b.up) {
-			if b.stores[src].weight-b.stores[dst].weight < max(b.begin, leastMovedWork, 2*r.weight) {
+			if b.stores[src].weight-b.stores[dst].weight < max(b.begin, leastMovedWork) || !b.fits(r, src, dst) {
 				break
 			}
 			if !b.relieves(r, dst) || !b.canHost(r, dst, balanceMargin) {
@@ -275,10 +285,9 @@ func (b *leaseBalance) moveForWork(src int) {
 // leaseHelpsSoon says whether the range's lease would relieve its store on another voter, once that has caught up and the
 // lease may move again.
 func (b *leaseBalance) leaseHelpsSoon(r *plannedRange) bool {
-	src := &b.stores[r.leader]
 	return slices.ContainsFunc(r.voters, func(m member) bool {
 		return m.at != none && !m.damaged && b.stores[m.at].balancesLeases() && b.uneven(r.leader, m.at) &&
-			2*r.weight <= src.weight-b.stores[m.at].weight && (r.LeaseZone == "" || b.stores[m.at].Zone == r.LeaseZone)
+			b.fits(r, r.leader, m.at) && (r.LeaseZone == "" || b.stores[m.at].Zone == r.LeaseZone)
 	})
 }
 

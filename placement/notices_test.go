@@ -33,6 +33,10 @@ func TestLostMajorities(t *testing.T) {
 		other := driver%5 + 1
 		w.kill(driver)
 		w.kill(other)
+		w.run(200 * time.Millisecond)
+		for _, deposed := range w.zombies { // one that went on would give the notice itself
+			deposed.Stop()
+		}
 		lost := func() (n int) {
 			for _, r := range w.ranges {
 				if !w.quorumUp(r) {

@@ -182,7 +182,11 @@ func (p *planner) promote(r *plannedRange, missing int) {
 		r.waitsForLearners()
 		return
 	}
-	p.replace(r, ready[:n], remove, fmt.Sprintf("learner caught up; %d of %d voters were healthy", r.healthy(), r.wanted))
+	reason := fmt.Sprintf("learner caught up; %d of %d voters were healthy", r.healthy(), r.wanted)
+	if r.healthy() >= r.wanted {
+		reason = "learner caught up; " + r.lack()
+	}
+	p.replace(r, ready[:n], remove, reason)
 }
 
 // ready lists the caught-up learners that may become voters, and counts those that are still catching up on stores that
@@ -244,7 +248,7 @@ func (p *planner) removeGoing(r *plannedRange) {
 // removeSurplus plans the removal of one voter. If a move for work has brought the surplus, the lease moves first.
 func (p *planner) removeSurplus(r *plannedRange) {
 	reason := fmt.Sprintf("%d voters, %d wanted", len(r.voters), r.wanted)
-	v := p.worst(r, followerFirst)
+	v := r.victim
 	if v < 0 {
 		r.waitsForHistory("remove a replica")
 		return
@@ -289,7 +293,7 @@ func (p *planner) finishMove(r *plannedRange) {
 	}
 }
 
-// moveHelps says whether a move under way is worth completing. countMove has taken the voter off its store's load, and
+// moveHelps says whether a move under way is worth completing. countMoves has taken the voter off its store's load, and
 // the load of the other store includes the learner. A move that only swaps the counts of two stores does not help: it
 // would make a new replica, whose short history keeps others from being removed, and the next plan would begin another.
 func (p *planner) moveHelps(r *plannedRange, from, to int) bool {
@@ -300,7 +304,7 @@ func (p *planner) moveHelps(r *plannedRange, from, to int) bool {
 // moveLeader goes on with a move that removes the leader. If no other voter can take the lease, the learner becomes one.
 func (p *planner) moveLeader(r *plannedRange, l member) {
 	reason := fmt.Sprintf("its replica on store %s is to be removed", r.Leader)
-	if p.successor(r) < 0 && p.stores[l.at].takesLeases() && r.allReady() {
+	if p.successor(r) < 0 && p.couldLead(r, l.at) && r.allReady() {
 		p.replace(r, []member{l}, nil, reason)
 		return
 	}

@@ -161,19 +161,12 @@ func (p *planner) suits(r *plannedRange, at int, margin uint64) bool {
 		s.Available >= s.Capacity/100*(100-takeOverPercent)+s.incoming+r.Bytes
 }
 
-// preference says which of two voters goes if score does not decide.
-type preference uint8
-
-const (
-	anyVoter      preference = iota // that on the fuller store
-	followerFirst                   // the follower, which saves a transfer
-)
-
 // worst returns the index of the voter that the range can best do without, or none if that one must be kept at present.
 // One on a disk that is nearly full comes first. Then score decides, and then the number of replicas on the store. The
-// leader of a range with work stays if it can: its lease is where it is for balance (rule L12).
-func (p *planner) worst(r *plannedRange, prefer preference) int {
-	keepsLease := prefer == followerFirst || r.weight > 1
+// leader of a range with work stays if it can: its lease is where it is for balance (rule L12). So does a leader
+// without a successor.
+func (p *planner) worst(r *plannedRange) int {
+	keepsLease := r.weight > 1 || p.successor(r) == none && !p.couldLead(r, r.target())
 	compare := func(a, b *member) int {
 		sa, sb := &p.stores[a.at], &p.stores[b.at]
 		return cmp.Or(

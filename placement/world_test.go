@@ -467,6 +467,10 @@ func (w *world) answer(id ids.StoreID, whole *locuspb.HeartbeatRequest, resp *lo
 	if !s.up {
 		return
 	}
+	if resp.Left {
+		w.kill(id)
+		return
+	}
 	s.answered(whole, resp.Taken)
 	s.silences = LaterSilences(s.silences, resp.Silences)
 	if v := clusterVersionOf(resp.ClusterVersion).newest(); v > numberOf(s.info.Ready) && v <= numberOf(s.info.Supports) {

@@ -24,8 +24,9 @@ import (
 // records and functions are there, and the node can write and finish the upgrade. One of the directories is from a node
 // that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
+// format4 also has the rules of a keyspace, and a store that has left.
 func TestOpensReleased(t *testing.T) {
-	for _, how := range []string{"released/stopped", "released/killed", "format2/killed", "format3/killed"} {
+	for _, how := range []string{"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -51,9 +52,12 @@ func TestOpensReleased(t *testing.T) {
 			if strings.HasPrefix(how, "format") {
 				requireFormat2(ctx, t, db)
 			}
-			latest := strings.HasPrefix(how, "format3")
-			if latest {
+			latest := strings.HasPrefix(how, "format4")
+			if latest || strings.HasPrefix(how, "format3") {
 				requireFormat3(ctx, t, db)
+			}
+			if latest {
+				requireFormat4(ctx, t, db)
 			}
 
 			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
@@ -68,6 +72,16 @@ func TestOpensReleased(t *testing.T) {
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}
+}
+
+// requireFormat4 reads the records that the directory of cluster version 4 has.
+func requireFormat4(ctx context.Context, t *testing.T, db *client.DB) {
+	info, err := db.Keyspace("default").Info(ctx)
+	require.NoError(t, err)
+	require.Equal(t, []any{1, []string{"a"}, "a"}, []any{info.Replicas, info.Zones(), info.LeaseZone})
+	second, err := db.NodeStatus(ctx, 2)
+	require.NoError(t, err)
+	require.Equal(t, []string{"left", "b"}, []string{second.State, second.Zone})
 }
 
 // requireFormat2 lets the job go on that the directories of cluster version 2 have.

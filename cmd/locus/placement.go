@@ -20,7 +20,7 @@ const explainedSteps = 3
 
 func (s *app) placementCommand() *cobra.Command {
 	return commandGroup("placement", "Show what was moved and why, and what would be",
-		"  locus placement log\n  locus placement simulate --add 2", s.placementLog())
+		"  locus placement log\n  locus placement simulate --add 2", s.placementLog(), s.placementSimulate())
 }
 
 func (s *app) placementLog() *cobra.Command {

@@ -102,6 +102,10 @@ var components = []component{
 		because: "placement decides on values, so that a simulation can run weeks in seconds",
 	},
 	{
+		path: "placement/simulate", knows: with("api", "placement"), never: []string{"net", "os"},
+		because: "the model of a cluster knows the planner, and its caller describes the cluster",
+	},
+	{
 		path: "udf", knows: with("api"), tests: []string{"examples"},
 		because: "functions see the store through small interfaces that udf declares",
 	},
@@ -166,7 +170,7 @@ var components = []component{
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{
-		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "raftstore/storesim", "server", "sink", "udf"),
+		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "placement/simulate", "raftstore/storesim", "server", "sink", "udf"),
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},
 	{

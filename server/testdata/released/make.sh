@@ -4,6 +4,7 @@
 #
 # make.sh BINARY ../format2, with a locus of cluster version 2, writes them with a job and a message. Only that of the killed
 # node is kept. make.sh BINARY ../format3, with one of version 3, adds a schedule, a trigger and a window job.
+# make.sh BINARY ../format4 adds the rules of a keyspace, and a store that has left.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -13,10 +14,21 @@ work=$(mktemp -d)
 trap 'kill -9 $pid 2>/dev/null || true; rm -rf "$work"' EXIT
 address=127.0.0.1:17400
 run() { "$binary" "$@" --addr $address; }
+zone=()
+if [[ ${2:-} == *format4 ]]; then zone=(--zone a); fi
 
 for how in stopped killed; do
-	"$binary" start --insecure --data "$work/$how" --listen $address &
+	"$binary" start --insecure --data "$work/$how" --listen $address "${zone[@]}" &
 	pid=$!
+	if [[ ${2:-} == *format4 ]]; then
+		run status --wait
+		run keyspace alter default --replicas 1 --zones a --lease-zone a
+		"$binary" start --insecure --data "$work/$how-second" --listen 127.0.0.1:17401 --join $address --zone b &
+		second=$!
+		until run node status 2; do sleep 0.2; done
+		run node decommission 2
+		wait $second
+	fi
 	run keyspace create flights --split-at D,K,O
 	run keyspace create carts --partition hash --split-into 4 --group-delim / --group-depth 1
 	zcat $examples/flights/data/flights-100k.csv.gz | awk 'NR % 100 == 1' | run import - -k flights --key origin/date
@@ -40,7 +52,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format3 ]]; then
+	if [[ ${2:-} == *format[34] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily

@@ -1,0 +1,436 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
+)
+
+// operated makes a balanced cluster at the latest version, with the default of DeadAfter and the keyspace "k". Store i+1
+// is in zones[i]; an empty name is no zone.
+func (w *world) operated(zones ...string) {
+	w.t.Helper()
+	w.options.DeadAfter = 0
+	for i, zone := range zones {
+		id := ids.StoreID(i + 1)
+		if i > 0 {
+			w.joinLatest(fmt.Sprintf("node-%d", id), "")
+		}
+		w.stores[id].describe(func(info *locuspb.NodeInfo) {
+			info.Zone, info.Supports, info.Ready = zone, uint32(version.Supported), uint32(version.Supported)
+		})
+	}
+	made := false
+	w.create(hashKeyspace("k", 12), func(*locuspb.Keyspace) { made = true })
+	w.must(3*time.Minute, "keyspace and replicas", func() bool { return made && w.replicated(min(3, len(zones))) })
+	w.rest()
+}
+
+// joinLatest adds a node of the latest release, and returns its store. An empty address is one of its own.
+func (w *world) joinLatest(node, address string) (id ids.StoreID) {
+	info := &locuspb.NodeInfo{NodeId: node, Address: address, Supports: uint32(version.Supported), Ready: uint32(version.Supported)}
+	if address == "" {
+		info.Address = node + ":1"
+	}
+	require.NoError(w.t, w.ask(func(d *Driver, done func(error)) {
+		d.Join(&locuspb.JoinRequest{Node: info}, func(resp *locuspb.JoinResponse, err error) {
+			id = ids.StoreID(resp.GetStoreId())
+			done(err)
+		})
+	}))
+	w.addStore(id, node)
+	info.StoreId = uint64(id)
+	w.stores[id].info = info
+	return id
+}
+
+// ask repeats a request until a driver does it, or refuses it for good.
+func (w *world) ask(request func(d *Driver, done func(error))) (err error) {
+	w.t.Helper()
+	for range 200 {
+		w.must(time.Minute, "a driver", func() bool { return w.driver != nil })
+		answered := false
+		request(w.driver, func(e error) { answered, err = true, e })
+		w.must(time.Minute, "an answer", func() bool { return answered })
+		if code := api.CodeOf(err); err == nil || code == api.CodeInvalidArgument || code == api.CodeKeyspaceNotFound || code == api.CodeLimit {
+			return err
+		}
+		w.run(200 * time.Millisecond)
+	}
+	return err
+}
+
+// rest waits until nothing has been planned for a minute.
+func (w *world) rest() {
+	w.t.Helper()
+	began := w.now
+	w.must(10*time.Minute, "rest", func() bool { return w.now-max(began, w.lastPlan) > time.Minute })
+}
+
+func (w *world) decommission(id ids.StoreID, undo bool) error {
+	return w.ask(func(d *Driver, done func(error)) {
+		d.Decommission(&locuspb.DecommissionNodeRequest{StoreId: uint64(id), Undo: undo}, done)
+	})
+}
+
+func (w *world) alter(req *locuspb.AlterKeyspaceRequest) error {
+	return w.ask(func(d *Driver, done func(error)) {
+		d.AlterKeyspace(req, func(_ *locuspb.Keyspace, err error) { done(err) })
+	})
+}
+
+func (w *world) nodeStatus(id ids.StoreID) (s *locuspb.NodeStatusResponse) {
+	require.NoError(w.t, w.ask(func(d *Driver, done func(error)) {
+		var err error
+		s, err = d.NodeStatus(id)
+		done(err)
+	}))
+	return s
+}
+
+// on counts the ranges with a replica on a store.
+func (w *world) on(id ids.StoreID) (n int) {
+	for _, r := range w.ranges {
+		if _, has := r.desc.On(id); has {
+			n++
+		}
+	}
+	return n
+}
+
+// awaitLeft waits until a store has left. Until then no range has fewer than the given voters, and at that moment the store
+// has nothing.
+func (w *world) awaitLeft(id ids.StoreID, within time.Duration, voters int) {
+	w.t.Helper()
+	w.must(within, "the store to leave", func() bool {
+		for _, r := range w.ranges {
+			if len(r.desc.Voters()) < voters {
+				w.fail("a voter of %s was removed before it was replaced", r.desc)
+			}
+		}
+		c := newCatalog()
+		require.NoError(w.t, c.read(Record{leaveKey(id), w.records[string(leaveKey(id))]}))
+		return c.leaves[id].GetLeft()
+	})
+	if s := w.stores[id]; w.on(id) > 0 || s.up && len(s.holding) > 0 {
+		w.fail("%s has left, and is in %d descriptors and holds %v", id, w.on(id), s.holding)
+	}
+}
+
+// TestL3DecommissionOutlivesDrivers: while a store leaves, messages are lost, the driver moves, and the node gets another
+// address, for which its own record is written anew. Afterwards no driver waits for it (rule L5).
+func TestL3DecommissionOutlivesDrivers(t *testing.T) {
+	eachSeed(t, true, func(w *world) {
+		w.operated("", "", "", "")
+		id := ids.StoreID(1 + w.rng.IntN(4))
+		require.NoError(t, w.decommission(id, false))
+		w.stores[id].describe(func(info *locuspb.NodeInfo) { info.Address = "elsewhere:1" })
+		for range 3 {
+			w.after(time.Duration(w.rng.IntN(6000))*time.Millisecond, w.depose)
+		}
+		w.awaitLeft(id, 2*time.Minute, 3)
+		w.must(time.Minute, "its process to end", func() bool { return !w.stores[id].up })
+		require.Equal(t, "left", w.nodeStatus(id).Node.State)
+		require.ErrorContains(t, w.decommission(id, true), "has left for good")
+		require.NoError(t, w.decommission(id, false), "the request can be repeated")
+		require.ErrorContains(t, w.ask(func(d *Driver, done func(error)) {
+			d.Join(&locuspb.JoinRequest{Node: w.stores[id].info}, func(_ *locuspb.JoinResponse, err error) { done(err) })
+		}), "has left for good")
+
+		w.depose()
+		w.joinLatest("node-5", "")
+		w.must(90*time.Second, "balance, long before a silent store is dead", func() bool { return w.replicated(3) && w.balanced() })
+		w.must(time.Minute, "a list without it", func() bool {
+			nodes, _ := w.driver.Nodes()
+			return len(nodes) == 4 && !slices.ContainsFunc(nodes, func(n *locuspb.NodeInfo) bool { return n.StoreId == uint64(id) })
+		})
+	})
+}
+
+// TestL4SilentStoreLeavesAtOnce: nobody waits five minutes for a node that is to leave.
+func TestL4SilentStoreLeavesAtOnce(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "", "")
+		id := ids.StoreID(1 + w.rng.IntN(4))
+		w.kill(id)
+		require.NoError(t, w.decommission(id, false))
+		w.awaitLeft(id, time.Minute, 3)
+	})
+}
+
+// TestL4OneNodeIsEnough: a decommission that would leave a keyspace too few nodes is refused. Once all keyspaces have one
+// replica, the ranges that nobody can alter keep no node from leaving.
+func TestL4OneNodeIsEnough(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "")
+		require.ErrorContains(t, w.decommission(1, false), "keyspace default has 3 replicas and 2 nodes would be left: add a node, or alter it to --replicas 1")
+		for _, name := range []string{"default", "k"} {
+			require.NoError(t, w.alter(&locuspb.AlterKeyspaceRequest{Name: name, Changes: []string{api.AlterReplicas}, Replicas: 1}))
+		}
+		for _, id := range []ids.StoreID{1, 2} {
+			require.NoError(t, w.decommission(id, false))
+			w.awaitLeft(id, 2*time.Minute, 1)
+		}
+		require.ErrorContains(t, w.decommission(3, false), "no node would be left without s3")
+		require.ErrorContains(t, w.decommission(9, false), "there is no store s9")
+	})
+}
+
+// TestL5StoreWaitsForUnknownRanges: a new driver has not heard of a range that has lost its majority. The store must not
+// leave, because its replica may be what brings the range back.
+func TestL5StoreWaitsForUnknownRanges(t *testing.T) {
+	rec := newTable()
+	rec.records[string(recordKey(keyVersion))] = putMessage(nil, &locuspb.ClusterVersion{Number: uint32(version.Placement)}).Value
+	b := started(t, rec)
+	b.core.cl.admit(0, &locuspb.NodeInfo{StoreId: 2})
+	b.core.cat.putStore(&locuspb.NodeInfo{StoreId: 2})
+	b.core.setLeave(2, &locuspb.Leave{StoreId: 2})
+	beat := func(reports ...*locuspb.RangeReport) {
+		b.now += 20 * time.Second
+		_, err := b.Heartbeat(&locuspb.HeartbeatRequest{
+			Node: &locuspb.NodeInfo{StoreId: 1, NodeId: "n1", Address: "a1", Supports: uint32(version.Supported)}, Clock: uint64(b.now), Leading: reports,
+		})
+		require.NoError(t, err)
+		b.Tick()
+	}
+	beat(report(1, keys.Span{End: keys.KeyspacePrefix(1)}, 1, 1, 1, 1))
+	require.False(t, b.core.cat.leaves[2].Left)
+	beat(report(1, keys.Span{End: keys.KeyspacePrefix(1)}, 1, 1, 1, 1), report(2, keys.Span{Start: keys.KeyspacePrefix(1)}, 1, 1, 1, 1))
+	require.True(t, b.core.cat.leaves[2].Left)
+}
+
+// TestRecommission: a store gets its share back.
+func TestRecommission(t *testing.T) {
+	eachSeed(t, true, func(w *world) {
+		w.operated("", "", "", "")
+		w.window = time.Hour // one range at least keeps its replica there
+		w.ranges[ids.SystemRange].oldest = map[ids.ReplicaID]time.Duration{}
+		id := w.ranges[ids.SystemRange].desc.Replicas[0].Store
+		for _, rep := range w.ranges[ids.SystemRange].desc.Replicas[1:] {
+			w.ranges[ids.SystemRange].oldest[rep.ID] = w.now
+		}
+		require.NoError(t, w.decommission(id, false))
+		w.run(time.Minute)
+		s := w.nodeStatus(id)
+		require.True(t, s.Node.Leaving && s.Leases == 0 && s.Replicas > 0 && s.Replicas < s.ReplicasBefore, "%v", s)
+		w.must(time.Minute, "the reason", func() bool {
+			s, _ := w.driver.NodeStatus(id)
+			return slices.ContainsFunc(s.GetWaits(), func(o *locuspb.Obstacle) bool { return o.RangeId == 1 && o.Reason == "history" })
+		})
+		w.window = 0
+		require.NoError(t, w.decommission(id, true))
+		w.must(15*time.Minute, "balance", func() bool { return w.replicated(3) && w.balanced() })
+	})
+}
+
+// TestL6NewStoreAtTheAddressOfASilentOne: a replaced disk is repaired at once. Nodes that get each other's addresses are
+// waited for.
+func TestL6NewStoreAtTheAddressOfASilentOne(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "", "")
+		slow, quick := w.home%4+1, (w.home+1)%4+1
+		w.kill(slow)
+		w.kill(quick)
+		w.run(6 * time.Second)
+		w.revive(quick)
+		address := w.stores[slow].info.Address
+		w.stores[quick].describe(func(info *locuspb.NodeInfo) { info.Address = address })
+		require.NoError(t, w.ask(func(d *Driver, done func(error)) {
+			d.Join(&locuspb.JoinRequest{Node: w.stores[quick].info}, func(_ *locuspb.JoinResponse, err error) { done(err) })
+		}))
+		w.run(time.Minute)
+		require.Equal(t, "suspect", w.of(slow).State)
+		w.stores[quick].describe(func(info *locuspb.NodeInfo) { info.Address = "elsewhere:1" })
+		w.joinLatest("node-5", address)
+		w.must(30*time.Second, "the repair", func() bool { return w.on(slow) == 0 })
+	})
+}
+
+// TestKeyspaceIsCreatedBesideASilentNode: with five replicas and a silent fifth node, the creation would take five minutes.
+func TestKeyspaceIsCreatedBesideASilentNode(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "", "", "")
+		tail, _ := w.driver.core.cl.tile().at(keys.KeyspacePrefix(1000))
+		for id, s := range w.stores {
+			if _, has := w.driver.core.cl.tile().list[tail].desc.On(id); !has && id != w.home {
+				s.up, s.downAt = false, w.now
+				break
+			}
+		}
+		made := false
+		w.create(&locuspb.CreateKeyspaceRequest{Name: "five", Replicas: 5}, func(*locuspb.Keyspace) { made = true })
+		w.must(30*time.Second, "the keyspace", func() bool { return made })
+	})
+}
+
+// TestSafeToStop: a node is not safe to stop once another has missed its heartbeats, or drains.
+func TestSafeToStop(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "")
+		id, other := w.home%3+1, (w.home+1)%3+1
+		s := w.nodeStatus(id)
+		require.True(t, s.SafeToStop && s.Leases > 0 && s.KeptLeases == 0 && s.Replicas == uint64(len(w.ranges)), "%v", s)
+
+		w.stores[other].describe(func(info *locuspb.NodeInfo) { info.Draining, info.ClockOff = true, true })
+		w.run(2 * time.Second)
+		require.Equal(t, fmt.Sprintf("%s is draining too", other), w.nodeStatus(id).Unsafe[0].Reason)
+		status, err := w.driver.Status()
+		require.NoError(t, err)
+		require.Empty(t, status.ClockOff)
+
+		w.stores[other].describe(func(info *locuspb.NodeInfo) { info.Draining, info.ClockOff = false, false })
+		w.run(2 * time.Second)
+		w.kill(other)
+		w.run(2100 * time.Millisecond)
+		s = w.nodeStatus(id)
+		require.False(t, s.SafeToStop)
+		require.Equal(t, fmt.Sprintf("%s is silent", other), s.Unsafe[0].Reason)
+		require.Equal(t, uint64(len(w.ranges)), s.UnsafeRanges)
+	})
+}
+
+// TestAlterKeyspace changes all rules while messages are lost and the driver moves, and loses the lease zone for a while.
+func TestAlterKeyspace(t *testing.T) {
+	all := []string{api.AlterReplicas, api.AlterZones, api.AlterLeaseZone}
+	eachSeed(t, true, func(w *world) {
+		w.operated("a", "a", "b", "b", "c", "c", "d")
+		for want, req := range map[string]*locuspb.AlterKeyspaceRequest{
+			`no node is in zone "e": the zones are a, b, c and d`: {Name: "k", Changes: all, Zones: []string{"a", "e"}},
+			`no node is in zone "A"`:                              {Name: "k", Changes: all, LeaseZone: "A"},
+			"its zones have 2 nodes":                              {Name: "k", Changes: all, Zones: []string{"a"}},
+			"led from zone d, and have replicas only in a and b":  {Name: "k", Changes: all, Zones: []string{"b", "a"}, LeaseZone: "d"},
+			"number of replicas":                                  {Name: "k", Changes: all, Replicas: 8},
+			`can't alter "merge"`:                                 {Name: "k", Changes: []string{"merge"}},
+			"nothing":                                             {Name: "nothing"},
+		} {
+			require.ErrorContains(t, w.alter(req), want)
+		}
+		require.NoError(t, w.alter(&locuspb.AlterKeyspaceRequest{Name: "k", Changes: all, Replicas: 5, Zones: []string{"a", "b", "c"}, LeaseZone: "a"}))
+		w.after(2*time.Second, w.depose)
+		placed := func(ledFromA bool) bool {
+			return !slices.ContainsFunc(w.sortedRanges(), func(r *simRange) bool {
+				zones := ""
+				for _, rep := range r.desc.Voters() {
+					zones += w.stores[rep.Store].info.Zone
+				}
+				distinct := string(slices.Compact(slices.Sorted(slices.Values([]byte(zones)))))
+				if id, _ := keys.KeyspaceOf(r.desc.Span.Start); id != 2 {
+					return len(distinct) < 3
+				}
+				return len(r.desc.Replicas) != 5 || distinct != "abc" || (w.stores[r.leader].info.Zone == "a") != ledFromA
+			})
+		}
+		w.must(5*time.Minute, "the rules to be kept", func() bool { return placed(true) })
+		w.rest()
+		status, err := w.driver.Status()
+		require.NoError(t, err)
+		require.Zero(t, status.Misplaced)
+
+		w.kill(1)
+		w.kill(2)
+		w.must(time.Minute, "leases outside the zone", func() bool { return placed(false) })
+		w.revive(1)
+		w.revive(2)
+		w.must(2*time.Minute, "leases to return", func() bool { return placed(true) })
+		w.rest()
+	})
+}
+
+// TestNewRecordsNeedTheirVersion: an older driver would forget a decommission, and drop the rules of a keyspace.
+func TestNewRecordsNeedTheirVersion(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.join("node-2")
+	w.run(20 * time.Second)
+	w.driver.Decommission(&locuspb.DecommissionNodeRequest{StoreId: 2}, func(err error) { require.ErrorContains(t, err, "locus upgrade finish") })
+	w.driver.AlterKeyspace(&locuspb.AlterKeyspaceRequest{Name: "default"}, func(_ *locuspb.Keyspace, err error) {
+		require.ErrorContains(t, err, "locus upgrade finish")
+	})
+	w.damage(2, 2)
+	w.run(20 * time.Second)
+	require.Nil(t, w.records[string(leaveKey(2))])
+	require.Nil(t, w.records[string(recordKey(keyRepair))])
+}
+
+// damage makes a store report its replica of a range as damaged, and returns the replica.
+func (w *world) damage(store ids.StoreID, id ids.RangeID) ids.ReplicaID {
+	rep, _ := w.ranges[id].desc.On(store)
+	w.stores[store].describe(func(info *locuspb.NodeInfo) {
+		info.Checks = &locuspb.Checks{Damaged: append(info.GetChecks().GetDamaged(), &locuspb.DamagedReplica{RangeId: uint64(id), ReplicaId: uint64(rep.ID)})}
+	})
+	return rep.ID
+}
+
+// TestO15RepairsGoToOneStore: on three stores damaged replicas are made anew (rule O14), but without anybody's word only on
+// one store in a day, and once in a week, whichever driver there is.
+func TestO15RepairsGoToOneStore(t *testing.T) {
+	eachSeed(t, true, func(w *world) {
+		w.operated("", "", "")
+		follower := func(store ids.StoreID, nth int) ids.RangeID {
+			return slices.DeleteFunc(w.sortedRanges()[1:], func(r *simRange) bool { return r.leader == store })[nth].desc.ID
+		}
+		repaired := func(id ids.RangeID, replica ids.ReplicaID) bool {
+			return w.until(time.Minute, func() bool {
+				_, has := w.ranges[id].desc.Replica(replica)
+				return !has && w.replicated(3)
+			})
+		}
+		pass := func(d time.Duration) {
+			for _, s := range w.stores {
+				s.clock += uint64(hlc.FromTime(time.Unix(0, 0).Add(d)))
+			}
+			w.depose()
+			w.rest()
+		}
+		first := follower(1, 0)
+		require.True(t, repaired(first, w.damage(1, first)))
+		id := follower(1, 3)
+		require.True(t, repaired(id, w.damage(1, id)), "another range on the same store")
+
+		pass(time.Hour)
+		id = follower(2, 5)
+		replica := w.damage(2, id)
+		require.False(t, repaired(id, replica), "a second store")
+		w.must(time.Minute, "the alarm", func() bool {
+			s, _ := w.driver.Status()
+			return len(s.GetDamage()) == 1 && !s.Damage[0].Repairing && s.Damage[0].StoreId == 2
+		})
+		w.must(2*time.Minute, "the repair on somebody's word", func() bool {
+			if w.driver != nil {
+				_, _ = w.driver.RepairRange(id)
+			}
+			_, has := w.ranges[id].desc.Replica(replica)
+			return !has && w.replicated(3)
+		})
+
+		pass(48 * time.Hour)
+		id = follower(1, 6)
+		replica = w.damage(1, id)
+		require.False(t, repaired(id, replica), "the first store again")
+		pass(6 * 24 * time.Hour)
+		require.True(t, repaired(id, replica), "after a week")
+	})
+}
+
+// TestRepairIsNotRepeated: a check that calls each new replica damaged must not copy the range for a whole day.
+func TestRepairIsNotRepeated(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.operated("", "", "")
+	store := w.ranges[2].leader%3 + 1
+	first := w.damage(store, 2)
+	w.rest()
+	second := w.damage(store, 2)
+	w.rest()
+	now, _ := w.ranges[2].desc.On(store)
+	require.NotEqual(t, first, second)
+	require.Equal(t, second, now.ID)
+}

@@ -1,0 +1,137 @@
+// Package simulate plays the real planner (placement.Plan) on a model of a cluster, until it has nothing left to do. So it
+// answers what would move if nodes were added or lost, how long that takes, and which rules can't be kept.
+//
+// The model has disks that fill, and links: a store sends and receives copies at a fixed rate, which its copies share. Every
+// other step takes a fixed time. Ranges don't grow or split, no message is lost, and no range waits with the removal of a
+// replica for the sake of its history (rule C9), which takes up to ten minutes in a real cluster. The tests of package
+// placement have all of that, on a few stores.
+//
+// Start reading at Run.
+package simulate
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/internal/ids"
+)
+
+// Cluster is the state from which a simulation begins. It can be saved as JSON.
+type Cluster struct {
+	Stores []Store `json:"stores"`
+	Ranges []Range `json:"ranges"`
+}
+
+// Store is one node.
+type Store struct {
+	ID       ids.StoreID `json:"id"`
+	Zone     string      `json:"zone,omitempty"`
+	Dead     bool        `json:"dead,omitempty"`
+	Draining bool        `json:"draining,omitempty"`
+	Leaving  bool        `json:"leaving,omitempty"`
+	// Capacity and Available are bytes of its disk. A capacity of 0 is a disk without a limit.
+	Capacity  uint64 `json:"capacity_bytes,omitempty"`
+	Available uint64 `json:"available_bytes,omitempty"`
+}
+
+// Range is one range, with the rules of its keyspace.
+type Range struct {
+	ID     ids.RangeID   `json:"id"`
+	Bytes  uint64        `json:"bytes"`
+	Work   time.Duration `json:"work_nanoseconds,omitempty"` // CPU time that it needs in a second
+	Voters []ids.StoreID `json:"voters"`
+	Leader ids.StoreID   `json:"leaseholder,omitempty"`
+
+	// Replicas is the number of voters that it should have. 0 is for the ranges that nobody can alter: they have three,
+	// or as many as stores stay, and the system range has five on five stores.
+	Replicas  int      `json:"replicas,omitempty"`
+	Zones     []string `json:"zones,omitempty"`
+	LeaseZone string   `json:"lease_zone,omitempty"`
+}
+
+// Bounds of a Cluster, which keep a simulation short and its sums from overflowing.
+const (
+	maxStores   = 10_000
+	maxReplicas = 16
+	maxBytes    = 1 << 40
+)
+
+// Validate returns an error if the cluster contradicts itself, or is too large.
+func (c *Cluster) Validate() error {
+	if len(c.Stores) == 0 || len(c.Stores) > maxStores {
+		return fmt.Errorf("a cluster has 1 to %d stores, not %d", maxStores, len(c.Stores))
+	}
+	stores, ranges := map[ids.StoreID]bool{}, map[ids.RangeID]bool{}
+	for _, s := range c.Stores {
+		if s.ID == 0 || stores[s.ID] {
+			return fmt.Errorf("store id %d is 0, or is there twice", s.ID)
+		}
+		stores[s.ID] = true
+	}
+	for _, r := range c.Ranges {
+		distinct := slices.Compact(slices.Sorted(slices.Values(r.Voters)))
+		switch {
+		case r.ID == 0 || ranges[r.ID]:
+			return fmt.Errorf("range id %d is 0, or is there twice", r.ID)
+		case len(distinct) == 0 || len(distinct) != len(r.Voters) || slices.ContainsFunc(distinct, func(id ids.StoreID) bool { return !stores[id] }):
+			return fmt.Errorf("the voters of range %d are not different stores of the cluster", r.ID)
+		case r.Leader != 0 && !slices.Contains(r.Voters, r.Leader):
+			return fmt.Errorf("the leaseholder of range %d is none of its voters", r.ID)
+		case r.Replicas < 0 || max(r.Replicas, len(r.Voters)) > maxReplicas || r.Bytes > maxBytes || r.Work < 0:
+			return fmt.Errorf("the replicas, bytes or work of range %d are negative, or far too many", r.ID)
+		}
+		ranges[r.ID] = true
+	}
+	return nil
+}
+
+// Add adds empty stores, whose disks are as large as the largest one. Without a zone, each goes to the zone with the fewest
+// stores that are up.
+func (c *Cluster) Add(n int, zone string) error {
+	if n < 0 || len(c.Stores)+n > maxStores {
+		return fmt.Errorf("a cluster has 1 to %d stores", maxStores)
+	}
+	add, inZone := Store{Zone: zone}, map[string]int{}
+	var zones []string
+	for _, s := range c.Stores {
+		add.ID, add.Capacity = max(add.ID, s.ID), max(add.Capacity, s.Capacity)
+		if s.Zone != "" && !s.Dead && !s.Leaving {
+			if inZone[s.Zone]++; inZone[s.Zone] == 1 {
+				zones = append(zones, s.Zone)
+			}
+		}
+	}
+	for range n {
+		if zone == "" && len(zones) > 0 {
+			add.Zone = slices.MinFunc(zones, func(a, b string) int { return inZone[a] - inZone[b] })
+			inZone[add.Zone]++
+		}
+		add.ID, add.Available = add.ID+1, add.Capacity
+		c.Stores = append(c.Stores, add)
+	}
+	return nil
+}
+
+// Store returns the store with an id, for the caller to change.
+func (c *Cluster) Store(id ids.StoreID) (*Store, error) {
+	if i := slices.IndexFunc(c.Stores, func(s Store) bool { return s.ID == id }); i >= 0 {
+		return &c.Stores[i], nil
+	}
+	return nil, fmt.Errorf("there is no store %d", id)
+}
+
+// StopZone makes all stores of a zone dead.
+func (c *Cluster) StopZone(zone string) error {
+	if zone == "" {
+		return errors.New("the name of the zone is empty")
+	}
+	err := fmt.Errorf("no store is in zone %q", zone)
+	for i := range c.Stores {
+		if s := &c.Stores[i]; s.Zone == zone {
+			s.Dead, err = true, nil
+		}
+	}
+	return err
+}
