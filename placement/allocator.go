@@ -389,15 +389,22 @@ func (p *planner) emit(r *plannedRange, op *locuspb.Operator, reason string) {
 	op.ConfEpoch, op.BoundsEpoch = r.Desc.Epoch.Conf, r.Desc.Epoch.Bounds
 	op.Reason = reason
 	removed := removedBy(op)
-	// The range takes no puts until a replica on a full disk is gone, and nobody can read a damaged one.
 	op.Repair = len(removed) > 0 && (r.ledByFounder() || !slices.ContainsFunc(removed, func(id uint64) bool {
-		rep, _ := r.Desc.Replica(ids.ReplicaID(id))
-		at := p.at(rep.Store)
-		return at < 0 || !p.stores[at].NearlyFull && !slices.Contains(r.Damaged, rep.ID)
+		return p.historyCounts(r, ids.ReplicaID(id))
 	}))
 	r.free = false
 	r.takes(op)
 	p.out = append(p.out, op)
+}
+
+// historyCounts says whether the leaseholder should keep a replica that is the last one which can be read far back (rule C9).
+// It should not if the replica is on a full disk, because the range takes no puts until it is gone, or if nobody can read it:
+// it is damaged, or a learner that has no data yet.
+func (p *planner) historyCounts(r *plannedRange, id ids.ReplicaID) bool {
+	rep, _ := r.Desc.Replica(id)
+	empty := rep.Role == topology.Learner && slices.ContainsFunc(r.Progress, func(g Progress) bool { return g.Replica == id && g.Match == 0 })
+	at := p.at(rep.Store)
+	return at == none || !p.stores[at].NearlyFull && !slices.Contains(r.Damaged, id) && !empty
 }
 
 func addLearner(s ids.StoreID) *locuspb.Operator {

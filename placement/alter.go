@@ -11,9 +11,9 @@ import (
 	"github.com/locuskv/locus/internal/version"
 )
 
-// AlterKeyspace changes the number of a keyspace's replicas, their zones, or the zone of its leases. It calls done when the
-// record is durable; the ranges follow as if they had lost replicas. If the nodes can't keep the new rules, the error is an
-// *api.InvalidArgumentError that says what to do.
+// AlterKeyspace changes the number of a keyspace's replicas, their zones, or the zone of its leases. It calls done when every
+// node that the driver hears from knows of the change; the ranges follow as if they had lost replicas. If the nodes can't keep
+// the new rules, the error is an *api.InvalidArgumentError that says what to do.
 func (d *Driver) AlterKeyspace(req *locuspb.AlterKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
 	d.step(func(c *core) { c.alter(req, done) })
 }
@@ -34,12 +34,12 @@ func (d *core) alter(req *locuspb.AlterKeyspaceRequest, done func(*locuspb.Keysp
 		commit: func() {
 			d.cat.putSpace(altered)
 			d.cl.version++
+			d.awaitVersion(func(err error) { done(altered, err) })
 		},
 		done: func(err error) {
 			if err != nil {
-				altered = nil
+				done(nil, err)
 			}
-			done(altered, err)
 		},
 	})
 }

@@ -14,7 +14,7 @@
 //	  |   map, operators, gone replicas                              v
 //	  +----------------------------------------------- core <----- Plan (the allocator, pure)
 //	                                                     |
-//	                        term, ids, stores, keyspaces, holds (what must be durable)
+//	                        term, ids, stores, keyspaces, holds, leaves (what must be durable)
 //	                                                     v
 //	                                           Records: keyspace 0
 //
@@ -30,7 +30,8 @@
 //   - At most one operator per range is under way. It ends when the range's own report shows its effect, or after a
 //     timeout. After a timeout the range gets no operator for a while, which grows with each failure.
 //   - It plans no removal or promotion unless a quorum of voters is up and caught up before and after. A replica on a
-//     dead store is replaced first and removed in the same joint change; it stays if no store can take a new one.
+//     dead or leaving store is replaced first and removed in the same joint change; it stays if no store can take a new
+//     one. Only a damaged replica may be removed first (repair.go).
 //   - A store's silence is summed over successive drivers, each of which measures its own part with its monotonic clock
 //     (silence.go). So a store is declared dead in time however often the driver moves. Time without a driver, or in
 //     which the whole cluster stood still, does not count.
@@ -39,8 +40,8 @@
 //   - The status counts all ranges, also those that lost their leader before the term began: the owner passes the
 //     descriptors that nodes remember (leaderless.go). Plans use only what leaders have reported in this term.
 //   - An operator of the cluster gets one notice for each event, however often the driver moves (notices.go).
-//   - Balancing terminates: a move or transfer begins only where it lowers the sum of the squares of all counts, with
-//     all operators under way counted as done.
+//   - Balancing terminates: a move or transfer begins only where it gives a range a better score (rules.go), or
+//     lowers the sum of the squares of the stores' replicas or weights, with all operators under way counted as done.
 //
 // # What it never does
 //
@@ -84,5 +85,6 @@
 // call the driver again, and an implementation of Records may call done before its method returns.
 //
 // Start reading at Driver and core (driver.go), then cluster.go (what the driver knows), allocator.go (what it decides)
-// and operators.go (what is under way). sim_test.go runs whole clusters from a seed.
+// and operators.go (what is under way). sim_test.go runs whole clusters from a seed, and package simulate the planner
+// alone on up to 1,000 stores.
 package placement
