@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -174,7 +175,13 @@ func (n *Node) goneStores() map[ids.StoreID]bool {
 func (n *Node) newHandOver(reason string, retry time.Duration) *handOver {
 	return &handOver{
 		self: n.ident.StoreID, reason: reason, retry: retry, patience: 2 * electionTicks * n.o.TickInterval,
-		run: n.store.RunOperator, note: n.reporter.operatorLog.note, node: n.cmap.Node, gone: n.goneStores,
+		run: n.store.RunOperator, node: n.cmap.Node, gone: n.goneStores,
+		note: func(op *locuspb.Operator, d *topology.Descriptor, refusal error) {
+			n.reporter.operatorLog.note(op, d, refusal)
+			if refusal != nil { // the log of operators ends with a node that stops
+				n.log.Info("a lease was not handed over", "range", d.ID, "to", ids.StoreID(op.GetTransfer().GetStoreId()), "why", refusal)
+			}
+		},
 		leaseZone: func(span keys.Span) string {
 			id, _ := keys.KeyspaceOf(span.Start)
 			return n.cmap.LeaseZone(id)

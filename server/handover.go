@@ -94,7 +94,7 @@ func (h *handOver) successor(info raftstore.RangeInfo, gone map[ids.StoreID]bool
 	zone, bestInZone := h.leaseZone(info.Descriptor.Span), false
 	for _, v := range info.Descriptor.Voters() {
 		node, _ := h.node(v.Store)
-		if _, offered := h.offered[offer{info.Descriptor.ID, v.Store}]; offered || v.Store == h.self || gone[v.Store] || !mayLead(node) {
+		if _, offered := h.offered[offer{info.Descriptor.ID, v.Store}]; offered || v.Store == h.self || gone[v.Store] || !mayLead(node, info.Descriptor.ID, v.ID) {
 			continue
 		}
 		at := slices.IndexFunc(info.Progress, func(p raftstore.ReplicaProgress) bool { return p.Replica == v.ID })
@@ -113,9 +113,12 @@ func (h *handOver) successor(info raftstore.RangeInfo, gone map[ids.StoreID]bool
 	return best, soon
 }
 
-// mayLead reports whether the driver would give a node leases. node is nil if the map does not have it yet.
-func mayLead(node *locuspb.NodeInfo) bool {
-	return !node.GetDraining() && !node.GetClockOff() && !node.GetLeaving() && !node.GetCertificate().GetExpired()
+// mayLead reports whether the driver would give a lease to a replica on a node. node is nil if the map does not have it yet.
+func mayLead(node *locuspb.NodeInfo, id ids.RangeID, replica ids.ReplicaID) bool {
+	damaged := slices.ContainsFunc(node.GetChecks().GetDamaged(), func(d *locuspb.DamagedReplica) bool {
+		return ids.RangeID(d.RangeId) == id && ids.ReplicaID(d.ReplicaId) == replica
+	})
+	return !damaged && !node.GetDraining() && !node.GetClockOff() && !node.GetLeaving() && !node.GetCertificate().GetExpired()
 }
 
 func (h *handOver) begin(now time.Time, info raftstore.RangeInfo, to ids.StoreID) {

@@ -89,10 +89,13 @@ func TestWhoGetsNoLease(t *testing.T) {
 		"clock":       func(r *handOverRig) { r.nodes[2].ClockOff = true },
 		"leaving":     func(r *handOverRig) { r.nodes[2].Leaving = true },
 		"certificate": func(r *handOverRig) { r.nodes[2].Certificate = &locuspb.CertificateInfo{Expired: true} },
-		"gone":        func(r *handOverRig) { r.left[2] = true },
-		"not heard":   func(r *handOverRig) { r.ranges[0].Progress[1].Active = false },
-		"snapshot":    func(r *handOverRig) { r.ranges[0].Progress[1].Snapshotting = true },
-		"learner":     func(r *handOverRig) { r.ranges[0].Descriptor.Replicas[1].Role = topology.Learner },
+		"damaged": func(r *handOverRig) {
+			r.nodes[2].Checks = &locuspb.Checks{Damaged: []*locuspb.DamagedReplica{{RangeId: 1, ReplicaId: 2}}}
+		},
+		"gone":      func(r *handOverRig) { r.left[2] = true },
+		"not heard": func(r *handOverRig) { r.ranges[0].Progress[1].Active = false },
+		"snapshot":  func(r *handOverRig) { r.ranges[0].Progress[1].Snapshotting = true },
+		"learner":   func(r *handOverRig) { r.ranges[0].Descriptor.Replicas[1].Role = topology.Learner },
 	} {
 		r := newHandOverRig(1)
 		r.left[3] = true

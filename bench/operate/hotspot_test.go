@@ -20,15 +20,16 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-var hotTime = flag.Duration("operate.hot-time", 2*time.Minute, "how long the hot spot stays in each of its two places")
+var (
+	uniformTime = flag.Duration("operate.uniform-time", time.Minute, "how long the load is uniform at first; its last third is measured")
+	hotTime     = flag.Duration("operate.hot-time", 2*time.Minute, "how long the hot spot stays in each of its two places")
+)
 
 const (
 	// recovered is the part of the uniform throughput that has to come back.
 	recovered = 0.8
 	// lookEvery is the length of one measurement of TestHotSpot.
 	lookEvery = 2 * time.Second
-	// uniformTime is how long the load is uniform. Its last third is measured.
-	uniformTime = time.Minute
 )
 
 // TestHotSpot sends requests to all of ten ranges, then to the keys of one, then to those of another. One in twenty is a
@@ -48,12 +49,14 @@ func TestHotSpot(t *testing.T) {
 	h.spot.Store(&spot{0, places})
 	defer h.start(128)()
 
-	looks := h.watch(uniformTime)
+	looks := h.watch(*uniformTime)
 	uniform := meanOf(looks[len(looks)*2/3:])
 	t.Logf("uniform: %s", uniform)
 	for _, at := range []spot{{2 * places / 10, 3 * places / 10}, {7 * places / 10, 8 * places / 10}} {
 		h.spot.Store(&at)
+		began := time.Now()
 		looks := h.watch(*hotTime)
+		h.logPlacement(began)
 		t.Logf("hot spot at %d: %.0f%% of the uniform throughput %s as measured, and %s by the model; at the end: %s", at.from, 100*recovered,
 			backAfter(looks, func(l look) bool { return l.rate >= recovered*uniform.rate }),
 			backAfter(looks, func(l look) bool { return slices.Max(uniform.led[:]) >= recovered*slices.Max(l.led[:]) }),
@@ -136,6 +139,26 @@ func (h *hotLoad) watch(d time.Duration) (looks []look) {
 		looks, last, answered, cpu = append(looks, l), now, nowAnswered, nowCPU
 	}
 	return looks
+}
+
+// logPlacement logs what placement has done since a time, and what it says of the ranges that have work.
+func (h *hotLoad) logPlacement(since time.Time) {
+	steps, _, err := h.admin.PlacementLog(h.t.Context(), client.PlacementLogOptions{})
+	require.NoError(h.t, err)
+	for _, s := range steps {
+		if s.Time.After(since) {
+			h.t.Logf("%4.0f s: range %d: %s (%s) %s", s.Time.Sub(since).Seconds(), s.Range, s.Step, s.Reason, s.Refused)
+		}
+	}
+	ranges, err := h.admin.Keyspace(keyspace).Ranges(h.t.Context())
+	require.NoError(h.t, err)
+	for _, r := range ranges {
+		if r.Work > time.Millisecond {
+			e, err := h.admin.ExplainRange(h.t.Context(), r.ID)
+			require.NoError(h.t, err)
+			h.t.Logf("range %d on s%d of %v, work %s: next %q, waits %q", r.ID, r.Leaseholder, r.Replicas, round(r.Work), e.Next, e.Waits)
+		}
+	}
 }
 
 func (h *hotLoad) cpuTimes() (seconds [nodes]float64) {
