@@ -25,6 +25,7 @@ type cluster struct {
 	// remembered has ranges as nodes know them from before this driver term. They matter only in the holes of the map
 	// (leaderless.go).
 	remembered map[ids.RangeID]*rangeState
+	halves     map[ids.RangeID]half     // the work of ranges that splits are about to make
 	children   map[ids.RangeID]*childOf // ranges that splits are about to make, if they will have founders
 	repaired   []*rangeState            // ranges with toRepair
 	// version rises with every change that nodes or clients need to know.
@@ -104,6 +105,7 @@ func newCluster() cluster {
 	return cluster{
 		nodes: map[ids.StoreID]*node{}, ranges: map[ids.RangeID]*rangeState{}, remembered: map[ids.RangeID]*rangeState{},
 		children: map[ids.RangeID]*childOf{},
+		halves:   map[ids.RangeID]half{},
 	}
 }
 
@@ -242,6 +244,7 @@ func (c *cluster) report(now time.Duration, from ids.StoreID, m *locuspb.RangeRe
 	if r.desc == nil || newer(d, term, r) {
 		if r.desc == nil || !r.desc.Span.Equal(d.Span) || r.desc.Epoch.Bounds != d.Epoch.Bounds {
 			c.retile()
+			c.halve(r)
 			r.weighAgain(now)
 		}
 		r.desc, r.wire, r.split, r.settled = d, m.Descriptor_, nil, false

@@ -102,3 +102,27 @@ func TestProposedSplitsThatCantBe(t *testing.T) {
 		}
 	}
 }
+
+// TestSplitHalvesTheWeight: if the right side of a hot range counted as idle until it is measured, balance would send more
+// leases to its store.
+func TestSplitHalvesTheWeight(t *testing.T) {
+	b := started(t, newTable())
+	first := bootstrapped(1)
+	first[1].WorkUs = 300_000
+	key, clock := keys.Layout{ID: 1}.Encode([]byte("m")), uint64(0)
+	var split *locuspb.SplitAt
+	for ; split == nil && clock < 100; b.now += 100 * time.Millisecond {
+		clock++
+		for _, op := range b.beat(1, clock, first[0], proposing(first[1], key), first[2]).Operators {
+			split = op.GetSplit()
+		}
+	}
+	right := ids.RangeID(split.GetNewRangeId())
+	b.beat(1, clock+1, first[0], report(2, keys.Span{Start: defaultSpan.Start, End: key}, 1, 2, 5, 1),
+		report(right, keys.Span{Start: key, End: defaultSpan.End}, 1, 2, 6, 1), first[2])
+	for _, id := range []ids.RangeID{2, right} {
+		if work := b.core.cl.ranges[id].weigh(b.now); work != 150*time.Millisecond {
+			t.Errorf("range %d counts with %s", id, work)
+		}
+	}
+}

@@ -1,8 +1,11 @@
 package placement
 
 import (
+	"maps"
 	"math"
 	"time"
+
+	"github.com/locuskv/locus/internal/ids"
 )
 
 // A range's *work* is the CPU time that it needs on its leaseholder in a second. Its lease has a *weight*: 1, plus 1 for
@@ -58,6 +61,22 @@ func calm(old, now time.Duration) time.Duration {
 		return now
 	}
 	return old
+}
+
+// half is the work that the right side of a split is taken to have until it has been measured. Without it that side would
+// count as idle, and be moved like an idle range, and each move would begin its measurement anew.
+type half struct{ work, since time.Duration }
+
+// expectHalf notes that a range is about to be split, and forgets splits that did not happen.
+func (c *cluster) expectHalf(now time.Duration, r *rangeState, right ids.RangeID) {
+	maps.DeleteFunc(c.halves, func(_ ids.RangeID, h half) bool { return now-h.since > time.Minute })
+	c.halves[right] = half{r.work / 2, now}
+}
+
+// halve gives its share of the work to a range that is new, or whose bounds have changed.
+func (c *cluster) halve(r *rangeState) {
+	r.work = r.work/2 + c.halves[r.id].work
+	delete(c.halves, r.id)
 }
 
 // weighAgain notes that the leaseholder measures the range's work anew. A range that had none is weighed at once: whatever
