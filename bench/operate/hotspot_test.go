@@ -106,8 +106,10 @@ type look struct {
 	at     time.Duration // of its end, since the load has changed
 	rate   float64       // requests per second
 	ranges int           // that get requests
-	led    [nodes]float64
-	cpu    [nodes]float64 // of the processes, which includes their work as followers
+	// used is the CPU time of all nodes in a second, and counted the work that the leaseholders report.
+	used, counted time.Duration
+	led           [nodes]float64
+	cpu           [nodes]float64 // of the processes, which includes their work as followers
 }
 
 func (l look) String() string {
@@ -118,7 +120,8 @@ func (l look) String() string {
 		}
 		return strings.Join(out, " ")
 	}
-	return fmt.Sprintf("%6.0f requests/s on %2d ranges; %% of requests led %s; %% of CPU time %s", l.rate, l.ranges, percent(l.led), percent(l.cpu))
+	return fmt.Sprintf("%6.0f requests/s on %2d ranges; %% of requests led %s; %% of CPU time %s; %s used, %s counted",
+		l.rate, l.ranges, percent(l.led), percent(l.cpu), round(l.used), round(l.counted))
 }
 
 func (h *hotLoad) watch(d time.Duration) (looks []look) {
@@ -127,11 +130,12 @@ func (h *hotLoad) watch(d time.Duration) (looks []look) {
 	for time.Since(began) < d && check.Sleep(h.t.Context(), lookEvery) {
 		now, nowAnswered, nowCPU := time.Now(), h.answered.Load(), h.cpuTimes()
 		l := look{at: now.Sub(began), rate: float64(nowAnswered-answered) / now.Sub(last).Seconds()}
-		l.led, l.ranges = h.ledShares()
+		l.led, l.ranges, l.counted = h.ledShares()
 		total := 0.0
 		for i := range cpu {
 			total += nowCPU[i] - cpu[i]
 		}
+		l.used = time.Duration(total / now.Sub(last).Seconds() * float64(time.Second))
 		for i := range cpu {
 			l.cpu[i] = (nowCPU[i] - cpu[i]) / total
 		}
@@ -172,7 +176,7 @@ func (h *hotLoad) cpuTimes() (seconds [nodes]float64) {
 
 // ledShares returns the share of the requests that each node leads. It follows from the bounds of the ranges, and not from
 // the work that the nodes report, which is what is being tested.
-func (h *hotLoad) ledShares() (shares [nodes]float64, asked int) {
+func (h *hotLoad) ledShares() (shares [nodes]float64, asked int, counted time.Duration) {
 	ranges, err := h.admin.Keyspace(keyspace).Ranges(h.t.Context())
 	require.NoError(h.t, err)
 	placeOf := func(bound []byte, none int) int {
@@ -185,6 +189,7 @@ func (h *hotLoad) ledShares() (shares [nodes]float64, asked int) {
 	}
 	at, led := h.spot.Load(), make(map[client.StoreID]int)
 	for _, r := range ranges {
+		counted += r.Work
 		if n := min(placeOf(r.End, places), at.to) - max(placeOf(r.Start, 0), at.from); n > 0 {
 			led[r.Leaseholder] += n
 			asked++
@@ -193,13 +198,15 @@ func (h *hotLoad) ledShares() (shares [nodes]float64, asked int) {
 	for i, n := range h.Nodes() {
 		shares[i] = float64(led[storeOf(n)]) / float64(at.to-at.from)
 	}
-	return shares, asked
+	return shares, asked, counted
 }
 
 func meanOf(looks []look) look {
 	mean, n := look{ranges: looks[len(looks)-1].ranges}, float64(len(looks))
 	for _, l := range looks {
 		mean.rate += l.rate / n
+		mean.used += l.used / time.Duration(len(looks))
+		mean.counted += l.counted / time.Duration(len(looks))
 		for i := range nodes {
 			mean.led[i] += l.led[i] / n
 			mean.cpu[i] += l.cpu[i] / n
