@@ -153,9 +153,13 @@ func (s *app) keyspaceList() *cobra.Command {
 			}
 			return output.JSON(s.out, out)
 		}
-		t := output.NewTable("name", "partition", "group", "replicas")
+		headings := []string{"name", "partition", "group"}
+		if slices.ContainsFunc(spaces, hasRules) {
+			headings = append(headings, "replicas")
+		}
+		t := output.NewTable(headings...)
 		for _, k := range spaces {
-			t.Row(k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k))
+			t.Row([]string{k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k)}[:len(headings)]...)
 		}
 		return t.Write(s.out, "")
 	}))
@@ -263,8 +267,12 @@ func (s *app) showKeyspace(ctx context.Context, db *client.DB, name string) erro
 		out.Ranges = s.toRangesJSON(ranges)
 		return output.JSON(s.out, out)
 	}
-	if _, err := fmt.Fprintf(s.out, "keyspace   %s\npartition  %s\ngroup      %s\nreplicas   %s\nranges     %d\n",
-		info.Name, partitionName(info.Partition), groupText(info.Group), replicasText(info), len(ranges)); err != nil {
+	rules := ""
+	if hasRules(info) {
+		rules = "replicas   " + replicasText(info) + "\n"
+	}
+	if _, err := fmt.Fprintf(s.out, "keyspace   %s\npartition  %s\ngroup      %s\n%sranges     %d\n",
+		info.Name, partitionName(info.Partition), groupText(info.Group), rules, len(ranges)); err != nil {
 		return err
 	}
 	return s.rangeTable(ranges).Write(s.out, "  ")

@@ -64,6 +64,11 @@ while no replica there can lead. An empty value allows all zones again.`,
 	return c
 }
 
+// hasRules says whether somebody has said where a keyspace's replicas should be, or how many.
+func hasRules(k client.KeyspaceInfo) bool {
+	return k.Replicas != 0 || k.Zones() != nil || k.LeaseZone != ""
+}
+
 // replicasText describes where a keyspace wants its replicas.
 func replicasText(k client.KeyspaceInfo) string {
 	text := fmt.Sprint(cmp.Or(k.Replicas, defaultReplicas))

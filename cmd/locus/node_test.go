@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,7 +46,7 @@ func prints(t *testing.T, env map[string]string, pattern string, args ...string)
 func TestLifeOfNodes(t *testing.T) {
 	t.Parallel()
 	nodes, env := zonedNodes(t, "a", "b", "c", "c")
-	prints(t, env, `replicas   3\n`, "keyspace", "create", "orders", "--split-at", "d,m,t")
+	prints(t, env, `ranges     4\n`, "keyspace", "create", "orders", "--split-at", "d,m,t")
 	cli(t, env, "put", "-k", "orders", "e", "1").is(t, "")
 	prints(t, env, `version +zone\n +1 +up .* a\n`, "node", "list")
 
@@ -57,7 +58,8 @@ func TestLifeOfNodes(t *testing.T) {
 	var ranges []rangeJSON
 	require.Eventually(t, func() bool {
 		err := json.Unmarshal([]byte(cli(t, env, "range", "list", "-k", "orders", "-o", "json").out), &ranges)
-		return err == nil && !slices.ContainsFunc(ranges, func(r rangeJSON) bool { return r.Leaseholder != 2 })
+		return err == nil && !slices.ContainsFunc(ranges, func(r rangeJSON) bool { return r.Leaseholder != 2 }) &&
+			!strings.Contains(cli(t, env, "status").out, "zones")
 	}, time.Minute, 100*time.Millisecond)
 	id := fmt.Sprint(ranges[1].ID)
 	prints(t, env, `^range \d+ of orders, from d, to m: .*s2 \(zone b, leads\).*\nwanted   3 replicas in zones a, b and c, led from zone b`, "range", "explain", id)

@@ -203,7 +203,11 @@ func TestL12WorkReachesAllStores(t *testing.T) {
 
 // TestMovesEnd begins with random clusters, rules and work. Moves must end, and then each rule that the stores can keep is kept.
 func TestMovesEnd(t *testing.T) {
+	all := []uint64{2293, 3884, 5900, 6916} // rare clusters in which a move is easily given up and begun again
 	for seed := range *seeds {
+		all = append(all, seed)
+	}
+	for _, seed := range all {
 		rng := rand.New(rand.NewPCG(seed, 4))
 		c := randomCluster(rng)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { requireRulesKept(t, c, settle(t, c)) })

@@ -1,0 +1,74 @@
+package placement
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+var mutate = flag.Bool("placement.mutations", false, "build the package with one fault at a time, and expect a test to fail")
+
+// mutations are faults, each with the test that must notice it. Tests of package simulate begin with its name.
+var mutations = []struct{ name, file, old, new, test string }{
+	{"L1 a draining node gets leases", "allocator.go", " && !s.Draining", "", "TestPlan"},
+	{"L3 a new driver forgets decommissions", "driver.go", "d.setLeave(id, record)", "_, _ = id, record", "TestL3"},
+	{"L4 remove before replace", "repair.go", "case missing > len(r.learners) && p.addLearner(r):",
+		"case len(r.removable()) > 0:\np.removeGoing(r)\ncase missing > len(r.learners) && p.addLearner(r):", "TestL3"},
+	{"L4 a silent store that leaves is waited for", "cluster.go", "n.leaving || n.succeeded", "n.succeeded", "TestL4Silent"},
+	{"L4 the system range wants three nodes", "heartbeat.go", "max(1, min(n, len(d.cl.staying())))", "n", "TestL4OneNode"},
+	{"L5 left with a replica there", "leave.go", "case n.state == Up && len(n.holding) > 0:", "case false:", "TestL3"},
+	{"L5 left while a descriptor names it", "leave.go", "on.replicas > 0 || d.keepsEmpty", "d.keepsEmpty", "TestL4Silent"},
+	{"L5 left while ranges are unknown", "leave.go", "case d.cl.tile().holes > 0:", "case false:", "TestL5"},
+	{"L6 a replaced disk is waited for", "cluster.go", "n.leaving || n.succeeded", "n.leaving", "TestL6"},
+	{"L6 known stores count too", "join.go", "info.StoreId >= d.cat.nextStore", "true", "TestL6"},
+	{"a new keyspace waits for a silent node", "creation.go", " && n.silence(now) < d.o.SuspectAfter", " && now >= 0", "TestKeyspaceIsCreated"},
+	{"L10 a lease moves whatever it weighs", "leases.go", "3*r.weight <= 2*(", "0 < (", "simulate TestMovesEnd"},
+	{"L10 a lease moves at half only", "leases.go", "3*r.weight <= 2*(", "2*r.weight <= (", "TestPlan"},
+	{"L11 weights follow all noise", "weight.go", "max(old/5, workPerWeight/2)", "0", "TestL11"},
+	{"L11 balancing begins where it ends", "leases.go", "workTolerancePercent = 30", "workTolerancePercent = 5", "simulate TestL11"},
+	{"a new leaseholder seems idle", "weight.go", "now >= r.weighedAt", "true", "TestWorkFollows"},
+	{"L12 a move for work is given up", "repair.go", "case r.forWork:", "case false:", "TestPlan"},
+	{"L12 balance by number sends the range back", "balance.go", "r.weight > 1 && (r.leader == src || b.relieves(r, src))", "false", "TestPlan"},
+	{"L13 the victim is chosen by load alone", "rules.go", "p.score(r, a.at, none).compare(p.score(r, b.at, none)),", "", "simulate TestMovesEnd"},
+	{"a move is judged before the others are counted", "allocator.go", "for range 2 {", "for range 1 {", "simulate TestMovesEnd"},
+	{"a lost zone fills the other disks", "rules.go", "takeOverPercent = 80", "takeOverPercent = 100", "simulate TestLostZone"},
+	{"L14 zones move replicas while a node has none", "rules.go", "p.unzoned = i", "p.unzoned = none", "TestPlan"},
+	{"L15 balance ignores the lease zone", "rules.go", "r.voters[i].mayLead = inside(r.voters[i])", "_ = i", "TestAlterKeyspace"},
+	{"O14 a voter is removed while another lags", "repair.go", "case other >= 0:", "case other >= 99:", "TestPlan"},
+	{"O15 repairs go to every store", "damage.go", "case len(recent) == 0 && len(d.jobs)", "case len(recent) > 0 && recent[0].StoreId != uint64(x.Store):\nd.allowRepair(x)\ncase len(recent) == 0 && len(d.jobs)", "TestO15"},
+	{"O15 a store is repaired again within a week", "damage.go", "repairAgain  = 7 * 24", "repairAgain = 24", "TestO15"},
+	{"a node that was just stopped counts for a drain", "nodestatus.go", "n.silence(now) >= d.o.reportWait()", "false", "TestSafeToStop"},
+}
+
+// TestMutationsAreFound always checks that each mutation fits the source. With -placement.mutations it runs them.
+func TestMutationsAreFound(t *testing.T) {
+	for _, m := range mutations {
+		t.Run(m.name, func(t *testing.T) {
+			source, err := os.ReadFile(m.file)
+			require.NoError(t, err)
+			require.Equal(t, 1, strings.Count(string(source), m.old))
+			if !*mutate {
+				return
+			}
+			original, err := filepath.Abs(m.file)
+			require.NoError(t, err)
+			broken, overlay := filepath.Join(t.TempDir(), m.file), filepath.Join(t.TempDir(), "overlay.json")
+			replace, err := json.Marshal(map[string]any{"Replace": map[string]string{original: broken}})
+			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(overlay, replace, 0o600))
+			require.NoError(t, os.WriteFile(broken, []byte(strings.Replace(string(source), m.old, m.new, 1)), 0o600))
+			pkg, test := ".", m.test
+			if name, ok := strings.CutPrefix(m.test, "simulate "); ok {
+				pkg, test = "./simulate", name
+			}
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-run", "^"+test, pkg).CombinedOutput()
+			require.Contains(t, string(out), "--- FAIL: "+test)
+		})
+	}
+}
