@@ -43,7 +43,7 @@ func TestHotSpot(t *testing.T) {
 	if !*full {
 		t.Skip("minutes long; only with -operate.full")
 	}
-	s := newSite(t, 10)
+	s := newSite(t, nodes, 10)
 	s.fill(100)
 	h := &hotLoad{site: s}
 	h.spot.Store(&spot{0, places})

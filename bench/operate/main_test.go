@@ -42,16 +42,16 @@ type site struct {
 	admin *client.DB
 }
 
-// newSite starts five nodes with their default settings, and creates a keyspace of so many ranges.
-func newSite(t *testing.T, ranges int) *site {
+// newSite starts nodes with their default settings, and creates a keyspace of so many ranges.
+func newSite(t *testing.T, size, ranges int) *site {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes; not with -short")
 	}
 	s := &site{t: t, Cluster: clustertest.New(t, cluster.Options{Args: []string{"--log-level", *level}}, *keep)}
-	require.NoError(t, s.Start(t.Context(), nodes))
+	require.NoError(t, s.Start(t.Context(), size))
 	s.admin = s.open()
-	s.awaitHealthy(nodes)
+	s.awaitHealthy(uint64(size))
 	var o client.KeyspaceOptions
 	for i := 1; i < ranges; i++ {
 		o.SplitAt = append(o.SplitAt, placeKey(i*places/ranges))

@@ -18,29 +18,31 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-// TestOperations restarts all nodes in turn, drains one, and decommissions a live and a killed one. No request fails
-// meanwhile, and no acknowledged write is lost.
+// TestOperations adds a fifth node, restarts all in turn, drains one, and decommissions a live and a killed one. No request
+// fails meanwhile, and no acknowledged write is lost.
 //
-// The live node is not the first. In the cluster's first ten minutes only that one can be read as far back as the beginning,
-// and its decommission would wait until they are over (rule C9).
+// The live node is one that has joined after the keyspace was created. In a range's first ten minutes any of its first
+// replicas may be the only one that can be read as far back as the beginning, and its removal would wait (rule C9).
 func TestOperations(t *testing.T) {
 	ranges, workers, pause, ballast := 8, 4, 5*time.Millisecond, 0
 	if *full {
 		ranges, workers, pause, ballast = 50, 32, 0, 10<<10
 	}
-	s := newSite(t, ranges)
+	s := newSite(t, nodes-1, ranges)
 	if ballast > 0 {
 		s.fill(ballast)
 	}
 	load := startTraffic(s.open().Keyspace(keyspace), workers, pause)
 	defer load.stop()
+	var last *cluster.Node
 	for _, step := range []struct {
 		name string
 		do   func()
 	}{
+		{"join", func() { last = s.join(ranges / 3) }},
 		{"rolling restart", s.restartAll},
 		{"drain", func() { s.drain(s.busiest()) }},
-		{"decommission of a live node", func() { s.decommission(s.moveDriver()) }},
+		{"decommission of a live node", func() { s.decommission(last) }},
 		{"decommission of a killed node", func() { s.decommissionKilled(s.Nodes()[0]) }},
 	} {
 		began := time.Now()
@@ -84,6 +86,15 @@ func (s *site) fill(size int) {
 		})
 	}
 	wg.Wait()
+}
+
+// join starts another node, and waits until it has so many replicas.
+func (s *site) join(replicas int) *cluster.Node {
+	n, err := s.Add()
+	require.NoError(s.t, err)
+	require.NoError(s.t, n.Start(s.t.Context()))
+	s.awaitStatus(n, func(st client.NodeStatus) bool { return st.Replicas >= uint64(replicas) })
+	return n
 }
 
 // restartAll stops and starts each node, as soon as the cluster says that this is safe.
@@ -171,23 +182,4 @@ func (s *site) busiest() *cluster.Node {
 		leases[r.Leaseholder]++
 	}
 	return slices.MaxFunc(s.Nodes(), func(a, b *cluster.Node) int { return leases[storeOf(a)] - leases[storeOf(b)] })
-}
-
-// moveDriver makes a node other than the first run the placement driver, and returns it. Its decommission is then begun by
-// one driver and finished by another.
-func (s *site) moveDriver() (driver *cluster.Node) {
-	s.await(func(ctx context.Context) error {
-		ranges, err := s.admin.Ranges(ctx)
-		if err != nil {
-			return err
-		}
-		system := ranges[0]
-		for _, driver = range s.Nodes()[1:] {
-			if slices.ContainsFunc(system.Replicas, func(r client.ReplicaInfo) bool { return r.Store == storeOf(driver) && r.Role == "voter" }) {
-				return s.admin.TransferRange(ctx, system.ID, storeOf(driver))
-			}
-		}
-		return errors.New("only the first node has a voter of the system range")
-	})
-	return driver
 }
