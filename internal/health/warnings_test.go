@@ -98,7 +98,7 @@ func TestEndingCertificates(t *testing.T) {
 	require.Equal(t, []Warning{{"certs", []string{
 		"the authority of s5 ends at 2030-01-02T03:04:05Z, and no new connection works after that: replace it on all nodes and clients",
 		"those of s1 s3 end at 2030-01-02T03:04:05Z: replace the files, no restart is needed",
-	}}}, Warnings(client.Status{}, nil, nodes))
+	}}, {"stores", []string{lifeOf(nodes[3])}}}, Warnings(client.Status{}, nil, nodes))
 }
 
 // TestEndedCertificate: a live node whose certificate has ended takes no new connection, so the cluster is not healthy.
