@@ -32,7 +32,7 @@ type NodeStatus struct {
 	// without one.
 	ReplicasBefore uint64
 	BytesPerSecond uint64
-	Remaining      time.Duration // at the rate so far; 0: not known yet
+	Remaining      time.Duration // at the rate so far; 0: not known, or a range waits for more than its turn
 	// Waits names up to ten of the WaitingRanges that take no step at present. Those that only wait for their turn are last.
 	Waits         []Obstacle
 	WaitingRanges uint64

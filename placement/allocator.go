@@ -370,7 +370,7 @@ func (p *planner) splitRanges() {
 func (p *planner) busy(at int, byWork bool) bool {
 	load := func(s *storeLoad) uint64 {
 		if byWork {
-			return uint64(s.weight - s.leases)
+			return uint64(s.work())
 		}
 		return s.Requests
 	}

@@ -9,17 +9,21 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 )
 
-// Leases are balanced by weight (weight.go). A lease moves only if its weight is at most two thirds of the difference
-// between the two stores (rule L10). So each transfer lowers the sum of the squares of all stores' weights, and balancing
-// terminates.
+// Leases are balanced in two steps (weight.go has the terms). First those of ranges with work even out the stores' work. Then
+// those of idle ranges even out the stores' weights. In one step, a store with a hot spot would merely give away idle leases
+// if it had enough of them.
+//
+// A lease moves only if its share is at most two thirds of the difference between the two stores (rule L10). So each transfer
+// lowers the sum of the squares of the stores' work, or leaves that as it is and lowers the one of their weights. Therefore
+// balancing terminates.
 
 const (
 	// workTolerancePercent is by how much the work of two stores must differ, in percent of the mean, before balancing
 	// begins. It then goes on until Limits.TolerancePercent is reached, which leaves room for the load to vary.
 	workTolerancePercent = 30
-	// leastMovedWork is the smallest difference between the weights of two stores that is worth copying a range: a tenth
+	// leastMovedWork is the smallest difference between the work of two stores that is worth copying a range: a twentieth
 	// of a core.
-	leastMovedWork = 10
+	leastMovedWork = 5
 	// chainSearch is the number of stores after which the search for a chain takes the best that it has found.
 	chainSearch = 64
 )
@@ -55,11 +59,14 @@ func (p *planner) leadsIn(r *plannedRange, zone string) bool {
 	return slices.ContainsFunc(r.voters, func(m member) bool { return m.mayLead && p.stores[m.at].Zone == zone })
 }
 
-// successor returns the store with the least weight among the other voters that may lead the range, or none.
+// successor returns the store with the least load among the other voters that may lead the range, or none.
 func (p *planner) successor(r *plannedRange) int {
-	best := none
+	best, load := none, (*storeLoad).totalWeight
+	if r.weight > 1 {
+		load = (*storeLoad).work
+	}
 	for _, m := range r.voters {
-		if m.mayLead && !m.leader && (best == none || p.stores[m.at].weight < p.stores[best].weight) {
+		if m.mayLead && !m.leader && (best == none || load(&p.stores[m.at]) < load(&p.stores[best])) {
 			best = m.at
 		}
 	}
@@ -81,10 +88,10 @@ func (p *planner) transfer(r *plannedRange, to int, reason string) {
 	p.emit(r, transferLease(p.stores[to].ID), reason)
 }
 
-// fits says whether rule L10 lets a range's lease move between two stores. With half as the limit, the two halves of a hot
-// range that was split would stay together as soon as the other store has one idle lease more.
+// fits says whether rule L10 lets the lease of a range with work move between two stores. With half as the limit, the two
+// halves of a hot range that was split would stay together as soon as the other store has any work.
 func (p *planner) fits(r *plannedRange, from, to int) bool {
-	return 3*r.weight <= 2*(p.stores[from].weight-p.stores[to].weight)
+	return 3*(r.weight-1) <= 2*(p.stores[from].work()-p.stores[to].work())
 }
 
 // relieves says whether the lease of a range with work would be better on another store.
@@ -106,27 +113,33 @@ func (s *storeLoad) balancesLeases() bool { return s.takesLeases() && !s.NearlyF
 // workReason says why a lease moves from one store to another.
 func (p *planner) workReason(from, to int) string {
 	src, dst := &p.stores[from], &p.stores[to]
-	if src.weight == src.leases && dst.weight == dst.leases {
+	if src.work() == 0 && dst.work() == 0 {
 		return fmt.Sprintf("balance: %d leases on store %s, %d on store %s", src.leases, src.ID, dst.leases, dst.ID)
 	}
-	work := func(s *storeLoad) time.Duration { return time.Duration(s.weight-s.leases) * workPerWeight }
+	work := func(s *storeLoad) time.Duration { return time.Duration(s.work()) * workPerWeight }
 	return fmt.Sprintf("balance: store %s has %d leases that need %s of CPU time a second, store %s has %d that need %s",
 		src.ID, src.leases, work(src), dst.ID, dst.leases, work(dst))
 }
 
+// work is the part of a store's weight that is not the number of its leases.
+func (s *storeLoad) work() int { return s.weight - s.leases }
+
+func (s *storeLoad) totalWeight() int { return s.weight }
+
 // leaseBalance is the state of balanceLeases.
 type leaseBalance struct {
 	*planner
-	up []int // by weight, the heaviest first
+	led [][]*plannedRange // by store; made when first needed
+
+	// The other fields belong to one of the two steps.
+	load func(*storeLoad) int
+	up   []int // by load, the heaviest first
 	// begin is the smallest difference between two stores for which balancing begins, and goOn that for which it goes on.
 	begin, goOn int
-	led         [][]*plannedRange // by store
-	// spent has the stores from which no lease can move in this plan, and unchained those from which no chain leads to a
-	// lighter store.
-	spent, unchained []bool
+	spent       []bool // the stores from which no lease can move
 }
 
-// balanceLeases evens out the weights of the stores.
+// balanceLeases evens out the work of the stores, and then their weights.
 func (p *planner) balanceLeases() {
 	b := leaseBalance{planner: p, up: p.storesThat((*storeLoad).balancesLeases)}
 	if len(b.up) < 2 {
@@ -134,55 +147,64 @@ func (p *planner) balanceLeases() {
 	}
 	leases, work := 0, 0
 	for _, i := range b.up {
-		leases, work = leases+p.stores[i].leases, work+p.stores[i].weight-p.stores[i].leases
+		leases, work = leases+p.stores[i].leases, work+p.stores[i].work()
 	}
-	b.goOn = max(2, (leases+work)*p.lim.TolerancePercent/(100*len(b.up)))
-	b.begin = max(b.goOn, (leases*p.lim.TolerancePercent+work*workTolerancePercent)/(100*len(b.up)))
-	if b.sort(); b.aboveLightest(b.up[0]) < b.goOn {
-		return
-	}
-	b.led, b.spent, b.unchained = make([][]*plannedRange, len(p.stores)), make([]bool, len(p.stores)), make([]bool, len(p.stores))
-	for i := range p.ranges {
-		if r := &p.ranges[i]; r.leader != none && r.Desc.ID != ids.SystemRange { // whose lease never moves for balance
-			b.led[r.leader] = append(b.led[r.leader], r)
-		}
-	}
-	for p.transfers < p.lim.Transfers && slices.ContainsFunc(b.up, b.relieve) {
-		b.sort()
-	}
+	b.even((*storeLoad).work, 0, work, b.moveHeavy)
 	for _, src := range b.up {
 		if b.spent[src] && p.moves < p.lim.Moves {
 			b.moveForWork(src)
 		}
 	}
+	b.even((*storeLoad).totalWeight, leases, work, b.moveChain)
+}
+
+// even calls relieve for the heaviest stores until none of them can give a lease away. The load of all stores is the sum of
+// leases and work.
+func (b *leaseBalance) even(load func(*storeLoad) int, leases, work int, relieve func(src int) bool) {
+	b.load, b.spent = load, make([]bool, len(b.stores))
+	b.goOn = max(2, (leases+work)*b.lim.TolerancePercent/(100*len(b.up)))
+	b.begin = max(b.goOn, (leases*b.lim.TolerancePercent+work*workTolerancePercent)/(100*len(b.up)))
+	try := func(src int) bool {
+		if b.spent[src] || b.aboveLightest(src) < b.goOn {
+			return false
+		}
+		moved := relieve(src)
+		b.spent[src] = !moved
+		return moved
+	}
+	for b.sort(); b.transfers < b.lim.Transfers && slices.ContainsFunc(b.up, try); b.sort() {
+	}
 }
 
 func (b *leaseBalance) sort() {
-	slices.SortFunc(b.up, func(x, y int) int {
-		return cmp.Or(cmp.Compare(b.stores[y].weight, b.stores[x].weight), cmp.Compare(x, y))
-	})
+	slices.SortFunc(b.up, func(x, y int) int { return cmp.Or(b.difference(y, x), cmp.Compare(x, y)) })
 }
 
-func (b *leaseBalance) aboveLightest(at int) int {
-	return b.stores[at].weight - b.stores[b.up[len(b.up)-1]].weight
+func (b *leaseBalance) difference(from, to int) int {
+	return b.load(&b.stores[from]) - b.load(&b.stores[to])
 }
+
+func (b *leaseBalance) aboveLightest(at int) int { return b.difference(at, b.up[len(b.up)-1]) }
 
 // uneven says whether the difference between two stores is worth a transfer.
 func (b *leaseBalance) uneven(from, to int) bool {
-	src, dst := &b.stores[from], &b.stores[to]
-	if src.balancing || dst.balancing {
-		return src.weight-dst.weight >= b.goOn
+	if b.stores[from].balancing || b.stores[to].balancing {
+		return b.difference(from, to) >= b.goOn
 	}
-	return src.weight-dst.weight >= b.begin
+	return b.difference(from, to) >= b.begin
 }
 
-// relieve moves one lease off a store, if that helps.
-func (b *leaseBalance) relieve(src int) bool {
-	if b.spent[src] || b.aboveLightest(src) < b.goOn {
-		return false
+// ledBy lists the ranges that a store leads, but for the system range, whose lease never moves for balance.
+func (b *leaseBalance) ledBy(at int) []*plannedRange {
+	if b.led == nil {
+		b.led = make([][]*plannedRange, len(b.stores))
+		for i := range b.ranges {
+			if r := &b.ranges[i]; r.leader != none && r.Desc.ID != ids.SystemRange {
+				b.led[r.leader] = append(b.led[r.leader], r)
+			}
+		}
 	}
-	b.spent[src] = !b.moveHeavy(src) && !b.moveChain(src)
-	return !b.spent[src]
+	return b.led[at]
 }
 
 // leaseMayMove says whether balancing may transfer the range's lease at present.
@@ -197,7 +219,7 @@ func (b *leaseBalance) takes(m *member) bool {
 func (b *leaseBalance) moveHeavy(src int) bool {
 	var best *plannedRange
 	to, most := none, 0
-	for _, r := range b.led[src] {
+	for _, r := range b.ledBy(src) {
 		if r.weight == 1 || !r.leaseMayMove() {
 			continue
 		}
@@ -206,7 +228,7 @@ func (b *leaseBalance) moveHeavy(src int) bool {
 			if !b.takes(m) || !b.relieves(r, m.at) || !b.uneven(src, m.at) {
 				continue
 			}
-			if gain := r.weight * (b.stores[src].weight - b.stores[m.at].weight - r.weight); gain > most {
+			if gain := (r.weight - 1) * (b.difference(src, m.at) - (r.weight - 1)); gain > most {
 				best, to, most = r, m.at, gain
 			}
 		}
@@ -221,23 +243,20 @@ func (b *leaseBalance) moveHeavy(src int) bool {
 // chain of transfers to become even: one from a to b, and one from b to c. The chain is a shortest one from src to the
 // lightest store that chains reach.
 func (b *leaseBalance) moveChain(src int) bool {
-	if b.unchained[src] {
-		return false
-	}
 	by := map[int]*plannedRange{src: nil} // the range whose lease each store that was reached would get
 	reached, dst := []int{src}, src
 	for next := 0; next < len(reached) && (len(reached) < chainSearch || !b.uneven(src, dst)); next++ {
-		for _, r := range b.led[reached[next]] {
+		for _, r := range b.ledBy(reached[next]) {
 			if r.weight > 1 || !r.leaseMayMove() {
 				continue
 			}
 			for i := range r.voters {
 				m := &r.voters[i]
-				if _, known := by[m.at]; known || !b.takes(m) || b.unchained[m.at] {
+				if _, known := by[m.at]; known || !b.takes(m) || b.spent[m.at] {
 					continue
 				}
 				by[m.at], reached = r, append(reached, m.at)
-				if b.stores[m.at].weight < b.stores[dst].weight {
+				if b.difference(dst, m.at) > 0 {
 					dst = m.at
 				}
 			}
@@ -245,7 +264,7 @@ func (b *leaseBalance) moveChain(src int) bool {
 	}
 	if !b.uneven(src, dst) {
 		for _, at := range reached { // they are no heavier than src, or were tried before, and reach no other stores
-			b.unchained[at] = true
+			b.spent[at] = true
 		}
 		return false
 	}
@@ -259,14 +278,14 @@ func (b *leaseBalance) moveChain(src int) bool {
 // moveForWork gives the heaviest range of a store that rule L10 allows a learner on a light store, if no lease can leave
 // for the replicas that there are (rule L12).
 func (b *leaseBalance) moveForWork(src int) {
-	if b.aboveLightest(src) < leastMovedWork || slices.ContainsFunc(b.led[src], b.leaseHelpsSoon) {
+	if b.aboveLightest(src) < leastMovedWork || slices.ContainsFunc(b.ledBy(src), b.leaseHelpsSoon) {
 		return
 	}
-	heavy := slices.DeleteFunc(slices.Clone(b.led[src]), func(r *plannedRange) bool { return r.weight == 1 || !r.movable() })
+	heavy := slices.DeleteFunc(slices.Clone(b.ledBy(src)), func(r *plannedRange) bool { return r.weight == 1 || !r.movable() })
 	slices.SortStableFunc(heavy, func(x, y *plannedRange) int { return cmp.Compare(y.weight, x.weight) })
 	for _, r := range heavy {
 		for _, dst := range slices.Backward(b.up) {
-			if b.stores[src].weight-b.stores[dst].weight < max(b.begin, leastMovedWork) || !b.fits(r, src, dst) {
+			if b.difference(src, dst) < max(b.begin, leastMovedWork) || !b.fits(r, src, dst) {
 				break
 			}
 			if !b.relieves(r, dst) || !b.canHost(r, dst, balanceMargin) {
@@ -282,10 +301,10 @@ func (b *leaseBalance) moveForWork(src int) {
 	}
 }
 
-// leaseHelpsSoon says whether the range's lease would relieve its store on another voter, once that has caught up and the
-// lease may move again.
+// leaseHelpsSoon says whether the lease of a range with work would relieve its store on another voter, once that has caught
+// up and the lease may move again.
 func (b *leaseBalance) leaseHelpsSoon(r *plannedRange) bool {
-	return slices.ContainsFunc(r.voters, func(m member) bool {
+	return r.weight > 1 && slices.ContainsFunc(r.voters, func(m member) bool {
 		return m.at != none && !m.damaged && b.stores[m.at].balancesLeases() && b.uneven(r.leader, m.at) &&
 			b.fits(r, r.leader, m.at) && (r.LeaseZone == "" || b.stores[m.at].Zone == r.LeaseZone)
 	})

@@ -225,7 +225,7 @@ func TestRecommission(t *testing.T) {
 		require.True(t, s.Node.Leaving && s.Leases == 0 && s.Replicas > 0 && s.Replicas < s.ReplicasBefore, "%v", s)
 		w.must(time.Minute, "the reason", func() bool {
 			s, _ := w.driver.NodeStatus(id)
-			return slices.ContainsFunc(s.GetWaits(), func(o *locuspb.Obstacle) bool { return o.RangeId == 1 && o.Reason == "history" })
+			return s.GetRemainingMs() == 0 && slices.ContainsFunc(s.GetWaits(), func(o *locuspb.Obstacle) bool { return o.RangeId == 1 && o.Reason == "history" })
 		})
 		w.window = 0
 		require.NoError(t, w.decommission(id, true))

@@ -118,6 +118,9 @@ func (d *core) describeWaits(s *locuspb.NodeStatusResponse, n *node, v *View) {
 	slices.SortStableFunc(explanations, func(a, b Explanation) int { return first(!a.Queued, !b.Queued) })
 	for _, e := range explanations {
 		if e.Waits != "" {
+			if !e.Queued {
+				s.RemainingMs = 0 // the rate so far says nothing about this wait
+			}
 			s.WaitingRanges++
 			s.Waits = addObstacle(s.Waits, e.Range, e.Waits)
 		}

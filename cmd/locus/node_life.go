@@ -218,7 +218,7 @@ func remainderText(st client.NodeStatus) string {
 	if st.BytesPerSecond > 0 {
 		text += fmt.Sprintf(" at %s/s", output.Bytes(st.BytesPerSecond))
 	}
-	if st.Remaining > 0 && st.WaitingRanges < st.Replicas { // if all wait, the rate so far says nothing
+	if st.Remaining > 0 {
 		text += ", about " + output.Duration(max(st.Remaining.Round(time.Second), time.Second))
 	}
 	return text

@@ -193,8 +193,7 @@ func TestL12WorkReachesAllStores(t *testing.T) {
 	r, err := Run(t.Context(), c, DefaultRate)
 	require.NoError(t, err)
 	for _, s := range r.Stores {
-		require.Positive(t, s.After.Work, "%+v", s)
-		require.Less(t, weight(r.Stores[0].After)-weight(s.After), 1.5*31, "rule L10 allows another lease to move")
+		require.Equal(t, 600*time.Millisecond, s.After.Work, "%+v", s)
 	}
 	require.Less(t, r.Time, time.Minute)
 	require.Empty(t, r.Unmet)
