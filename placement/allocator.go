@@ -108,7 +108,8 @@ type member struct {
 	state   Liveness
 	damaged bool
 	going   bool // it is to be replaced: its store is dead or leaves, or it is damaged and may be repaired
-	ready   bool // up, caught up, and not damaged
+	votes   bool // up and caught up
+	ready   bool // it votes, and is not damaged
 	kept    bool // the leaseholder refused its removal a moment ago, or probably would
 	mayLead bool // ready, on a store that takes leases, and in the lease zone if such a voter is there
 	founder bool // ready, and in RangeView.Founders
@@ -184,7 +185,8 @@ func (p *planner) member(view *RangeView, rep topology.Replica) member {
 	m.state = s.State
 	m.damaged = slices.Contains(view.Damaged, rep.ID)
 	m.going = m.state == Dead || s.Leaving || slices.Contains(view.ToRepair, rep.ID)
-	m.ready = m.state == Up && !m.damaged && (m.leader || p.caughtUp(view, rep.ID))
+	m.votes = m.state == Up && (m.leader || p.caughtUp(view, rep.ID))
+	m.ready = m.votes && !m.damaged
 	m.kept = m.state != Dead && !m.damaged && slices.Contains(view.Kept, rep.ID)
 	m.mayLead = m.ready && s.takesLeases()
 	m.founder = m.ready && slices.Contains(view.Founders, rep.ID)

@@ -28,9 +28,9 @@ const (
 	chainSearch = 64
 )
 
-// relocateLeases hands over the leases that are outside their lease zone, or on stores that new clients can't connect to.
-// If there is no better store for a range, its lease stays. Stores that drain, or whose clock is off, hand over their leases
-// themselves.
+// relocateLeases hands over the leases of damaged replicas, those outside their lease zone, and those on stores that new
+// clients can't connect to. If there is no better store for a range, its lease stays. Stores that drain, or whose clock is
+// off, hand over their leases themselves.
 func (p *planner) relocateLeases() {
 	for i := range p.ranges {
 		r := &p.ranges[i]
@@ -39,6 +39,8 @@ func (p *planner) relocateLeases() {
 		}
 		var reason string
 		switch s := &p.stores[r.leader]; {
+		case r.ledByDamaged():
+			reason = fmt.Sprintf("the replica on store %s is damaged", s.ID)
 		case s.Unreachable:
 			reason = fmt.Sprintf("the certificate of store %s has expired", s.ID)
 		case r.LeaseZone != "" && s.Zone != r.LeaseZone && !s.Draining && p.leadsIn(r, r.LeaseZone):
@@ -77,9 +79,12 @@ func (p *planner) successor(r *plannedRange) int {
 func (p *planner) handOver(r *plannedRange, reason string) {
 	if to := p.successor(r); to != none {
 		p.transfer(r, to, reason)
-	} else {
-		r.waits("move its lease", "no other voter has caught up and may lead")
+		return
 	}
+	if i := slices.IndexFunc(r.voters, func(m member) bool { return m.ready && !m.leader && p.stores[m.at].Draining }); i >= 0 {
+		r.waits("move its lease", "%s is draining, and no other voter may lead", r.voters[i].Store)
+	}
+	r.waits("move its lease", "no other voter has caught up and may lead")
 }
 
 func (p *planner) transfer(r *plannedRange, to int, reason string) {

@@ -154,6 +154,10 @@ func (d *core) keepsEmpty(n *node) string {
 			return "a learner may be on its way to it"
 		}
 	}
+	unsettled := func(id uint64) bool {
+		r := d.cl.ranges[ids.RangeID(id)]
+		return r != nil && !r.settled
+	}
 	switch {
 	case d.cl.tile().holes > 0:
 		return "some ranges have no leaseholder, and may have a replica there"
@@ -161,6 +165,8 @@ func (d *core) keepsEmpty(n *node) string {
 		return "it has not reported lately"
 	case n.state == Up && len(n.holding) > 0:
 		return fmt.Sprintf("it has yet to delete %s", count(len(n.holding), "replica"))
+	case slices.ContainsFunc(n.holding, unsettled): // it may return
+		return "a range may still need its vote"
 	}
 	return ""
 }

@@ -205,6 +205,11 @@ func TestL5StoreWaitsForUnknownRanges(t *testing.T) {
 	}
 	beat(report(1, keys.Span{End: keys.KeyspacePrefix(1)}, 1, 1, 1, 1))
 	require.False(t, b.core.cat.leaves[2].Left)
+	b.core.cl.nodes[2].holding = []uint64{2}
+	rest := report(2, keys.Span{Start: keys.KeyspacePrefix(1)}, 1, 1, 1, 1)
+	rest.Unsettled = true
+	beat(report(1, keys.Span{End: keys.KeyspacePrefix(1)}, 1, 1, 1, 1), rest)
+	require.False(t, b.core.cat.leaves[2].Left, "the replica that it had when it was last heard may still have to vote")
 	beat(report(1, keys.Span{End: keys.KeyspacePrefix(1)}, 1, 1, 1, 1), report(2, keys.Span{Start: keys.KeyspacePrefix(1)}, 1, 1, 1, 1))
 	require.True(t, b.core.cat.leaves[2].Left)
 }

@@ -46,6 +46,9 @@ func (p *planner) repair(r *plannedRange) {
 	if p.removeUselessLearner(r) {
 		return
 	}
+	if r.ledByDamaged() { // its store has restarted and forgotten the mark; a learner would get a copy of the damage
+		return
+	}
 	if s := &p.stores[r.leader]; s.Leaving && p.transfers < p.lim.Transfers && p.successor(r) >= 0 {
 		p.handOver(r, fmt.Sprintf("store %s is being decommissioned", s.ID))
 		return
@@ -62,6 +65,10 @@ func (p *planner) repair(r *plannedRange) {
 	default:
 		p.finishMove(r)
 	}
+}
+
+func (r *plannedRange) ledByDamaged() bool {
+	return slices.ContainsFunc(r.voters, func(m member) bool { return m.leader && m.damaged })
 }
 
 // removeUselessLearner plans the removal of a learner that must not become a voter, if there is one.
@@ -132,8 +139,8 @@ func (m *member) whyGoing() string {
 }
 
 // renewDamaged removes a damaged voter for whose successor there is no store, so that a later plan makes it anew on its own
-// store (rule O14). The range has one voter less meanwhile, so all others must be ready. It returns false if the range has
-// no such voter.
+// store (rule O14). The range has one voter less meanwhile, so all others must have caught up, and none may be about to be
+// stopped. It returns false if the range has no such voter.
 func (p *planner) renewDamaged(r *plannedRange) bool {
 	const step = "make the damaged replica anew"
 	i := slices.IndexFunc(r.voters, func(m member) bool { return m.going && m.damaged })
@@ -141,12 +148,13 @@ func (p *planner) renewDamaged(r *plannedRange) bool {
 		return false
 	}
 	m := &r.voters[i]
-	other := slices.IndexFunc(r.voters, func(o member) bool { return o.ID != m.ID && !o.ready })
+	other := slices.IndexFunc(r.voters, func(o member) bool { return o.ID != m.ID && !o.votes })
+	draining := slices.IndexFunc(r.voters, func(o member) bool { return o.ID != m.ID && o.votes && p.stores[o.at].Draining })
 	switch s := &p.stores[m.at]; {
 	case other >= 0:
 		r.waits(step, "%s", r.voters[other].whyNotReady())
-	case m.leader:
-		p.handOver(r, m.whyGoing())
+	case draining >= 0:
+		r.waits(step, "%s is draining", r.voters[draining].Store)
 	case !s.stays() || s.NotReady || !s.keepsFree(r, repairMargin):
 		r.waits(step, "%s can't take a new replica, and no other node can", s.ID)
 	case !p.mayFill(r, m.at):
@@ -215,11 +223,11 @@ func (r *plannedRange) waitsForLearners() {
 	}
 }
 
-// removable lists the going voters that can be removed at present, those that are not ready first.
+// removable lists the going voters that can be removed at present, those that don't vote first.
 func (r *plannedRange) removable() (out []member) {
-	for _, ready := range []bool{false, true} {
+	for _, votes := range []bool{false, true} {
 		for _, m := range r.voters {
-			if m.going && !m.leader && !m.kept && m.ready == ready {
+			if m.going && !m.leader && !m.kept && m.votes == votes {
 				out = append(out, m)
 			}
 		}
@@ -311,26 +319,25 @@ func (p *planner) moveLeader(r *plannedRange, l member) {
 	p.handOver(r, reason)
 }
 
-// replace plans a joint change if it is safe, which means a quorum of healthy, caught-up voters before and after it.
-// (Entries in the joint configuration need both quorums to commit.)
+// replace plans a joint change if it is safe, which means a quorum of caught-up voters before and after it. (Entries in the
+// joint configuration need both quorums to commit.) A damaged voter counts before, as its log is sound, but not after.
 func (p *planner) replace(r *plannedRange, promote, remove []member, reason string) {
-	ready, readyAfter, after := 0, len(promote), len(promote)
+	before, readyAfter, after := 0, len(promote), len(promote)
 	var missed *member
 	for i, m := range r.voters {
-		stays := !slices.ContainsFunc(remove, func(o member) bool { return o.ID == m.ID })
-		if stays {
-			after++
+		if m.votes {
+			before++
 		}
-		switch {
-		case !m.ready:
+		if !m.ready {
 			missed = &r.voters[i]
-		case stays:
-			ready, readyAfter = ready+1, readyAfter+1
-		default:
-			ready++
+		}
+		if !slices.ContainsFunc(remove, func(o member) bool { return o.ID == m.ID }) {
+			if after++; m.ready {
+				readyAfter++
+			}
 		}
 	}
-	if ready < quorum(len(r.voters)) || readyAfter < quorum(after) {
+	if before < quorum(len(r.voters)) || readyAfter < quorum(after) {
 		r.waits("change its voters", "%s, and too few others have caught up", missed.whyNotReady())
 		return
 	}

@@ -154,6 +154,10 @@ func (p *planner) suits(r *plannedRange, at int, margin uint64) bool {
 	if _, has := r.Desc.On(s.ID); has || !s.stays() || s.NotReady || !s.keepsFree(r, margin) {
 		return false
 	}
+	keepsLease := func(m member) bool { return !m.going && m.at != none && p.stores[m.at].takesLeases() }
+	if !s.takesLeases() && r.healthy() >= r.wanted && !slices.ContainsFunc(r.voters, keepsLease) {
+		return false // the leader could hand over to nobody
+	}
 	lostZone := func(m member) bool {
 		return m.state == Dead && p.stores[m.at].zone != 0 && len(p.zones[p.stores[m.at].zone].stores) == 0
 	}

@@ -82,11 +82,8 @@ func (n *Node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.
 	if _, known := n.cmap.Node(store); !known {
 		n.reporter.awaitReport(ctx, announceWait) // it may have joined a moment ago
 	}
-	switch info, known := n.cmap.Node(store); {
-	case !known:
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no store %d", store)}
-	case info.State == stateLeft:
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("store %d has left the cluster", store)}
+	if _, known := n.cmap.Node(store); !known {
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no store %d, or it has left: see locus node list", store)}
 	}
 	limited, cancel := context.WithTimeout(ctx, drainCallTime)
 	defer cancel()

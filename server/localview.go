@@ -58,7 +58,6 @@ const (
 	stateUp      = "up"
 	stateSuspect = "suspect"
 	stateDead    = "dead"
-	stateLeft    = "left"
 )
 
 // localView is the cluster according to this node.
@@ -108,7 +107,7 @@ func (n *Node) knownNodes() []*locuspb.NodeInfo {
 	self.State, self.ClockOff = stateUp, n.store.ClockState().Wrong
 	out := []*locuspb.NodeInfo{self}
 	for _, known := range n.cmap.Nodes() {
-		if known.StoreId == self.StoreId || known.State == stateLeft {
+		if known.StoreId == self.StoreId {
 			continue
 		}
 		info := proto.CloneOf(known)

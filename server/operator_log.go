@@ -74,9 +74,7 @@ func (s *locusService) PlacementLog(ctx context.Context, req *locuspb.PlacementL
 	}
 	ctx, cancel := context.WithTimeout(ctx, operatorLogWait)
 	defer cancel()
-	others := slices.DeleteFunc(s.n.cmap.Nodes(), func(i *locuspb.NodeInfo) bool {
-		return ids.StoreID(i.StoreId) == s.n.ident.StoreID || i.State == stateLeft
-	})
+	others := slices.DeleteFunc(s.n.cmap.Nodes(), func(i *locuspb.NodeInfo) bool { return ids.StoreID(i.StoreId) == s.n.ident.StoreID })
 	answers := make([]*locuspb.PlacementLogResponse, len(others))
 	var wg sync.WaitGroup
 	for i, other := range others {

@@ -204,7 +204,7 @@ func (c *Checker) noteNodesLocked(nodes []*locuspb.NodeInfo, now time.Duration) 
 			c.suspectLocked(id, now)
 		}
 		st.started, st.damaged = cmp.Or(n.Started, st.started), damaged
-		st.down = id != c.o.Store && (n.State == "suspect" || n.State == "dead" || n.State == "left")
+		st.down = id != c.o.Store && (n.State == "suspect" || n.State == "dead")
 	}
 }
 
