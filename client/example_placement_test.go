@@ -59,7 +59,7 @@ func ExampleDB_DecommissionNode() {
 	done(db.DecommissionNode(ctx, 2))
 	fmt.Println(must(db.NodeStatus(ctx, 2)).State, len(must(db.Nodes(ctx))))
 	// Output:
-	// keyspace default has 3 replicas and 1 node would be left: add a node, or alter it to --replicas 1
+	// keyspace default has 3 replicas and 1 node would be left: add a node, or alter it to --replicas 1 if it need not survive a failure
 	// left 1
 }
 

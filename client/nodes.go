@@ -72,9 +72,11 @@ func obstacles(list []*locuspb.Obstacle) (out []Obstacle) {
 }
 
 // DrainNode makes a node hand over its leases, and take no new ones until it is restarted or recommissioned. It returns
-// when the node leads only what no other can; NodeStatus then says whether it is safe to stop. If ctx ends first, the drain
-// goes on.
+// when the node leads only what no other can; NodeStatus then says whether it is safe to stop. If ctx or Options.Timeout
+// ends first, the drain goes on.
 func (db *DB) DrainNode(ctx context.Context, store StoreID) error {
+	ctx, cancel := db.limited(ctx)
+	defer cancel()
 	if err := db.drain(ctx, &locuspb.DrainNodeRequest{StoreId: uint64(store)}); err != nil {
 		return err
 	}
@@ -100,7 +102,9 @@ func (db *DB) drain(ctx context.Context, req *locuspb.DrainNodeRequest) error {
 }
 
 // DecommissionNode moves all leases and replicas off a node, which may be dead, and returns when it has left the cluster
-// for good. Its process then ends. If ctx ends first, the decommission goes on, and another call waits for the same one.
+// for good. Its process then ends. Options.Timeout does not bound the wait. It may take ten minutes even with little data,
+// because a range keeps its last replica that can be read so far back. If ctx ends first, the error says what a range waits for,
+// the decommission goes on, and another call waits for the same one.
 //
 // If the other nodes are too few for a keyspace, the error is an *InvalidArgumentError that says what to do. The cluster must
 // be at version 4; see FinishUpgrade.
@@ -108,12 +112,17 @@ func (db *DB) DecommissionNode(ctx context.Context, store StoreID) error {
 	if err := db.BeginDecommission(ctx, store); err != nil {
 		return err
 	}
-	return db.awaitNode(ctx, store, func(s NodeStatus) (bool, error) {
-		if s.State != "left" && !s.Leaving {
+	var last NodeStatus
+	err := db.awaitNode(ctx, store, func(s NodeStatus) (bool, error) {
+		if last = s; s.State != "left" && !s.Leaving {
 			return false, &InvalidArgumentError{Reason: fmt.Sprintf("store %d was recommissioned meanwhile", store)}
 		}
 		return s.State == "left", nil
 	})
+	if err != nil && ctx.Err() != nil && len(last.Waits) > 0 {
+		return fmt.Errorf("%w; the decommission waits, because %s", err, last.Waits[0].Reason)
+	}
+	return err
 }
 
 // BeginDecommission is DecommissionNode without the wait. NodeStatus tells how far it is.

@@ -41,7 +41,7 @@ type Options struct {
 		live *tlsfiles.Files
 	}
 	// Timeout bounds an operation whose context has no deadline. Default: 10 s. Job.Wait and Ticket.Wait last for as long
-	// as nodes answer.
+	// as nodes answer, and DB.DecommissionNode until the node has left.
 	Timeout time.Duration
 	// Retry sets the delays between attempts.
 	Retry RetryOptions

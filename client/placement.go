@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -32,11 +34,11 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 		return &InvalidArgumentError{Reason: err.Error()}
 	}
 	req := &locuspb.AlterKeyspaceRequest{Name: name, Zones: c.Zones}
-	if c.Replicas < 0 {
-		return &InvalidArgumentError{Reason: "the number of replicas is negative"}
+	if c.Replicas < 0 || c.Replicas > math.MaxInt32 {
+		return &InvalidArgumentError{Reason: fmt.Sprintf("a keyspace can't have %d replicas", c.Replicas)}
 	}
 	if c.Replicas > 0 {
-		req.Changes, req.Replicas = append(req.Changes, api.AlterReplicas), uint32(min(c.Replicas, 1<<30))
+		req.Changes, req.Replicas = append(req.Changes, api.AlterReplicas), uint32(c.Replicas)
 	}
 	if c.Zones != nil {
 		req.Changes = append(req.Changes, api.AlterZones)

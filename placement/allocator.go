@@ -256,11 +256,13 @@ func (p *planner) countMoves() {
 	var moving []*plannedRange
 	for i := range p.ranges {
 		r := &p.ranges[i]
-		if surplus := len(r.voters) - r.going - r.wanted; surplus > 0 || surplus == 0 && r.target() != none {
+		surplus := len(r.voters) - r.going - r.wanted
+		copying := surplus >= 0 && r.target() != none
+		if copying { // a surplus voter may wait for minutes, and must not hold up other moves
 			p.moves++
-			if len(r.Pending.GetReplace().GetRemove()) == 0 { // otherwise count has counted its removals
-				moving = append(moving, r)
-			}
+		}
+		if (copying || surplus > 0) && len(r.Pending.GetReplace().GetRemove()) == 0 { // otherwise count has counted its removals
+			moving = append(moving, r)
 		}
 	}
 	// The second round chooses with all other moves counted as done, as the plan did that began the move. By the loads of the
@@ -268,7 +270,9 @@ func (p *planner) countMoves() {
 	for range 2 {
 		for _, r := range moving {
 			p.addReplicas(r.victimAt(), 1)
-			r.victim = p.worst(r)
+			if r.victim = p.worst(r); r.victim != none && r.voters[r.victim].kept {
+				r.victim = none
+			}
 			p.addReplicas(r.victimAt(), -1)
 		}
 	}

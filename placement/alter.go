@@ -19,7 +19,7 @@ func (d *Driver) AlterKeyspace(req *locuspb.AlterKeyspaceRequest, done func(*loc
 }
 
 func (d *core) alter(req *locuspb.AlterKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
-	if err := cmp.Or(d.nodesReported(), d.needVersion(version.Placement)); err != nil {
+	if err := cmp.Or(d.ready(), d.needVersion(version.Placement), d.nodesReported()); err != nil {
 		d.effect(func() { done(nil, err) })
 		return
 	}

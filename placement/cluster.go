@@ -84,6 +84,8 @@ type rangeState struct {
 	// work is what the planner goes by, and reportedWork what the leader has last reported. The first follows the second from
 	// weighedAt on (weight.go).
 	work, reportedWork, weighedAt time.Duration
+	// former is what the last leader had reported when it gave up the lease (nodestatus.go).
+	former formerReport
 	// toRepair are damaged replicas that may be replaced, and repairedOn their stores (damage.go).
 	toRepair   []ids.ReplicaID
 	repairedOn []ids.StoreID
@@ -168,21 +170,21 @@ func (c *cluster) observe(now time.Duration, n *node, req *locuspb.HeartbeatRequ
 	}
 	if req.Base == 0 {
 		n.holding = req.Holding
-		c.claim(n, n.leading, req.Leading)
+		c.claim(now, n, n.leading, req.Leading)
 	} else if len(req.Leading)+len(req.Released) > 0 {
 		released := make([]ids.RangeID, 0, len(req.Released))
 		for _, id := range req.Released {
 			released = append(released, ids.RangeID(id))
 		}
-		c.claim(n, released, req.Leading)
+		c.claim(now, n, released, req.Leading)
 	}
 	return true
 }
 
 // claim updates the list of ranges that a node leads. It adds the ranges of the new reports, and keeps the others
 // except those in givenUp.
-func (c *cluster) claim(n *node, givenUp []ids.RangeID, reports []*locuspb.RangeReport) {
-	c.clearLeader(n, givenUp)
+func (c *cluster) claim(now time.Duration, n *node, givenUp []ids.RangeID, reports []*locuspb.RangeReport) {
+	c.clearLeader(now, n, givenUp)
 	leading := make([]ids.RangeID, 0, len(n.leading)+len(reports))
 	for _, id := range n.leading {
 		if r := c.ranges[id]; r.leader == n.id && r.claimed != c.beat {
@@ -216,9 +218,10 @@ func stateChanged(a, b *locuspb.NodeInfo) bool {
 
 // clearLeader removes the node as the leader of those of the given ranges that its newest heartbeat does not report as
 // led.
-func (c *cluster) clearLeader(n *node, before []ids.RangeID) {
+func (c *cluster) clearLeader(now time.Duration, n *node, before []ids.RangeID) {
 	for _, id := range before {
 		if r := c.ranges[id]; r != nil && r.leader == n.id && r.claimed != c.beat {
+			r.keepReport(now)
 			r.leader = 0
 			c.change(r)
 		}
@@ -276,6 +279,7 @@ func (c *cluster) updateLeader(now time.Duration, r *rangeState, from ids.StoreI
 		c.change(r)
 	}
 	if r.term != term {
+		r.keepReport(now)
 		r.weighAgain(now)
 	}
 	r.reportedWork = time.Duration(min(m.WorkUs, uint64(time.Hour/time.Microsecond))) * time.Microsecond

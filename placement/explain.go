@@ -125,6 +125,8 @@ func (p *planner) fault(r *plannedRange) string {
 			faults = append(faults, m.whyNotReady())
 		case m.going:
 			faults = append(faults, fmt.Sprintf("%s is being decommissioned", m.Store))
+		case p.stores[m.at].NearlyFull:
+			faults = append(faults, fmt.Sprintf("the disk of %s is nearly full", m.Store))
 		}
 	}
 	if zones := p.zoneFault(r); zones != "" {

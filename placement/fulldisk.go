@@ -58,7 +58,7 @@ func (p *planner) drainFullStores() {
 		}
 		slices.SortFunc(byStore[src], func(a, b *plannedRange) int { return cheaper(a, b, src) })
 		for _, r := range byStore[src] {
-			if r.free && r.complete() {
+			if r.free && r.hasItsVoters() {
 				p.moveOff(r, src, drainMargin, fmt.Sprintf("the disk of store %s is nearly full", p.stores[src].ID))
 			}
 		}

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -70,7 +72,14 @@ func (d *core) prepareLeave(id ids.StoreID, undo bool) (*locuspb.Leave, error) {
 	if err := d.nodesReported(); err != nil {
 		return nil, err
 	}
-	replicas := d.cl.replicasByStore()[id]
+	ranges := d.rangesOn(id)
+	for _, r := range ranges {
+		if d.cl.nodes[id].state != Up && !r.desc.Quorum(func(rep topology.Replica) bool { return rep.Store != id }) {
+			return nil, invalid("%s is silent, and range %d of keyspace %s has no majority without it, so its replica can't be replaced: "+
+				"start the node again, or drop the keyspace", id, r.id, cmp.Or(d.keyspaceOf(r).GetName(), "(none)"))
+		}
+	}
+	replicas := uint64(len(ranges))
 	if replicas > 0 || d.cl.nodes[id].state != Dead {
 		if err := d.mayLeave(id); err != nil {
 			return nil, err
@@ -95,6 +104,9 @@ func (d *core) mayLeave(id ids.StoreID) error {
 		case IsOwn(ks.Name):
 		case hosts == 0:
 			return invalid("no node would be left in the zones of keyspace %s: add one, or alter its --zones", ks.Name)
+		case hosts < min(replicas, 3):
+			return invalid("keyspace %s has %d replicas and %s would be left%s: add a node, or alter it to --replicas 1 if it need not survive a failure",
+				ks.Name, replicas, count(hosts, "node"), where)
 		case hosts < replicas:
 			return invalid("keyspace %s has %d replicas and %s would be left%s: add a node, or alter it to --replicas %d",
 				ks.Name, replicas, count(hosts, "node"), where, hosts-1+hosts%2)
@@ -131,8 +143,8 @@ func (d *core) finishLeaves(now time.Duration) {
 		if n == nil || len(d.jobs) > 0 || d.writing {
 			continue // it has left, or the queue is busy: the next tick tries again
 		}
-		on := d.cl.usageOf(id, now)
-		if n.leftBefore == nil && d.cl.tile().holes == 0 {
+		on := d.usageOf(id, now)
+		if n.leftBefore == nil && d.rangesReported() {
 			n.leftBefore = &on
 		}
 		if on.replicas > 0 || d.keepsEmpty(n) != "" {
@@ -159,7 +171,7 @@ func (d *core) keepsEmpty(n *node) string {
 		return r != nil && !r.settled
 	}
 	switch {
-	case d.cl.tile().holes > 0:
+	case !d.rangesReported():
 		return "some ranges have no leaseholder, and may have a replica there"
 	case n.state == Suspect:
 		return "it has not reported lately"
@@ -177,17 +189,32 @@ type usage struct {
 	replicas, bytes uint64
 }
 
-func (c *cluster) usageOf(id ids.StoreID, now time.Duration) usage {
+func (d *core) usageOf(id ids.StoreID, now time.Duration) usage {
 	u := usage{at: now}
-	leaderless, _ := c.leaderless()
-	for _, ranges := range [][]*rangeState{c.order, leaderless} {
+	for _, r := range d.rangesOn(id) {
+		u.replicas, u.bytes = u.replicas+1, u.bytes+r.bytes
+	}
+	return u
+}
+
+// rangesOn lists the ranges with a replica on a store, but for those of dropped keyspaces that have no leaseholder: they may
+// have lost their majority for good.
+func (d *core) rangesOn(id ids.StoreID) (out []*rangeState) {
+	leaderless, _ := d.cl.leaderless()
+	for _, ranges := range [][]*rangeState{d.cl.order, leaderless} {
 		for _, r := range ranges {
-			if _, has := r.desc.On(id); has {
-				u.replicas, u.bytes = u.replicas+1, u.bytes+r.bytes
+			if _, has := r.desc.On(id); has && (d.cl.leaseholder(r) != 0 || !d.unused(r.desc.Span)) {
+				out = append(out, r)
 			}
 		}
 	}
-	return u
+	return out
+}
+
+// rangesReported says whether all ranges that anybody needs have reported to this driver.
+func (d *core) rangesReported() bool {
+	leaderless, unknown := d.cl.leaderless()
+	return unknown == 0 && !slices.ContainsFunc(leaderless, func(r *rangeState) bool { return !d.unused(r.desc.Span) })
 }
 
 // staying lists the nodes that are neither dead nor leaving, by store id.

@@ -304,6 +304,48 @@ func TestSafeToStop(t *testing.T) {
 	})
 }
 
+// TestSafeToStopWhileLeasesMove: the old leaseholder reports first, and the new one knows nothing of its followers yet.
+func TestSafeToStopWhileLeasesMove(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.operated("", "", "")
+	r, cl := w.ranges[2], &w.driver.core.cl
+	safe := func() bool {
+		s, err := w.driver.NodeStatus(r.leader)
+		require.NoError(t, err)
+		return s.SafeToStop
+	}
+	now, next := w.driver.core.o.Now(), r.leader%3+1
+	cl.beat++
+	cl.clearLeader(now, cl.nodes[r.leader], []ids.RangeID{2})
+	require.True(t, safe())
+	m := w.report(r)
+	m.Term, m.Progress = m.Term+1, nil
+	cl.report(now, next, m)
+	require.True(t, safe())
+	cl.ranges[2].former.until = now
+	require.False(t, safe(), "its followers have not answered it in time")
+}
+
+// TestOnlyReplicaOnASilentStore: its decommission could never end, unless the keyspace is dropped.
+func TestOnlyReplicaOnASilentStore(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "", "")
+		require.NoError(t, w.alter(&locuspb.AlterKeyspaceRequest{Name: "k", Changes: []string{api.AlterReplicas}, Replicas: 1}))
+		w.rest()
+		id := w.ranges[5].leader
+		w.kill(id)
+		w.run(20 * time.Second)
+		require.ErrorContains(t, w.decommission(id, false), "of keyspace k has no majority without it")
+		w.dropUntil("k")
+		w.run(10 * time.Second)
+		require.NoError(t, w.decommission(id, false))
+		w.must(time.Minute, "the store to leave", func() bool {
+			s, _ := w.driver.NodeStatus(id)
+			return s.GetNode().GetState() == "left"
+		})
+	})
+}
+
 // TestAlterKeyspace changes all rules while messages are lost and the driver moves, and loses the lease zone for a while.
 func TestAlterKeyspace(t *testing.T) {
 	all := []string{api.AlterReplicas, api.AlterZones, api.AlterLeaseZone}
@@ -356,10 +398,10 @@ func TestNewRecordsNeedTheirVersion(t *testing.T) {
 	w := newWorld(t, 1, false)
 	w.join("node-2")
 	w.run(20 * time.Second)
-	w.driver.Decommission(&locuspb.DecommissionNodeRequest{StoreId: 2}, func(err error) { require.ErrorContains(t, err, "locus upgrade finish") })
-	w.driver.AlterKeyspace(&locuspb.AlterKeyspaceRequest{Name: "default"}, func(_ *locuspb.Keyspace, err error) {
+	for _, err := range []error{w.decommission(2, false), w.alter(&locuspb.AlterKeyspaceRequest{Name: "default"})} {
 		require.ErrorContains(t, err, "locus upgrade finish")
-	})
+		require.Equal(t, api.CodeInvalidArgument, api.CodeOf(err), "clients would repeat the request until their deadline")
+	}
 	w.damage(2, 2)
 	w.run(20 * time.Second)
 	require.Nil(t, w.records[string(leaveKey(2))])

@@ -24,7 +24,7 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"L4 the system range wants three nodes", "heartbeat.go", "max(1, min(n, len(d.cl.staying())))", "n", "TestL4OneNode"},
 	{"L5 left with a replica there", "leave.go", "case n.state == Up && len(n.holding) > 0:", "case false:", "TestL3"},
 	{"L5 left while a descriptor names it", "leave.go", "on.replicas > 0 || d.keepsEmpty", "d.keepsEmpty", "TestL4Silent"},
-	{"L5 left while ranges are unknown", "leave.go", "case d.cl.tile().holes > 0:", "case false:", "TestL5"},
+	{"L5 left while ranges are unknown", "leave.go", "case !d.rangesReported():", "case false:", "TestL5"},
 	{"L6 a replaced disk is waited for", "cluster.go", "n.leaving || n.succeeded", "n.leaving", "TestL6"},
 	{"L6 known stores count too", "join.go", "info.StoreId >= d.cat.nextStore", "true", "TestL6"},
 	{"a new keyspace waits for a silent node", "creation.go", " && n.silence(now) < d.o.SuspectAfter", " && now >= 0", "TestKeyspaceIsCreated"},
@@ -44,6 +44,7 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"O14 a voter is removed while another lags", "repair.go", "case other >= 0:", "case other >= 99:", "TestPlan"},
 	{"O15 repairs go to every store", "damage.go", "case len(recent) == 0 && len(d.jobs)", "case len(recent) > 0 && recent[0].StoreId != uint64(x.Store):\nd.allowRepair(x)\ncase len(recent) == 0 && len(d.jobs)", "TestO15"},
 	{"O15 a store is repaired again within a week", "damage.go", "repairAgain  = 7 * 24", "repairAgain = 24", "TestO15"},
+	{"a lease that moves makes nodes unsafe to stop", "nodestatus.go", "settlingTime = 2 * time.Second", "settlingTime = 0", "TestSafeToStopWhile"},
 	{"a node that was just stopped counts for a drain", "nodestatus.go", "n.silence(now) >= d.o.reportWait()", "false", "TestSafeToStop"},
 }
 

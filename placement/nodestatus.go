@@ -36,13 +36,13 @@ func (d *core) nodeStatus(now time.Duration, id ids.StoreID) (*locuspb.NodeStatu
 		return nil, unknownStore(id)
 	}
 	infos := d.nodeInfos(now)
-	on := d.cl.usageOf(id, now)
+	on := d.usageOf(id, now)
 	s := &locuspb.NodeStatusResponse{
 		Node:     infos[slices.IndexFunc(infos, func(i *locuspb.NodeInfo) bool { return i.StoreId == uint64(id) })],
 		Replicas: on.replicas, Bytes: on.bytes,
 	}
-	v, _ := d.wholeView(now)
-	d.describeStop(now, s, v)
+	v, ranges := d.wholeView(now)
+	d.describeStop(now, s, v, ranges)
 	if n.leaving {
 		s.ReplicasBefore = max(record.Replicas, on.replicas)
 		s.BytesPerSecond, s.RemainingMs = pace(n.leftBefore, on)
@@ -54,7 +54,7 @@ func (d *core) nodeStatus(now time.Duration, id ids.StoreID) (*locuspb.NodeStatu
 // describeStop says which leases the store has, and whether each range with a voter there has a majority of caught-up voters
 // without it. A store that has missed a heartbeat does not count, because it may have been stopped a moment ago, and neither
 // does one that drains, which is about to be.
-func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse, v *View) {
+func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse, v *View, ranges []*rangeState) {
 	id := ids.StoreID(s.Node.StoreId)
 	for i := range v.Stores {
 		if n := d.cl.nodes[v.Stores[i].ID]; n != nil && n.state == Up && n.silence(now) >= d.o.reportWait() {
@@ -67,12 +67,14 @@ func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse, v 
 		if rep, has := r.Desc.On(id); !has || rep.Role == topology.Learner {
 			continue
 		}
+		former := ranges[i].formerView(now, r.RangeView)
 		if r.Leader == id {
-			if s.Leases++; p.successor(r) == none {
+			if s.Leases++; p.successor(r) == none && former == nil {
 				s.KeptLeases++
 			}
 		}
-		if why := p.losesMajority(r, id); why != "" && !d.unused(r.Desc.Span) {
+		why := p.losesMajority(r.RangeView, id)
+		if why != "" && !d.unused(r.Desc.Span) && (former == nil || p.losesMajority(former, id) != "") {
 			s.UnsafeRanges++
 			s.Unsafe = addObstacle(s.Unsafe, r.Desc.ID, why)
 		}
@@ -83,14 +85,43 @@ func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse, v 
 	s.SafeToStop = len(s.Unsafe) == 0
 }
 
+// While a lease moves, its range has no leaseholder for a moment, and then one that knows nothing of its followers yet. For
+// settlingTime the last leader's report stands in, or each transfer would make all nodes unsafe to stop.
+const settlingTime = 2 * time.Second
+
+// formerReport is what a leader had last reported of its replicas.
+type formerReport struct {
+	leader   ids.StoreID
+	applied  ids.Index
+	progress []Progress
+	until    time.Duration
+}
+
+// keepReport notes that the range's leader has given up its lease.
+func (r *rangeState) keepReport(now time.Duration) {
+	if r.leader != 0 && (now >= r.former.until || !slices.ContainsFunc(r.progress, func(g Progress) bool { return !g.Active }) && len(r.progress) > 0) {
+		r.former = formerReport{r.leader, r.applied, r.progress, now + settlingTime}
+	}
+}
+
+// formerView returns a range as it was before its lease moved, if that was a moment ago, or else nil.
+func (r *rangeState) formerView(now time.Duration, v *RangeView) *RangeView {
+	if now >= r.former.until {
+		return nil
+	}
+	former := *v
+	former.Leader, former.Applied, former.Progress = r.former.leader, r.former.applied, r.former.progress
+	return &former
+}
+
 // losesMajority says why a range would have no majority without a store; empty if it would have one.
-func (p *planner) losesMajority(r *plannedRange, without ids.StoreID) string {
+func (p *planner) losesMajority(r *RangeView, without ids.StoreID) string {
 	if r.Leader == 0 {
 		return "it has no leaseholder"
 	}
-	why := "it has only " + count(len(r.voters), "voter")
+	why := "it has only " + count(len(r.Desc.Voters()), "voter")
 	counts := func(rep topology.Replica) bool {
-		m := p.member(r.RangeView, rep)
+		m := p.member(r, rep)
 		switch {
 		case rep.Store == without:
 		case !m.ready:

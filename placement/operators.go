@@ -229,7 +229,7 @@ func (d *core) viewOf(now time.Duration, ranges []*rangeState) *View {
 			Founders:      d.foundersOf(now, r),
 			Refusal:       r.refused,
 		}
-		if now < r.moveCooldownUntil {
+		if len(v.Ranges[i].Kept) > 0 {
 			v.Ranges[i].Refusal = cmp.Or(r.keptBecause, r.refused)
 		}
 		if r.op != nil {

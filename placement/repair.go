@@ -27,8 +27,11 @@ func (p *planner) repairAll() {
 }
 
 // complete says whether the range has the wanted voters, and no other replica.
-func (r *plannedRange) complete() bool {
-	return len(r.voters) == r.wanted && r.going == 0 && len(r.learners) == 0
+func (r *plannedRange) complete() bool { return r.going == 0 && r.hasItsVoters() }
+
+// hasItsVoters says whether the range has the wanted voters, and no other replica but those that wait for their removal.
+func (r *plannedRange) hasItsVoters() bool {
+	return len(r.voters)-r.going == r.wanted && len(r.learners) == 0
 }
 
 // healthy counts the voters whose data is not known to be lost.
@@ -58,11 +61,20 @@ func (p *planner) repair(r *plannedRange) {
 	case missing > len(r.learners) && p.addLearner(r):
 	case missing > 0:
 		p.promote(r, missing)
-	case r.going > 0:
-		p.removeGoing(r)
-	case len(r.voters) > r.wanted:
-		p.removeSurplus(r)
 	default:
+		p.shrink(r)
+	}
+}
+
+// shrink plans the removal of a replica from a range that has enough voters. One that has to wait holds up no other.
+func (p *planner) shrink(r *plannedRange) {
+	if r.going > 0 {
+		p.removeGoing(r)
+	}
+	if r.free && len(r.voters)-r.going > r.wanted {
+		p.removeSurplus(r)
+	}
+	if r.free && len(r.learners) > 0 {
 		p.finishMove(r)
 	}
 }
@@ -257,7 +269,7 @@ func (p *planner) removeGoing(r *plannedRange) {
 func (p *planner) removeSurplus(r *plannedRange) {
 	reason := fmt.Sprintf("%d voters, %d wanted", len(r.voters), r.wanted)
 	v := r.victim
-	if v < 0 {
+	if v == none {
 		r.waitsForHistory("remove a replica")
 		return
 	}
@@ -270,7 +282,8 @@ func (p *planner) removeSurplus(r *plannedRange) {
 	}
 }
 
-// finishMove ends a move: the learner replaces the worst voter, or is removed if the move would not help any more.
+// finishMove ends a move: the learner replaces the worst voter, or is removed if the move would not help any more. If
+// that voter must be kept, a learner in a better zone is promoted beside it.
 func (p *planner) finishMove(r *plannedRange) {
 	ready, _ := r.ready()
 	if len(ready) == 0 {
@@ -278,7 +291,11 @@ func (p *planner) finishMove(r *plannedRange) {
 		return
 	}
 	l := ready[0]
-	if r.victim < 0 {
+	if r.victim == none {
+		if w := p.worst(r); w != none && p.score(r, r.voters[w].at, none).compare(p.score(r, l.at, none)) < 0 {
+			p.replace(r, ready[:1], nil, fmt.Sprintf("it is to replace the replica on store %s, which has to stay for now", r.voters[w].Store))
+			return
+		}
 		if l.kept {
 			r.waitsForHistory("end the move")
 			return

@@ -165,7 +165,7 @@ func (p *planner) suits(r *plannedRange, at int, margin uint64) bool {
 		s.Available >= s.Capacity/100*(100-takeOverPercent)+s.incoming+r.Bytes
 }
 
-// worst returns the index of the voter that the range can best do without, or none if that one must be kept at present.
+// worst returns the index of the voter that the range can best do without, or none if all are going.
 // One on a disk that is nearly full comes first. Then score decides, and then the number of replicas on the store. The
 // leader of a range with work stays if it can: its lease is where it is for balance (rule L12). So does a leader
 // without a successor.
@@ -185,9 +185,6 @@ func (p *planner) worst(r *plannedRange) int {
 		if m := &r.voters[i]; m.at != none && !m.going && (worst == none || compare(m, &r.voters[worst]) < 0) {
 			worst = i
 		}
-	}
-	if worst == none || r.voters[worst].kept {
-		return none
 	}
 	return worst
 }
@@ -244,7 +241,7 @@ func (p *planner) moveForZones() {
 	for i := range p.ranges {
 		r := &p.ranges[i]
 		possible := p.settled && p.suspect == none && p.unzoned == none
-		if !r.free || !r.complete() || r.explanation == nil && (!possible || p.moves >= p.lim.Moves) {
+		if !r.free || !r.hasItsVoters() || r.explanation == nil && (!possible || p.moves >= p.lim.Moves) {
 			continue
 		}
 		switch from := p.improvement(r); {
@@ -269,7 +266,7 @@ func (p *planner) moveOff(r *plannedRange, src int, margin uint64, reason string
 		r.waits(step, "%s", r.voters[i].whyNotReady())
 		return
 	}
-	if r.keepsVoterOn(src) || reason == "" && r.MoveCooldown {
+	if reason != "" && r.keepsVoterOn(src) {
 		r.waitsForHistory(step)
 		return
 	}

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -179,11 +180,15 @@ func (d *core) finishPreparing() {
 	})
 }
 
-// needVersion returns an error that says what to do, unless the cluster is at least at a version.
+// needVersion returns an error that says what to do, unless the cluster is at least at a version. The driver knows that for
+// certain, so the error is not one after which callers try again.
 func (d *core) needVersion(n version.Number) error {
 	var g version.Gate
 	g.Raise(d.cat.version.at)
-	return g.Need(n)
+	if unavailable, ok := errors.AsType[*api.UnavailableError](g.Need(n)); ok {
+		return &api.InvalidArgumentError{Reason: unavailable.Reason}
+	}
+	return nil
 }
 
 // checkProgram refuses a program that does not support what it would have to read. A member may return with an older

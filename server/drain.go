@@ -82,8 +82,12 @@ func (n *Node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.
 	if _, known := n.cmap.Node(store); !known {
 		n.reporter.awaitReport(ctx, announceWait) // it may have joined a moment ago
 	}
-	if _, known := n.cmap.Node(store); !known {
+	switch info, known := n.cmap.Node(store); {
+	case !known:
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no store %d, or it has left: see locus node list", store)}
+	case info.State == stateDead || info.State == stateSuspect && time.Duration(info.SinceHeartbeatMs)*time.Millisecond > mostHeartbeat:
+		// A node that has only just joined, or that a new driver has not heard yet, is suspect too.
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the node of store %d is silent, and can't be drained: others take over its leases", store)}
 	}
 	limited, cancel := context.WithTimeout(ctx, drainCallTime)
 	defer cancel()

@@ -191,7 +191,7 @@ func (s *app) printNodeStatus(st client.NodeStatus) error {
 	text := fmt.Sprintf("store %d at %s ", st.Store, st.Address)
 	switch {
 	case st.State == "left":
-		_, err := fmt.Fprintln(s.out, text+"has left the cluster; its directory can be deleted")
+		_, err := fmt.Fprintf(s.out, "store %d has left the cluster for good\n", st.Store) // another store may have its address
 		return err
 	case st.Leaving && st.State != "up":
 		text += "is " + st.State + ", and is being decommissioned: " + remainderText(st)

@@ -79,12 +79,17 @@ func TestLifeOfNodes(t *testing.T) {
 	prints(t, nil, `4 +c +leaving +\d+ +0 `, "placement", "simulate", "--view", saved, "--decommission", "4")
 	cli(t, env, "placement", "simulate", "--save", saved).fails(t, "exists")
 	cli(t, nil, "placement", "simulate", "--view", saved, "--stop-zone", "x").fails(t, `no store is in zone "x"`)
-	require.NoError(t, os.WriteFile(saved, []byte(`{"nodes": []}`), 0o600))
-	cli(t, nil, "placement", "simulate", "--view", saved).fails(t, "is not a cluster as --save writes it")
+	for text, want := range map[string]string{
+		`{"nodes": []}`: `unknown field "nodes"`, "": "empty, or cut off", "{}\n{}": "more follows its end in line 1",
+		"{\n,}": "line 2: invalid character", `{"stores": [{"id": "1"}]}`: "line 1: string does not fit stores.id",
+	} {
+		require.NoError(t, os.WriteFile(saved, []byte(text), 0o600))
+		cli(t, nil, "placement", "simulate", "--view", saved).fails(t, want)
+	}
 
 	cli(t, env, "node", "decommission", "2").fails(t, "no node would be left in zone b")
 	cli(t, env, "node", "decommission", "9").fails(t, "there is no store s9")
-	prints(t, env, `^store 4 at \S+ has left the cluster`, "node", "decommission", "4", "--timeout", "2m")
+	prints(t, env, `^store 4 has left the cluster`, "node", "decommission", "4", "--timeout", "2m")
 	require.NoError(t, nodes[3].Wait())
 	require.True(t, nodes[3].Left())
 	require.NotContains(t, cli(t, env, "node", "list").out, nodes[3].Addr())

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"time"
@@ -134,7 +135,7 @@ func liveCluster(ctx context.Context, db *client.DB) (*simulate.Cluster, error) 
 	for _, n := range nodes {
 		c.Stores = append(c.Stores, simulate.Store{
 			ID: ids.StoreID(n.Store), Zone: n.Zone, Dead: n.State != "up", Draining: n.Draining, Leaving: n.Leaving,
-			Capacity: n.CapacityBytes, Available: n.AvailableBytes,
+			Capacity: n.CapacityBytes, Available: n.AvailableBytes, Full: n.NearlyFull,
 		})
 	}
 	for _, k := range spaces {
@@ -164,9 +165,23 @@ func readCluster(path string) (*simulate.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, d := &simulate.Cluster{}, json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(text, []byte("\ufeff"))))
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	c, d := &simulate.Cluster{}, json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	if err = d.Decode(c); err == nil {
+	line := func(offset int64) int { return 1 + bytes.Count(text[:offset], []byte("\n")) }
+	var syntax *json.SyntaxError
+	var wrongType *json.UnmarshalTypeError
+	switch err = d.Decode(c); {
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		err = errors.New("it is empty, or cut off")
+	case errors.As(err, &syntax):
+		err = fmt.Errorf("line %d: %w", line(syntax.Offset), err)
+	case errors.As(err, &wrongType):
+		err = fmt.Errorf("line %d: %s does not fit %s", line(wrongType.Offset), wrongType.Value, cmp.Or(wrongType.Field, "a cluster"))
+	case err != nil:
+	case len(bytes.TrimSpace(text[d.InputOffset():])) > 0:
+		err = fmt.Errorf("more follows its end in line %d", line(d.InputOffset()))
+	default:
 		err = c.Validate()
 	}
 	if err != nil {
@@ -208,6 +223,9 @@ func (s *app) printSimulation(r simulate.Result) error {
 		counted(uint64(r.Copies), "replica"), output.Bytes(r.Bytes), counted(uint64(r.Transfers), "lease"), output.Duration(max(r.Time.Round(time.Second), time.Second)))
 	if r.Time == 0 {
 		text = "nothing would move\n"
+	}
+	if len(r.Unmet) > 0 {
+		text = fmt.Sprintf("%s would not be as wanted, and %s", counted(uint64(len(r.Unmet)), "range"), text)
 	}
 	for _, e := range r.Unmet[:min(len(r.Unmet), unmetShown)] {
 		if text += fmt.Sprintf("range %d wants %s, but %s", e.Range, e.Wanted, e.Fault); e.Waits != "" {

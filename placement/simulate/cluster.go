@@ -10,12 +10,14 @@
 package simulate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // Cluster is the state from which a simulation begins. It can be saved as JSON.
@@ -34,6 +36,8 @@ type Store struct {
 	// Capacity and Available are bytes of its disk. A capacity of 0 is a disk without a limit.
 	Capacity  uint64 `json:"capacity_bytes,omitempty"`
 	Available uint64 `json:"available_bytes,omitempty"`
+	// Full says that its disk is nearly full by the node's own limit, and stays so.
+	Full bool `json:"full,omitempty"`
 }
 
 // Range is one range, with the rules of its keyspace.
@@ -68,6 +72,9 @@ func (c *Cluster) Validate() error {
 		if s.ID == 0 || stores[s.ID] {
 			return fmt.Errorf("store id %d is 0, or is there twice", s.ID)
 		}
+		if err := checkZones(s.Zone); err != nil {
+			return fmt.Errorf("store %d: %w", s.ID, err)
+		}
 		stores[s.ID] = true
 	}
 	for _, r := range c.Ranges {
@@ -79,10 +86,23 @@ func (c *Cluster) Validate() error {
 			return fmt.Errorf("the voters of range %d are not different stores of the cluster", r.ID)
 		case r.Leader != 0 && !slices.Contains(r.Voters, r.Leader):
 			return fmt.Errorf("the leaseholder of range %d is none of its voters", r.ID)
-		case r.Replicas < 0 || max(r.Replicas, len(r.Voters)) > maxReplicas || r.Bytes > maxBytes || r.Work < 0:
+		case r.Replicas < 0 || max(r.Replicas, len(r.Voters)) > maxReplicas || r.Bytes > maxBytes || r.Work < 0 || r.Work > time.Hour:
 			return fmt.Errorf("the replicas, bytes or work of range %d are negative, or far too many", r.ID)
 		}
+		if err := cmp.Or(checkZones(r.Zones...), checkZones(r.LeaseZone)); err != nil {
+			return fmt.Errorf("range %d: %w", r.ID, err)
+		}
 		ranges[r.ID] = true
+	}
+	return nil
+}
+
+// checkZones checks the names that are not empty.
+func checkZones(names ...string) error {
+	for _, name := range names {
+		if err := keys.CheckZone(name); name != "" && err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package simulate
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -98,6 +99,9 @@ func newWorld(c *Cluster, rate uint64) *world {
 		v := placement.StoreView{
 			ID: s.ID, Zone: s.Zone, Draining: s.Draining, Leaving: s.Leaving,
 			Capacity: s.Capacity, Available: s.Available, MinFree: min(s.Capacity/20, 4<<30),
+		}
+		if s.Full {
+			v.MinFree = math.MaxUint64
 		}
 		if v.NearlyFull = v.Available < v.MinFree; s.Dead {
 			v.State = placement.Dead

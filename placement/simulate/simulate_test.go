@@ -297,6 +297,15 @@ func TestLostZoneFillsNoDisk(t *testing.T) {
 	require.Contains(t, r.Unmet[0].Waits, "has room")
 }
 
+// TestFullStoreGetsNothing: the node's own limit counts, whatever its disk has free.
+func TestFullStoreGetsNothing(t *testing.T) {
+	c := even(t, rand.New(rand.NewPCG(5, 5)), 6, 20)
+	c.Stores[0].Full = true
+	r, err := Run(t.Context(), c, DefaultRate)
+	require.NoError(t, err)
+	require.Zero(t, r.Stores[0].After.Replicas)
+}
+
 func TestInvalidClusters(t *testing.T) {
 	for want, spoil := range map[string]func(*Cluster){
 		"1 to 10000 stores":    func(c *Cluster) { c.Stores = nil },
@@ -305,6 +314,8 @@ func TestInvalidClusters(t *testing.T) {
 		"voters of range 2":    func(c *Cluster) { c.Ranges[0].Voters[0] = 9 },
 		"voters of range 3":    func(c *Cluster) { c.Ranges[1].Voters = nil },
 		"leaseholder of range": func(c *Cluster) { c.Ranges[0].Leader = 9 },
+		`store 1: zone "a "`:   func(c *Cluster) { c.Stores[0].Zone = "a " },
+		"work of range 3":      func(c *Cluster) { c.Ranges[1].Work = 1 << 62 },
 		"far too many":         func(c *Cluster) { c.Ranges[0].Replicas = 1000 },
 	} {
 		c := even(t, rand.New(rand.NewPCG(6, 6)), 3, 2)
