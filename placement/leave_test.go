@@ -227,7 +227,7 @@ func TestRecommission(t *testing.T) {
 		require.NoError(t, w.decommission(id, false))
 		w.run(time.Minute)
 		s := w.nodeStatus(id)
-		require.True(t, s.Node.Leaving && s.Leases == 0 && s.Replicas > 0 && s.Replicas < s.ReplicasBefore, "%v", s)
+		require.True(t, s.Node.Leaving && s.Leases == 0 && s.Replicas == uint64(w.on(id)) && s.Replicas > 0, "%v", s)
 		w.must(time.Minute, "the reason", func() bool {
 			s, _ := w.driver.NodeStatus(id)
 			return s.GetRemainingMs() == 0 && slices.ContainsFunc(s.GetWaits(), func(o *locuspb.Obstacle) bool { return o.RangeId == 1 && o.Reason == "history" })
