@@ -89,6 +89,25 @@ func (c *checkedCluster) theRange() client.RangeInfo {
 	return ranges[0]
 }
 
+// pinned keeps balance from moving the range, and returns it. The nodes without a replica drain, so that only a repair
+// gives them one.
+func (c *checkedCluster) pinned() (r client.RangeInfo) {
+	eventually(c.t, "the range is at rest", func() bool {
+		r = c.theRange()
+		for _, n := range c.nodes() {
+			store := client.StoreID(n.StoreID())
+			has := slices.ContainsFunc(r.Replicas, func(rep client.ReplicaInfo) bool { return rep.Store == store })
+			n.setDraining(c.t.Context(), !has)
+			if s, err := c.db.NodeStatus(c.t.Context(), store); err != nil || s.Draining == has {
+				return false
+			}
+		}
+		e, err := c.db.ExplainRange(c.t.Context(), r.ID)
+		return err == nil && e.Next == "" && len(r.Replicas) == 3 && e.Range.ConfEpoch == r.ConfEpoch
+	})
+	return r
+}
+
 // await checks the range until it has three voters and a result.
 func (c *checkedCluster) await(result client.CheckResult) (check client.RangeCheck) {
 	eventually(c.t, "the range is "+string(result), func() bool {
@@ -175,12 +194,16 @@ func TestO14DamageIsRepairedOnThreeNodes(t *testing.T) {
 // Rule O13: with a fourth node the new replica is made there, although the damaged one has the lease and is asked to check.
 func TestO13DamageIsRepairedOnAnotherNode(t *testing.T) {
 	c := startChecked(t, 4, -1)
-	bad := c.theRange().Replicas[0]
+	bad := c.pinned().Replicas[0]
 	c.damage(bad.Store, "k07")
 	eventually(t, "the damaged replica has the lease", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		return c.db.TransferRange(ctx, c.theRange().ID, bad.Store) == nil
+		err := c.db.TransferRange(ctx, c.theRange().ID, bad.Store)
+		if err != nil {
+			require.NotContains(t, err.Error(), "has no voter")
+		}
+		return err == nil
 	})
 	before := c.theRange()
 	check := c.await(client.CheckDamaged)
