@@ -90,7 +90,7 @@ func RouteToProto(r Route) *locuspb.Route {
 		ApproxRecords:    r.Records,
 		Requests:         r.Requests,
 		WorkUs:           uint64(r.Work.Microseconds()),
-		HotGroup:         r.HotGroup,
+		HotGroup:         []byte(r.HotGroup),
 	}
 }
 
@@ -109,7 +109,7 @@ func RouteFromProto(m *locuspb.Route) (Route, error) {
 		Records:     m.ApproxRecords,
 		Requests:    m.Requests,
 		Work:        time.Duration(m.WorkUs) * time.Microsecond,
-		HotGroup:    m.HotGroup,
+		HotGroup:    string(m.HotGroup),
 	}, nil
 }
 

@@ -326,7 +326,7 @@ type Route struct {
 	Requests    uint64      // approximate, per second; 0: none, or not known
 	// Work is the CPU time that the range needs on its leaseholder in a second; 0: none, or not known.
 	Work     time.Duration
-	HotGroup []byte // the global key of a group that causes more than half of Work; nil: none
+	HotGroup string // the global key of a group that causes more than half of Work; empty: none
 }
 
 // RangeNotFoundError says that a store has no replica of a range. Routes, if set, say where to go instead.

@@ -252,9 +252,9 @@ func (m *rangeMap) info(r api.Route, span keys.Span) RangeInfo {
 	if m.silent[info.Leaseholder] {
 		info.Leaseholder = 0 // the last leaseholder does not answer, and no successor is known
 	}
-	if id, ok := keys.KeyspaceOf(r.HotGroup); ok {
+	if id, ok := keys.KeyspaceOf([]byte(r.HotGroup)); ok {
 		if l, known := m.layouts[id]; known {
-			info.HotGroup, _ = l.Decode(r.HotGroup) // nil if it is no key of the keyspace
+			info.HotGroup, _ = l.Decode([]byte(r.HotGroup)) // nil if it is no key of the keyspace
 		}
 	}
 	info.LocalView = m.view

@@ -220,7 +220,7 @@ func (l *loads) describe(route *api.Route, layout keys.Layout) {
 	}
 	route.Requests, route.Work = uint64(math.Round(r.average)), r.work.Average()
 	if group, share := largestGroup(r.keys.ring, layout); share*float64(r.keyedWork.Average()) > float64(route.Work)/2 {
-		route.HotGroup = group
+		route.HotGroup = string(group)
 	}
 }
 

@@ -175,7 +175,7 @@ func TestSplitHalvesTheWork(t *testing.T) {
 	require.True(t, w.GetForWork())
 	require.EqualValues(t, 1, w.Requests, "older drivers must take it for a matter of load")
 	require.InDelta(t, 89, numberOfKey(w.Key), 3)
-	require.Nil(t, l.route().HotGroup)
+	require.Empty(t, l.route().HotGroup)
 }
 
 // TestHotGroup: a group with most of the work is named, and the range is not split. Work on spans is nobody's.
@@ -193,10 +193,10 @@ func TestHotGroup(t *testing.T) {
 		}
 	}
 	seconds(15, 0)
-	require.Equal(t, hot, l.route().HotGroup)
+	require.Equal(t, string(hot), l.route().HotGroup)
 	require.InDelta(t, 306, l.route().Work.Milliseconds(), 2)
 	seconds(60, time.Second)
-	require.Nil(t, l.route().HotGroup)
+	require.Empty(t, l.route().HotGroup)
 	require.InDelta(t, 1300, l.route().Work.Milliseconds(), 30)
 }
 

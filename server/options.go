@@ -26,9 +26,14 @@ import (
 
 // Defaults of Options.
 const (
-	DefaultListen  = "127.0.0.1:7400"
-	DefaultData    = "locus-data"
-	DefaultDeadFor = 5 * time.Minute
+	DefaultListen = "127.0.0.1:7400"
+	DefaultData   = "locus-data"
+	// DefaultDeadAfter is the default of Options.DeadAfter.
+	DefaultDeadAfter = 5 * time.Minute
+	// DefaultDeadFor is the default that Options.DeadAfter has in the first release.
+	//
+	// Deprecated: The default is DefaultDeadAfter.
+	DefaultDeadFor = 30 * time.Second
 	// DefaultCheckPeriod is the default of Options.CheckPeriod.
 	DefaultCheckPeriod = checker.DefaultPeriod
 	// DefaultMaxRangeBytes is the default of Options.MaxRangeBytes.
@@ -208,7 +213,7 @@ func (o Options) withDefaults() Options {
 		p *time.Duration
 		v time.Duration
 	}{
-		{&o.DeadAfter, DefaultDeadFor},
+		{&o.DeadAfter, DefaultDeadAfter},
 		{&o.CheckPeriod, DefaultCheckPeriod},
 		{&o.TickInterval, 100 * time.Millisecond},
 		{&o.HeartbeatInterval, time.Second},

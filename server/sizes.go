@@ -73,7 +73,7 @@ func takeSizes(routes, told []api.Route) {
 	}
 	for i := range routes {
 		r := &routes[i]
-		r.Requests, r.Work, r.HotGroup = 0, 0, nil
+		r.Requests, r.Work, r.HotGroup = 0, 0, ""
 		if led, ok := by[r.Descriptor.ID]; ok && led.Descriptor.Epoch.Bounds == r.Descriptor.Epoch.Bounds {
 			r.Bytes, r.Records, r.Requests, r.Work, r.HotGroup = led.Bytes, led.Records, led.Requests, led.Work, led.HotGroup
 		}

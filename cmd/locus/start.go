@@ -65,7 +65,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.StringVar(&o.RedisKeyspace, "redis-keyspace", "default", "the keyspace that these programs see")
 	f.StringSliceVar(&o.Join, "join", nil, "nodes of the cluster to join, HOST:PORT,...")
 	f.StringVar(&o.Zone, "zone", "", "what fails together with this node, such as its rack or data center; once all nodes have one, replicas are spread over the zones")
-	f.DurationVar(&o.DeadAfter, "dead-after", server.DefaultDeadFor, "silence after which a node's replicas are made anew on others; the same on all nodes")
+	f.DurationVar(&o.DeadAfter, "dead-after", server.DefaultDeadAfter, "silence after which a node's replicas are made anew on others; the same on all nodes")
 	f.DurationVar(&o.CheckPeriod, "check-period", server.DefaultCheckPeriod, "time between two comparisons of the replicas of a range; below 0 only \"locus range check\" compares them")
 	f.StringVar(&o.TLSNodeName, "tls-node-name", "", "a DNS name that only certificates of nodes have; needed if clients' certificates name hosts, too")
 	f.BoolVar(&o.NewCluster, "new-cluster", false, "begin a new cluster at once, without listening for an old cluster that this node may belong to; only for a start by hand")

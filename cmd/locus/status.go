@@ -78,7 +78,7 @@ func (s *app) noteLocalView(h *client.LocalView) {
 
 // waitTimeout is how long status --wait waits unless --timeout says otherwise: until a node that is gone for good counts
 // as dead, and its replicas are replaced.
-const waitTimeout = server.DefaultDeadFor + time.Minute
+const waitTimeout = server.DefaultDeadAfter + time.Minute
 
 // jobsWait is how long a command waits for the list of jobs, if it needs that only for a warning.
 const jobsWait = 2 * time.Second
