@@ -49,7 +49,7 @@ func (p *planner) repair(r *plannedRange) {
 	if p.removeUselessLearner(r) {
 		return
 	}
-	if r.ledByDamaged() { // its store has restarted and forgotten the mark; a learner would get a copy of the damage
+	if r.ledByDamaged() { // a learner would get a copy of the damage, so relocateLeases moves the lease first
 		return
 	}
 	if s := &p.stores[r.leader]; s.Leaving && p.transfers < p.lim.Transfers && p.successor(r) >= 0 {
@@ -66,7 +66,7 @@ func (p *planner) repair(r *plannedRange) {
 	}
 }
 
-// shrink plans the removal of a replica from a range that has enough voters. One that has to wait holds up no other.
+// shrink plans the removal of a replica from a range that has enough voters. If one removal has to wait, it tries the next.
 func (p *planner) shrink(r *plannedRange) {
 	if r.going > 0 {
 		p.removeGoing(r)

@@ -258,8 +258,8 @@ func (p *planner) moveForZones() {
 	}
 }
 
-// moveOff begins to move the range's voter on a store to the best other store. Without a reason of its own, it does so only
-// for a better score.
+// moveOff begins to move the range's voter on a store to the best other store. An empty reason stands for a move between
+// zones, which begins only if it improves the score.
 func (p *planner) moveOff(r *plannedRange, src int, margin uint64, reason string) {
 	step := fmt.Sprintf("move its replica away from %s", p.stores[src].ID)
 	if i := slices.IndexFunc(r.voters, func(m member) bool { return !m.ready }); i >= 0 {

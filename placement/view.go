@@ -79,8 +79,8 @@ type RangeView struct {
 	LeaseZone string
 	// Work is the CPU time that the range needs on its leaseholder in a second.
 	Work time.Duration
-	// Damaged are replicas that differ from the others. They get no lease and count for no quorum. Those of them that
-	// are in ToRepair are replaced.
+	// Damaged are replicas that differ from the others. They get no lease, and count for the quorum before a change of
+	// voters but not after it. Those of them that are in ToRepair are replaced.
 	Damaged, ToRepair []ids.ReplicaID
 	// Refusal is the reason that the leaseholder gave when it last refused an operator. Only Explain reads it.
 	Refusal string

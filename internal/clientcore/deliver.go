@@ -339,7 +339,7 @@ func (c *Core) reject(o *op, m *locuspb.Error) {
 
 // maxOverloadDelay is the longest time that a command waits before the next attempt after it was refused because of
 // overload. The server may ask for a longer wait, until the time at which it knows that there will be room, but other
-// clients may free some earlier. For the same reason a store rests no longer (rule L18).
+// clients may free some earlier. It also bounds how long a store rests (rule L18).
 const maxOverloadDelay = time.Second
 
 // noRoomDelay tells a range without room for a long command from one that has much to do. The latter asks for a pause of
