@@ -28,6 +28,7 @@ const (
 	// split could help.
 	loadMinBusy = 10 * time.Second
 	// busyWork is the work in a second from which a range is busy, however few its requests are: a quarter of a core.
+	// It rises with a limit of requests above the default, because whoever raises that wants busy ranges to stay whole.
 	busyWork = 250 * time.Millisecond
 	// hotWork is the work in a second from which a range's keys are sampled, to find a hot group. Below it the range's
 	// lease weighs no more than an idle one.
@@ -186,7 +187,7 @@ func (l *loads) roll(r *rangeLoad, elapsed time.Duration) bool {
 	if r.manyRequests += elapsed; r.rate <= l.limit {
 		r.manyRequests = 0
 	}
-	if r.muchWork += elapsed; keyed < busyWork {
+	if r.muchWork += elapsed; float64(keyed) < float64(busyWork)*max(1, float64(l.limit)/DefaultMaxRangeRequests) {
 		r.muchWork = 0
 	}
 	if work := max(keyed, r.keyedWork.Average()); work >= hotWork || r.manyRequests > 0 {

@@ -178,6 +178,18 @@ func TestSplitHalvesTheWork(t *testing.T) {
 	require.Empty(t, l.route().HotGroup)
 }
 
+// TestAHighLimitKeepsRangesWhole: a limit of requests that no range reaches turns splits for load off, as in the first release.
+// Without the rule, imports split a range for their work.
+func TestAHighLimitKeepsRangesWhole(t *testing.T) {
+	l := newLoadRig(1e12)
+	for range 5 {
+		for range 100 {
+			l.spend(7, l.nextKey(), 10*time.Millisecond)
+		}
+		require.Nil(t, l.pass(time.Second))
+	}
+}
+
 // TestHotGroup: a group with most of the work is named, and the range is not split. Work on spans is nobody's.
 func TestHotGroup(t *testing.T) {
 	l := newLoadRig(DefaultMaxRangeRequests)

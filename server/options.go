@@ -145,7 +145,8 @@ type Options struct {
 	// more ranges: more parallel work and smaller snapshots, but more memory and a larger map per node. Default 96 MiB.
 	MaxRangeBytes uint64
 	// MaxRangeRequests is the rate of requests per second above which a range is split, if it lasts for 10 s and the
-	// node has more requests than the average of all. Default 2,500.
+	// node has more requests than the average of all. So is one that needs a quarter of a core, or more in proportion if
+	// this limit is raised. Default 2,500.
 	MaxRangeRequests uint64
 	// loadSampling and loadMinBusy stand in for the constants in tests.
 	loadSampling uint32
