@@ -56,7 +56,7 @@ type Step struct {
 	// MaxSkipped is the number of keys on which the function fails that the step may skip. It ends at the next one.
 	MaxSkipped uint64
 	// Ahead, if set, is called with the progress that the step will make, if the next step may follow it before it is
-	// applied: keys are left, none has failed, and the store has no commands of clients. It runs on the sequencer.
+	// applied: keys or rows are left, none has failed, and the store has no commands of clients. It runs on the sequencer.
 	Ahead func(Progress)
 	Work
 }
@@ -79,6 +79,8 @@ type Work struct {
 	Expires hlc.Timestamp
 	// Until spares records with a later timestamp (rule J2). 0: none is spared.
 	Until hlc.Timestamp
+	// Rows are written instead of all that. nil: the job visits records.
+	Rows *Rows
 }
 
 // StepResult is the outcome of a step.
@@ -123,7 +125,7 @@ func (s *Store) Step(id ids.RangeID, step *Step, done func(StepResult, error)) {
 // deleted records. An error is found again by the step.
 func (r *Replica) readAhead(step *Step) {
 	st := r.snapshot()
-	if st.desc == nil || step.Seen.Next == nil {
+	if st.desc == nil || step.Seen.Next == nil || step.Rows != nil {
 		return
 	}
 	v, err := r.acquireView(st.desc.Epoch.Bounds, 0)
@@ -162,7 +164,9 @@ func (b *batch) step(s *Step) (StepResult, error) {
 		if v.full() {
 			break
 		}
-		if err := v.piece(&p.pieces[i]); err != nil {
+		if s.Rows != nil {
+			v.write(&p.pieces[i], s.Rows)
+		} else if err := v.piece(&p.pieces[i]); err != nil {
 			b.failed = err
 			return StepResult{}, err
 		}
@@ -172,7 +176,7 @@ func (b *batch) step(s *Step) (StepResult, error) {
 		b.saveProgress(p)
 	}
 	out := StepResult{Progress: p.told(), Err: v.err, Failed: v.failed, Keys: v.keys, Skips: v.skips}
-	if s.Ahead != nil && alone && out.Next != nil && out.Err == nil {
+	if s.Ahead != nil && alone && out.Next != nil && out.Err == nil && (s.Rows == nil || s.Rows.Span.Contains(out.Next)) {
 		s.Ahead(out.Progress)
 	}
 	return out, nil

@@ -22,10 +22,14 @@ import (
 // store that leads a part of the span, some of them twice, late, or with old progress.
 //
 // Jobs go key by key, by group, or with a filter, in turns. Their function fails on the unfit keys, which they have to skip.
+// Every fourth job writes its number into the rows instead (rule H6).
 type jobs struct {
 	r        *run
 	tallies  [][]byte
 	unfit    [][]byte
+	rows     [][]byte
+	added    uint64        // jobs that add to the tallies
+	written  uint64        // number of the last job that writes rows
 	first    int           // decides the work of the first job
 	number   int           // of jobs that have begun
 	deadline hlc.Timestamp // of the newest grant
@@ -107,23 +111,47 @@ func groupOf(key []byte) keys.Span {
 // current returns the work of the job under way, and the number of keys or groups that it changes.
 func (j *jobs) current() (w raftstore.Work, changes int) {
 	w, changes = raftstore.Work{Call: &locuspb.CallRequest{Function: addTally}}, len(j.tallies)
-	switch (j.first + j.number) % 3 {
+	switch (j.first + j.number) % 4 {
 	case 1:
 		w.Group, changes = groupOf, changes/talliesPerGroup
 	case 2:
 		w.Filter = func(key, value []byte) (bool, error) { return ofJobs(key, value), nil }
 		w.Call.Argument = filtered
+	case 3:
+		w, changes = raftstore.Work{Rows: &raftstore.Rows{}}, len(j.rows)
 	}
 	return w, changes
 }
 
+// someRows returns the rows of a random span. It mostly contains the key at which the job goes on, and begins before it.
+func (j *jobs) someRows(next []byte) *raftstore.Rows {
+	w := j.r.c.W
+	at, _ := slices.BinarySearchFunc(j.rows, next, bytes.Compare)
+	first, end := max(0, at-1-w.Rand.IntN(3)), at+1+w.Rand.IntN(12)
+	if w.Chance(0.1) {
+		first = min(at+1, len(j.rows)-1)
+	}
+	out := &raftstore.Rows{Span: jobSpan}
+	if first > 0 {
+		out.Span.Start = j.rows[first]
+	}
+	if end < len(j.rows) {
+		out.Span.End = j.rows[end]
+	}
+	for _, key := range j.rows[first:min(end, len(j.rows))] {
+		out.List = append(out.List, raftstore.Row{Key: key, Value: binary.BigEndian.AppendUint64(nil, uint64(j.number))})
+	}
+	return out
+}
+
 // startJobs creates the tallies and begins the first job.
 func (r *run) startJobs() error {
-	j := &jobs{r: r, first: r.c.W.Rand.IntN(3)}
+	j := &jobs{r: r, first: r.c.W.Rand.IntN(4)}
 	r.jobs = j
 	for i := range r.Keys {
 		for k := range talliesPerGroup {
 			j.tallies = append(j.tallies, layout.Encode(fmt.Appendf(nil, "key-%02d%s%d", i, tallyMark, k)))
+			j.rows = append(j.rows, layout.Encode(fmt.Appendf(nil, "key-%02d-row-%d", i, k)))
 		}
 		if i%2 == 0 {
 			j.unfit = append(j.unfit, layout.Encode(fmt.Appendf(nil, "key-%02d%s", i, unfitMark)))
@@ -148,6 +176,11 @@ func (j *jobs) begin() {
 	j.number++
 	j.seen, j.done, j.forgot, j.count = make(map[ids.RangeID]raftstore.Progress), nil, nil, nil
 	j.r.c.Stats.Jobs++
+	if w, _ := j.current(); w.Rows == nil {
+		j.added++
+	} else {
+		j.written = uint64(j.number)
+	}
 }
 
 // grant extends the deadline, as long as the job has something to do.
@@ -194,6 +227,9 @@ func (j *jobs) send(n *Node, id ids.RangeID) {
 		return
 	}
 	work, _ := j.current()
+	if work.Rows != nil {
+		work.Rows = j.someRows(j.seen[id].Next)
+	}
 	step := &raftstore.Step{
 		Job: j.id(), Span: jobSpan, Deadline: j.deadline, Seen: j.seen[id], MaxKeys: 1 + w.Rand.IntN(10),
 		MaxSkipped: uint64(w.Rand.IntN(4)), Work: work,
@@ -273,10 +309,11 @@ func (j *jobs) countNext(n *Node, id ids.RangeID) {
 
 // checkCount compares what a job has counted with what it had to do.
 func (j *jobs) checkCount(c *count) {
-	if _, changes := j.current(); c.changed != uint64(changes) {
-		j.r.c.violate(fmt.Errorf("J3: a job has changed %d of %d tallies or groups", c.changed, changes))
+	w, changes := j.current()
+	if c.changed != uint64(changes) {
+		j.r.c.violate(fmt.Errorf("J3: a job has changed %d of %d tallies, groups or rows", c.changed, changes))
 	}
-	if c.skipped != uint64(len(j.unfit)) || !slices.EqualFunc(c.listed, j.unfit, bytes.Equal) {
+	if w.Rows == nil && (c.skipped != uint64(len(j.unfit)) || !slices.EqualFunc(c.listed, j.unfit, bytes.Equal)) {
 		j.r.c.violate(fmt.Errorf("J3: a job has skipped %d of %d unfit keys, and lists %q", c.skipped, len(j.unfit), c.listed))
 	}
 }
@@ -302,24 +339,21 @@ func tiled(parts []keys.Span, span keys.Span) bool {
 	}
 }
 
-// check compares the tallies with the number of jobs.
+// check compares the tallies with the number of jobs, and the rows with the last job that wrote them.
 func (j *jobs) check() error {
-	for _, key := range j.tallies {
-		g, err := j.r.read(key)
-		if err != nil {
-			return err
-		}
-		if got := Counter(g.GetValue()); got != uint64(j.number) {
-			return fmt.Errorf("R11: the tally %q is %d after %d jobs", key, got, j.number)
-		}
-	}
-	for _, key := range j.unfit {
-		g, err := j.r.read(key)
-		if err != nil {
-			return err
-		}
-		if got := Counter(g.GetValue()); got != 0 {
-			return fmt.Errorf("the writes of %d calls that failed on %q have remained", got, key)
+	for _, c := range []struct {
+		keys [][]byte
+		want uint64
+		what string
+	}{{j.tallies, j.added, "R11: the tally"}, {j.rows, j.written, "H6: the row"}, {j.unfit, 0, "calls that failed have written: the key"}} {
+		for _, key := range c.keys {
+			g, err := j.r.read(key)
+			if err != nil {
+				return err
+			}
+			if got := Counter(g.GetValue()); got != c.want {
+				return fmt.Errorf("%s %q is %d instead of %d after %d jobs", c.what, key, got, c.want, j.number)
+			}
 		}
 	}
 	return nil

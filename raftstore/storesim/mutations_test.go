@@ -197,6 +197,12 @@ var mutations = []mutation{
 	{name: "a job that goes by group moves on by one key (J1)", seeds: 20, edits: []edit{
 		{"step.go", "p.Next = target.End ", "p.Next = keys.Next(r.Key) "},
 	}},
+	{name: "a step writes rows that lie before the job's progress (H6)", seeds: 20, edits: []edit{
+		{"steprows.go", "\tleft := keys.Span{Start: p.Next,", "\tp.Next = rows.Span.Intersect(p.span).Start\n\tleft := keys.Span{Start: p.Next,"},
+	}},
+	{name: "a step writes rows that begin behind the job's progress (H6)", seeds: 20, edits: []edit{
+		{"steprows.go", " || !rows.Span.Contains(p.Next) {", " || rows.Span.End != nil && bytes.Compare(p.Next, rows.Span.End) >= 0 {"},
+	}},
 	{name: "a snapshot has no key records", seeds: 20, edits: []edit{
 		{"snapshot.go", "recordSpans(sr.p.desc.Span)\n", "recordSpans(sr.p.desc.Span)[:0]\n"},
 	}},
