@@ -26,6 +26,9 @@ func JobFunction(w *locuspb.JobWork) string {
 	return w.GetFunction()
 }
 
+// JobPipeline returns the pipeline whose rows a job writes; nil if it is another kind of job.
+func JobPipeline(w *locuspb.JobWork) *locuspb.Pipeline { return w.GetOptions().GetPipeline() }
+
 // Standing reports whether a job goes on until it is canceled: a trigger, a schedule, a window job or a sink.
 func Standing(w *locuspb.JobWork) bool {
 	o := w.GetOptions()

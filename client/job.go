@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"encoding/hex"
@@ -23,7 +24,7 @@ type Job struct {
 	id string
 }
 
-// JobOption is an option of Func.Apply, DB.DeleteSpan and DB.ExpireSpan.
+// JobOption is an option of Func.Apply, DB.DeleteSpan, DB.ExpireSpan and DB.QueryInto.
 type JobOption interface{ applyJob(*jobOptions) }
 
 type jobOptions struct {
@@ -105,7 +106,7 @@ type JobStatus struct {
 	ID       string
 	Kind     JobKind
 	Keyspace string
-	Work     string // "delete", "expire", the name of the function, what a window job computes, or a sink's target
+	Work     string // "delete", "expire", the name of the function, what a window job or a query computes, or a sink's target
 	Version  uint32 // of the function; 0: native, or there is none
 	State    JobState
 	Err      error  // why the job paused or failed by itself
@@ -129,7 +130,7 @@ type JobStatus struct {
 	// Start and End bound the job's keys; nil: the keyspace does. Start is the key of a schedule.
 	Start, End []byte
 	Argument   []byte   // of the function, encoded
-	Into       string   // the keyspace of a window job's results; empty if it was dropped
+	Into       string   // the keyspace of the results of a window job or a query; empty if it was dropped
 	Options    []string // those of a trigger or a window job that are set, for people to read
 
 	// The counts of a trigger are of changes: those that it has handled, those for which its function wrote or sent something,
@@ -144,6 +145,9 @@ type JobStatus struct {
 	// Cron is the expression of a schedule, and Next when it is due, if it runs.
 	Cron string
 	Next time.Time
+	// Query is the result of a query without its rows, once these are made; DB.Jobs leaves it out. Total is their exact number
+	// then, and Visited that of those which are written.
+	Query *QueryResult
 }
 
 // SkippedKey is a key that a job has left as it was, because the function failed on it.
@@ -218,24 +222,29 @@ func (db *DB) ExpireSpan(ctx context.Context, span Span, ttl time.Duration, opts
 }
 
 func beginJob(ctx context.Context, span Span, work *locuspb.JobWork, opts []JobOption) (*Job, error) {
-	var o jobOptions
+	o, err := jobOptionsOf(opts)
+	if err = cmp.Or(err, o.addTo(work)); err != nil {
+		return nil, err
+	}
+	return createJob(ctx, span.ks, o.id, work, o.rate, span.in)
+}
+
+// jobOptionsOf collects options, and makes up an id if they have none.
+func jobOptionsOf(opts []JobOption) (o jobOptions, err error) {
 	for _, f := range opts {
 		if f != nil {
 			f.applyJob(&o)
 		}
 	}
-	if err := o.addTo(work); err != nil {
-		return nil, err
-	}
 	if o.named && o.id == "" {
-		return nil, &InvalidArgumentError{Reason: "the id of the job is empty"}
+		return o, &InvalidArgumentError{Reason: "the id of the job is empty"}
 	}
 	if !o.named {
 		var id [8]byte
 		_, _ = crand.Read(id[:]) // never fails (crypto/rand)
 		o.id = hex.EncodeToString(id[:])
 	}
-	return createJob(ctx, span.ks, o.id, work, o.rate, span.in)
+	return o, nil
 }
 
 // createJob begins a job on the span that in returns for the keyspace's layout.

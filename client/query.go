@@ -30,7 +30,8 @@ type Query struct {
 	// Empty: count().
 	Aggregates []string
 	// By is the column that the rows are sorted by: "mean(delay)" in descending order, "mean(delay) asc" in ascending
-	// order. Empty: the first aggregate if Top is set, otherwise the groups.
+	// order. Empty: the first aggregate if Top is set, otherwise the groups. DB.QueryRows and DB.QueryInto take several,
+	// with commas; with Select these may be any expressions.
 	By string
 	// Top is the maximum number of rows. 0: all groups.
 	Top int
@@ -46,6 +47,15 @@ type Query struct {
 	// Layout says that values are binary, and where their fields are: "delay:i16@0,distance:u32@4" has a 16-bit
 	// integer at byte 0 and an unsigned 32-bit integer at byte 4.
 	Layout string
+
+	// Joins give each record its partners in other spans. Like Map, they are for DB.QueryRows and DB.QueryInto.
+	Joins []Join
+	// Map names a map function. Its outputs are the values of the query's records, which have no keys. Of a JSON string the value
+	// is its text. A native function must be declared with udf.Deterministic. Empty: the records are those of the span.
+	Map string
+	// MapArgument is passed as JSON, or as it is if it is a []byte. MapVersion pins a version; 0: the active one.
+	MapArgument any
+	MapVersion  uint32
 }
 
 func (q Query) wire() api.Query {
@@ -124,9 +134,9 @@ var queryFunction = NewRangeFunc[api.Query, api.QueryResult](api.FunctionQuery)
 // Query runs a query over a span and returns its result. The nodes that hold the records process them in memory, all
 // at one timestamp, and only the groups travel over the network. Query runs as a range function does, and has the
 // options and errors of RangeFunc.Run. An invalid query is an *InvalidArgumentError, which says where the mistake is.
-// Too many groups are a *LimitError.
+// Too many groups are a *LimitError; QueryRows takes any number.
 func (db *DB) Query(ctx context.Context, span Span, q Query, opts ...RunOption) (*QueryResult, error) {
-	if err := db.owns(span); err != nil {
+	if err := db.checkPlain(span, q); err != nil {
 		return nil, err
 	}
 	wire := q.wire()
@@ -139,18 +149,30 @@ func (db *DB) Query(ctx context.Context, span Span, q Query, opts ...RunOption) 
 	if err != nil {
 		return nil, err
 	}
-	out := &QueryResult{Records: r.Value.Records, Matched: r.Value.Matched, Groups: r.Value.Groups, Timestamp: r.Timestamp}
-	for _, c := range r.Value.Columns {
+	return queryResult(r.Value, r.Timestamp)
+}
+
+// checkPlain checks the arguments of Query and Select. Nodes would answer a query with a join as if it had none (rule R3).
+func (db *DB) checkPlain(span Span, q Query) error {
+	if len(q.Joins) > 0 || q.Map != "" || q.MapArgument != nil || q.MapVersion != 0 {
+		return &InvalidArgumentError{Reason: "a query with Joins or a Map function needs DB.QueryRows or DB.QueryInto"}
+	}
+	return db.owns(span)
+}
+
+func queryResult(r api.QueryResult, ts Timestamp) (*QueryResult, error) {
+	out := &QueryResult{Records: r.Records, Matched: r.Matched, Groups: r.Groups, Timestamp: ts}
+	for _, c := range r.Columns {
 		out.Columns = append(out.Columns, Column(c))
 	}
-	for _, s := range r.Value.Skipped {
+	for _, s := range r.Skipped {
 		out.Skipped = append(out.Skipped, Skipped(s))
 	}
-	for _, m := range r.Value.Missing {
+	for _, m := range r.Missing {
 		out.Missing = append(out.Missing, MissingField(m))
 	}
-	out.Notes = r.Value.Notes
-	for _, raw := range r.Value.Rows {
+	out.Notes = r.Notes
+	for _, raw := range r.Rows {
 		row, err := rowOf(raw)
 		if err == nil {
 			err = readTopValues(row)
@@ -181,7 +203,7 @@ var selectFunction = NewRangeFunc[api.Query, []json.RawMessage](api.FunctionSele
 // RangeFunc.Stream, and has its options and errors. Leaving the loop stops the work on the nodes.
 func (db *DB) Select(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
-		if err := db.owns(span); err != nil {
+		if err := db.checkPlain(span, q); err != nil {
 			yield(nil, err)
 			return
 		}

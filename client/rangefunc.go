@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
@@ -28,8 +30,8 @@ func NewRangeFunc[In, Out any](name string, opts ...FuncOption) RangeFunc[In, Ou
 	return RangeFunc[In, Out]{name, funcOptionsOf(opts)}
 }
 
-// RunOption is an option of RangeFunc.Run, Do and Stream, and of DB.Query and DB.Select: AtTimestamp, Hold,
-// OnProgress, KeyOrder, OnContinuation, Continue or Explain.
+// RunOption is an option of RangeFunc.Run, Do and Stream, and of DB.Query, DB.Select and DB.QueryRows: AtTimestamp, Hold,
+// OnProgress, KeyOrder, OnContinuation, Continue, Explain or OnSummary.
 type RunOption interface{ applyRun(*runOptions) }
 
 type runOptions struct {
@@ -42,6 +44,7 @@ type runOptions struct {
 	explain        bool
 	plan           func(Plan)
 	account        func([]RangeAccount)
+	summary        summaryOption
 }
 
 func (t TimestampOption) applyRun(o *runOptions) { o.at = t.at }
@@ -198,26 +201,40 @@ func runWithFailover(ctx context.Context, db *DB, req *locuspb.RunRequest, span 
 	req.Explain = o.explain
 	req.Newest = req.Newest && o.onContinuation == nil // a continuation contains the timestamp
 	take = withCallbacks(req, o, take)
+	open := func(ctx context.Context, c locuspb.LocusClient) (grpc.ServerStreamingClient[locuspb.RunResponse], error) {
+		return c.Run(ctx, req)
+	}
 	var best furthest
+	return db.failOver(ctx, func(addr string, progressed func()) (again bool, err error) {
+		if at, ok := ctx.Deadline(); ok {
+			req.TimeoutMs = max(time.Until(at).Milliseconds(), 1)
+		}
+		if err := api.CheckMessage(req); err != nil {
+			return false, err
+		}
+		return true, streamFrom(ctx, db, addr, open, func(m *locuspb.RunResponse) bool {
+			if best.advance(m) {
+				progressed()
+			}
+			return take(m)
+		})
+	})
+}
+
+// failOver makes an attempt with one node after another, until one succeeds or says that there can be no other. It gives up when
+// no attempt has told of progress for runStallTimeout.
+func (db *DB) failOver(ctx context.Context, attempt func(addr string, progressed func()) (again bool, err error)) error {
 	stallDeadline := time.Now().Add(runStallTimeout)
 	for {
 		for _, addr := range db.nodes.order() {
-			if at, ok := ctx.Deadline(); ok {
-				req.TimeoutMs = max(time.Until(at).Milliseconds(), 1)
-			}
-			err := runOn(ctx, db, addr, req, func(m *locuspb.RunResponse) bool {
-				if best.advance(m) {
-					stallDeadline = time.Now().Add(runStallTimeout)
-				}
-				return take(m)
-			})
+			again, err := attempt(addr, func() { stallDeadline = time.Now().Add(runStallTimeout) })
 			if err == nil {
 				return nil
 			}
 			if ctx.Err() != nil {
 				return endError(ctx, err)
 			}
-			if !retryable(err) || db.future(err) || time.Now().After(stallDeadline) {
+			if !again || !retryable(err) || db.future(err) || time.Now().After(stallDeadline) {
 				return err
 			}
 		}
@@ -273,9 +290,18 @@ func (a *furthest) advance(m *locuspb.RunResponse) bool {
 	return true
 }
 
-// runOn runs a function with one node as its gateway, until the run is done or take returns false. It reads the next
-// response only after take has returned, so a slow consumer slows down the nodes.
-func runOn(ctx context.Context, db *DB, addr string, req *locuspb.RunRequest, take func(*locuspb.RunResponse) bool) error {
+// runResponse is a response of the node that coordinates a run.
+type runResponse[M any] interface {
+	*M
+	GetError() *locuspb.Error
+	GetDone() bool
+}
+
+// streamFrom lets one node coordinate a run, until the run is done or take returns false. It reads the next response only after
+// take has returned, so a slow consumer slows down the nodes.
+func streamFrom[M any, R runResponse[M]](
+	ctx context.Context, db *DB, addr string, open func(context.Context, locuspb.LocusClient) (grpc.ServerStreamingClient[M], error), take func(R) bool,
+) error {
 	cc, err := db.conns.get(addr)
 	if err != nil {
 		return err
@@ -283,14 +309,11 @@ func runOn(ctx context.Context, db *DB, addr string, req *locuspb.RunRequest, ta
 	if err := waitReady(ctx, cc); err != nil {
 		return err
 	}
-	if err := api.CheckMessage(req); err != nil {
-		return err
-	}
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s, err := service(cc).Run(ctx, req)
+	s, err := open(ctx, service(cc))
 	if err != nil {
 		return api.FromStatus(err)
 	}
@@ -310,10 +333,10 @@ func runOn(ctx context.Context, db *DB, addr string, req *locuspb.RunRequest, ta
 			return &UnavailableError{Reason: "the node " + addr + " ended a run before it was done"}
 		case err != nil:
 			return api.FromStatus(err)
-		case m.Error != nil:
-			return api.FromProto(m.Error)
+		case R(m).GetError() != nil:
+			return api.FromProto(R(m).GetError())
 		}
-		if !take(m) || m.Done {
+		if !take(m) || R(m).GetDone() {
 			return nil
 		}
 	}

@@ -166,13 +166,14 @@ func (r restartOption) applyFunc(o *funcOptions) { o.restart = &r }
 // JobKind says what a job is.
 type JobKind string
 
-// The kinds of jobs. All but the first go on until they are canceled.
+// The kinds of jobs. All but JobOnKeys and JobQuery go on until they are canceled.
 const (
 	JobOnKeys   JobKind = "keys" // it visits each key of a span once
 	JobTrigger  JobKind = "trigger"
 	JobSchedule JobKind = "schedule"
 	JobWindow   JobKind = "window"
 	JobSink     JobKind = "sink"
+	JobQuery    JobKind = "query" // it writes the rows of a query into a keyspace
 )
 
 // describe adds what a job's kind has to its status.
@@ -202,6 +203,15 @@ func (s *JobStatus) describe(j *locuspb.Job) {
 		option(o.Window.LatenessMs > 0, "lateness "+(time.Duration(o.Window.LatenessMs)*time.Millisecond).String())
 	case o.GetSink() != nil:
 		s.Kind, s.Work = JobSink, o.Sink.Target
+	case o.GetPipeline() != nil:
+		p := o.Pipeline
+		s.Kind, s.Work, s.Where, s.Argument = JobQuery, describePipeline(p), p.GetSource().GetWhere(), p.MapArgument
+		for _, join := range p.Joins {
+			option(true, "join "+join.As+" on "+join.On)
+		}
+		option(p.Top > 0, fmt.Sprint("top ", p.Top))
+		option(true, "key "+p.IntoKey)
+		s.Query, _ = summaryOf(j.Summary, j.Created) // there may be none yet
 	}
 }
 

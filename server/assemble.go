@@ -63,7 +63,8 @@ func (n *Node) assemble(context.Context) error {
 	n.functions.logs.store = n.ident.StoreID
 	n.preparer = newPreparer(n.functions, n.dir.file(preparedFile), n.log)
 	n.moduleGC = &moduleGC{functions: n.functions, compiled: compiled, limit: maxCompiledBytes}
-	return nil
+	n.pipelines, err = newPipelines(n)
+	return err
 }
 
 // wasmCompiler adapts the WebAssembly runtime to the compiler interface.

@@ -32,6 +32,7 @@ const (
 	snapshotDir  = "snapshots"
 	moduleDir    = "modules"  // modules by hash, fetched from the cluster
 	compiledDir  = "compiled" // their machine code; can be deleted
+	shuffleDir   = "shuffle"  // outputs of pipelines; deleted at each start
 	damageDir    = "damage"   // reports of records in which replicas have differed; can be deleted
 	formatPrefix = "locus data format "
 )

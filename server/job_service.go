@@ -50,7 +50,7 @@ func (s *locusService) CreateJob(ctx context.Context, req *locuspb.CreateJobRequ
 		if err := s.awaitBeginning(ctx, job); err != nil {
 			return nil, err
 		}
-	} else if api.JobFunction(job.Work) == "" && !jobs.Ended(job.State) {
+	} else if api.JobPipeline(job.Work) == nil && api.JobFunction(job.Work) == "" && !jobs.Ended(job.State) {
 		ctx, cancel := context.WithTimeout(ctx, jobAnswer)
 		defer cancel()
 		if _, _, err := s.n.countJob(ctx, job, hlc.Timestamp(job.Created)); err != nil {
@@ -89,6 +89,9 @@ func (s *locusService) createJob(ctx context.Context, req *locuspb.CreateJobRequ
 	}
 	id, _ := keys.KeyspaceOf(req.Work.Span.Start)
 	created, err := s.n.gateway.Fresh(ctx, api.SpanFromProto(req.Work.Span), hlc.Timestamp(req.Clock))
+	if def := api.JobPipeline(req.Work); def != nil && err == nil {
+		created, err = s.n.pipelines.fresh(ctx, def, created)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -121,15 +124,21 @@ func checkRoom(all []*locuspb.Job, w *locuspb.JobWork) error {
 	if api.Standing(w) {
 		limit.What, limit.Limit = "triggers, schedules, windows and sinks of a keyspace", maxStanding
 	}
+	pipelines := &api.LimitError{What: "jobs of queries that have not ended", Limit: maxPipelines, Got: 1}
 	keyspace, _ := keys.KeyspaceOf(w.Span.Start)
 	for _, j := range all {
+		if !jobs.Ended(j.State) && api.JobPipeline(j.Work) != nil && api.JobPipeline(w) != nil {
+			pipelines.Got++
+		}
 		id, _ := keys.KeyspaceOf(j.Work.Span.Start)
 		if !jobs.Ended(j.State) && api.Standing(j.Work) == api.Standing(w) && (!api.Standing(w) || id == keyspace) {
 			limit.Got++
 		}
 	}
-	if limit.Got > limit.Limit {
-		return limit
+	for _, l := range []*api.LimitError{limit, pipelines} {
+		if l.Got > l.Limit {
+			return l
+		}
 	}
 	return nil
 }
@@ -143,20 +152,15 @@ func (s *locusService) checkWork(ctx context.Context, req *locuspb.CreateJobRequ
 	if size := proto.Size(w); size > maxJobWork {
 		return 0, &api.LimitError{What: "size of a job's argument and condition", Limit: maxJobWork, Got: int64(size)}
 	}
-	span := api.SpanFromProto(w.GetSpan())
-	id, ok := keys.KeyspaceOf(span.Start)
-	if !ok || span.Empty() || !keys.KeyspaceSpan(id).ContainsSpan(span) {
-		return 0, &api.InvalidArgumentError{Reason: "the span of a job is empty, or not inside one keyspace"}
-	}
-	if id == systemKeyspace || s.n.ownKeyspace(id) {
-		return 0, api.ErrPermission
-	}
-	l, _, err := s.n.dispatcher.layout(ctx, span.Start, true)
+	l, err := s.n.userLayout(ctx, api.SpanFromProto(w.GetSpan()), "job")
 	if err != nil {
 		return 0, err
 	}
 	if err := checkKnownWork(w); err != nil {
 		return 0, err
+	}
+	if api.JobPipeline(w) != nil {
+		return s.checkPipelineJob(ctx, w, l)
 	}
 	if api.Standing(w) {
 		return s.checkStanding(ctx, w, l)
@@ -174,6 +178,19 @@ func (s *locusService) checkWork(ctx context.Context, req *locuspb.CreateJobRequ
 		return 0, err
 	}
 	return s.checkJobFunction(ctx, w, w.Version)
+}
+
+// userLayout returns the layout of the span of a job or a query, which must lie in one keyspace of a user.
+func (n *Node) userLayout(ctx context.Context, span keys.Span, of string) (keys.Layout, error) {
+	id, ok := keys.KeyspaceOf(span.Start)
+	if !ok || span.Empty() || !keys.KeyspaceSpan(id).ContainsSpan(span) {
+		return keys.Layout{}, &api.InvalidArgumentError{Reason: "the span of a " + of + " is empty, or not inside one keyspace"}
+	}
+	l, _, err := n.dispatcher.layout(ctx, span.Start, true)
+	if err == nil && (id == systemKeyspace || n.ownKeyspace(id)) {
+		err = api.ErrPermission
+	}
+	return l, err
 }
 
 func (s *locusService) checkJobFunction(ctx context.Context, w *locuspb.JobWork, version uint32) (uint32, error) {
@@ -264,7 +281,7 @@ func (s *locusService) ListJobs(ctx context.Context, req *locuspb.ListJobsReques
 	}
 	for _, j := range out {
 		if req.Id == "" {
-			j.SkippedKeys = nil // those of all jobs may not fit into an answer
+			j.SkippedKeys, j.Summary = nil, nil // those of all jobs may not fit into an answer
 		}
 		switch {
 		case j.PartlyCounted && j.Forgotten:
@@ -314,14 +331,15 @@ func (s *locusService) present(j *locuspb.Job) {
 	if w := j.Work.Options.GetWindow(); w != nil {
 		j.Into = s.n.cmap.NameOf(ids.KeyspaceID(w.Into))
 	}
+	if def := api.JobPipeline(j.Work); def != nil {
+		defer s.presentPipeline(j, def)
+	}
 	l, ok := s.n.cmap.Layout(id)
 	if !ok {
 		j.SkippedKeys = nil // they are gone with their keyspace
 		return
 	}
-	j.Keys = &locuspb.Span{}
-	j.Keys.Start, _ = l.Decode(j.Work.Span.Start) // no key: it is a bound of the keyspace
-	j.Keys.End, _ = l.Decode(j.Work.Span.End)
+	j.Keys = userBounds(l, j.Work.Span)
 	if user, err := l.Decode(j.FailedKey); err == nil {
 		j.FailedKey = user
 	}
@@ -330,6 +348,13 @@ func (s *locusService) present(j *locuspb.Job) {
 			k.Key = user
 		}
 	}
+}
+
+// userBounds returns a span in keys of its keyspace. A bound of the keyspace itself is left out.
+func userBounds(l keys.Layout, span *locuspb.Span) *locuspb.Span {
+	start, _ := l.Decode(span.Start)
+	end, _ := l.Decode(span.End)
+	return &locuspb.Span{Start: start, End: end}
 }
 
 // progressWait is how long the question how far a job is waits for ranges that have no leaseholder at the moment.
@@ -491,7 +516,7 @@ func (s *locusService) changed(ctx context.Context, j *locuspb.Job, req *locuspb
 		}
 		if req.Version != 0 {
 			if api.JobFunction(j.Work) == "" {
-				return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q runs no function", j.Id)}
+				return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q runs no function whose version can change", j.Id)}
 			}
 			version, err := s.checkJobFunction(ctx, j.Work, req.Version)
 			if err != nil {

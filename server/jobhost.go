@@ -198,7 +198,7 @@ func newJobHost(n *Node, s jobStore) *jobHost {
 		n: n, records: r, host: jobs.NewHost(jobCluster{r}, n.clock.MaxOffset(), n.log), read: make(map[ids.RangeID]jobRange),
 		worker: &jobWorker{
 			store: s, clock: n.clock, cmap: n.cmap, functions: n.functions, disk: n.dispatcher.diskAdmission, life: n.background, log: n.log,
-			self: n.ident.StoreID, peers: n.peers, retention: s.Retention(),
+			self: n.ident.StoreID, peers: n.peers, retention: s.Retention(), fetchRows: n.pipelines.ReadOutput,
 			load: func(ctx context.Context, id string) (*locuspb.Job, error) {
 				j, _, err := r.job(ctx, id)
 				return j, err

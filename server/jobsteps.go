@@ -22,6 +22,7 @@ func (r *jobRun) visit(i raftstore.RangeInfo) {
 		r.fail(nil, err)
 		return
 	}
+	rowsFrom := r.rowsFor(i)
 	var seen raftstore.Progress
 	failing := false // the function has failed on the next key
 	unspent := 0     // keys that the rate has allowed, and that no step has visited yet
@@ -29,6 +30,11 @@ func (r *jobRun) visit(i raftstore.RangeInfo) {
 		most, ok := r.admit(id, unspent)
 		if !ok {
 			continue
+		}
+		if rowsFrom != nil {
+			if work.Rows, ok = rowsFrom(seen.Next); !ok {
+				return
+			}
 		}
 		deadline := r.deadline()
 		step := raftstore.Step{Job: r.name, Span: r.span, Deadline: deadline, Seen: seen, MaxKeys: most, Work: work}
@@ -100,7 +106,7 @@ func (r *jobRun) admit(id ids.RangeID, unspent int) (most int, ok bool) {
 // checkFunction returns an error if the job's version of its function was removed. The run keeps the code in memory, and would
 // go on with it.
 func (r *jobRun) checkFunction() error {
-	if r.job.Version == 0 { // a native function, or none
+	if r.job.Version == 0 || api.JobPipeline(r.job.Work) != nil { // a native function, or none that steps call
 		return nil
 	}
 	f, err := r.w.functions.resolve(r.ctx, api.JobFunction(r.job.Work), r.job.Version)

@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/jobs"
+	"github.com/locuskv/locus/server/shuffle"
 )
 
 const (
@@ -66,9 +67,11 @@ type jobWorker struct {
 	skipped func(ctx context.Context, j *locuspb.Job) (skipped uint64, nodes int, err error)
 	// layout returns that of a key's keyspace.
 	layout func(ctx context.Context, key []byte) (keys.Layout, error)
-	life   context.Context // of the node
-	log    *slog.Logger
-	wg     sync.WaitGroup
+	// fetchRows reads the outputs of pipelines.
+	fetchRows shuffle.Fetch
+	life      context.Context // of the node
+	log       *slog.Logger
+	wg        sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
@@ -181,7 +184,7 @@ func (w *jobWorker) work(ctx context.Context, g *jobGrant, o *locuspb.JobOrder) 
 		return nil, errOldOrder
 	}
 	r := g.run
-	if r != nil && (r.over() || r.job.Version != o.Job.Version) {
+	if r != nil && (r.over() || r.job.Version != o.Job.Version || !slices.EqualFunc(r.rows, o.Rows, sameOutput)) {
 		r.cancel()
 		g.mu.Unlock()
 		select {
@@ -200,6 +203,7 @@ func (w *jobWorker) work(ctx context.Context, g *jobGrant, o *locuspb.JobOrder) 
 	}
 	if r = g.run; r == nil {
 		r = newJobRun(w, g, o.Job)
+		r.rows = o.Rows
 		g.run = r
 		w.wg.Go(r.loop)
 	}
@@ -207,6 +211,8 @@ func (w *jobWorker) work(ctx context.Context, g *jobGrant, o *locuspb.JobOrder) 
 	r.renew(o)
 	return r.report(ctx, o.Job.Revision), nil
 }
+
+func sameOutput(a, b *locuspb.Output) bool { return a.Id == b.Id }
 
 // led lists the parts of a span that this node leads.
 func (w *jobWorker) led(span keys.Span) (out []raftstore.RangeInfo) {
@@ -320,6 +326,7 @@ type jobRun struct {
 	g       *jobGrant
 	job     *locuspb.Job // the deadline and the rate of later orders are below
 	name    []byte
+	rows    []*locuspb.Output // of the job's pipeline
 	span    keys.Span
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -388,7 +395,7 @@ func (r *jobRun) report(ctx context.Context, revision uint64) *locuspb.JobReport
 		if r.mu.failure != nil || idle || late || r.over() {
 			out := &locuspb.JobReport{Parts: slices.Clone(r.mu.done), Working: r.mu.working, Clock: uint64(r.w.clock.Hint())}
 			if f := r.mu.failure; f != nil {
-				out.Error, out.FailedKey = f.Error, f.FailedKey
+				out.Error, out.FailedKey, out.Lost = f.Error, f.FailedKey, f.Lost
 			}
 			if !r.mu.working {
 				r.mu.told, r.mu.toldDone = revision, len(r.mu.done)
@@ -500,14 +507,18 @@ func (r *jobRun) fetch() (release func(), err error) {
 }
 
 func (r *jobRun) fail(key []byte, err error) {
-	if r.over() {
-		return
-	}
 	if api.CodeOf(err) == api.CodeKeyspaceNotFound && r.w.cmap.Gone(r.keyspace()) {
 		key, err = nil, &api.KeyspaceNotFoundError{Name: r.job.Keyspace} // only the job still knows the name
 	}
-	r.change(func() { r.mu.failure = &locuspb.JobReport{Error: api.ToProto(err), FailedKey: key} })
-	r.cancel()
+	r.end(&locuspb.JobReport{Error: api.ToProto(err), FailedKey: key})
+}
+
+// end ends the run with a report of why it can't go on, unless it is over.
+func (r *jobRun) end(why *locuspb.JobReport) {
+	if !r.over() {
+		r.change(func() { r.mu.failure = why })
+		r.cancel()
+	}
 }
 
 // pause waits in a range, and meanwhile says why.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"github.com/locuskv/locus/server/pipeline"
 )
 
 // The smallest and largest values with which a node works. It refuses to start with any other: with --range-max-bytes
@@ -53,6 +55,7 @@ func (o Options) validateNumbers() error {
 		within("--range-max-requests", o.MaxRangeRequests, leastRangeRequests, 0, count),
 		within("CapacityBytes", o.CapacityBytes, leastCapacity, 0, size),
 		within("MemTableBytes", o.MemTableBytes, leastMemTable, mostMemTable, signed),
+		within("--shuffle-memory", o.ShuffleMemory, pipeline.LeastMemory, 0, signed),
 		within("SnapshotRate", o.SnapshotRate, leastSnapshotRate, 0, func(n int64) string { return signed(n) + " bytes per second" }),
 		within("TickInterval", int64(o.TickInterval), int64(leastTick), 0, duration),
 		within("HeartbeatInterval", int64(o.HeartbeatInterval), 1, int64(mostHeartbeat), duration),

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/server/transport"
 )
 
@@ -28,6 +29,7 @@ type sample struct {
 	sessions      float64 // how full the fullest session table is, from 0 to 1
 	requests      uint64
 	runs          gateway.Stats
+	shuffle       shuffle.Stats
 	working       int // parts of ranges that functions are running on here
 	engineBytes   int64
 	logBytes      int64
@@ -78,7 +80,7 @@ func takeSample(n *Node) *sample {
 	s := &sample{
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(),
 		splitter: n.reporter.splitter.stats(), disk: *n.disk.state.Load(), diskRefusals: n.dispatcher.diskAdmission.refused.Load(), requests: n.loads.requests(),
-		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(),
+		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.worker.Stats(),
 		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
 		refusesFiles: n.creds.own.refusesFiles(),
 		jobs:         n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
@@ -153,6 +155,9 @@ var metricTable = []struct {
 	{"locus_requests_per_second", "About how many requests to ranges came in the last second or so, from a sample; splits by load go by it.", gauge, func(s *sample) float64 { return float64(s.requests) }},
 	{"locus_runs_total", "Runs of range and map functions that this node was the gateway of.", counter, func(s *sample) float64 { return float64(s.runs.Runs) }},
 	{"locus_runs_continued_total", "Runs that were resumed from a continuation, after their gateway failed or by a later process of the client.", counter, func(s *sample) float64 { return float64(s.runs.Continued) }},
+	{"locus_shuffle_memory_bytes", "Bytes of the rows that pipelines keep in this node's memory between two stages.", gauge, func(s *sample) float64 { return float64(s.shuffle.Memory) }},
+	{"locus_shuffle_disk_bytes", "Bytes of the rows that pipelines keep on this node's disk.", gauge, func(s *sample) float64 { return float64(s.shuffle.Disk) }},
+	{"locus_shuffle_spilled_bytes_total", "Bytes that pipelines have written to this node's disk, because they did not fit into --shuffle-memory.", counter, func(s *sample) float64 { return float64(s.shuffle.Spilled) }},
 	{"locus_run_parts_total", "Parts of ranges that were done for runs that this node was the gateway of.", counter, func(s *sample) float64 { return float64(s.runs.Parts) }},
 	{"locus_run_parts_failed_total", "Requests for parts that failed; they were sent again, or ended the run.", counter, func(s *sample) float64 { return float64(s.runs.Failed) }},
 	{"locus_run_parts_working", "Parts of ranges that functions are running on here.", gauge, func(s *sample) float64 { return float64(s.working) }},

@@ -72,6 +72,7 @@ type Node struct {
 	ownCalls   ownCalls
 	runner     *rangeRunner
 	gateway    *gateway.Gateway
+	pipelines  *pipelines
 	runKeys    *runKeys
 	finder     *finder
 	driverHost *driverHost
@@ -332,6 +333,7 @@ func (n *Node) startLoops(context.Context) error {
 	}
 	n.wg.Go(func() { n.preparer.run(n.background) })
 	n.wg.Go(func() { n.jobs.run(n.background) })
+	n.wg.Go(func() { n.pipelines.run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
 	n.wg.Go(func() { n.disk.run(n.background, n.reporter.refresh) })
 	return nil

@@ -168,6 +168,9 @@ type Options struct {
 	// ScanCacheBytes bounds the cache of the records that functions have scanned, which are read from it when
 	// functions run again. Default 256 MiB; a negative value disables the cache.
 	ScanCacheBytes int64
+	// ShuffleMemory bounds the memory in which pipelines sort, join and keep rows. What does not fit goes to the disk. More lets
+	// more parts work at the same time: one for each 64 MiB. Default 256 MiB; at least 128 MiB.
+	ShuffleMemory int64
 
 	// Version is what the node calls itself in status and gossip. Default "dev".
 	Version string
@@ -224,6 +227,9 @@ func (o Options) withDefaults() Options {
 		if *d.p == 0 {
 			*d.p = d.v
 		}
+	}
+	if o.ShuffleMemory == 0 {
+		o.ShuffleMemory = 256 << 20
 	}
 	if o.supports == 0 {
 		o.supports = version.Supported

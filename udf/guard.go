@@ -194,4 +194,7 @@ func Commutative() Option { return func(o *shape.Options) { o.Commutative = true
 // the data, and the next run with the same argument reads only what has been written to since. WebAssembly functions
 // and built-in ones are always run in this way. Nothing is remembered of a function that logs, with an argument above
 // 64 KiB, or where an accumulator is larger than 4 KiB and than a sixteenth of the records that it was made of.
+//
+// A map function that is declared so makes equal outputs of each record, however the records are divided into batches. Only
+// such a function can be a stage of a pipeline (client.Query.Map), because lost outputs are made again.
 func Deterministic() Option { return func(o *shape.Options) { o.Deterministic = true } }

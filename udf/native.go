@@ -48,8 +48,8 @@ func declare(name string, kind Kind, options []Option) *native {
 		n.problem = fmt.Errorf("udf: the function name %q %s", name, reason)
 	} else if reason := o.Check(name, kind); reason != "" {
 		n.problem = fmt.Errorf("udf: function %q: %s", name, reason)
-	} else if o.Deterministic && kind != KindRange {
-		n.problem = fmt.Errorf("udf: function %q is %s; only a range function can be declared deterministic", name, kind)
+	} else if o.Deterministic && kind != KindRange && kind != KindMap {
+		n.problem = fmt.Errorf("udf: function %q is %s; only a range or map function can be declared deterministic", name, kind)
 	}
 	return n
 }

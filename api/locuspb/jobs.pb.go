@@ -247,10 +247,12 @@ type JobOptions struct {
 	MaxErrors uint64                 `protobuf:"varint,4,opt,name=max_errors,json=maxErrors,proto3" json:"max_errors,omitempty"` // so many keys on which the function fails are skipped before the job pauses
 	// At most one of these is set. Such a job does not visit keys, and goes on until it is canceled. It needs version 3 of
 	// the cluster.
-	Trigger       *Trigger  `protobuf:"bytes,5,opt,name=trigger,proto3" json:"trigger,omitempty"`
-	Schedule      *Schedule `protobuf:"bytes,6,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	Window        *Window   `protobuf:"bytes,7,opt,name=window,proto3" json:"window,omitempty"`
-	Sink          *Sink     `protobuf:"bytes,8,opt,name=sink,proto3" json:"sink,omitempty"`
+	Trigger  *Trigger  `protobuf:"bytes,5,opt,name=trigger,proto3" json:"trigger,omitempty"`
+	Schedule *Schedule `protobuf:"bytes,6,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Window   *Window   `protobuf:"bytes,7,opt,name=window,proto3" json:"window,omitempty"`
+	Sink     *Sink     `protobuf:"bytes,8,opt,name=sink,proto3" json:"sink,omitempty"`
+	// The job writes the rows of this pipeline, as of its `created`. Its span is the keyspace that takes them.
+	Pipeline      *Pipeline `protobuf:"bytes,9,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,6 +339,13 @@ func (x *JobOptions) GetWindow() *Window {
 func (x *JobOptions) GetSink() *Sink {
 	if x != nil {
 		return x.Sink
+	}
+	return nil
+}
+
+func (x *JobOptions) GetPipeline() *Pipeline {
+	if x != nil {
+		return x.Pipeline
 	}
 	return nil
 }
@@ -684,6 +693,9 @@ type Job struct {
 	Restart         uint64 `protobuf:"varint,23,opt,name=restart,proto3" json:"restart,omitempty"`
 	RestartExisting bool   `protobuf:"varint,24,opt,name=restart_existing,json=restartExisting,proto3" json:"restart_existing,omitempty"`
 	Late            uint64 `protobuf:"varint,25,opt,name=late,proto3" json:"late,omitempty"` // of the visited puts of a window job, those that came after the lateness of their windows
+	// Once the rows of a pipeline are made: their number, and the JSON of the query's result without them.
+	Rows    *uint64 `protobuf:"varint,31,opt,name=rows,proto3,oneof" json:"rows,omitempty"`
+	Summary []byte  `protobuf:"bytes,32,opt,name=summary,proto3" json:"summary,omitempty"`
 	// The rest is not stored.
 	Total         uint64   `protobuf:"varint,17,opt,name=total,proto3" json:"total,omitempty"`                      // approximate number of keys in the span
 	WaitsFor      []string `protobuf:"bytes,18,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // what the job can't reach at the moment
@@ -879,6 +891,20 @@ func (x *Job) GetLate() uint64 {
 		return x.Late
 	}
 	return 0
+}
+
+func (x *Job) GetRows() uint64 {
+	if x != nil && x.Rows != nil {
+		return *x.Rows
+	}
+	return 0
+}
+
+func (x *Job) GetSummary() []byte {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
 }
 
 func (x *Job) GetTotal() uint64 {
@@ -1309,6 +1335,7 @@ type JobOrder struct {
 	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	Rate          uint64                 `protobuf:"varint,5,opt,name=rate,proto3" json:"rate,omitempty"` // this node's share of the job's rate; 0: no limit
 	Clock         uint64                 `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`
+	Rows          []*Output              `protobuf:"bytes,7,rep,name=rows,proto3" json:"rows,omitempty"` // WORK of a pipeline: the outputs that have its rows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1385,6 +1412,13 @@ func (x *JobOrder) GetClock() uint64 {
 	return 0
 }
 
+func (x *JobOrder) GetRows() []*Output {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
 type JobReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Parts         []*JobPart             `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
@@ -1393,6 +1427,7 @@ type JobReport struct {
 	Working       bool                   `protobuf:"varint,4,opt,name=working,proto3" json:"working,omitempty"`                  // the node has something left to do
 	WaitsFor      string                 `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // COUNT: why the work of the node pauses at the moment
 	Clock         uint64                 `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`
+	Lost          *LostOutputs           `protobuf:"bytes,7,opt,name=lost,proto3" json:"lost,omitempty"` // WORK of a pipeline: the node has stopped, because it can't read some rows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1467,6 +1502,13 @@ func (x *JobReport) GetClock() uint64 {
 		return x.Clock
 	}
 	return 0
+}
+
+func (x *JobReport) GetLost() *LostOutputs {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
 }
 
 // JobPart is a part of the span in which the order was carried out: it is visited, counted or forgotten.
@@ -1592,7 +1634,7 @@ var File_locus_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/jobs.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xfa\x01\n" +
+	"\x13locus/v1/jobs.proto\x12\blocus.v1\x1a\x17locus/v1/pipeline.proto\x1a\x14locus/v1/types.proto\"\xfa\x01\n" +
 	"\aJobWork\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -1601,7 +1643,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x05codec\x18\x05 \x01(\rR\x05codec\x12\x16\n" +
 	"\x06delete\x18\x06 \x01(\bR\x06delete\x12\x1b\n" +
 	"\texpire_ms\x18\a \x01(\x03R\bexpireMs\x12.\n" +
-	"\aoptions\x18\b \x01(\v2\x14.locus.v1.JobOptionsR\aoptions\"\xa3\x02\n" +
+	"\aoptions\x18\b \x01(\v2\x14.locus.v1.JobOptionsR\aoptions\"\xd3\x02\n" +
 	"\n" +
 	"JobOptions\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x14\n" +
@@ -1612,7 +1654,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\atrigger\x18\x05 \x01(\v2\x11.locus.v1.TriggerR\atrigger\x12.\n" +
 	"\bschedule\x18\x06 \x01(\v2\x12.locus.v1.ScheduleR\bschedule\x12(\n" +
 	"\x06window\x18\a \x01(\v2\x10.locus.v1.WindowR\x06window\x12\"\n" +
-	"\x04sink\x18\b \x01(\v2\x0e.locus.v1.SinkR\x04sink\"\x7f\n" +
+	"\x04sink\x18\b \x01(\v2\x0e.locus.v1.SinkR\x04sink\x12.\n" +
+	"\bpipeline\x18\t \x01(\v2\x12.locus.v1.PipelineR\bpipeline\"\x7f\n" +
 	"\aTrigger\x12\x1a\n" +
 	"\bprevious\x18\x01 \x01(\bR\bprevious\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12\x1c\n" +
@@ -1639,7 +1682,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfa\x06\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb6\a\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1664,7 +1707,9 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x0epartly_counted\x18\x16 \x01(\bR\rpartlyCounted\x12\x18\n" +
 	"\arestart\x18\x17 \x01(\x04R\arestart\x12)\n" +
 	"\x10restart_existing\x18\x18 \x01(\bR\x0frestartExisting\x12\x12\n" +
-	"\x04late\x18\x19 \x01(\x04R\x04late\x12\x14\n" +
+	"\x04late\x18\x19 \x01(\x04R\x04late\x12\x17\n" +
+	"\x04rows\x18\x1f \x01(\x04H\x00R\x04rows\x88\x01\x01\x12\x18\n" +
+	"\asummary\x18  \x01(\fR\asummary\x12\x14\n" +
 	"\x05total\x18\x11 \x01(\x04R\x05total\x12\x1b\n" +
 	"\twaits_for\x18\x12 \x03(\tR\bwaitsFor\x12\x1a\n" +
 	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\x12\x15\n" +
@@ -1672,7 +1717,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04next\x18\x1b \x01(\x04R\x04next\x12\x1a\n" +
 	"\bfrontier\x18\x1c \x01(\x04R\bfrontier\x12\x12\n" +
 	"\x04into\x18\x1d \x01(\tR\x04into\x12\"\n" +
-	"\x04keys\x18\x1e \x01(\v2\x0e.locus.v1.SpanR\x04keys\"s\n" +
+	"\x04keys\x18\x1e \x01(\v2\x0e.locus.v1.SpanR\x04keysB\a\n" +
+	"\x05_rows\"s\n" +
 	"\x10CreateJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x04work\x18\x02 \x01(\v2\x11.locus.v1.JobWorkR\x04work\x12\x14\n" +
@@ -1697,21 +1743,22 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x05_rate\"H\n" +
 	"\x11ChangeJobResponse\x12\x1f\n" +
 	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\bR\x04done\"\x84\x02\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\"\xaa\x02\n" +
 	"\bJobOrder\x12+\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x17.locus.v1.JobOrder.KindR\x04kind\x12\x1f\n" +
 	"\x03job\x18\x02 \x01(\v2\r.locus.v1.JobR\x03job\x12\"\n" +
 	"\x04span\x18\x03 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1c\n" +
 	"\ttimestamp\x18\x04 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04rate\x18\x05 \x01(\x04R\x04rate\x12\x14\n" +
-	"\x05clock\x18\x06 \x01(\x04R\x05clock\">\n" +
+	"\x05clock\x18\x06 \x01(\x04R\x05clock\x12$\n" +
+	"\x04rows\x18\a \x03(\v2\x10.locus.v1.OutputR\x04rows\">\n" +
 	"\x04Kind\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\b\n" +
 	"\x04WORK\x10\x01\x12\b\n" +
 	"\x04STOP\x10\x02\x12\t\n" +
 	"\x05COUNT\x10\x03\x12\n" +
 	"\n" +
-	"\x06FORGET\x10\x04\"\xc7\x01\n" +
+	"\x06FORGET\x10\x04\"\xf2\x01\n" +
 	"\tJobReport\x12'\n" +
 	"\x05parts\x18\x01 \x03(\v2\x11.locus.v1.JobPartR\x05parts\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x1d\n" +
@@ -1719,7 +1766,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"failed_key\x18\x03 \x01(\fR\tfailedKey\x12\x18\n" +
 	"\aworking\x18\x04 \x01(\bR\aworking\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12\x14\n" +
-	"\x05clock\x18\x06 \x01(\x04R\x05clock\"\xa8\x02\n" +
+	"\x05clock\x18\x06 \x01(\x04R\x05clock\x12)\n" +
+	"\x04lost\x18\a \x01(\v2\x15.locus.v1.LostOutputsR\x04lost\"\xa8\x02\n" +
 	"\aJobPart\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x04R\avisited\x12\x18\n" +
@@ -1775,7 +1823,10 @@ var file_locus_v1_jobs_proto_goTypes = []any{
 	(*JobReport)(nil),         // 17: locus.v1.JobReport
 	(*JobPart)(nil),           // 18: locus.v1.JobPart
 	(*Span)(nil),              // 19: locus.v1.Span
-	(*Error)(nil),             // 20: locus.v1.Error
+	(*Pipeline)(nil),          // 20: locus.v1.Pipeline
+	(*Error)(nil),             // 21: locus.v1.Error
+	(*Output)(nil),            // 22: locus.v1.Output
+	(*LostOutputs)(nil),       // 23: locus.v1.LostOutputs
 }
 var file_locus_v1_jobs_proto_depIdxs = []int32{
 	19, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
@@ -1784,29 +1835,32 @@ var file_locus_v1_jobs_proto_depIdxs = []int32{
 	5,  // 3: locus.v1.JobOptions.schedule:type_name -> locus.v1.Schedule
 	6,  // 4: locus.v1.JobOptions.window:type_name -> locus.v1.Window
 	7,  // 5: locus.v1.JobOptions.sink:type_name -> locus.v1.Sink
-	2,  // 6: locus.v1.Job.work:type_name -> locus.v1.JobWork
-	0,  // 7: locus.v1.Job.wanted:type_name -> locus.v1.JobState
-	0,  // 8: locus.v1.Job.state:type_name -> locus.v1.JobState
-	20, // 9: locus.v1.Job.reason:type_name -> locus.v1.Error
-	8,  // 10: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
-	19, // 11: locus.v1.Job.keys:type_name -> locus.v1.Span
-	2,  // 12: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
-	9,  // 13: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
-	9,  // 14: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
-	0,  // 15: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
-	9,  // 16: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
-	1,  // 17: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
-	9,  // 18: locus.v1.JobOrder.job:type_name -> locus.v1.Job
-	19, // 19: locus.v1.JobOrder.span:type_name -> locus.v1.Span
-	18, // 20: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
-	20, // 21: locus.v1.JobReport.error:type_name -> locus.v1.Error
-	19, // 22: locus.v1.JobPart.span:type_name -> locus.v1.Span
-	8,  // 23: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	20, // 6: locus.v1.JobOptions.pipeline:type_name -> locus.v1.Pipeline
+	2,  // 7: locus.v1.Job.work:type_name -> locus.v1.JobWork
+	0,  // 8: locus.v1.Job.wanted:type_name -> locus.v1.JobState
+	0,  // 9: locus.v1.Job.state:type_name -> locus.v1.JobState
+	21, // 10: locus.v1.Job.reason:type_name -> locus.v1.Error
+	8,  // 11: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
+	19, // 12: locus.v1.Job.keys:type_name -> locus.v1.Span
+	2,  // 13: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
+	9,  // 14: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
+	9,  // 15: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
+	0,  // 16: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
+	9,  // 17: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
+	1,  // 18: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
+	9,  // 19: locus.v1.JobOrder.job:type_name -> locus.v1.Job
+	19, // 20: locus.v1.JobOrder.span:type_name -> locus.v1.Span
+	22, // 21: locus.v1.JobOrder.rows:type_name -> locus.v1.Output
+	18, // 22: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
+	21, // 23: locus.v1.JobReport.error:type_name -> locus.v1.Error
+	23, // 24: locus.v1.JobReport.lost:type_name -> locus.v1.LostOutputs
+	19, // 25: locus.v1.JobPart.span:type_name -> locus.v1.Span
+	8,  // 26: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_jobs_proto_init() }
@@ -1814,7 +1868,9 @@ func file_locus_v1_jobs_proto_init() {
 	if File_locus_v1_jobs_proto != nil {
 		return
 	}
+	file_locus_v1_pipeline_proto_init()
 	file_locus_v1_types_proto_init()
+	file_locus_v1_jobs_proto_msgTypes[7].OneofWrappers = []any{}
 	file_locus_v1_jobs_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -5229,7 +5229,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -5636,10 +5636,11 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xae\x15\n" +
+	"\x05PROTO\x10\x022\xf6\x15\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
-	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12;\n" +
+	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
+	"\tQueryRows\x12\x1a.locus.v1.QueryRowsRequest\x1a\x1b.locus.v1.QueryRowsResponse0\x01\x12;\n" +
 	"\x06Routes\x12\x17.locus.v1.RoutesRequest\x1a\x18.locus.v1.RoutesResponse\x12S\n" +
 	"\x0eLookupKeyspace\x12\x1f.locus.v1.LookupKeyspaceRequest\x1a .locus.v1.LookupKeyspaceResponse\x12S\n" +
 	"\x0eCreateKeyspace\x12\x1f.locus.v1.CreateKeyspaceRequest\x1a .locus.v1.CreateKeyspaceResponse\x12P\n" +
@@ -5786,34 +5787,36 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*GroupRule)(nil),                // 89: locus.v1.GroupRule
 	(*LocalView)(nil),                // 90: locus.v1.LocalView
 	(*ClusterVersion)(nil),           // 91: locus.v1.ClusterVersion
-	(*AlterKeyspaceRequest)(nil),     // 92: locus.v1.AlterKeyspaceRequest
-	(*DrainNodeRequest)(nil),         // 93: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 94: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 95: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 96: locus.v1.ExplainRangeRequest
-	(*PlacementLogRequest)(nil),      // 97: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 98: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 99: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 100: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 101: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 102: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 103: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 104: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 105: locus.v1.ReportSinkRequest
-	(*AlterKeyspaceResponse)(nil),    // 106: locus.v1.AlterKeyspaceResponse
-	(*DrainNodeResponse)(nil),        // 107: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 108: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 109: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 110: locus.v1.ExplainRangeResponse
-	(*PlacementLogResponse)(nil),     // 111: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 112: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 113: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 114: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 115: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 116: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 117: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 118: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 119: locus.v1.ReportSinkResponse
+	(*QueryRowsRequest)(nil),         // 92: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 93: locus.v1.AlterKeyspaceRequest
+	(*DrainNodeRequest)(nil),         // 94: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 95: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 96: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 97: locus.v1.ExplainRangeRequest
+	(*PlacementLogRequest)(nil),      // 98: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 99: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 100: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 101: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 102: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 103: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 104: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 105: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 106: locus.v1.ReportSinkRequest
+	(*QueryRowsResponse)(nil),        // 107: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 108: locus.v1.AlterKeyspaceResponse
+	(*DrainNodeResponse)(nil),        // 109: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 110: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 111: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 112: locus.v1.ExplainRangeResponse
+	(*PlacementLogResponse)(nil),     // 113: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 114: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 115: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 116: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 117: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 118: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 119: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 120: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 121: locus.v1.ReportSinkResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	7,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -5886,78 +5889,80 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	75,  // 67: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
 	3,   // 68: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
 	23,  // 69: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	29,  // 70: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	31,  // 71: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	33,  // 72: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	35,  // 73: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	37,  // 74: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	39,  // 75: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	92,  // 76: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	41,  // 77: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	43,  // 78: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	46,  // 79: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	48,  // 80: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	50,  // 81: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	52,  // 82: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	93,  // 83: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	94,  // 84: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	95,  // 85: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	96,  // 86: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	97,  // 87: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	98,  // 88: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	99,  // 89: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	55,  // 90: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	58,  // 91: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	61,  // 92: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	65,  // 93: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	67,  // 94: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	69,  // 95: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	72,  // 96: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	100, // 97: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	63,  // 98: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	101, // 99: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	102, // 100: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	103, // 101: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	104, // 102: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	105, // 103: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	4,   // 104: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	24,  // 105: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	30,  // 106: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	32,  // 107: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	34,  // 108: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	36,  // 109: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	38,  // 110: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	40,  // 111: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	106, // 112: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	42,  // 113: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	44,  // 114: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	47,  // 115: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	49,  // 116: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	51,  // 117: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	53,  // 118: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	107, // 119: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	108, // 120: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	109, // 121: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	110, // 122: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	111, // 123: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	112, // 124: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	113, // 125: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	56,  // 126: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	59,  // 127: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	62,  // 128: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	66,  // 129: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	68,  // 130: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	70,  // 131: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	73,  // 132: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	114, // 133: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	64,  // 134: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	115, // 135: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	116, // 136: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	117, // 137: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	118, // 138: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	119, // 139: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	104, // [104:140] is the sub-list for method output_type
-	68,  // [68:104] is the sub-list for method input_type
+	92,  // 70: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	29,  // 71: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	31,  // 72: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	33,  // 73: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	35,  // 74: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	37,  // 75: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	39,  // 76: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	93,  // 77: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	41,  // 78: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	43,  // 79: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	46,  // 80: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	48,  // 81: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	50,  // 82: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	52,  // 83: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	94,  // 84: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	95,  // 85: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	96,  // 86: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	97,  // 87: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	98,  // 88: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	99,  // 89: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	100, // 90: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	55,  // 91: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	58,  // 92: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	61,  // 93: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	65,  // 94: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	67,  // 95: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	69,  // 96: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	72,  // 97: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	101, // 98: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	63,  // 99: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	102, // 100: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	103, // 101: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	104, // 102: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	105, // 103: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	106, // 104: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	4,   // 105: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	24,  // 106: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	107, // 107: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	30,  // 108: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	32,  // 109: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	34,  // 110: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	36,  // 111: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	38,  // 112: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	40,  // 113: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	108, // 114: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	42,  // 115: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	44,  // 116: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	47,  // 117: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	49,  // 118: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	51,  // 119: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	53,  // 120: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	109, // 121: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	110, // 122: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	111, // 123: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	112, // 124: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	113, // 125: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	114, // 126: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	115, // 127: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	56,  // 128: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	59,  // 129: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	62,  // 130: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	66,  // 131: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	68,  // 132: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	70,  // 133: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	73,  // 134: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	116, // 135: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	64,  // 136: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	117, // 137: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	118, // 138: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	119, // 139: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	120, // 140: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	121, // 141: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	105, // [105:142] is the sub-list for method output_type
+	68,  // [68:105] is the sub-list for method input_type
 	68,  // [68:68] is the sub-list for extension type_name
 	68,  // [68:68] is the sub-list for extension extendee
 	0,   // [0:68] is the sub-list for field type_name
@@ -5973,6 +5978,7 @@ func file_locus_v1_locus_proto_init() {
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_messages_proto_init()
+	file_locus_v1_pipeline_proto_init()
 	file_locus_v1_placement_proto_init()
 	file_locus_v1_sinks_proto_init()
 	file_locus_v1_tasks_proto_init()

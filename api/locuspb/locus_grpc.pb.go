@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Locus_Batch_FullMethodName            = "/locus.v1.Locus/Batch"
 	Locus_Run_FullMethodName              = "/locus.v1.Locus/Run"
+	Locus_QueryRows_FullMethodName        = "/locus.v1.Locus/QueryRows"
 	Locus_Routes_FullMethodName           = "/locus.v1.Locus/Routes"
 	Locus_LookupKeyspace_FullMethodName   = "/locus.v1.Locus/LookupKeyspace"
 	Locus_CreateKeyspace_FullMethodName   = "/locus.v1.Locus/CreateKeyspace"
@@ -67,6 +68,8 @@ type LocusClient interface {
 	Batch(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BatchRequest, BatchResponse], error)
 	// Run runs a range function over a span at one timestamp. This node coordinates the run as its gateway.
 	Run(ctx context.Context, in *RunRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RunResponse], error)
+	// QueryRows runs a pipeline at one timestamp, and sends its rows. This node coordinates it.
+	QueryRows(ctx context.Context, in *QueryRowsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryRowsResponse], error)
 	Routes(ctx context.Context, in *RoutesRequest, opts ...grpc.CallOption) (*RoutesResponse, error)
 	LookupKeyspace(ctx context.Context, in *LookupKeyspaceRequest, opts ...grpc.CallOption) (*LookupKeyspaceResponse, error)
 	CreateKeyspace(ctx context.Context, in *CreateKeyspaceRequest, opts ...grpc.CallOption) (*CreateKeyspaceResponse, error)
@@ -150,6 +153,25 @@ func (c *locusClient) Run(ctx context.Context, in *RunRequest, opts ...grpc.Call
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Locus_RunClient = grpc.ServerStreamingClient[RunResponse]
+
+func (c *locusClient) QueryRows(ctx context.Context, in *QueryRowsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryRowsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Locus_ServiceDesc.Streams[2], Locus_QueryRows_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[QueryRowsRequest, QueryRowsResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Locus_QueryRowsClient = grpc.ServerStreamingClient[QueryRowsResponse]
 
 func (c *locusClient) Routes(ctx context.Context, in *RoutesRequest, opts ...grpc.CallOption) (*RoutesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -501,6 +523,8 @@ type LocusServer interface {
 	Batch(grpc.BidiStreamingServer[BatchRequest, BatchResponse]) error
 	// Run runs a range function over a span at one timestamp. This node coordinates the run as its gateway.
 	Run(*RunRequest, grpc.ServerStreamingServer[RunResponse]) error
+	// QueryRows runs a pipeline at one timestamp, and sends its rows. This node coordinates it.
+	QueryRows(*QueryRowsRequest, grpc.ServerStreamingServer[QueryRowsResponse]) error
 	Routes(context.Context, *RoutesRequest) (*RoutesResponse, error)
 	LookupKeyspace(context.Context, *LookupKeyspaceRequest) (*LookupKeyspaceResponse, error)
 	CreateKeyspace(context.Context, *CreateKeyspaceRequest) (*CreateKeyspaceResponse, error)
@@ -558,6 +582,9 @@ func (UnimplementedLocusServer) Batch(grpc.BidiStreamingServer[BatchRequest, Bat
 }
 func (UnimplementedLocusServer) Run(*RunRequest, grpc.ServerStreamingServer[RunResponse]) error {
 	return status.Error(codes.Unimplemented, "method Run not implemented")
+}
+func (UnimplementedLocusServer) QueryRows(*QueryRowsRequest, grpc.ServerStreamingServer[QueryRowsResponse]) error {
+	return status.Error(codes.Unimplemented, "method QueryRows not implemented")
 }
 func (UnimplementedLocusServer) Routes(context.Context, *RoutesRequest) (*RoutesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Routes not implemented")
@@ -699,6 +726,17 @@ func _Locus_Run_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Locus_RunServer = grpc.ServerStreamingServer[RunResponse]
+
+func _Locus_QueryRows_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(QueryRowsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(LocusServer).QueryRows(m, &grpc.GenericServerStream[QueryRowsRequest, QueryRowsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Locus_QueryRowsServer = grpc.ServerStreamingServer[QueryRowsResponse]
 
 func _Locus_Routes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RoutesRequest)
@@ -1466,6 +1504,11 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Run",
 			Handler:       _Locus_Run_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "QueryRows",
+			Handler:       _Locus_QueryRows_Handler,
 			ServerStreams: true,
 		},
 	},

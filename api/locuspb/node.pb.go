@@ -2350,6 +2350,126 @@ func (x *RunRangeResponse) GetRemembered() uint64 {
 	return 0
 }
 
+type RunPartRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Part          *Part                  `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
+	Read          *RunRangeRequest       `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"` // for a stage that reads records: which, and at what timestamp; it names no function
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunPartRequest) Reset() {
+	*x = RunPartRequest{}
+	mi := &file_locus_v1_node_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunPartRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunPartRequest) ProtoMessage() {}
+
+func (x *RunPartRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunPartRequest.ProtoReflect.Descriptor instead.
+func (*RunPartRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RunPartRequest) GetPart() *Part {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *RunPartRequest) GetRead() *RunRangeRequest {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+type RunPartResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	Lost          *LostOutputs           `protobuf:"bytes,2,opt,name=lost,proto3" json:"lost,omitempty"` // the part could not read one of its inputs
+	Output        *Output                `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
+	Read          *RunRangeResponse      `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"` // how much was read, and where to go on
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunPartResponse) Reset() {
+	*x = RunPartResponse{}
+	mi := &file_locus_v1_node_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunPartResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunPartResponse) ProtoMessage() {}
+
+func (x *RunPartResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunPartResponse.ProtoReflect.Descriptor instead.
+func (*RunPartResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *RunPartResponse) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *RunPartResponse) GetLost() *LostOutputs {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *RunPartResponse) GetOutput() *Output {
+	if x != nil {
+		return x.Output
+	}
+	return nil
+}
+
+func (x *RunPartResponse) GetRead() *RunRangeResponse {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
 type AllocateIDsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -2359,7 +2479,7 @@ type AllocateIDsRequest struct {
 
 func (x *AllocateIDsRequest) Reset() {
 	*x = AllocateIDsRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[29]
+	mi := &file_locus_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2491,7 @@ func (x *AllocateIDsRequest) String() string {
 func (*AllocateIDsRequest) ProtoMessage() {}
 
 func (x *AllocateIDsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[29]
+	mi := &file_locus_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2504,7 @@ func (x *AllocateIDsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIDsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIDsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AllocateIDsRequest) GetCount() uint64 {
@@ -2403,7 +2523,7 @@ type AllocateIDsResponse struct {
 
 func (x *AllocateIDsResponse) Reset() {
 	*x = AllocateIDsResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[30]
+	mi := &file_locus_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2415,7 +2535,7 @@ func (x *AllocateIDsResponse) String() string {
 func (*AllocateIDsResponse) ProtoMessage() {}
 
 func (x *AllocateIDsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[30]
+	mi := &file_locus_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2428,7 +2548,7 @@ func (x *AllocateIDsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIDsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIDsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AllocateIDsResponse) GetFirst() uint64 {
@@ -2446,7 +2566,7 @@ type AskForHeartbeatRequest struct {
 
 func (x *AskForHeartbeatRequest) Reset() {
 	*x = AskForHeartbeatRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[31]
+	mi := &file_locus_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2578,7 @@ func (x *AskForHeartbeatRequest) String() string {
 func (*AskForHeartbeatRequest) ProtoMessage() {}
 
 func (x *AskForHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[31]
+	mi := &file_locus_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2591,7 @@ func (x *AskForHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskForHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*AskForHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 type AskForHeartbeatResponse struct {
@@ -2482,7 +2602,7 @@ type AskForHeartbeatResponse struct {
 
 func (x *AskForHeartbeatResponse) Reset() {
 	*x = AskForHeartbeatResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[32]
+	mi := &file_locus_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2614,7 @@ func (x *AskForHeartbeatResponse) String() string {
 func (*AskForHeartbeatResponse) ProtoMessage() {}
 
 func (x *AskForHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[32]
+	mi := &file_locus_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2627,7 @@ func (x *AskForHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskForHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*AskForHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 type AwaitMapRequest struct {
@@ -2518,7 +2638,7 @@ type AwaitMapRequest struct {
 
 func (x *AwaitMapRequest) Reset() {
 	*x = AwaitMapRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[33]
+	mi := &file_locus_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2530,7 +2650,7 @@ func (x *AwaitMapRequest) String() string {
 func (*AwaitMapRequest) ProtoMessage() {}
 
 func (x *AwaitMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[33]
+	mi := &file_locus_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2543,7 +2663,7 @@ func (x *AwaitMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMapRequest.ProtoReflect.Descriptor instead.
 func (*AwaitMapRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 type AwaitMapResponse struct {
@@ -2554,7 +2674,7 @@ type AwaitMapResponse struct {
 
 func (x *AwaitMapResponse) Reset() {
 	*x = AwaitMapResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[34]
+	mi := &file_locus_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2686,7 @@ func (x *AwaitMapResponse) String() string {
 func (*AwaitMapResponse) ProtoMessage() {}
 
 func (x *AwaitMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[34]
+	mi := &file_locus_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2699,7 @@ func (x *AwaitMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMapResponse.ProtoReflect.Descriptor instead.
 func (*AwaitMapResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 type PrepareFunctionRequest struct {
@@ -2593,7 +2713,7 @@ type PrepareFunctionRequest struct {
 
 func (x *PrepareFunctionRequest) Reset() {
 	*x = PrepareFunctionRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[35]
+	mi := &file_locus_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2725,7 @@ func (x *PrepareFunctionRequest) String() string {
 func (*PrepareFunctionRequest) ProtoMessage() {}
 
 func (x *PrepareFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[35]
+	mi := &file_locus_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2738,7 @@ func (x *PrepareFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFunctionRequest.ProtoReflect.Descriptor instead.
 func (*PrepareFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PrepareFunctionRequest) GetName() string {
@@ -2651,7 +2771,7 @@ type PrepareFunctionResponse struct {
 
 func (x *PrepareFunctionResponse) Reset() {
 	*x = PrepareFunctionResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[36]
+	mi := &file_locus_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2663,7 +2783,7 @@ func (x *PrepareFunctionResponse) String() string {
 func (*PrepareFunctionResponse) ProtoMessage() {}
 
 func (x *PrepareFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[36]
+	mi := &file_locus_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2676,7 +2796,7 @@ func (x *PrepareFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFunctionResponse.ProtoReflect.Descriptor instead.
 func (*PrepareFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PrepareFunctionResponse) GetFinished() bool {
@@ -2697,7 +2817,7 @@ type FunctionStateRequest struct {
 
 func (x *FunctionStateRequest) Reset() {
 	*x = FunctionStateRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[37]
+	mi := &file_locus_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2709,7 +2829,7 @@ func (x *FunctionStateRequest) String() string {
 func (*FunctionStateRequest) ProtoMessage() {}
 
 func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[37]
+	mi := &file_locus_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2722,7 +2842,7 @@ func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStateRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FunctionStateRequest) GetName() string {
@@ -2757,7 +2877,7 @@ type FunctionStateResponse struct {
 
 func (x *FunctionStateResponse) Reset() {
 	*x = FunctionStateResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[38]
+	mi := &file_locus_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2769,7 +2889,7 @@ func (x *FunctionStateResponse) String() string {
 func (*FunctionStateResponse) ProtoMessage() {}
 
 func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[38]
+	mi := &file_locus_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2782,7 +2902,7 @@ func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStateResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FunctionStateResponse) GetReady() *FunctionOnNode {
@@ -2810,7 +2930,7 @@ var File_locus_v1_node_proto protoreflect.FileDescriptor
 
 const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
+	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x17locus/v1/pipeline.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
 	"\tRaftFrame\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -3023,7 +3143,15 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	" \x01(\x04R\ttimestamp\x12\x1e\n" +
 	"\n" +
 	"remembered\x18\v \x01(\x04R\n" +
-	"remembered\"*\n" +
+	"remembered\"c\n" +
+	"\x0eRunPartRequest\x12\"\n" +
+	"\x04part\x18\x01 \x01(\v2\x0e.locus.v1.PartR\x04part\x12-\n" +
+	"\x04read\x18\x02 \x01(\v2\x19.locus.v1.RunRangeRequestR\x04read\"\xbd\x01\n" +
+	"\x0fRunPartResponse\x12%\n" +
+	"\x05error\x18\x01 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12)\n" +
+	"\x04lost\x18\x02 \x01(\v2\x15.locus.v1.LostOutputsR\x04lost\x12(\n" +
+	"\x06output\x18\x03 \x01(\v2\x10.locus.v1.OutputR\x06output\x12.\n" +
+	"\x04read\x18\x04 \x01(\v2\x1a.locus.v1.RunRangeResponseR\x04read\"*\n" +
 	"\x12AllocateIDsRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\"+\n" +
 	"\x13AllocateIDsResponse\x12\x14\n" +
@@ -3045,7 +3173,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x15FunctionStateResponse\x12.\n" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xc3\x06\n" +
+	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\x98\b\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
@@ -3057,7 +3185,11 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bAwaitMap\x12\x19.locus.v1.AwaitMapRequest\x1a\x1a.locus.v1.AwaitMapResponse\x12P\n" +
 	"\rFunctionState\x12\x1e.locus.v1.FunctionStateRequest\x1a\x1f.locus.v1.FunctionStateResponse\x12V\n" +
 	"\x0fPrepareFunction\x12 .locus.v1.PrepareFunctionRequest\x1a!.locus.v1.PrepareFunctionResponse\x12.\n" +
-	"\x03Job\x12\x12.locus.v1.JobOrder\x1a\x13.locus.v1.JobReport\x12J\n" +
+	"\x03Job\x12\x12.locus.v1.JobOrder\x1a\x13.locus.v1.JobReport\x12>\n" +
+	"\aRunPart\x12\x18.locus.v1.RunPartRequest\x1a\x19.locus.v1.RunPartResponse\x12G\n" +
+	"\n" +
+	"ReadOutput\x12\x1b.locus.v1.ReadOutputRequest\x1a\x1c.locus.v1.ReadOutputResponse\x12J\n" +
+	"\vKeepOutputs\x12\x1c.locus.v1.KeepOutputsRequest\x1a\x1d.locus.v1.KeepOutputsResponse\x12J\n" +
 	"\vDigestRange\x12\x1c.locus.v1.DigestRangeRequest\x1a\x1d.locus.v1.DigestRangeResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
@@ -3072,7 +3204,7 @@ func file_locus_v1_node_proto_rawDescGZIP() []byte {
 	return file_locus_v1_node_proto_rawDescData
 }
 
-var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_locus_v1_node_proto_goTypes = []any{
 	(*RaftFrame)(nil),               // 0: locus.v1.RaftFrame
 	(*RaftEnvelope)(nil),            // 1: locus.v1.RaftEnvelope
@@ -3103,105 +3235,126 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*SplitAt)(nil),                 // 26: locus.v1.SplitAt
 	(*RunRangeRequest)(nil),         // 27: locus.v1.RunRangeRequest
 	(*RunRangeResponse)(nil),        // 28: locus.v1.RunRangeResponse
-	(*AllocateIDsRequest)(nil),      // 29: locus.v1.AllocateIDsRequest
-	(*AllocateIDsResponse)(nil),     // 30: locus.v1.AllocateIDsResponse
-	(*AskForHeartbeatRequest)(nil),  // 31: locus.v1.AskForHeartbeatRequest
-	(*AskForHeartbeatResponse)(nil), // 32: locus.v1.AskForHeartbeatResponse
-	(*AwaitMapRequest)(nil),         // 33: locus.v1.AwaitMapRequest
-	(*AwaitMapResponse)(nil),        // 34: locus.v1.AwaitMapResponse
-	(*PrepareFunctionRequest)(nil),  // 35: locus.v1.PrepareFunctionRequest
-	(*PrepareFunctionResponse)(nil), // 36: locus.v1.PrepareFunctionResponse
-	(*FunctionStateRequest)(nil),    // 37: locus.v1.FunctionStateRequest
-	(*FunctionStateResponse)(nil),   // 38: locus.v1.FunctionStateResponse
-	(*Span)(nil),                    // 39: locus.v1.Span
-	(*RangeDescriptor)(nil),         // 40: locus.v1.RangeDescriptor
-	(*NodeInfo)(nil),                // 41: locus.v1.NodeInfo
-	(*ClusterVersion)(nil),          // 42: locus.v1.ClusterVersion
-	(*Error)(nil),                   // 43: locus.v1.Error
-	(*Route)(nil),                   // 44: locus.v1.Route
-	(*Keyspace)(nil),                // 45: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 46: locus.v1.FunctionInfo
-	(Codec)(0),                      // 47: locus.v1.Codec
-	(*FunctionLogRequest)(nil),      // 48: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 49: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 50: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 51: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 52: locus.v1.JobOrder
-	(*DigestRangeRequest)(nil),      // 53: locus.v1.DigestRangeRequest
-	(*JobReport)(nil),               // 54: locus.v1.JobReport
-	(*DigestRangeResponse)(nil),     // 55: locus.v1.DigestRangeResponse
+	(*RunPartRequest)(nil),          // 29: locus.v1.RunPartRequest
+	(*RunPartResponse)(nil),         // 30: locus.v1.RunPartResponse
+	(*AllocateIDsRequest)(nil),      // 31: locus.v1.AllocateIDsRequest
+	(*AllocateIDsResponse)(nil),     // 32: locus.v1.AllocateIDsResponse
+	(*AskForHeartbeatRequest)(nil),  // 33: locus.v1.AskForHeartbeatRequest
+	(*AskForHeartbeatResponse)(nil), // 34: locus.v1.AskForHeartbeatResponse
+	(*AwaitMapRequest)(nil),         // 35: locus.v1.AwaitMapRequest
+	(*AwaitMapResponse)(nil),        // 36: locus.v1.AwaitMapResponse
+	(*PrepareFunctionRequest)(nil),  // 37: locus.v1.PrepareFunctionRequest
+	(*PrepareFunctionResponse)(nil), // 38: locus.v1.PrepareFunctionResponse
+	(*FunctionStateRequest)(nil),    // 39: locus.v1.FunctionStateRequest
+	(*FunctionStateResponse)(nil),   // 40: locus.v1.FunctionStateResponse
+	(*Span)(nil),                    // 41: locus.v1.Span
+	(*RangeDescriptor)(nil),         // 42: locus.v1.RangeDescriptor
+	(*NodeInfo)(nil),                // 43: locus.v1.NodeInfo
+	(*ClusterVersion)(nil),          // 44: locus.v1.ClusterVersion
+	(*Error)(nil),                   // 45: locus.v1.Error
+	(*Route)(nil),                   // 46: locus.v1.Route
+	(*Keyspace)(nil),                // 47: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 48: locus.v1.FunctionInfo
+	(Codec)(0),                      // 49: locus.v1.Codec
+	(*Part)(nil),                    // 50: locus.v1.Part
+	(*LostOutputs)(nil),             // 51: locus.v1.LostOutputs
+	(*Output)(nil),                  // 52: locus.v1.Output
+	(*FunctionLogRequest)(nil),      // 53: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 54: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 55: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 56: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 57: locus.v1.JobOrder
+	(*ReadOutputRequest)(nil),       // 58: locus.v1.ReadOutputRequest
+	(*KeepOutputsRequest)(nil),      // 59: locus.v1.KeepOutputsRequest
+	(*DigestRangeRequest)(nil),      // 60: locus.v1.DigestRangeRequest
+	(*JobReport)(nil),               // 61: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 62: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 63: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 64: locus.v1.DigestRangeResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
-	39, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
+	41, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
 	3,  // 2: locus.v1.RaftEnvelope.probe:type_name -> locus.v1.ClockProbe
 	2,  // 3: locus.v1.RaftEnvelope.measured:type_name -> locus.v1.Measured
 	6,  // 4: locus.v1.SnapshotChunk.header:type_name -> locus.v1.SnapshotHeader
 	1,  // 5: locus.v1.SnapshotHeader.envelope:type_name -> locus.v1.RaftEnvelope
-	40, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
-	41, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
-	41, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
-	42, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	40, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
+	42, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
+	43, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
+	43, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
+	44, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	42, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
 	12, // 11: locus.v1.RangeReport.progress:type_name -> locus.v1.ReplicaProgress
 	11, // 12: locus.v1.RangeReport.split:type_name -> locus.v1.SplitWish
-	41, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
+	43, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
 	10, // 14: locus.v1.HeartbeatRequest.leading:type_name -> locus.v1.RangeReport
 	18, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
 	14, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
 	15, // 17: locus.v1.Silences.silent:type_name -> locus.v1.Silence
 	17, // 18: locus.v1.Holds.held:type_name -> locus.v1.Held
-	43, // 19: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	44, // 20: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	41, // 21: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	45, // 22: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	46, // 23: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	45, // 19: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	46, // 20: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	43, // 21: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	47, // 22: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	48, // 23: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
 	21, // 24: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
 	20, // 25: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
 	16, // 26: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
 	14, // 27: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	42, // 28: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	44, // 28: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	22, // 29: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
 	23, // 30: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
 	24, // 31: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
 	25, // 32: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
 	26, // 33: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
-	47, // 34: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	39, // 35: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	43, // 36: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	48, // 37: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	49, // 38: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	50, // 39: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	51, // 40: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
-	0,  // 41: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
-	5,  // 42: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
-	8,  // 43: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
-	13, // 44: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	31, // 45: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
-	27, // 46: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	29, // 47: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	33, // 48: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	37, // 49: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	35, // 50: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	52, // 51: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	53, // 52: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	4,  // 53: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 54: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 55: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	19, // 56: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	32, // 57: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	28, // 58: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	30, // 59: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	34, // 60: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	38, // 61: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	36, // 62: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	54, // 63: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	55, // 64: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	53, // [53:65] is the sub-list for method output_type
-	41, // [41:53] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	49, // 34: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	41, // 35: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	45, // 36: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	50, // 37: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	27, // 38: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
+	45, // 39: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	51, // 40: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	52, // 41: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	28, // 42: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
+	53, // 43: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	54, // 44: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	55, // 45: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	56, // 46: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	0,  // 47: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
+	5,  // 48: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
+	8,  // 49: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
+	13, // 50: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
+	33, // 51: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	27, // 52: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	31, // 53: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	35, // 54: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	39, // 55: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	37, // 56: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	57, // 57: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	29, // 58: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	58, // 59: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	59, // 60: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	60, // 61: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	4,  // 62: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 63: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 64: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	19, // 65: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	34, // 66: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	28, // 67: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	32, // 68: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	36, // 69: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	40, // 70: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	38, // 71: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	61, // 72: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	30, // 73: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	62, // 74: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	63, // 75: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	64, // 76: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	62, // [62:77] is the sub-list for method output_type
+	47, // [47:62] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_node_proto_init() }
@@ -3212,6 +3365,7 @@ func file_locus_v1_node_proto_init() {
 	file_locus_v1_check_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_function_log_proto_init()
+	file_locus_v1_pipeline_proto_init()
 	file_locus_v1_types_proto_init()
 	file_locus_v1_locus_proto_init()
 	file_locus_v1_node_proto_msgTypes[21].OneofWrappers = []any{
@@ -3227,7 +3381,7 @@ func file_locus_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_node_proto_rawDesc), len(file_locus_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

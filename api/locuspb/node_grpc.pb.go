@@ -30,6 +30,9 @@ const (
 	Node_FunctionState_FullMethodName   = "/locus.v1.Node/FunctionState"
 	Node_PrepareFunction_FullMethodName = "/locus.v1.Node/PrepareFunction"
 	Node_Job_FullMethodName             = "/locus.v1.Node/Job"
+	Node_RunPart_FullMethodName         = "/locus.v1.Node/RunPart"
+	Node_ReadOutput_FullMethodName      = "/locus.v1.Node/ReadOutput"
+	Node_KeepOutputs_FullMethodName     = "/locus.v1.Node/KeepOutputs"
 	Node_DigestRange_FullMethodName     = "/locus.v1.Node/DigestRange"
 )
 
@@ -66,6 +69,12 @@ type NodeClient interface {
 	PrepareFunction(ctx context.Context, in *PrepareFunctionRequest, opts ...grpc.CallOption) (*PrepareFunctionResponse, error)
 	// Job carries out an order of a job's coordinator in the ranges that this node leads.
 	Job(ctx context.Context, in *JobOrder, opts ...grpc.CallOption) (*JobReport, error)
+	// RunPart does a part of a stage of a pipeline, and leaves its output on this node.
+	RunPart(ctx context.Context, in *RunPartRequest, opts ...grpc.CallOption) (*RunPartResponse, error)
+	// ReadOutput returns the next rows of such an output.
+	ReadOutput(ctx context.Context, in *ReadOutputRequest, opts ...grpc.CallOption) (*ReadOutputResponse, error)
+	// KeepOutputs keeps, lists or deletes the outputs of a run.
+	KeepOutputs(ctx context.Context, in *KeepOutputsRequest, opts ...grpc.CallOption) (*KeepOutputsResponse, error)
 	// DigestRange returns the digest of this node's replica of a range, or tells the replica the result of a check.
 	DigestRange(ctx context.Context, in *DigestRangeRequest, opts ...grpc.CallOption) (*DigestRangeResponse, error)
 }
@@ -194,6 +203,36 @@ func (c *nodeClient) Job(ctx context.Context, in *JobOrder, opts ...grpc.CallOpt
 	return out, nil
 }
 
+func (c *nodeClient) RunPart(ctx context.Context, in *RunPartRequest, opts ...grpc.CallOption) (*RunPartResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RunPartResponse)
+	err := c.cc.Invoke(ctx, Node_RunPart_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) ReadOutput(ctx context.Context, in *ReadOutputRequest, opts ...grpc.CallOption) (*ReadOutputResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadOutputResponse)
+	err := c.cc.Invoke(ctx, Node_ReadOutput_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) KeepOutputs(ctx context.Context, in *KeepOutputsRequest, opts ...grpc.CallOption) (*KeepOutputsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeepOutputsResponse)
+	err := c.cc.Invoke(ctx, Node_KeepOutputs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeClient) DigestRange(ctx context.Context, in *DigestRangeRequest, opts ...grpc.CallOption) (*DigestRangeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DigestRangeResponse)
@@ -237,6 +276,12 @@ type NodeServer interface {
 	PrepareFunction(context.Context, *PrepareFunctionRequest) (*PrepareFunctionResponse, error)
 	// Job carries out an order of a job's coordinator in the ranges that this node leads.
 	Job(context.Context, *JobOrder) (*JobReport, error)
+	// RunPart does a part of a stage of a pipeline, and leaves its output on this node.
+	RunPart(context.Context, *RunPartRequest) (*RunPartResponse, error)
+	// ReadOutput returns the next rows of such an output.
+	ReadOutput(context.Context, *ReadOutputRequest) (*ReadOutputResponse, error)
+	// KeepOutputs keeps, lists or deletes the outputs of a run.
+	KeepOutputs(context.Context, *KeepOutputsRequest) (*KeepOutputsResponse, error)
 	// DigestRange returns the digest of this node's replica of a range, or tells the replica the result of a check.
 	DigestRange(context.Context, *DigestRangeRequest) (*DigestRangeResponse, error)
 	mustEmbedUnimplementedNodeServer()
@@ -281,6 +326,15 @@ func (UnimplementedNodeServer) PrepareFunction(context.Context, *PrepareFunction
 }
 func (UnimplementedNodeServer) Job(context.Context, *JobOrder) (*JobReport, error) {
 	return nil, status.Error(codes.Unimplemented, "method Job not implemented")
+}
+func (UnimplementedNodeServer) RunPart(context.Context, *RunPartRequest) (*RunPartResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RunPart not implemented")
+}
+func (UnimplementedNodeServer) ReadOutput(context.Context, *ReadOutputRequest) (*ReadOutputResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadOutput not implemented")
+}
+func (UnimplementedNodeServer) KeepOutputs(context.Context, *KeepOutputsRequest) (*KeepOutputsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method KeepOutputs not implemented")
 }
 func (UnimplementedNodeServer) DigestRange(context.Context, *DigestRangeRequest) (*DigestRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DigestRange not implemented")
@@ -482,6 +536,60 @@ func _Node_Job_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_RunPart_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RunPartRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).RunPart(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_RunPart_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).RunPart(ctx, req.(*RunPartRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Node_ReadOutput_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadOutputRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).ReadOutput(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_ReadOutput_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).ReadOutput(ctx, req.(*ReadOutputRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Node_KeepOutputs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeepOutputsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).KeepOutputs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_KeepOutputs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).KeepOutputs(ctx, req.(*KeepOutputsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Node_DigestRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DigestRangeRequest)
 	if err := dec(in); err != nil {
@@ -542,6 +650,18 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Job",
 			Handler:    _Node_Job_Handler,
+		},
+		{
+			MethodName: "RunPart",
+			Handler:    _Node_RunPart_Handler,
+		},
+		{
+			MethodName: "ReadOutput",
+			Handler:    _Node_ReadOutput_Handler,
+		},
+		{
+			MethodName: "KeepOutputs",
+			Handler:    _Node_KeepOutputs_Handler,
 		},
 		{
 			MethodName: "DigestRange",

@@ -39,10 +39,14 @@ func (f *whereFlag) Set(expression string) error {
 }
 
 func (f *jobFlags) register(c *cobra.Command) {
+	f.registerWithoutWhere(c)
+	registerWhere(c, &f.where)
+}
+
+func (f *jobFlags) registerWithoutWhere(c *cobra.Command) {
 	c.Flags().StringVar(&f.id, "job", "", "id of the job: the same command with the same id begins it only once")
 	c.Flags().Uint64Var(&f.rate, "rate", 0, "keys per second; 0: no limit (\"locus job rate\" changes it)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "print the job's id, and don't wait for its end")
-	registerWhere(c, &f.where)
 }
 
 // registerWhere adds --where to a command that begins a job, and has the flags of a span. None of these may be repeated or empty.

@@ -46,6 +46,7 @@ type jobJSON struct {
 	Argument string   `json:"argument,omitempty"`
 	Into     string   `json:"into,omitempty"`
 	Options  []string `json:"options,omitempty"`
+	Notes    []string `json:"notes,omitempty"`
 
 	Late uint64 `json:"late,omitempty"`
 	// Lag is there for the jobs that read changes, also if it is 0.
@@ -64,7 +65,7 @@ func toJobJSON(j client.JobStatus, form output.Keys) jobJSON {
 		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Spared: spared(j), Total: j.Total,
 		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
 		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped, Kind: string(j.Kind), Late: j.Late, Cron: j.Cron,
-		Start: form.Text(j.Start), End: form.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options,
+		Start: form.Text(j.Start), End: form.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options, Notes: problemNotes(j.Query),
 	}
 	if hasLag(j) {
 		out.Lag = new(j.Lag.Seconds())
@@ -125,7 +126,7 @@ func (s *app) jobList() *cobra.Command {
 
 // hasLag reports whether a job reads changes, and has not ended.
 func hasLag(j client.JobStatus) bool {
-	return j.Kind != client.JobOnKeys && j.Kind != client.JobSchedule && j.Ended.IsZero()
+	return j.Kind != client.JobOnKeys && j.Kind != client.JobSchedule && j.Kind != client.JobQuery && j.Ended.IsZero()
 }
 
 // leftText says how much is left to do: the time to the end of a job, or how far it is behind the changes.
@@ -153,6 +154,7 @@ var countNames = map[client.JobKind][3]string{
 	client.JobTrigger:  {"changes", "effective", "failed"},
 	client.JobSchedule: {"runs", "", "failing"},
 	client.JobWindow:   {"puts", "counted", "invalid"},
+	client.JobQuery:    {"written", "", ""},
 }
 
 // jobLines has the lines of "locus job show".
@@ -188,7 +190,7 @@ func (s *app) showJob(ctx context.Context, job *client.Job) error {
 	l.add("work", work)
 	l.add("argument", argumentText(j))
 	l.add("into", j.Into)
-	l.add("options", strings.Join(j.Options, ", "))
+	l.add("options", output.Printable([]byte(strings.Join(j.Options, ", "))))
 	l.add("where", output.Printable([]byte(j.Where)))
 	l.add("cron", output.Printable([]byte(j.Cron)))
 	l.add("state", string(j.State))
@@ -211,6 +213,9 @@ func (s *app) showJob(ctx context.Context, job *client.Job) error {
 		l.add("error", "the job's keyspace was dropped or replaced")
 	} else if j.Err != nil {
 		l.add("error", output.Printable([]byte(j.Err.Error())))
+	}
+	for _, note := range problemNotes(j.Query) {
+		l.add("note", note)
 	}
 	for _, w := range j.WaitsFor {
 		l.add("waits", output.Printable([]byte(w)))
@@ -246,7 +251,10 @@ func (l *jobLines) addSpan(j client.JobStatus, form output.Keys) {
 func (l *jobLines) addCounts(j client.JobStatus, form output.Keys) {
 	names := countNames[j.Kind]
 	visited, skipped := output.Count(j.Visited), output.Count(j.Skipped)
-	if j.Total > 0 {
+	if j.Query != nil {
+		l.add("read", readText(j.Query))
+		visited += " of " + output.Count(j.Total) + " rows"
+	} else if j.Total > 0 {
 		visited += " of about " + output.Count(j.Total)
 	}
 	switch {

@@ -22,6 +22,7 @@ import (
 
 // queryFlags holds the flags of "locus query".
 type queryFlags struct {
+	pipelineFlags
 	q       client.Query
 	part    spanFlags
 	group   []string
@@ -36,7 +37,7 @@ type queryFlags struct {
 func (s *app) queryCommand() *cobra.Command {
 	var f queryFlags
 	c := &cobra.Command{
-		Use: "query", Short: "Filter, group and aggregate records on the nodes that have them",
+		Use: "query", Short: "Filter, join, group and aggregate records on the nodes that have them",
 		Long: `Filter, group and aggregate the records of --keyspace, or of a part of it, on the nodes that have them, at one timestamp.
 
 Expressions consist of the fields of the value, which is a JSON object (delay, address.city, tags[0]) or has a --layout; the parts
@@ -55,15 +56,21 @@ topk(x, 10): the 10 most frequent values of x. Approximate columns state their e
 A --layout names the fields of binary values, NAME:TYPE@OFFSET: i8 to i64, u8 to u64, f32, f64 (little endian; i16be and so
 on are big endian), bool, and s3 for a text of 3 bytes.
 
-With --select, the matching records are printed as they arrive, one a line, instead of aggregates. Standard output has only the
-result; notes about it go to standard error.`,
+With --select, the matching records are printed as they arrive, one a line, instead of aggregates; with --by or --top they are
+ordered first. Standard output has only the result; notes about it go to standard error.
+
+--join gives each record its partners in a small keyspace, whose fields are a.city and a.key. With --map the records are the outputs
+of a function. --into writes the rows into a keyspace, each exactly once, as a job that goes on if the command is interrupted. The nodes
+sort what does not fit into their memory on their disks. See docs/dataflow.md.`,
 		Example: "  locus query -k flights --key origin/date/seq --group origin --agg 'count(), mean(delay), p95(delay)' --top 10\n" +
 			"  locus query -k flights --where 'delay > 15 and destination in [\"JFK\", \"LAX\"]' --group destination --top 10 --by 'count()'\n" +
 			"  locus query -k flights --prefix LAS/ --agg 'count(), distinct(destination), max(delay)'\n" +
 			"  locus query -k flights --where 'delay > 60' --agg 'topk(destination, 10)'\n" +
 			"  locus query -k flights --where 'delay > 600' --select 'key, delay, destination' --limit 20\n" +
 			"  locus query -k readings --layout 'delay:i16@0,distance:u32@4' --agg 'sum(distance)' --explain\n" +
-			"  locus query -k flights --group origin --agg 'count(), mean(delay)' -o csv > origins.csv",
+			"  locus query -k flights --group origin --agg 'count(), mean(delay)' -o csv > origins.csv\n" +
+			"  locus query -k flights --join 'airports a' --on 'destination == a.key' --group a.city --agg 'mean(delay) as late' --top 10\n" +
+			"  locus query -k flights --group 'origin, destination' --agg 'count() as n' --into routes --into-key '{origin}/{destination}'",
 		Args: exactly(0),
 	}
 	f.register(c)
@@ -82,8 +89,8 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.StringVar(&f.q.Where, "where", "", "only records for which this is true: 'delay > 15'")
 	flags.StringArrayVar(&f.group, "group", nil, "the fields or expressions by which records are grouped: 'origin, destination'")
 	flags.StringArrayVar(&f.agg, "agg", nil, "the values to compute for each group: 'count(), mean(delay)' (default count())")
-	flags.IntVar(&f.q.Top, "top", 0, "print at most this many groups, those with the greatest value of --by or else of the first aggregate; 0: all, in order")
-	flags.StringVar(&f.q.By, "by", "", "the column that groups are ordered by, the greatest first; with asc behind it, the least")
+	flags.IntVar(&f.q.Top, "top", 0, "print at most this many rows, those with the greatest value of --by or else of the first aggregate; 0: all, in order")
+	flags.StringVar(&f.q.By, "by", "", "the columns that rows are ordered by, the greatest first; with asc behind it, the least")
 	flags.StringArrayVar(&f.selects, "select", nil, "print these of each record instead: 'key, delay'; several with commas")
 	flags.IntVar(&f.limit, "limit", 0, "with --select: only so many records; 0: all")
 	flags.BoolVar(&f.ordered, "key-order", false, "with --select: in the order of the keys")
@@ -93,13 +100,14 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.DurationVar(&f.hold, "hold", 0, "keep the query's timestamp readable for this long, at most 1h; 0: 10 minutes")
 	flags.BoolVar(&f.explain, "explain", false, "print what the query will read, and what each range took")
 	f.part.register(c)
+	f.pipelineFlags.register(c)
 }
 
 // complete fills in the query from the flags, and rejects combinations that are not allowed.
 func (f *queryFlags) complete(c *cobra.Command) error {
 	f.q.GroupBy, f.q.Aggregates, f.q.Select = f.group, f.agg, f.selects
 	changed := c.Flags().Changed
-	for _, with := range []string{"group", "agg", "top", "by"} {
+	for _, with := range []string{"group", "agg"} {
 		if changed("select") && changed(with) {
 			return fmt.Errorf("--select and --%s don't go together", with)
 		}
@@ -116,11 +124,18 @@ func (f *queryFlags) complete(c *cobra.Command) error {
 		return fmt.Errorf("--top %d is negative", f.q.Top)
 	case len(f.q.Delimiter) != 1:
 		return fmt.Errorf("--delimiter %q is not one byte", f.q.Delimiter)
+	case f.ordered && f.q.By != "":
+		return errors.New("--key-order and --by don't go together")
+	case f.explain && f.needsPipeline():
+		return errors.New("--explain is not for a query with --join, --map or --into, or with --select in an order")
 	}
-	return nil
+	return f.pipelineFlags.complete(c, &f.q)
 }
 
 func (s *app) query(ctx context.Context, db *client.DB, f *queryFlags, span client.Span) error {
+	if f.needsPipeline() {
+		return s.pipeline(ctx, db, f, span)
+	}
 	opts := []client.RunOption{client.Hold(f.hold)}
 	if f.explain {
 		opts = append(opts, client.Explain(s.printPlan, s.printAccount))
@@ -132,6 +147,9 @@ func (s *app) query(ctx context.Context, db *client.DB, f *queryFlags, span clie
 	opts = append(opts, client.OnProgress(func(p client.Progress) { step.Set(int64(p.Records)) }))
 	r, err := db.Query(ctx, span, f.q, opts...)
 	step.Done()
+	if errors.As(err, new(*client.LimitError)) && len(f.group) > 0 && !f.explain { // a pipeline takes any number of groups
+		return s.pipeline(ctx, db, f, span)
+	}
 	if err != nil {
 		return err
 	}
@@ -146,22 +164,25 @@ func (s *app) query(ctx context.Context, db *client.DB, f *queryFlags, span clie
 	if err != nil {
 		return err
 	}
-	return s.printNotes(r)
+	return s.printNotes(r, uint64(len(r.Rows)))
 }
 
 // answerCSV prints the groups as CSV: numbers with all digits, and bytes unchanged.
 func (s *app) answerCSV(r *client.QueryResult) error {
-	heads := make([]string, len(r.Columns))
-	for i, c := range r.Columns {
-		heads[i] = c.Name
-	}
-	w := output.NewCSV(s.out, heads...)
+	w := output.NewCSV(s.out, columnNames(r.Columns)...)
 	for _, row := range r.Rows {
 		if err := w.Row(csvRow(row)...); err != nil {
 			return err
 		}
 	}
 	return w.Flush()
+}
+
+func columnNames(columns []client.Column) (names []string) {
+	for _, c := range columns {
+		names = append(names, c.Name)
+	}
+	return names
 }
 
 // csvRow formats a row for CSV. null is an empty cell.
@@ -191,7 +212,7 @@ func (s *app) selected(ctx context.Context, db *client.DB, f *queryFlags, span c
 			return err
 		}
 	}
-	w := s.rowWriter(f)
+	w := s.rowWriter(operators.Columns(f.selects))
 	n, filled := 0, []bool{} // per column: whether any row had a value
 	for row, err := range db.Select(ctx, span, f.q, opts...) {
 		if err == nil {
@@ -242,9 +263,9 @@ type rowWriter struct {
 	flush func() error
 }
 
-func (s *app) rowWriter(f *queryFlags) rowWriter {
+func (s *app) rowWriter(columns []string) rowWriter {
 	if s.csv() {
-		w := output.NewCSV(s.out, operators.Columns(f.selects)...)
+		w := output.NewCSV(s.out, columns...)
 		return rowWriter{func(row []any) error { return w.Row(csvRow(row)...) }, w.Flush}
 	}
 	w := bufio.NewWriterSize(s.out, 64<<10)
@@ -289,14 +310,25 @@ func (s *app) printAnswer(r *client.QueryResult) error {
 
 // printNotes prints remarks about the answer on standard error, so that standard output has the answer alone. JSON
 // output contains the summary and the errors of columns itself, so then only possible problems are printed.
-func (s *app) printNotes(r *client.QueryResult) error {
+func (s *app) printNotes(r *client.QueryResult, rows uint64) error {
 	var notes []string
 	if !s.json() {
-		notes = append([]string{summary(r)}, errorNotes(r.Columns)...)
+		notes = append([]string{summary(r, rows)}, errorNotes(r.Columns)...)
 	}
-	notes = append(notes, missingNotes(r.Missing)...)
-	notes = append(notes, skippedNotes(r.Skipped)...)
-	if notes = append(notes, r.Notes...); len(notes) == 0 {
+	return s.printLines(append(notes, problemNotes(r)...))
+}
+
+// problemNotes returns what may be wrong with a query. r may be nil.
+func problemNotes(r *client.QueryResult) []string {
+	if r == nil {
+		return nil
+	}
+	return slices.Concat(missingNotes(r.Missing), skippedNotes(r.Skipped), r.Notes)
+}
+
+// printLines prints notes on standard error.
+func (s *app) printLines(notes []string) error {
+	if len(notes) == 0 {
 		return nil
 	}
 	_, err := fmt.Fprintln(s.err, strings.Join(notes, "\n"))
@@ -341,15 +373,24 @@ func missingNotes(missing []client.MissingField) (notes []string) {
 	return notes
 }
 
-func summary(r *client.QueryResult) string {
-	text := output.Count(r.Records) + " records"
-	if r.Matched != r.Records {
-		text += ", " + output.Count(r.Matched) + " of them fit"
-	}
-	if n := uint64(len(r.Rows)); n < r.Groups {
-		text += fmt.Sprintf("; %s of %s groups", output.Count(n), output.Count(r.Groups))
+func summary(r *client.QueryResult, rows uint64) string {
+	text := readText(r)
+	if rows < r.Groups {
+		text += fmt.Sprintf("; %s of %s groups", output.Count(rows), output.Count(r.Groups))
 	}
 	return text + "; at " + r.Timestamp.String()
+}
+
+// readText says how many records a query has read and taken.
+func readText(r *client.QueryResult) string {
+	text := output.Count(r.Records) + " records"
+	switch {
+	case r.Matched < r.Records:
+		text += ", " + output.Count(r.Matched) + " of them fit"
+	case r.Matched > r.Records:
+		text += ", in " + output.Count(r.Matched) + " pairs with their partners"
+	}
+	return text
 }
 
 // errorNotes explains the errors that the column headings show.

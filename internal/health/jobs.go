@@ -22,7 +22,7 @@ func Jobs(jobs []client.JobStatus) []Warning {
 		case j.State != client.JobPaused:
 		case j.Err != nil:
 			stuck = append(stuck, j.ID)
-		case j.Kind != client.JobOnKeys && j.Kind != client.JobSchedule:
+		case j.Kind != client.JobOnKeys && j.Kind != client.JobSchedule && j.Kind != client.JobQuery:
 			unread = append(unread, j.ID)
 		}
 	}

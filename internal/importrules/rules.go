@@ -146,8 +146,17 @@ var components = []component{
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{
-		path: "server/jobs", knows: with("api"), never: []string{"net", "os", "google.golang.org/grpc"},
+		path: "server/jobs", knows: with("api", "internal/message"), never: []string{"net", "os", "google.golang.org/grpc"},
 		because: "what becomes of a job is decided without I/O; package server carries it out",
+	},
+	{
+		path: "server/shuffle", knows: with("api"), never: []string{"net", "google.golang.org/grpc"},
+		because: "a shuffle sorts bytes, and reaches other nodes through a function",
+	},
+	{
+		path: "server/pipeline", knows: with("api", "internal/message", "raftstore", "server/clustermap", "server/gateway", "server/shuffle", "udf/operators"),
+		tests: []string{"udf"}, never: []string{"net", "google.golang.org/grpc"},
+		because: "a pipeline reaches nodes through interfaces, so that its tests can fail them; package server connects it",
 	},
 	{
 		path: "server/checker", knows: with("api"), never: []string{"net", "google.golang.org/grpc"},

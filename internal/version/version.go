@@ -36,11 +36,13 @@ const (
 	Events Number = 3
 	// Placement adds the records of decommissions and repairs, and the rules of keyspaces.
 	Placement Number = 4
+	// Pipelines adds joins, shuffles, and the jobs that write their rows.
+	Pipelines Number = 5
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Placement
+const Supported = Pipelines
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

@@ -22,12 +22,15 @@ const (
 // that with what it knows, and is counted again later.
 const maxCounts = 5
 
-// Action is what a coordinator wants to be done next. Exactly one field is set.
+// Action is what a coordinator wants to be done next. Exactly one field is set, but Lost goes with Make.
 type Action struct {
 	// Save is the job's new record. It must replace the one that the coordinator knows, and no other.
 	Save *locuspb.Job
 	// Order is for all nodes.
 	Order *locuspb.JobOrder
+	// Make: the rows of the job's pipeline are needed. Lost is a store whose outputs can't be read; 0: none is known.
+	Make bool
+	Lost ids.StoreID
 	// Wait is how long there is nothing to do, unless the record changes.
 	Wait time.Duration
 	// End: the coordinator has nothing left to do.
@@ -35,7 +38,7 @@ type Action struct {
 }
 
 // Coordinator decides what becomes of one job. It does no I/O and has no clock. Its owner calls Next, does what the
-// action says, and tells the outcome by Saved, Changed or Reported. It is not safe for concurrent use.
+// action says, and tells the outcome by Saved, Changed, Made or Reported. It is not safe for concurrent use.
 type Coordinator struct {
 	job       *locuspb.Job // as it is stored
 	run       uint64       // 0: the job is not claimed yet
@@ -52,6 +55,9 @@ type Coordinator struct {
 	best   Total     // of all attempts
 	// dropped: the job's keyspace was dropped, and its progress with it, so there is nothing to count.
 	dropped bool
+	// rows are those of the job's pipeline; nil: they have to be made, perhaps because those on the store lost are lost.
+	rows *Rows
+	lost ids.StoreID
 }
 
 // counting adds up what the job has done, as of one timestamp.
@@ -123,11 +129,18 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 		return c.fail()
 	case c.done.cover(spanOf(j)):
 		return c.end(now, locuspb.JobState_JOB_STATE_SUCCEEDED)
+	case hasPipeline(j) && c.rows == nil:
+		return Action{Make: true, Lost: c.lost}
+	case hasPipeline(j) && j.Rows == nil:
+		return c.save(func(j *locuspb.Job) { j.Rows, j.Summary = proto.Uint64(c.rows.count()), c.rows.Summary })
 	case hlc.Timestamp(j.Deadline) < now.Add(grantTime-renewAfter):
 		return c.save(func(j *locuspb.Job) { j.Deadline = uint64(now.Add(grantTime)) })
 	}
 	c.confirmed = nil
 	o := c.order(locuspb.JobOrder_WORK)
+	if c.rows != nil {
+		o.Rows = c.rows.Outputs
+	}
 	if j.Rate > 0 {
 		o.Rate = max(1, j.Rate/uint64(max(1, nodes-len(c.idle))))
 	}
@@ -163,12 +176,12 @@ func (c *Coordinator) order(kind locuspb.JobOrder_Kind) *locuspb.JobOrder {
 	return &locuspb.JobOrder{Kind: kind, Job: c.job, Span: c.job.GetWork().GetSpan()}
 }
 
-// fail records the error that a node has reported. A job whose keyspace is gone has failed; any other pauses, and can be
-// resumed once the cause is removed.
+// fail records the error that a node has reported. A job whose keyspace is gone has failed, and so has a pipeline, whose
+// input can't change. Any other pauses, and can be resumed once the cause is removed.
 func (c *Coordinator) fail() Action {
 	return c.save(func(j *locuspb.Job) {
 		j.Wanted, j.Reason, j.FailedKey = locuspb.JobState_JOB_STATE_PAUSED, c.failure.Error, c.failure.FailedKey
-		if api.Code(j.Reason.Code) == api.CodeKeyspaceNotFound {
+		if api.Code(j.Reason.Code) == api.CodeKeyspaceNotFound || hasPipeline(j) {
 			j.Wanted = locuspb.JobState_JOB_STATE_FAILED
 		}
 	})
@@ -190,13 +203,14 @@ func (c *Coordinator) lastStep() hlc.Timestamp { return hlc.Timestamp(c.job.Dead
 
 // end counts what the job has done, and then records its last state.
 func (c *Coordinator) end(now hlc.Timestamp, state locuspb.JobState) Action {
-	needed := state == locuspb.JobState_JOB_STATE_SUCCEEDED || state == locuspb.JobState_JOB_STATE_CANCELED && c.counts < maxCounts
-	if needed && !c.counted() && !c.dropped {
+	dropped := c.dropped || state == locuspb.JobState_JOB_STATE_FAILED && !hasPipeline(c.job)
+	needed := state == locuspb.JobState_JOB_STATE_SUCCEEDED || c.counts < maxCounts
+	if needed && !c.counted() && !dropped {
 		return c.countOrder(now)
 	}
 	return c.save(func(j *locuspb.Job) {
 		j.State, j.Wanted, j.EndedMs = state, state, now.Time().UnixMilli()
-		j.Forgotten = state == locuspb.JobState_JOB_STATE_FAILED || c.dropped // the progress was deleted with the keyspace
+		j.Forgotten = dropped // the progress was deleted with the keyspace
 		c.best.SetCounts(j)
 		j.PartlyCounted = !c.counted()
 	})
@@ -248,6 +262,10 @@ func (c *Coordinator) Reported(o *locuspb.JobOrder, from ids.StoreID, r *locuspb
 		}
 		for _, p := range r.Parts {
 			c.done.add(api.SpanFromProto(p.Span))
+		}
+		if r.Lost != nil {
+			c.rows, c.lost = nil, ids.StoreID(r.Lost.Store)
+			return true
 		}
 		before := len(c.idle)
 		if r.Working {

@@ -30,6 +30,9 @@ type Cluster interface {
 	Load(ctx context.Context, id string) ([]byte, error)
 	// Replace writes a job's record if it still has the old value; otherwise it returns *api.ConditionError.
 	Replace(ctx context.Context, id string, old, next []byte) error
+	// Pipeline begins to coordinate the pipeline of a job. EndPipeline deletes its outputs, and releases its timestamp.
+	Pipeline(job *locuspb.Job) (Pipeline, error)
+	EndPipeline(ctx context.Context, job *locuspb.Job)
 }
 
 // retryPause is the pause after an order that some node did not carry out.
@@ -159,11 +162,16 @@ type shell struct {
 	raw     []byte // the record as the coordinator knows it
 	changed <-chan record
 	c       *Coordinator
+
+	pipeline Pipeline // nil: not needed so far
+	cleaned  bool     // EndPipeline was called
 }
 
 func (s *shell) run(ctx context.Context) {
+	defer s.closePipeline()
 	for ctx.Err() == nil {
 		s.notice()
+		s.endPipeline(ctx)
 		a := s.c.Next(s.cluster.Now(), len(s.cluster.Nodes()))
 		switch {
 		case a.End:
@@ -174,6 +182,10 @@ func (s *shell) run(ctx context.Context) {
 			}
 		case a.Order != nil:
 			if !s.order(ctx, a.Order) {
+				s.wait(ctx, retryPause)
+			}
+		case a.Make:
+			if !s.makeRows(ctx, a.Lost) {
 				s.wait(ctx, retryPause)
 			}
 		default:

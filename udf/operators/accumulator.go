@@ -38,7 +38,7 @@ type group struct {
 }
 
 func newAccumulator(p *plan) *accumulator {
-	a := &accumulator{plan: p, index: map[string]*group{}, mistyped: make([]uint64, 1+len(p.groups)+len(p.arguments))}
+	a := &accumulator{plan: p, index: map[string]*group{}, mistyped: make([]uint64, p.expressionCount())}
 	if len(p.groups) == 0 {
 		a.last = a.group(nil)
 	}
@@ -92,25 +92,32 @@ func (a *accumulator) Add(_ context.Context, batch []byte) error {
 
 // add adds the current record.
 func (a *accumulator) add() {
-	r, p := &a.record, a.plan
-	r.scratch = r.scratch[:0]
+	a.record.scratch = a.record.scratch[:0]
 	a.records++
-	if p.where != nil {
-		ok := p.where.eval(r)
-		if ok.kind != kindBool && ok.kind != kindNull {
-			r.mismatch(ok, aBool)
-		}
-		if r.mistyped {
-			a.countMistyped(0)
-		}
-		if !ok.isTrue() {
-			return
-		}
+	if a.plan.where == nil || a.fits() {
+		a.addToGroup()
 	}
+}
+
+// fits reports whether the condition is true of the current record. REQUIRES: there is one.
+func (a *accumulator) fits() bool {
+	r := &a.record
+	ok := a.plan.where.eval(r)
+	if ok.kind != kindBool && ok.kind != kindNull {
+		r.mismatch(ok, aBool)
+	}
+	if r.mistyped {
+		a.countMistyped(0)
+	}
+	return ok.isTrue()
+}
+
+// addToGroup adds the current record to its group.
+func (a *accumulator) addToGroup() {
 	a.matched++
 	g := a.currentGroup()
 	g.rows++
-	for i := range p.arguments {
+	for i := range a.plan.arguments {
 		a.addArgument(g, i)
 	}
 }

@@ -39,13 +39,9 @@ func (a *accumulator) encode() ([]byte, error) {
 	sorted := slices.Clone(a.groups)
 	slices.SortFunc(sorted, func(x, y *group) int { return strings.Compare(x.key, y.key) })
 	for _, g := range sorted {
-		dst = appendText(dst, g.key)
-		dst = binary.AppendUvarint(dst, g.rows)
-		for i := range g.cells {
-			var err error
-			if dst, err = g.cells[i].append(dst, a.plan.arguments[i].features); err != nil {
-				return nil, &api.InternalError{Reason: "a sketch can't be encoded: " + err.Error()}
-			}
+		var err error
+		if dst, err = a.plan.appendGroup(appendText(dst, g.key), g); err != nil {
+			return nil, err
 		}
 		if len(dst) > MaxEncoded {
 			return nil, &api.LimitError{What: fmt.Sprintf("encoded size of the %d groups of a query", len(a.groups)), Limit: MaxEncoded, Got: int64(len(dst))}
@@ -53,6 +49,17 @@ func (a *accumulator) encode() ([]byte, error) {
 	}
 	if a.notes != nil {
 		dst = a.notes.append(dst)
+	}
+	return dst, nil
+}
+
+// appendGroup encodes a group without its key. accumulator.mergeGroup is the inverse.
+func (p *plan) appendGroup(dst []byte, g *group) (_ []byte, err error) {
+	dst = binary.AppendUvarint(dst, g.rows)
+	for i := range g.cells {
+		if dst, err = g.cells[i].append(dst, p.arguments[i].features); err != nil {
+			return nil, &api.InternalError{Reason: "a sketch can't be encoded: " + err.Error()}
+		}
 	}
 	return dst, nil
 }
@@ -238,16 +245,12 @@ func (a *accumulator) merge(encoded []byte) error {
 		return errDamaged{}
 	}
 	for ; n > 0 && !d.bad; n-- {
-		key, rows := d.text(), d.uint()
+		key := d.text()
 		if !a.plan.isKey(key) {
 			return errDamaged{}
 		}
-		g := a.group(key)
-		g.rows += rows
-		for i := range g.cells {
-			if err := a.mergeCell(d, &g.cells[i], a.plan.arguments[i].features); err != nil {
-				return err
-			}
+		if err := a.mergeGroup(d, a.group(key)); err != nil {
+			return err
 		}
 		if a.memory > MaxMemory {
 			return a.checkSize()
@@ -274,6 +277,16 @@ func (p *plan) isKey(key []byte) bool {
 		d.value()
 	}
 	return !d.bad && len(d.b) == 0
+}
+
+func (a *accumulator) mergeGroup(d *decoder, g *group) error {
+	g.rows += d.uint()
+	for i := range g.cells {
+		if err := a.mergeCell(d, &g.cells[i], a.plan.arguments[i].features); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (a *accumulator) mergeCell(d *decoder, c *cell, f features) error {

@@ -20,6 +20,9 @@
 //   - A record costs no allocation, unless it begins a new group, or an expression converts a text that has escapes or
 //     non-ASCII characters.
 //
+// A Pipeline is a query whose groups or rows need not fit into memory, and that may have joins. This package makes rows of
+// records, with keys by which they are to be sorted (pipeline.go). Package server/pipeline moves and sorts them.
+//
 // What it never does: it does not validate JSON beyond the fields that a query names, and does not use the virtual
 // machine of expr-lang/expr.
 //

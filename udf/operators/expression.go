@@ -56,13 +56,14 @@ type compiled struct {
 }
 
 // compile compiles an expression into closures. This happens once per query and node.
-func compile(source string, s *schema) (compiled, error) { return compileAs(source, s, false) }
+func compile(source string, s *schema) (compiled, error) { return compileAs(source, s, false, nil) }
 
 // compileNamed compiles the expression of a group, a column or an argument. If the text is not a valid expression but
 // could be the name of a field, it is taken as that name, for example: unit price, 2nd, in.
-func compileNamed(source string, s *schema) (compiled, error) { return compileAs(source, s, true) }
+func compileNamed(source string, s *schema) (compiled, error) { return compileAs(source, s, true, nil) }
 
-func compileAs(source string, s *schema, named bool) (c compiled, err error) {
+// compileAs compiles an expression. If it is valid and inspect is not nil, it passes the syntax tree to inspect, which may fail.
+func compileAs(source string, s *schema, named bool, inspect func(*compiler, ast.Node)) (c compiled, err error) {
 	source = strings.TrimSpace(source)
 	fail := func(column int, format string, args ...any) (compiled, error) {
 		return compiled{}, &ExpressionError{Expression: source, Column: column, Reason: fmt.Sprintf(format, args...)}
@@ -109,6 +110,9 @@ func compileAs(source string, s *schema, named bool) (c compiled, err error) {
 	}
 	text.restoreLarge(&root)
 	e, t := k.node(root)
+	if inspect != nil {
+		inspect(&k, root)
+	}
 	var run readRun
 	if name, ok := root.(*ast.IdentifierNode); ok {
 		run = s.runs[name.Value]
@@ -187,6 +191,7 @@ type compiler struct {
 	source string
 	nodes  int
 	depth  int
+	read   sources // by the nodes that were compiled
 }
 
 func (k *compiler) fail(n ast.Node, format string, args ...any) {
@@ -421,6 +426,10 @@ func (k *compiler) identifier(n *ast.IdentifierNode) (eval, types) {
 	if isNull(n) {
 		return k.constant(null)
 	}
+	if k.joinNamed(n.Value) != nil {
+		k.fail(n, "%s is a joined keyspace: write %s.key, or %s. and a field", n.Value, n.Value, n.Value)
+	}
+	k.read |= ownRecord
 	if (n.Value == keyName || n.Value == valueName) && len(k.ambiguous) < MaxExpressions {
 		k.ambiguous = append(k.ambiguous, ambiguousName{name: n.Value, source: k.source, node: n})
 	}
@@ -486,6 +495,10 @@ func (k *compiler) keyPart(n ast.Node) int {
 
 // member compiles key[2], or a JSON field within another one: a.b, a["b"], a[0], value.b.
 func (k *compiler) member(n *ast.MemberNode) (eval, types) {
+	if j := k.joinOf(n); j != nil {
+		return k.ofPartner(j, n)
+	}
+	k.read |= ownRecord
 	if i := k.keyPart(n); i >= 0 {
 		if i > maxPart {
 			k.fail(n.Property, "the part %d of a key is beyond %d", i, maxPart)

@@ -13,6 +13,7 @@ import (
 // record is the record that expressions are evaluated on, with scratch space for the evaluation.
 type record struct {
 	key, value []byte
+	partners   []partner // one for each join of a pipeline
 	// mistyped says that an operation had an operand of the wrong type, and returned null.
 	mistyped      bool
 	firstMismatch typeMismatch // the first such operand
@@ -45,16 +46,20 @@ type schema struct {
 	intEvals  map[string]intEval
 	runs      map[string]readRun
 	kinds     map[string]kind
-	fixed     bool // values have a binary layout, and no JSON fields
+	fixed     bool    // values have a binary layout, and no JSON fields
+	joins     []*join // whose names expressions can use
 
 	namedFields []namedField    // JSON fields that the expressions name
 	ambiguous   []ambiguousName // uses of the names key and value
 	remarks     []string        // hints that don't depend on the data
 }
 
+// defaultDelimiter separates the parts of keys, unless a query names another byte.
+const defaultDelimiter = '/'
+
 // newSchema parses the names of the key parts, in the form that import writes (origin/date:10/seq), and the layout.
 func newSchema(q *Query) (*schema, error) {
-	s := &schema{delimiter: '/', parts: map[string]int{}}
+	s := &schema{delimiter: defaultDelimiter, parts: map[string]int{}}
 	if q.Delimiter != "" {
 		if len(q.Delimiter) != 1 {
 			return nil, fmt.Errorf("delimiter %q is not one byte", q.Delimiter)

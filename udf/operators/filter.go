@@ -22,7 +22,8 @@ type Filter struct {
 // one, which in a query selects all records, and one with a comparison that reads nothing of the record and may have the name
 // of a field in quotes, for which a query only has a note.
 func NewFilter(where string) (*Filter, error) {
-	p, s, err := beginPlan(&Query{Where: where})
+	s := &schema{delimiter: defaultDelimiter}
+	p, err := s.filter(where)
 	if err != nil {
 		return nil, &api.InvalidArgumentError{Reason: err.Error()}
 	}

@@ -88,7 +88,7 @@ type nearest struct {
 func newNotes(p *plan) *notes {
 	n := &notes{plan: p, missing: len(p.namedFields)}
 	n.found, n.nearest = make([]bool, len(p.namedFields)), make([]nearest, len(p.namedFields))
-	n.clashes, n.reasons = make([]bool, len(p.ambiguous)), make([]string, 1+len(p.groups)+len(p.arguments))
+	n.clashes, n.reasons = make([]bool, len(p.ambiguous)), make([]string, p.expressionCount())
 	for i := range n.nearest {
 		n.nearest[i].rank = unrelated
 	}

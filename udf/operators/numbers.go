@@ -69,6 +69,8 @@ func (n *numbers) total() any {
 	switch {
 	case n.count() == 0:
 		return nil
+	case n.floats == 0 && n.fits():
+		return int64(n.lo)
 	case n.floats == 0:
 		return n.intSum()
 	}
@@ -81,12 +83,17 @@ func (n *numbers) mean() any {
 	switch {
 	case n.count() == 0:
 		return nil
+	case n.floats == 0 && n.fits() && magnitude(int64(n.lo)) < 1<<53 && n.ints < 1<<53: // both are exact as floats
+		return float64(int64(n.lo)) / float64(n.ints)
 	case n.floats == 0:
 		return ratio(n.intSum(), new(big.Int).SetUint64(n.ints))
 	}
 	f, _ := new(big.Float).SetInt(n.intSum()).Float64()
 	return (f + n.float()) / float64(n.count())
 }
+
+// fits reports whether the sum of the integers fits into 64 bits.
+func (n *numbers) fits() bool { return n.hi == uint64(int64(n.lo)>>63) }
 
 func ratio(a, b *big.Int) float64 {
 	f, _ := new(big.Rat).SetFrac(a, b).Float64()
@@ -123,7 +130,7 @@ func (s *squares) merge(o *squares) {
 	s.lo, carry = bits.Add64(s.lo, o.lo, 0)
 	s.mid, carry = bits.Add64(s.mid, o.mid, carry)
 	s.hi += o.hi + carry
-	_, s.mean, s.m2 = join(float64(s.n), s.mean, s.m2, float64(o.n), o.mean, o.m2)
+	_, s.mean, s.m2 = combine(float64(s.n), s.mean, s.m2, float64(o.n), o.mean, o.m2)
 	s.n += o.n
 }
 
@@ -144,7 +151,7 @@ func (s *squares) variance(n *numbers) any {
 	if n.ints == 0 {
 		return s.m2 / float64(count-1)
 	}
-	_, _, all := join(float64(n.ints), ratio(sum, one), ratio(m2, one), float64(s.n), s.mean, s.m2)
+	_, _, all := combine(float64(n.ints), ratio(sum, one), ratio(m2, one), float64(s.n), s.mean, s.m2)
 	return all / float64(count-1)
 }
 
@@ -155,9 +162,9 @@ func (s *squares) intSum() *big.Int {
 	return x.Lsh(x, 64).Or(x, new(big.Int).SetUint64(s.lo))
 }
 
-// join combines the count, mean and M2 of two sets (Chan, Golub and LeVeque, "Updating formulae and a pairwise
+// combine combines the count, mean and M2 of two sets (Chan, Golub and LeVeque, "Updating formulae and a pairwise
 // algorithm for computing sample variances", 1979).
-func join(na, ma, qa, nb, mb, qb float64) (n, mean, m2 float64) {
+func combine(na, ma, qa, nb, mb, qb float64) (n, mean, m2 float64) {
 	if nb == 0 {
 		return na, ma, qa
 	}

@@ -38,6 +38,7 @@ type plan struct {
 	ascending bool
 	top       int  // number of rows to return; 0: all
 	delimiter byte // separates the parts of keys
+	joins     []*join
 
 	notes       bool // whether accumulators collect notes; nodes of earlier versions can't decode them
 	namedFields []namedField
@@ -73,12 +74,25 @@ func (p *plan) expressions() (list []string) {
 	for _, a := range p.arguments {
 		list = append(list, a.source)
 	}
+	for _, j := range p.joins {
+		list = append(list, j.on.source)
+	}
 	return list
 }
 
+func (p *plan) expressionCount() int { return 1 + len(p.groups) + len(p.arguments) + len(p.joins) }
+
 // newPlan compiles an aggregation query.
 func newPlan(q *Query) (*plan, error) {
-	p, s, err := beginPlan(q)
+	s, err := newSchema(q)
+	if err != nil {
+		return nil, err
+	}
+	return s.aggregation(q)
+}
+
+func (s *schema) aggregation(q *Query) (*plan, error) {
+	p, err := s.filter(q.Where)
 	if err != nil {
 		return nil, err
 	}
@@ -127,14 +141,11 @@ func newPlan(q *Query) (*plan, error) {
 	return p, p.order(q)
 }
 
-func beginPlan(q *Query) (*plan, *schema, error) {
-	s, err := newSchema(q)
-	if err != nil {
-		return nil, nil, err
-	}
-	p := &plan{by: -1, delimiter: s.delimiter}
-	if strings.TrimSpace(q.Where) != "" {
-		c, err := compile(q.Where, s)
+// filter begins a plan with its condition, which may be empty.
+func (s *schema) filter(where string) (*plan, error) {
+	p := &plan{by: -1, delimiter: s.delimiter, joins: s.joins}
+	if strings.TrimSpace(where) != "" {
+		c, err := compile(where, s)
 		if err == nil && c.types&tBool == 0 {
 			err = &ExpressionError{Expression: c.source, Reason: fmt.Sprintf("a condition must be true or false, and this is %s", c.types)}
 		}
@@ -142,12 +153,12 @@ func beginPlan(q *Query) (*plan, *schema, error) {
 			err = s.refuseConstant(&c, "a condition needs a field")
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("where: %w", err)
+			return nil, fmt.Errorf("where: %w", err)
 		}
 		s.remarkTests(&c)
 		p.where = &c
 	}
-	return p, s, nil
+	return p, nil
 }
 
 func (p *plan) addAggregate(text string, s *schema) error {
@@ -207,32 +218,52 @@ func (p *plan) order(q *Query) error {
 		if q.Top > 0 {
 			p.by = len(p.groups) // the first aggregate
 		}
-		return p.checkOrder()
+		return p.checkOrder(p.by)
 	}
-	by := strings.TrimSpace(q.By)
+	by, ascending := cutDirection(q.By)
+	p.ascending = ascending
+	if p.by = p.column(by); p.by < 0 {
+		return fmt.Errorf("order by %q: %w", q.By, p.noSuchColumn())
+	}
+	return p.checkOrder(p.by)
+}
+
+// cutDirection removes "asc" or "desc" from the end of a column by which rows are ordered.
+func cutDirection(by string) (column string, ascending bool) {
+	by = strings.TrimSpace(by)
 	if i := strings.LastIndexByte(by, ' '); i > 0 {
 		switch strings.ToLower(by[i+1:]) {
 		case "asc":
-			by, p.ascending = by[:i], true
+			return by[:i], true
 		case "desc":
-			by = by[:i]
+			return by[:i], false
 		}
 	}
-	names := p.names
+	return by, false
+}
+
+// columnNames returns the names of all columns of a result.
+func (p *plan) columnNames() []string {
+	names := slices.Clone(p.names)
 	for _, c := range p.columns {
 		names = append(names, c.name)
 	}
+	return names
+}
+
+// column returns the position of the result column with a name; -1 if there is none. Spaces don't count.
+func (p *plan) column(name string) int {
 	plain := func(s string) string { return strings.Join(strings.Fields(s), "") }
-	p.by = slices.IndexFunc(names, func(n string) bool { return plain(n) == plain(by) })
-	if p.by < 0 {
-		return fmt.Errorf("order by %q: there is no such column; the columns are %s", q.By, strings.Join(names, ", "))
-	}
-	return p.checkOrder()
+	return slices.IndexFunc(p.columnNames(), func(n string) bool { return plain(n) == plain(name) })
+}
+
+func (p *plan) noSuchColumn() error {
+	return fmt.Errorf("there is no such column; the columns are %s", strings.Join(p.columnNames(), ", "))
 }
 
 // checkOrder refuses to order rows by a column that contains lists.
-func (p *plan) checkOrder() error {
-	if i := p.by - len(p.groups); i >= 0 && p.columns[i].needs == featFrequent {
+func (p *plan) checkOrder(column int) error {
+	if i := column - len(p.groups); i >= 0 && i < len(p.columns) && p.columns[i].needs == featFrequent {
 		return fmt.Errorf("order by %q: that is a list; name another column to order by, for example count()", p.columns[i].name)
 	}
 	return nil
@@ -274,15 +305,28 @@ func Columns(selects []string) (names []string) {
 // selected returns the expressions of a projection.
 func selected(lists []string) []string {
 	list := split(lists)
-	if len(list) == 0 || len(list) == 1 && strings.TrimSpace(list[0]) == "*" {
+	if selectsAll(list) {
 		return []string{keyName, valueName}
 	}
 	return list
 }
 
+// selectsAll reports whether the expressions of a projection stand for the whole record.
+func selectsAll(list []string) bool {
+	return len(list) == 0 || len(list) == 1 && strings.TrimSpace(list[0]) == "*"
+}
+
 // newProjection compiles a projection query.
 func newProjection(q *Query) (*plan, error) {
-	p, s, err := beginPlan(q)
+	s, err := newSchema(q)
+	if err != nil {
+		return nil, err
+	}
+	return s.projection(q)
+}
+
+func (s *schema) projection(q *Query) (*plan, error) {
+	p, err := s.filter(q.Where)
 	if err != nil {
 		return nil, err
 	}

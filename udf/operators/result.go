@@ -35,13 +35,8 @@ func (p *plan) result(a *accumulator) ([]byte, error) {
 	if p.top > 0 && len(rows) > p.top {
 		rows = rows[:p.top]
 	}
-	out := api.QueryResult{Rows: make([][]json.RawMessage, 0, len(rows)), Records: a.records, Matched: a.matched, Groups: uint64(len(a.groups))}
-	for _, name := range p.names {
-		out.Columns = append(out.Columns, api.QueryColumn{Name: name, Group: true})
-	}
-	for _, c := range p.columns {
-		out.Columns = append(out.Columns, api.QueryColumn{Name: c.name, RelativeError: c.relative, StandardError: c.standard, CountError: c.share})
-	}
+	out := p.summary(a)
+	out.Rows, out.Groups = make([][]json.RawMessage, 0, len(rows)), uint64(len(a.groups))
 	size := 0
 	for _, r := range rows {
 		cells := make([]json.RawMessage, len(r.cells))
@@ -53,6 +48,18 @@ func (p *plan) result(a *accumulator) ([]byte, error) {
 		if size > MaxEncoded {
 			return nil, &api.LimitError{What: "result of a query", Limit: MaxEncoded, Got: int64(size)}
 		}
+	}
+	return json.Marshal(out)
+}
+
+// summary returns the answer of the query without its groups.
+func (p *plan) summary(a *accumulator) api.QueryResult {
+	out := api.QueryResult{Records: a.records, Matched: a.matched}
+	for _, name := range p.names {
+		out.Columns = append(out.Columns, api.QueryColumn{Name: name, Group: true})
+	}
+	for _, c := range p.columns {
+		out.Columns = append(out.Columns, api.QueryColumn{Name: c.name, RelativeError: c.relative, StandardError: c.standard, CountError: c.share})
 	}
 	for i, source := range p.expressions() {
 		if a.mistyped[i] > 0 {
@@ -66,7 +73,7 @@ func (p *plan) result(a *accumulator) ([]byte, error) {
 		a.notes.addTo(&out)
 		out.Notes = append(out.Notes, p.textRemarks(a)...)
 	}
-	return json.Marshal(out)
+	return out
 }
 
 var writtenNumber = regexp.MustCompile(`^-?(0|[1-9][0-9]*)(\.[0-9]+)?$`)

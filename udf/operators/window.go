@@ -58,11 +58,7 @@ func NewWindowing(where string, groupBy, aggregates []string, timeField string) 
 // checkWindowNames refuses columns that would be members with the same name in the result of a window.
 func (p *plan) checkWindowNames() error {
 	taken := map[string]bool{windowStart: true, windowEnd: true, windowError: true}
-	names := append([]string(nil), p.names...)
-	for _, c := range p.columns {
-		names = append(names, c.name)
-	}
-	for _, name := range names {
+	for _, name := range p.columnNames() {
 		if taken[name] {
 			return fmt.Errorf("the result of a window has the name %q already: give the column another one with \"as\"", name)
 		}

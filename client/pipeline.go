@@ -1,0 +1,295 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+)
+
+// Join gives each record of a query its partners: the records of another span for which a condition is true. A record counts once
+// with each of its partners. The span is sent to every node, so it has to be the smaller one: at most 32 MiB after Where.
+type Join struct {
+	Span Span
+	// As is the name by which the query's expressions call the partner: a.city, a.key, a["odd name"].
+	As string
+	// On is the condition. It has an equality with the partner on one side, and may have more, connected by "and":
+	// "destination == a.key". Null is equal to nothing, and a number to no text.
+	On string
+	// Left keeps a record without a partner, whose fields are null then.
+	Left bool
+	// Where selects the records of Span that can be partners. Key, Delimiter and Layout describe them, as those of a Query do.
+	Where, Key, Delimiter, Layout string
+}
+
+type summaryOption struct{ before, after func(*QueryResult) }
+
+func (s summaryOption) applyRun(o *runOptions) { o.summary = s }
+
+// OnSummary tells what DB.QueryRows knows besides the rows. before gets the columns and the timestamp, once, before the first row.
+// after gets all of a QueryResult but its rows, behind the last one. Either may be nil. They run on the goroutine of the loop.
+func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOption{before, after} }
+
+// QueryRows runs a query and yields its rows, with types as in QueryResult.Rows. Unlike DB.Query it takes any number of groups,
+// Joins and a Map function. It also takes Select, with or without By and Top. The nodes sort what does not fit into their memory
+// on their disks. All spans are read at one timestamp. docs/dataflow.md has examples and limits.
+//
+// Groups and ordered rows come when all records have been read. Other rows come while the nodes read, which a slow loop slows
+// down. Leaving the loop stops the work.
+//
+// Until the first row, QueryRows goes on by itself if a node fails. After it, the loss of a node that has rows is an
+// *UnavailableError. An error is the last thing that is yielded. Options are AtTimestamp, OnProgress, OnSummary and KeyOrder; the
+// timestamp is held for up to an hour without Hold. Other errors are those of DB.Query. It needs a cluster at version 5.
+func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
+	return func(yield func([]any, error) bool) {
+		s := &rowStream{db: db, o: runOptionsOf(opts), yield: yield}
+		def, named, err := db.pipeline(ctx, span, q)
+		if err == nil {
+			err = named.public(s.run(ctx, def))
+		}
+		if err != nil && !s.left {
+			yield(nil, err)
+		}
+	}
+}
+
+// QueryInto begins a job that writes the rows of a query into a keyspace, each exactly once, also if nodes fail. The query is as
+// for QueryRows, and sees every write that was acknowledged before. A row becomes a JSON object with the names of its columns. A
+// query without Select, GroupBy and Aggregates writes each record with its value as it is.
+//
+// key is the template of a row's key. Names in braces stand for columns: "city/{a.city}". Without groups they may be any
+// expression. {n:06} fills a number up with zeros. A record that has the key is replaced, and others stay. Two rows with one key
+// fail the job, and so does every other error of the query. What was written before stays, and JobStatus counts it.
+//
+// Options are JobID and JobRate. Errors are those of Func.Apply.
+func (db *DB) QueryInto(ctx context.Context, span Span, q Query, into *Keyspace, key string, opts ...JobOption) (*Job, error) {
+	o, err := jobOptionsOf(opts)
+	switch {
+	case err != nil:
+		return nil, err
+	case into == nil || into.db != db:
+		return nil, &InvalidArgumentError{Reason: "the query has no keyspace of this DB for its rows"}
+	case o.where != nil || o.byGroup || o.maxErrors != 0:
+		return nil, &InvalidArgumentError{Reason: "the job of a query takes only the options JobID and JobRate; its condition is Query.Where"}
+	}
+	def, _, err := db.pipeline(ctx, span, q)
+	if err = cmp.Or(err, checkTexts(key)); err != nil {
+		return nil, err
+	}
+	work := &locuspb.JobWork{}
+	api.SetJobOptions(work, &locuspb.JobOptions{Pipeline: def})
+	return createJob(ctx, into, o.id, work, o.rate, func(l *keys.Layout) (keys.Span, error) {
+		def.Into, def.IntoKey = uint32(l.ID), key
+		return l.All(), nil
+	})
+}
+
+// keyspacesByID are the keyspaces that a query reads.
+type keyspacesByID map[ids.KeyspaceID]*Keyspace
+
+// public converts an error of a node, with the name of the keyspace that it is about.
+func (k keyspacesByID) public(err error) error {
+	for id, ks := range k {
+		switch e := err.(type) {
+		case *api.KeyspaceNotFoundError:
+			if e.Name == fmt.Sprint("#", uint32(id)) {
+				return public(err, ks)
+			}
+		case *api.SpanUnavailableError:
+			if keys.KeyspaceSpan(id).Contains(e.Span.Start) {
+				return public(err, ks)
+			}
+		}
+	}
+	return public(err, nil)
+}
+
+// pipeline looks up the keyspaces of a query, and returns it as a message.
+func (db *DB) pipeline(ctx context.Context, span Span, q Query) (def *locuspb.Pipeline, named keyspacesByID, err error) {
+	if q.Top < 0 {
+		return nil, nil, &InvalidArgumentError{Reason: fmt.Sprintf("top %d is negative", q.Top)}
+	}
+	def = &locuspb.Pipeline{GroupBy: q.GroupBy, Aggregates: q.Aggregates, Select: q.Select, By: q.By, Top: uint64(q.Top), Map: q.Map, MapVersion: q.MapVersion}
+	if def.MapArgument, err = q.mapArgument(); err != nil {
+		return nil, nil, err
+	}
+	named = keyspacesByID{}
+	source := func(j Join) (*locuspb.Source, error) {
+		if j.Span.ks == nil {
+			return nil, errNoKeyspace
+		}
+		if err := cmp.Or(db.owns(j.Span), checkTexts(j.As, j.On, j.Where, j.Key, j.Delimiter, j.Layout)); err != nil {
+			return nil, err
+		}
+		info, err := j.Span.ks.lookup(ctx, nil)
+		if err != nil {
+			return nil, public(err, j.Span.ks)
+		}
+		l := message.Layout(info)
+		global, err := j.Span.in(&l)
+		named[l.ID] = j.Span.ks
+		return &locuspb.Source{Span: api.SpanToProto(global), Where: j.Where, Key: j.Key, Delimiter: j.Delimiter, Layout: j.Layout}, err
+	}
+	if def.Source, err = source(Join{Span: span, Where: q.Where, Key: q.Key, Delimiter: q.Delimiter, Layout: q.Layout}); err != nil {
+		return nil, nil, err
+	}
+	for _, j := range q.Joins {
+		s, err := source(j)
+		if err != nil {
+			return nil, nil, err
+		}
+		def.Joins = append(def.Joins, &locuspb.Join{Source: s, As: j.As, On: j.On, Left: j.Left})
+	}
+	return def, named, checkTexts(slices.Concat(q.GroupBy, q.Aggregates, q.Select, []string{q.By})...)
+}
+
+func (q Query) mapArgument() (argument []byte, err error) {
+	if q.Map == "" {
+		if q.MapArgument != nil || q.MapVersion != 0 {
+			err = &InvalidArgumentError{Reason: "the query has an argument or a version of a map function, but no Map"}
+		}
+		return nil, err
+	}
+	argument, raw := q.MapArgument.([]byte)
+	if !raw && q.MapArgument != nil {
+		argument, err = encode(JSON, q.MapArgument)
+	}
+	return argument, cmp.Or(err, checkFunction(q.Map), checkArgument(q.Map, argument))
+}
+
+// rowStream is the state of one loop over QueryRows.
+type rowStream struct {
+	db      *DB
+	o       runOptions
+	yield   func([]any, error) bool
+	result  *QueryResult // nil: no node has answered yet
+	tops    bool         // some columns are of topk
+	hold    *scanHold
+	records uint64 // the most that any node has reported
+	begun   bool   // a row was yielded
+	left    bool   // the caller has left the loop
+}
+
+// run asks one node after another, until one has begun to send rows.
+func (s *rowStream) run(ctx context.Context, def *locuspb.Pipeline) error {
+	if s.o.explain || s.o.from != nil || s.o.onContinuation != nil {
+		return &InvalidArgumentError{Reason: "QueryRows has no plan to explain, and no continuations"}
+	}
+	defer func() { s.hold.end() }()
+	req := &locuspb.QueryRowsRequest{Pipeline: def, Timestamp: uint64(s.o.at), Token: max(uint64(s.db.Token()), uint64(tokenOf(ctx))), KeyOrder: s.o.keyOrder}
+	open := func(ctx context.Context, c locuspb.LocusClient) (grpc.ServerStreamingClient[locuspb.QueryRowsResponse], error) {
+		return c.QueryRows(ctx, req)
+	}
+	var bad error
+	err := s.db.failOver(ctx, func(addr string, progressed func()) (again bool, err error) {
+		err = streamFrom(ctx, s.db, addr, open, func(m *locuspb.QueryRowsResponse) bool {
+			if req.Timestamp = m.Timestamp; m.Records > s.records {
+				s.records = m.Records
+				progressed()
+			}
+			bad = s.take(ctx, m)
+			return bad == nil && !s.left
+		})
+		if status.Code(err) == codes.Unimplemented {
+			return false, &InvalidArgumentError{Reason: "the node " + addr + " is of an earlier release, which has no pipelines: upgrade all nodes first"}
+		}
+		if _, transport := status.FromError(err); s.begun && transport && retryable(err) {
+			err = &UnavailableError{Reason: "the node " + addr + " failed in the middle of the rows"}
+		}
+		return !s.begun, err
+	})
+	return cmp.Or(bad, err)
+}
+
+// take handles a response.
+func (s *rowStream) take(ctx context.Context, m *locuspb.QueryRowsResponse) (err error) {
+	if s.result == nil {
+		if s.result, err = summaryOf(m.Summary, m.Timestamp); err != nil {
+			return err
+		}
+		s.tops = slices.ContainsFunc(s.result.Columns, func(c Column) bool { return c.CountError > 0 })
+		s.hold = s.db.holdLater(s.result.Timestamp)
+		if f := s.o.summary.before; f != nil {
+			f(&QueryResult{Columns: slices.Clone(s.result.Columns), Timestamp: s.result.Timestamp})
+		}
+	}
+	if s.o.progress != nil {
+		s.o.progress(Progress{Records: m.Records, Bytes: m.Bytes})
+	}
+	for cells := m.Cells; len(cells) > 0; {
+		var row []any
+		if row, cells, err = s.cutRow(cells); err == nil {
+			err = s.db.interrupted(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		if s.begun, s.left = true, !s.yield(row, nil); s.left {
+			return nil
+		}
+	}
+	if f := s.o.summary.after; m.Done && f != nil {
+		if s.result, err = summaryOf(m.Summary, m.Timestamp); err == nil {
+			f(s.result)
+		}
+	}
+	return err
+}
+
+// cutRow decodes the first row of some cells.
+func (s *rowStream) cutRow(cells []byte) (row []any, rest []byte, err error) {
+	row = make([]any, max(1, len(s.result.Columns)))
+	for i := range row {
+		size, n := binary.Uvarint(cells)
+		if n <= 0 || size > uint64(len(cells)-n) {
+			return nil, nil, badStream("a row that is cut off")
+		}
+		end := n + int(size)
+		if row[i], err = cellOf(cells[n:end:end]); err != nil {
+			return nil, nil, &ResultError{Cause: err}
+		}
+		cells = cells[end:]
+	}
+	if s.tops {
+		err = readTopValues(row)
+	}
+	return row, cells, err
+}
+
+// summaryOf decodes the result of a query that has no rows.
+func summaryOf(encoded []byte, ts uint64) (*QueryResult, error) {
+	var wire api.QueryResult
+	if err := json.Unmarshal(encoded, &wire); err != nil {
+		return nil, &ResultError{Cause: err}
+	}
+	return queryResult(wire, Timestamp(ts))
+}
+
+// describePipeline says in a few words what the query of a job computes: "mean(delay) by a.city".
+func describePipeline(p *locuspb.Pipeline) string {
+	text := cmp.Or(strings.Join(p.Select, ", "), strings.Join(p.Aggregates, ", "))
+	switch {
+	case len(p.GroupBy) > 0:
+		text = cmp.Or(text, "count()") + " by " + strings.Join(p.GroupBy, ", ")
+	case text == "":
+		text = "the records"
+	}
+	if p.Map != "" {
+		text += " of " + p.Map
+	}
+	return text
+}

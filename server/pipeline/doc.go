@@ -1,0 +1,25 @@
+// Package pipeline runs queries with joins, map functions and any number of groups or rows, in stages across the nodes
+// (docs/dataflow.md).
+//
+//	joined sources ─▶ tables, on each node
+//	                    │
+//	records ─────────▶ scan ══▶ groups ══▶ top ══▶ compact ══▶ a client (Run.Each), or a keyspace (Feed)
+//
+// Each ══▶ is a shuffle (package shuffle). Only the scan is always there. What a stage does with a row is the matter of package
+// operators.
+//
+// A Run coordinates. It knows which spans of each stage are done, and where their outputs are. A Worker does the parts on one
+// node. Stages that read records are streams of the gateway, whose pages are descriptions of outputs. So they have its
+// guarantees among splits, moves and failures.
+//
+// # Guarantees
+//
+//   - Each record and each row counts once. The input spans of a stage's outputs are disjoint, and readers use no other outputs
+//     (rule H1).
+//   - A stage ends before the next one begins, so a part that has memory never waits for another one (H2).
+//   - Lost outputs are made again from the same input at the same timestamp, and all others are kept (H3). A job's next
+//     coordinator takes over the outputs that the nodes have.
+//   - A client never gets a row twice. If rows that it has begun to read are lost, it gets an error.
+//
+// Start reading at run.go, then worker.go.
+package pipeline

@@ -1,0 +1,196 @@
+package pipeline
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/shuffle"
+)
+
+const (
+	// MaxJoined bounds the rows of a joined source, after its filter.
+	MaxJoined = 32 << 20
+	// perStore is how many parts of a run are under way on one store.
+	perStore = 4
+	// leastPieceShare: a piece has at least one in so many of Options.PartBytes. Smaller ones cost more than they gain.
+	leastPieceShare = 32
+)
+
+// reading says how a stage reads records.
+type reading struct {
+	bytes    int // of records in a part
+	keyOrder bool
+	to       Sink // is told of the progress; may be nil
+	// use, if not nil, is called with each output before it is listed. No further parts begin meanwhile.
+	use func(*locuspb.Output) error
+}
+
+// read does the open spans of a stage that reads records.
+func (r *Run) read(ctx context.Context, s *stage, how reading) error {
+	part := &locuspb.Part{Run: r.name, Pipeline: r.def, Stage: s.kind, Join: s.join}
+	for _, in := range s.inputs {
+		part.Inputs = append(part.Inputs, listed(in.outputs)...)
+	}
+	g := gateway.New(gateway.Options{
+		Cluster: scanner{r.o.Ranges, r.o.Nodes, part}, Clock: r.o.Clock, WorkBytes: how.bytes,
+		PerStore: perStore, Parallel: perStore * max(1, len(r.o.Nodes.Stores())),
+	})
+	var before locuspb.Progress // of this span
+	take := func(m *locuspb.RunResponse) error {
+		for _, page := range m.Outputs {
+			if err := r.addRead(s, page, how.use); err != nil {
+				return err
+			}
+		}
+		if how.to == nil {
+			return nil
+		}
+		records, bytes := m.Progress.Records-before.Records, m.Progress.Bytes-before.Bytes
+		before.Records, before.Bytes = m.Progress.Records, m.Progress.Bytes
+		return how.to.Progress(records, bytes)
+	}
+	for _, span := range s.open() {
+		before.Reset()
+		req := &locuspb.RunRequest{Span: api.SpanToProto(span), Timestamp: uint64(r.ts), Stream: true, KeyOrder: how.keyOrder}
+		if err := g.Run(ctx, req, func(context.Context, uint32) (gateway.Reducer, error) { return noFunction{}, nil }, take); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addRead lists the output that a page of the gateway describes.
+func (r *Run) addRead(s *stage, page []byte, use func(*locuspb.Output) error) error {
+	o := new(locuspb.Output)
+	if err := proto.Unmarshal(page, o); err != nil {
+		return err
+	}
+	if s.kind == locuspb.Stage_STAGE_JOINED && s.bytes()+o.Bytes > MaxJoined {
+		return &api.LimitError{
+			What:  fmt.Sprintf("bytes of the records of join %s, after its own condition (the larger keyspace belongs first)", r.def.Joins[s.join].As),
+			Limit: MaxJoined, Got: int64(s.bytes() + o.Bytes),
+		}
+	}
+	if use != nil {
+		if err := use(o); err != nil {
+			return err
+		}
+	}
+	s.add(o)
+	return nil
+}
+
+// scanner lets the gateway ask for parts instead of pages of a map function.
+type scanner struct {
+	gateway.Cluster
+	nodes Nodes
+	part  *locuspb.Part
+}
+
+func (s scanner) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
+	resp, err := runPart(ctx, s.nodes, store, &locuspb.RunPartRequest{Part: s.part, Read: req})
+	if err != nil {
+		return nil, err
+	}
+	page, err := proto.Marshal(resp.Output)
+	resp.Read.Outputs = [][]byte{page}
+	return resp.Read, err
+}
+
+// noFunction is the gateway's function for such a stream, which has nothing to merge.
+type noFunction struct{ gateway.Reducer }
+
+func (noFunction) Version() uint32 { return 0 }
+func (noFunction) Hash() string    { return "" }
+
+// runPart turns a failure in the answer into an error.
+func runPart(ctx context.Context, nodes Nodes, store ids.StoreID, req *locuspb.RunPartRequest) (*locuspb.RunPartResponse, error) {
+	resp, err := nodes.RunPart(ctx, store, req)
+	switch {
+	case err != nil:
+		return nil, err
+	case resp.Lost != nil:
+		return nil, &shuffle.LostError{Store: ids.StoreID(resp.Lost.Store), Reason: resp.Lost.Reason}
+	case resp.Error != nil:
+		return nil, api.FromProto(resp.Error)
+	}
+	return resp, nil
+}
+
+// shuffle does the open spans of a stage that reads the rows of the one before. A node that fails gets no further pieces.
+func (r *Run) shuffle(ctx context.Context, s *stage) error {
+	inputs, stores := s.inputs[0], r.o.Nodes.Stores()
+	held := make(map[ids.StoreID]uint64)
+	for _, o := range inputs.outputs {
+		held[ids.StoreID(o.Store)] += o.Bytes
+	}
+	slices.SortStableFunc(stores, func(a, b ids.StoreID) int { return cmp.Compare(held[b], held[a]) })
+	for !s.done() {
+		if len(stores) == 0 {
+			return &api.UnavailableError{Reason: "no node can do a part of the pipeline"}
+		}
+		pieces := s.open()
+		if s.kind != locuspb.Stage_STAGE_TOP { // it counts the rows from the first one on
+			most := uint64(r.o.PartBytes)
+			size := min(max(inputs.bytes()/uint64(perStore*len(stores)), most/leastPieceShare), most)
+			pieces = nil
+			for _, span := range s.open() {
+				pieces = append(pieces, shuffle.Cut(inputs.outputs, span, size)...)
+			}
+		}
+		failed, err := r.runPieces(ctx, s, pieces, stores)
+		if err != nil {
+			return err
+		}
+		stores = slices.DeleteFunc(stores, func(id ids.StoreID) bool { return failed[id] })
+	}
+	return nil
+}
+
+// runPieces lets stores take pieces until none is left. It returns the stores that have left one undone.
+func (r *Run) runPieces(ctx context.Context, s *stage, pieces []keys.Span, stores []ids.StoreID) (failed map[ids.StoreID]bool, _ error) {
+	workers := min(len(pieces), perStore*len(stores))
+	rest := make(chan keys.Span, len(pieces))
+	for _, p := range pieces[workers:] {
+		rest <- p
+	}
+	close(rest)
+	inputs := listed(s.inputs[0].outputs)
+	var mu sync.Mutex // for s and failed
+	failed = make(map[ids.StoreID]bool)
+	group, ctx := errgroup.WithContext(ctx)
+	for i := range workers {
+		store := stores[i%len(stores)]
+		group.Go(func() error {
+			for piece, more := pieces[i], true; more; piece, more = <-rest {
+				part := &locuspb.Part{Run: r.name, Pipeline: r.def, Stage: s.kind, Span: api.SpanToProto(piece), Inputs: shuffle.Overlapping(inputs, piece)}
+				resp, err := runPart(ctx, r.o.Nodes, store, &locuspb.RunPartRequest{Part: part})
+				if err != nil && !message.Retryable(err) {
+					return err
+				}
+				mu.Lock()
+				if failed[store] = failed[store] || err != nil; err == nil {
+					s.add(resp.Output)
+				}
+				mu.Unlock()
+				if err != nil {
+					break
+				}
+			}
+			return nil
+		})
+	}
+	return failed, group.Wait()
+}

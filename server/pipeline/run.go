@@ -1,0 +1,233 @@
+package pipeline
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/shuffle"
+	"github.com/locuskv/locus/udf/operators"
+)
+
+const (
+	// keepEvery is how often the nodes hear that a run is alive. It is well below shuffle.Orphaned.
+	keepEvery = time.Minute
+	// keepTimeout bounds the wait for their answers.
+	keepTimeout = 2 * time.Second
+	// maxLosses is how often a run makes lost outputs again before it gives up.
+	maxLosses = 10
+)
+
+// Nodes reaches the workers. An error of the connection is retryable.
+type Nodes interface {
+	// Stores lists the stores of the cluster's nodes, without those that are dead.
+	Stores() []ids.StoreID
+	RunPart(ctx context.Context, store ids.StoreID, req *locuspb.RunPartRequest) (*locuspb.RunPartResponse, error)
+	// ReadOutput is a shuffle.Fetch.
+	ReadOutput(ctx context.Context, store ids.StoreID, req *locuspb.ReadOutputRequest) (*locuspb.ReadOutputResponse, error)
+	KeepOutputs(ctx context.Context, store ids.StoreID, req *locuspb.KeepOutputsRequest) (*locuspb.KeepOutputsResponse, error)
+}
+
+// Options of a Run.
+type Options struct {
+	Nodes Nodes
+	// Ranges says where records are. Its RunRange is not called.
+	Ranges gateway.Cluster
+	Clock  *hlc.Clock
+	// PartBytes is how many bytes of records or rows a part reads at most, about. Default 32 MiB: so much is lost with a part
+	// that fails, and larger parts make fewer outputs.
+	PartBytes int
+}
+
+// Run coordinates one execution of a pipeline. It is not safe for concurrent use.
+type Run struct {
+	o        Options
+	name     string
+	def      *locuspb.Pipeline
+	compiled *operators.Pipeline
+	ts       hlc.Timestamp
+
+	joined        []*stage
+	scan, groups  *stage // groups is nil if the pipeline has none
+	last, compact *stage // the rows are the outputs of one of these
+	stages        []*stage
+
+	stop    context.CancelFunc
+	keeping sync.WaitGroup
+}
+
+// NewRun begins a run at a timestamp. Runs with the same name must have the same pipeline and timestamp. The version of its
+// map function is the one that runs. The caller must call Close.
+func NewRun(o Options, name string, def *locuspb.Pipeline, ts hlc.Timestamp) (*Run, error) {
+	compiled, err := Compile(def)
+	if err != nil {
+		return nil, err
+	}
+	if o.PartBytes == 0 {
+		o.PartBytes = 32 << 20
+	}
+	r := &Run{o: o, name: name, def: def, compiled: compiled, ts: ts}
+	add := func(s *stage) *stage {
+		r.stages = append(r.stages, s)
+		return s
+	}
+	for i, j := range def.Joins {
+		r.joined = append(r.joined, add(&stage{kind: locuspb.Stage_STAGE_JOINED, join: uint32(i), span: api.SpanFromProto(j.GetSource().GetSpan())}))
+	}
+	r.scan = add(&stage{kind: locuspb.Stage_STAGE_SCAN, span: api.SpanFromProto(def.GetSource().GetSpan()), inputs: r.joined})
+	r.last = r.scan
+	if compiled.Grouped() {
+		r.groups = add(&stage{kind: locuspb.Stage_STAGE_GROUPS, inputs: []*stage{r.last}})
+		r.last = r.groups
+	}
+	if def.Into != 0 && def.Top > 0 {
+		r.last = add(&stage{kind: locuspb.Stage_STAGE_TOP, inputs: []*stage{r.last}})
+	}
+	r.compact = add(&stage{kind: locuspb.Stage_STAGE_COMPACT, inputs: []*stage{r.last}})
+
+	ctx, stop := context.WithCancel(context.Background())
+	r.stop = stop
+	r.keeping.Go(func() { r.keepAlive(ctx) })
+	return r, nil
+}
+
+// Close ends the run's goroutine. Its outputs stay until End is called, or until they are orphans.
+func (r *Run) Close() {
+	r.stop()
+	r.keeping.Wait()
+}
+
+// End deletes the outputs of a run on the nodes that answer.
+func End(ctx context.Context, nodes Nodes, run string) {
+	tell(ctx, nodes, &locuspb.KeepOutputsRequest{Run: run, End: true})
+}
+
+func (r *Run) keepAlive(ctx context.Context) {
+	ticker := time.NewTicker(keepEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+			tell(ctx, r.o.Nodes, &locuspb.KeepOutputsRequest{Run: r.name})
+		}
+	}
+}
+
+// tell sends a request to all nodes, and returns the outputs that they list in time.
+func tell(ctx context.Context, nodes Nodes, req *locuspb.KeepOutputsRequest) (outputs []*locuspb.Output) {
+	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
+	defer cancel()
+	stores := nodes.Stores()
+	answers := make(chan []*locuspb.Output, len(stores))
+	for _, store := range stores {
+		go func() {
+			resp, _ := nodes.KeepOutputs(ctx, store, req) // a node that does not hear of a run forgets it
+			answers <- resp.GetOutputs()
+		}()
+	}
+	for range stores {
+		outputs = append(outputs, <-answers...)
+	}
+	return outputs
+}
+
+// Adopt takes over the outputs that the nodes have of earlier runs with the same name.
+func (r *Run) Adopt(ctx context.Context) {
+	for _, o := range tell(ctx, r.o.Nodes, &locuspb.KeepOutputsRequest{Run: r.name, List: true}) {
+		for _, s := range r.stages {
+			if s.kind == o.Stage && s.join == o.Join {
+				s.add(o)
+			}
+		}
+	}
+}
+
+// Lost tells the run that the outputs on a store can't be read. Rows makes those again that it needs (rule H3).
+func (r *Run) Lost(store ids.StoreID) {
+	for _, s := range r.stages {
+		s.lose(store)
+	}
+}
+
+// Rows does what is left of all stages, and returns the outputs that have the rows. They are shuffle.Few. After an error it can
+// be called again, and keeps what is done.
+func (r *Run) Rows(ctx context.Context) (rows []*locuspb.Output, err error) {
+	err = r.despiteLosses(func() error {
+		rows, err = r.rows(ctx, nil)
+		return err
+	})
+	return rows, err
+}
+
+func (r *Run) rows(ctx context.Context, to Sink) ([]*locuspb.Output, error) {
+	if r.compact.done() {
+		return listed(r.compact.outputs), nil
+	}
+	if err := r.complete(ctx, r.last, to); err != nil {
+		return nil, err
+	}
+	if shuffle.Few(r.last.outputs) {
+		return listed(r.last.outputs), nil
+	}
+	err := r.complete(ctx, r.compact, to)
+	return listed(r.compact.outputs), err
+}
+
+// despiteLosses repeats f as long as it fails with a *shuffle.LostError.
+func (r *Run) despiteLosses(f func() error) error {
+	for losses := 1; ; losses++ {
+		var lost *shuffle.LostError
+		if err := f(); !errors.As(err, &lost) {
+			return err
+		}
+		if r.Lost(lost.Store); losses > maxLosses {
+			return &api.UnavailableError{Reason: lost.Error()}
+		}
+	}
+}
+
+// complete does what is left of a stage, and before that of those which it needs (rule H2). to may be nil.
+func (r *Run) complete(ctx context.Context, s *stage, to Sink) error {
+	if s.done() {
+		return nil
+	}
+	for _, in := range s.inputs {
+		if err := r.complete(ctx, in, to); err != nil {
+			return err
+		}
+	}
+	if s.kind == locuspb.Stage_STAGE_JOINED || s.kind == locuspb.Stage_STAGE_SCAN {
+		return r.read(ctx, s, reading{bytes: r.o.PartBytes, to: to})
+	}
+	return r.shuffle(ctx, s)
+}
+
+// Summary returns the JSON of the query's result without rows, as far as the records were read.
+func (r *Run) Summary() ([]byte, error) {
+	joined := make([][][]byte, 0, len(r.joined))
+	for _, s := range r.joined {
+		if !s.done() {
+			break
+		}
+		joined = append(joined, s.summaries())
+	}
+	out, err := r.compiled.Summary(r.scan.summaries(), joined)
+	if err != nil {
+		return nil, err
+	}
+	if r.groups != nil {
+		for _, o := range r.groups.outputs {
+			out.Groups += o.Offered
+		}
+	}
+	return json.Marshal(out)
+}

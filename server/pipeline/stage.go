@@ -1,0 +1,80 @@
+package pipeline
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// stage is what the coordinator knows of a stage.
+type stage struct {
+	kind   locuspb.Stage
+	join   uint32
+	span   keys.Span // of the records that it reads, or of all keys of rows
+	inputs []*stage
+	// outputs are in the order of their input spans. Invariant: these are disjoint (rule H1).
+	outputs []*locuspb.Output
+}
+
+// add lists an output, unless a part of its input is done already.
+func (s *stage) add(o *locuspb.Output) {
+	input := api.SpanFromProto(o.Input)
+	i, _ := slices.BinarySearchFunc(s.outputs, input.Start, func(o *locuspb.Output, start []byte) int { return bytes.Compare(o.Input.GetStart(), start) })
+	neighbours := s.outputs[max(0, i-1):min(i+1, len(s.outputs))]
+	if !slices.ContainsFunc(neighbours, func(n *locuspb.Output) bool { return api.SpanFromProto(n.Input).Overlaps(input) }) {
+		s.outputs = slices.Insert(s.outputs, i, o)
+	}
+}
+
+// lose forgets the outputs on a store, so that their input is open again. An output without rows can't be lost.
+func (s *stage) lose(store ids.StoreID) {
+	s.outputs = slices.DeleteFunc(s.outputs, func(o *locuspb.Output) bool { return ids.StoreID(o.Store) == store && o.Rows > 0 })
+}
+
+// open returns the parts of the span that have no output.
+func (s *stage) open() (spans []keys.Span) {
+	rest := s.span
+	for _, o := range s.outputs {
+		input := api.SpanFromProto(o.Input)
+		if bytes.Compare(rest.Start, input.Start) < 0 {
+			spans = append(spans, keys.Span{Start: rest.Start, End: input.Start})
+		}
+		if rest.Start = input.End; input.End == nil {
+			return spans
+		}
+	}
+	if rest.Empty() {
+		return spans
+	}
+	return append(spans, rest)
+}
+
+func (s *stage) done() bool { return len(s.open()) == 0 }
+
+func (s *stage) bytes() (sum uint64) {
+	for _, o := range s.outputs {
+		sum += o.Bytes
+	}
+	return sum
+}
+
+func (s *stage) summaries() (list [][]byte) {
+	for _, o := range s.outputs {
+		list = append(list, o.Summary)
+	}
+	return list
+}
+
+// listed returns outputs as their readers need them. Those without rows are left out.
+func listed(outputs []*locuspb.Output) (list []*locuspb.Output) {
+	for _, o := range outputs {
+		if o.Rows > 0 {
+			list = append(list, &locuspb.Output{Store: o.Store, Id: o.Id, Join: o.Join, Rows: o.Rows, Bytes: o.Bytes, Largest: o.Largest, First: o.First, Last: o.Last})
+		}
+	}
+	return list
+}

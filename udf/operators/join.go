@@ -1,0 +1,254 @@
+package operators
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/expr-lang/expr/ast"
+
+	"github.com/locuskv/locus/api/locuspb"
+)
+
+// MaxJoins bounds the joins of a pipeline.
+const MaxJoins = 4
+
+// join is a compiled join. The equalities of its condition make a key, by which the records of the joined source are sorted and
+// searched.
+type join struct {
+	name   string
+	index  int // in record.partners
+	left   bool
+	schema *schema
+	source *plan // reads the joined source; its groups are that side of the equalities
+	probes []probe
+	on     compiled
+	// residual says that the condition is more than its equalities, and has to be evaluated for each pair.
+	residual bool
+}
+
+// probe is the side of an equality that does not read the joined source.
+type probe struct {
+	compiled
+	isText, isOther *site // for values of a type that the other side never has
+}
+
+// partner is the record of a joined source that goes with the current one.
+type partner struct {
+	key, value []byte
+	found      bool // false: a left join has found none, and all its fields are null
+}
+
+// sources is a set of records that an expression reads: the own one, and the partners.
+type sources uint8
+
+const ownRecord sources = 1
+
+func (j *join) bit() sources { return 2 << j.index }
+
+// addJoin compiles a join, and lets later expressions use its name.
+func (s *schema) addJoin(m *locuspb.Join) (err error) {
+	j := &join{name: m.As, index: len(s.joins), left: m.Left}
+	_, part := s.parts[j.name]
+	_, field := s.layout[j.name]
+	switch {
+	case !isName(j.name):
+		return fmt.Errorf("the name %q is not a word of letters, digits and _", j.name)
+	case isWord(j.name) || operatorWord(j.name) != "" || part || field || s.joinNamed(j.name) != nil:
+		return fmt.Errorf("the name %s is taken", j.name)
+	}
+	if j.schema, err = newSchema(queryOf(m.Source)); err != nil {
+		return err
+	}
+	j.schema.joins = []*join{j} // so its condition can name fields in both ways
+	j.source, err = j.schema.filter(m.Source.GetWhere())
+	if j.schema.joins = nil; err != nil {
+		return err
+	}
+	j.source.joins, s.joins = nil, append(s.joins, j)
+	if j.on, err = compileAs(m.On, s, false, j.addEqualities); err == nil && len(j.probes) == 0 {
+		err = &ExpressionError{Expression: j.on.source, Reason: fmt.Sprintf(
+			"a join needs an equality with only %s on one side, as in id == %s.key; other conditions may follow with and", j.name, j.name)}
+	}
+	if err != nil {
+		return fmt.Errorf("on: %w", err)
+	}
+	return nil
+}
+
+// addEqualities finds the equalities among the parts of the condition that "and" connects.
+func (j *join) addEqualities(k *compiler, n ast.Node) {
+	b, ok := n.(*ast.BinaryNode)
+	if ok && (b.Operator == "and" || b.Operator == "&&") {
+		j.addEqualities(k, b.Left)
+		j.addEqualities(k, b.Right)
+		return
+	}
+	if !ok || b.Operator != "==" {
+		j.residual = true
+		return
+	}
+	own, reads := k.alone(b.Left)
+	other, otherReads := k.alone(b.Right)
+	if reads == j.bit() {
+		own, reads, other, otherReads = other, otherReads, own, reads
+	}
+	if otherReads != j.bit() || reads == 0 || reads&j.bit() != 0 {
+		j.residual = true
+		return
+	}
+	never := func(text, other compiled) *site {
+		return &site{is: fmt.Sprintf("%s is a text and %s is not, so they are never equal (int(%s) reads a number)", text.source, other.source, text.source)}
+	}
+	j.probes = append(j.probes, probe{own, never(own, other), never(other, own)})
+	j.source.groups = append(j.source.groups, other)
+}
+
+// alone compiles a part of an expression once more, and says what it reads.
+func (k *compiler) alone(n ast.Node) (compiled, sources) {
+	part := *k
+	part.nodes, part.read = 0, 0
+	e, t := part.node(n)
+	return compiled{source: n.String(), eval: e, types: t, part: -1}, part.read
+}
+
+func (s *schema) joinNamed(name string) *join {
+	if i := slices.IndexFunc(s.joins, func(j *join) bool { return j.name == name }); i >= 0 {
+		return s.joins[i]
+	}
+	return nil
+}
+
+// joinOf returns the join with whose name a path begins; nil if there is none.
+func (k *compiler) joinOf(n *ast.MemberNode) *join {
+	for range MaxDepth {
+		switch inner := n.Node.(type) {
+		case *ast.IdentifierNode:
+			return k.joinNamed(inner.Value)
+		case *ast.MemberNode:
+			n = inner
+		default:
+			return nil
+		}
+	}
+	return nil
+}
+
+// ofPartner compiles a.city, a.key[0] or a["odd name"] as the same without a, on the partner.
+func (k *compiler) ofPartner(j *join, n *ast.MemberNode) (eval, types) {
+	k.read |= j.bit()
+	side := *k
+	side.schema = j.schema
+	e, t := side.node(k.withoutJoin(n))
+	return func(r *record) value {
+		p := &r.partners[j.index]
+		if !p.found {
+			return null
+		}
+		key, value := r.key, r.value
+		r.key, r.value = p.key, p.value
+		v := e(r)
+		r.key, r.value = key, value
+		return v
+	}, t
+}
+
+// withoutJoin removes the name of a join from the beginning of a path.
+func (k *compiler) withoutJoin(n *ast.MemberNode) ast.Node {
+	if n.Optional || n.Method {
+		k.fail(n, "methods and ?. can't be used here")
+	}
+	rest := *n
+	if inner, ok := n.Node.(*ast.MemberNode); ok {
+		rest.Node = k.withoutJoin(inner)
+		return &rest
+	}
+	first := &ast.IdentifierNode{Value: valueName}
+	first.SetLocation(n.Location())
+	if name, ok := n.Property.(*ast.StringNode); ok && isName(name.Value) && name.Value != "null" {
+		first.Value = name.Value
+		return first
+	}
+	rest.Node = first
+	return &rest
+}
+
+// Table has the records of a joined source. Once it is filled, any number of scans can use it at the same time.
+type Table struct {
+	rows   []byte   // each: the key of the join, the record's key and its value, as texts
+	starts []uint32 // of the rows, in the order of their keys
+	kinds  []types  // for each equality, the classes of the values that the source has
+}
+
+// NewTable returns an empty table for a join, with room for so many rows, which have size bytes in outputs.
+func (p *Pipeline) NewTable(join int, rows, size uint64) *Table {
+	return &Table{rows: make([]byte, 0, size), starts: make([]uint32, 0, rows), kinds: make([]types, len(p.plan.joins[join].probes))}
+}
+
+// TableSize returns the memory of a table.
+func TableSize(rows, size uint64) uint64 { return size + 4*rows }
+
+// Add adds a row that the scan of the joined source has made. Rows must come in order.
+func (t *Table) Add(key, value []byte) {
+	d := decoder{b: key}
+	for i := range t.kinds {
+		t.kinds[i] |= 1 << d.value().kind.class()
+	}
+	t.starts = append(t.starts, uint32(len(t.rows)))
+	t.rows = append(appendText(t.rows, key), value...)
+}
+
+// search returns the position of the first row whose key is not less than key.
+func (t *Table) search(key []byte) int {
+	return sort.Search(len(t.starts), func(i int) bool {
+		d := decoder{b: t.rows[t.starts[i]:]}
+		return bytes.Compare(d.text(), key) >= 0
+	})
+}
+
+// partner returns the record at a position, if it has the key.
+func (t *Table) partner(i int, key []byte) partner {
+	if i >= len(t.starts) {
+		return partner{}
+	}
+	end := len(t.rows)
+	if i+1 < len(t.starts) {
+		end = int(t.starts[i+1])
+	}
+	d := decoder{b: t.rows[t.starts[i]:end]}
+	if !bytes.Equal(d.text(), key) {
+		return partner{}
+	}
+	own := d.text()
+	return partner{key: own, value: d.b, found: true}
+}
+
+// joinValue returns what an equality of a join compares; null if nothing is equal to it.
+func (r *record) joinValue(c *compiled) value {
+	v := c.eval(r)
+	if v.kind == kindJSON {
+		return r.mismatch(v, aScalar)
+	}
+	return v.normal()
+}
+
+// appendProbe appends the key by which the partners of a record are found. It returns false if there can't be any.
+func (j *join) appendProbe(dst []byte, r *record, t *Table) (_ []byte, ok bool) {
+	for i := range j.probes {
+		p := &j.probes[i]
+		v := r.joinValue(&p.compiled)
+		switch has := t.kinds[i]; {
+		case v.kind == kindNull:
+		case has&(1<<v.kind.class()) != 0:
+			dst = appendValue(dst, v)
+			continue
+		case v.kind == kindText && has != 0:
+			r.mismatch(v, p.isText)
+		case has&tText != 0:
+			r.mismatch(v, p.isOther)
+		}
+		return dst, false
+	}
+	return dst, true
+}

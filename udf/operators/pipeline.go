@@ -1,0 +1,224 @@
+package operators
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+)
+
+// Pipeline is a compiled pipeline. Its stages make rows, each a key and a value, which the caller sorts by their keys between
+// two stages:
+//
+//	NewJoined  records ─▶ key of the join        | the record            the rows of a Table
+//	NewScan    records ─▶ group                  | its aggregates so far, or else as the next line
+//	NewGroups  groups  ─▶ order, and then group  | cells                 for a client
+//	                   ─▶ key in the target      | JSON object           for a keyspace
+//	                   ─▶ order, and then group  | both of these         for a keyspace that takes the first rows: see Unwrap
+//
+// It is immutable, and any number of stages can use it concurrently.
+type Pipeline struct {
+	plan    *plan
+	grouped bool
+	order   []sortColumn
+	top     uint64
+	key     template // nil: the rows are for a client
+	members [][]byte // the names of the columns in a JSON object, with what precedes them; nil: records keep their values
+}
+
+// NewPipeline compiles a pipeline. An invalid one is an *api.InvalidArgumentError or an *api.LimitError.
+func NewPipeline(m *locuspb.Pipeline) (*Pipeline, error) {
+	if len(m.Joins) > MaxJoins {
+		return nil, &api.LimitError{What: "joins of a query", Limit: MaxJoins, Got: int64(len(m.Joins))}
+	}
+	p, err := compilePipeline(m)
+	if err != nil {
+		return nil, &api.InvalidArgumentError{Reason: err.Error()}
+	}
+	return p, nil
+}
+
+func queryOf(s *locuspb.Source) *Query {
+	return &Query{Where: s.GetWhere(), Key: s.GetKey(), Delimiter: s.GetDelimiter(), Layout: s.GetLayout()}
+}
+
+func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
+	q := queryOf(m.Source)
+	q.GroupBy, q.Aggregates, q.Select = m.GroupBy, m.Aggregates, m.Select
+	s, err := newSchema(q)
+	if err != nil {
+		return nil, err
+	}
+	for _, j := range m.Joins {
+		if err := s.addJoin(j); err != nil {
+			return nil, fmt.Errorf("join %s: %w", j.As, err)
+		}
+	}
+	groups, columns := len(split(m.GroupBy))+len(split(m.Aggregates)) > 0, len(split(m.Select)) > 0
+	p := &Pipeline{grouped: groups || !columns && m.Into == 0, top: m.Top}
+	switch {
+	case groups && columns:
+		err = errors.New("a projection goes with no groups and no aggregates")
+	case p.grouped:
+		p.plan, err = s.aggregation(q)
+	default:
+		p.plan, err = s.projection(q)
+	}
+	if err == nil {
+		err = p.addOrder(m.By, s)
+	}
+	if err == nil && m.Into != 0 {
+		err = p.addTarget(m, s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if m.Map != "" && slices.ContainsFunc(s.ambiguous, func(a ambiguousName) bool { return a.name == keyName }) && (columns || groups) {
+		s.remark("key is empty: the outputs of a map function have no keys")
+	}
+	p.plan.takeNotes(s)
+	for _, j := range s.joins {
+		j.source.takeNotes(j.schema)
+		j.source.namedFields = slices.Concat(j.schema.namedFields, s.namedFields) // these may lack the name of the join
+	}
+	return p, nil
+}
+
+// takeNotes lets the accumulators of a plan collect notes about all that was compiled with a schema.
+func (p *plan) takeNotes(s *schema) {
+	p.notes, p.namedFields, p.parts, p.remarks, p.ambiguous = true, s.namedFields, s.parts, s.remarks, s.ambiguous
+}
+
+// column returns the position of a column in a row. A projection computes any other expression too, without returning it.
+func (p *Pipeline) column(name string, s *schema) (int, error) {
+	if i := p.plan.column(name); i >= 0 {
+		return i, nil
+	}
+	if i := slices.IndexFunc(p.plan.groups, func(g compiled) bool { return g.source == strings.TrimSpace(name) }); i >= 0 {
+		return i, nil
+	}
+	if p.grouped {
+		return 0, p.plan.noSuchColumn()
+	}
+	if len(p.plan.arguments) >= 2*MaxExpressions {
+		return 0, fmt.Errorf("the query has more than %d expressions", 2*MaxExpressions)
+	}
+	c, err := compileNamed(name, s)
+	p.plan.arguments = append(p.plan.arguments, argument{compiled: c})
+	return len(p.plan.arguments) - 1, err
+}
+
+func (p *Pipeline) addOrder(by string, s *schema) error {
+	list := split([]string{by})
+	if len(list) > MaxExpressions {
+		return fmt.Errorf("order by: %d columns are more than %d", len(list), MaxExpressions)
+	}
+	if len(list) == 0 && p.grouped && p.top > 0 {
+		list = []string{p.plan.columns[0].name + " desc"}
+	}
+	for _, item := range list {
+		name, ascending := cutDirection(item)
+		i, err := p.column(name, s)
+		if err != nil {
+			return fmt.Errorf("order by %q: %w", strings.TrimSpace(item), err)
+		}
+		if err := p.plan.checkOrder(i); err != nil {
+			return err
+		}
+		p.order = append(p.order, sortColumn{i, ascending})
+	}
+	return nil
+}
+
+func (p *Pipeline) addTarget(m *locuspb.Pipeline, s *schema) (err error) {
+	if p.order != nil && p.top == 0 {
+		return errors.New("a keyspace keeps rows in the order of their keys; an order only says which are the top ones")
+	}
+	if p.key, err = p.plan.parseTemplate(m.IntoKey, func(name string) (int, error) { return p.column(name, s) }); err != nil {
+		return fmt.Errorf("the key of the rows, %q: %w", m.IntoKey, err)
+	}
+	if !p.grouped && selectsAll(split(m.Select)) {
+		return nil
+	}
+	names := p.plan.columnNames()
+	for i, name := range names {
+		if slices.Contains(names[:i], name) {
+			return fmt.Errorf("two columns have the name %q: give one of them another with \"as\"", name)
+		}
+		p.members = append(p.members, append(gjson.AppendJSONString([]byte{','}, name), ':'))
+	}
+	p.members[0][0] = '{'
+	return nil
+}
+
+// Grouped reports whether the rows of the scans have to pass through NewGroups.
+func (p *Pipeline) Grouped() bool { return p.grouped }
+
+// Sorted reports whether the order of the rows matters, so that none can be used before all are made. Otherwise the rows of each
+// scan are in the order of their records.
+func (p *Pipeline) Sorted() bool { return p.grouped || p.order != nil || p.key != nil }
+
+// Columns returns the number of cells in a row for a client.
+func (p *Pipeline) Columns() int { return len(p.plan.names) + len(p.plan.columns) }
+
+// Summary returns the result of the query without rows. scans has the summaries of the scans, and joined those of each join.
+func (p *Pipeline) Summary(scans [][]byte, joined [][][]byte) (api.QueryResult, error) {
+	out, _, err := p.plan.summaryOf(scans)
+	if err != nil {
+		return out, err
+	}
+	for i, summaries := range joined {
+		j := p.plan.joins[i]
+		side, notes, err := j.source.summaryOf(summaries)
+		if err != nil {
+			return out, err
+		}
+		j.addNotes(&out, side, notes)
+	}
+	return out, nil
+}
+
+func (p *plan) summaryOf(summaries [][]byte) (api.QueryResult, *notes, error) {
+	a := newAccumulator(p)
+	for _, s := range summaries {
+		if err := a.merge(s); err != nil {
+			return api.QueryResult{}, nil, err
+		}
+	}
+	return p.summary(a), a.notes, nil
+}
+
+// addNotes adds what the scans of a joined source have found to the result of the query.
+func (j *join) addNotes(out *api.QueryResult, side api.QueryResult, n *notes) {
+	for i := range j.source.namedFields {
+		f, own := &j.source.namedFields[i], i < len(j.schema.namedFields)
+		switch at := slices.IndexFunc(out.Missing, func(m api.QueryMissing) bool { return m.Field == f.name() }); {
+		case own && !n.found[i] && side.Records > 0:
+			out.Missing = append(out.Missing, api.QueryMissing{Field: j.qualify(fieldName(f.path)), Nearest: j.qualify(n.nearest[i].name)})
+		case !own && n.found[i] && at >= 0:
+			out.Missing[at].Nearest = j.qualify(fieldName(f.path))
+		}
+	}
+	out.Skipped = append(out.Skipped, side.Skipped...)
+	if side.Matched == 0 {
+		side.Notes = append(side.Notes, "it has no record that could be a partner")
+	}
+	for _, note := range side.Notes {
+		out.Notes = append(out.Notes, "join "+j.name+": "+note)
+	}
+}
+
+// qualify puts the name of the join before that of a field. An empty name stays empty.
+func (j *join) qualify(field string) string {
+	if rest, ok := strings.CutPrefix(field, valueName+"["); ok && rest != `"key"]` && rest != `"value"]` {
+		return j.name + "[" + rest
+	} else if field != "" {
+		return j.name + "." + field
+	}
+	return ""
+}

@@ -1,0 +1,112 @@
+package operators
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/locuskv/locus/api"
+)
+
+// template makes the key of a row: "city/{a.city}/{n:06}".
+type template []templatePart
+
+// templatePart is a text, followed by a column.
+type templatePart struct {
+	text   string
+	name   string // as it stands in the braces
+	column int    // -1: none
+	width  int    // of a number that is filled up with zeros
+	// computed says that the column is a sum, a mean or a variance. As a float it may differ when it is computed again.
+	computed bool
+}
+
+var padding = regexp.MustCompile(`^(?s)(.*):0([1-9][0-9]?)$`)
+
+// parseTemplate parses a template. column finds the position of a column in a row.
+func (p *plan) parseTemplate(text string, column func(name string) (int, error)) (t template, err error) {
+	if text == "" {
+		return nil, fmt.Errorf("it is empty; names in braces stand for columns, as in %q", "{"+p.columnNames()[0]+"}")
+	}
+	part := templatePart{column: -1}
+	for {
+		i := strings.IndexAny(text, "{}")
+		if i < 0 {
+			part.text += text
+			return append(t, part), nil
+		}
+		part.text, text = part.text+text[:i], text[i:]
+		if len(text) > 1 && text[1] == text[0] {
+			part.text, text = part.text+text[:1], text[2:]
+			continue
+		}
+		name, rest, closed := strings.Cut(text[1:], "}")
+		if text[0] == '}' || !closed {
+			return nil, fmt.Errorf("a %c has no partner; the brace itself is written twice", text[0])
+		}
+		if m := padding.FindStringSubmatch(name); m != nil {
+			name = m[1]
+			part.width, _ = strconv.Atoi(m[2]) // it has two digits at most
+		}
+		if part.column, err = column(name); err != nil {
+			return nil, fmt.Errorf("{%s}: %w", name, err)
+		}
+		if i := part.column - len(p.groups); i >= 0 && i < len(p.columns) {
+			part.computed = p.columns[i].needs&featNumbers != 0
+		}
+		part.name = name
+		t, part, text = append(t, part), templatePart{column: -1}, rest
+	}
+}
+
+// append appends the key of a row.
+func (t template) append(dst []byte, row []value) ([]byte, error) {
+	for i := range t {
+		part := &t[i]
+		if dst = append(dst, part.text...); part.column < 0 {
+			continue
+		}
+		v := row[part.column]
+		if why := part.refuse(v); why != "" {
+			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the key of the row %s can't be made: %s", describeRow(row), why)}
+		}
+		switch v = v.normal(); {
+		case part.width > 0:
+			dst = fmt.Appendf(dst, "%0*d", part.width, v.int())
+		case v.kind == kindText:
+			dst = append(dst, v.text...)
+		default:
+			dst = v.appendJSON(dst)
+		}
+	}
+	return dst, nil
+}
+
+// refuse says why a value can't be this part of a key; "" if it can.
+func (part *templatePart) refuse(v value) string {
+	switch n := v.normal(); {
+	case v.kind == kindNull:
+		return fmt.Sprintf("%s is null; select only records with a value, or give it another one with ??", part.name)
+	case v.kind == kindJSON:
+		return part.name + " is an object or a list"
+	case part.computed && !v.isWhole(): // rule H3
+		return part.name + " is computed with floats, whose last digits may differ when a lost part is done again"
+	case part.width > 0 && (n.kind != kindInt || n.int() < 0):
+		return fmt.Sprintf("%s is filled up with zeros, and is no whole number from 0 on", part.name)
+	}
+	return ""
+}
+
+// describeRow returns the beginning of a row, for a message.
+func describeRow(row []value) string {
+	const most = 4
+	var cells []string
+	for _, v := range row[:min(len(row), most)] {
+		cells = append(cells, v.example())
+	}
+	if len(row) > most {
+		cells = append(cells, "...")
+	}
+	return "[" + strings.Join(cells, ", ") + "]"
+}
