@@ -1,15 +1,11 @@
 package placement
 
 import (
-	"encoding/json"
 	"flag"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/stretchr/testify/require"
+	"github.com/locuskv/locus/internal/mutation"
 )
 
 var mutate = flag.Bool("placement.mutations", false, "build the package with one fault at a time, and expect a test to fail")
@@ -52,25 +48,11 @@ var mutations = []struct{ name, file, old, new, test string }{
 func TestMutationsAreFound(t *testing.T) {
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
-			source, err := os.ReadFile(m.file)
-			require.NoError(t, err)
-			require.Equal(t, 1, strings.Count(string(source), m.old))
-			if !*mutate {
-				return
-			}
-			original, err := filepath.Abs(m.file)
-			require.NoError(t, err)
-			broken, overlay := filepath.Join(t.TempDir(), m.file), filepath.Join(t.TempDir(), "overlay.json")
-			replace, err := json.Marshal(map[string]any{"Replace": map[string]string{original: broken}})
-			require.NoError(t, err)
-			require.NoError(t, os.WriteFile(overlay, replace, 0o600))
-			require.NoError(t, os.WriteFile(broken, []byte(strings.Replace(string(source), m.old, m.new, 1)), 0o600))
 			pkg, test := ".", m.test
 			if name, ok := strings.CutPrefix(m.test, "simulate "); ok {
 				pkg, test = "./simulate", name
 			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-run", "^"+test, pkg).CombinedOutput()
-			require.Contains(t, string(out), "--- FAIL: "+test)
+			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: pkg, Test: test}.Check(t, *mutate)
 		})
 	}
 }

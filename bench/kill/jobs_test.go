@@ -3,12 +3,14 @@ package kill
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
 )
 
@@ -45,32 +47,10 @@ func TestJobsAndMessages(t *testing.T) {
 	require.NoError(t, w.Close())
 
 	slow := client.JobRate(uint64(counters) / uint64(lasts/time.Second))
-	// finish kills each node and the first one again, or with -full one after another until the job has ended.
 	finish := func(job *client.Job, err error) {
 		t.Helper()
 		require.NoError(t, err)
-		ended := make(chan error, 1)
-		go func() { ended <- job.Wait(ctx) }()
-		kills := 0
-		for {
-			select {
-			case err := <-ended:
-				require.NoError(t, err)
-				require.GreaterOrEqual(t, kills, 3, "the job ended before all nodes were killed")
-				status, err := job.Status(ctx)
-				require.NoError(t, err)
-				require.EqualValues(t, counters, status.Visited)
-				return
-			case <-time.After(time.Duration(rng.IntN(1000)) * time.Millisecond):
-			}
-			if kills == 4 && !*full {
-				continue
-			}
-			n := c.Nodes()[kills%3]
-			require.NoError(t, n.Kill())
-			require.NoError(t, n.Start(ctx))
-			kills++
-		}
+		require.EqualValues(t, counters, finishAmongKills(ctx, t, c, rng, job).Visited)
 	}
 	finish(client.NewFunc[int64, int64]("counter").Apply(ctx, ks.All(), 1, client.JobID("add"), slow))
 	seen := 0
@@ -92,4 +72,31 @@ func TestJobsAndMessages(t *testing.T) {
 	item, err := db.Keyspace("sales").Get(ctx, []byte("tea"))
 	require.NoError(t, err)
 	require.Equal(t, last, string(item.Value))
+}
+
+// finishAmongKills waits for the success of a job. Meanwhile it kills each node and the first one again, or with -full one after
+// another until the job has ended.
+func finishAmongKills(ctx context.Context, t *testing.T, c *cluster.Cluster, rng *rand.Rand, job *client.Job) client.JobStatus {
+	t.Helper()
+	ended := make(chan error, 1)
+	go func() { ended <- job.Wait(ctx) }()
+	for kills := 0; ; {
+		select {
+		case err := <-ended:
+			require.NoError(t, err)
+			require.GreaterOrEqual(t, kills, 3, "the job ended before all nodes were killed")
+			t.Logf("job %s: %d kills", job.ID(), kills)
+			status, err := job.Status(ctx)
+			require.NoError(t, err)
+			return status
+		case <-time.After(time.Duration(rng.IntN(1000)) * time.Millisecond):
+		}
+		if kills == 4 && !*full {
+			continue
+		}
+		n := c.Nodes()[kills%3]
+		require.NoError(t, n.Kill())
+		require.NoError(t, n.Start(ctx))
+		kills++
+	}
 }

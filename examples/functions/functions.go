@@ -23,7 +23,7 @@ func All() []udf.Function {
 	return []udf.Function{
 		udf.Pure("square", Square),
 		udf.ReadWrite("counter", Counter),
-		udf.Map("find", Find),
+		udf.Map("find", Find, udf.Deterministic()),
 	}
 }
 

@@ -1,0 +1,30 @@
+package pipeline
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/locuskv/locus/internal/mutation"
+)
+
+var mutate = flag.Bool("pipeline.mutations", false, "build the package with one fault at a time, and expect a test to fail")
+
+// TestMutationsAreFound always checks that each mutation fits the source. With -pipeline.mutations it runs them.
+func TestMutationsAreFound(t *testing.T) {
+	for _, m := range []struct{ name, file, old, new, test string }{
+		{"H1 both outputs are read", "stage.go", ".Overlaps(input) })", ".Overlaps(input) && false })", "TestH1"},
+		{"H1 a part claims its whole span", "worker.go", "req.Span; len(read.Resume) > 0", "req.Span; false", "TestStoresDie"},
+		{"H3 a lost output is skipped", "../shuffle/merge.go", "return nil, 0, &LostError{Store: ids.StoreID(o.Store), Reason: resp.Lost}", "return nil, 0, nil", "TestStoresDie"},
+		{"H3 a loss repeats all work", "stage.go", "ids.StoreID(o.Store) == store && ", "", "TestH3"},
+		{"H3 rows begin again after the first", "rows.go", "&lost) && passed > before", "&lost) && passed < before", "TestRowsThatArrived"},
+		{"H3 rows that have arrived count as lost", "rows.go", "o.Rows, o.Samples = 0, nil", "o.Samples = nil", "TestRowsThatArrived"},
+		{"H6 a second row with a key is overlooked", "rows.go", "f.more && bytes.Equal(row.Key, f.reader.Key())", "f.more && size == 0 && bytes.Equal(row.Key, f.reader.Key())", "TestH6"},
+		{"groups are cut to the top before they are merged", "worker.go", "	if result {\n", "	if true {\n", "TestStoresDie"},
+		{"the top is taken of each piece", "parts.go", "s.kind != locuspb.Stage_STAGE_TOP", "true", "TestStoresDie"},
+		{"the outputs of a failed part stay", "../shuffle/sorter.go", "\tdeleteAll(s.runs)\n\ts.open", "\ts.open", "TestStoresDie"},
+	} {
+		t.Run(m.name, func(t *testing.T) {
+			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: ".", Test: m.test}.Check(t, *mutate)
+		})
+	}
+}

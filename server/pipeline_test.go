@@ -1,0 +1,281 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/udf"
+)
+
+// pipelineNodes returns options with small parts, and with map functions that emit the words of values.
+func pipelineNodes(t *testing.T) func(*Options) {
+	words := func(_ context.Context, failOn string, b udf.Batch, emit func(string) error) error {
+		for _, value := range b.All() {
+			for word := range strings.FieldsSeq(string(value)) {
+				if word == failOn {
+					return udf.Error(7, "a bad word")
+				}
+				if err := emit(word); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	return func(o *Options) {
+		o.workBytes = 16 << 10
+		o.Functions = testFunctions(t).With(udf.Map("words", words, udf.Deterministic()), udf.Map("moody", words))
+	}
+}
+
+// numbered creates a keyspace in three ranges whose record i is {"n":i}.
+func numbered(t *testing.T, db *client.DB, name string, records int) *client.Keyspace {
+	ks := jobKeyspaceOf(t, db, name, client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 3}, nil)
+	w := ks.BulkWriter(t.Context(), client.BulkOptions{})
+	for i := range records {
+		require.NoError(t, w.Put(fmt.Appendf(nil, "%06d", i), fmt.Appendf(nil, `{"n":%d}`, i)))
+	}
+	require.NoError(t, w.Close())
+	return ks
+}
+
+func rowsOf(ctx context.Context, db *client.DB, span client.Span, q client.Query, opts ...client.RunOption) (text string, _ error) {
+	for row, err := range db.QueryRows(ctx, span, q, opts...) {
+		if err != nil {
+			return text, err
+		}
+		text += fmt.Sprint(row)
+	}
+	return text, nil
+}
+
+func awaitThreeReplicas(t *testing.T, db *client.DB) {
+	eventually(t, "three replicas of everything", func() bool {
+		s, err := db.Status(t.Context())
+		return err == nil && s.LiveNodes == 3 && s.UnderReplicated == 0 && s.WantedReplicas == 3
+	})
+}
+
+// requireNothingKept waits until no node has outputs or holds.
+func requireNothingKept(t *testing.T, nodes ...*Node) {
+	eventually(t, "outputs and holds are gone", func() bool {
+		for _, n := range nodes {
+			if s := takeSample(n); s.shuffle.Memory+s.shuffle.Disk > 0 || s.driverHeld.count > 0 {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+func TestPipelinesOnOneNode(t *testing.T) {
+	t.Parallel()
+	o := testOptions(t, t.TempDir())
+	pipelineNodes(t)(&o)
+	n := startNode(t, o)
+	db, ctx := openClient(t, []*Node{n}), t.Context()
+	text := jobKeyspaceOf(t, db, "text", client.KeyspaceOptions{}, map[string]string{"1": `to be "or"`, "2": "not to be"})
+	numbers := numbered(t, db, "numbers", 3000)
+	target := jobKeyspaceOf(t, db, "target", client.KeyspaceOptions{}, nil)
+	defer requireNothingKept(t, n)
+
+	t.Run("map functions", func(t *testing.T) {
+		got, err := rowsOf(ctx, db, text.All(), client.Query{Map: "words", GroupBy: []string{"value"}, Top: 3})
+		require.NoError(t, err)
+		require.Equal(t, `[be 2][to 2]["or" 1]`, got)
+
+		module, err := os.ReadFile("../examples/guests/c/square.wasm")
+		require.NoError(t, err)
+		_, err = db.RegisterFunction(ctx, "area", module)
+		require.NoError(t, err)
+		for name, want := range map[string]string{"moody": "udf.Deterministic()", "area": "needs a map function", "none": "not found"} {
+			_, err = rowsOf(ctx, db, text.All(), client.Query{Map: name})
+			require.ErrorContains(t, err, want)
+		}
+		failing := client.Query{Map: "words", MapArgument: "not", GroupBy: []string{"value"}}
+		_, err = rowsOf(ctx, db, text.All(), failing)
+		require.ErrorAs(t, err, new(*client.FunctionError))
+		job, err := db.QueryInto(ctx, text.All(), failing, target, "{value}")
+		require.NoError(t, err)
+		require.ErrorAs(t, job.Wait(ctx), new(*client.FunctionError))
+	})
+
+	t.Run("other requests refuse joins", func(t *testing.T) {
+		for _, q := range []client.Query{{Map: "words"}, {Joins: []client.Join{{Span: text.All(), As: "t", On: "key == t.key"}}}} {
+			_, err := db.Query(ctx, text.All(), q)
+			require.ErrorContains(t, err, "needs DB.QueryRows")
+			for _, err := range db.Select(ctx, text.All(), q) {
+				require.ErrorContains(t, err, "needs DB.QueryRows")
+			}
+			_, err = db.CreateWindow(ctx, "w", client.Window{On: text.All(), Into: target, Query: q})
+			require.ErrorAs(t, err, new(*client.InvalidArgumentError))
+		}
+	})
+
+	t.Run("all sources are read at one timestamp", func(t *testing.T) {
+		side := jobKeyspaceOf(t, db, "side", client.KeyspaceOptions{}, map[string]string{"000007": "old"})
+		q := client.Query{Select: []string{"n, s.value"}, Joins: []client.Join{{Span: side.All(), As: "s", On: "key == s.key"}}}
+		var at client.Timestamp
+		got, err := rowsOf(ctx, db, numbers.All(), q, client.OnSummary(func(r *client.QueryResult) { at = r.Timestamp }, nil))
+		require.NoError(t, err)
+		require.Equal(t, "[7 old]", got)
+		_, err = side.Put(ctx, []byte("000007"), []byte("new"))
+		require.NoError(t, err)
+		for want, opt := range map[string]client.RunOption{"[7 old]": client.AtTimestamp(at), "[7 new]": nil} {
+			got, err = rowsOf(ctx, db, numbers.All(), q, opt)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+		}
+	})
+
+	t.Run("leaving the loop", func(t *testing.T) {
+		for _, by := range []string{"", "n"} {
+			for _, err := range db.QueryRows(ctx, numbers.All(), client.Query{Select: []string{"n"}, By: by}) {
+				require.NoError(t, err)
+				break
+			}
+		}
+	})
+
+	t.Run("records of the cluster itself", func(t *testing.T) {
+		succeeded(t)(db.QueryInto(ctx, text.All(), client.Query{}, target, "copy/{key}"))
+		own, err := jobRecords{n}.layout()
+		require.NoError(t, err)
+		for _, span := range []keys.Span{keys.KeyspaceSpan(systemKeyspace), own.All()} {
+			secret, plain := &locuspb.Source{Span: api.SpanToProto(span)}, &locuspb.Source{Span: api.SpanToProto(defaultLayout.All())}
+			for _, def := range []*locuspb.Pipeline{{Source: secret}, {Source: plain, Joins: []*locuspb.Join{{Source: secret, As: "s", On: "key == s.key"}}}} {
+				require.ErrorIs(t, n.pipelines.queryRows(ctx, &locuspb.QueryRowsRequest{Pipeline: def}, nil), api.ErrPermission)
+			}
+			work := &locuspb.JobWork{Span: plain.Span}
+			api.SetJobOptions(work, &locuspb.JobOptions{Pipeline: &locuspb.Pipeline{Source: plain, Into: uint32(own.ID), IntoKey: "{key}"}})
+			_, err = (&locusService{n: n}).CreateJob(ctx, &locuspb.CreateJobRequest{Id: "sly", Work: work})
+			require.ErrorAs(t, err, new(*api.InvalidArgumentError))
+		}
+	})
+
+	t.Run("two rows with one key", func(t *testing.T) {
+		job, err := db.QueryInto(ctx, numbers.All(), client.Query{}, target, "twice/{n == 2999 ? 5 : n}")
+		require.NoError(t, err)
+		var failed *client.JobError
+		require.ErrorAs(t, job.Wait(ctx), &failed)
+		require.Equal(t, []string{"failed", "twice/5"}, []string{string(failed.State), string(failed.Key)})
+		status, err := job.Status(ctx)
+		require.NoError(t, err)
+		require.Empty(t, status.WaitsFor, "what it has written is known")
+		require.EqualValues(t, 3000, status.Total)
+	})
+
+	t.Run("a keyspace is dropped", func(t *testing.T) {
+		doomed := jobKeyspaceOf(t, db, "doomed", client.KeyspaceOptions{}, nil)
+		job, err := db.QueryInto(ctx, numbers.All(), client.Query{}, doomed, "{key}", client.JobRate(10))
+		require.NoError(t, err)
+		awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
+		require.NoError(t, db.DropKeyspace(ctx, "doomed"))
+		require.ErrorAs(t, job.Wait(ctx), new(*client.KeyspaceNotFoundError))
+	})
+}
+
+// TestH6RowsAreWrittenOnce: a user changes the rows that a paused job has written, and its sources. Then a node with outputs dies.
+// The job makes them again as of its own timestamp, and writes only what it has not written.
+func TestH6RowsAreWrittenOnce(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("three nodes")
+	}
+	const records = 2000
+	c := startCluster(t, 3, pipelineNodes(t))
+	db, ctx := openClient(t, c.nodes()), t.Context()
+	awaitThreeReplicas(t, db)
+	numbers := numbered(t, db, "numbers", records)
+	target := jobKeyspaceOf(t, db, "target", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("0300"), []byte("0600")}}, nil)
+	q := client.Query{GroupBy: []string{"n % 1000 as k"}, Aggregates: []string{"sum(n) as s"}}
+	job, err := db.QueryInto(ctx, numbers.All(), q, target, "{k:04}", client.JobRate(100))
+	require.NoError(t, err)
+	awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
+	require.NoError(t, job.Pause(ctx))
+
+	want := map[string]string{}
+	for k := range records / 2 {
+		want[fmt.Sprintf("%04d", k)] = fmt.Sprintf(`{"k":%d,"s":%d}`, k, 2*k+1000)
+	}
+	written := valuesOf(t, target)
+	require.Less(t, len(written), len(want))
+	for key := range written {
+		want[key] = "the user's"
+		_, err := target.Put(ctx, []byte(key), []byte(want[key]))
+		require.NoError(t, err)
+	}
+	succeeded(t)(db.DeleteSpan(ctx, numbers.All()))
+	for dir, n := range c.by {
+		if n.pipelines.worker.Stats().Memory > 0 {
+			crash(t, n)
+			c.set(dir, nil)
+			break
+		}
+	}
+	require.Len(t, c.nodes(), 2)
+
+	require.NoError(t, job.SetRate(ctx, 0))
+	require.NoError(t, job.Resume(ctx))
+	status := succeeded(t)(job, nil)
+	require.Equal(t, want, valuesOf(t, target))
+	require.Equal(t, []uint64{1000, 1000, records}, []uint64{status.Visited, status.Total, status.Query.Records})
+	require.Equal(t, []any{client.JobQuery, "numbers", "target"}, []any{status.Kind, status.Keyspace, status.Into})
+	requireNothingKept(t, c.nodes()...)
+}
+
+// TestQueryRowsGoesOnWithAnotherNode: the node that coordinates dies before the first row.
+func TestQueryRowsGoesOnWithAnotherNode(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("three nodes")
+	}
+	var stalled atomic.Bool
+	stalled.Store(true)
+	wait := udf.Map("wait", func(ctx context.Context, _ any, b udf.Batch, emit func(int) error) error {
+		if stalled.Load() {
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		return emit(b.Len())
+	}, udf.Deterministic())
+	c := startCluster(t, 3, func(o *Options) { o.Functions = o.Functions.With(wait) })
+	db, ctx := openClient(t, c.nodes()), t.Context()
+	awaitThreeReplicas(t, db)
+	numbers, begun := numbered(t, db, "numbers", 100), 0
+	got, err := rowsOf(ctx, db, numbers.All(), client.Query{Map: "wait", Aggregates: []string{"sum(int(value))"}}, client.OnSummary(func(*client.QueryResult) {
+		begun++
+		for dir, n := range c.by {
+			if n.pipelines.streams.Load() > 0 {
+				crash(t, n)
+				c.set(dir, nil)
+			}
+		}
+		stalled.Store(false)
+	}, nil))
+	require.NoError(t, err)
+	require.Equal(t, []any{"[100]", 1, 2}, []any{got, begun, len(c.nodes())})
+}
+
+func TestPipelinesNeedTheirVersion(t *testing.T) {
+	t.Parallel()
+	o := testOptions(t, t.TempDir())
+	o.supports = version.Placement
+	db := openClient(t, []*Node{startNode(t, o)})
+	ks := db.Keyspace("default")
+	_, err := rowsOf(t.Context(), db, ks.All(), client.Query{})
+	require.ErrorContains(t, err, "locus upgrade finish")
+	_, err = db.QueryInto(t.Context(), ks.All(), client.Query{}, ks, "{key}")
+	require.ErrorContains(t, err, "locus upgrade finish")
+}
