@@ -1,20 +1,25 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -35,8 +40,14 @@ func pipelineNodes(t *testing.T) func(*Options) {
 	}
 	return func(o *Options) {
 		o.workBytes = 16 << 10
-		o.Functions = testFunctions(t).With(udf.Map("words", words, udf.Deterministic()), udf.Map("moody", words))
+		o.Functions = registryOf(t, udf.Map("words", words, udf.Deterministic()), udf.Map("moody", words))
 	}
+}
+
+func registryOf(t *testing.T, functions ...udf.Function) *udf.Registry {
+	r, err := udf.NewRegistry(functions...)
+	require.NoError(t, err)
+	return r
 }
 
 // numbered creates a keyspace in three ranges whose record i is {"n":i}.
@@ -235,6 +246,27 @@ func TestH6RowsAreWrittenOnce(t *testing.T) {
 	requireNothingKept(t, c.nodes()...)
 }
 
+// TestH5AJobHoldsItsTimestamp: the hold lasts while the job is paused, for an hour at most, and ends with it.
+func TestH5AJobHoldsItsTimestamp(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, testOptions(t, t.TempDir()))
+	db, ctx := openClient(t, []*Node{n}), t.Context()
+	job, err := db.QueryInto(ctx, numbered(t, db, "numbers", 100).All(), client.Query{}, db.Keyspace("default"), "{key}", client.JobRate(1))
+	require.NoError(t, err)
+	status := awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
+	require.NoError(t, job.Pause(ctx))
+	records, err := n.system.scan(ctx, keys.KeyspaceSpan(systemKeyspace))
+	require.NoError(t, err)
+	at := slices.IndexFunc(records, func(r placement.Record) bool { return bytes.Contains(r.Value, []byte("job "+job.ID())) })
+	require.GreaterOrEqual(t, at, 0)
+	var hold locuspb.Hold
+	require.NoError(t, proto.Unmarshal(records[at].Value, &hold))
+	require.Equal(t, status.Query.Timestamp, client.Timestamp(hold.Timestamp))
+	require.WithinDuration(t, status.Created.Add(time.Hour), client.Timestamp(hold.Deadline).Time(), time.Minute)
+	require.NoError(t, job.Cancel(ctx))
+	requireNothingKept(t, n)
+}
+
 // TestQueryRowsGoesOnWithAnotherNode: the node that coordinates dies before the first row.
 func TestQueryRowsGoesOnWithAnotherNode(t *testing.T) {
 	t.Parallel()
@@ -250,7 +282,7 @@ func TestQueryRowsGoesOnWithAnotherNode(t *testing.T) {
 		}
 		return emit(b.Len())
 	}, udf.Deterministic())
-	c := startCluster(t, 3, func(o *Options) { o.Functions = o.Functions.With(wait) })
+	c := startCluster(t, 3, func(o *Options) { o.Functions = registryOf(t, wait) })
 	db, ctx := openClient(t, c.nodes()), t.Context()
 	awaitThreeReplicas(t, db)
 	numbers, begun := numbered(t, db, "numbers", 100), 0

@@ -11,10 +11,13 @@ import (
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 
-// TestJobsPage runs the commands of docs/jobs.md.
-func TestJobsPage(t *testing.T) {
+func TestJobsPage(t *testing.T)     { playPage(t, "jobs.md") }
+func TestDataflowPage(t *testing.T) { playPage(t, "dataflow.md") }
+
+// playPage runs the commands of a page in docs.
+func playPage(t *testing.T, name string) {
 	t.Parallel()
-	script, want, err := doctest.Script("../../docs/jobs.md")
+	script, want, err := doctest.Script("../../docs/" + name)
 	require.NoError(t, err)
 	dir := t.TempDir()
 	require.NoError(t, os.Symlink(os.Args[0], filepath.Join(dir, "locus")))
