@@ -75,6 +75,9 @@ func CSV(ctx context.Context, db *client.DB, keyspace, file string, columns ...s
 		if errors.Is(err, io.EOF) {
 			return Must(ks, w.Flush())
 		}
+		if header != nil && len(row) == 1 && strings.TrimSpace(row[0]) == "" {
+			continue // the reader skips empty lines, but not those of spaces
+		}
 		if err != nil {
 			fail("%s: %w", file, err)
 		}
