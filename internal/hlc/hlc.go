@@ -186,19 +186,36 @@ func (c *Clock) MaxOffset() time.Duration { return c.maxOffset }
 
 // Update advances the clock to a timestamp received from another node. One that is more than the maximum
 // offset ahead of the wall clock is refused with *OffsetError and does not move the clock.
+//
+// If the clock is Ahead, the offset counts from its own highest timestamp instead. Otherwise the nodes of a cluster whose log is
+// in the future would refuse each other until their wall clocks have reached it.
 func (c *Clock) Update(remote Timestamp) error {
 	if c.known(remote) {
 		return nil // the usual case; it avoids the system calls that read the wall clock
 	}
-	w := c.Wall()
-	if remote.Sub(w) > c.maxOffset {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w := c.wallLocked(); remote.Sub(w)-c.leadLocked(w) > c.maxOffset {
 		return &OffsetError{Remote: remote, Wall: w, Max: c.maxOffset}
 	}
-	c.mu.Lock()
 	c.mu.last = max(c.mu.last, remote)
 	c.mu.heard = c.mu.heard || remote != 0
-	c.mu.Unlock()
 	return nil
+}
+
+// Ahead returns how far the clock's timestamps are ahead of the time of day; 0 if that is at most twice the maximum offset. Update
+// never takes a clock so far. It happens when most wall clocks of a cluster were ahead, and have been set right.
+func (c *Clock) Ahead() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.leadLocked(c.wallLocked())
+}
+
+func (c *Clock) leadLocked(wall Timestamp) time.Duration {
+	if lead := c.mu.last.Sub(wall); lead > 2*c.maxOffset {
+		return lead
+	}
+	return 0
 }
 
 // known says whether the clock is at or above a timestamp of another node, and notes that it has received one.

@@ -347,3 +347,22 @@ func BenchmarkNow(b *testing.B) {
 		c.Now()
 	}
 }
+
+// TestUpdateWhenTheLogIsAhead: two clocks that a log has taken an hour ahead go on accepting each other's timestamps. A clock that is
+// not ahead can't be taken there in small steps.
+func TestUpdateWhenTheLogIsAhead(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	wall := func() time.Time { return now }
+	a, b := NewClock(wall, time.Second), NewClock(wall, time.Second)
+	require.NoError(t, a.Update(FromTime(now.Add(time.Second))))
+	require.Error(t, a.Update(FromTime(now.Add(1500*time.Millisecond))))
+	require.Zero(t, a.Ahead())
+
+	a.Advance(FromTime(now.Add(time.Hour)))
+	b.Advance(FromTime(now.Add(time.Hour)))
+	require.NoError(t, b.Update(a.Now()))
+	require.NoError(t, a.Update(b.Now()))
+	require.Error(t, a.Update(FromTime(now.Add(time.Hour+2*time.Second))))
+	require.Error(t, a.Update(Max))
+	require.Equal(t, time.Hour, a.Ahead())
+}
