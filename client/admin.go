@@ -90,6 +90,8 @@ type NodeInfo struct {
 	// corrected.
 	ClockOff    bool
 	ClockOffset time.Duration // how far its wall clock is ahead of the median of the stores it is in contact with
+	// TimestampsAhead is how far its timestamps are ahead of its wall clock; 0 unless that is more than a second.
+	TimestampsAhead time.Duration
 	// SinceHeartbeat is the time since the placement driver last got a heartbeat of the node. Time without a driver
 	// does not count.
 	SinceHeartbeat time.Duration
@@ -128,7 +130,7 @@ type Status struct {
 	Store           StoreID
 	Version         string
 	Ranges          uint64
-	UnderReplicated uint64 // ranges with fewer voters than WantedReplicas
+	UnderReplicated uint64 // ranges with fewer voters than WantedReplicas, or than their keyspace wants
 	Unavailable     uint64 // ranges without a known leaseholder
 	LiveNodes       uint64
 	SuspectNodes    uint64 // without a heartbeat for a while, and not yet considered dead
@@ -365,11 +367,12 @@ func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
 		GossipAddress: n.GossipAddress, Version: n.Version, State: n.State, Replicas: n.Replicas, Leases: n.Leases,
 		Zone: n.Zone, Draining: n.Draining, Leaving: n.Leaving, WithoutJoin: n.WithoutJoin,
 		CapacityBytes: n.CapacityBytes, AvailableBytes: n.AvailableBytes, UsedBytes: n.UsedBytes,
-		NearlyFull:     n.NearlyFull,
-		ClockOff:       n.ClockOff && !n.Draining, // a node that drains says both, for drivers of earlier releases
-		ClockOffset:    time.Duration(n.ClockOffsetUs) * time.Microsecond,
-		SinceHeartbeat: time.Duration(n.SinceHeartbeatMs) * time.Millisecond,
-		Unheard:        n.Unheard, Certificate: certificateInfo(n.Certificate), Checks: nodeChecks(n.Checks),
+		NearlyFull:      n.NearlyFull,
+		ClockOff:        n.ClockOff && !n.Draining, // a node that drains says both, for drivers of earlier releases
+		ClockOffset:     time.Duration(n.ClockOffsetUs) * time.Microsecond,
+		TimestampsAhead: time.Duration(n.TimestampsAheadMs) * time.Millisecond,
+		SinceHeartbeat:  time.Duration(n.SinceHeartbeatMs) * time.Millisecond,
+		Unheard:         n.Unheard, Certificate: certificateInfo(n.Certificate), Checks: nodeChecks(n.Checks),
 	}
 }
 

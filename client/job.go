@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -166,11 +167,14 @@ type JobError struct {
 
 func (e *JobError) Error() string {
 	text := fmt.Sprintf("locus: job %q is %s", e.ID, e.State)
+	if e.State == JobFailed {
+		text = fmt.Sprintf("locus: job %q has failed", e.ID)
+	}
 	if e.Key != nil {
 		text += " at key " + api.Quote(e.Key)
 	}
 	if e.Cause != nil {
-		text += ": " + e.Cause.Error()
+		text += ": " + strings.TrimPrefix(e.Cause.Error(), "locus: ")
 	}
 	return text
 }

@@ -26,8 +26,8 @@ type Query struct {
 	// GroupBy are the expressions whose values define the groups. Empty: all records are one group.
 	GroupBy []string
 	// Aggregates are the values to compute for each group: count(), count(x), sum(x), mean(x), variance(x),
-	// stddev(x), min(x), max(x), p0(x) to p100(x), median(x), distinct(x) and topk(x, k), where x is an expression.
-	// Empty: count().
+	// stddev(x), min(x), max(x), p0(x) to p100(x), median(x), distinct(x), topk(x, k) and sessions(x, gap), where x is an
+	// expression. Empty: count().
 	Aggregates []string
 	// By is the column that the rows are sorted by: "mean(delay)" in descending order, "mean(delay) asc" in ascending
 	// order. Empty: the first aggregate if Top is set, otherwise the groups. DB.QueryRows and DB.QueryInto take several,
@@ -69,7 +69,7 @@ func (q Query) wire() api.Query {
 type QueryResult struct {
 	Columns []Column // first those of GroupBy, then those of Aggregates
 	// Rows have one value per column: nil, bool, int64, *big.Int for larger integers, float64, string, []byte for a
-	// text that is not UTF-8, or TopValues.
+	// text that is not UTF-8, TopValues, or a json.RawMessage for sessions.
 	Rows      [][]any
 	Records   uint64 // number of records that were read
 	Matched   uint64 // number of records that Where selects
@@ -223,7 +223,7 @@ func (db *DB) Select(ctx context.Context, span Span, q Query, opts ...RunOption)
 func readTopValues(row []any) error {
 	for i, v := range row {
 		raw, ok := v.(json.RawMessage)
-		if !ok {
+		if !ok || raw[0] == '[' { // a list is of sessions
 			continue
 		}
 		var wire api.QueryTopValues

@@ -451,6 +451,10 @@ func TestO15RepairsGoToOneStore(t *testing.T) {
 			s, _ := w.driver.Status()
 			return len(s.GetDamage()) == 1 && !s.Damage[0].Repairing && s.Damage[0].StoreId == 2
 		})
+		refused := w.ask(func(d *Driver, done func(error)) {
+			d.TransferRange(&locuspb.TransferRangeRequest{RangeId: uint64(id), ToStore: 2}, done)
+		})
+		require.ErrorContains(t, refused, "is damaged", "such a transfer would wait for ever")
 		w.must(2*time.Minute, "the repair on somebody's word", func() bool {
 			if w.driver != nil {
 				_, _ = w.driver.RepairRange(id)

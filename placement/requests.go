@@ -140,6 +140,9 @@ func (d *core) mayTransfer(r *rangeState, req *locuspb.TransferRangeRequest) err
 	if !slices.ContainsFunc(r.desc.Voters(), onStore(to)) {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("store %s has no voter of range %s", to, r.id)}
 	}
+	if slices.ContainsFunc(d.cl.damages(), func(x damage) bool { return x.r == r && x.Store == to }) {
+		return invalid("the replica of range %s on store %s is damaged: it serves nothing", r.id, to)
+	}
 	return nil
 }
 

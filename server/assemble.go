@@ -195,7 +195,7 @@ func (n *Node) self() *locuspb.NodeInfo {
 	if n.store != nil {
 		c := n.store.ClockState()
 		info.ClockOff, info.ClockOffsetUs = c.Off, c.Ahead.Microseconds()
-		info.Checks = n.checks.info()
+		info.Checks, info.TimestampsAheadMs = n.checks.info(), n.clock.Ahead().Milliseconds()
 	}
 	if n.drain.draining() {
 		info.Draining, info.ClockOff = true, true // drivers of all releases give no lease to a store whose clock is off (rule L1)

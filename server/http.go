@@ -148,6 +148,9 @@ func (n *Node) unready() string {
 	if some && n.led.Load() {
 		return "" // the node found the leaders of all its ranges: one that is lost since is the matter of other nodes
 	}
+	if lost != "" && n.store.ClockState().Wrong {
+		return "the node's wall clock is too far from the others', and " + lost
+	}
 	return lost
 }
 

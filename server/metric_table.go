@@ -20,6 +20,7 @@ type sample struct {
 	transport     transport.Stats
 	clockRefusals uint64
 	clock         raftstore.ClockState
+	ahead         time.Duration // of the timestamps
 	replicas      int
 	leases        int
 	leaderless    int
@@ -78,7 +79,7 @@ func heldBy(d *placement.Driver, now hlc.Timestamp) (h heldStats) {
 
 func takeSample(n *Node) *sample {
 	s := &sample{
-		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(),
+		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
 		splitter: n.reporter.splitter.stats(), disk: *n.disk.state.Load(), diskRefusals: n.dispatcher.diskAdmission.refused.Load(), requests: n.loads.requests(),
 		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.worker.Stats(),
 		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
@@ -213,6 +214,7 @@ var metricTable = []struct {
 	{"locus_transport_snapshots_total", "Snapshots that arrived at their receivers.", counter, func(s *sample) float64 { return float64(s.transport.SnapshotsSent) }},
 	{"locus_transport_snapshots_failed_total", "Snapshots that did not arrive.", counter, func(s *sample) float64 { return float64(s.transport.SnapshotsFailed) }},
 	{"locus_transport_snapshots_in_transit", "Snapshots being sent.", gauge, func(s *sample) float64 { return float64(s.transport.SnapshotsInTransit) }},
+	{"locus_timestamps_ahead_seconds", "How far this node's timestamps are ahead of its wall clock; 0 unless that is more than twice the maximum offset.", gauge, func(s *sample) float64 { return s.ahead.Seconds() }},
 	{"locus_clock_offset_seconds", "How far this store's wall clock is ahead of the median of the stores it hears.", gauge, func(s *sample) float64 { return s.clock.Ahead.Seconds() }},
 	{"locus_clock_off", "1 if this store's wall clock is too far from the others', or confirmed by no other store: it leads no range and proposes nothing.", gauge, func(s *sample) float64 { return flag(s.clock.Off) }},
 	{"locus_clock_refusals_total", "Frames whose sender's clock was too far ahead, so that this store's clock did not follow it.", counter, func(s *sample) float64 { return float64(s.clockRefusals) }},

@@ -24,9 +24,9 @@ import (
 // records and functions are there, and the node can write and finish the upgrade. One of the directories is from a node
 // that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
-// format4 also has the rules of a keyspace, and a store that has left.
+// format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query.
 func TestOpensReleased(t *testing.T) {
-	for _, how := range []string{"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed"} {
+	for _, how := range []string{"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -52,12 +52,15 @@ func TestOpensReleased(t *testing.T) {
 			if strings.HasPrefix(how, "format") {
 				requireFormat2(ctx, t, db)
 			}
-			latest := strings.HasPrefix(how, "format4")
-			if latest || strings.HasPrefix(how, "format3") {
+			if strings.HasPrefix(how, "format") && how >= "format3" {
 				requireFormat3(ctx, t, db)
 			}
-			if latest {
+			if strings.HasPrefix(how, "format4") {
 				requireFormat4(ctx, t, db)
+			}
+			latest := strings.HasPrefix(how, "format5")
+			if latest {
+				requireFormat5(ctx, t, db)
 			}
 
 			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
@@ -72,6 +75,17 @@ func TestOpensReleased(t *testing.T) {
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}
+}
+
+// requireFormat5 reads the job that the directory of cluster version 5 has. Its timestamp is too old for it to go on.
+func requireFormat5(ctx context.Context, t *testing.T, db *client.DB) {
+	job := db.Job("copy")
+	require.NoError(t, job.Cancel(ctx))
+	status, err := job.Status(ctx)
+	require.NoError(t, err)
+	require.Equal(t, []any{client.JobQuery, "flights", "copies", uint64(1000)}, []any{status.Kind, status.Keyspace, status.Into, status.Total})
+	require.Len(t, valuesOf(t, db.Keyspace("copies")), int(status.Visited))
+	require.Positive(t, status.Visited)
 }
 
 // requireFormat4 reads the records that the directory of cluster version 4 has.

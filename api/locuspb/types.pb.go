@@ -530,14 +530,16 @@ type NodeInfo struct {
 	Supports      uint32           `protobuf:"varint,22,opt,name=supports,proto3" json:"supports,omitempty"`                                       // the highest cluster version that its program supports; 0: 1
 	Ready         uint32           `protobuf:"varint,23,opt,name=ready,proto3" json:"ready,omitempty"`                                             // the cluster version for which its data directory is ready; 0: 1
 	// draining: it hands over its leases, and gets none. It sets clock_off too, which drivers of all releases obey.
-	Draining      bool    `protobuf:"varint,24,opt,name=draining,proto3" json:"draining,omitempty"`
-	Zone          string  `protobuf:"bytes,25,opt,name=zone,proto3" json:"zone,omitempty"`                                   // empty: none
-	Leaving       bool    `protobuf:"varint,26,opt,name=leaving,proto3" json:"leaving,omitempty"`                            // it is being decommissioned; set by the driver
-	WithoutJoin   bool    `protobuf:"varint,27,opt,name=without_join,json=withoutJoin,proto3" json:"without_join,omitempty"` // with an empty directory it would begin another cluster
-	Checks        *Checks `protobuf:"bytes,28,opt,name=checks,proto3" json:"checks,omitempty"`                               // absent: its release does not check replicas
-	Started       uint64  `protobuf:"varint,29,opt,name=started,proto3" json:"started,omitempty"`                            // its clock when its process began
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Draining    bool    `protobuf:"varint,24,opt,name=draining,proto3" json:"draining,omitempty"`
+	Zone        string  `protobuf:"bytes,25,opt,name=zone,proto3" json:"zone,omitempty"`                                   // empty: none
+	Leaving     bool    `protobuf:"varint,26,opt,name=leaving,proto3" json:"leaving,omitempty"`                            // it is being decommissioned; set by the driver
+	WithoutJoin bool    `protobuf:"varint,27,opt,name=without_join,json=withoutJoin,proto3" json:"without_join,omitempty"` // with an empty directory it would begin another cluster
+	Checks      *Checks `protobuf:"bytes,28,opt,name=checks,proto3" json:"checks,omitempty"`                               // absent: its release does not check replicas
+	Started     uint64  `protobuf:"varint,29,opt,name=started,proto3" json:"started,omitempty"`                            // its clock when its process began
+	// timestamps_ahead_ms: how far its timestamps are ahead of its wall clock, if that is more than twice the maximum offset.
+	TimestampsAheadMs int64 `protobuf:"varint,30,opt,name=timestamps_ahead_ms,json=timestampsAheadMs,proto3" json:"timestamps_ahead_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeInfo) Reset() {
@@ -769,6 +771,13 @@ func (x *NodeInfo) GetChecks() *Checks {
 func (x *NodeInfo) GetStarted() uint64 {
 	if x != nil {
 		return x.Started
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetTimestampsAheadMs() int64 {
+	if x != nil {
+		return x.TimestampsAheadMs
 	}
 	return 0
 }
@@ -1365,7 +1374,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x0eapprox_records\x18\x05 \x01(\x04R\rapproxRecords\x12\x1a\n" +
 	"\brequests\x18\x06 \x01(\x04R\brequests\x12\x17\n" +
 	"\awork_us\x18\a \x01(\x04R\x06workUs\x12\x1b\n" +
-	"\thot_group\x18\b \x01(\fR\bhotGroup\"\xac\a\n" +
+	"\thot_group\x18\b \x01(\fR\bhotGroup\"\xdc\a\n" +
 	"\bNodeInfo\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
@@ -1398,7 +1407,8 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\aleaving\x18\x1a \x01(\bR\aleaving\x12!\n" +
 	"\fwithout_join\x18\x1b \x01(\bR\vwithoutJoin\x12(\n" +
 	"\x06checks\x18\x1c \x01(\v2\x10.locus.v1.ChecksR\x06checks\x12\x18\n" +
-	"\astarted\x18\x1d \x01(\x04R\astarted\"\xa7\x01\n" +
+	"\astarted\x18\x1d \x01(\x04R\astarted\x12.\n" +
+	"\x13timestamps_ahead_ms\x18\x1e \x01(\x03R\x11timestampsAheadMs\"\xa7\x01\n" +
 	"\x06Checks\x122\n" +
 	"\adamaged\x18\x01 \x03(\v2\x18.locus.v1.DamagedReplicaR\adamaged\x12\x18\n" +
 	"\aunclear\x18\x02 \x03(\x04R\aunclear\x12\x14\n" +

@@ -50,8 +50,9 @@ as missing. The command reports how many there were, and which fields no record 
 A field whose name is not a plain word is written value["unit-price"]; "unit-price" is a text. A name with spaces can also
 stand alone: --group 'first name'. value and key mean the record's own; fields with these names are value.value and value.key.
 
-Aggregates are count() and count, sum, mean, variance, stddev, min, max, median, p0 to p100 and distinct of an expression, and
-topk(x, 10): the 10 most frequent values of x. Approximate columns state their error. "AS" names a column: --agg 'mean(delay) as late'.
+Aggregates are count() and count, sum, mean, variance, stddev, min, max, median, p0 to p100 and distinct of an expression,
+topk(x, 10): the 10 most frequent values of x, and sessions(time, 1800): the runs of times with no pause of 1800.
+Approximate columns state their error. "AS" names a column: --agg 'mean(delay) as late'.
 
 A --layout names the fields of binary values, NAME:TYPE@OFFSET: i8 to i64, u8 to u64, f32, f64 (little endian; i16be and so
 on are big endian), bool, and s3 for a text of 3 bytes.

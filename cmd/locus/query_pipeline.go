@@ -130,7 +130,11 @@ func (s *app) pipeline(ctx context.Context, db *client.DB, f *queryFlags, span c
 	}
 	if f.into != "" {
 		return s.watchJob(ctx, db, &f.job, func(opts ...client.JobOption) (*client.Job, error) {
-			return db.QueryInto(ctx, span, q, db.Keyspace(f.into), f.intoKey, opts...)
+			job, err := db.QueryInto(ctx, span, q, db.Keyspace(f.into), f.intoKey, opts...)
+			if missing := (*client.KeyspaceNotFoundError)(nil); errors.As(err, &missing) && missing.Name == f.into {
+				err = fmt.Errorf(`%w; "locus keyspace create %s" creates it`, err, f.into)
+			}
+			return job, err
 		})
 	}
 	if f.limit > 0 && (q.Top == 0 || f.limit < q.Top) {

@@ -80,7 +80,7 @@ func (s *app) explainTimeout(cmd *cobra.Command, begun time.Time, err error) err
 		advice = "repeat it: a module that is stored already gets no second version"
 	}
 	if advised, ok := errors.AsType[*advisedError](err); ok {
-		advice = advised.advice
+		advice, err = advised.advice, advised.cause
 	}
 	return &timeoutError{command: cmd.CommandPath(), after: s.timeout, advice: advice, cause: err}
 }

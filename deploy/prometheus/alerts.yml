@@ -64,6 +64,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} from the others; at 250ms the node leads no range"
+      - alert: LocusTimestampsAhead
+        expr: locus_timestamps_ahead_seconds > 0 and locus_clock_off == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The timestamps of {{ $labels.instance }} are {{ $value | humanizeDuration }} ahead: no record expires, and no task is due"
       - alert: LocusCertificateEnds
         # A short-lived certificate is to be renewed when a third of its life is left.
         expr: |

@@ -88,7 +88,14 @@ tests:
       - {series: 'locus_clock_off{instance="b"}', values: "0x10"}
       - {series: 'locus_clock_offset_seconds{instance="a"}', values: "-0.125x10"}
       - {series: 'locus_clock_offset_seconds{instance="b"}', values: "0.01x10"}
+      - {series: 'locus_timestamps_ahead_seconds{instance="a"}', values: "5x10"}
+      - {series: 'locus_timestamps_ahead_seconds{instance="b"}', values: "90x10"}
     alert_rule_test:
+      - alertname: LocusTimestampsAhead
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations: {summary: "The timestamps of b are 1m 30s ahead: no record expires, and no task is due"}
       - alertname: LocusClockOff
         eval_time: 1m
         exp_alerts:

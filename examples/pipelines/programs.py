@@ -21,20 +21,15 @@ class Case:
 
 
 def cases(repository, folder, flights, sql):
-    yield Case("wordcount", "examples/wordcount, LICENSE (Python)", [], cells, frequent_words(repository / "LICENSE"))
+    yield Case("wordcount", "examples/wordcount, LICENSE (Python)", [], word_rows, frequent_words(repository / "LICENSE"))
     yield Case("airports", "examples/airports", [flights], city_rows, cities(sql))
-    yield Case("sessions", "examples/sessions, the bundled log", [], cells, sessions(repository / "examples/sessions/data/access.log", sql))
+    yield Case("sessions", "examples/sessions, the bundled log", [], session_rows, sessions(repository / "examples/sessions/data/access.log", sql))
     log = write_log(folder / "random.log")
-    yield Case("sessions", "examples/sessions, a random log of 20,000 lines", [log], cells, sessions(log, sql))
+    yield Case("sessions", "examples/sessions, a random log of 20,000 lines", [log], session_rows, sessions(log, sql))
 
 
-def cells(output):
-    """The rows of lines such as "NAME: sessions 3, visits 7". A line that begins with a count has only its numbers."""
-    rows = []
-    for line in output.splitlines():
-        name, rest = ([], line) if re.match(r"\d+ visits", line) else ([line.partition(": ")[0]], line.partition(": ")[2])
-        rows.append(name + [int(n) for n in re.findall(r"\d+", rest)])
-    return rows
+def word_rows(output):
+    return [[word, int(count)] for word, count in (line.rsplit(": ", 1) for line in output.splitlines())]
 
 
 def frequent_words(file):
@@ -56,8 +51,14 @@ def cities(sql):
     return [(len(rows),), *(row for row in rows if row[1] == "NY")]
 
 
+def session_rows(output):
+    """A row for each session of lines such as "VISITOR: 7 visits in [...]"."""
+    lines = (re.fullmatch(r"(\S+): (\d+) visits in (.*)", line).groups() for line in output.splitlines())
+    return [[visitor, int(visits), *session.values()] for visitor, visits, text in lines for session in json.loads(text)]
+
+
 def sessions(log, sql):
-    """The totals of a log, and the ten visitors with the most sessions. Python parses the lines, and DuckDB finds the sessions."""
+    """The sessions of the ten most frequent visitors. Python parses the lines, and DuckDB finds the sessions."""
     lines, visitors, times = log.read_text().splitlines(), [], []
     for line in lines:
         try:
@@ -65,11 +66,12 @@ def sessions(log, sql):
             visitors.append(line.split()[0])
         except ValueError:
             pass
-    top = sql("""with visits as (select unnest(?) as visitor, unnest(?) as time),
-                      pauses as (select visitor, time - lag(time) over (partition by visitor order by time) as pause from visits)
-                 select visitor, count(*) filter (pause is null or pause >= 1800), count(*), coalesce(sum(pause) filter (pause < 1800), 0)
-                 from pauses group by all order by 2 desc, 1 limit 10""", visitors, times)
-    return [(len(times), len(set(visitors)), len(lines) - len(times)), *top]
+    return sql("""with visits as (select unnest(?) as visitor, unnest(?) as time),
+                       frequent as (select visitor, count(*) as visits from visits group by all order by 2 desc, 1 limit 10),
+                       pauses as (select *, time - lag(time) over (partition by visitor order by time) as pause from visits),
+                       numbered as (select *, count(*) filter (pause >= 1800) over (partition by visitor order by time) as session from pauses)
+                  select visitor, visits, min(time), max(time), count(*) from numbered join frequent using (visitor)
+                  group by visitor, visits, session order by 2 desc, 1, 3""", visitors, times)
 
 
 def write_log(file):

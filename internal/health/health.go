@@ -67,7 +67,7 @@ func incomplete(s client.Status) []string {
 		out = append(out, fmt.Sprintf("%d of %d nodes silent for a while", s.SuspectNodes, s.LiveNodes+s.SuspectNodes+s.DeadNodes))
 	}
 	if s.UnderReplicated > 0 {
-		lack := fmt.Sprintf("%d of %d ranges have fewer than %d replicas", s.UnderReplicated, s.Ranges, s.WantedReplicas)
+		lack := fmt.Sprintf("%d of %d ranges have fewer replicas than they want", s.UnderReplicated, s.Ranges)
 		if short := WithoutRoom(s); short != "" {
 			lack += ": " + short
 		} else if s.DeadNodes > 0 && s.LiveNodes < s.WantedReplicas {

@@ -31,13 +31,13 @@ func TestMissing(t *testing.T) {
 	for want, s := range map[string]client.Status{
 		"":                        healthy,
 		"no ranges are known yet": {},
-		"1 of 3 ranges have fewer than 3 replicas":                                    {Ranges: 3, WantedReplicas: 3, UnderReplicated: 1},
-		"1 of 3 nodes silent for a while":                                             {Ranges: 3, LiveNodes: 2, SuspectNodes: 1},
-		"2 of 3 ranges have no leaseholder":                                           {Ranges: 3, Unavailable: 2},
-		"the disk of s3 is nearly full":                                               {Ranges: 3, NearlyFull: []client.StoreID{3}},
-		"the disk of s1 and s3 is nearly full":                                        {Ranges: 3, NearlyFull: []client.StoreID{1, 3}},
-		"no placement driver answers, 1 of 3 ranges have no leaseholder":              {Ranges: 3, Unavailable: 1, LocalView: &client.LocalView{Store: 1}},
-		"1 of 4 ranges have fewer than 2 replicas, 1 of 4 ranges have no leaseholder": {Ranges: 4, WantedReplicas: 2, UnderReplicated: 1, Unavailable: 1},
+		"1 of 3 ranges have fewer replicas than they want":                                    {Ranges: 3, WantedReplicas: 3, UnderReplicated: 1},
+		"1 of 3 nodes silent for a while":                                                     {Ranges: 3, LiveNodes: 2, SuspectNodes: 1},
+		"2 of 3 ranges have no leaseholder":                                                   {Ranges: 3, Unavailable: 2},
+		"the disk of s3 is nearly full":                                                       {Ranges: 3, NearlyFull: []client.StoreID{3}},
+		"the disk of s1 and s3 is nearly full":                                                {Ranges: 3, NearlyFull: []client.StoreID{1, 3}},
+		"no placement driver answers, 1 of 3 ranges have no leaseholder":                      {Ranges: 3, Unavailable: 1, LocalView: &client.LocalView{Store: 1}},
+		"1 of 4 ranges have fewer replicas than they want, 1 of 4 ranges have no leaseholder": {Ranges: 4, WantedReplicas: 2, UnderReplicated: 1, Unavailable: 1},
 	} {
 		require.Equal(t, want, Missing(s, nil))
 	}

@@ -32,6 +32,10 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 	if len(s.ClockOff) > 0 {
 		out = append(out, Warning{"clocks", []string{fmt.Sprintf("off on%s: they lead no range until the time is right there", names(s.ClockOff, " s%d"))}})
 	}
+	if ahead := timestampsAhead(nodes); ahead > 0 {
+		out = append(out, Warning{"clocks", []string{fmt.Sprintf("timestamps are %s ahead of them, because most were ahead before: "+
+			"for so long no record expires, and no task or schedule is due", ahead.Round(time.Second))}})
+	}
 	if ending := endingCertificates(nodes); len(ending) > 0 {
 		out = append(out, Warning{"certs", ending})
 	}
@@ -163,4 +167,14 @@ func Silent(r client.RangeInfo, up map[client.StoreID]bool) (silent []client.Sto
 		}
 	}
 	return silent, 2*len(silent) >= voters
+}
+
+// timestampsAhead returns how far timestamps are ahead of the wall clocks that are right.
+func timestampsAhead(nodes []client.NodeInfo) (most time.Duration) {
+	for _, n := range nodes {
+		if n.State == "up" && !n.ClockOff {
+			most = max(most, n.TimestampsAhead)
+		}
+	}
+	return most
 }

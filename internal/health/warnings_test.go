@@ -56,9 +56,9 @@ func TestFullDisk(t *testing.T) {
 func TestNoRoomForReplicas(t *testing.T) {
 	s := healthy
 	s.Ranges, s.WantedReplicas, s.UnderReplicated = 3, 3, 2
-	require.Equal(t, "2 of 3 ranges have fewer than 3 replicas", Missing(s, nil))
+	require.Equal(t, "2 of 3 ranges have fewer replicas than they want", Missing(s, nil))
 	s.WithoutRoom = []client.FullStore{{Store: 2, AvailableBytes: 12e9, MinFreeBytes: 13e9}, {Store: 3}}
-	require.Equal(t, "2 of 3 ranges have fewer than 3 replicas: no room on the disk of s2 and s3", Missing(s, nil))
+	require.Equal(t, "2 of 3 ranges have fewer replicas than they want: no room on the disk of s2 and s3", Missing(s, nil))
 	w := Warnings(s, nil, nil)
 	require.Len(t, w, 1)
 	require.Len(t, w[0].Lines, 2)
@@ -116,4 +116,13 @@ func TestEndedCertificate(t *testing.T) {
 	lines := endingCertificates(nodes)
 	require.Equal(t, "the authority of s5 ended at "+at+", and no new connection works: replace it on all nodes and clients", lines[0])
 	require.Equal(t, "those of s3 ended at "+at+", and no new connection to them works: replace the files, no restart is needed", lines[1])
+}
+
+// TestTimestampsAhead: a cluster whose records don't expire must not look as if nothing were wrong. A single clock that is behind has
+// its own warning.
+func TestTimestampsAhead(t *testing.T) {
+	nodes := []client.NodeInfo{{State: "up"}, {State: "up", ClockOff: true, TimestampsAhead: 2 * time.Hour}}
+	require.Empty(t, Warnings(client.Status{}, nil, nodes))
+	nodes[0].TimestampsAhead = 59 * time.Minute
+	require.Contains(t, Warnings(client.Status{}, nil, nodes)[0].Lines[0], "timestamps are 59m0s ahead")
 }

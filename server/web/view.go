@@ -52,6 +52,9 @@ type localView struct {
 type node struct {
 	Store     uint64  `json:"store"`
 	State     string  `json:"state"`
+	Zone      string  `json:"zone"`
+	Draining  bool    `json:"draining"`
+	Leaving   bool    `json:"leaving"`
 	Address   string  `json:"address"`
 	HTTP      string  `json:"http"`
 	Version   string  `json:"version"`
@@ -121,7 +124,7 @@ func nodesOf(list []client.NodeInfo) []node {
 			Store: uint64(n.Store), State: n.State, Address: n.Address, HTTP: n.HTTPAddress, Version: n.Version, Replicas: n.Replicas,
 			Leases: n.Leases, Used: n.UsedBytes, Available: n.AvailableBytes, Capacity: n.CapacityBytes, Full: n.NearlyFull,
 			ClockOff: n.ClockOff, Clock: n.ClockOffset.Seconds(), Heartbeat: n.SinceHeartbeat.Seconds(), Unheard: n.Unheard,
-			Checks: checksOf(n.Checks),
+			Checks: checksOf(n.Checks), Zone: n.Zone, Draining: n.Draining, Leaving: n.Leaving,
 		})
 	}
 	return out

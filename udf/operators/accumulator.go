@@ -202,7 +202,7 @@ func (a *accumulator) group(key []byte) *group {
 	a.memory += groupSize + len(key)
 	for i := range g.cells {
 		var size int
-		g.cells[i], size = newCell(a.plan.arguments[i].features)
+		g.cells[i], size = newCell(&a.plan.arguments[i])
 		a.memory += size
 	}
 	a.index[g.key] = g

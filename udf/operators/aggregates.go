@@ -20,9 +20,11 @@ const (
 	featQuantiles                      // pNN
 	featDistinct
 	featFrequent // topk
+	featSessions
 
 	featIntEval = featNumbers | featQuantiles // the features that addInteger supports
 	featNumeric = featNumbers | featSquares | featQuantiles
+	featLists   = featFrequent | featSessions // the features whose results are lists
 )
 
 // cell holds the statistics of one expression in one group.
@@ -34,6 +36,7 @@ type cell struct {
 	quantiles *quantiles
 	distinct  *distinct
 	frequent  *frequent
+	sessions  *sessions
 }
 
 // extremes are the smallest and the greatest value. Numbers are smaller than texts.
@@ -55,6 +58,13 @@ func (c *cell) add(f features, r *record, v value) (grown int) {
 			if f&featSquares != 0 {
 				c.squares.add(v)
 			}
+		}
+	}
+	if f&featSessions != 0 {
+		if at := v.normal(); at.kind == kindInt {
+			grown += c.sessions.add(session{at.int(), at.int(), 1})
+		} else {
+			r.mismatch(v, noWholeNumber)
 		}
 	}
 	if f&(featExtremes|featDistinct|featFrequent) != 0 {
@@ -112,7 +122,7 @@ func retained(v value) (value, int) {
 	return v, len(v.text)
 }
 
-// merge adds a decoded cell, except for its quantiles: quantiles.read adds those.
+// merge adds a decoded cell, except for its quantiles and sessions, which are added as they are read.
 func (c *cell) merge(o *cell) (grown int, err error) {
 	c.values += o.values
 	c.numbers.merge(&o.numbers)
@@ -134,7 +144,7 @@ func (c *cell) merge(o *cell) (grown int, err error) {
 
 // Approximate sizes in bytes, for the accounting of memory.
 const (
-	cellSize      = 104
+	cellSize      = 112
 	squaresSize   = 48
 	extremesSize  = 80
 	quantilesSize = 96
@@ -142,8 +152,8 @@ const (
 	groupSize     = 160
 )
 
-func newCell(f features) (c cell, size int) {
-	size = cellSize
+func newCell(a *argument) (c cell, size int) {
+	f, size := a.features, cellSize
 	if f&featSquares != 0 {
 		c.squares, size = new(squares), size+squaresSize
 	}
@@ -159,6 +169,9 @@ func newCell(f features) (c cell, size int) {
 	if f&featFrequent != 0 {
 		c.frequent, size = newFrequent(), size+frequentSize
 	}
+	if f&featSessions != 0 {
+		c.sessions, size = &sessions{gap: a.gap}, size+sessionsSize
+	}
 	return c, size
 }
 
@@ -169,10 +182,11 @@ type aggregate struct {
 	relative float64 // maximum relative error
 	standard float64 // standard error
 	share    float64 // maximum error of the counts, as a share of the number of values
+	gap      uint64  // of sessions
 	result   func(c *cell) any
 }
 
-// topK is the only aggregate that takes an argument besides the expression.
+// topK and sessions take an argument besides the expression.
 const topK = "topk"
 
 var aggregates = map[string]aggregate{
@@ -185,6 +199,8 @@ var aggregates = map[string]aggregate{
 	"max":      {needs: featExtremes, takes: tScalar, result: func(c *cell) any { return c.extremes.greatest }},
 	"distinct": {needs: featDistinct, takes: tScalar, standard: DistinctError, result: func(c *cell) any { return int64(c.distinct.sketch.Estimate()) }},
 	topK:       {needs: featFrequent, takes: tScalar, share: FrequentError}, // parseTopK sets result
+
+	sessionsName: {needs: featSessions, takes: tNumber, result: func(c *cell) any { return c.sessions.result() }},
 }
 
 // otherNames are alternative names of aggregates that users of other systems know.
@@ -274,9 +290,11 @@ func parseAggregate(source string) (a aggregate, argument string, err error) {
 	case endsBefore(rest):
 		return a, "", fmt.Errorf("aggregate %q: it takes more than one aggregate; ask for each as a column of its own", source)
 	case !known:
-		return a, "", fmt.Errorf("aggregate %q: %q is none of count, sum, mean, variance, stddev, min, max, distinct, topk, median and p0 to p100", source, name)
+		return a, "", fmt.Errorf("aggregate %q: %q is none of count, sum, mean, variance, stddev, min, max, distinct, topk, sessions, median and p0 to p100", source, name)
 	case name == topK:
 		return parseTopK(source, argument)
+	case name == sessionsName:
+		return parseSessions(source, argument)
 	case argument == "" && name != "count":
 		return a, "", fmt.Errorf("aggregate %q: %s() takes an expression, for example %s(delay)", source, name, name)
 	}

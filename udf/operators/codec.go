@@ -89,6 +89,9 @@ func (c *cell) append(dst []byte, f features) ([]byte, error) {
 	if f&featFrequent != 0 {
 		dst = c.frequent.append(dst)
 	}
+	if f&featSessions != 0 {
+		dst = c.sessions.append(dst)
+	}
 	if f&featDistinct != 0 {
 		b, err := c.distinct.sketch.MarshalBinary()
 		if err != nil {
@@ -310,6 +313,9 @@ func (a *accumulator) mergeCell(d *decoder, c *cell, f features) error {
 	if f&featFrequent != 0 {
 		o.frequent = new(frequent)
 		o.frequent.read(d)
+	}
+	if f&featSessions != 0 {
+		a.memory += c.sessions.read(d)
 	}
 	if f&featDistinct != 0 {
 		o.distinct = &distinct{charged: int(min(d.uint(), maxDistinctSize)), sketch: new(hyperloglog.Sketch)}

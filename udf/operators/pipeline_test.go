@@ -198,7 +198,7 @@ func TestWrongPipelines(t *testing.T) {
 		`[null, 3, `:                           writing("{shop}", sums()),
 		"n is computed with floats":            writing("{n}", sums()),
 		"most is an object or a list":          writing("{most}", sums()),
-		"n is filled up with zeros, and is no": writing("{n:02}", selecting("n")),
+		"n must be a whole number that is not": writing("{n:02}", selecting("n")),
 	} {
 		_, _, err := runStages(def, someSales, someShops, someShops)
 		require.ErrorContains(t, err, want)

@@ -51,7 +51,8 @@ type plan struct {
 type argument struct {
 	compiled
 	features   features
-	useIntEval bool // use intEval first, and eval only if it returns false
+	gap        uint64 // of sessions
+	useIntEval bool   // use intEval first, and eval only if it returns false
 }
 
 type column struct {
@@ -189,10 +190,10 @@ func (p *plan) addAggregate(text string, s *schema) error {
 		if hint := countHint(&c); hint != "" && a.needs == 0 {
 			s.remark("%s counts where %s is false, too%s", source, c.source, hint)
 		}
-		col.argument = slices.IndexFunc(p.arguments, func(x argument) bool { return x.source == c.source })
+		col.argument = slices.IndexFunc(p.arguments, func(x argument) bool { return x.source == c.source && x.gap == a.gap })
 		if col.argument < 0 {
 			col.argument = len(p.arguments)
-			p.arguments = append(p.arguments, argument{compiled: c})
+			p.arguments = append(p.arguments, argument{compiled: c, gap: a.gap})
 		}
 		p.arguments[col.argument].features |= a.needs
 	}
@@ -263,7 +264,7 @@ func (p *plan) noSuchColumn() error {
 
 // checkOrder refuses to order rows by a column that contains lists.
 func (p *plan) checkOrder(column int) error {
-	if i := column - len(p.groups); i >= 0 && i < len(p.columns) && p.columns[i].needs == featFrequent {
+	if i := column - len(p.groups); i >= 0 && i < len(p.columns) && p.columns[i].needs&featLists != 0 {
 		return fmt.Errorf("order by %q: that is a list; name another column to order by, for example count()", p.columns[i].name)
 	}
 	return nil

@@ -216,7 +216,7 @@ func (g *Groups) Add(key, value []byte) error {
 		g.of, g.begun = append(g.of[:0], key...), true
 		g.current.rows = 0
 		for i := range g.current.cells {
-			g.current.cells[i], _ = newCell(g.p.plan.arguments[i].features)
+			g.current.cells[i], _ = newCell(&g.p.plan.arguments[i])
 		}
 	}
 	d := decoder{b: value}

@@ -93,7 +93,7 @@ func (part *templatePart) refuse(v value) string {
 	case part.computed && !v.isWhole(): // rule H3
 		return part.name + " is computed with floats, whose last digits may differ when a lost part is done again"
 	case part.width > 0 && (n.kind != kindInt || n.int() < 0):
-		return fmt.Sprintf("%s is filled up with zeros, and is no whole number from 0 on", part.name)
+		return fmt.Sprintf("%s must be a whole number that is not negative, because it is filled up with zeros", part.name)
 	}
 	return ""
 }

@@ -4,7 +4,8 @@
 #
 # make.sh BINARY ../format2, with a locus of cluster version 2, writes them with a job and a message. Only that of the killed
 # node is kept. make.sh BINARY ../format3, with one of version 3, adds a schedule, a trigger and a window job.
-# make.sh BINARY ../format4 adds the rules of a keyspace, and a store that has left.
+# make.sh BINARY ../format4 adds the rules of a keyspace, and a store that has left. make.sh BINARY ../format5 has instead
+# the job of a query, which is paused after its first rows.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -52,7 +53,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[34] ]]; then
+	if [[ ${2:-} == *format[345] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -62,6 +63,12 @@ for how in stopped killed; do
 		run put -k visits ok/1 '{"at":"2020-01-02"}'
 		run watch -k days --existing --limit 1
 		until run job show broken | grep -q '^failed'; do sleep 0.2; done
+	fi
+	if [[ ${2:-} == *format5 ]]; then
+		run keyspace create copies
+		run query -k flights --into copies --into-key '{key}' --job copy --rate 10 --detach
+		until run job show copy | grep -q '^written *[1-9]'; do sleep 0.2; done
+		run job pause copy
 	fi
 	for keyspace in default carts flights; do
 		run scan -k $keyspace | sed "s/^/$keyspace\t/"

@@ -164,7 +164,7 @@ function renderNodes() {
         { label: "data", class: "number", of: known ? bytes(n.used) : "–" },
         { label: "clock", class: "number", of: known ? [`${n.clock < 0 ? "−" : "+"}${Math.abs(Math.round(n.clock * 1000))} ms`, n.clock_off && h("em", {}, " off")] : "–" },
         { label: "checked", class: "row", of: known && n.checks ? checksOf(n.checks) : "–" },
-        { label: "address", class: "row", of: [n.address, n.store !== view.store && known && pageOf(n) && [" ", h("a", { href: pageOf(n).href, rel: "noreferrer", "aria-label": `page of ${storeName(n.store)}` }, "page")]] },
+        { label: "address", class: "row", of: [n.address, n.zone && `, zone ${n.zone}`, n.store !== view.store && known && pageOf(n) && [" ", h("a", { href: pageOf(n).href, rel: "noreferrer", "aria-label": `page of ${storeName(n.store)}` }, "page")]] },
         { label: "version", class: "row", of: n.version || "–" },
       ],
     };
@@ -183,6 +183,7 @@ function checksOf(c) {
 // stateOf has a sign and a word for the state of a node.
 function stateOf(n) {
   const silent = n.unheard ? "" : ` for ${duration(n.heartbeat)}`;
+  if (n.state === "up" && (n.leaving || n.draining)) return h("em", {}, n.leaving ? "◐ leaving" : "◐ draining");
   return { up: h("span", { class: "up" }, "● up"), suspect: h("em", {}, `◐ silent${silent}`), dead: h("em", {}, `✕ dead${silent}`) }[n.state] ?? n.state;
 }
 
