@@ -79,7 +79,7 @@ type Work struct {
 	Expires hlc.Timestamp
 	// Until spares records with a later timestamp (rule J2). 0: none is spared.
 	Until hlc.Timestamp
-	// Rows are written instead of all that. nil: the job visits records.
+	// Rows, if not nil, are what the job writes. It then visits no records, and the other fields are not used.
 	Rows *Rows
 }
 

@@ -1,9 +1,11 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -13,14 +15,19 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/server/pipeline"
 	"github.com/locuskv/locus/server/shuffle"
 )
 
-// pipelineHold is how long the timestamp of a job's pipeline stays readable (rule H5).
-const pipelineHold = time.Hour
+const (
+	// pipelineHold is how long the timestamp of a job's pipeline stays readable (rule H5).
+	pipelineHold = time.Hour
+	// holdShare: the hold is made after one in so many of the retention window, which is 30 s. Most jobs end before.
+	holdShare = 20
+)
 
 // checkPipelineJob checks the definition of a job that writes the rows of a pipeline into the keyspace with a layout.
 func (s *locusService) checkPipelineJob(ctx context.Context, w *locuspb.JobWork, into keys.Layout) (mapVersion uint32, err error) {
@@ -32,8 +39,7 @@ func (s *locusService) checkPipelineJob(ctx context.Context, w *locuspb.JobWork,
 	return s.n.pipelines.check(ctx, def)
 }
 
-// presentPipeline lets a job tell the keyspace and the keys that its pipeline reads, and the number of its rows. Those of its own
-// span become its target.
+// presentPipeline shows the source of a job's pipeline as its keyspace. The keyspace of the job's span is the target.
 func (s *locusService) presentPipeline(j *locuspb.Job, def *locuspb.Pipeline) {
 	span := def.GetSource().GetSpan()
 	id, _ := keys.KeyspaceOf(span.GetStart())
@@ -48,10 +54,11 @@ func (s *locusService) presentPipeline(j *locuspb.Job, def *locuspb.Pipeline) {
 
 // jobPipeline makes the rows of a job for its coordinator.
 type jobPipeline struct {
-	*pipeline.Run
-	n             *Node
-	job           *locuspb.Job
-	adopted, held bool
+	run  *pipeline.Run
+	n    *Node
+	job  *locuspb.Job
+	stop context.CancelFunc
+	held sync.WaitGroup
 }
 
 func (c jobCluster) Pipeline(job *locuspb.Job) (jobs.Pipeline, error) {
@@ -61,7 +68,16 @@ func (c jobCluster) Pipeline(job *locuspb.Job) (jobs.Pipeline, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &jobPipeline{Run: run, n: c.n, job: job}, nil
+	ctx, stop := context.WithCancel(c.n.background)
+	p := &jobPipeline{run: run, n: c.n, job: job, stop: stop}
+	p.held.Go(func() { p.hold(ctx) })
+	return p, nil
+}
+
+func (p *jobPipeline) Close() {
+	p.stop()
+	p.held.Wait()
+	p.run.Close()
 }
 
 func (c jobCluster) EndPipeline(ctx context.Context, job *locuspb.Job) {
@@ -76,48 +92,49 @@ func holdOf(job *locuspb.Job) []byte {
 	return sum[:16]
 }
 
-func (p *jobPipeline) Make(ctx context.Context) (rows jobs.Rows, err error) {
-	if !p.adopted {
-		p.Adopt(ctx)
-		p.adopted = ctx.Err() == nil
+func (p *jobPipeline) Make(ctx context.Context, lost ids.StoreID) (rows jobs.Rows, err error) {
+	if lost != 0 {
+		p.run.Lost(ctx, lost)
 	}
-	p.hold(ctx)
-	for _, span := range append(sourcesOf(api.JobPipeline(p.job.Work)), api.SpanFromProto(p.job.Work.Span)) {
-		if err := p.n.dispatcher.checkKeyspace(ctx, span.Start); err != nil { // nobody would answer for the ranges of a dropped one
-			return rows, err
-		}
-	}
-	if rows.Outputs, err = p.Rows(ctx); err == nil {
-		rows.Summary, err = p.Summary()
+	p.run.Adopt(ctx) // of an earlier coordinator, or of a node that is back
+	if rows.Outputs, err = p.run.Rows(ctx); err == nil && p.run.HasRead() {
+		rows.Summary, err = p.run.Summary()
 	}
 	switch api.CodeOf(err) {
-	case api.CodeSpanUnavailable, api.CodeClockOffset, api.CodeDeadline:
-		err = &api.UnavailableError{Reason: err.Error()} // a job waits for nodes
+	case api.CodeSpanUnavailable, api.CodeClockOffset, api.CodeDeadline: // a job waits for nodes, but not for a dropped keyspace
+		err = &api.UnavailableError{Reason: err.Error()}
+		for _, span := range sourcesOf(api.JobPipeline(p.job.Work)) {
+			err = cmp.Or(p.n.dispatcher.checkKeyspace(ctx, span.Start), err)
+		}
 	}
 	return rows, err
 }
 
-// hold holds the job's timestamp. Without the hold the job may still end in time, so a failure only makes the next call try again.
+// hold holds the job's timestamp, once the job is no short one any more. It tries until that has succeeded or ctx ends.
 func (p *jobPipeline) hold(ctx context.Context) {
-	left := hlc.Timestamp(p.job.Created).Add(pipelineHold).Sub(p.n.clock.Now())
-	if p.held || left < time.Second {
-		return
+	created := hlc.Timestamp(p.job.Created)
+	age := func() time.Duration { return p.n.clock.Now().Sub(created) }
+	for wait := p.n.store.Retention()/holdShare - age(); retry.Sleep(ctx, wait) == nil && age() < pipelineHold; wait = time.Second {
+		req := &locuspb.HoldRequest{Id: holdOf(p.job), Timestamp: uint64(created), DurationMs: (pipelineHold - max(0, age())).Milliseconds(), Owner: "job " + p.job.Id}
+		if _, err := (&locusService{n: p.n}).Hold(ctx, req); err == nil || api.CodeOf(err) == api.CodeTimestampUnavailable {
+			return
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, quickOrder)
-	defer cancel()
-	req := &locuspb.HoldRequest{Id: holdOf(p.job), Timestamp: p.job.Created, DurationMs: min(left, pipelineHold).Milliseconds(), Owner: "job " + p.job.Id}
-	_, err := (&locusService{n: p.n}).Hold(ctx, req)
-	p.held = err == nil
 }
 
-// rowsFor returns what gives the steps in one range their rows; nil if the job has no pipeline. If that can't, it ends the run.
+// rowsFor returns what gives the steps in one range their rows; nil if the job has no pipeline. If that function fails, the
+// visit has to end.
 func (r *jobRun) rowsFor(i raftstore.RangeInfo) func(next []byte) (_ *raftstore.Rows, ok bool) {
 	if api.JobPipeline(r.job.Work) == nil {
 		return nil
 	}
 	in := shuffle.Inputs{Run: string(r.name), Outputs: r.rows, Fetch: r.w.fetchRows}
-	feed := pipeline.NewFeed(r.ctx, in, i.Descriptor.Span.Intersect(r.span).End)
+	part := i.Descriptor.Span.Intersect(r.span)
+	feed := pipeline.NewFeed(r.ctx, in, part.End)
 	return func(next []byte) (*raftstore.Rows, bool) {
+		if next != nil && !part.Contains(next) { // the range has other bounds, which the next visit will have
+			return nil, false
+		}
 		rows, err := feed.From(next)
 		var lost *shuffle.LostError
 		var twice *pipeline.DuplicateError

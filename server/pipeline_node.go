@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// partTime is how long a part of a pipeline reads at most. So a slow function loses little with a failure, and other
+	// partTime is after how long a part of a pipeline reads no further batch. So a slow function loses little with a failure, and other
 	// pipelines get the part's memory.
 	partTime = 2 * time.Second
 	// A node that does not answer a request for rows within fetchTime, or refuses connections for fetchPatience, has lost them.

@@ -23,7 +23,7 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-// pipelineNodes returns options with small parts, and with map functions that emit the words of values.
+// pipelineNodes returns options with small parts, and with map functions: two emit the words of values, and one other numbers each time.
 func pipelineNodes(t *testing.T) func(*Options) {
 	words := func(_ context.Context, failOn string, b udf.Batch, emit func(string) error) error {
 		for _, value := range b.All() {
@@ -38,9 +38,16 @@ func pipelineNodes(t *testing.T) func(*Options) {
 		}
 		return nil
 	}
+	var calls atomic.Int64
+	liar := func(_ context.Context, _ any, _ udf.Batch, emit func(int64) error) (err error) {
+		for range 100 {
+			err = emit(calls.Add(1))
+		}
+		return err
+	}
 	return func(o *Options) {
 		o.workBytes = 16 << 10
-		o.Functions = registryOf(t, udf.Map("words", words, udf.Deterministic()), udf.Map("moody", words))
+		o.Functions = registryOf(t, udf.Map("words", words, udf.Deterministic()), udf.Map("moody", words), udf.Map("liar", liar, udf.Deterministic()))
 	}
 }
 
@@ -187,6 +194,36 @@ func TestPipelinesOnOneNode(t *testing.T) {
 		require.EqualValues(t, 3000, status.Total)
 	})
 
+	t.Run("a summary that does not fit into the job's record", func(t *testing.T) {
+		q := client.Query{Where: "n == 0", Select: []string{"n as " + strings.Repeat("a", maxJobWork-100)}}
+		require.EqualValues(t, 1, succeeded(t)(db.QueryInto(ctx, numbers.All(), q, target, "long")).Visited)
+	})
+
+	t.Run("a next coordinator needs no source once the rows are made", func(t *testing.T) {
+		job, err := db.QueryInto(ctx, numbered(t, db, "gone", 300).All(), client.Query{}, target, "gone/{key}", client.JobRate(10))
+		require.NoError(t, err)
+		awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
+		require.NoError(t, db.DropKeyspace(ctx, "gone"))
+		record, _, err := jobRecords{n}.job(ctx, job.ID())
+		require.NoError(t, err)
+		next, err := jobCluster{jobRecords{n}}.Pipeline(record)
+		require.NoError(t, err)
+		defer next.Close()
+		_, err = next.Make(ctx, 0)
+		require.NoError(t, err)
+		require.NoError(t, job.Cancel(ctx))
+	})
+
+	t.Run("rows that differ the second time", func(t *testing.T) {
+		job, err := db.QueryInto(ctx, text.All(), client.Query{Map: "liar"}, target, "lies/{value}", client.JobRate(1))
+		require.NoError(t, err)
+		awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
+		require.NoError(t, job.Pause(ctx))
+		n.pipelines.worker.Expire(time.Now())
+		require.NoError(t, job.Resume(ctx))
+		require.ErrorContains(t, job.Wait(ctx), "other keys the second time")
+	})
+
 	t.Run("a keyspace is dropped", func(t *testing.T) {
 		doomed := jobKeyspaceOf(t, db, "doomed", client.KeyspaceOptions{}, nil)
 		job, err := db.QueryInto(ctx, numbers.All(), client.Query{}, doomed, "{key}", client.JobRate(10))
@@ -249,12 +286,15 @@ func TestH6RowsAreWrittenOnce(t *testing.T) {
 // TestH5AJobHoldsItsTimestamp: the hold lasts while the job is paused, for an hour at most, and ends with it.
 func TestH5AJobHoldsItsTimestamp(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, testOptions(t, t.TempDir()))
+	o := testOptions(t, t.TempDir())
+	o.retention = 40 * time.Second
+	n := startNode(t, o)
 	db, ctx := openClient(t, []*Node{n}), t.Context()
 	job, err := db.QueryInto(ctx, numbered(t, db, "numbers", 100).All(), client.Query{}, db.Keyspace("default"), "{key}", client.JobRate(1))
 	require.NoError(t, err)
 	status := awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
 	require.NoError(t, job.Pause(ctx))
+	eventually(t, "the hold", func() bool { return takeSample(n).driverHeld.count == 1 })
 	records, err := n.system.scan(ctx, keys.KeyspaceSpan(systemKeyspace))
 	require.NoError(t, err)
 	at := slices.IndexFunc(records, func(r placement.Record) bool { return bytes.Contains(r.Value, []byte("job "+job.ID())) })
@@ -280,7 +320,12 @@ func TestQueryRowsGoesOnWithAnotherNode(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		}
-		return emit(b.Len())
+		for range b.Len() {
+			if err := emit(1); err != nil {
+				return err
+			}
+		}
+		return nil
 	}, udf.Deterministic())
 	c := startCluster(t, 3, func(o *Options) { o.Functions = registryOf(t, wait) })
 	db, ctx := openClient(t, c.nodes()), t.Context()

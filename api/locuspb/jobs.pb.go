@@ -693,9 +693,11 @@ type Job struct {
 	Restart         uint64 `protobuf:"varint,23,opt,name=restart,proto3" json:"restart,omitempty"`
 	RestartExisting bool   `protobuf:"varint,24,opt,name=restart_existing,json=restartExisting,proto3" json:"restart_existing,omitempty"`
 	Late            uint64 `protobuf:"varint,25,opt,name=late,proto3" json:"late,omitempty"` // of the visited puts of a window job, those that came after the lateness of their windows
-	// Once the rows of a pipeline are made: their number, and the JSON of the query's result without them.
+	// Once the rows of a pipeline are made: their number, the JSON of the query's result without them, and the sum of their
+	// outputs' key_sum.
 	Rows    *uint64 `protobuf:"varint,31,opt,name=rows,proto3,oneof" json:"rows,omitempty"`
 	Summary []byte  `protobuf:"bytes,32,opt,name=summary,proto3" json:"summary,omitempty"`
+	KeySum  uint64  `protobuf:"fixed64,33,opt,name=key_sum,json=keySum,proto3" json:"key_sum,omitempty"`
 	// The rest is not stored.
 	Total         uint64   `protobuf:"varint,17,opt,name=total,proto3" json:"total,omitempty"`                      // approximate number of keys in the span
 	WaitsFor      []string `protobuf:"bytes,18,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // what the job can't reach at the moment
@@ -905,6 +907,13 @@ func (x *Job) GetSummary() []byte {
 		return x.Summary
 	}
 	return nil
+}
+
+func (x *Job) GetKeySum() uint64 {
+	if x != nil {
+		return x.KeySum
+	}
+	return 0
 }
 
 func (x *Job) GetTotal() uint64 {
@@ -1682,7 +1691,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb6\a\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xcf\a\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1709,7 +1718,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x10restart_existing\x18\x18 \x01(\bR\x0frestartExisting\x12\x12\n" +
 	"\x04late\x18\x19 \x01(\x04R\x04late\x12\x17\n" +
 	"\x04rows\x18\x1f \x01(\x04H\x00R\x04rows\x88\x01\x01\x12\x18\n" +
-	"\asummary\x18  \x01(\fR\asummary\x12\x14\n" +
+	"\asummary\x18  \x01(\fR\asummary\x12\x17\n" +
+	"\akey_sum\x18! \x01(\x06R\x06keySum\x12\x14\n" +
 	"\x05total\x18\x11 \x01(\x04R\x05total\x12\x1b\n" +
 	"\twaits_for\x18\x12 \x03(\tR\bwaitsFor\x12\x1a\n" +
 	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\x12\x15\n" +

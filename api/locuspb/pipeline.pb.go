@@ -545,8 +545,9 @@ type Output struct {
 	First         []byte   `protobuf:"bytes,9,opt,name=first,proto3" json:"first,omitempty"`
 	Last          []byte   `protobuf:"bytes,10,opt,name=last,proto3" json:"last,omitempty"`
 	Samples       [][]byte `protobuf:"bytes,11,rep,name=samples,proto3" json:"samples,omitempty"`
-	Offered       uint64   `protobuf:"varint,12,opt,name=offered,proto3" json:"offered,omitempty"` // rows before the best were chosen
-	Summary       []byte   `protobuf:"bytes,13,opt,name=summary,proto3" json:"summary,omitempty"`  // of a stage that reads records: counts and notes, as an accumulator without groups
+	Offered       uint64   `protobuf:"varint,12,opt,name=offered,proto3" json:"offered,omitempty"`              // rows before the best were chosen
+	Summary       []byte   `protobuf:"bytes,13,opt,name=summary,proto3" json:"summary,omitempty"`               // of a stage that reads records: counts and notes, as an accumulator without groups
+	KeySum        uint64   `protobuf:"fixed64,14,opt,name=key_sum,json=keySum,proto3" json:"key_sum,omitempty"` // of rows with their keys in the target: the sum of the keys' XXH64, modulo 2^64
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -670,6 +671,13 @@ func (x *Output) GetSummary() []byte {
 		return x.Summary
 	}
 	return nil
+}
+
+func (x *Output) GetKeySum() uint64 {
+	if x != nil {
+		return x.KeySum
+	}
+	return 0
 }
 
 // Part is the work of a stage on one span, which one node does.
@@ -1105,7 +1113,7 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\asummary\x18\x05 \x01(\fR\asummary\x12\x14\n" +
 	"\x05cells\x18\x06 \x01(\fR\x05cells\x12\x18\n" +
 	"\arecords\x18\a \x01(\x04R\arecords\x12\x14\n" +
-	"\x05bytes\x18\b \x01(\x04R\x05bytes\"\xcb\x02\n" +
+	"\x05bytes\x18\b \x01(\x04R\x05bytes\"\xe4\x02\n" +
 	"\x06Output\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12%\n" +
@@ -1120,7 +1128,8 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	" \x01(\fR\x04last\x12\x18\n" +
 	"\asamples\x18\v \x03(\fR\asamples\x12\x18\n" +
 	"\aoffered\x18\f \x01(\x04R\aoffered\x12\x18\n" +
-	"\asummary\x18\r \x01(\fR\asummary\"\xd1\x01\n" +
+	"\asummary\x18\r \x01(\fR\asummary\x12\x17\n" +
+	"\akey_sum\x18\x0e \x01(\x06R\x06keySum\"\xd1\x01\n" +
 	"\x04Part\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12.\n" +
 	"\bpipeline\x18\x02 \x01(\v2\x12.locus.v1.PipelineR\bpipeline\x12%\n" +

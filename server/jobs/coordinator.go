@@ -55,9 +55,8 @@ type Coordinator struct {
 	best   Total     // of all attempts
 	// dropped: the job's keyspace was dropped, and its progress with it, so there is nothing to count.
 	dropped bool
-	// rows are those of the job's pipeline; nil: they have to be made, perhaps because those on the store lost are lost.
-	rows *Rows
-	lost ids.StoreID
+	rows    *Rows       // of the job's pipeline; nil: they have to be made
+	lost    ids.StoreID // a node could not read the rows on this store; 0: none
 }
 
 // counting adds up what the job has done, as of one timestamp.
@@ -132,7 +131,10 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 	case hasPipeline(j) && c.rows == nil:
 		return Action{Make: true, Lost: c.lost}
 	case hasPipeline(j) && j.Rows == nil:
-		return c.save(func(j *locuspb.Job) { j.Rows, j.Summary = proto.Uint64(c.rows.count()), c.rows.Summary })
+		return c.save(func(j *locuspb.Job) {
+			n, keySum := c.rows.totals()
+			j.Rows, j.KeySum, j.Summary = &n, keySum, c.rows.Summary
+		})
 	case hlc.Timestamp(j.Deadline) < now.Add(grantTime-renewAfter):
 		return c.save(func(j *locuspb.Job) { j.Deadline = uint64(now.Add(grantTime)) })
 	}

@@ -171,7 +171,7 @@ func (s *shell) run(ctx context.Context) {
 	defer s.closePipeline()
 	for ctx.Err() == nil {
 		s.notice()
-		s.endPipeline(ctx)
+		s.tendPipeline(ctx)
 		a := s.c.Next(s.cluster.Now(), len(s.cluster.Nodes()))
 		switch {
 		case a.End:
@@ -293,11 +293,14 @@ func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
 	return o.Kind == locuspb.JobOrder_STOP && answered == len(nodes)
 }
 
-// Encode returns the value of a job's record. If the skipped keys are too long for a value, it leaves out the last ones:
+// Encode returns the value of a job's record. If that would be too long, it leaves out the summary and the last skipped keys:
 // otherwise the job could not end.
 func Encode(job *locuspb.Job) ([]byte, error) {
 	job = proto.CloneOf(job)
 	job.Total, job.WaitsFor, job.LagMs, job.Next, job.Frontier, job.Into, job.Keys = 0, nil, 0, 0, 0, "", nil
+	if proto.Size(job) > keys.MaxValueLen {
+		job.Summary = nil
+	}
 	for len(job.SkippedKeys) > 0 && proto.Size(job) > keys.MaxValueLen {
 		job.SkippedKeys = job.SkippedKeys[:len(job.SkippedKeys)-1]
 	}

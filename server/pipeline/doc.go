@@ -19,6 +19,7 @@
 //   - A stage ends before the next one begins, so a part that has memory never waits for another one (H2).
 //   - Lost outputs are made again from the same input at the same timestamp, and all others are kept (H3). A job's next
 //     coordinator takes over the outputs that the nodes have.
+//   - Rows that are made again have the same keys in a keyspace, or else the sum of these keys differs, and the job fails.
 //   - A client never gets a row twice. If rows that it has begun to read are lost, it gets an error.
 //
 // Start reading at run.go, then worker.go.

@@ -3,6 +3,7 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -129,7 +130,8 @@ func runPart(ctx context.Context, nodes Nodes, store ids.StoreID, req *locuspb.R
 	return resp, nil
 }
 
-// shuffle does the open spans of a stage that reads the rows of the one before. A node that fails gets no further pieces.
+// shuffle does the open spans of a stage that reads the rows of the one before. A node that fails gets no further pieces, as long as
+// others are left.
 func (r *Run) shuffle(ctx context.Context, s *stage) error {
 	inputs, stores := s.inputs[0], r.o.Nodes.Stores()
 	held := make(map[ids.StoreID]uint64)
@@ -137,9 +139,13 @@ func (r *Run) shuffle(ctx context.Context, s *stage) error {
 		held[ids.StoreID(o.Store)] += o.Bytes
 	}
 	slices.SortStableFunc(stores, func(a, b ids.StoreID) int { return cmp.Compare(held[b], held[a]) })
+	all, before := slices.Clone(stores), len(s.outputs)
 	for !s.done() {
 		if len(stores) == 0 {
-			return &api.UnavailableError{Reason: "no node can do a part of the pipeline"}
+			if len(s.outputs) == before {
+				return &api.UnavailableError{Reason: "no node can do a part of the pipeline"}
+			}
+			stores, before = slices.Clone(all), len(s.outputs)
 		}
 		pieces := s.open()
 		if s.kind != locuspb.Stage_STAGE_TOP { // it counts the rows from the first one on
@@ -177,7 +183,10 @@ func (r *Run) runPieces(ctx context.Context, s *stage, pieces []keys.Span, store
 			for piece, more := pieces[i], true; more; piece, more = <-rest {
 				part := &locuspb.Part{Run: r.name, Pipeline: r.def, Stage: s.kind, Span: api.SpanToProto(piece), Inputs: shuffle.Overlapping(inputs, piece)}
 				resp, err := runPart(ctx, r.o.Nodes, store, &locuspb.RunPartRequest{Part: part})
-				if err != nil && !message.Retryable(err) {
+				var lost *shuffle.LostError
+				// If the inputs are still there, the node that could not read them is at fault.
+				cutOff := errors.As(err, &lost) && !slices.ContainsFunc(inputs, r.goneFrom(ctx, lost.Store))
+				if err != nil && !message.Retryable(err) && !cutOff {
 					return err
 				}
 				mu.Lock()

@@ -230,7 +230,7 @@ func (f *fake) job(def *locuspb.Pipeline) (written []string) {
 		feed := NewFeed(ctx, shuffle.Inputs{Run: "run", Outputs: outputs, Fetch: f.ReadOutput}, all.End)
 		rows, err := feed.From(next)
 		if lost := (*shuffle.LostError)(nil); errors.As(err, &lost) {
-			r.Lost(lost.Store)
+			r.Lost(ctx, lost.Store)
 			continue
 		}
 		require.NoError(f.t, err)
@@ -266,7 +266,7 @@ func TestH3OnlyWhatIsLostIsMadeAgain(t *testing.T) {
 	require.True(t, slices.EqualFunc(before, same, func(a, b *locuspb.Output) bool { return proto.Equal(a, b) }))
 
 	f.kill(ids.StoreID(victim))
-	next.Lost(ids.StoreID(victim))
+	next.Lost(t.Context(), ids.StoreID(victim))
 	_, err = next.Rows(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, lost, f.reads)

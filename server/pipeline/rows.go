@@ -47,7 +47,7 @@ func (r *Run) Each(ctx context.Context, keyOrder bool, to Sink) error {
 		}
 		return rows.Err()
 	}
-	err := r.despiteLosses(func() error {
+	err := r.despiteLosses(ctx, func() error {
 		if !r.compiled.Sorted() {
 			return r.stream(ctx, keyOrder, to, pass)
 		}
@@ -111,7 +111,7 @@ func NewFeed(ctx context.Context, in shuffle.Inputs, end []byte) *Feed {
 }
 
 // From returns rows whose span contains a key. For nil, which is no key, it returns none. The error is a *DuplicateError, a
-// *shuffle.LostError, or that of the context. After an error the feed must not be used.
+// *shuffle.LostError, or that of the context. After an error the feed must not be used. REQUIRES: the key is below the feed's end.
 func (f *Feed) From(next []byte) (*raftstore.Rows, error) {
 	switch {
 	case next == nil:

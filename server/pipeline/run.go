@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,7 +22,7 @@ const (
 	keepEvery = time.Minute
 	// keepTimeout bounds the wait for their answers.
 	keepTimeout = 2 * time.Second
-	// maxLosses is how often a run makes lost outputs again before it gives up.
+	// maxLosses is how often one call makes lost outputs again. Then it returns an error that is retryable.
 	maxLosses = 10
 )
 
@@ -151,17 +152,33 @@ func (r *Run) Adopt(ctx context.Context) {
 	}
 }
 
-// Lost tells the run that the outputs on a store can't be read. Rows makes those again that it needs (rule H3).
-func (r *Run) Lost(store ids.StoreID) {
+// Lost tells the run that some node could not read the outputs on a store. It forgets those that the store does not confirm, so Rows
+// makes them again if it needs them (rule H3).
+func (r *Run) Lost(ctx context.Context, store ids.StoreID) {
+	gone := r.goneFrom(ctx, store)
 	for _, s := range r.stages {
-		s.lose(store)
+		s.outputs = slices.DeleteFunc(s.outputs, gone)
+	}
+}
+
+// goneFrom asks a store for its outputs, and returns a test for those that it does not have. If it does not answer, it has none.
+func (r *Run) goneFrom(ctx context.Context, store ids.StoreID) func(*locuspb.Output) bool {
+	limited, cancel := context.WithTimeout(ctx, keepTimeout)
+	defer cancel()
+	resp, _ := r.o.Nodes.KeepOutputs(limited, store, &locuspb.KeepOutputsRequest{Run: r.name, List: true})
+	has := make(map[uint64]bool)
+	for _, o := range resp.GetOutputs() {
+		has[o.Id] = true
+	}
+	return func(o *locuspb.Output) bool {
+		return ids.StoreID(o.Store) == store && o.Rows > 0 && !has[o.Id] && ctx.Err() == nil
 	}
 }
 
 // Rows does what is left of all stages, and returns the outputs that have the rows. They are shuffle.Few. After an error it can
 // be called again, and keeps what is done.
 func (r *Run) Rows(ctx context.Context) (rows []*locuspb.Output, err error) {
-	err = r.despiteLosses(func() error {
+	err = r.despiteLosses(ctx, func() error {
 		rows, err = r.rows(ctx, nil)
 		return err
 	})
@@ -171,6 +188,10 @@ func (r *Run) Rows(ctx context.Context) (rows []*locuspb.Output, err error) {
 func (r *Run) rows(ctx context.Context, to Sink) ([]*locuspb.Output, error) {
 	if r.compact.done() {
 		return listed(r.compact.outputs), nil
+	}
+	if r.def.Into == 0 && !r.last.done() {
+		// Rows that are made again may differ in the last bit of a float by which they are ordered, and then belong to another piece.
+		r.compact.outputs = nil
 	}
 	if err := r.complete(ctx, r.last, to); err != nil {
 		return nil, err
@@ -183,13 +204,13 @@ func (r *Run) rows(ctx context.Context, to Sink) ([]*locuspb.Output, error) {
 }
 
 // despiteLosses repeats f as long as it fails with a *shuffle.LostError.
-func (r *Run) despiteLosses(f func() error) error {
+func (r *Run) despiteLosses(ctx context.Context, f func() error) error {
 	for losses := 1; ; losses++ {
 		var lost *shuffle.LostError
 		if err := f(); !errors.As(err, &lost) {
 			return err
 		}
-		if r.Lost(lost.Store); losses > maxLosses {
+		if r.Lost(ctx, lost.Store); losses > maxLosses {
 			return &api.UnavailableError{Reason: lost.Error()}
 		}
 	}
@@ -210,6 +231,9 @@ func (r *Run) complete(ctx context.Context, s *stage, to Sink) error {
 	}
 	return r.shuffle(ctx, s)
 }
+
+// HasRead reports whether the summary is of all records. After Adopt it may not be, although all rows are there.
+func (r *Run) HasRead() bool { return r.scan.done() && (r.groups == nil || r.groups.done()) }
 
 // Summary returns the JSON of the query's result without rows, as far as the records were read.
 func (r *Run) Summary() ([]byte, error) {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -28,11 +27,6 @@ func (s *stage) add(o *locuspb.Output) {
 	if !slices.ContainsFunc(neighbours, func(n *locuspb.Output) bool { return api.SpanFromProto(n.Input).Overlaps(input) }) {
 		s.outputs = slices.Insert(s.outputs, i, o)
 	}
-}
-
-// lose forgets the outputs on a store, so that their input is open again. An output without rows can't be lost.
-func (s *stage) lose(store ids.StoreID) {
-	s.outputs = slices.DeleteFunc(s.outputs, func(o *locuspb.Output) bool { return ids.StoreID(o.Store) == store && o.Rows > 0 })
 }
 
 // open returns the parts of the span that have no output.
@@ -73,7 +67,9 @@ func (s *stage) summaries() (list [][]byte) {
 func listed(outputs []*locuspb.Output) (list []*locuspb.Output) {
 	for _, o := range outputs {
 		if o.Rows > 0 {
-			list = append(list, &locuspb.Output{Store: o.Store, Id: o.Id, Join: o.Join, Rows: o.Rows, Bytes: o.Bytes, Largest: o.Largest, First: o.First, Last: o.Last})
+			list = append(list, &locuspb.Output{
+				Store: o.Store, Id: o.Id, Join: o.Join, Rows: o.Rows, Bytes: o.Bytes, Largest: o.Largest, First: o.First, Last: o.Last, KeySum: o.KeySum,
+			})
 		}
 	}
 	return list

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
@@ -150,7 +151,14 @@ func (p *work) openSorter(ctx context.Context) (*shuffle.Sorter, error) {
 		limit = def.Top
 	}
 	sorter := p.outputs.NewSorter(limit)
-	if p.emit = sorter.Add; stage != locuspb.Stage_STAGE_TOP && !(result && def.Into != 0 && def.Top == 0) {
+	summed := func(key, value []byte) error {
+		p.output.KeySum += xxhash.Sum64(key)
+		return sorter.Add(key, value)
+	}
+	if p.emit = sorter.Add; def.Into != 0 && stage == locuspb.Stage_STAGE_COMPACT {
+		p.emit = summed
+	}
+	if toTarget := stage == locuspb.Stage_STAGE_TOP || result && def.Into != 0 && def.Top == 0; !toTarget {
 		return sorter, nil
 	}
 	layout, err := p.node.Layout(ctx, ids.KeyspaceID(def.Into))
@@ -161,7 +169,7 @@ func (p *work) openSorter(ctx context.Context) (*shuffle.Sorter, error) {
 		if err := keys.CheckValue(value); err != nil {
 			return refusedRow(key, err)
 		}
-		return sorter.Add(layout.Encode(key), value)
+		return summed(layout.Encode(key), value)
 	}
 	return sorter, err
 }

@@ -201,6 +201,7 @@ func TestDamageIsLoss(t *testing.T) {
 		require.NoError(t, damage(paths[0], data))
 		_, err = s.merged(t.Context(), keys.Span{}, o)
 		require.ErrorAs(t, err, new(*LostError), name)
+		s.requireEmpty(t)
 	}
 }
 

@@ -143,6 +143,7 @@ func (s *Store) Read(req *locuspb.ReadOutputRequest) *locuspb.ReadOutputResponse
 	}
 	rows, next, err := o.read(api.SpanFromProto(req.Span), req.Position, int(min(req.MaxBytes, mostFetched)))
 	if err != nil {
+		s.Keep(&locuspb.KeepOutputsRequest{Run: req.Run, Drop: []uint64{req.Id}}) // so that the coordinator finds it gone
 		return &locuspb.ReadOutputResponse{Lost: err.Error()}
 	}
 	return &locuspb.ReadOutputResponse{Rows: rows, Position: next}

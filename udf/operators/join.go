@@ -224,31 +224,37 @@ func (t *Table) partner(i int, key []byte) partner {
 	return partner{key: own, value: d.b, found: true}
 }
 
-// joinValue returns what an equality of a join compares; null if nothing is equal to it.
+// joinValue returns what an equality of a join compares; null if nothing is equal to it. An integer beyond 64 bits becomes its
+// nearest float.
 func (r *record) joinValue(c *compiled) value {
 	v := c.eval(r)
 	if v.kind == kindJSON {
 		return r.mismatch(v, aScalar)
 	}
+	if v.kind == kindFloat {
+		v.text = nil
+	}
 	return v.normal()
 }
 
-// appendProbe appends the key by which the partners of a record are found. It returns false if there can't be any.
-func (j *join) appendProbe(dst []byte, r *record, t *Table) (_ []byte, ok bool) {
+// appendProbe appends the key by which the partners of a record are found. possible is false if there can't be any.
+// Unless it is exact, records with the key may not fit the condition.
+func (j *join) appendProbe(dst []byte, r *record, t *Table) (_ []byte, possible, exact bool) {
+	exact = !j.residual
 	for i := range j.probes {
 		p := &j.probes[i]
 		v := r.joinValue(&p.compiled)
 		switch has := t.kinds[i]; {
 		case v.kind == kindNull:
 		case has&(1<<v.kind.class()) != 0:
-			dst = appendValue(dst, v)
+			dst, exact = appendValue(dst, v), exact && !v.isHuge()
 			continue
 		case v.kind == kindText && has != 0:
 			r.mismatch(v, p.isText)
 		case has&tText != 0:
 			r.mismatch(v, p.isOther)
 		}
-		return dst, false
+		return dst, false, exact
 	}
-	return dst, true
+	return dst, true, exact
 }

@@ -25,6 +25,9 @@ func large(digits []byte) value {
 // isWhole reports whether a value is an integer of any size.
 func (v value) isWhole() bool { return v.kind == kindInt || v.kind == kindFloat && len(v.text) > 0 }
 
+// isHuge reports whether a value is a number whose nearest float may be that of such an integer.
+func (v value) isHuge() bool { return v.isNumeric() && math.Abs(v.float()) >= 1<<63 }
+
 func (v value) big() *big.Int { // REQUIRES: isWhole
 	if v.kind == kindInt {
 		return big.NewInt(v.int())

@@ -7,7 +7,7 @@ import (
 )
 
 // The keys of a pipeline's rows are sorted as bytes. So values are encoded such that their bytes have the order of
-// compareValues, and none begins with another one:
+// compareValues, and none begins with another one. Integers beyond 64 bits count as their nearest floats here:
 //
 //	null    kind
 //	bool    kind | 0 or 1
@@ -95,10 +95,28 @@ func (c sortColumn) append(dst []byte, row []value) []byte {
 		return append(dst, nullLast)
 	}
 	begin := len(dst)
-	if dst = appendOrdered(dst, row[c.column]); !c.ascending {
-		for i := begin; i < len(dst); i++ {
-			dst[i] = ^dst[i]
-		}
+	if dst = appendOrdered(dst, row[c.column]); row[c.column].isHuge() {
+		dst = appendDigits(dst, row[c.column].text)
+	}
+	if !c.ascending {
+		invert(dst[begin:])
 	}
 	return dst
+}
+
+// appendDigits orders the numbers that have the same nearest float: the digits are those of an integer that does not fit into 64 bits,
+// or empty.
+func appendDigits(dst, digits []byte) []byte {
+	begin := len(dst)
+	dst = append(binary.BigEndian.AppendUint32(dst, uint32(len(digits))|1<<31), digits...)
+	if len(digits) > 0 && digits[0] == '-' {
+		invert(dst[begin:])
+	}
+	return dst
+}
+
+func invert(b []byte) {
+	for i := range b {
+		b[i] = ^b[i]
+	}
 }

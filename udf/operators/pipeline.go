@@ -140,7 +140,7 @@ func (p *Pipeline) addTarget(m *locuspb.Pipeline, s *schema) (err error) {
 		return errors.New("a keyspace keeps rows in the order of their keys; an order only says which are the top ones")
 	}
 	if p.key, err = p.plan.parseTemplate(m.IntoKey, func(name string) (int, error) { return p.column(name, s) }); err != nil {
-		return fmt.Errorf("the key of the rows, %q: %w", m.IntoKey, err)
+		return fmt.Errorf("the key of the rows, %.80q: %w", m.IntoKey, err)
 	}
 	if !p.grouped && selectsAll(split(m.Select)) {
 		return nil

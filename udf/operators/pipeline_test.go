@@ -152,6 +152,29 @@ func TestJoinNotes(t *testing.T) {
 	require.Equal(t, []string{"join s: it has no record that could be a partner"}, s.Notes)
 }
 
+// TestLargeIntegersInPipelines: identifiers of 64 bits without a sign are ordered and joined by their digits, not by their floats.
+func TestLargeIntegersInPipelines(t *testing.T) {
+	own := batchOfLines(`
+		a {"id":18446744073709551001}
+		b {"id":18446744073709551003}
+		c {"id":1e19}
+		d {"id":-9223372036854775809}
+		e {"id":-9223372036854775808}
+		f {"id":-9223372036854775810}`)
+	for by, want := range map[string]string{"id": "b a c e d f", "id asc": "f d e c a b"} {
+		got, _, err := runStages(&locuspb.Pipeline{Select: []string{"key"}, By: by}, own)
+		require.NoError(t, err)
+		require.Equal(t, want, strings.ReplaceAll(strings.Join(got, " "), `"`, ""))
+	}
+	got, _, err := runStages(selecting("key, s.key", &locuspb.Join{As: "s", On: "id == s.id"}), own, batchOfLines(`
+		w {"id":"18446744073709551001"}
+		x {"id":18446744073709551003}
+		y {"id":10000000000000000000}
+		z {"id":-9223372036854775809}`))
+	require.NoError(t, err)
+	require.Equal(t, []string{`"b" "x"`, `"c" "y"`, `"d" "z"`}, got)
+}
+
 func writing(key string, def *locuspb.Pipeline) *locuspb.Pipeline {
 	def.Into, def.IntoKey = 1, key
 	return def
@@ -191,6 +214,8 @@ func TestWrongPipelines(t *testing.T) {
 		"that is a list":                       {Aggregates: []string{"topk(n, 1)"}, Top: 1},
 		"only says which are the top ones":     writing("{key}", &locuspb.Pipeline{By: "n"}),
 		"it is empty; names in braces":         writing("", sums()),
+		"bytes, more than 4096":                writing(strings.Repeat("{{", MaxSource), sums()),
+		"longer than 4096 bytes":               writing(strings.Repeat("{value}", 500), selecting("*")),
 		"a { has no partner":                   writing("{shop", sums()),
 		"a } has no partner":                   writing("shop}", sums()),
 		"{item}: there is no such column":      writing("{item}", sums()),
@@ -278,4 +303,20 @@ func TestAJoinCanBeCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.ErrorIs(t, p.NewScan([]*Table{table, table, table, table}, 1000, nil).Add(ctx, someSales), context.Canceled)
+}
+
+func FuzzPipeline(f *testing.F) {
+	f.Add("key[0] == s.name and n > 1", "s.city, n", "", "", "n desc", "{s.city}/{n:03}", uint8(3), []byte(`{"n":3}`))
+	f.Add("shop == s.key[0]", "", "s.at.zip, shop", "sum(n), topk(item, 2), sessions(n, 2)", "", "", uint8(0), []byte(`{"n":[3`))
+	f.Add("s.name == shop && s.city in ['Rome']", "*", "", "", "", "{key}{s.value}", uint8(4), []byte(``))
+	f.Fuzz(func(_ *testing.T, on, columns, groups, aggregates, by, key string, flags uint8, value []byte) {
+		def := &locuspb.Pipeline{Select: []string{columns}, GroupBy: []string{groups}, Aggregates: []string{aggregates}, By: by, Top: uint64(flags & 3)}
+		if key != "" {
+			writing(key, def)
+		}
+		if on != "" {
+			def.Joins = []*locuspb.Join{joinShops(on, flags&4 != 0)}
+		}
+		_, _, _ = runStages(def, packed.Append(bytes.Clone(someSales), nil, value, 0, 0), packed.Append(bytes.Clone(someShops), []byte("z"), value, 0, 0))
+	})
 }

@@ -65,7 +65,7 @@ func (s *Scan) pair(ctx context.Context, join int) error {
 		return s.take()
 	}
 	j, t, found := s.p.plan.joins[join], s.tables[join], false
-	key, possible := j.appendProbe(s.probes[join][:0], r, t)
+	key, possible, exact := j.appendProbe(s.probes[join][:0], r, t)
 	s.probes[join] = key
 	s.noteMismatch(j)
 	for i := t.search(key); possible; i++ {
@@ -75,7 +75,7 @@ func (s *Scan) pair(ctx context.Context, join int) error {
 		if s.pairs++; s.pairs%1024 == 0 && ctx.Err() != nil { // one record may have millions of partners
 			return ctx.Err()
 		}
-		if j.residual {
+		if !exact {
 			r.scratch = r.scratch[:0]
 			fits := j.on.eval(r).isTrue()
 			if s.noteMismatch(j); !fits {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // template makes the key of a row: "city/{a.city}/{n:06}".
@@ -28,6 +29,9 @@ var padding = regexp.MustCompile(`^(?s)(.*):0([1-9][0-9]?)$`)
 func (p *plan) parseTemplate(text string, column func(name string) (int, error)) (t template, err error) {
 	if text == "" {
 		return nil, fmt.Errorf("it is empty; names in braces stand for columns, as in %q", "{"+p.columnNames()[0]+"}")
+	}
+	if len(text) > MaxSource {
+		return nil, fmt.Errorf("it has %d bytes, more than %d", len(text), MaxSource)
 	}
 	part := templatePart{column: -1}
 	for {
@@ -68,7 +72,11 @@ func (t template) append(dst []byte, row []value) ([]byte, error) {
 			continue
 		}
 		v := row[part.column]
-		if why := part.refuse(v); why != "" {
+		why := part.refuse(v)
+		if why == "" && len(dst)+len(v.text) > keys.MaxKeyLen { // a template can repeat a large value hundreds of times
+			why = fmt.Sprintf("it is longer than %d bytes", keys.MaxKeyLen)
+		}
+		if why != "" {
 			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the key of the row %s can't be made: %s", describeRow(row), why)}
 		}
 		switch v = v.normal(); {

@@ -1,0 +1,90 @@
+package pipeline
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+)
+
+// beforePart calls a function before each part, under the lock of the fake.
+type beforePart struct {
+	*fake
+	call func(*locuspb.Part)
+}
+
+func (b beforePart) RunPart(ctx context.Context, store ids.StoreID, req *locuspb.RunPartRequest) (*locuspb.RunPartResponse, error) {
+	b.mu.Lock()
+	b.call(req.Part)
+	b.mu.Unlock()
+	return b.fake.RunPart(ctx, store, req)
+}
+
+// TestH3AnOrderByFloatsIsMadeAnew: a store dies in the middle of the compact stage, whose pieces are spans of the order. Ranges have
+// split, so the groups that are made again differ in their last bits. If finished pieces were kept, a row at a bound would be lost
+// or come twice.
+func TestH3AnOrderByFloatsIsMadeAnew(t *testing.T) {
+	const groups = 1500
+	for seed := range 2 * *seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			rng := rand.New(rand.NewPCG(seed, 7))
+			var records []record
+			for i := range 8 * groups { // long names make more pieces of groups than one reader takes
+				value := fmt.Appendf(nil, `{"name":"%04d%s","x":%.2f}`, i/80*10+i%10, strings.Repeat("x", 100), 1000*rng.Float64())
+				records = append(records, record{ordersLayout.Encode(fmt.Appendf(nil, "o%06d", i)), value})
+			}
+			f, compacts := newFake(t, seed, records), 0
+			f.partBytes = 4 << 10
+			r := f.newRun(&locuspb.Pipeline{Source: source(ordersLayout, ""), GroupBy: []string{"name"}, Aggregates: []string{"stddev(x) as s"}, By: "s"})
+			r.o.Nodes = beforePart{f, func(p *locuspb.Part) {
+				if p.Stage != locuspb.Stage_STAGE_COMPACT {
+					return
+				}
+				if compacts++; compacts == 24 {
+					for range 100 {
+						f.split()
+					}
+					f.kill(f.leaders[0])
+				}
+			}}
+			to := &lines{columns: 2}
+			require.NoError(t, r.Each(t.Context(), true, to))
+			seen := map[string]bool{}
+			for _, row := range to.rows {
+				seen[strings.Fields(row)[0]] = true
+			}
+			require.Equal(t, []int{groups, groups}, []int{len(to.rows), len(seen)})
+			require.Greater(t, compacts, 24)
+		})
+	}
+}
+
+// cutOff is a node that can't reach one store, although the coordinator reaches both.
+type cutOff struct {
+	fakeNode
+	from ids.StoreID
+}
+
+func (c cutOff) ReadOutput(ctx context.Context, store ids.StoreID, req *locuspb.ReadOutputRequest) (*locuspb.ReadOutputResponse, error) {
+	if store == c.from {
+		return nil, errConnection
+	}
+	return c.fakeNode.ReadOutput(ctx, store, req)
+}
+
+// TestOneBrokenLink: other nodes take the pieces. If the outputs counted as lost, they would be made again and again.
+func TestOneBrokenLink(t *testing.T) {
+	s := newShop(1, 1500)
+	f := newFake(t, 1, s.records)
+	f.workers[f.leaders[0]%fakeStores+1].node = cutOff{fakeNode{f}, f.leaders[0]}
+	got, err := f.query(byItem)
+	require.NoError(t, err)
+	require.Equal(t, cellsOf(s.byItem()), got)
+}
