@@ -45,7 +45,7 @@ type record struct{ key, value []byte } // the key is global
 // request may find that a store has died, that its range has split or moved, or that its answer is lost.
 type fake struct {
 	gateway.Cluster // has the methods that no run calls
-	t               *testing.T
+	t               testing.TB
 	records         []record // in order
 	partBytes       int
 
@@ -62,7 +62,7 @@ type fake struct {
 	stages  map[locuspb.Stage]int
 }
 
-func newFake(t *testing.T, seed uint64, records []record) *fake {
+func newFake(t testing.TB, seed uint64, records []record) *fake {
 	f := &fake{
 		t: t, records: records, rng: rand.New(rand.NewPCG(seed, 0)), starts: [][]byte{nil}, leaders: []ids.StoreID{1},
 		workers: map[ids.StoreID]*Worker{}, dirs: map[ids.StoreID]string{}, stages: map[locuspb.Stage]int{},
@@ -80,11 +80,13 @@ func newFake(t *testing.T, seed uint64, records []record) *fake {
 func (f *fake) restart(store ids.StoreID) {
 	f.dirs[store] = f.t.TempDir() // the old process may still write to the old one
 	w, err := newWorker(store, fakeNode{f}, 1<<20, 16<<10, shuffle.Options{
-		Dir: f.dirs[store], Parts: 2, Kept: 40 << 10, SortBytes: 8 << 10, Disk: func() (uint64, uint64, error) { return 1 << 40, 0, nil },
+		Dir: f.dirs[store], Parts: 2, Kept: 40 << 10, SortBytes: 8 << 10, Disk: largeDisk,
 	})
 	require.NoError(f.t, err)
 	f.workers[store] = w
 }
+
+func largeDisk() (available, least uint64, err error) { return 1 << 40, 0, nil }
 
 func (f *fake) anyStore() ids.StoreID {
 	for {

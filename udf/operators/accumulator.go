@@ -159,12 +159,8 @@ func (a *accumulator) currentGroup() *group {
 			return a.last
 		}
 		v := p.groups[0].eval(r)
-		if v.kind == kindJSON {
-			v = r.mismatch(v, aScalar)
-		}
-		if r.mistyped {
-			v = null
-			a.countMistyped(1)
+		if v.kind == kindJSON || r.mistyped {
+			v = a.noGroup(0, v)
 		}
 		if v.kind != kindText {
 			a.buf = appendValue(a.buf[:0], v.normal())
@@ -180,17 +176,25 @@ func (a *accumulator) currentGroup() *group {
 	}
 	a.buf = a.buf[:0]
 	for i := range p.groups {
-		v := p.groups[i].eval(r)
-		if v.kind == kindJSON {
-			v = r.mismatch(v, aScalar)
-		}
-		if r.mistyped {
-			v = null
-			a.countMistyped(1 + i)
-		}
-		a.buf = appendValue(a.buf, v.normal())
+		a.buf = appendValue(a.buf, a.groupValue(i))
 	}
 	return a.group(a.buf)
+}
+
+// groupValue returns the normalized value that an expression of the groups has in the current record.
+func (a *accumulator) groupValue(i int) value {
+	v := a.plan.groups[i].eval(&a.record)
+	if v.kind == kindJSON || a.record.mistyped {
+		return a.noGroup(i, v)
+	}
+	return v.normal()
+}
+
+// noGroup counts a value of the wrong type in an expression of the groups, and returns null.
+func (a *accumulator) noGroup(i int, v value) value {
+	a.record.mismatch(v, aScalar) // unless an operation has noted one
+	a.countMistyped(1 + i)
+	return null
 }
 
 // group returns the group with a key, and creates it if it does not exist.

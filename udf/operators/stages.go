@@ -23,7 +23,14 @@ type Scan struct {
 	probes [][]byte // for each join
 	memory int
 	pairs  uint
+	// emitted is a.matched when the groups were last emitted. Until a.matched is direct, each record is emitted as the group alone.
+	emitted, direct uint64
+	alone           group
 }
+
+// If nine of ten records have begun a group of their own, collecting groups costs more than it saves. A scan then emits directShare
+// times as many records one by one, before it tries again.
+const directShare = 16
 
 // NewScan returns a scan of the pipeline's records. It has a table for each join. When its groups take more than memory, it
 // emits them and begins anew.
@@ -113,6 +120,8 @@ func (s *Scan) take() error {
 		return s.emitPartner()
 	case !s.p.grouped:
 		return s.project()
+	case a.matched < s.direct:
+		return s.emitAlone()
 	}
 	if a.addToGroup(); a.memory > s.memory {
 		return s.emitGroups()
@@ -155,24 +164,59 @@ func (s *Scan) project() error {
 	return s.emitRow(position[:])
 }
 
+// emitAlone emits the current record as a group of its own.
+func (s *Scan) emitAlone() error {
+	a := s.a
+	a.matched++
+	s.key = s.key[:0]
+	for i := range a.plan.groups {
+		s.key = appendOrdered(s.key, a.groupValue(i))
+	}
+	s.alone.reset(a.plan)
+	for i := range a.plan.arguments {
+		a.addArgument(&s.alone, i)
+	}
+	s.alone.rows, a.memory, s.emitted = 1, 0, a.matched
+	return s.emitGroup(&s.alone)
+}
+
 // emitGroups emits the groups, and forgets them.
-func (s *Scan) emitGroups() (err error) {
-	for _, g := range s.a.groups {
+func (s *Scan) emitGroups() error {
+	a := s.a
+	for _, g := range a.groups {
 		s.key = s.key[:0]
 		for d := (decoder{b: []byte(g.key)}); len(d.b) > 0; {
 			s.key = appendOrdered(s.key, d.value())
 		}
-		if s.value, err = s.p.plan.appendGroup(s.value[:0], g); err == nil {
-			err = s.emit(s.key, s.value)
-		}
-		if err != nil {
+		if err := s.emitGroup(g); err != nil {
 			return err
 		}
 	}
-	if s.a.forgetGroups(); len(s.a.plan.groups) == 0 {
-		s.a.last = s.a.group(nil)
+	if records := a.matched - s.emitted; 10*uint64(len(a.groups)) >= 9*records {
+		s.direct = a.matched + directShare*records
+	}
+	s.emitted = a.matched
+	if a.forgetGroups(); len(a.plan.groups) == 0 {
+		a.last = a.group(nil)
 	}
 	return nil
+}
+
+// emitGroup emits a group under s.key.
+func (s *Scan) emitGroup(g *group) (err error) {
+	if s.value, err = s.p.plan.appendGroup(s.value[:0], g); err != nil {
+		return err
+	}
+	return s.emit(s.key, s.value)
+}
+
+// reset makes a group empty, so that it can be used again.
+func (g *group) reset(p *plan) {
+	g.rows, g.cells = 0, g.cells[:0]
+	for i := range p.arguments {
+		c, _ := newCell(&p.arguments[i])
+		g.cells = append(g.cells, c)
+	}
 }
 
 func (a *accumulator) forgetGroups() {
@@ -204,7 +248,7 @@ type Groups struct {
 
 // NewGroups returns the stage that follows the scans if the pipeline is Grouped.
 func (p *Pipeline) NewGroups(emit Emit) *Groups {
-	return &Groups{rows: rows{p: p, emit: emit}, a: newAccumulator(p.plan), current: group{cells: make([]cell, len(p.plan.arguments))}}
+	return &Groups{rows: rows{p: p, emit: emit}, a: newAccumulator(p.plan)}
 }
 
 // Add adds a row. Rows must come in order.
@@ -214,10 +258,7 @@ func (g *Groups) Add(key, value []byte) error {
 			return err
 		}
 		g.of, g.begun = append(g.of[:0], key...), true
-		g.current.rows = 0
-		for i := range g.current.cells {
-			g.current.cells[i], _ = newCell(&g.p.plan.arguments[i])
-		}
+		g.current.reset(g.p.plan)
 	}
 	d := decoder{b: value}
 	if err := g.a.mergeGroup(&d, &g.current); err != nil {
