@@ -45,18 +45,19 @@ func (s summaryOption) applyRun(o *runOptions) { o.summary = s }
 func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOption{before, after} }
 
 // QueryRows runs a query and yields its rows, with types as in QueryResult.Rows. Unlike DB.Query it takes any number of groups,
-// Joins and a Map function. It also takes Select, with or without By and Top. The nodes sort what does not fit into their memory
+// Joins and a Map function. With Select it yields a row for each record, with or without By and Top; without Select and
+// groups it counts, as DB.Query does. The nodes sort what does not fit into their memory
 // on their disks. All spans are read at one timestamp. docs/dataflow.md has examples and limits.
 //
 // Groups and ordered rows come when all records have been read. Other rows come while the nodes read, which a slow loop slows
 // down. Leaving the loop stops the work.
 //
 // Until the first row, QueryRows goes on by itself if a node fails. After it, the loss of a node that has rows is an
-// *UnavailableError. An error is the last thing that is yielded. Options are AtTimestamp, OnProgress, OnSummary and KeyOrder; the
+// *UnavailableError. An error is the last thing that is yielded. Options are AtTimestamp, OnProgress (records and bytes), OnSummary and KeyOrder; the
 // timestamp is held for up to an hour without Hold. Other errors are those of DB.Query. It needs a cluster at version 5.
 func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
-		s := &rowStream{db: db, o: runOptionsOf(opts), yield: yield}
+		s := &rowStream{db: db, o: runOptionsOf(span.runOptions(opts)), yield: yield}
 		def, named, err := db.pipeline(ctx, span, q)
 		if err == nil {
 			err = named.public(s.run(ctx, def))
@@ -69,7 +70,7 @@ func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOpti
 
 // QueryInto begins a job that writes the rows of a query into a keyspace, each exactly once, also if nodes fail. The query is as
 // for QueryRows, and sees every write that was acknowledged before. A row becomes a JSON object with the names of its columns. A
-// query without Select, GroupBy and Aggregates writes each record with its value as it is.
+// query without Select, GroupBy and Aggregates writes each record with its value as it is. Rows never expire.
 //
 // key is the template of a row's key. Names in braces stand for columns: "city/{a.city}". Without groups they may be any
 // expression. {n:06} fills a number up with zeros. A record that has the key is replaced, and others stay. Two rows with one key
@@ -83,6 +84,8 @@ func (db *DB) QueryInto(ctx context.Context, span Span, q Query, into *Keyspace,
 		return nil, err
 	case into == nil || into.db != db:
 		return nil, &InvalidArgumentError{Reason: "the query has no keyspace of this DB for its rows"}
+	case span.at != 0:
+		return nil, &InvalidArgumentError{Reason: "the job of a query reads the present, not the span of a snapshot"}
 	case o.where != nil || o.byGroup || o.maxErrors != 0:
 		return nil, &InvalidArgumentError{Reason: "the job of a query takes only the options JobID and JobRate; its condition is Query.Where"}
 	}
@@ -124,13 +127,16 @@ func (db *DB) pipeline(ctx context.Context, span Span, q Query) (def *locuspb.Pi
 		return nil, nil, &InvalidArgumentError{Reason: fmt.Sprintf("top %d is negative", q.Top)}
 	}
 	def = &locuspb.Pipeline{GroupBy: q.GroupBy, Aggregates: q.Aggregates, Select: q.Select, By: q.By, Top: uint64(q.Top), Map: q.Map, MapVersion: q.MapVersion}
-	if def.MapArgument, err = q.mapArgument(); err != nil {
+	if def.MapArgument, def.MapJson, err = q.mapArgument(); err != nil {
 		return nil, nil, err
 	}
 	named = keyspacesByID{}
 	source := func(j Join) (*locuspb.Source, error) {
 		if j.Span.ks == nil {
 			return nil, errNoKeyspace
+		}
+		if j.Span.at != 0 && j.Span.at != span.at {
+			return nil, &InvalidArgumentError{Reason: "the span of join " + j.As + " is of a snapshot, and the query's own span is not of the same one"}
 		}
 		if err := cmp.Or(db.owns(j.Span), checkTexts(j.As, j.On, j.Where, j.Key, j.Delimiter, j.Layout)); err != nil {
 			return nil, err
@@ -157,18 +163,18 @@ func (db *DB) pipeline(ctx context.Context, span Span, q Query) (def *locuspb.Pi
 	return def, named, checkTexts(slices.Concat(q.GroupBy, q.Aggregates, q.Select, []string{q.By})...)
 }
 
-func (q Query) mapArgument() (argument []byte, err error) {
+func (q Query) mapArgument() (argument []byte, isJSON bool, err error) {
 	if q.Map == "" {
 		if q.MapArgument != nil || q.MapVersion != 0 {
 			err = &InvalidArgumentError{Reason: "the query has an argument or a version of a map function, but no Map"}
 		}
-		return nil, err
+		return nil, false, err
 	}
 	argument, raw := q.MapArgument.([]byte)
-	if !raw && q.MapArgument != nil {
+	if isJSON = !raw && q.MapArgument != nil; isJSON {
 		argument, err = encode(JSON, q.MapArgument)
 	}
-	return argument, cmp.Or(err, checkFunction(q.Map), checkArgument(q.Map, argument))
+	return argument, isJSON, cmp.Or(err, checkFunction(q.Map), checkArgument(q.Map, argument))
 }
 
 // rowStream is the state of one loop over QueryRows.

@@ -53,7 +53,7 @@ type Query struct {
 	// Map names a map function. Its outputs are the values of the query's records, which have no keys. Of a JSON string the value
 	// is its text. A native function must be declared with udf.Deterministic. Empty: the records are those of the span.
 	Map string
-	// MapArgument is passed as JSON, or as it is if it is a []byte. MapVersion pins a version; 0: the active one.
+	// MapArgument is passed as JSON, or as it is if it is a []byte, which a function of another codec needs. MapVersion pins a version; 0: the active one.
 	MapArgument any
 	MapVersion  uint32
 }

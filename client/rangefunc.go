@@ -113,7 +113,7 @@ func (f RangeFunc[In, Out]) do(ctx context.Context, span Span, in In, newest boo
 			return err
 		}
 		req.Newest = newest
-		if run, err = runRange(ctx, span.ks.db, req, global, opts); err != nil {
+		if run, err = runRange(ctx, span.ks.db, req, global, span.runOptions(opts)); err != nil {
 			span.ks.invalidateLayout(err)
 		}
 		return public(err, span.ks)

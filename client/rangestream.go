@@ -43,7 +43,7 @@ func (f RangeFunc[In, Out]) Stream(ctx context.Context, span Span, in In, opts .
 			if err != nil {
 				return err
 			}
-			if err = s.run(ctx, span.ks.db, req, global, opts); err != nil {
+			if err = s.run(ctx, span.ks.db, req, global, span.runOptions(opts)); err != nil {
 				span.ks.invalidateLayout(err)
 			}
 			if err = public(err, span.ks); s.begun {

@@ -120,8 +120,22 @@ func (k *SnapshotKeyspace) Scan(ctx context.Context, span Span, opts ...ReadOpti
 	return k.ks.Scan(ctx, span, append(opts[:len(opts):len(opts)], AtTimestamp(k.at))...)
 }
 
-// All, Span, Prefix and RangeSpan return spans like the methods of Keyspace with these names.
-func (k *SnapshotKeyspace) All() Span                   { return k.ks.All() }
-func (k *SnapshotKeyspace) Span(start, end []byte) Span { return k.ks.Span(start, end) }
-func (k *SnapshotKeyspace) Prefix(prefix []byte) Span   { return k.ks.Prefix(prefix) }
-func (k *SnapshotKeyspace) RangeSpan(r RangeInfo) Span  { return k.ks.RangeSpan(r) }
+// All, Span, Prefix and RangeSpan return spans like the methods of Keyspace with these names. Range functions and queries read them
+// at the snapshot's timestamp, unless AtTimestamp names another. Jobs and watches work on the present.
+func (k *SnapshotKeyspace) All() Span                   { return k.own(k.ks.All()) }
+func (k *SnapshotKeyspace) Span(start, end []byte) Span { return k.own(k.ks.Span(start, end)) }
+func (k *SnapshotKeyspace) Prefix(prefix []byte) Span   { return k.own(k.ks.Prefix(prefix)) }
+func (k *SnapshotKeyspace) RangeSpan(r RangeInfo) Span  { return k.own(k.ks.RangeSpan(r)) }
+
+func (k *SnapshotKeyspace) own(s Span) Span {
+	s.at = k.at
+	return s
+}
+
+// runOptions puts the timestamp of the span's snapshot before the options of a run.
+func (s Span) runOptions(opts []RunOption) []RunOption {
+	if s.at == 0 {
+		return opts
+	}
+	return append([]RunOption{AtTimestamp(s.at)}, opts...)
+}

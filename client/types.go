@@ -60,6 +60,8 @@ type Span struct {
 	part   *part  // if not nil, it is used instead of start, end and prefix
 	after  []byte // if not nil, only keys after this one
 	before []byte // if not nil, only keys before this one
+	// at is the timestamp of the snapshot that the span is of; 0: it is of the present.
+	at Timestamp
 }
 
 // owns returns an error if a span or a group, described by what, belongs to another keyspace or is the zero value.

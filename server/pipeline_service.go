@@ -108,6 +108,9 @@ func (p *pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersio
 	if kind := f.runnable.Kind(); kind != udf.KindMap {
 		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a %s function: a query needs a map function", def.Map, kind)}
 	}
+	if codec := f.runnable.Codec(); def.MapJson && codec != udf.CodecJSON {
+		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q has the codec %s: give its argument as a []byte", def.Map, codec)}
+	}
 	if r, ok := f.runnable.(repeatable); !ok || !r.Deterministic() { // rule H3
 		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is not declared with udf.Deterministic(): a query repeats work that it has lost", def.Map)}
 	}

@@ -23,7 +23,8 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-// pipelineNodes returns options with small parts, and with map functions: two emit the words of values, and one other numbers each time.
+// pipelineNodes returns options with small parts, and with map functions: two emit the words of values, one other
+// numbers each time, and one its argument for each record.
 func pipelineNodes(t *testing.T) func(*Options) {
 	words := func(_ context.Context, failOn string, b udf.Batch, emit func(string) error) error {
 		for _, value := range b.All() {
@@ -45,9 +46,16 @@ func pipelineNodes(t *testing.T) func(*Options) {
 		}
 		return err
 	}
+	large := func(_ context.Context, output []byte, b udf.Batch, emit func([]byte) error) (err error) {
+		for range b.Len() {
+			err = emit(output)
+		}
+		return err
+	}
 	return func(o *Options) {
 		o.workBytes = 16 << 10
-		o.Functions = registryOf(t, udf.Map("words", words, udf.Deterministic()), udf.Map("moody", words), udf.Map("liar", liar, udf.Deterministic()))
+		o.Functions = registryOf(t, udf.Map("words", words, udf.Deterministic()), udf.Map("moody", words),
+			udf.Map("liar", liar, udf.Deterministic()), udf.Map("large", large, udf.Raw(), udf.Deterministic()))
 	}
 }
 
@@ -150,11 +158,39 @@ func TestPipelinesOnOneNode(t *testing.T) {
 		require.Equal(t, "[7 old]", got)
 		_, err = side.Put(ctx, []byte("000007"), []byte("new"))
 		require.NoError(t, err)
+		snapshot, err := db.Snapshot(ctx)
+		require.NoError(t, err)
 		for want, opt := range map[string]client.RunOption{"[7 old]": client.AtTimestamp(at), "[7 new]": nil} {
 			got, err = rowsOf(ctx, db, numbers.All(), q, opt)
 			require.NoError(t, err)
 			require.Equal(t, want, got)
 		}
+
+		// The span of a snapshot must not read the present.
+		_, err = side.Delete(ctx, []byte("000007"))
+		require.NoError(t, err)
+		old := snapshot.Keyspace("side").All()
+		got, err = rowsOf(ctx, db, old, client.Query{Select: []string{"value"}})
+		require.NoError(t, err)
+		for row, err := range db.Select(ctx, old, client.Query{Select: []string{"value"}}) {
+			got += fmt.Sprint(row, err)
+		}
+		r, err := db.Query(ctx, old, client.Query{})
+		require.NoError(t, err)
+		require.Equal(t, []any{"[new][new] <nil>", uint64(1)}, []any{got, r.Records})
+		q.Joins[0].Span = old
+		_, err = rowsOf(ctx, db, numbers.All(), q)
+		require.ErrorContains(t, err, "is of a snapshot")
+		_, err = db.QueryInto(ctx, old, client.Query{}, target, "{key}")
+		require.ErrorContains(t, err, "reads the present")
+	})
+
+	t.Run("a batch with too many outputs", func(t *testing.T) {
+		got, err := rowsOf(ctx, db, numbers.All(), client.Query{Map: "large", MapArgument: bytes.Repeat([]byte("x"), 20<<10), Aggregates: []string{"sum(len(value))"}})
+		require.NoError(t, err)
+		require.Equal(t, fmt.Sprint([]int{3000 * 20 << 10}), got)
+		_, err = rowsOf(ctx, db, numbers.All(), client.Query{Map: "large", MapArgument: "x"})
+		require.ErrorContains(t, err, "give its argument as a []byte")
 	})
 
 	t.Run("leaving the loop", func(t *testing.T) {

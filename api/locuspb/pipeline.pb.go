@@ -96,6 +96,7 @@ type Pipeline struct {
 	MapVersion    uint32                 `protobuf:"varint,10,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`  // 0: the active one; in a Part, a native function
 	Into          uint32                 `protobuf:"varint,11,opt,name=into,proto3" json:"into,omitempty"`                                // id of the keyspace that takes the rows; 0: the client does
 	IntoKey       string                 `protobuf:"bytes,12,opt,name=into_key,json=intoKey,proto3" json:"into_key,omitempty"`            // template of their keys
+	MapJson       bool                   `protobuf:"varint,13,opt,name=map_json,json=mapJson,proto3" json:"map_json,omitempty"`           // map_argument was encoded as JSON, so the function must take that
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -212,6 +213,13 @@ func (x *Pipeline) GetIntoKey() string {
 		return x.IntoKey
 	}
 	return ""
+}
+
+func (x *Pipeline) GetMapJson() bool {
+	if x != nil {
+		return x.MapJson
+	}
+	return false
 }
 
 // Source is a span with a condition, and the form of its records.
@@ -546,7 +554,7 @@ type Output struct {
 	Last          []byte   `protobuf:"bytes,10,opt,name=last,proto3" json:"last,omitempty"`
 	Samples       [][]byte `protobuf:"bytes,11,rep,name=samples,proto3" json:"samples,omitempty"`
 	Offered       uint64   `protobuf:"varint,12,opt,name=offered,proto3" json:"offered,omitempty"`              // rows before the best were chosen
-	Summary       []byte   `protobuf:"bytes,13,opt,name=summary,proto3" json:"summary,omitempty"`               // of a stage that reads records: counts and notes, as an accumulator without groups
+	Summary       []byte   `protobuf:"bytes,13,opt,name=summary,proto3" json:"summary,omitempty"`               // of a stage that reads records: a flag, and its counts and notes as an accumulator without groups
 	KeySum        uint64   `protobuf:"fixed64,14,opt,name=key_sum,json=keySum,proto3" json:"key_sum,omitempty"` // of rows with their keys in the target: the sum of the keys' XXH64, modulo 2^64
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1071,7 +1079,7 @@ var File_locus_v1_pipeline_proto protoreflect.FileDescriptor
 
 const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/pipeline.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xd4\x02\n" +
+	"\x17locus/v1/pipeline.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xef\x02\n" +
 	"\bPipeline\x12(\n" +
 	"\x06source\x18\x01 \x01(\v2\x10.locus.v1.SourceR\x06source\x12\x19\n" +
 	"\bgroup_by\x18\x02 \x03(\tR\agroupBy\x12\x1e\n" +
@@ -1088,7 +1096,8 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	" \x01(\rR\n" +
 	"mapVersion\x12\x12\n" +
 	"\x04into\x18\v \x01(\rR\x04into\x12\x19\n" +
-	"\binto_key\x18\f \x01(\tR\aintoKey\"\x8a\x01\n" +
+	"\binto_key\x18\f \x01(\tR\aintoKey\x12\x19\n" +
+	"\bmap_json\x18\r \x01(\bR\amapJson\"\x8a\x01\n" +
 	"\x06Source\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x14\n" +
 	"\x05where\x18\x02 \x01(\tR\x05where\x12\x10\n" +

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -43,7 +44,7 @@ func (s *app) queryCommand() *cobra.Command {
 Expressions consist of the fields of the value, which is a JSON object (delay, address.city, tags[0]) or has a --layout; the parts
 of the key that --key names, or key[0], key[1] and so on; key and value; numbers, 'texts', true, false and null; the operators
   == != < <= > >=  and or not  + - * / %  in [...]  contains startsWith endsWith matches  ??  ?:
-the functions abs, ceil, float, floor, int, len, lower, round, size and upper; date[0:7] for a part of a text, and 'b' in tags for
+the functions abs, ceil, float, floor, int, len, lower, round, seconds, size and upper; date[0:7] for a part of a text, and 'b' in tags for
 a list. A missing value is null: aggregates skip it, and comparisons with it are never true. A value of the wrong type counts
 as missing. The command reports how many there were, and which fields no record has.
 
@@ -125,6 +126,8 @@ func (f *queryFlags) complete(c *cobra.Command) error {
 		return fmt.Errorf("--top %d is negative", f.q.Top)
 	case len(f.q.Delimiter) != 1:
 		return fmt.Errorf("--delimiter %q is not one byte", f.q.Delimiter)
+	case f.q.Top > 0 && f.q.By == "" && len(f.group)+len(f.agg) == 0 && (len(f.selects) > 0 || f.into != ""):
+		return errors.New("--top of records needs --by, which says what is top; --limit takes any")
 	case f.ordered && f.q.By != "":
 		return errors.New("--key-order and --by don't go together")
 	case f.explain && f.needsPipeline():
@@ -288,12 +291,13 @@ func (s *app) printRow(w *bufio.Writer, row []any) error {
 // printAnswer prints the groups as a table.
 func (s *app) printAnswer(r *client.QueryResult) error {
 	var heads []string
-	for _, c := range r.Columns {
+	for i, c := range r.Columns {
 		head := c.Name
+		list := slices.ContainsFunc(r.Rows, func(row []any) bool { _, ok := row[i].(json.RawMessage); return ok })
 		if e := max(c.RelativeError, c.StandardError, c.CountError); e > 0 {
 			head += " ±" + percent(e)
 		}
-		if !c.Group && c.CountError == 0 { // numbers are aligned to the right; lists of topk are not
+		if !c.Group && c.CountError == 0 && !list { // numbers are aligned to the right; lists are not
 			head = ">" + head
 		}
 		heads = append(heads, head)

@@ -117,8 +117,7 @@ func (f *pipelineFlags) complete(c *cobra.Command, q *client.Query) (err error) 
 // needsPipeline reports whether DB.Query and DB.Select can't answer the query.
 func (f *queryFlags) needsPipeline() bool {
 	ordered := f.q.By != "" && (len(f.selects) > 0 || len(operators.Columns([]string{f.q.By})) > 1)
-	cut := f.q.Top > operators.MaxTop || f.q.Top > 0 && len(f.selects) > 0
-	return len(f.joins) > 0 || f.mapName != "" || f.into != "" || ordered || cut
+	return len(f.joins) > 0 || f.mapName != "" || f.into != "" || ordered || f.q.Top > operators.MaxTop
 }
 
 // pipeline runs the query as a pipeline.

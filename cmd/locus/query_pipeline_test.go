@@ -53,6 +53,7 @@ func TestWrongPipelineFlags(t *testing.T) {
 		"--rate goes with --into":         {"--rate", "5"},
 		"--into is empty":                 {"--into", "", "--into-key", "{key}"},
 		"--into and --limit don't":        {"--into", "x", "--into-key", "{key}", "--select", "key", "--limit", "1"},
+		"--top of records needs --by":     {"--select", "key", "--top", "1"},
 		"--explain is not for":            {"--map", "f", "--explain"},
 		"--key-order and --by don't":      {"--select", "key", "--by", "n", "--key-order"},
 		`"x" is no version of a function`: {"--map", "f@x"},

@@ -30,6 +30,9 @@ func (b beforePart) RunPart(ctx context.Context, store ids.StoreID, req *locuspb
 // split, so the groups that are made again differ in their last bits. If finished pieces were kept, a row at a bound would be lost
 // or come twice.
 func TestH3AnOrderByFloatsIsMadeAnew(t *testing.T) {
+	if testing.Short() {
+		t.Skip("many rows")
+	}
 	const groups = 1500
 	for seed := range 2 * *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -18,15 +18,16 @@ type function struct {
 }
 
 var functions = map[string]function{
-	"lower": {tText, tText, func(r *record, v value) value { return r.mapCase(v, bytes.ToLower, 'A', 'Z', 'a'-'A') }},
-	"upper": {tText, tText, func(r *record, v value) value { return r.mapCase(v, bytes.ToUpper, 'a', 'z', -('a' - 'A')) }},
-	"len":   {tText, tNumber, func(_ *record, v value) value { return integer(int64(utf8.RuneCount(v.text))) }},
-	"abs":   {tNumber, tNumber, absolute},
-	"floor": {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Floor) }},
-	"ceil":  {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Ceil) }},
-	"round": {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Round) }},
-	"int":   {tNumber | tText, tNumber, toInteger},
-	"float": {tNumber | tText, tNumber, toFloat},
+	"lower":   {tText, tText, func(r *record, v value) value { return r.mapCase(v, bytes.ToLower, 'A', 'Z', 'a'-'A') }},
+	"upper":   {tText, tText, func(r *record, v value) value { return r.mapCase(v, bytes.ToUpper, 'a', 'z', -('a' - 'A')) }},
+	"len":     {tText, tNumber, func(_ *record, v value) value { return integer(int64(utf8.RuneCount(v.text))) }},
+	"abs":     {tNumber, tNumber, absolute},
+	"floor":   {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Floor) }},
+	"ceil":    {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Ceil) }},
+	"round":   {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Round) }},
+	"int":     {tNumber | tText, tNumber, toInteger},
+	"float":   {tNumber | tText, tNumber, toFloat},
+	"seconds": {tNumber | tText, tNumber, seconds},
 	// size is not a part of len, because nodes of earlier versions have a len that takes a list for missing. They refuse
 	// size, so that an answer never mixes both.
 	"size": {tJSON, tNumber, size},
@@ -45,7 +46,7 @@ func (k *compiler) call(n ast.Node, name string, args []ast.Node) (eval, types) 
 		if isAggregate(name) {
 			hint = aggregateHint
 		}
-		k.fail(n, "there is no function %s(); the functions are abs, ceil, float, floor, int, len, lower, round, size and upper%s", name, hint)
+		k.fail(n, "there is no function %s(); the functions are abs, ceil, float, floor, int, len, lower, round, seconds, size and upper%s", name, hint)
 	}
 	if len(args) != 1 {
 		k.fail(n, "%s() takes one argument, not %d", name, len(args))

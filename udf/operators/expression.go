@@ -135,6 +135,9 @@ func (k *compiler) nameOf(source string, named bool) ast.Node {
 	if _, err := parser.Parse(string(k.text)); err == nil {
 		return nil
 	}
+	if join, field, ok := strings.Cut(source, "."); ok && k.joinNamed(join) != nil { // a.first name
+		return &ast.MemberNode{Node: &ast.IdentifierNode{Value: join}, Property: &ast.StringNode{Value: field}}
+	}
 	return &ast.MemberNode{Node: &ast.IdentifierNode{Value: valueName}, Property: &ast.StringNode{Value: source}}
 }
 

@@ -130,7 +130,7 @@ func TestRefused(t *testing.T) {
 		"'open":                "literal not terminated",
 		"foo(delay)":           "column 1: there is no function foo(); the functions are abs,",
 		"lower(origin) + 0":    "column 1: + takes a number, and this is a text",
-		"1 + sum(delay)":       "column 5: there is no function sum(); the functions are abs, ceil, float, floor, int, len, lower, round, size and upper; count, sum, mean and the like stand outside",
+		"1 + sum(delay)":       "column 5: there is no function sum(); the functions are abs, ceil, float, floor, int, len, lower, round, seconds, size and upper; count, sum, mean and the like stand outside",
 		"all(delay, # > 1)":    "column 1: there is no function all()",
 		"map(a, {# + 1})":      "there is no function map()",
 		"lower()":              "column 1: lower() takes one argument, not 0",

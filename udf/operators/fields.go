@@ -18,6 +18,7 @@ type record struct {
 	mistyped      bool
 	firstMismatch typeMismatch // the first such operand
 	scratch       []byte
+	times         timeReader
 	// patternWork adds up the bytes that regular expressions are given, times their instructions. Above patternLimit, unless
 	// that is 0, they are not run.
 	patternWork, patternLimit int64

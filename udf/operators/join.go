@@ -54,7 +54,7 @@ func (s *schema) addJoin(m *locuspb.Join) (err error) {
 	_, field := s.layout[j.name]
 	switch {
 	case !isName(j.name):
-		return fmt.Errorf("the name %q is not a word of letters, digits and _", j.name)
+		return fmt.Errorf("the name %q is not a word of letters, digits and _: give the join another one", j.name)
 	case isWord(j.name) || operatorWord(j.name) != "" || part || field || s.joinNamed(j.name) != nil:
 		return fmt.Errorf("the name %s is taken", j.name)
 	}

@@ -3,6 +3,7 @@ package operators
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -81,6 +82,9 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	if m.Map != "" && slices.ContainsFunc(s.ambiguous, func(a ambiguousName) bool { return a.name == keyName }) && (columns || groups) {
 		s.remark("key is empty: the outputs of a map function have no keys")
 	}
+	if len(m.Joins) > 0 && !p.grouped && selectsAll(split(m.Select)) {
+		s.remark("the rows have the record alone, and nothing of its partners: select their fields, as in %s.key", m.Joins[0].As)
+	}
 	p.plan.takeNotes(s)
 	for _, j := range s.joins {
 		j.source.takeNotes(j.schema)
@@ -109,9 +113,18 @@ func (p *Pipeline) column(name string, s *schema) (int, error) {
 		return 0, fmt.Errorf("the query has more than %d expressions", 2*MaxExpressions)
 	}
 	c, err := compileNamed(name, s)
+	if err == nil && c.constants.whole { // in SQL it would be the position or the name of a column
+		hint := "; a column is named, not numbered"
+		if c.constants.name != "" {
+			hint = s.written(c.constants.name)
+		}
+		err = fmt.Errorf("it is a constant, the same for all records%s", hint)
+	}
 	p.plan.arguments = append(p.plan.arguments, argument{compiled: c})
 	return len(p.plan.arguments) - 1, err
 }
+
+var nullsFirst, nullsLast = regexp.MustCompile(`(?i)\snulls\s+first\s*$`), regexp.MustCompile(`(?i)\snulls\s+last\s*$`)
 
 func (p *Pipeline) addOrder(by string, s *schema) error {
 	list := split([]string{by})
@@ -122,7 +135,10 @@ func (p *Pipeline) addOrder(by string, s *schema) error {
 		list = []string{p.plan.columns[0].name + " desc"}
 	}
 	for _, item := range list {
-		name, ascending := cutDirection(item)
+		if nullsFirst.MatchString(item) {
+			return fmt.Errorf("order by %q: nulls come last; a projection can order by x == null before x", strings.TrimSpace(item))
+		}
+		name, ascending := cutDirection(nullsLast.ReplaceAllString(item, ""))
 		i, err := p.column(name, s)
 		if err != nil {
 			return fmt.Errorf("order by %q: %w", strings.TrimSpace(item), err)
@@ -184,13 +200,19 @@ func (p *Pipeline) Summary(scans [][]byte, joined [][][]byte) (api.QueryResult, 
 }
 
 func (p *plan) summaryOf(summaries [][]byte) (api.QueryResult, *notes, error) {
-	a := newAccumulator(p)
+	a, expiring := newAccumulator(p), false
 	for _, s := range summaries {
-		if err := a.merge(s); err != nil {
+		d := decoder{b: s}
+		expiring = d.byte() != 0 || expiring
+		if err := a.merge(d.b); err != nil {
 			return api.QueryResult{}, nil, err
 		}
 	}
-	return p.summary(a), a.notes, nil
+	out := p.summary(a)
+	if expiring {
+		out.Notes = append(out.Notes, "some records that were read have a time to live, and the rows have none; locus expire (DB.ExpireSpan) gives them one")
+	}
+	return out, a.notes, nil
 }
 
 // addNotes adds what the scans of a joined source have found to the result of the query.

@@ -28,7 +28,7 @@ const (
 	sessionSize  = 24
 )
 
-var noWholeNumber = &site{is: "sessions takes whole numbers, such as seconds since 1970"}
+var noWholeNumber = &site{is: "sessions takes whole numbers; seconds() makes one of a time"}
 
 // parseSessions parses the arguments of sessions(x, gap).
 func parseSessions(source, arguments string) (a aggregate, argument string, err error) {

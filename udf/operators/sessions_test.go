@@ -47,6 +47,13 @@ func TestSessionsOfOtherValues(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{`"north" [{"start":2,"end":5,"count":2}]`, `"south" null`}, got[1:3])
 	require.Contains(t, summary.Skipped[0].Reason, "sessions takes whole numbers")
+	got, _, err = runStages(&locuspb.Pipeline{Aggregates: []string{"sessions(seconds(at), 60)"}}, batchOfLines(`
+		a {"at":"2001-09-09T01:46:40Z"}
+		b {"at":"09/Sep/2001:03:47:00 +0200"}
+		c {"at":1000000030.5}
+		d {"at":"soon"}`))
+	require.NoError(t, err)
+	require.Equal(t, []string{`[{"start":1000000000,"end":1000000030,"count":3}]`}, got)
 	for aggregate, want := range map[string]string{"sessions(n)": "is not sessions(", "sessions(n, 0)": "the gap is 0", "sessions(n, '30m')": "the gap is", "sessions(key, 1)": "takes a number"} {
 		_, err := NewPipeline(&locuspb.Pipeline{Aggregates: []string{aggregate}})
 		require.ErrorContains(t, err, want)

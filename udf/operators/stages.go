@@ -23,6 +23,8 @@ type Scan struct {
 	probes [][]byte // for each join
 	memory int
 	pairs  uint
+	// expiring says that a record with a time to live was read.
+	expiring bool
 	// emitted is a.matched when the groups were last emitted. Until a.matched is direct, each record is emitted as the group alone.
 	emitted, direct uint64
 	alone           group
@@ -55,6 +57,7 @@ func (s *Scan) Add(ctx context.Context, batch []byte) error {
 	for r.Next() {
 		s.a.record.key, s.a.record.value = r.Key(), r.Value()
 		s.a.records++
+		s.expiring = s.expiring || r.Expires() != 0
 		if err := s.pair(ctx, 0); err != nil {
 			return err
 		}
@@ -225,7 +228,8 @@ func (a *accumulator) forgetGroups() {
 	a.groups, a.last, a.memory = a.groups[:0], nil, 0
 }
 
-// Finish emits what is left, and returns the counts and notes of the scan for Pipeline.Summary.
+// Finish emits what is left, and returns the counts and notes of the scan for Pipeline.Summary. A first byte says whether
+// records that expire became rows of a keyspace.
 func (s *Scan) Finish() (summary []byte, err error) {
 	if s.joined == nil && s.p.grouped {
 		if err := s.emitGroups(); err != nil {
@@ -233,7 +237,8 @@ func (s *Scan) Finish() (summary []byte, err error) {
 		}
 	}
 	s.a.forgetGroups()
-	return s.a.encode()
+	counts, err := s.a.encode()
+	return append([]byte{asByte(s.expiring && s.p.key != nil && s.joined == nil && !s.p.grouped)}, counts...), err
 }
 
 // Groups merges the rows that scans have made of equal groups, and emits a row for each group. It is not safe for concurrent

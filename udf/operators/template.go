@@ -23,7 +23,11 @@ type templatePart struct {
 	computed bool
 }
 
-var padding = regexp.MustCompile(`^(?s)(.*):0([1-9][0-9]?)$`)
+var (
+	padding = regexp.MustCompile(`^(?s)(.*):0([1-9][0-9]?)$`)
+	// otherWidth is what the keys of an import or other languages would take.
+	otherWidth = regexp.MustCompile(`^([^?]*):([1-9][0-9]*)$`)
+)
 
 // parseTemplate parses a template. column finds the position of a column in a row.
 func (p *plan) parseTemplate(text string, column func(name string) (int, error)) (t template, err error) {
@@ -52,6 +56,9 @@ func (p *plan) parseTemplate(text string, column func(name string) (int, error))
 		if m := padding.FindStringSubmatch(name); m != nil {
 			name = m[1]
 			part.width, _ = strconv.Atoi(m[2]) // it has two digits at most
+		}
+		if m := otherWidth.FindStringSubmatch(name); m != nil {
+			return nil, fmt.Errorf("{%s}: a number is filled up with zeros by {%s:0%s}, and a text is cut by {%[2]s[0:%[3]s]}", name, m[1], m[2])
 		}
 		if part.column, err = column(name); err != nil {
 			return nil, fmt.Errorf("{%s}: %w", name, err)
@@ -95,7 +102,7 @@ func (t template) append(dst []byte, row []value) ([]byte, error) {
 func (part *templatePart) refuse(v value) string {
 	switch n := v.normal(); {
 	case v.kind == kindNull:
-		return fmt.Sprintf("%s is null; select only records with a value, or give it another one with ??", part.name)
+		return fmt.Sprintf("%s is null or missing; check its name, select only records that have it, or give it another value with ??", part.name)
 	case v.kind == kindJSON:
 		return part.name + " is an object or a list"
 	case part.computed && !v.isWhole(): // rule H3
