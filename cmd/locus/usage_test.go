@@ -112,7 +112,7 @@ func TestWrongUse(t *testing.T) {
 		"fn run f 1 2":                                       "locus fn run takes a name and at most one argument, not 3",
 		"query extra":                                        "locus query takes no arguments, not 1: locus query",
 		"query --select key --agg count()":                   "--select and --agg don't go together",
-		"query --select key --top 3":                         "--select and --top don't go together",
+		"query --select key --top 3":                         "--top of records needs --by",
 		"query --limit 5":                                    "--limit goes with --select",
 		"query --key-order":                                  "--key-order goes with --select",
 		"query --select key --limit -1":                      "--limit -1 is negative",
