@@ -82,12 +82,15 @@ func (c cutOff) ReadOutput(ctx context.Context, store ids.StoreID, req *locuspb.
 	return c.fakeNode.ReadOutput(ctx, store, req)
 }
 
-// TestOneBrokenLink: other nodes take the pieces. If the outputs counted as lost, they would be made again and again.
+// TestOneBrokenLink: other nodes take the pieces. If the outputs counted as lost, they would be made again, perhaps for ever.
 func TestOneBrokenLink(t *testing.T) {
 	s := newShop(1, 1500)
-	f := newFake(t, 1, s.records)
+	f, whole := newFake(t, 1, s.records), newFake(t, 1, s.records)
+	_, err := whole.query(byItem)
+	require.NoError(t, err)
 	f.workers[f.leaders[0]%fakeStores+1].node = cutOff{fakeNode{f}, f.leaders[0]}
 	got, err := f.query(byItem)
 	require.NoError(t, err)
 	require.Equal(t, cellsOf(s.byItem()), got)
+	require.Equal(t, whole.reads, f.reads, "no record is read twice")
 }

@@ -23,10 +23,14 @@ func TestMutationsAreFound(t *testing.T) {
 		{"H6 a second row with a key is overlooked", "rows.go", "f.more && bytes.Equal(row.Key, f.reader.Key())", "f.more && size == 0 && bytes.Equal(row.Key, f.reader.Key())", "TestH6"},
 		{"groups are cut to the top before they are merged", "worker.go", "	if result {\n", "	if true {\n", "TestStoresDie"},
 		{"the top is taken of each piece", "parts.go", "s.kind != locuspb.Stage_STAGE_TOP", "true", "TestStoresDie"},
-		{"the outputs of a failed part stay", "../shuffle/sorter.go", "\tdeleteAll(s.runs)\n\ts.open", "\ts.open", "TestStoresDie"},
+		{"the outputs of a failed part stay", "../shuffle/sorter.go", "\tdeleteAll(s.runs)\n\ts.open", "\ts.open", "TestH4Disk"},
 	} {
 		t.Run(m.name, func(t *testing.T) {
-			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: ".", Test: m.test}.Check(t, *mutate)
+			pkg := "."
+			if m.test == "TestH4Disk" {
+				pkg = "../shuffle"
+			}
+			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: pkg, Test: m.test}.Check(t, *mutate)
 		})
 	}
 }
