@@ -25,7 +25,7 @@ import (
 const (
 	// pipelineHold is how long the timestamp of a job's pipeline stays readable (rule H5).
 	pipelineHold = time.Hour
-	// holdShare: the hold is made after one in so many of the retention window, which is 30 s. Most jobs end before.
+	// The hold is made after 1/holdShare of the retention window, 30 s by default. Most jobs end sooner and need none.
 	holdShare = 20
 )
 
@@ -110,7 +110,7 @@ func (p *jobPipeline) Make(ctx context.Context, lost ids.StoreID) (rows jobs.Row
 	return rows, err
 }
 
-// hold holds the job's timestamp, once the job is no short one any more. It tries until that has succeeded or ctx ends.
+// hold holds the job's timestamp, once the job is old enough to need it. It tries until it succeeds or ctx ends.
 func (p *jobPipeline) hold(ctx context.Context) {
 	created := hlc.Timestamp(p.job.Created)
 	age := func() time.Duration { return p.n.clock.Now().Sub(created) }

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// A node that does not answer a request for rows within fetchTime, or refuses connections for fetchPatience, has lost them.
+	// A part reports rows as lost if their node does not answer within fetchTime, or refuses connections for fetchPatience.
 	fetchTime     = 15 * time.Second
 	fetchPatience = time.Second
 )

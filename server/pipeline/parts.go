@@ -25,7 +25,7 @@ const (
 	MaxJoined = 32 << 20
 	// perStore is how many parts of a run are under way on one store.
 	perStore = 4
-	// leastPieceShare: a piece has at least one in so many of Options.PartBytes. Smaller ones cost more than they gain.
+	// A piece has at least 1/leastPieceShare of Options.PartBytes. Smaller ones cost more than they gain.
 	leastPieceShare = 32
 )
 

@@ -22,7 +22,7 @@ type Sink interface {
 	Progress(records, bytes uint64) error
 }
 
-// streamShare: if rows need no order, a part reads one in so many of Options.PartBytes, so that the first ones come soon.
+// If rows need no order, a part reads only 1/streamShare of Options.PartBytes, so that the first ones come soon.
 const streamShare = 16
 
 // errEnough ends a stream that has had its top rows.

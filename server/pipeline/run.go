@@ -42,8 +42,8 @@ type Options struct {
 	// Ranges says where records are. Its RunRange is not called.
 	Ranges gateway.Cluster
 	Clock  *hlc.Clock
-	// PartBytes is how many bytes of records or rows a part reads at most, about. Default 32 MiB: so much is lost with a part
-	// that fails, and larger parts make fewer outputs.
+	// PartBytes is roughly the most bytes of records or rows that a part reads; the default is 32 MiB. Larger parts make
+	// fewer outputs, but more work is lost when one fails.
 	PartBytes int
 }
 

@@ -25,7 +25,8 @@ type Scan struct {
 	pairs  uint
 	// expiring says that a record with a time to live was read.
 	expiring bool
-	// emitted is a.matched when the groups were last emitted. Until a.matched is direct, each record is emitted as the group alone.
+	// emitted is a.matched when the groups were last emitted. While a.matched is below direct, records are not merged:
+	// each is emitted at once as a group of one, which is built in alone.
 	emitted, direct uint64
 	alone           group
 }
@@ -275,7 +276,7 @@ func (g *Groups) Add(key, value []byte) error {
 	return nil
 }
 
-// Finish emits the last group. Call it once, after the last Add.
+// Finish emits the group that is being merged. Call it after the last Add.
 func (g *Groups) Finish() error {
 	if !g.begun {
 		return nil
