@@ -29,16 +29,17 @@ import (
 )
 
 // clientsOf has the rows, and how many operations of each are in progress at a time.
-var clientsOf = map[string]int{"get": 64, "put": 256, "increment": 256, "read-call": 64, "write-call": 256}
+var clientsOf = map[string]int{"get": 64, "put": 256, "put-alone": 1, "mix": 64, "increment": 256, "read-call": 64, "write-call": 256}
 
 func main() {
 	old := flag.String("old", "7b1e193", "the commit to compare with")
-	rows := flag.String("rows", "get,put,increment,read-call,write-call", "what is measured")
+	rows := flag.String("rows", "get,put,increment,read-call,write-call", "what is measured; there are also put-alone and mix")
+	ranges := flag.Int("ranges", 3, "the number of ranges that have the keys")
 	duration := flag.Duration("duration", time.Minute, "how long each row is measured, both versions together")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx, *old, strings.Split(*rows, ","), *duration); err != nil {
+	if err := run(ctx, *old, strings.Split(*rows, ","), *ranges, *duration); err != nil {
 		fmt.Fprintln(os.Stderr, "versions:", err)
 		os.Exit(1)
 	}
@@ -50,7 +51,7 @@ type version struct {
 	cluster   *cluster.Cluster
 }
 
-func run(ctx context.Context, old string, rows []string, d time.Duration) (err error) {
+func run(ctx context.Context, old string, rows []string, ranges int, d time.Duration) (err error) {
 	for _, row := range rows {
 		if clientsOf[row] == 0 {
 			return fmt.Errorf("there is no row %q", row)
@@ -79,7 +80,8 @@ func run(ctx context.Context, old string, rows []string, d time.Duration) (err e
 		if err != nil {
 			return err
 		}
-		if _, err := v.generate(ctx, "--prepare", filepath.Join(here, "bench/functions/guests/keyvalue.wasm")); err != nil {
+		module := filepath.Join(here, "bench/functions/guests/keyvalue.wasm")
+		if _, err := v.generate(ctx, "--prepare", module, "--ranges", strconv.Itoa(ranges)); err != nil {
 			return err
 		}
 		versions[i] = v

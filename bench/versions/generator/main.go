@@ -24,7 +24,6 @@ import (
 
 const (
 	keyspace = "versions"
-	ranges   = 3
 	keys     = 50_000
 	// slot is how long a generator works at a time.
 	slot = 400 * time.Millisecond
@@ -40,25 +39,26 @@ var (
 func main() {
 	addrs := flag.String("addrs", "", "the nodes, HOST:PORT,...")
 	module := flag.String("prepare", "", "write the keys, and register the functions of this WebAssembly module")
-	row := flag.String("row", "", "what is measured: get, put, increment, read-call or write-call")
+	row := flag.String("row", "", "what is measured: get, put, put-alone, mix, increment, read-call or write-call")
+	ranges := flag.Int("ranges", 3, "the number of ranges that --prepare makes")
 	clients := flag.Int("clients", 64, "operations in progress at a time")
 	parity := flag.Int64("parity", 0, "work in even slots (0) or in odd ones (1)")
 	until := flag.Int64("until", 0, "end at this time, in Unix seconds")
 	flag.Parse()
-	if err := run(context.Background(), strings.Split(*addrs, ","), *module, *row, *clients, *parity, time.Unix(*until, 0)); err != nil {
+	if err := run(context.Background(), strings.Split(*addrs, ","), *module, *row, *ranges, *clients, *parity, time.Unix(*until, 0)); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, addrs []string, module, row string, clients int, parity int64, until time.Time) error {
+func run(ctx context.Context, addrs []string, module, row string, ranges, clients int, parity int64, until time.Time) error {
 	db, err := client.Open(ctx, client.Options{Addrs: addrs, Timeout: time.Minute})
 	if err != nil {
 		return err
 	}
 	defer db.Close()
 	if module != "" {
-		return prepare(ctx, db, module)
+		return prepare(ctx, db, module, ranges)
 	}
 	operation, err := operationOf(row, db.Keyspace(keyspace))
 	if err != nil {
@@ -71,7 +71,7 @@ func run(ctx context.Context, addrs []string, module, row string, clients int, p
 	return json.NewEncoder(os.Stdout).Encode(counts)
 }
 
-func prepare(ctx context.Context, db *client.DB, module string) error {
+func prepare(ctx context.Context, db *client.DB, module string, ranges int) error {
 	code, err := os.ReadFile(module)
 	if err != nil {
 		return err
@@ -97,8 +97,16 @@ func operationOf(row string, ks *client.Keyspace) (func(ctx context.Context, key
 			_, _, err := t.Get(ctx, key)
 			return err
 		}, nil
-	case "put":
+	case "put", "put-alone":
 		return func(ctx context.Context, key []byte) error { return t.Put(ctx, key, value) }, nil
+	case "mix":
+		return func(ctx context.Context, key []byte) error {
+			if rand.IntN(100) < 5 {
+				return t.Put(ctx, key, value)
+			}
+			_, _, err := t.Get(ctx, key)
+			return err
+		}, nil
 	case "increment":
 		return func(ctx context.Context, _ []byte) error {
 			_, err := t.Increment(ctx, []byte("counter"))
