@@ -85,13 +85,15 @@ func (b *Badger) Apply(batches []Batch) error {
 func (b *Badger) send(batch *Batch, c *commits) error {
 	txn := b.db.NewTransactionAt(math.MaxUint64, true)
 	defer txn.Discard()
+	entries := make([]badger.Entry, len(batch.Ops)) // one allocation instead of one for each write
 	for i := range batch.Ops {
 		op := &batch.Ops[i]
 		var err error
 		if op.Delete {
 			err = txn.Delete(op.Key)
 		} else {
-			err = txn.Set(op.Key, op.Value)
+			entries[i].Key, entries[i].Value = op.Key, op.Value
+			err = txn.SetEntry(&entries[i])
 		}
 		if err != nil {
 			return fmt.Errorf("sequence %d, key %q: %w", batch.Seq, op.Key, err)

@@ -395,7 +395,7 @@ func (t *Table) Check(p *locuspb.Session, now hlc.Timestamp, pending *Pending, o
 	}
 	if s := t.sessions[id]; s != nil {
 		if r, ok := s.results[p.Number]; ok {
-			return &r, nil
+			return new(r), nil // with &r each new command would allocate a result
 		}
 		if p.Number < s.floor {
 			return nil, api.ErrSessionExpired
