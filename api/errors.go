@@ -52,6 +52,7 @@ const (
 	CodeContinuation         Code = 29
 	CodeJobExists            Code = 30
 	CodeJobNotFound          Code = 31
+	CodeConflict             Code = 32
 )
 
 // Sentinel errors, for errors.Is.
@@ -143,6 +144,15 @@ func (e *ConditionError) Error() string {
 		return fmt.Sprintf("locus: condition failed: key %q does not exist", e.Key)
 	}
 	return fmt.Sprintf("locus: condition failed: key %q has another value, written at %s", e.Key, e.Timestamp)
+}
+
+// ConflictError says that a key was written after a transaction had read it. The transaction did nothing.
+type ConflictError struct {
+	Key []byte // global key
+}
+
+func (e *ConflictError) Error() string {
+	return fmt.Sprintf("locus: key %q was written after the transaction had read it", e.Key)
 }
 
 // OverloadedError says that a queue is full. Nothing was done.

@@ -54,3 +54,13 @@ func nameOf(m any) string {
 	}
 	return "a message"
 }
+
+// Limits of a transaction. What it writes is bounded as a batch is.
+const (
+	// MaxTransactionReads bounds the records that it reads, together with its scans, and MaxTransactionReadBytes their keys.
+	MaxTransactionReads     = 20_000
+	MaxTransactionReadBytes = 2 << 20
+	// MaxTransactionRanges bounds the ranges of all its keys, and MaxCallKeys the keys of a function.
+	MaxTransactionRanges = 64
+	MaxCallKeys          = 64
+)

@@ -123,6 +123,8 @@ func dataError(err error) *locuspb.Error {
 			Code: uint32(CodeConditionFailed), Key: e.Key, Exists: e.Exists, Value: e.Value,
 			Timestamp: uint64(e.Timestamp), OtherTimestamp: uint64(e.Expires),
 		}
+	case *ConflictError:
+		return &locuspb.Error{Code: uint32(CodeConflict), Key: e.Key}
 	case *TimestampUnavailableError:
 		return &locuspb.Error{
 			Code: uint32(CodeTimestampUnavailable), Message: e.Reason, Timestamp: uint64(e.Oldest),
@@ -289,6 +291,8 @@ func fromProto(m *locuspb.Error, causes int) error {
 		return &AmbiguousError{Cause: cause()}
 	case CodeConditionFailed:
 		return &ConditionError{Key: m.Key, Exists: m.Exists, Value: m.Value, Timestamp: hlc.Timestamp(m.Timestamp), Expires: hlc.Timestamp(m.OtherTimestamp)}
+	case CodeConflict:
+		return &ConflictError{Key: m.Key}
 	case CodeOverloaded:
 		return &OverloadedError{What: m.What, RetryAfter: wait(m.RetryAfterMs)}
 	case CodeTimestampUnavailable:

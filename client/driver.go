@@ -218,7 +218,7 @@ func (d *driver) submit(op clientcore.Op) (id clientcore.OpID, err error) {
 			return
 		}
 		switch op.Request.GetOp().(type) {
-		case *locuspb.Request_Write, *locuspb.Request_Call:
+		case *locuspb.Request_Write, *locuspb.Request_Call, *locuspb.Request_Transact:
 			d.writes.Add(1)
 		}
 		op.Deadline += now

@@ -150,6 +150,8 @@ type ConditionError struct {
 	Current Item
 	// Want is the condition that failed.
 	Want Condition
+	// Keyspace is that of the key. Only DB.Transact sets it.
+	Keyspace string
 }
 
 // Condition is the condition of a write. Exactly one field is set.
@@ -167,6 +169,9 @@ func (e *ConditionError) Error() string {
 		if at := e.Current.Expires; at != 0 {
 			found += fmt.Sprintf(", which expires at %s", at.Time().UTC().Format(time.RFC3339Nano))
 		}
+	}
+	if e.Keyspace != "" {
+		found = "of keyspace " + api.Quote([]byte(e.Keyspace)) + " " + found
 	}
 	text := fmt.Sprintf("locus: condition failed: the key %s %s", api.Quote(e.Key), found)
 	switch w := e.Want; {

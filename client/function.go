@@ -11,8 +11,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Target is what a function is called on. A Key or a Group: the function may read and write it, atomically. A *DB:
-// the function touches no key, and any node may run it.
+// Target is what a function is called on. A Key, a Group or Keys: the function may read and write it, atomically. A
+// *DB: the function touches no key, and any node may run it.
 type Target interface {
 	// target returns the client and, for calls on keys, the keyspace and the key.
 	target() (*DB, *Keyspace, []byte)
@@ -32,6 +32,42 @@ func (g Group) target() (*DB, *Keyspace, []byte) {
 		return nil, nil, nil
 	}
 	return g.ks.db, g.ks, g.key
+}
+
+func (k Keys) target() (*DB, *Keyspace, []byte) {
+	if len(k.keys) == 0 {
+		return Key{ks: k.ks}.target()
+	}
+	return Key{k.ks, k.keys[0]}.target()
+}
+
+// severalKeys returns the keys of a target that Keyspace.Keys has made.
+func severalKeys(t Target) (keys [][]byte, ok bool) {
+	switch x := t.(type) {
+	case Keys:
+		return x.keys, true
+	case *Keys:
+		return x.keys, true
+	}
+	return nil, false
+}
+
+// checkKeys returns an error for a call on Keys that no range would take.
+func checkKeys(keys [][]byte, o *callOptions) error {
+	switch {
+	case len(keys) == 0:
+		return &InvalidArgumentError{Reason: "the call has no keys"}
+	case len(keys) > MaxCallKeys:
+		return &LimitError{What: "keys of one call", Limit: MaxCallKeys, Got: int64(len(keys))}
+	case o.dryRun || o.optimistic:
+		return &InvalidArgumentError{Reason: "a call on Keys takes neither DryRun nor Optimistic"}
+	}
+	for _, key := range keys {
+		if err := checkKey(key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // FuncOption is an option of NewFunc and NewRangeFunc: Version, or a Codec.
@@ -187,6 +223,8 @@ func noTarget(t Target) bool {
 		return x == nil
 	case *Group:
 		return x == nil
+	case *Keys:
+		return x == nil
 	}
 	return t == nil
 }
@@ -229,7 +267,11 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 		resp, err = db.run(ctx, nil, &locuspb.Request{Op: &locuspb.Request_Call{Call: req}}, o.id)
 		return resp, nil, err
 	}
-	if err := checkKey(key); err != nil {
+	all, several := severalKeys(t)
+	if err = checkKey(key); several {
+		err = checkKeys(all, &o)
+	}
+	if err != nil {
 		return nil, nil, err
 	}
 	err = ks.withLayout(ctx, func(l *keys.Layout) (err error) {
@@ -237,7 +279,14 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 			Key: l.Encode(key), Function: req.Function, Version: req.Version, Argument: req.Argument,
 			Codec: req.Codec, DryRun: req.DryRun, Optimistic: req.Optimistic,
 		}
-		if resp, err = db.run(ctx, ks, &locuspb.Request{Op: &locuspb.Request_Call{Call: c}}, o.id); err == nil {
+		request := &locuspb.Request{Op: &locuspb.Request_Call{Call: c}}
+		if several {
+			for _, key := range all {
+				c.Keys = append(c.Keys, l.Encode(key))
+			}
+			request.Op = &locuspb.Request_Transact{Transact: &locuspb.TransactRequest{Call: c}}
+		}
+		if resp, err = db.run(ctx, ks, request, o.id); err == nil {
 			writes, err = writesOf(resp.GetCall(), l)
 		}
 		return err

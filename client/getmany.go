@@ -66,27 +66,34 @@ func (g *getter) run(ctx context.Context, l *keys.Layout) error {
 		consistency = snapshotAt(Timestamp(fresh.Timestamp))
 	}
 	g.items = make([]Item, 0, len(g.keys))
+	ops := make([]clientcore.Op, len(global))
+	for i, key := range global {
+		ops[i] = clientcore.Op{Token: tokenOf(ctx), Request: &locuspb.Request{
+			Consistency: consistency, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
+		}}
+	}
+	return g.failed(db.doMany(ctx, ops, func(d *clientcore.Done) {
+		item := Item{Key: bytes.Clone(g.keys[len(g.items)])}
+		if x := d.Response.GetGet(); x.GetFound() {
+			item.Value, item.Timestamp, item.Expires = nonNil(x.Value), Timestamp(x.Timestamp), Timestamp(x.Expires)
+		}
+		g.items = append(g.items, item)
+	}))
+}
+
+// doMany runs any number of operations, getsAtOnce at a time, and calls f with their results in order. It ends at the first error.
+func (db *DB) doMany(ctx context.Context, ops []clientcore.Op, f func(*clientcore.Done)) error {
 	atOnce := getsAtOnce
 	if n := db.o.MaxInFlight; n > 0 {
 		atOnce = min(atOnce, max(n/2, 1))
 	}
-	for some := range slices.Chunk(global, atOnce) {
-		ops := make([]clientcore.Op, len(some))
-		for i, key := range some {
-			ops[i] = clientcore.Op{Token: tokenOf(ctx), Request: &locuspb.Request{
-				Consistency: consistency, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
-			}}
-		}
-		answers, err := db.doAll(ctx, ops)
+	for some := range slices.Chunk(ops, atOnce) {
+		answers, err := db.doAll(ctx, some)
 		if err != nil {
-			return g.failed(err)
+			return err
 		}
-		for _, d := range answers {
-			item := Item{Key: bytes.Clone(g.keys[len(g.items)])}
-			if x := d.Response.GetGet(); x.GetFound() {
-				item.Value, item.Timestamp, item.Expires = nonNil(x.Value), Timestamp(x.Timestamp), Timestamp(x.Expires)
-			}
-			g.items = append(g.items, item)
+		for i := range answers {
+			f(&answers[i])
 		}
 	}
 	return nil

@@ -74,6 +74,11 @@ func (s *scanner) run(ctx context.Context, span Span, yield func(Item, error) bo
 	if err != nil {
 		return err
 	}
+	return s.runIn(ctx, whole, yield)
+}
+
+// runIn is run for a span of global keys.
+func (s *scanner) runIn(ctx context.Context, whole keys.Span, yield func(Item, error) bool) error {
 	if whole.Empty() {
 		return nil
 	}

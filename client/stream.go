@@ -256,6 +256,8 @@ func approxSize(r *locuspb.Request) int {
 		n += len(x.Call.Argument) + len(x.Call.Key) + len(x.Call.Function)
 	case *locuspb.Request_Task:
 		n += x.Task.SizeVT()
+	case *locuspb.Request_Transact:
+		n += x.Transact.SizeVT()
 	case *locuspb.Request_Changes:
 		n += x.Changes.SizeVT()
 	}

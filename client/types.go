@@ -50,6 +50,15 @@ type Group struct {
 	key []byte
 }
 
+// Keys are several keys of a keyspace as the target of a function call, in whatever ranges they lie. Keyspace.Keys makes them.
+type Keys struct {
+	ks   *Keyspace
+	keys [][]byte
+}
+
+// MaxCallKeys bounds the keys of Keyspace.Keys.
+const MaxCallKeys = api.MaxCallKeys
+
 // Span is a half-open interval [start, end) of a keyspace's keys. The methods All, Span, Prefix and RangeSpan of
 // Keyspace make it, After and Before narrow it.
 type Span struct {
@@ -77,6 +86,17 @@ func (k *Keyspace) owns(what string, ks *Keyspace) error {
 
 // Key returns a key of the keyspace as a target for Func.Call.
 func (k *Keyspace) Key(key []byte) Key { return Key{k, bytes.Clone(key)} }
+
+// Keys returns up to MaxCallKeys keys of the keyspace as a target for Func.Call. The call is a transaction: the function can get,
+// put and delete exactly these keys, atomically, and finds them in its Info. It can't scan. Unlike the function of DB.Transact it
+// runs on locked keys, so it has no conflicts. The range of the first key runs it, and needs no lock: name the busiest key first.
+func (k *Keyspace) Keys(keys ...[]byte) Keys {
+	out := Keys{ks: k}
+	for _, key := range keys {
+		out.keys = append(out.keys, bytes.Clone(key))
+	}
+	return out
+}
 
 // Group returns the group that key belongs to. The prefix of the group works as well as a whole key.
 func (k *Keyspace) Group(key []byte) Group { return Group{k, bytes.Clone(key)} }

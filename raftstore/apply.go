@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/tail"
 )
 
@@ -63,6 +64,7 @@ type outcome struct {
 	applied   appliedState
 	seq       ids.Seq
 	desc      *topology.Descriptor // nil if the entry did not change it
+	locks     *locks.Table         // after the entry
 	child     *childRange          // nil if the entry is not a split
 	conf      *raftpb.ConfChangeV2
 	responses []*raftpb.Message
@@ -240,8 +242,12 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 			if ops, err = a.effects(r, be, &st, &o); err != nil {
 				return o, nil, err
 			}
+			if err := a.planLocks(&o); err != nil {
+				return o, nil, err
+			}
 		}
 	}
+	o.locks = r.apply.locks
 	if !o.accepted {
 		o.conf = nil
 	}
@@ -331,8 +337,12 @@ func (a *applier) publish(o *outcome, last bool) {
 	}
 	var current ids.Term
 	var woken tail.Woken[*feedRequest]
+	locksChanged := false
 	r.update(func(s *replicaState) {
 		woken = r.feedLocked(o)
+		if locksChanged = s.locks != o.locks; locksChanged {
+			s.locks, s.locksSince = o.locks, o.seq
+		}
 		s.applied, s.visible = o.applied, o.seq
 		if o.desc != nil {
 			s.desc, s.peers = o.desc, nil
@@ -358,6 +368,9 @@ func (a *applier) publish(o *outcome, last bool) {
 		a.s.acknowledge(r.seq.onAccepted(o.entry.Term, o.entry.Base, o.committed))
 		r.wakeTaskWaiters(o.entry.Records)
 		a.s.wakeFeeds(woken)
+	}
+	if locksChanged {
+		a.s.wakeLockWaiters(r)
 	}
 	if o.child != nil {
 		r.wakeAllWaiters()

@@ -119,8 +119,8 @@ func TestBadRequests(t *testing.T) {
 	}
 	zero := c.do(n, 0, get("x"))
 	want[*api.RangeNotFoundError](t, "range 0", zero.err())
-	n.OpenView(4711, 1, 0, func(_ View, err error) { want[*api.RangeNotFoundError](t, "view of an unknown range", err) })
-	n.OpenView(testRange, 1, hlc.Max, func(_ View, err error) { want[*api.ClockOffsetError](t, "view at the end of time", err) })
+	n.OpenView(4711, 1, keys.Span{}, 0, func(_ View, err error) { want[*api.RangeNotFoundError](t, "view of an unknown range", err) })
+	n.OpenView(testRange, 1, keys.Span{}, hlc.Max, func(_ View, err error) { want[*api.ClockOffsetError](t, "view at the end of time", err) })
 	c.healthy()
 	if after := n.replica(testRange).snapshot().applied; after != before {
 		t.Errorf("applied state went from %+v to %+v", before, after)

@@ -26,6 +26,8 @@ type evalTx struct {
 	isolated bool
 	// known is a record of the view that was read before the call; its key is nil if there is none.
 	known record
+	// locked: the call has met a lock.
+	locked bool
 }
 
 func (b *batch) newTx(by *locuspb.Session) *evalTx {
@@ -42,7 +44,18 @@ func (b *batch) evaluate(call *locuspb.CallRequest, tx *evalTx) (*locuspb.CallRe
 		b.failed = tx.failed
 		return nil, tx.failed
 	}
+	if tx.locked {
+		return nil, ErrLocked
+	}
 	return result, err
+}
+
+// unless notes that the call has met a lock, if err says so. It returns ErrLocked from then on.
+func (t *evalTx) unless(err error) error {
+	if t.locked = t.locked || err != nil; t.locked {
+		return ErrLocked
+	}
+	return nil
 }
 
 // isolate gives the view an overlay that has the call's writes.
@@ -60,6 +73,9 @@ func (t *evalTx) isolate() {
 // get reads a key as the call sees it. The caller owns the value.
 func (t *evalTx) get(key []byte) (record, bool, error) {
 	if err := t.check(key); err != nil {
+		return record{}, false, err
+	}
+	if err := t.unless(t.batch.mayGet(key)); err != nil {
 		return record{}, false, err
 	}
 	if !t.isolated {
@@ -90,6 +106,9 @@ func (t *evalTx) Scan(span keys.Span, strip int, f func(batch []byte) bool) erro
 	if err := t.checkSpan(span); err != nil {
 		return err
 	}
+	if err := t.unless(t.batch.mayScan(span)); err != nil {
+		return err
+	}
 	t.isolate()
 	_, err := t.batch.view.scanPacked(span, strip, f)
 	if err != nil {
@@ -108,6 +127,9 @@ func (t *evalTx) Delete(key []byte) error {
 
 func (t *evalTx) add(w entry.DataWrite) error {
 	if err := t.admit(w); err != nil {
+		return err
+	}
+	if err := t.unless(t.batch.mayWrite(w.Key)); err != nil {
 		return err
 	}
 	if len(t.writes) == fewWrites {

@@ -20,6 +20,8 @@ import (
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/footprint"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/session"
 )
 
@@ -53,8 +55,11 @@ type batch struct {
 	// closing: the batch needs an entry even if it writes nothing, because a timestamp has to be closed, or because a
 	// record's expiry was judged by the entry's timestamp, which therefore has to be in the log (rule C7).
 	closing bool
-	bytes   int   // the approximate size of the entry so far
-	failed  error // an error of the engine, which stops the store
+	// stopped says what the command waits for that has just got ErrLocked. unlocked has the locks that the entry ends.
+	stopped  lockWait
+	unlocked []*locks.Lock
+	bytes    int   // the approximate size of the entry so far
+	failed   error // an error of the engine, which stops the store
 }
 
 // empty says whether the batch needs no entry.
@@ -110,6 +115,10 @@ func (b *batch) command(c *command) {
 	}
 	if c.attempt != nil {
 		ok, err := b.validate(c.attempt)
+		if err == ErrLocked {
+			b.setAside(c)
+			return
+		}
 		if err != nil {
 			b.failed = err
 			return
@@ -124,7 +133,11 @@ func (b *batch) command(c *command) {
 	recorded := b.recordWrites
 	b.sent = nil
 	resp, writes, err := b.run(c)
-	if err == nil && len(b.sent) > 0 {
+	if err == ErrLocked {
+		b.setAside(c)
+		return
+	}
+	if err == nil && len(b.sent) > 0 && c.try == nil { // a commit looks before it writes its messages
 		err = b.roomFor(c.task != nil)
 	}
 	if c.task != nil && b.failed == nil {
@@ -143,7 +156,7 @@ func (b *batch) command(c *command) {
 		resp.Timestamp, resp.Place = uint64(b.entry.TS), uint32(len(b.answers))
 		// The result of a retry is recorded even if it wrote nothing. An earlier attempt may still arrive, and must not
 		// write anything after the client was told that there was nothing to write.
-		b.post(c.req.GetCall().GetKey(), 0)
+		b.post(message.Call(c.req).GetKey(), 0)
 		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded {
 			b.add(writes)
 			b.recordResult(sess, session.Applied, resultOf(resp))
@@ -157,6 +170,10 @@ func (b *batch) command(c *command) {
 func (b *batch) act(c *command) {
 	resp, err := c.act(b)
 	if b.failed != nil {
+		return
+	}
+	if err == ErrLocked {
+		b.setAside(c)
 		return
 	}
 	if err != nil {
@@ -229,7 +246,7 @@ func (b *batch) answerRetry(c *command, prior *session.Result) {
 	case prior.Kind == session.Refused:
 		resp.Error = &locuspb.Error{}
 		err = proto.Unmarshal(prior.Result, resp.Error)
-	case c.req.GetCall() != nil:
+	case message.Call(c.req) != nil:
 		call := &locuspb.CallResponse{}
 		err = proto.Unmarshal(prior.Result, call)
 		resp.Result = &locuspb.Response_Call{Call: call}
@@ -388,12 +405,13 @@ func (b *batch) add(writes []entry.DataWrite) {
 			b.at[key] = len(b.entry.Data)
 			b.entry.Data = append(b.entry.Data, w)
 		}
-		b.view.overlay.putAt(key, w, b.entry.TS, b.entry.Base)
+		b.view.overlay.putAt(key, w, b.entry.Timestamp(&w), b.entry.Base)
 		b.bytes += w.Size()
 	}
 }
 
-// run evaluates a write or a call on the view, and returns its response and its writes. It does not change the batch.
+// run evaluates a command on the view, and returns its response and its writes. It adds only key records and the writes of
+// messages to the batch, and nothing if it fails.
 func (b *batch) run(c *command) (*locuspb.Response, []entry.DataWrite, error) {
 	switch op := c.req.Op.(type) {
 	case *locuspb.Request_Write:
@@ -412,6 +430,13 @@ func (b *batch) run(c *command) (*locuspb.Response, []entry.DataWrite, error) {
 	case *locuspb.Request_Settle:
 		resp, err := b.settleMessage(op.Settle)
 		return resp, nil, err
+	case *locuspb.Request_Transact:
+		return b.commit(c.try)
+	case *locuspb.Request_Lock:
+		resp, err := b.lock(op.Lock)
+		return resp, nil, err
+	case *locuspb.Request_Unlock:
+		return b.unlock(op.Unlock), nil, nil
 	}
 	return nil, nil, &api.InvalidArgumentError{Reason: "the request is not a command"}
 }
@@ -421,8 +446,13 @@ func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Re
 	if w.DeleteSpan {
 		return b.deleteSpan(w, resp)
 	}
+	if b.q.locks.Len() > 0 {
+		if err := b.mayAccess(claimOf(w)); err != nil {
+			return nil, nil, err
+		}
+	}
 	for _, cond := range w.Conditions {
-		if err := b.condition(cond); err != nil {
+		if _, err := b.condition(cond); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -441,6 +471,15 @@ func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Re
 		resp.GetWrite().Replaced = proto.Uint64(uint64(replaced))
 	}
 	return resp, writes, nil
+}
+
+// claimOf returns the keys that a write needs.
+func claimOf(w *locuspb.WriteRequest) locks.Claim {
+	p := footprint.Part{Conditions: w.Conditions}
+	for _, m := range w.Mutations {
+		p.Writes = append(p.Writes, m.Key)
+	}
+	return p.Claim()
 }
 
 // writeOf returns what a mutation writes. A put of a record that has expired already is a delete.
@@ -463,14 +502,15 @@ func (b *batch) expiry(ttlMillis int64, deleted bool) hlc.Timestamp {
 	return b.entry.TS.AddMillis(ttlMillis)
 }
 
-func (b *batch) condition(c *locuspb.Condition) error {
+// condition returns the record of a condition's key, and an error unless the condition holds.
+func (b *batch) condition(c *locuspb.Condition) (record, error) {
 	if !b.desc.Span.Contains(c.Key) {
-		return api.ErrNotOneGroup
+		return record{}, api.ErrNotOneGroup
 	}
 	rec, found, err := b.view.get(c.Key)
 	if err != nil {
 		b.failed = err
-		return err
+		return rec, err
 	}
 	ok := false
 	switch c.Kind {
@@ -482,9 +522,9 @@ func (b *batch) condition(c *locuspb.Condition) error {
 		ok = found && uint64(rec.TS) == c.Timestamp
 	}
 	if ok {
-		return nil
+		return rec, nil
 	}
-	return &api.ConditionError{Key: c.Key, Exists: found, Value: rec.Value, Timestamp: rec.TS, Expires: rec.Expires}
+	return rec, &api.ConditionError{Key: c.Key, Exists: found, Value: rec.Value, Timestamp: rec.TS, Expires: rec.Expires}
 }
 
 // deleteSpan deletes the first keys of a span, up to the request's limit. The response says whether there are more.
@@ -493,6 +533,9 @@ func (b *batch) deleteSpan(w *locuspb.WriteRequest, resp *locuspb.Response) (*lo
 	limit := int(min(w.Limit, maxDeleteSpan))
 	if limit <= 0 || span.Empty() {
 		return nil, nil, &api.InvalidArgumentError{Reason: "deleting a span needs a limit and a span that overlaps the range"}
+	}
+	if err := b.mayScan(span); err != nil { // the end of the lock may bring a write
+		return nil, nil, err
 	}
 	var writes []entry.DataWrite
 	more, size := false, 0
@@ -601,6 +644,11 @@ func (t *checkedTx) admit(w entry.DataWrite) error {
 	if t.only.Start != nil && !t.only.Contains(w.Key) {
 		return api.ErrNotOneGroup
 	}
+	return t.count(w)
+}
+
+// count checks the size of a write, and that of all writes of the call.
+func (t *checkedTx) count(w entry.DataWrite) error {
 	if err := checkRecord(w.Key, w.Value); err != nil {
 		return err
 	}
@@ -637,6 +685,10 @@ func (b *batch) change(c *command) {
 		return
 	}
 	if right != nil {
+		if b.maySplit() != nil {
+			b.setAside(c)
+			return
+		}
 		if err := b.cutRecords(right.Span.Start); err != nil {
 			c.fail(err)
 			return

@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore/internal/session"
 )
 
@@ -128,7 +129,7 @@ func (q *fairQueue) function(name string) *functionQueue {
 
 // queueFor returns the queue in which a command has to wait; nil if it is evaluated at once.
 func (q *fairQueue) queueFor(c *command, now time.Duration) *functionQueue {
-	call := c.req.GetCall()
+	call := message.Call(c.req)
 	if call == nil || c.attempt != nil { // an optimistic call has run outside the sequencer already
 		return nil
 	}
@@ -217,12 +218,12 @@ func (f *functionQueue) pick() int {
 // is slowed down from this call on, and was not before.
 func (q *fairQueue) evaluated(req *locuspb.Request, now, took time.Duration, limited bool) (slowed bool) {
 	limited = limited || took >= endlessCall
-	f := q.function(req.GetCall().GetFunction())
+	f := q.function(message.Call(req).GetFunction())
 	if f == nil {
 		if took < slowCall && !limited {
 			return false
 		}
-		f = &functionQueue{name: req.GetCall().GetFunction(), callers: make(map[session.ClientID]*load), load: load{used: q.served}}
+		f = &functionQueue{name: message.Call(req).GetFunction(), callers: make(map[session.ClientID]*load), load: load{used: q.served}}
 		q.functions = append(q.functions, f)
 	}
 	l, before := f.caller(callerOf(req), now, took), f.slowed

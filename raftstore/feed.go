@@ -165,7 +165,12 @@ func (q *feedRequest) serve() {
 		q.fail(err)
 		return
 	}
-	if len(p.changes) > 0 || q.until == 0 || !p.span.Equal(q.span) || feed == nil {
+	if len(p.changes) == 0 && len(p.held) > 0 && (p.to == hlc.Timestamp(q.op.From) || p.span.Equal(q.span) && s.opts.Monotonic() < q.until) {
+		q.from = p.to
+		q.awaitLocks(p)
+		return
+	}
+	if len(p.changes) > 0 || len(p.held) > 0 || q.until == 0 || !p.span.Equal(q.span) || feed == nil {
 		q.answer(p)
 		return
 	}
@@ -180,6 +185,20 @@ func (q *feedRequest) serve() {
 		return
 	}
 	q.r.seq.submit(&command{closeNow: true, done: func(resp *locuspb.Response) { q.unlessFailed(q.start)(api.FromProto(resp.Error)) }})
+}
+
+// awaitLocks waits for the locks that keep a request from getting any further. An empty page would make its client ask again at once.
+func (q *feedRequest) awaitLocks(p *page) {
+	q.r.awaitLocks(p.held, ended, func(err error) {
+		switch {
+		case err == nil:
+			q.start()
+		case api.CodeOf(err) == api.CodeOverloaded && q.from > hlc.Timestamp(q.op.From):
+			q.answer(p) // it has got somewhere since it came
+		default:
+			q.fail(err)
+		}
+	})
 }
 
 func (q *feedRequest) check() error {

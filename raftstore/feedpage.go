@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/tail"
 )
@@ -34,6 +35,8 @@ type page struct {
 	spare   []locuspb.Change // allocated together
 	bytes   int
 	most    int // bytes
+	// held are the locks that have to end before the page can go further, or, for existing records, before it can be made.
+	held []*locks.Lock
 }
 
 func newPage(q *feedRequest) *page {
@@ -54,8 +57,8 @@ func (p *page) read(feed *rangeFeed) error {
 		return q.withRoutes(err)
 	}
 	if feed != nil && q.op.Kind == locuspb.ChangesRequest_CHANGES {
-		if entries, to, ok := feed.Read(q.from, hlc.Timestamp(q.op.UpTo)); ok {
-			p.to = to
+		if entries, _, ok := feed.Read(q.from, 0); ok { // also those above the page, which may end locks
+			p.end(&st)
 			if len(entries) == 0 || q.Match == nil && !q.op.Previous {
 				return p.addEntries(entries)
 			}
@@ -65,19 +68,33 @@ func (p *page) read(feed *rangeFeed) error {
 			}
 		}
 	}
-	v, err := q.acquireVersions()
+	v, err := p.acquireVersions()
 	if err != nil {
 		return q.withRoutes(err)
 	}
-	defer p.store.holds.Release(v.after)
-	p.to = v.to
+	defer v.view.release()
 	switch {
 	case q.op.Kind == locuspb.ChangesRequest_EXISTING:
-		return p.addRecords(v.after)
-	case v.after < v.upTo:
+		return p.addExisting(v.view)
+	case v.view.seq < v.upTo:
 		return p.addVersions(v)
 	}
 	return nil
+}
+
+// end sets where a page of changes ends in a state of its range. A transaction that has locked a key of the span commits above the
+// timestamp of its lock, and its changes come later. So the page ends there (rule T13).
+func (p *page) end(s *replicaState) {
+	p.to, p.held = s.applied.TS, nil
+	if upTo := hlc.Timestamp(p.q.op.UpTo); upTo != 0 {
+		p.to = min(p.to, upTo)
+	}
+	for _, l := range s.locks.ExclusiveIn(p.span) {
+		if l.Granted <= p.to && (l.Granted < hlc.Timestamp(p.q.op.UpTo) || p.q.op.UpTo == 0) {
+			p.to, p.held = l.Granted, []*locks.Lock{l}
+		}
+	}
+	p.to = max(p.to, p.q.from)
 }
 
 func (q *feedRequest) servable(s *replicaState) error {
@@ -161,93 +178,132 @@ func (p *page) damaged(err error) error {
 	return err
 }
 
-// addEntries adds the changes of entries. The page ends between two entries, unless the first has too many changes.
-func (p *page) addEntries(entries []tail.Entry) error {
-	var writes []*entry.DataWrite
-	for _, e := range entries {
-		writes = writes[:0]
-		for i := range e.Data {
-			if p.span.Contains(e.Data[i].Key) {
-				writes = append(writes, &e.Data[i])
+// tailChange is a change in one of the range's newest entries.
+type tailChange struct {
+	*entry.DataWrite
+	ts hlc.Timestamp
+	in *tail.Entry
+}
+
+// addEntries adds the changes of entries. The page ends between two timestamps, unless the first has too many changes.
+func (p *page) addEntries(entries []tail.Entry) (err error) {
+	var changes []tailChange
+	for i := range entries {
+		e := &entries[i]
+		for j := range e.Data {
+			if w, ts := &e.Data[j], e.Timestamp(&e.Data[j]); p.q.from < ts && ts <= p.to && p.span.Contains(w.Key) {
+				changes = append(changes, tailChange{w, ts, e})
 			}
 		}
-		slices.SortFunc(writes, func(a, b *entry.DataWrite) int { return bytes.Compare(a.Key, b.Key) })
-		var causes causeIndex
-		if p.q.op.Causes && len(writes) > 0 {
-			var err error
-			if causes, err = decodeCauses(causesIn(e.Batch)); err != nil {
+	}
+	slices.SortFunc(changes, func(a, b tailChange) int {
+		if a.ts != b.ts {
+			return cmp.Compare(a.ts, b.ts)
+		}
+		return bytes.Compare(a.Key, b.Key)
+	})
+	var causes causeIndex
+	kept := 0 // the changes below the timestamp of the present one
+	for i, w := range changes {
+		if i == 0 || w.ts != changes[i-1].ts {
+			kept = len(p.changes)
+		}
+		switch {
+		case p.full() && w.ts == changes[0].ts:
+			p.span.End, p.to = w.Key, w.ts
+			return nil
+		case p.full():
+			p.changes, p.to = p.changes[:kept], w.ts-1
+			return nil
+		case p.q.op.Causes && (i == 0 || w.in != changes[i-1].in):
+			if causes, err = decodeCauses(causesIn(w.in.Batch)); err != nil {
 				return p.damaged(err)
 			}
 		}
-		first, kept := p.bytes == 0, len(p.changes)
-		for _, w := range writes {
-			switch {
-			case p.full() && first:
-				p.span.End, p.to = w.Key, e.TS
-				return nil
-			case p.full():
-				p.changes, p.to = p.changes[:kept], e.TS-1
-				return nil
-			}
-			c, err := p.add(w.Key, engine.Value{Timestamp: e.TS, Expires: w.Expires, Data: w.Value}, w.Delete, e.Seq)
-			if err != nil {
-				return err
-			}
-			causes.explain(c)
+		c, err := p.add(w.Key, engine.Value{Timestamp: w.ts, Expires: w.Expires, Data: w.Value}, w.Delete, w.in.Seq)
+		if err != nil {
+			return err
 		}
+		causes.explain(c)
 	}
 	return nil
 }
 
-// versions says where the engine has the changes of a request: in the versions above after, up to upTo.
+// versions says where the engine has the changes of a request: in the versions above the view, up to upTo.
 type versions struct {
-	after, upTo ids.Seq
-	to          hlc.Timestamp
-	history     *retention.History
-	undone      []retention.Interval
+	view *readView // as of the request's from
+	upTo ids.Seq
+	// late: the range has had locks since the view, so a version may have a timestamp below that of its entry.
+	late    bool
+	history *retention.History
+	undone  []retention.Interval
 	// entries remembers what was read of the entries that have made the versions.
 	entries map[ids.Seq]entryFacts
 }
 
-// acquireVersions fixes bounds, sequences and timestamp in one critical section (rules W1 and W3). The caller must release
-// the hold on after. REQUIRES: the range has applied the timestamps of the request.
-func (q *feedRequest) acquireVersions() (*versions, error) {
-	r, holds := q.r, q.r.store.holds
+// acquireVersions fixes bounds, sequences and the page's timestamp in one critical section (rules W1 and W3). The caller must
+// release the view. REQUIRES: the range has applied the timestamps of the request.
+func (p *page) acquireVersions() (*versions, error) {
+	q, r, holds := p.q, p.q.r, p.store.holds
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	s := &r.mu.state
 	if err := q.servable(s); err != nil {
 		return nil, err
 	}
-	v := &versions{to: s.applied.TS, upTo: s.visible, history: r.history, undone: holds.Undone()}
+	v := &versions{view: r.newView(s), upTo: s.visible, history: r.history, undone: holds.Undone()}
+	if p.to = cmp.Or(q.from, s.applied.TS); q.op.Kind == locuspb.ChangesRequest_CHANGES {
+		p.end(s)
+	}
 	if q.from == 0 || q.from == s.applied.TS {
-		v.after = holds.Acquire(s.visible)
+		v.view.seq = holds.Acquire(s.visible)
 		return v, nil
 	}
 	oldest := holds.AcquireOldest()
 	defer holds.Release(oldest)
 	states := retention.States{Engine: r.store.engine, Records: appliedRecords{}, Undone: v.undone}
 	after, ok, err := r.history.At(states, q.from, oldest, s.visible)
-	v.after = after
-	if upTo := hlc.Timestamp(q.op.UpTo); q.op.Kind != locuspb.ChangesRequest_CHANGES {
-		v.to, v.upTo = q.from, after
-	} else if ok && upTo != 0 && upTo < v.to {
-		v.to = upTo
-		v.upTo, ok, err = r.history.At(states, upTo, oldest, s.visible)
+	v.view.seq, v.view.at, v.late = after, q.from, after < s.locksSince
+	if q.op.Kind != locuspb.ChangesRequest_CHANGES {
+		v.upTo = after
+	} else if ok && p.to < s.applied.TS && !v.late {
+		v.upTo, ok, err = r.history.At(states, p.to, oldest, s.visible)
 	}
 	if err != nil {
 		r.store.fatal(err)
 		return nil, err
 	}
-	if !ok || !holds.AcquireOld(v.after) {
+	if !ok || !holds.AcquireOld(after) {
 		return nil, r.tooOld(q.from)
 	}
 	return v, nil
 }
 
-// addRecords adds the records that exist at a sequence.
-func (p *page) addRecords(seq ids.Seq) error {
-	it := p.store.engine.NewIterator(engine.IterOptions{Span: dataSpan(p.span), Seq: seq})
+// addExisting adds the records of a view, unless it has to wait for locks (rule T12).
+func (p *page) addExisting(v *readView) (err error) {
+	if err = p.addRecords(dataSpan(p.span), v.seq); err == nil {
+		p.held, err = v.complete(p.span)
+	}
+	if err != nil || len(p.held) == 0 && len(v.late) == 0 {
+		return err
+	}
+	if p.changes, p.bytes = nil, 0; len(p.held) > 0 {
+		return nil
+	}
+	for span, piece := range v.pieces(dataSpan(p.span), false) {
+		if !p.span.Contains(span.Start[1:]) { // the page has ended
+			break
+		}
+		if err := p.addRecords(span, piece.seq); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addRecords adds the records that a span of engine keys has at a sequence.
+func (p *page) addRecords(span keys.Span, seq ids.Seq) error {
+	it := p.store.engine.NewIterator(engine.IterOptions{Span: span, Seq: seq})
 	defer it.Close()
 	for ; it.Valid(); it.Next() {
 		key := bytes.Clone(it.Key()[1:])
@@ -279,8 +335,8 @@ type keyVersions struct {
 func (p *page) addVersions(v *versions) error {
 	var k keyVersions
 	var failed error
-	more, most := true, p.most/changeOverhead+2 // so many versions of one key fill a page, whatever their size
-	err := p.store.engine.Versions(dataSpan(p.span), v.after, v.upTo, func(r engine.Record) bool {
+	more, most := true, p.most/changeOverhead+3 // so many versions of one key fill a page, whatever their size
+	err := p.store.engine.Versions(dataSpan(p.span), v.view.seq, v.upTo, func(r engine.Record) bool {
 		// Recovery has taken such a version back, and a later one repeats it (rule W3).
 		if slices.ContainsFunc(v.undone, func(u retention.Interval) bool { return u.Contains(r.Version) }) {
 			return true
@@ -322,17 +378,20 @@ func (p *page) addKey(k *keyVersions, v *versions) (more bool, err error) {
 	first, kept := p.bytes == 0, len(p.changes)
 	var last hlc.Timestamp
 	for _, r := range slices.Backward(k.list) {
+		value, facts, err := p.version(k.key, r, v)
 		switch {
+		case err != nil:
+			return false, p.damaged(err)
+		case value.Timestamp <= p.q.from: // a transaction's, which an earlier page has had
+			continue
+		case value.Timestamp > p.to:
+			return true, nil
 		case p.full() && first:
 			p.span.End, p.to = keys.Next(k.key), last
 			return false, nil
 		case p.full():
 			p.span.End, p.changes = k.key, p.changes[:kept]
 			return false, nil
-		}
-		value, facts, err := p.version(k.key, r, v)
-		if err != nil {
-			return false, p.damaged(err)
 		}
 		c, err := p.add(k.key, value, r.Deleted, r.Version)
 		if err != nil {
@@ -351,12 +410,19 @@ type entryFacts struct {
 }
 
 // version returns the value of a version. A tombstone has no header: its timestamp is that of the applied state with the same
-// sequence (rule W4).
+// sequence (rule W4), unless a transaction has written it.
 func (p *page) version(key []byte, r engine.Record, v *versions) (value engine.Value, facts entryFacts, err error) {
 	if r.Deleted || p.q.op.Causes {
-		if facts, err = p.entryAt(r.Version, v); err != nil || r.Deleted {
-			return engine.Value{Timestamp: facts.ts}, facts, err
+		if facts, err = p.entryAt(r.Version, v); err != nil {
+			return value, facts, err
 		}
+	}
+	if r.Deleted {
+		if v.late {
+			value.Timestamp, err = p.store.deletedAt(key, r.Version)
+		}
+		value.Timestamp = cmp.Or(value.Timestamp, facts.ts)
+		return value, facts, err
 	}
 	if r.Value == nil {
 		if r.Value, _, _, err = p.store.engine.Get(dataKey(key), r.Version); err != nil {

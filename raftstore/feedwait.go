@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/tail"
 )
 
@@ -115,7 +116,15 @@ func (r *Replica) feedLocked(o *outcome) (woken tail.Woken[*feedRequest]) {
 	case o.child != nil:
 		return r.closeFeedLocked() // the requests are for keys that the range may not have any more
 	}
-	return r.mu.feed.Add(tail.Entry{Batch: o.entry, Seq: o.seq, Bytes: o.bytes})
+	var locked []entry.DataWrite
+	for l := range o.locks.All() {
+		if l.Granted == o.entry.TS {
+			for _, key := range l.Writes {
+				locked = append(locked, entry.DataWrite{Key: key})
+			}
+		}
+	}
+	return r.mu.feed.Add(tail.Entry{Batch: o.entry, Seq: o.seq, Bytes: o.bytes}, locked...)
 }
 
 func (q *feedRequest) weight() int64 { return int64(q.op.SizeVT()) + parkedOverhead }

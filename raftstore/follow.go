@@ -140,6 +140,9 @@ func (b *batch) follow(f *Follow) (out Followed, err error) {
 		if out, counts = b.trigger(f.Job, f.Calls); b.failed != nil {
 			return out, b.failed
 		}
+		if out.Err == ErrLocked {
+			return out, ErrLocked
+		}
 		if out.Taken == f.Calls.Taken { // the first call has failed, so there is no need for an entry
 			out.Progress = p.told()
 			return out, nil
@@ -181,6 +184,9 @@ func (b *batch) rests(p *progress) bool {
 	f := p.frontier()
 	if f == nil || f.Resolved() == 0 || f.Resolved() < b.q.lastData {
 		return false
+	}
+	if len(b.q.locks.ExclusiveIn(f.Span())) > 0 {
+		return false // the end of a lock may bring a change below this entry (rule T13)
 	}
 	p.advance(f.Raise(f.Span(), b.entry.TS), FollowCounts{})
 	b.entry.Closed = b.entry.TS

@@ -211,7 +211,12 @@ func (g *ingest) finish() {
 		a.s.logger.Debug("a snapshot file could not be closed", "error", err)
 	}
 	a.s.clock.Advance(g.applied.TS)
-	r.apply.state, r.apply.desc = g.applied, g.desc
+	held, err := a.s.loadLocks(g.desc.Span, seq)
+	if err != nil {
+		a.s.fatal(err)
+		return
+	}
+	r.apply.state, r.apply.desc, r.apply.locks = g.applied, g.desc, held
 	a.ingest = nil
 	w := g.task.write
 	w.Reset = &raftlog.Position{Index: g.applied.Index, Term: g.applied.Term}
@@ -223,6 +228,7 @@ func (g *ingest) finish() {
 		r.history = h
 		st.desc, st.applied, st.visible, st.ingesting = g.desc, g.applied, seq, false
 		st.gen, st.change = a.s.gens.Add(1), lastChangeOf(g.applied)
+		st.locks, st.locksSince = held, seq
 		st.reserved = keys.Span{}
 		st.damaged = false // nothing of the old data is left
 		r.mu.Unlock()

@@ -147,7 +147,7 @@ func (b *batch) cutRecords(at []byte) error {
 	left := keys.Span{Start: b.desc.Span.Start, End: at}
 	size := 0
 	var cutErr error
-	for _, kind := range []keyrecord.Kind{keyrecord.Shared, keyrecord.Progress} {
+	for _, kind := range []keyrecord.Kind{keyrecord.Lock, keyrecord.Progress} {
 		err := b.view.records(kind, left, func(r *keyrecord.Record) bool {
 			if !r.Crosses(at) {
 				return true
@@ -179,10 +179,10 @@ func (b *batch) cutRecords(at []byte) error {
 }
 
 // dropRecords deletes up to limit key records of a dropped keyspace's span, and reports whether there may be more.
-// Messages stay until they are delivered: what they promise was acknowledged.
+// Messages stay until they are delivered: what they promise was acknowledged. Locks end by themselves.
 func (b *batch) dropRecords(span keys.Span, limit int) (more bool, err error) {
 	for _, kind := range keyrecord.Kinds {
-		if kind == keyrecord.Outbox {
+		if kind == keyrecord.Outbox || kind == keyrecord.Lock || kind == keyrecord.Exclusive {
 			continue
 		}
 		var found []*keyrecord.Record

@@ -141,6 +141,10 @@ func (s *Store) deliver(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 		s.fatal(err)
 		return
 	}
+	if m.Unlock != nil {
+		s.deliverUnlock(r, d, m.Unlock, done)
+		return
+	}
 	pair := string(keyrecord.EncodeKey(keyrecord.Outbox, d.key, m.Key))
 	if !r.outgoing.claim(pair) { // the one who delivers comes to this message, too
 		done(s.clock.Now().Add(busyPause))
@@ -401,5 +405,10 @@ func (b *batch) settleMessage(q *locuspb.SettleRequest) (*locuspb.Response, erro
 		b.failed = err
 		return nil, err
 	}
-	return &locuspb.Response{Result: &locuspb.Response_Settle{Settle: &locuspb.SettleResponse{Open: rec != nil, Gone: uint64(b.view.logged)}}}, nil
+	gone := b.view.logged
+	if deadline := hlc.Timestamp(q.Deadline); rec == nil && gone <= deadline && deadline < b.entry.TS {
+		// The clock does not decide: the next leader's may be behind, and it would accept the commit (rule T2).
+		gone, b.closing = b.entry.TS, true
+	}
+	return &locuspb.Response{Result: &locuspb.Response_Settle{Settle: &locuspb.SettleResponse{Open: rec != nil, Gone: uint64(gone)}}}, nil
 }

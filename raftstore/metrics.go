@@ -49,6 +49,10 @@ type Metrics struct {
 	SessionRefusals uint64
 	// Changes counts the changes that were sent to watchers and triggers.
 	Changes uint64
+	// Transactions counts the commits that were evaluated here, and TransactionsRepeated the attempts that had to give up their
+	// locks. LockWaits counts how often a command or a read waited for a lock, and LocksAbandoned the locks that ended because
+	// their coordinator was gone.
+	Transactions, TransactionsRepeated, LockWaits, LocksAbandoned uint64
 
 	// The durations of the steps of writes. Evaluate is the time of commands from their arrival at the sequencer to the end
 	// of their evaluation. Append is that of frames of the log, from the beginning of the write to the end of the sync.
@@ -62,6 +66,7 @@ type metrics struct {
 	commands, batches, proposed, proposedBytes, appends, writes, commits, applied, refused, acks                                     atomic.Uint64
 	bytes, reads, rounds, elections, splits, sent, restored, checkpoints, removals, undo, leased, quiescences, runs, reruns, crowded atomic.Uint64
 	commitsToEngine, writesToEngine, arrivals, changesRead                                                                           atomic.Uint64
+	transactions, transactionsRepeated, lockWaits, locksAbandoned                                                                    atomic.Uint64
 
 	evaluation, appending, committing, applying histogram.Histogram
 }
@@ -140,6 +145,7 @@ func (s *Store) Collect() Metrics {
 		Elections: m.elections.Load(), Quiesced: m.quiescences.Load(), OptimisticRuns: m.runs.Load(), OptimisticReruns: m.reruns.Load(), Splits: m.splits.Load(), SnapshotsSent: m.sent.Load(),
 		SnapshotsApplied: m.restored.Load(), Checkpoints: m.checkpoints.Load(), ReplicasRemoved: m.removals.Load(),
 		UndoneSequences: m.undo.Load(), Changes: m.changesRead.Load(), SessionRefusals: m.crowded.Load(),
+		Transactions: m.transactions.Load(), TransactionsRepeated: m.transactionsRepeated.Load(), LockWaits: m.lockWaits.Load(), LocksAbandoned: m.locksAbandoned.Load(),
 		Evaluate: m.evaluation.Snapshot(), Append: m.appending.Snapshot(), Commit: m.committing.Snapshot(), Apply: m.applying.Snapshot(),
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 )
 
 // Optimistic mode (rule A7) is for calls that take long. Such a call runs beside the sequencer, on a snapshot, and
@@ -251,8 +252,30 @@ func (d *digest) add(r record) {
 
 func (d *digest) sum() uint64 { return d.h.Sum64() }
 
-// validate reports whether everything that an attempt has read is unchanged at the timestamp of this batch.
+// claim returns the keys that the attempt has read and written.
+func (a *attempt) claim() locks.Claim {
+	var written [][]byte
+	var read []keys.Span
+	for _, w := range a.writes {
+		written = append(written, w.Key)
+	}
+	for key := range a.keys {
+		read = append(read, keys.KeySpan([]byte(key)))
+	}
+	for _, m := range a.spans {
+		read = append(read, m.span)
+	}
+	return locks.NewClaim(written, read)
+}
+
+// validate reports whether everything that an attempt has read is unchanged at the timestamp of this batch. The error is ErrLocked,
+// or one of the engine.
 func (b *batch) validate(a *attempt) (bool, error) {
+	if b.q.locks.Len() > 0 {
+		if err := b.mayAccess(a.claim()); err != nil {
+			return false, err
+		}
+	}
 	if a.expiry != 0 && a.expiry <= b.entry.TS {
 		return false, nil
 	}

@@ -45,9 +45,12 @@ type Options struct {
 	// function's version, and makes sure that the Evaluator finds it until release is called. It must not wait, and calls
 	// done once. nil: calls need no preparation.
 	AdmitCall func(req *locuspb.Request, done func(release func(), err error))
-	// Carry sends a request about messages to the leaseholder of its key's range, wherever that is, and calls done once,
+	// Carry sends a request about messages or locks to the leaseholder of its key's range, wherever that is, and calls done once,
 	// with the answer or an error. It must not wait. nil: there is no way to other ranges, so messages stay where they are.
 	Carry func(req *locuspb.Request, done func(*locuspb.Response))
+	// RangeEnd returns where the range of a key ends; nil if that is not known. It must not wait. A wrong answer costs a
+	// transaction another attempt. Default: what the store's own replicas say.
+	RangeEnd func(key []byte) []byte
 	// RetriedChange returns the argument of a trigger's function for the change of a dead task. truncated: there was no room for
 	// its previous value. Default: the change as protobuf encodes it.
 	RetriedChange func(c *locuspb.Change, truncated bool) []byte

@@ -40,13 +40,16 @@ type outbox struct {
 
 // waitingMessage is what window jobs need to know of a message.
 type waitingMessage struct {
-	job   []byte        // of its parts; nil: it is a call
+	job   []byte        // of its parts, or unlocksJob; nil: it is a call
 	after hlc.Timestamp // the puts of its parts are above it
 	bytes int
 }
 
 func waitingOf(rec *keyrecord.Record) (waitingMessage, error) {
 	m, err := decodeMessageRecord(rec)
+	if m.GetUnlock() != nil {
+		return waitingMessage{job: unlocksJob, bytes: rec.Stored}, nil
+	}
 	if err != nil || len(m.Parts) == 0 {
 		return waitingMessage{}, err
 	}

@@ -128,7 +128,7 @@ func (r *Replica) canQuiesce(s *replicaState, progress []ReplicaProgress) bool {
 	switch {
 	case !s.leaseholder || s.frozen || s.transferring || s.gone || s.desc.Joint() || r.raft.leaving || r.raft.pendingTransfer.done != nil || r.fenced(s.desc):
 		return false
-	case s.applied.Index != last || s.committed > last || s.applied.Closed < s.applied.TS || !r.seq.idle():
+	case s.applied.Index != last || s.committed > last || s.applied.Closed < s.applied.TS || s.locks != nil || !r.seq.idle():
 		return false
 	case !r.raft.reads.idle() || s.leaseUntil > r.store.opts.Monotonic():
 		return false

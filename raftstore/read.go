@@ -9,8 +9,10 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 )
 
@@ -25,6 +27,12 @@ type readView struct {
 	count uint64
 	// at is the timestamp by which expiry is judged (rule C7).
 	at hlc.Timestamp
+	// locks are those of the range at its visible sequence, and at all from locksSince on.
+	locks               *locks.Table
+	visible, locksSince ids.Seq
+	// late has the writes to the span completed that belong to the view and have later sequences, in key order (asof.go).
+	late      []lateWrite
+	completed keys.Span
 }
 
 func (v *readView) release() { v.r.store.holds.Release(v.seq) }
@@ -53,7 +61,7 @@ func (r *Replica) acquireViewLocked(bounds uint64, ts hlc.Timestamp) (*readView,
 
 // viewLocked fixes the sequence of a view. published is as for rowsAt. REQUIRES: r.mu, and the replica is readable.
 func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestamp) (*readView, error) {
-	v := &readView{r: r, desc: s.desc, at: s.applied.TS}
+	v := r.newView(s)
 	if ts == 0 || ts >= s.applied.TS {
 		if ts > s.applied.Closed {
 			return nil, &api.TimestampUnavailableError{Timestamp: ts, Oldest: r.history.Oldest(), Reason: "it is not closed here yet"}
@@ -81,6 +89,11 @@ func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestam
 	}
 	v.seq, v.at = seq, ts
 	return v, nil
+}
+
+// newView returns a view without a sequence.
+func (r *Replica) newView(s *replicaState) *readView {
+	return &readView{r: r, desc: s.desc, at: s.applied.TS, locks: s.locks, visible: s.visible, locksSince: s.locksSince}
 }
 
 // servable returns an error if this replica can't serve a read for a range with these bounds.
@@ -200,32 +213,43 @@ func (r *Replica) whenClosed(ts hlc.Timestamp, f func(error)) {
 // serve executes a read on a reader's worker. settled: an entry of the log already has a timestamp past everything that
 // had expired when the read began.
 func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, done func(*locuspb.Response)) {
-	if r.store.stopped() {
-		done(&locuspb.Response{Error: api.ToProto(errStopping)})
-		return
-	}
-	v, err := r.acquireView(req.BoundsEpoch, ts)
-	if err != nil {
-		done(&locuspb.Response{Error: api.ToProto(err)})
-		return
-	}
 	var resp *locuspb.Response
-	var expiry hlc.Timestamp // the earliest expiry above v.at that the response depends on
-	switch op := req.Op.(type) {
-	case *locuspb.Request_Get:
-		resp, expiry, err = v.get(op.Get)
-	case *locuspb.Request_Scan:
-		resp, expiry, err = v.scan(op.Scan)
-	default:
-		err = &api.InvalidArgumentError{Reason: "the request is not a read"}
+	var expiry hlc.Timestamp // the earliest expiry above the view's timestamp that the response depends on
+	q := &lockedRead{r: r, bounds: req.BoundsEpoch, ts: ts}
+	q.look = func(v *readView) (read keys.Span, err error) {
+		switch op := req.Op.(type) {
+		case *locuspb.Request_Get:
+			if resp, expiry, err = v.get(op.Get); v.locks != nil || v.seq < v.locksSince {
+				read = keys.KeySpan(op.Get.Key)
+			}
+		case *locuspb.Request_Scan:
+			resp, expiry, read, err = v.scan(op.Scan)
+			if q.ts == 0 && len(resp.GetScan().GetResume()) > 0 {
+				read = api.SpanFromProto(op.Scan.Span) // the next pages are read at this one's timestamp (rule T10)
+			}
+		default:
+			err = &api.InvalidArgumentError{Reason: "the request is not a read"}
+		}
+		if req.Consistency.GetLevel() == locuspb.ConsistencyLevel_EVENTUAL {
+			v.locks, v.locksSince = nil, 0 // it waits for nobody
+		}
+		return read, err
 	}
-	v.release()
-	if err != nil {
-		done(&locuspb.Response{Error: api.ToProto(err)})
-		return
+	q.done = func(v *readView, err error) {
+		if err != nil {
+			done(&locuspb.Response{Error: api.ToProto(err)})
+			return
+		}
+		v.release()
+		resp.Timestamp = uint64(v.at)
+		r.answerRead(req, resp, expiry, q.ts != 0 || settled, done)
 	}
-	resp.Timestamp = uint64(v.at)
-	if ts == 0 && !settled && expiry != 0 && req.Consistency.GetLevel() == locuspb.ConsistencyLevel_LINEARIZABLE {
+	q.read()
+}
+
+// answerRead answers a read, unless a record in the response has expired by now. settled is as in serve.
+func (r *Replica) answerRead(req *locuspb.Request, resp *locuspb.Response, expiry hlc.Timestamp, settled bool, done func(*locuspb.Response)) {
+	if !settled && expiry != 0 && req.Consistency.GetLevel() == locuspb.ConsistencyLevel_LINEARIZABLE {
 		if !r.store.clock.Anchored() {
 			done(&locuspb.Response{Error: api.ToProto(&api.RetryError{Reason: "the store has just started and does not know the time"})})
 			return
@@ -262,6 +286,11 @@ func (v *readView) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestamp
 }
 
 func (v *readView) record(key []byte) (engine.Value, bool, error) {
+	if len(v.late) > 0 {
+		if late := v.lateIn(keys.KeySpan(dataKey(key))); len(late) > 0 {
+			return v.viewOf(late[0].seq).record(key)
+		}
+	}
 	val, found, err := v.r.store.get(key, v.seq, v.rows)
 	v.fatalIf(err)
 	return val, found, err
@@ -280,22 +309,28 @@ const (
 	maxScanBytes     = 8 << 20
 )
 
-func (v *readView) scan(op *locuspb.ScanRequest) (*locuspb.Response, hlc.Timestamp, error) {
+// scan returns a page, the first expiry in it, and the part of the span that it covers. In a view with late writes the page ends
+// where these are not known any more.
+func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hlc.Timestamp, read keys.Span, _ error) {
 	span := api.SpanFromProto(op.Span)
 	if span.Empty() {
-		return nil, 0, &api.InvalidArgumentError{Reason: "the span's start is not below its end"}
+		return nil, 0, read, &api.InvalidArgumentError{Reason: "the span's start is not below its end"}
 	}
 	if !v.desc.Span.ContainsSpan(span) {
-		return nil, 0, &api.EpochMismatchError{Range: v.r.id, Routes: v.r.store.routesOf(v.desc)}
+		return nil, 0, read, &api.EpochMismatchError{Range: v.r.id, Routes: v.r.store.routesOf(v.desc)}
 	}
 	maxBytes := op.MaxBytes
 	if maxBytes == 0 {
 		maxBytes = defaultScanBytes
 	}
 	maxBytes = min(maxBytes, maxScanBytes)
+	packed := v.packed
+	if read = span; len(v.late) > 0 {
+		read, packed = v.completed, v.packedPieces
+	}
 	out := &locuspb.ScanResponse{ReadTimestamp: uint64(v.at)}
-	res, err := v.packed(engine.ScanOptions{
-		Span: dataSpan(span), Reverse: op.Reverse, Limit: int64(min(op.Limit, math.MaxInt64)), MaxBytes: int64(maxBytes),
+	res, err := packed(engine.ScanOptions{
+		Span: dataSpan(read), Reverse: op.Reverse, Limit: int64(min(op.Limit, math.MaxInt64)), MaxBytes: int64(maxBytes),
 		KeysOnly: op.KeysOnly, Strip: 1,
 		Yield: func(batch []byte) bool {
 			out.Batches = append(out.Batches, batch)
@@ -303,13 +338,19 @@ func (v *readView) scan(op *locuspb.ScanRequest) (*locuspb.Response, hlc.Timesta
 		},
 	})
 	if err != nil {
-		return nil, 0, err
+		return nil, 0, read, err
 	}
-	out.Records = uint64(res.Records)
-	if res.Resume != nil && (op.Limit == 0 || out.Records < op.Limit) {
-		out.Resume = res.Resume[1:]
+	edge := &read.End
+	if op.Reverse {
+		edge = &read.Start
 	}
-	return &locuspb.Response{Result: &locuspb.Response_Scan{Scan: out}}, res.MinExpiryAfter, nil
+	if res.Resume != nil {
+		*edge = res.Resume[1:]
+	}
+	if out.Records = uint64(res.Records); !read.Equal(span) && (op.Limit == 0 || out.Records < op.Limit) {
+		out.Resume = *edge
+	}
+	return &locuspb.Response{Result: &locuspb.Response_Scan{Scan: out}}, res.MinExpiryAfter, read, nil
 }
 
 // packed scans the engine at the view's sequence. If the engine can't read its data, that is damage, and the store

@@ -5,6 +5,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 )
 
 // errReading is the error for writes of a read-only call. The Evaluator should refuse them earlier.
@@ -62,6 +63,7 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, done func(*loc
 	}
 	tx := &readTx{
 		checkedTx: checkedTx{r: r, desc: v.desc, session: req.Session},
+		locks:     v.locks,
 		view:      &view{store: s, seq: v.seq, rows: v.rows, overlay: &overlay{}, at: now, logged: v.at},
 	}
 	result, err := s.opts.Evaluator.Evaluate(req.GetCall(), tx)
@@ -71,6 +73,8 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, done func(*loc
 	case tx.failed != nil:
 		s.fatal(tx.failed)
 		fail(tx.failed)
+	case tx.locked:
+		s.command(r, req, done) // there it waits for the lock, and no younger transaction takes its keys meanwhile (rule T10)
 	case tx.view.expiredByClock:
 		// A record that the call has read has expired by the clock, but not yet by the log, which decides (rule C7). An
 		// entry with the current time settles this, and then the call runs again, because the record may have been
@@ -94,7 +98,10 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, done func(*loc
 // readTx is the Tx of a read-only call.
 type readTx struct {
 	checkedTx
-	view *view
+	view  *view
+	locks *locks.Table
+	// locked: the call has met an exclusive lock.
+	locked bool
 }
 
 func (t *readTx) Timestamp() hlc.Timestamp { return t.view.at }
@@ -102,6 +109,9 @@ func (t *readTx) Timestamp() hlc.Timestamp { return t.view.at }
 func (t *readTx) Get(key []byte) ([]byte, bool, error) {
 	if err := t.check(key); err != nil {
 		return nil, false, err
+	}
+	if t.locked = t.locked || t.locks.Exclusive(key) != nil; t.locked {
+		return nil, false, ErrLocked
 	}
 	rec, found, err := t.view.get(key)
 	if err != nil {
@@ -113,6 +123,9 @@ func (t *readTx) Get(key []byte) ([]byte, bool, error) {
 func (t *readTx) Scan(span keys.Span, strip int, f func(batch []byte) bool) error {
 	if err := t.checkSpan(span); err != nil {
 		return err
+	}
+	if t.locked = t.locked || len(t.locks.ExclusiveIn(span)) > 0; t.locked {
+		return ErrLocked
 	}
 	_, err := t.view.scanPacked(span, strip, f)
 	if err != nil {

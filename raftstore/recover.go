@@ -40,7 +40,13 @@ func Open(o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{opts: o, engine: o.Engine, log: o.Log, clock: o.Clock, exec: o.Executor, logger: o.Logger, started: o.Monotonic(), incarnation: o.Rand.Uint64() | 1}
-	s.handlers = map[keyrecord.Kind]dueHandler{keyrecord.Task: s.runTask, keyrecord.Outbox: s.deliver, keyrecord.Receipt: s.settle}
+	s.handlers = map[keyrecord.Kind]dueHandler{
+		keyrecord.Task: s.runTask, keyrecord.Outbox: s.deliver, keyrecord.Receipt: s.settle,
+		keyrecord.Lock: s.settleLock, keyrecord.Exclusive: s.forgetWhenDue,
+	}
+	if o.RangeEnd == nil {
+		s.opts.RangeEnd = s.rangeEnd
+	}
 	if o.Windows != nil {
 		s.handlers[keyrecord.Window] = s.actOnWindow
 	}
@@ -227,8 +233,13 @@ func (s *Store) openReplica(id ids.RangeID, seq ids.Seq) error {
 	if err != nil {
 		return err
 	}
+	held, err := s.loadLocks(desc.Span, seq)
+	if err != nil {
+		return err
+	}
 	r := newReplica(s, id, meta.Replica)
-	r.apply.state, r.apply.desc, r.history = st, desc, h
+	r.apply.state, r.apply.desc, r.apply.locks, r.history = st, desc, held, h
+	r.mu.state.locks, r.mu.state.locksSince = held, max(version, seq)
 	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = desc, st, max(version, seq)
 	r.mu.state.change = lastChangeOf(st)
 	s.clock.Advance(st.TS)

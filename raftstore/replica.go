@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 )
 
@@ -48,12 +49,15 @@ type Replica struct {
 	dead     deadTasks
 	outgoing outgoing
 	outbox   outbox
+	// transactions runs the coordinators of the transactions whose anchor this range is (transact.go).
+	transactions Queue
 
 	// apply is accessed on the apply queue only. It is the state to which the next entry is applied. mu.state.applied
 	// follows once that state is visible to readers.
 	apply struct {
 		state appliedState
 		desc  *topology.Descriptor
+		locks *locks.Table
 	}
 	history *retention.History
 	// unread is the timestamp from which the triggers and window jobs of the range have yet to read changes; 0: none (unread.go).
@@ -73,6 +77,10 @@ type replicaState struct {
 	applied  appliedState
 	measured measured
 	visible  ids.Seq // the effects of applied.Index and of all entries before it are visible at this sequence
+	// locks has the locks of transactions; nil if there are none. It is never changed, and has been the range's table from the
+	// sequence locksSince on.
+	locks      *locks.Table
+	locksSince ids.Seq
 	// gen identifies the lineage of the applied state for the row cache. It changes whenever the data is replaced by
 	// something other than log entries, that is, by a snapshot.
 	gen      uint64
@@ -110,7 +118,7 @@ type replicaState struct {
 }
 
 func newReplica(s *Store, id ids.RangeID, self ids.ReplicaID) *Replica {
-	r := &Replica{store: s, id: id, self: self, queue: s.exec.NewQueue(QueueRaft)}
+	r := &Replica{store: s, id: id, self: self, queue: s.exec.NewQueue(QueueRaft), transactions: s.exec.NewQueue(QueueRead)}
 	r.driving = r.drive
 	r.raft.heardAt = s.started
 	r.mu.state.gen = s.gens.Add(1)

@@ -50,8 +50,13 @@ func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locus
 		} else {
 			s.command(r, req, reply)
 		}
-	case *locuspb.Request_Deliver, *locuspb.Request_Settle:
+	case *locuspb.Request_Deliver, *locuspb.Request_Settle, *locuspb.Request_Transact, *locuspb.Request_Lock:
 		s.command(r, req, reply)
+	case *locuspb.Request_Unlock:
+		s.clock.Advance(hlc.Timestamp(op.Unlock.Commit)) // the entry is above the writes that it makes (rule T8)
+		s.command(r, req, reply)
+	case *locuspb.Request_Advance:
+		reply(s.advanceClock(op.Advance))
 	case *locuspb.Request_ClockAt:
 		r.clockAt(req, reply)
 	default:
@@ -101,6 +106,10 @@ func (s *Store) command(r *Replica, req *locuspb.Request, reply func(*locuspb.Re
 		fail(err)
 		return
 	}
+	if req.GetTransact() != nil {
+		r.transact(req, size, reply)
+		return
+	}
 	if req.GetCall().GetOptimistic() {
 		s.callOptimistically(r, req, nil, 0, reply)
 		return
@@ -121,23 +130,13 @@ func (r *Replica) checkCommand(s *replicaState, bounds uint64) error {
 
 // commandSize estimates the size of a command's writes. It refuses commands and records over their limits before
 // anything is proposed (rule A6).
-func commandSize(req *locuspb.Request, limit int) (int, error) {
-	size := keys.WriteOverhead
+func commandSize(req *locuspb.Request, limit int) (size int, err error) {
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Write:
-		for _, m := range op.Write.Mutations {
-			if err := checkRecord(m.Key, m.Value); err != nil {
-				return 0, err
-			}
-			if m.TtlMs < 0 {
-				return 0, &api.InvalidArgumentError{Reason: "the time to live must not be negative"}
-			}
-			size += len(m.Key) + len(m.Value) + keys.WriteOverhead
-		}
 		if op.Write.DeleteSpan {
-			size += int(min(op.Write.Limit, maxDeleteSpan)) * keys.WriteOverhead
-		} else if len(op.Write.Mutations) == 0 {
-			return 0, &api.InvalidArgumentError{Reason: "a write needs at least one mutation"}
+			size = (1 + int(min(op.Write.Limit, maxDeleteSpan))) * keys.WriteOverhead
+		} else if size, err = writeSize(op.Write.Mutations); err != nil {
+			return 0, err
 		}
 	case *locuspb.Request_Call:
 		size = keys.CallBytes(op.Call.Key, op.Call.Argument)
@@ -145,16 +144,47 @@ func commandSize(req *locuspb.Request, limit int) (int, error) {
 		size = keys.CallBytes(op.Task.Key, op.Task.GetTask().GetArgument())
 	case *locuspb.Request_Deliver:
 		size = op.Deliver.SizeVT()
+	case *locuspb.Request_Transact:
+		return transactionSize(op.Transact, limit)
+	case *locuspb.Request_Lock:
+		return lockSize(op.Lock), nil // the coordinator has bounded it
+	case *locuspb.Request_Unlock:
+		return op.Unlock.SizeVT() + len(op.Unlock.Writes)*3*keys.WriteOverhead, nil // it must never be refused
+	default:
+		size = keys.WriteOverhead
 	}
+	return checkSize(size, limit)
+}
+
+// writeSize checks mutations, and estimates the size of their writes.
+func writeSize(mutations []*locuspb.Mutation) (int, error) {
+	if len(mutations) == 0 {
+		return 0, &api.InvalidArgumentError{Reason: "a write needs at least one mutation"}
+	}
+	size := keys.WriteOverhead
+	for _, m := range mutations {
+		if err := checkRecord(m.Key, m.Value); err != nil {
+			return 0, err
+		}
+		if m.TtlMs < 0 {
+			return 0, &api.InvalidArgumentError{Reason: "the time to live must not be negative"}
+		}
+		size += len(m.Key) + len(m.Value) + keys.WriteOverhead
+	}
+	return size, nil
+}
+
+func checkSize(size, limit int) (int, error) {
 	if size > limit {
 		return 0, &api.LimitError{What: "bytes of one command", Limit: int64(limit), Got: int64(size)}
 	}
 	return size, nil
 }
 
-// clockAt returns this store's clock, read after a leadership check (rule C2).
+// clockAt returns this store's clock, read after a leadership check (rule C2). A transaction that has locked keys of the span
+// may have committed above the clock, so it waits for those that it finds (rule T11).
 func (r *Replica) clockAt(req *locuspb.Request, reply func(*locuspb.Response)) {
-	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
+	answer := func(err error) {
 		st := r.snapshot()
 		if err == nil {
 			err = r.servable(&st, req.BoundsEpoch)
@@ -168,12 +198,19 @@ func (r *Replica) clockAt(req *locuspb.Request, reply func(*locuspb.Response)) {
 		}
 		now := uint64(r.store.clock.Now())
 		reply(&locuspb.Response{Timestamp: now, Result: &locuspb.Response_ClockAt{ClockAt: &locuspb.ClockResponse{Clock: now}}})
+	}
+	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
+		if held := r.snapshot().locks.ExclusiveIn(api.SpanFromProto(req.GetClockAt().GetSpan())); err == nil && len(held) > 0 {
+			r.awaitLocks(held, endedOrBehind, answer)
+			return
+		}
+		answer(err)
 	})
 }
 
-// OpenView opens a view of a range for a function. With ts 0 it shows the newest data, linearizably; otherwise the
-// range as of ts. done gets the view, which the caller must close, or an error.
-func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, ts hlc.Timestamp, done func(View, error)) {
+// OpenView opens a view of a range for a function that reads a span. With ts 0 it shows the newest data, linearizably; otherwise
+// the range as of ts. done gets the view, which the caller must close, or an error.
+func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts hlc.Timestamp, done func(View, error)) {
 	r := s.replica(id)
 	if r == nil || s.stopped() {
 		done(nil, &api.RangeNotFoundError{Range: id})
@@ -183,25 +220,20 @@ func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, ts hlc.Timestamp, d
 		done(nil, err)
 		return
 	}
-	take := func(err error) {
+	q := &lockedRead{r: r, bounds: boundsEpoch, ts: ts}
+	q.look = func(v *readView) (keys.Span, error) { return span.Intersect(v.desc.Span), nil }
+	q.done = func(v *readView, err error) {
 		if err != nil {
 			done(nil, err)
 			return
 		}
-		s.exec.Go(QueueRead, func() {
-			v, err := r.acquireView(boundsEpoch, ts)
-			if err != nil {
-				done(nil, err)
-				return
-			}
-			done(openView{v, new(sync.Once)}, nil)
-		})
+		done(openView{v, new(sync.Once)}, nil)
 	}
 	if ts == 0 {
-		r.confirmLeadership(s.clock.Last(), take)
+		r.confirmLeadership(s.clock.Last(), q.resume)
 		return
 	}
-	r.whenClosed(ts, take)
+	r.whenClosed(ts, q.resume)
 }
 
 // acknowledge completes commands whose entries are applied.

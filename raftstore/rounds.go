@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/message"
 )
 
 // run evaluates commands in order, but puts slow calls into the fair queue.
@@ -45,7 +46,7 @@ func (q *sequencer) enqueue(f *functionQueue, c *command) {
 // command is also the beginning of the next.
 func (q *sequencer) evaluateTimed(b *batch, c *command, began time.Duration) (now time.Duration) {
 	defer q.r.store.evaluated(c)
-	if c.req.GetCall() == nil || c.attempt != nil {
+	if message.Call(c.req) == nil || c.attempt != nil {
 		b.command(c)
 		return q.timer.Elapsed()
 	}
@@ -66,7 +67,7 @@ func (q *sequencer) evaluateTimed(b *batch, c *command, began time.Duration) (no
 		limited = outOfFuel || outOfTime && ran == now-began
 	}
 	if q.slow.evaluated(c.req, now, ran, limited) {
-		q.r.store.logger.Warn("a function's calls keep ending at their limit and are slowed down", "function", c.req.GetCall().Function, "range", q.r.id)
+		q.r.store.logger.Warn("a function's calls keep ending at their limit and are slowed down", "function", message.Call(c.req).Function, "range", q.r.id)
 	}
 	return now
 }

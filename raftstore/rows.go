@@ -104,7 +104,7 @@ func (r *Replica) getCached(req *locuspb.Request, key []byte, arrived time.Durat
 	r.mu.RLock()
 	st := &r.mu.state
 	ok := st.leased(arrived) && req.BoundsEpoch == st.desc.Epoch.Bounds && st.desc.Span.Contains(key) &&
-		(token <= st.applied.TS || st.committed <= st.applied.Index)
+		(token <= st.applied.TS || st.committed <= st.applied.Index) && st.locks.Exclusive(key) == nil
 	rows, at := st.rowsAt(published), st.applied.TS
 	r.mu.RUnlock()
 	if !ok {

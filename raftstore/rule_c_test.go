@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // Rule C1: the clock of a new leader is behind that of the former one. Its timestamps must still be above everything in
@@ -397,7 +398,7 @@ func TestC8TheRetentionWindow(t *testing.T) {
 	}
 	// An open view keeps its timestamp readable.
 	var v View
-	n.OpenView(testRange, 1, at[52], func(view View, err error) { c.must(err); v = view })
+	n.OpenView(testRange, 1, keys.Span{}, at[52], func(view View, err error) { c.must(err); v = view })
 	c.settle()
 	for i := range 40 {
 		c.ok(testRange, put("x", fmt.Sprint(100+i)))

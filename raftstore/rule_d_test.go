@@ -6,6 +6,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // Rule D1: a read takes the bounds together with the sequence, after all waiting. A read that was confirmed before a
@@ -41,7 +42,7 @@ func TestD1AViewStaysAtItsSequence(t *testing.T) {
 	}
 	c.ok(testRange, two("1"))
 	var v View
-	n.OpenView(testRange, 1, 0, func(view View, err error) { c.must(err); v = view })
+	n.OpenView(testRange, 1, keys.Span{}, 0, func(view View, err error) { c.must(err); v = view })
 	c.settle()
 	a, _, err := v.Get(key("a"))
 	c.must(err)

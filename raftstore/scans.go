@@ -34,6 +34,9 @@ type block struct {
 // strip bytes. It reads from the scan cache where that has the records. Otherwise it reads from the engine and fills
 // the cache.
 func (v *readView) blocks(span keys.Span, strip int, f func(block) (more bool)) error {
+	if len(v.late) > 0 {
+		return v.blocksOfPieces(span, strip, f)
+	}
 	for buf := []byte(nil); !span.Empty(); {
 		part, next, ok := v.r.store.scans.Find(span, v.seq, v.at, strip)
 		if ok {

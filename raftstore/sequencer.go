@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/session"
 )
 
@@ -33,6 +34,10 @@ type command struct {
 	task *taskRun
 	// attempt is the outcome of a run of an optimistic call (rule A7); nil for all other commands.
 	attempt *attempt
+	// try is the attempt of a transaction that req commits; nil for all other commands.
+	try *try
+	// wait says why the command was last set aside; nil: it never was (aside.go).
+	wait    *lockWait
 	bytes   int
 	queued  time.Duration // when it joined the fair queue
 	arrived time.Duration // Options.Stopwatch when it came, or 0: it is not timed
@@ -124,6 +129,11 @@ type sequencer struct {
 	lastData hlc.Timestamp
 	overlay  *overlay
 	sessions *session.Table
+	// locks has the range's locks, with those that are proposed. bounds is the epoch at which it was loaded.
+	locks  *locks.Table
+	bounds uint64
+	// aside has the commands that wait for locks.
+	aside asideQueue
 	// leaving has the applied batches whose writes are removed from the overlay before the next evaluation (rule A4).
 	leaving []*inflight
 	// slow has the waiting calls of functions that take long.
@@ -192,7 +202,7 @@ func (q *sequencer) step() {
 	}
 	q.r.store.noticeStep()
 	v, desc, ok := q.begin()
-	if !ok {
+	if q.resumeAside(); !ok {
 		return
 	}
 	defer q.r.store.holds.Release(v.seq)
@@ -240,6 +250,9 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 	if q.sessions == nil { // first evaluation as the leaseholder, or after a reset
 		q.base, q.lastTS, q.closed = s.applied.Count, max(s.applied.TS, s.applied.Closed), s.applied.Closed
 		q.lastData = s.applied.TS
+	}
+	if q.sessions == nil || q.bounds != s.desc.Epoch.Bounds {
+		q.loadLocks(s)
 	}
 	// In an idle range the discard sequence may have passed the visible sequence. It must not pass the sequence that is
 	// being read.
@@ -342,6 +355,7 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 			commands = q.round(b)
 		}
 		b.finish(commands)
+		b.removeUnlocked()
 		// A response may rely on an expiry that the log does not show yet. An entry with the later timestamp makes it
 		// final (rule C7).
 		b.closing = b.closing || v.expiredByClock
@@ -479,6 +493,7 @@ func (q *sequencer) rejectWaiting() {
 	q.mu.Unlock()
 	waiting = append(waiting, q.slow.clear()...)
 	waiting = append(waiting, q.steps.clear()...)
+	waiting = append(waiting, q.aside.take(func(*command) bool { return true })...)
 	if len(waiting) == 0 {
 		return
 	}
@@ -528,5 +543,5 @@ func (q *sequencer) giveUp(err error) {
 func (q *sequencer) idle() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.mu.open && len(q.mu.waiting) == 0 && len(q.mu.inflight) == 0 && !q.delayed()
+	return q.mu.open && len(q.mu.waiting) == 0 && len(q.mu.inflight) == 0 && !q.delayed() && q.aside.length.Load() == 0
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/session"
 	"github.com/locuskv/locus/raftstore/raftlog"
@@ -23,6 +24,7 @@ type childRange struct {
 	parentIndex ids.Index // of the split entry
 	state       appliedState
 	history     *retention.History
+	locks       *locks.Table
 	seq         ids.Seq
 	self        ids.ReplicaID
 	// removed: this store's replica of the child was removed before the split was applied here. The data that it would
@@ -106,8 +108,11 @@ func (s *Store) openChild(parent *Replica, c *childRange) {
 		return
 	}
 	r := newReplica(s, c.desc.ID, c.self)
-	r.apply.state, r.apply.desc, r.history = c.state, c.desc, c.history
+	r.apply.state, r.apply.desc, r.apply.locks, r.history = c.state, c.desc, c.locks, c.history
 	from := parent.snapshot()
+	if r.mu.state.locks, r.mu.state.locksSince = c.locks, from.locksSince; from.locks != nil {
+		r.mu.state.locksSince = c.seq
+	}
 	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = c.desc, c.state, c.seq
 	r.mu.state.gen = from.gen // the data stays where it is
 	r.mu.state.change.settled = true

@@ -171,6 +171,9 @@ func (b *batch) step(s *Step) (StepResult, error) {
 			return StepResult{}, err
 		}
 	}
+	if v.locked && v.keys == 0 && v.skips == 0 {
+		return StepResult{}, ErrLocked
+	}
 	b.q.steps.visited.Store(int32(v.keys))
 	if next := p.next(); next == nil || !bytes.Equal(next, before) {
 		b.saveProgress(p)
@@ -228,6 +231,8 @@ type visit struct {
 	bytes int // written
 	skips uint64
 	ended bool
+	// locked: it has ended before a key that a transaction has locked.
+	locked bool
 	// request is the step's call on the key that is being visited.
 	request *locuspb.CallRequest
 	// err is the error of the call on the key failed.
@@ -238,6 +243,14 @@ type visit struct {
 // full reports whether the step ends here.
 func (v *visit) full() bool {
 	return v.ended || v.keys >= v.most || v.bytes >= stepBytes || v.keys > 0 && v.batch.q.timer.Elapsed() >= v.until
+}
+
+// stops ends the step if err is ErrLocked, and reports whether it is.
+func (v *visit) stops(err error) bool {
+	if err == ErrLocked {
+		v.ended, v.locked, v.batch.sent = true, true, nil
+	}
+	return err == ErrLocked
 }
 
 // piece visits the keys of a piece that are not done.
@@ -265,6 +278,9 @@ func (v *visit) piece(p *progressPiece) error {
 				return nil
 			}
 			target := v.target(r.Key)
+			if v.stops(v.batch.mayScan(keys.Span{Start: p.Next, End: target.End})) { // a locked key may have no record yet
+				return nil
+			}
 			writes, err := v.key(p, r, target)
 			if err != nil || v.ended {
 				return err
@@ -282,7 +298,7 @@ func (v *visit) piece(p *progressPiece) error {
 				return nil
 			}
 		}
-		if len(found) < most && size < stepBytes {
+		if len(found) < most && size < stepBytes && !v.stops(v.batch.mayScan(keys.Span{Start: p.Next, End: p.span.End})) {
 			p.Next = nil
 		}
 	}
@@ -319,10 +335,15 @@ func (v *visit) key(p *progressPiece, r record, target keys.Span) ([]entry.DataW
 		writes = []entry.DataWrite{{Key: r.Key, Value: r.Value, Expires: v.step.Expires}}
 	default:
 		var err error
-		if writes, err = v.call(r, target); err != nil {
+		if writes, err = v.call(r, target); v.stops(err) {
+			return nil, nil
+		} else if err != nil {
 			v.fail(p, target.Start, err)
 			return nil, v.batch.failed
 		}
+	}
+	if len(writes) > 0 && v.stops(v.batch.mayWrite(writes[0].Key)) { // a call has asked for each of its own
+		return nil, nil
 	}
 	size := callBytes(writes, v.batch.sent, target.Start)
 	if v.keys > 0 && v.bytes+size > v.batch.q.r.store.opts.MaxCommandBytes {

@@ -33,7 +33,7 @@ func (v *visit) write(p *progressPiece, rows *Rows) {
 			break
 		}
 		w := entry.DataWrite{Key: row.Key, Value: row.Value}
-		if v.full() || v.keys > 0 && v.bytes+w.Size() > v.batch.q.r.store.opts.MaxCommandBytes {
+		if v.full() || v.keys > 0 && v.bytes+w.Size() > v.batch.q.r.store.opts.MaxCommandBytes || v.stops(v.batch.mayWrite(row.Key)) {
 			p.Next, v.ended = row.Key, true
 			return
 		}

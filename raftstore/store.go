@@ -55,6 +55,11 @@ type Store struct {
 	surveying   atomic.Bool // the frontiers of triggers are being read
 	// handlers act on key records that are due. Records of other kinds are never due.
 	handlers map[keyrecord.Kind]dueHandler
+	// transactions counts those over several ranges that the store coordinates, and tries all their attempts so far.
+	transactions atomic.Int32
+	tries        atomic.Uint64
+	lockWaiters  lockWaiters
+	alarms       alarms
 
 	applier   *applier
 	logWriter *logWriter
@@ -272,6 +277,8 @@ func (s *Store) Tick() {
 	}
 	s.tickAgendas()
 	s.tickWaiters()
+	s.wakeLockWaiters(nil)
+	s.tickAlarms()
 	s.tickFeeds()
 	s.tickDigests()
 	if s.ticks.Load()%housekeepingTicks == 0 {

@@ -33,7 +33,7 @@ type QueueKind int
 const (
 	QueueRaft     QueueKind = iota // one queue per replica: the RawNode and the state around it
 	QueueEval                      // one queue per replica: the sequencer's evaluation
-	QueueRead                      // no queue: reads run independently of each other
+	QueueRead                      // reads run independently of each other; one queue per replica for its transactions
 	QueueLog                       // one queue per store: append to the log and fsync
 	QueueApply                     // one queue per store: writes to the engine
 	QueueDisk                      // one queue per store: engine syncs of checkpoints, snapshot files

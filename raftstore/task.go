@@ -64,15 +64,8 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 		s.fatal(err)
 		return
 	}
-	ended := func(resp *locuspb.Response) {
-		if resp.Error != nil {
-			done(s.clock.Now().Add(PreventedPause(api.FromProto(resp.Error))))
-			return
-		}
-		done(0)
-	}
 	if task.State != locuspb.Task_WAITING {
-		r.seq.submit(&command{act: func(b *batch) (*locuspb.Response, error) { return b.forget(d) }, done: ended})
+		s.forgetWhenDue(r, d, done)
 		return
 	}
 	req := &locuspb.Request{
@@ -91,7 +84,7 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 		run := &taskRun{dueRecord: d, task: task}
 		reply := func(resp *locuspb.Response) {
 			release()
-			ended(resp)
+			done(s.againAfter(resp))
 		}
 		if task.Optimistic {
 			s.callOptimistically(r, req, run, 0, reply)
@@ -167,6 +160,22 @@ func (b *batch) dueNow(d *dueRecord) *keyrecord.Record {
 		return nil
 	}
 	return rec
+}
+
+// forgetWhenDue is the dueHandler of records that only have to be deleted.
+func (s *Store) forgetWhenDue(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	r.seq.submit(&command{
+		act:  func(b *batch) (*locuspb.Response, error) { return b.forget(d) },
+		done: func(resp *locuspb.Response) { done(s.againAfter(resp)) },
+	})
+}
+
+// againAfter returns when a dueHandler is called again whose command has this answer; 0: never.
+func (s *Store) againAfter(resp *locuspb.Response) hlc.Timestamp {
+	if resp.Error == nil {
+		return 0
+	}
+	return s.clock.Now().Add(PreventedPause(api.FromProto(resp.Error)))
 }
 
 // forget deletes a record whose time has ended.

@@ -188,6 +188,7 @@ func (r *Replica) hearsMajority(since time.Duration) bool {
 // refuseWaiters answers all parked requests of a store that has stopped.
 func (s *Store) refuseWaiters() {
 	s.refuseFeeds()
+	s.wakeLockWaiters(nil)
 	for _, w := range s.waiters.take("", nil) {
 		w.reply(&locuspb.Response{Error: api.ToProto(errStopping)})
 	}

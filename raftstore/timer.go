@@ -1,6 +1,10 @@
 package raftstore
 
-import "time"
+import (
+	"slices"
+	"sync"
+	"time"
+)
 
 // Timer is an optional interface of an Executor, which measures the time of calls.
 type Timer interface {
@@ -23,4 +27,38 @@ func (s *Store) timer() Timer {
 		return t
 	}
 	return tickTimer(s.opts.Monotonic)
+}
+
+// alarms has the steps that wait for a tick, because the Executor is no Timer.
+type alarms struct {
+	mu   sync.Mutex
+	list []dueStep
+}
+
+type dueStep struct {
+	at   time.Duration // on the store's monotonic clock
+	step func()
+}
+
+// after runs a short step when d has passed, with any Executor.
+func (s *Store) after(d time.Duration, step func()) {
+	if t, ok := s.exec.(Timer); ok {
+		t.After(d, step)
+		return
+	}
+	s.alarms.mu.Lock()
+	defer s.alarms.mu.Unlock()
+	s.alarms.list = append(s.alarms.list, dueStep{s.opts.Monotonic() + d, step})
+}
+
+func (s *Store) tickAlarms() {
+	s.alarms.mu.Lock()
+	defer s.alarms.mu.Unlock()
+	s.alarms.list = slices.DeleteFunc(s.alarms.list, func(a dueStep) bool {
+		due := a.at <= s.opts.Monotonic()
+		if due {
+			s.exec.Go(QueueRead, a.step)
+		}
+		return due
+	})
 }

@@ -94,7 +94,7 @@ func (b *batch) trigger(job []byte, c *Calls) (out Followed, counts FollowCounts
 			writes, err = b.callFor(call, id, by.depth, c.attempt)
 		}
 		switch {
-		case err == nil && !first && b.bytes+callBytes(writes, b.sent, change.Key) > b.q.r.store.opts.MaxCommandBytes:
+		case err == ErrLocked && !first, err == nil && !first && b.bytes+callBytes(writes, b.sent, change.Key) > b.q.r.store.opts.MaxCommandBytes:
 			b.sent = nil
 			return out, counts // the call runs again in the next step
 		case err == nil:
@@ -133,7 +133,9 @@ func (b *batch) callFor(call *locuspb.CallRequest, id *locuspb.Session, depth ui
 	}
 	if a == nil {
 		_, writes, err = b.call(&command{req: &locuspb.Request{Session: id}}, call)
-	} else if valid, failed := b.validate(a); failed != nil {
+	} else if valid, failed := b.validate(a); failed == ErrLocked {
+		err = failed
+	} else if failed != nil {
 		b.failed, err = failed, failed
 	} else if !valid {
 		err = ErrConflict

@@ -114,6 +114,7 @@ func (c *Cells) Next() bool {
 		return false
 	}
 	c.piece = c.cells.Next(c.rest)
+	c.piece.Known = c.piece.Known && len(c.view.lateIn(c.piece.Span)) == 0 // rule K6
 	c.end, c.rest.Start = c.piece.Span.End, c.piece.Span.End
 	c.bounds, c.read = scancache.Bounds{}, Result{}
 	return true
@@ -140,6 +141,9 @@ func (c *Cells) TooSmall() bool { return c.piece.TooSmall(c.read.Bytes) }
 // Keep remembers what the function has made of the records that Scan has read, if the cache has room and no write has
 // come in between. The caller must not change the value later.
 func (c *Cells) Keep(value []byte) {
+	if len(c.view.lateIn(keys.Span{Start: c.piece.Span.Start, End: c.end})) > 0 {
+		return // other readers at this sequence don't have these writes (rule K6)
+	}
 	c.view.r.store.yield()
 	c.read.Value = value
 	c.cells.Keep(&c.piece, c.end, c.bounds, c.read)

@@ -239,6 +239,9 @@ func (b *batch) showWindow(d dueRecord, watermark hlc.Timestamp, ended bool) err
 		return err
 	}
 	if state.Changed && !ended {
+		if err := b.mayWrite(rec.Key); err != nil {
+			return err
+		}
 		b.add([]entry.DataWrite{{Key: rec.Key, Value: b.q.r.store.opts.Windows.Result(state)}})
 	}
 	if ended || watermark >= atMillis(state.FinalMs) {

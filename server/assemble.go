@@ -93,7 +93,8 @@ func (n *Node) storeOptions() raftstore.Options {
 			functions: n.functions, cmap: n.cmap, node: n.ident.NodeID, loads: n.loads, needRecords: n.needRecords,
 			absences: &absences{refetch: n.refetchKeyspaces, life: n.background, now: time.Now},
 		},
-		AdmitCall: n.ownCalls.admit, Carry: n.carry, RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),
+		AdmitCall: n.ownCalls.admit, Carry: n.carry, RangeEnd: n.rangeEnd,
+		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),
 	}
 }
 
@@ -114,6 +115,7 @@ func (n *Node) connectStore(s store) {
 	n.reporter.operatorLog.store, n.drain.wake = n.ident.StoreID, make(chan struct{}, 1)
 	n.session = newSession(n.clock)
 	n.system = &system{peers: n.peers, cmap: n.cmap, store: s, session: n.session, refresh: n.reporter.refresh}
+	n.system.courier = &courier{peers: n.peers, life: n.background, lanes: make(map[laneID]*lane)}
 	n.catalog = newCatalog(n.background, n.system, n.clock.Now)
 	n.driverHost = &driverHost{
 		store: s, system: n.system, catalog: n.catalog, self: n.self, hint: n.finder.hint, previous: n.previousDriver, log: n.log,

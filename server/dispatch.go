@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -109,34 +110,42 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 			go d.callPure(ctx, req, op.Call, finish)
 			return
 		}
-		// The function stays pinned until the call is answered, so that the evaluator finds it even if it is removed
-		// or evicted.
-		var held function
-		answered := d.functions.callers.add(ctx, op.Call, timeoutOf(req.TimeoutMs))
-		end := func(resp *locuspb.Response) {
-			answered()
-			held.release()
-			finish(resp)
-		}
-		d.admit(ctx, end, func(ctx context.Context, wait bool) (ready bool, err error) {
-			held, ready, err = d.admitCall(ctx, req, op.Call, wait)
-			return ready, err
-		}, func() { d.store.Do(req, arrived, end) })
+		d.call(ctx, req, op.Call, finish)
+	case *locuspb.Request_Transact:
+		d.transact(ctx, req, op.Transact, finish)
 	case *locuspb.Request_Task:
 		d.task(ctx, req, op.Task, finish)
-	case *locuspb.Request_Deliver, *locuspb.Request_Settle:
-		if from != fromNode {
+	case *locuspb.Request_Deliver, *locuspb.Request_Settle, *locuspb.Request_Lock, *locuspb.Request_Advance, *locuspb.Request_Unlock:
+		switch {
+		case from != fromNode:
 			finish(errorResponse(api.ErrPermission))
-			return
+		case req.GetDeliver() != nil:
+			go d.deliver(ctx, req, req.GetDeliver(), finish) // it may have to fetch modules
+		case req.GetLock() != nil:
+			d.lock(ctx, req, finish)
+		default:
+			d.store.Do(req, arrived, finish)
 		}
-		if op, ok := op.(*locuspb.Request_Deliver); ok {
-			go d.deliver(ctx, req, op.Deliver, finish) // it may have to fetch modules
-			return
-		}
-		d.store.Do(req, arrived, finish)
 	default:
 		finish(errorResponse(&api.InvalidArgumentError{Reason: api.NoOperation}))
 	}
+}
+
+// call executes the call of a function on a key, or on the keys of a transaction.
+func (d *dispatcher) call(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, finish func(*locuspb.Response)) {
+	// The function stays pinned until the call is answered, so that the evaluator finds it even if it is removed
+	// or evicted.
+	var held function
+	answered := d.functions.callers.add(ctx, call, timeoutOf(req.TimeoutMs))
+	end := func(resp *locuspb.Response) {
+		answered()
+		held.release()
+		finish(resp)
+	}
+	d.admit(ctx, end, func(ctx context.Context, wait bool) (ready bool, err error) {
+		held, ready, err = d.admitCall(ctx, req, call, wait)
+		return ready, err
+	}, func() { d.store.Do(req, 0, end) })
 }
 
 // read executes a get or a scan, if the keyspace exists.
@@ -319,7 +328,7 @@ func (d *dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 	if l.ID == systemKeyspace || d.cmap.Own(l.ID) {
 		return f, false, api.ErrPermission
 	}
-	if err := l.CheckGlobalKey(call.Key); err != nil {
+	if err := cmp.Or(l.CheckGlobalKey(call.Key), checkCallKeys(req, call, l)); err != nil {
 		return f, false, err
 	}
 	f, ready = d.functions.ready(call.Function, call.Version)

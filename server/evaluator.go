@@ -47,10 +47,13 @@ func (e *evaluator) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 	began := time.Now()
 	c := &host.Call{
 		Began: began, Function: f.runnable, Store: tx, Layout: l, Key: call.Key, Codec: udf.Codec(call.Codec), Argument: call.Argument, Optimistic: call.Optimistic,
-		Post: e,
+		Keys: call.Keys, Post: e,
 	}
 	ctx := e.functions.callers.contextOf(call)
 	out, err := c.Run(ctx)
+	if errors.Is(err, raftstore.ErrLocked) {
+		return nil, raftstore.ErrLocked // it has not failed, and runs again
+	}
 	if failed, ok := errors.AsType[*api.FunctionError](err); ok && failed.Function == "" { // see absences.of
 		failed.Function = call.Function
 	}

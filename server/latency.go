@@ -33,7 +33,7 @@ func kindOf(req *locuspb.Request) requestKind {
 		return kindGet
 	case *locuspb.Request_Scan:
 		return kindScan
-	case *locuspb.Request_Write:
+	case *locuspb.Request_Write, *locuspb.Request_Transact:
 		return kindWrite
 	case *locuspb.Request_Call:
 		return kindCall

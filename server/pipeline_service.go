@@ -83,7 +83,7 @@ func sourcesOf(def *locuspb.Pipeline) []keys.Span {
 
 // check checks a new pipeline, and returns the version of its map function that is to run.
 func (p *pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersion uint32, err error) {
-	if err := p.n.need(version.Pipelines); err != nil {
+	if err := p.n.gate.Refuse(version.Pipelines); err != nil {
 		return 0, err
 	}
 	if size := proto.Size(def); size > maxJobWork { // it is sent with each part

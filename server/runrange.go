@@ -312,7 +312,7 @@ func openView(ctx context.Context, s store, req *locuspb.RunRangeRequest, ts hlc
 	}
 	ch := make(chan opened, 1)
 	var settled atomic.Bool // by the arrival of the view, or by the end of ctx
-	s.OpenView(ids.RangeID(req.RangeId), req.BoundsEpoch, ts, func(v raftstore.View, err error) {
+	s.OpenView(ids.RangeID(req.RangeId), req.BoundsEpoch, api.SpanFromProto(req.Span), ts, func(v raftstore.View, err error) {
 		if settled.CompareAndSwap(false, true) {
 			ch <- opened{v, err}
 		} else if err == nil {

@@ -30,7 +30,7 @@ func invalid(format string, args ...any) error {
 
 // checkStanding checks the definition of a standing job in a keyspace, and returns the version of the function that is to run.
 func (s *locusService) checkStanding(ctx context.Context, w *locuspb.JobWork, l keys.Layout) (uint32, error) {
-	if err := s.n.need(version.Events); err != nil {
+	if err := s.n.gate.Refuse(version.Events); err != nil {
 		return 0, err
 	}
 	o, kinds := w.Options, 0

@@ -16,7 +16,7 @@ type store interface {
 	Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
 	ReadChanges(req *locuspb.Request, f raftstore.Feed, done func(*locuspb.Response))
 	ReleaseSessions(req *locuspb.Request, done func(*locuspb.Response))
-	OpenView(id ids.RangeID, boundsEpoch uint64, ts hlc.Timestamp, done func(raftstore.View, error))
+	OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts hlc.Timestamp, done func(raftstore.View, error))
 	HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope)
 	BeginSnapshot(h *locuspb.SnapshotHeader) (raftstore.SnapshotSink, error)
 	MeasureRange(id ids.RangeID, boundsEpoch uint64, done func(raftstore.Measure, error))

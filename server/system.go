@@ -28,6 +28,7 @@ func newBackoff() retry.Backoff {
 // leaseholders.
 type system struct {
 	peers   *peers
+	courier *courier
 	cmap    *clustermap.Map
 	store   store
 	session *session
@@ -63,7 +64,12 @@ func (s *system) do(ctx context.Context, key []byte, req *locuspb.Request) (*loc
 
 // attempt sends the request once.
 func (s *system) attempt(ctx context.Context, key []byte, attempt int, req *locuspb.Request) (*locuspb.Response, error) {
-	route, ok := s.route(key)
+	aboutLock := req.GetLock() != nil || req.GetAdvance() != nil || req.GetUnlock() != nil || req.GetSettle().GetDeadline() != 0
+	p, ok := s.cmap.Locate(key) // usually right, and quicker than a search of the replicas
+	route := p.Route
+	if !aboutLock || attempt > 0 || !ok {
+		route, ok = s.route(key)
+	}
 	if !ok {
 		return nil, &api.UnavailableError{Reason: "no range is known for the key of an internal request"}
 	}
@@ -75,6 +81,9 @@ func (s *system) attempt(ctx context.Context, key []byte, attempt int, req *locu
 		to = voters[attempt/2%len(voters)].Store
 	}
 	req.RangeId, req.BoundsEpoch = uint64(route.Descriptor.ID), route.Descriptor.Epoch.Bounds
+	if aboutLock {
+		return s.courier.do(ctx, to, &locuspb.Request{RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, Op: req.Op})
+	}
 	responses, err := s.peers.Do(ctx, to, []*locuspb.Request{proto.CloneOf(req)})
 	if err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 
 	"github.com/locuskv/locus/api"
@@ -74,14 +73,4 @@ func (o *ownCalls) admit(req *locuspb.Request, done func(release func(), err err
 }
 
 // needRecords returns an error unless all members of the cluster understand key records.
-func (n *Node) needRecords() error { return n.need(version.Records) }
-
-// need returns an *api.InvalidArgumentError unless the cluster is at least at a version. The gate's own error would make
-// clients repeat the request, as they do while a cluster is unavailable, and that would not help here.
-func (n *Node) need(v version.Number) error {
-	err := n.gate.Need(v)
-	if closed := (*api.UnavailableError)(nil); errors.As(err, &closed) {
-		return &api.InvalidArgumentError{Reason: closed.Reason}
-	}
-	return err
-}
+func (n *Node) needRecords() error { return n.gate.Refuse(version.Records) }

@@ -435,6 +435,10 @@ type Request struct {
 	//	*Request_Deliver
 	//	*Request_Settle
 	//	*Request_Changes
+	//	*Request_Transact
+	//	*Request_Lock
+	//	*Request_Advance
+	//	*Request_Unlock
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -616,6 +620,42 @@ func (x *Request) GetChanges() *ChangesRequest {
 	return nil
 }
 
+func (x *Request) GetTransact() *TransactRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Transact); ok {
+			return x.Transact
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetLock() *LockRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Lock); ok {
+			return x.Lock
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetAdvance() *AdvanceRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Advance); ok {
+			return x.Advance
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetUnlock() *Unlock {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Unlock); ok {
+			return x.Unlock
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -660,6 +700,22 @@ type Request_Changes struct {
 	Changes *ChangesRequest `protobuf:"bytes,19,opt,name=changes,proto3,oneof"`
 }
 
+type Request_Transact struct {
+	Transact *TransactRequest `protobuf:"bytes,20,opt,name=transact,proto3,oneof"`
+}
+
+type Request_Lock struct {
+	Lock *LockRequest `protobuf:"bytes,21,opt,name=lock,proto3,oneof"` // between nodes only
+}
+
+type Request_Advance struct {
+	Advance *AdvanceRequest `protobuf:"bytes,22,opt,name=advance,proto3,oneof"` // between nodes only
+}
+
+type Request_Unlock struct {
+	Unlock *Unlock `protobuf:"bytes,23,opt,name=unlock,proto3,oneof"` // between nodes only
+}
+
 func (*Request_Get) isRequest_Op() {}
 
 func (*Request_Scan) isRequest_Op() {}
@@ -679,6 +735,14 @@ func (*Request_Deliver) isRequest_Op() {}
 func (*Request_Settle) isRequest_Op() {}
 
 func (*Request_Changes) isRequest_Op() {}
+
+func (*Request_Transact) isRequest_Op() {}
+
+func (*Request_Lock) isRequest_Op() {}
+
+func (*Request_Advance) isRequest_Op() {}
+
+func (*Request_Unlock) isRequest_Op() {}
 
 // ReleaseSessionsRequest says that a range need not keep the results of these sessions any longer. A client that
 // closes sends it once to each range that it wrote to. It makes no log entry and may be lost, because sessions also
@@ -805,6 +869,9 @@ type Response struct {
 	//	*Response_Deliver
 	//	*Response_Settle
 	//	*Response_Changes
+	//	*Response_Lock
+	//	*Response_Advance
+	//	*Response_Unlock
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -956,6 +1023,33 @@ func (x *Response) GetChanges() *ChangesResponse {
 	return nil
 }
 
+func (x *Response) GetLock() *LockResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_Lock); ok {
+			return x.Lock
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetAdvance() *AdvanceResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_Advance); ok {
+			return x.Advance
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetUnlock() *UnlockResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_Unlock); ok {
+			return x.Unlock
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -996,6 +1090,18 @@ type Response_Changes struct {
 	Changes *ChangesResponse `protobuf:"bytes,19,opt,name=changes,proto3,oneof"`
 }
 
+type Response_Lock struct {
+	Lock *LockResponse `protobuf:"bytes,21,opt,name=lock,proto3,oneof"`
+}
+
+type Response_Advance struct {
+	Advance *AdvanceResponse `protobuf:"bytes,22,opt,name=advance,proto3,oneof"`
+}
+
+type Response_Unlock struct {
+	Unlock *UnlockResponse `protobuf:"bytes,23,opt,name=unlock,proto3,oneof"`
+}
+
 func (*Response_Get) isResponse_Result() {}
 
 func (*Response_Scan) isResponse_Result() {}
@@ -1013,6 +1119,12 @@ func (*Response_Deliver) isResponse_Result() {}
 func (*Response_Settle) isResponse_Result() {}
 
 func (*Response_Changes) isResponse_Result() {}
+
+func (*Response_Lock) isResponse_Result() {}
+
+func (*Response_Advance) isResponse_Result() {}
+
+func (*Response_Unlock) isResponse_Result() {}
 
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1580,8 +1692,9 @@ type CallRequest struct {
 	DryRun   bool                   `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// optimistic: the call runs on a snapshot, concurrently with other commands, and commits if nothing that it has
 	// read has changed. Otherwise it runs again.
-	Optimistic    bool `protobuf:"varint,7,opt,name=optimistic,proto3" json:"optimistic,omitempty"`
-	ReadOnly      bool `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"` // set by the node, from the function's kind: the call is a read
+	Optimistic    bool     `protobuf:"varint,7,opt,name=optimistic,proto3" json:"optimistic,omitempty"`
+	ReadOnly      bool     `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"` // set by the node, from the function's kind: the call is a read
+	Keys          [][]byte `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"`                          // in a TransactRequest only: the global keys that the function may access; the first is `key`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1672,6 +1785,13 @@ func (x *CallRequest) GetReadOnly() bool {
 	return false
 }
 
+func (x *CallRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 type CallResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
@@ -1741,9 +1861,10 @@ func (x *CallResponse) GetWrites() []*Mutation {
 }
 
 // ClockRequest asks a leaseholder for its clock, for a fresh timestamp. The leaseholder checks its leadership before
-// it answers.
+// it answers, and waits for the transactions that may have committed a write to the span (rule T11).
 type ClockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Span          *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"` // unset: the whole range
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1776,6 +1897,13 @@ func (x *ClockRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ClockRequest.ProtoReflect.Descriptor instead.
 func (*ClockRequest) Descriptor() ([]byte, []int) {
 	return file_locus_v1_locus_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ClockRequest) GetSpan() *Span {
+	if x != nil {
+		return x.Span
+	}
+	return nil
 }
 
 type ClockResponse struct {
@@ -1822,6 +1950,428 @@ func (x *ClockResponse) GetClock() uint64 {
 	return 0
 }
 
+// TransactRequest commits writes to any keys, all or none, if what was read is unchanged and every condition holds. It goes to
+// the range of its first mutation or of its call, the anchor. The result is a WriteResponse, or the CallResponse of the call.
+type TransactRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mutations     []*Mutation            `protobuf:"bytes,1,rep,name=mutations,proto3" json:"mutations,omitempty"` // of several to one key the last one counts
+	Conditions    []*Condition           `protobuf:"bytes,2,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	Reads         []*Read                `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`
+	Call          *CallRequest           `protobuf:"bytes,4,opt,name=call,proto3" json:"call,omitempty"` // in place of the other fields: a function on several keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactRequest) Reset() {
+	*x = TransactRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactRequest) ProtoMessage() {}
+
+func (x *TransactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
+func (*TransactRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *TransactRequest) GetMutations() []*Mutation {
+	if x != nil {
+		return x.Mutations
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetConditions() []*Condition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetReads() []*Read {
+	if x != nil {
+		return x.Reads
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetCall() *CallRequest {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+// Read is what a transaction has read: a key, and that there is no record behind it up to `end`. A scan is one Read for each
+// record, and one for the part before the first. So it can be divided at any key.
+type Read struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`              // global key
+	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // of its record; 0: there was none
+	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`              // exclusive; empty: only the key was read
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Read) Reset() {
+	*x = Read{}
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Read) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Read) ProtoMessage() {}
+
+func (x *Read) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Read.ProtoReflect.Descriptor instead.
+func (*Read) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Read) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Read) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *Read) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+// LockRequest checks and locks a part of a transaction in a range other than the anchor. It may arrive more than once.
+type LockRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`       // the lowest key of the part
+	Id            []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`         // of the lock: 16 random bytes for the attempt, and 2 for the part
+	Age           []byte                 `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`       // of two transactions that conflict, the one with the lower bytes goes first (rule T4)
+	Anchor        []byte                 `protobuf:"bytes,4,opt,name=anchor,proto3" json:"anchor,omitempty"` // the key whose range decides the transaction
+	Clock         uint64                 `protobuf:"varint,5,opt,name=clock,proto3" json:"clock,omitempty"`  // of the coordinator
+	Sole          bool                   `protobuf:"varint,6,opt,name=sole,proto3" json:"sole,omitempty"`    // the attempt needs no other lock
+	Fetch         bool                   `protobuf:"varint,7,opt,name=fetch,proto3" json:"fetch,omitempty"`  // answer with the record of `key`
+	Writes        [][]byte               `protobuf:"bytes,8,rep,name=writes,proto3" json:"writes,omitempty"` // the keys that may be written, in order
+	Conditions    []*Condition           `protobuf:"bytes,9,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	Reads         []*Read                `protobuf:"bytes,10,rep,name=reads,proto3" json:"reads,omitempty"` // in order
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockRequest) Reset() {
+	*x = LockRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockRequest) ProtoMessage() {}
+
+func (x *LockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
+func (*LockRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *LockRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *LockRequest) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *LockRequest) GetAge() []byte {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *LockRequest) GetAnchor() []byte {
+	if x != nil {
+		return x.Anchor
+	}
+	return nil
+}
+
+func (x *LockRequest) GetClock() uint64 {
+	if x != nil {
+		return x.Clock
+	}
+	return 0
+}
+
+func (x *LockRequest) GetSole() bool {
+	if x != nil {
+		return x.Sole
+	}
+	return false
+}
+
+func (x *LockRequest) GetFetch() bool {
+	if x != nil {
+		return x.Fetch
+	}
+	return false
+}
+
+func (x *LockRequest) GetWrites() [][]byte {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+func (x *LockRequest) GetConditions() []*Condition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+func (x *LockRequest) GetReads() []*Read {
+	if x != nil {
+		return x.Reads
+	}
+	return nil
+}
+
+type LockResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Granted       uint64                 `protobuf:"varint,1,opt,name=granted,proto3" json:"granted,omitempty"`                  // the timestamp of the lock; 0: refused, so the coordinator begins another attempt
+	Store         uint64                 `protobuf:"varint,2,opt,name=store,proto3" json:"store,omitempty"`                      // that has granted it
+	Expires       uint64                 `protobuf:"varint,3,opt,name=expires,proto3" json:"expires,omitempty"`                  // the first expiry of the records that were checked; 0: none
+	Record        *GetResponse           `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`                     // fetch
+	RangeEnd      []byte                 `protobuf:"bytes,5,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"` // refused, because the range ends here, inside the part
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockResponse) Reset() {
+	*x = LockResponse{}
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockResponse) ProtoMessage() {}
+
+func (x *LockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
+func (*LockResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *LockResponse) GetGranted() uint64 {
+	if x != nil {
+		return x.Granted
+	}
+	return 0
+}
+
+func (x *LockResponse) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *LockResponse) GetExpires() uint64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
+func (x *LockResponse) GetRecord() *GetResponse {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *LockResponse) GetRangeEnd() []byte {
+	if x != nil {
+		return x.RangeEnd
+	}
+	return nil
+}
+
+// AdvanceRequest moves the clock of the store that leads a key's range above a commit (rule T9).
+type AdvanceRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdvanceRequest) Reset() {
+	*x = AdvanceRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdvanceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdvanceRequest) ProtoMessage() {}
+
+func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
+func (*AdvanceRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *AdvanceRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *AdvanceRequest) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+type AdvanceResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Store         uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdvanceResponse) Reset() {
+	*x = AdvanceResponse{}
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdvanceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdvanceResponse) ProtoMessage() {}
+
+func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdvanceResponse.ProtoReflect.Descriptor instead.
+func (*AdvanceResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *AdvanceResponse) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
 type RunRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Function  string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
@@ -1848,7 +2398,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +2410,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +2423,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RunRequest) GetFunction() string {
@@ -1988,7 +2538,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2000,7 +2550,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2013,7 +2563,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RunResponse) GetClock() uint64 {
@@ -2123,7 +2673,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2685,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2698,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Plan) GetTimestamp() uint64 {
@@ -2207,7 +2757,7 @@ type PlannedRange struct {
 
 func (x *PlannedRange) Reset() {
 	*x = PlannedRange{}
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2769,7 @@ func (x *PlannedRange) String() string {
 func (*PlannedRange) ProtoMessage() {}
 
 func (x *PlannedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2782,7 @@ func (x *PlannedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRange.ProtoReflect.Descriptor instead.
 func (*PlannedRange) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PlannedRange) GetRangeId() uint64 {
@@ -2295,7 +2845,7 @@ type RangeAccount struct {
 
 func (x *RangeAccount) Reset() {
 	*x = RangeAccount{}
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2857,7 @@ func (x *RangeAccount) String() string {
 func (*RangeAccount) ProtoMessage() {}
 
 func (x *RangeAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2870,7 @@ func (x *RangeAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeAccount.ProtoReflect.Descriptor instead.
 func (*RangeAccount) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RangeAccount) GetRangeId() uint64 {
@@ -2399,7 +2949,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2961,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2974,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Progress) GetRangesDone() uint64 {
@@ -2474,7 +3024,7 @@ type RoutesRequest struct {
 
 func (x *RoutesRequest) Reset() {
 	*x = RoutesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2486,7 +3036,7 @@ func (x *RoutesRequest) String() string {
 func (*RoutesRequest) ProtoMessage() {}
 
 func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2499,7 +3049,7 @@ func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesRequest.ProtoReflect.Descriptor instead.
 func (*RoutesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RoutesRequest) GetSpan() *Span {
@@ -2542,7 +3092,7 @@ type RoutesResponse struct {
 
 func (x *RoutesResponse) Reset() {
 	*x = RoutesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +3104,7 @@ func (x *RoutesResponse) String() string {
 func (*RoutesResponse) ProtoMessage() {}
 
 func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +3117,7 @@ func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesResponse.ProtoReflect.Descriptor instead.
 func (*RoutesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RoutesResponse) GetRoutes() []*Route {
@@ -2607,7 +3157,7 @@ type LookupKeyspaceRequest struct {
 
 func (x *LookupKeyspaceRequest) Reset() {
 	*x = LookupKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +3169,7 @@ func (x *LookupKeyspaceRequest) String() string {
 func (*LookupKeyspaceRequest) ProtoMessage() {}
 
 func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +3182,7 @@ func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LookupKeyspaceRequest) GetName() string {
@@ -2652,7 +3202,7 @@ type LookupKeyspaceResponse struct {
 
 func (x *LookupKeyspaceResponse) Reset() {
 	*x = LookupKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +3214,7 @@ func (x *LookupKeyspaceResponse) String() string {
 func (*LookupKeyspaceResponse) ProtoMessage() {}
 
 func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +3227,7 @@ func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LookupKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -2708,7 +3258,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2720,7 +3270,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2733,7 +3283,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -2787,7 +3337,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +3349,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +3362,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -2832,7 +3382,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +3394,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +3407,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListKeyspacesRequest) GetLocalViewWillDo() bool {
@@ -2884,7 +3434,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3446,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3459,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -2939,7 +3489,7 @@ type DropKeyspaceRequest struct {
 
 func (x *DropKeyspaceRequest) Reset() {
 	*x = DropKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2951,7 +3501,7 @@ func (x *DropKeyspaceRequest) String() string {
 func (*DropKeyspaceRequest) ProtoMessage() {}
 
 func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2964,7 +3514,7 @@ func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DropKeyspaceRequest) GetName() string {
@@ -2989,7 +3539,7 @@ type DropKeyspaceResponse struct {
 
 func (x *DropKeyspaceResponse) Reset() {
 	*x = DropKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3001,7 +3551,7 @@ func (x *DropKeyspaceResponse) String() string {
 func (*DropKeyspaceResponse) ProtoMessage() {}
 
 func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3014,7 +3564,7 @@ func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
 }
 
 // RenameKeyspace names a restored keyspace, and can drop the one that has the name in the same step. It succeeds if the
@@ -3030,7 +3580,7 @@ type RenameKeyspaceRequest struct {
 
 func (x *RenameKeyspaceRequest) Reset() {
 	*x = RenameKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3592,7 @@ func (x *RenameKeyspaceRequest) String() string {
 func (*RenameKeyspaceRequest) ProtoMessage() {}
 
 func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3605,7 @@ func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RenameKeyspaceRequest) GetFrom() string {
@@ -3087,7 +3637,7 @@ type RenameKeyspaceResponse struct {
 
 func (x *RenameKeyspaceResponse) Reset() {
 	*x = RenameKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3099,7 +3649,7 @@ func (x *RenameKeyspaceResponse) String() string {
 func (*RenameKeyspaceResponse) ProtoMessage() {}
 
 func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +3662,7 @@ func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
 }
 
 // HoldRequest makes or renews a hold. The response is sent when every store that the placement driver is in contact
@@ -3130,7 +3680,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3692,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3705,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *HoldRequest) GetId() []byte {
@@ -3206,7 +3756,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3768,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3781,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HoldResponse) GetDeadline() uint64 {
@@ -3265,7 +3815,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3827,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3840,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReleaseRequest) GetId() []byte {
@@ -3308,7 +3858,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3320,7 +3870,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3333,7 +3883,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
 }
 
 // Hold keeps a timestamp readable beyond the retention window.
@@ -3350,7 +3900,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3912,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3925,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Hold) GetId() []byte {
@@ -3423,7 +3973,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3435,7 +3985,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3448,7 +3998,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -3476,7 +4026,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3488,7 +4038,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3501,7 +4051,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -3535,7 +4085,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +4097,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +4110,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -3585,7 +4135,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3597,7 +4147,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3610,7 +4160,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 type ListNodesRequest struct {
@@ -3621,7 +4171,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3633,7 +4183,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3646,7 +4196,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 type ListNodesResponse struct {
@@ -3659,7 +4209,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3671,7 +4221,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3684,7 +4234,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -3709,7 +4259,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3721,7 +4271,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3734,7 +4284,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 type StatusResponse struct {
@@ -3775,7 +4325,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3787,7 +4337,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3800,7 +4350,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -4003,7 +4553,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4565,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4578,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -4060,7 +4610,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4072,7 +4622,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4085,7 +4635,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 type FinishUpgradeResponse struct {
@@ -4097,7 +4647,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4659,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4672,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -4147,7 +4697,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4159,7 +4709,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4172,7 +4722,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -4229,7 +4779,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4241,7 +4791,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4254,7 +4804,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -4294,7 +4844,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4856,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4869,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -4347,7 +4897,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4359,7 +4909,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4372,7 +4922,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -4453,7 +5003,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4465,7 +5015,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4478,7 +5028,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 type ListFunctionsResponse struct {
@@ -4490,7 +5040,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4502,7 +5052,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4515,7 +5065,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -4534,7 +5084,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4546,7 +5096,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4559,7 +5109,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -4578,7 +5128,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4590,7 +5140,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4603,7 +5153,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -4624,7 +5174,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4636,7 +5186,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4649,7 +5199,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -4683,7 +5233,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4695,7 +5245,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4708,7 +5258,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -4735,7 +5285,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +5297,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +5310,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -4786,7 +5336,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4798,7 +5348,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4811,7 +5361,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -4830,7 +5380,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4842,7 +5392,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4855,7 +5405,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -4875,7 +5425,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4887,7 +5437,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4900,7 +5450,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -4930,7 +5480,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5492,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5505,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -4996,7 +5546,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5008,7 +5558,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5021,7 +5571,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -5048,7 +5598,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5060,7 +5610,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5073,7 +5623,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -5113,7 +5663,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5125,7 +5675,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5138,7 +5688,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -5245,7 +5795,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vConsistency\x120\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.locus.v1.ConsistencyLevelR\x05level\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12(\n" +
-	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xfc\x05\n" +
+	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xc4\a\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12!\n" +
@@ -5265,14 +5815,18 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04task\x18\x10 \x01(\v2\x15.locus.v1.TaskRequestH\x00R\x04task\x124\n" +
 	"\adeliver\x18\x11 \x01(\v2\x18.locus.v1.DeliverRequestH\x00R\adeliver\x121\n" +
 	"\x06settle\x18\x12 \x01(\v2\x17.locus.v1.SettleRequestH\x00R\x06settle\x124\n" +
-	"\achanges\x18\x13 \x01(\v2\x18.locus.v1.ChangesRequestH\x00R\achangesB\x04\n" +
+	"\achanges\x18\x13 \x01(\v2\x18.locus.v1.ChangesRequestH\x00R\achanges\x127\n" +
+	"\btransact\x18\x14 \x01(\v2\x19.locus.v1.TransactRequestH\x00R\btransact\x12+\n" +
+	"\x04lock\x18\x15 \x01(\v2\x15.locus.v1.LockRequestH\x00R\x04lock\x124\n" +
+	"\aadvance\x18\x16 \x01(\v2\x18.locus.v1.AdvanceRequestH\x00R\aadvance\x12*\n" +
+	"\x06unlock\x18\x17 \x01(\v2\x10.locus.v1.UnlockH\x00R\x06unlockB\x04\n" +
 	"\x02op\"O\n" +
 	"\x16ReleaseSessionsRequest\x125\n" +
 	"\bsessions\x18\x01 \x03(\v2\x19.locus.v1.ReleasedSessionR\bsessions\"M\n" +
 	"\x0fReleasedSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05floor\x18\x02 \x01(\x04R\x05floor\x12\x14\n" +
-	"\x05ended\x18\x03 \x01(\bR\x05ended\"\xbd\x04\n" +
+	"\x05ended\x18\x03 \x01(\bR\x05ended\"\xd6\x05\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x1c\n" +
@@ -5287,7 +5841,10 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04task\x18\x10 \x01(\v2\x16.locus.v1.TaskResponseH\x00R\x04task\x125\n" +
 	"\adeliver\x18\x11 \x01(\v2\x19.locus.v1.DeliverResponseH\x00R\adeliver\x122\n" +
 	"\x06settle\x18\x12 \x01(\v2\x18.locus.v1.SettleResponseH\x00R\x06settle\x125\n" +
-	"\achanges\x18\x13 \x01(\v2\x19.locus.v1.ChangesResponseH\x00R\achangesB\b\n" +
+	"\achanges\x18\x13 \x01(\v2\x19.locus.v1.ChangesResponseH\x00R\achanges\x12,\n" +
+	"\x04lock\x18\x15 \x01(\v2\x16.locus.v1.LockResponseH\x00R\x04lock\x125\n" +
+	"\aadvance\x18\x16 \x01(\v2\x19.locus.v1.AdvanceResponseH\x00R\aadvance\x122\n" +
+	"\x06unlock\x18\x17 \x01(\v2\x18.locus.v1.UnlockResponseH\x00R\x06unlockB\b\n" +
 	"\x06result\"\x1e\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
@@ -5339,7 +5896,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\rWriteResponse\x12\x12\n" +
 	"\x04more\x18\x01 \x01(\bR\x04more\x12\x1f\n" +
 	"\breplaced\x18\x0f \x01(\x04H\x00R\breplaced\x88\x01\x01B\v\n" +
-	"\t_replaced\"\xee\x01\n" +
+	"\t_replaced\"\x82\x02\n" +
 	"\vCallRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x10\n" +
@@ -5350,15 +5907,53 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
 	"optimistic\x18\a \x01(\bR\n" +
 	"optimistic\x12\x1b\n" +
-	"\tread_only\x18\b \x01(\bR\breadOnly\"\x80\x01\n" +
+	"\tread_only\x18\b \x01(\bR\breadOnly\x12\x12\n" +
+	"\x04keys\x18\t \x03(\fR\x04keys\"\x80\x01\n" +
 	"\fCallResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12\x12\n" +
 	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12*\n" +
-	"\x06writes\x18\x04 \x03(\v2\x12.locus.v1.MutationR\x06writes\"\x0e\n" +
-	"\fClockRequest\"%\n" +
+	"\x06writes\x18\x04 \x03(\v2\x12.locus.v1.MutationR\x06writes\"2\n" +
+	"\fClockRequest\x12\"\n" +
+	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\"%\n" +
 	"\rClockResponse\x12\x14\n" +
-	"\x05clock\x18\x01 \x01(\x04R\x05clock\"\x8d\x03\n" +
+	"\x05clock\x18\x01 \x01(\x04R\x05clock\"\xc9\x01\n" +
+	"\x0fTransactRequest\x120\n" +
+	"\tmutations\x18\x01 \x03(\v2\x12.locus.v1.MutationR\tmutations\x123\n" +
+	"\n" +
+	"conditions\x18\x02 \x03(\v2\x13.locus.v1.ConditionR\n" +
+	"conditions\x12$\n" +
+	"\x05reads\x18\x03 \x03(\v2\x0e.locus.v1.ReadR\x05reads\x12)\n" +
+	"\x04call\x18\x04 \x01(\v2\x15.locus.v1.CallRequestR\x04call\"H\n" +
+	"\x04Read\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\"\x8c\x02\n" +
+	"\vLockRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\fR\x02id\x12\x10\n" +
+	"\x03age\x18\x03 \x01(\fR\x03age\x12\x16\n" +
+	"\x06anchor\x18\x04 \x01(\fR\x06anchor\x12\x14\n" +
+	"\x05clock\x18\x05 \x01(\x04R\x05clock\x12\x12\n" +
+	"\x04sole\x18\x06 \x01(\bR\x04sole\x12\x14\n" +
+	"\x05fetch\x18\a \x01(\bR\x05fetch\x12\x16\n" +
+	"\x06writes\x18\b \x03(\fR\x06writes\x123\n" +
+	"\n" +
+	"conditions\x18\t \x03(\v2\x13.locus.v1.ConditionR\n" +
+	"conditions\x12$\n" +
+	"\x05reads\x18\n" +
+	" \x03(\v2\x0e.locus.v1.ReadR\x05reads\"\xa4\x01\n" +
+	"\fLockResponse\x12\x18\n" +
+	"\agranted\x18\x01 \x01(\x04R\agranted\x12\x14\n" +
+	"\x05store\x18\x02 \x01(\x04R\x05store\x12\x18\n" +
+	"\aexpires\x18\x03 \x01(\x04R\aexpires\x12-\n" +
+	"\x06record\x18\x04 \x01(\v2\x15.locus.v1.GetResponseR\x06record\x12\x1b\n" +
+	"\trange_end\x18\x05 \x01(\fR\brangeEnd\"@\n" +
+	"\x0eAdvanceRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"'\n" +
+	"\x0fAdvanceResponse\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\x04R\x05store\"\x8d\x03\n" +
 	"\n" +
 	"RunRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
@@ -5693,7 +6288,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -5718,105 +6313,113 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*CallResponse)(nil),             // 20: locus.v1.CallResponse
 	(*ClockRequest)(nil),             // 21: locus.v1.ClockRequest
 	(*ClockResponse)(nil),            // 22: locus.v1.ClockResponse
-	(*RunRequest)(nil),               // 23: locus.v1.RunRequest
-	(*RunResponse)(nil),              // 24: locus.v1.RunResponse
-	(*Plan)(nil),                     // 25: locus.v1.Plan
-	(*PlannedRange)(nil),             // 26: locus.v1.PlannedRange
-	(*RangeAccount)(nil),             // 27: locus.v1.RangeAccount
-	(*Progress)(nil),                 // 28: locus.v1.Progress
-	(*RoutesRequest)(nil),            // 29: locus.v1.RoutesRequest
-	(*RoutesResponse)(nil),           // 30: locus.v1.RoutesResponse
-	(*LookupKeyspaceRequest)(nil),    // 31: locus.v1.LookupKeyspaceRequest
-	(*LookupKeyspaceResponse)(nil),   // 32: locus.v1.LookupKeyspaceResponse
-	(*CreateKeyspaceRequest)(nil),    // 33: locus.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 34: locus.v1.CreateKeyspaceResponse
-	(*ListKeyspacesRequest)(nil),     // 35: locus.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),    // 36: locus.v1.ListKeyspacesResponse
-	(*DropKeyspaceRequest)(nil),      // 37: locus.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 38: locus.v1.DropKeyspaceResponse
-	(*RenameKeyspaceRequest)(nil),    // 39: locus.v1.RenameKeyspaceRequest
-	(*RenameKeyspaceResponse)(nil),   // 40: locus.v1.RenameKeyspaceResponse
-	(*HoldRequest)(nil),              // 41: locus.v1.HoldRequest
-	(*HoldResponse)(nil),             // 42: locus.v1.HoldResponse
-	(*ReleaseRequest)(nil),           // 43: locus.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),          // 44: locus.v1.ReleaseResponse
-	(*Hold)(nil),                     // 45: locus.v1.Hold
-	(*SplitRangeRequest)(nil),        // 46: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 47: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 48: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 49: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 50: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 51: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 52: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 53: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 54: locus.v1.Damage
-	(*FinishUpgradeRequest)(nil),     // 55: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 56: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 57: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 58: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 59: locus.v1.RegisterFunctionResponse
-	(*FunctionInfo)(nil),             // 60: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 61: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 62: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 63: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 64: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 65: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 66: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 67: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 68: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 69: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 70: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 71: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 72: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 73: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 74: locus.v1.FunctionStats
-	nil,                              // 75: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 76: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 77: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 78: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 79: locus.v1.ChangesRequest
-	(*Error)(nil),                    // 80: locus.v1.Error
-	(*TaskResponse)(nil),             // 81: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 82: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 83: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 84: locus.v1.ChangesResponse
-	(*Span)(nil),                     // 85: locus.v1.Span
-	(*Route)(nil),                    // 86: locus.v1.Route
-	(*NodeInfo)(nil),                 // 87: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 88: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 89: locus.v1.GroupRule
-	(*LocalView)(nil),                // 90: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 91: locus.v1.ClusterVersion
-	(*QueryRowsRequest)(nil),         // 92: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 93: locus.v1.AlterKeyspaceRequest
-	(*DrainNodeRequest)(nil),         // 94: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 95: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 96: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 97: locus.v1.ExplainRangeRequest
-	(*PlacementLogRequest)(nil),      // 98: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 99: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 100: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 101: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 102: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 103: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 104: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 105: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 106: locus.v1.ReportSinkRequest
-	(*QueryRowsResponse)(nil),        // 107: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 108: locus.v1.AlterKeyspaceResponse
-	(*DrainNodeResponse)(nil),        // 109: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 110: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 111: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 112: locus.v1.ExplainRangeResponse
-	(*PlacementLogResponse)(nil),     // 113: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 114: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 115: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 116: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 117: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 118: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 119: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 120: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 121: locus.v1.ReportSinkResponse
+	(*TransactRequest)(nil),          // 23: locus.v1.TransactRequest
+	(*Read)(nil),                     // 24: locus.v1.Read
+	(*LockRequest)(nil),              // 25: locus.v1.LockRequest
+	(*LockResponse)(nil),             // 26: locus.v1.LockResponse
+	(*AdvanceRequest)(nil),           // 27: locus.v1.AdvanceRequest
+	(*AdvanceResponse)(nil),          // 28: locus.v1.AdvanceResponse
+	(*RunRequest)(nil),               // 29: locus.v1.RunRequest
+	(*RunResponse)(nil),              // 30: locus.v1.RunResponse
+	(*Plan)(nil),                     // 31: locus.v1.Plan
+	(*PlannedRange)(nil),             // 32: locus.v1.PlannedRange
+	(*RangeAccount)(nil),             // 33: locus.v1.RangeAccount
+	(*Progress)(nil),                 // 34: locus.v1.Progress
+	(*RoutesRequest)(nil),            // 35: locus.v1.RoutesRequest
+	(*RoutesResponse)(nil),           // 36: locus.v1.RoutesResponse
+	(*LookupKeyspaceRequest)(nil),    // 37: locus.v1.LookupKeyspaceRequest
+	(*LookupKeyspaceResponse)(nil),   // 38: locus.v1.LookupKeyspaceResponse
+	(*CreateKeyspaceRequest)(nil),    // 39: locus.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 40: locus.v1.CreateKeyspaceResponse
+	(*ListKeyspacesRequest)(nil),     // 41: locus.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),    // 42: locus.v1.ListKeyspacesResponse
+	(*DropKeyspaceRequest)(nil),      // 43: locus.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 44: locus.v1.DropKeyspaceResponse
+	(*RenameKeyspaceRequest)(nil),    // 45: locus.v1.RenameKeyspaceRequest
+	(*RenameKeyspaceResponse)(nil),   // 46: locus.v1.RenameKeyspaceResponse
+	(*HoldRequest)(nil),              // 47: locus.v1.HoldRequest
+	(*HoldResponse)(nil),             // 48: locus.v1.HoldResponse
+	(*ReleaseRequest)(nil),           // 49: locus.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),          // 50: locus.v1.ReleaseResponse
+	(*Hold)(nil),                     // 51: locus.v1.Hold
+	(*SplitRangeRequest)(nil),        // 52: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 53: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 54: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 55: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 56: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 57: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 58: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 59: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 60: locus.v1.Damage
+	(*FinishUpgradeRequest)(nil),     // 61: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 62: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 63: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 64: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 65: locus.v1.RegisterFunctionResponse
+	(*FunctionInfo)(nil),             // 66: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 67: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 68: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 69: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 70: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 71: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 72: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 73: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 74: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 75: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 76: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 77: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 78: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 79: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 80: locus.v1.FunctionStats
+	nil,                              // 81: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 82: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 83: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 84: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 85: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 86: locus.v1.Unlock
+	(*Error)(nil),                    // 87: locus.v1.Error
+	(*TaskResponse)(nil),             // 88: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 89: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 90: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 91: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 92: locus.v1.UnlockResponse
+	(*Span)(nil),                     // 93: locus.v1.Span
+	(*Route)(nil),                    // 94: locus.v1.Route
+	(*NodeInfo)(nil),                 // 95: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 96: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 97: locus.v1.GroupRule
+	(*LocalView)(nil),                // 98: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 99: locus.v1.ClusterVersion
+	(*QueryRowsRequest)(nil),         // 100: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 101: locus.v1.AlterKeyspaceRequest
+	(*DrainNodeRequest)(nil),         // 102: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 103: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 104: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 105: locus.v1.ExplainRangeRequest
+	(*PlacementLogRequest)(nil),      // 106: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 107: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 108: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 109: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 110: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 111: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 112: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 113: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 114: locus.v1.ReportSinkRequest
+	(*QueryRowsResponse)(nil),        // 115: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 116: locus.v1.AlterKeyspaceResponse
+	(*DrainNodeResponse)(nil),        // 117: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 118: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 119: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 120: locus.v1.ExplainRangeResponse
+	(*PlacementLogResponse)(nil),     // 121: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 122: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 123: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 124: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 125: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 126: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 127: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 128: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 129: locus.v1.ReportSinkResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	7,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -5830,142 +6433,157 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	19,  // 8: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	21,  // 9: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	8,   // 10: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	76,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	77,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	78,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	79,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
-	9,   // 15: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	80,  // 16: locus.v1.Response.error:type_name -> locus.v1.Error
-	12,  // 17: locus.v1.Response.get:type_name -> locus.v1.GetResponse
-	14,  // 18: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
-	18,  // 19: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
-	20,  // 20: locus.v1.Response.call:type_name -> locus.v1.CallResponse
-	22,  // 21: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	81,  // 22: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	82,  // 23: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	83,  // 24: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	84,  // 25: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	85,  // 26: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
-	2,   // 27: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
-	15,  // 28: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
-	16,  // 29: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	85,  // 30: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
-	1,   // 31: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	15,  // 32: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	1,   // 33: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	85,  // 34: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	28,  // 35: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	80,  // 36: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	85,  // 37: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	85,  // 38: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	25,  // 39: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	27,  // 40: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	26,  // 41: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	85,  // 42: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	85,  // 43: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	86,  // 44: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	87,  // 45: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	88,  // 46: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	89,  // 47: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	88,  // 48: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	88,  // 49: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	90,  // 50: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	87,  // 51: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	90,  // 52: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	57,  // 53: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	90,  // 54: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	57,  // 55: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	91,  // 56: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	54,  // 57: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	91,  // 58: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	60,  // 59: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	60,  // 60: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	60,  // 61: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	60,  // 62: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	60,  // 63: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	60,  // 64: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	71,  // 65: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	74,  // 66: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	75,  // 67: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	3,   // 68: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	23,  // 69: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	92,  // 70: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	29,  // 71: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	31,  // 72: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	33,  // 73: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	35,  // 74: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	37,  // 75: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	39,  // 76: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	93,  // 77: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	41,  // 78: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	43,  // 79: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	46,  // 80: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	48,  // 81: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	50,  // 82: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	52,  // 83: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	94,  // 84: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	95,  // 85: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	96,  // 86: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	97,  // 87: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	98,  // 88: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	99,  // 89: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	100, // 90: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	55,  // 91: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	58,  // 92: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	61,  // 93: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	65,  // 94: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	67,  // 95: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	69,  // 96: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	72,  // 97: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	101, // 98: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	63,  // 99: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	102, // 100: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	103, // 101: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	104, // 102: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	105, // 103: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	106, // 104: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	4,   // 105: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	24,  // 106: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	107, // 107: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	30,  // 108: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	32,  // 109: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	34,  // 110: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	36,  // 111: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	38,  // 112: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	40,  // 113: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	108, // 114: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	42,  // 115: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	44,  // 116: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	47,  // 117: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	49,  // 118: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	51,  // 119: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	53,  // 120: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	109, // 121: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	110, // 122: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	111, // 123: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	112, // 124: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	113, // 125: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	114, // 126: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	115, // 127: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	56,  // 128: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	59,  // 129: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	62,  // 130: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	66,  // 131: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	68,  // 132: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	70,  // 133: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	73,  // 134: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	116, // 135: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	64,  // 136: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	117, // 137: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	118, // 138: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	119, // 139: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	120, // 140: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	121, // 141: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	105, // [105:142] is the sub-list for method output_type
-	68,  // [68:105] is the sub-list for method input_type
-	68,  // [68:68] is the sub-list for extension type_name
-	68,  // [68:68] is the sub-list for extension extendee
-	0,   // [0:68] is the sub-list for field type_name
+	82,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	83,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	84,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	85,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	23,  // 15: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
+	25,  // 16: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
+	27,  // 17: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
+	86,  // 18: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	9,   // 19: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
+	87,  // 20: locus.v1.Response.error:type_name -> locus.v1.Error
+	12,  // 21: locus.v1.Response.get:type_name -> locus.v1.GetResponse
+	14,  // 22: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
+	18,  // 23: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
+	20,  // 24: locus.v1.Response.call:type_name -> locus.v1.CallResponse
+	22,  // 25: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
+	88,  // 26: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	89,  // 27: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	90,  // 28: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	91,  // 29: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	26,  // 30: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
+	28,  // 31: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
+	92,  // 32: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	93,  // 33: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	2,   // 34: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
+	15,  // 35: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
+	16,  // 36: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
+	93,  // 37: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	1,   // 38: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
+	15,  // 39: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	93,  // 40: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	15,  // 41: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	16,  // 42: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	24,  // 43: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	19,  // 44: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	16,  // 45: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	24,  // 46: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	12,  // 47: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	1,   // 48: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	93,  // 49: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	34,  // 50: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	87,  // 51: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	93,  // 52: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	93,  // 53: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	31,  // 54: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	33,  // 55: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	32,  // 56: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	93,  // 57: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	93,  // 58: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	94,  // 59: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	95,  // 60: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	96,  // 61: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	97,  // 62: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	96,  // 63: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	96,  // 64: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	98,  // 65: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	95,  // 66: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	98,  // 67: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	63,  // 68: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	98,  // 69: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	63,  // 70: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	99,  // 71: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	60,  // 72: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	99,  // 73: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	66,  // 74: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	66,  // 75: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	66,  // 76: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	66,  // 77: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	66,  // 78: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	66,  // 79: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	77,  // 80: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	80,  // 81: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	81,  // 82: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	3,   // 83: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	29,  // 84: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	100, // 85: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	35,  // 86: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	37,  // 87: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	39,  // 88: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	41,  // 89: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	43,  // 90: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	45,  // 91: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	101, // 92: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	47,  // 93: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	49,  // 94: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	52,  // 95: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	54,  // 96: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	56,  // 97: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	58,  // 98: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	102, // 99: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	103, // 100: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	104, // 101: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	105, // 102: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	106, // 103: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	107, // 104: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	108, // 105: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	61,  // 106: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	64,  // 107: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	67,  // 108: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	71,  // 109: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	73,  // 110: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	75,  // 111: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	78,  // 112: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	109, // 113: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	69,  // 114: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	110, // 115: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	111, // 116: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	112, // 117: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	113, // 118: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	114, // 119: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	4,   // 120: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	30,  // 121: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	115, // 122: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	36,  // 123: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	38,  // 124: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	40,  // 125: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	42,  // 126: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	44,  // 127: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	46,  // 128: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	116, // 129: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	48,  // 130: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	50,  // 131: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	53,  // 132: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	55,  // 133: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	57,  // 134: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	59,  // 135: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	117, // 136: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	118, // 137: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	119, // 138: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	120, // 139: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	121, // 140: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	122, // 141: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	123, // 142: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	62,  // 143: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	65,  // 144: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	68,  // 145: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	72,  // 146: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	74,  // 147: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	76,  // 148: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	79,  // 149: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	124, // 150: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	70,  // 151: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	125, // 152: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	126, // 153: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	127, // 154: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	128, // 155: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	129, // 156: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	120, // [120:157] is the sub-list for method output_type
+	83,  // [83:120] is the sub-list for method input_type
+	83,  // [83:83] is the sub-list for extension type_name
+	83,  // [83:83] is the sub-list for extension extendee
+	0,   // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -5994,6 +6612,10 @@ func file_locus_v1_locus_proto_init() {
 		(*Request_Deliver)(nil),
 		(*Request_Settle)(nil),
 		(*Request_Changes)(nil),
+		(*Request_Transact)(nil),
+		(*Request_Lock)(nil),
+		(*Request_Advance)(nil),
+		(*Request_Unlock)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[7].OneofWrappers = []any{
 		(*Response_Get)(nil),
@@ -6005,16 +6627,19 @@ func file_locus_v1_locus_proto_init() {
 		(*Response_Deliver)(nil),
 		(*Response_Settle)(nil),
 		(*Response_Changes)(nil),
+		(*Response_Lock)(nil),
+		(*Response_Advance)(nil),
+		(*Response_Unlock)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[15].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[34].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[40].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   73,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -34,6 +34,7 @@ type Message struct {
 	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"` // of the function, set by the node that receives the message
 	Refused       *Error                 `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"`  // set by that node: the function can't be called
 	Parts         []*WindowPart          `protobuf:"bytes,9,rep,name=parts,proto3" json:"parts,omitempty"`      // in place of a call; in the order of their keys, of which the first is the message's
+	Unlock        *Unlock                `protobuf:"bytes,10,opt,name=unlock,proto3" json:"unlock,omitempty"`   // in place of all other fields: the message ends a lock of a committed transaction
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -131,6 +132,211 @@ func (x *Message) GetParts() []*WindowPart {
 	return nil
 }
 
+func (x *Message) GetUnlock() *Unlock {
+	if x != nil {
+		return x.Unlock
+	}
+	return nil
+}
+
+// Unlock ends the lock of a transaction, and makes its writes. It may arrive more than once.
+type Unlock struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lock has keys from `key` up to `end`. A split may have divided it, so the request goes to one range after another.
+	Key           []byte         `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	End           []byte         `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
+	Id            []byte         `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`            // of the lock
+	Granted       uint64         `protobuf:"varint,4,opt,name=granted,proto3" json:"granted,omitempty"` // the timestamp of the lock; a later one with the same id is left alone (rule T3)
+	Commit        uint64         `protobuf:"varint,5,opt,name=commit,proto3" json:"commit,omitempty"`   // the timestamp of the writes; 0: the attempt will never commit, and `granted` does not matter
+	Writes        []*UnlockWrite `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Unlock) Reset() {
+	*x = Unlock{}
+	mi := &file_locus_v1_messages_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Unlock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Unlock) ProtoMessage() {}
+
+func (x *Unlock) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_messages_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Unlock.ProtoReflect.Descriptor instead.
+func (*Unlock) Descriptor() ([]byte, []int) {
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Unlock) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Unlock) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *Unlock) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *Unlock) GetGranted() uint64 {
+	if x != nil {
+		return x.Granted
+	}
+	return 0
+}
+
+func (x *Unlock) GetCommit() uint64 {
+	if x != nil {
+		return x.Commit
+	}
+	return 0
+}
+
+func (x *Unlock) GetWrites() []*UnlockWrite {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+type UnlockWrite struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Delete        bool                   `protobuf:"varint,3,opt,name=delete,proto3" json:"delete,omitempty"`
+	Expires       uint64                 `protobuf:"varint,4,opt,name=expires,proto3" json:"expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnlockWrite) Reset() {
+	*x = UnlockWrite{}
+	mi := &file_locus_v1_messages_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnlockWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnlockWrite) ProtoMessage() {}
+
+func (x *UnlockWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_messages_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnlockWrite.ProtoReflect.Descriptor instead.
+func (*UnlockWrite) Descriptor() ([]byte, []int) {
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *UnlockWrite) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *UnlockWrite) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *UnlockWrite) GetDelete() bool {
+	if x != nil {
+		return x.Delete
+	}
+	return false
+}
+
+func (x *UnlockWrite) GetExpires() uint64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
+type UnlockResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeEnd      []byte                 `protobuf:"bytes,1,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"` // empty: the range reaches to the end of all keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnlockResponse) Reset() {
+	*x = UnlockResponse{}
+	mi := &file_locus_v1_messages_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnlockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnlockResponse) ProtoMessage() {}
+
+func (x *UnlockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_messages_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnlockResponse.ProtoReflect.Descriptor instead.
+func (*UnlockResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *UnlockResponse) GetRangeEnd() []byte {
+	if x != nil {
+		return x.RangeEnd
+	}
+	return nil
+}
+
 // WindowPart has the aggregates of some puts of one group in one window of time. A message brings it to the key of the
 // window's result. There all parts are merged into one, which is the body of a key record (docs/format.md).
 type WindowPart struct {
@@ -154,7 +360,7 @@ type WindowPart struct {
 
 func (x *WindowPart) Reset() {
 	*x = WindowPart{}
-	mi := &file_locus_v1_messages_proto_msgTypes[1]
+	mi := &file_locus_v1_messages_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +372,7 @@ func (x *WindowPart) String() string {
 func (*WindowPart) ProtoMessage() {}
 
 func (x *WindowPart) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[1]
+	mi := &file_locus_v1_messages_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +385,7 @@ func (x *WindowPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowPart.ProtoReflect.Descriptor instead.
 func (*WindowPart) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{1}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WindowPart) GetJob() []byte {
@@ -280,7 +486,7 @@ type DeliverRequest struct {
 
 func (x *DeliverRequest) Reset() {
 	*x = DeliverRequest{}
-	mi := &file_locus_v1_messages_proto_msgTypes[2]
+	mi := &file_locus_v1_messages_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +498,7 @@ func (x *DeliverRequest) String() string {
 func (*DeliverRequest) ProtoMessage() {}
 
 func (x *DeliverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[2]
+	mi := &file_locus_v1_messages_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,7 +511,7 @@ func (x *DeliverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliverRequest.ProtoReflect.Descriptor instead.
 func (*DeliverRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{2}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeliverRequest) GetKey() []byte {
@@ -348,7 +554,7 @@ type DeliverResponse struct {
 
 func (x *DeliverResponse) Reset() {
 	*x = DeliverResponse{}
-	mi := &file_locus_v1_messages_proto_msgTypes[3]
+	mi := &file_locus_v1_messages_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -360,7 +566,7 @@ func (x *DeliverResponse) String() string {
 func (*DeliverResponse) ProtoMessage() {}
 
 func (x *DeliverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[3]
+	mi := &file_locus_v1_messages_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -373,7 +579,7 @@ func (x *DeliverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliverResponse.ProtoReflect.Descriptor instead.
 func (*DeliverResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{3}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeliverResponse) GetDone() uint32 {
@@ -397,18 +603,20 @@ func (x *DeliverResponse) GetPartsLeft() []uint32 {
 	return nil
 }
 
-// SettleRequest asks what has become of a message.
+// SettleRequest asks what has become of a message, or of the transaction that holds a lock.
 type SettleRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key of the sender
-	Id            []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key of the sender, or the transaction's anchor
+	Id    []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// For a lock: the last timestamp at which its transaction can commit. Only a `gone` above it is final (rule T2).
+	Deadline      uint64 `protobuf:"varint,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_locus_v1_messages_proto_msgTypes[4]
+	mi := &file_locus_v1_messages_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -420,7 +628,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[4]
+	mi := &file_locus_v1_messages_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -433,7 +641,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{4}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SettleRequest) GetKey() []byte {
@@ -450,6 +658,13 @@ func (x *SettleRequest) GetId() []byte {
 	return nil
 }
 
+func (x *SettleRequest) GetDeadline() uint64 {
+	if x != nil {
+		return x.Deadline
+	}
+	return 0
+}
+
 type SettleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Open          bool                   `protobuf:"varint,1,opt,name=open,proto3" json:"open,omitempty"` // it still waits for the end of its delivery
@@ -460,7 +675,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_locus_v1_messages_proto_msgTypes[5]
+	mi := &file_locus_v1_messages_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -472,7 +687,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_messages_proto_msgTypes[5]
+	mi := &file_locus_v1_messages_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -485,7 +700,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_messages_proto_rawDescGZIP(), []int{5}
+	return file_locus_v1_messages_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SettleResponse) GetOpen() bool {
@@ -506,7 +721,7 @@ var File_locus_v1_messages_proto protoreflect.FileDescriptor
 
 const file_locus_v1_messages_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x80\x02\n" +
+	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xaa\x02\n" +
 	"\aMessage\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1a\n" +
@@ -516,7 +731,23 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x02id\x18\x06 \x01(\fR\x02id\x12\x18\n" +
 	"\aversion\x18\a \x01(\rR\aversion\x12)\n" +
 	"\arefused\x18\b \x01(\v2\x0f.locus.v1.ErrorR\arefused\x12*\n" +
-	"\x05parts\x18\t \x03(\v2\x14.locus.v1.WindowPartR\x05parts\"\xb1\x02\n" +
+	"\x05parts\x18\t \x03(\v2\x14.locus.v1.WindowPartR\x05parts\x12(\n" +
+	"\x06unlock\x18\n" +
+	" \x01(\v2\x10.locus.v1.UnlockR\x06unlock\"\x9d\x01\n" +
+	"\x06Unlock\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\fR\x02id\x12\x18\n" +
+	"\agranted\x18\x04 \x01(\x04R\agranted\x12\x16\n" +
+	"\x06commit\x18\x05 \x01(\x04R\x06commit\x12-\n" +
+	"\x06writes\x18\x06 \x03(\v2\x15.locus.v1.UnlockWriteR\x06writes\"g\n" +
+	"\vUnlockWrite\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x16\n" +
+	"\x06delete\x18\x03 \x01(\bR\x06delete\x12\x18\n" +
+	"\aexpires\x18\x04 \x01(\x04R\aexpires\"-\n" +
+	"\x0eUnlockResponse\x12\x1b\n" +
+	"\trange_end\x18\x01 \x01(\fR\brangeEnd\"\xb1\x02\n" +
 	"\n" +
 	"WindowPart\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\fR\x03job\x12\x19\n" +
@@ -543,10 +774,11 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x04done\x18\x01 \x01(\rR\x04done\x12\x12\n" +
 	"\x04late\x18\x02 \x01(\bR\x04late\x12\x1d\n" +
 	"\n" +
-	"parts_left\x18\x03 \x03(\rR\tpartsLeft\"1\n" +
+	"parts_left\x18\x03 \x03(\rR\tpartsLeft\"M\n" +
 	"\rSettleRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\fR\x02id\"8\n" +
+	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
+	"\bdeadline\x18\x03 \x01(\x04R\bdeadline\"8\n" +
 	"\x0eSettleResponse\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\bR\x04open\x12\x12\n" +
 	"\x04gone\x18\x02 \x01(\x04R\x04goneB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
@@ -563,25 +795,30 @@ func file_locus_v1_messages_proto_rawDescGZIP() []byte {
 	return file_locus_v1_messages_proto_rawDescData
 }
 
-var file_locus_v1_messages_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_locus_v1_messages_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_locus_v1_messages_proto_goTypes = []any{
 	(*Message)(nil),         // 0: locus.v1.Message
-	(*WindowPart)(nil),      // 1: locus.v1.WindowPart
-	(*DeliverRequest)(nil),  // 2: locus.v1.DeliverRequest
-	(*DeliverResponse)(nil), // 3: locus.v1.DeliverResponse
-	(*SettleRequest)(nil),   // 4: locus.v1.SettleRequest
-	(*SettleResponse)(nil),  // 5: locus.v1.SettleResponse
-	(*Error)(nil),           // 6: locus.v1.Error
+	(*Unlock)(nil),          // 1: locus.v1.Unlock
+	(*UnlockWrite)(nil),     // 2: locus.v1.UnlockWrite
+	(*UnlockResponse)(nil),  // 3: locus.v1.UnlockResponse
+	(*WindowPart)(nil),      // 4: locus.v1.WindowPart
+	(*DeliverRequest)(nil),  // 5: locus.v1.DeliverRequest
+	(*DeliverResponse)(nil), // 6: locus.v1.DeliverResponse
+	(*SettleRequest)(nil),   // 7: locus.v1.SettleRequest
+	(*SettleResponse)(nil),  // 8: locus.v1.SettleResponse
+	(*Error)(nil),           // 9: locus.v1.Error
 }
 var file_locus_v1_messages_proto_depIdxs = []int32{
-	6, // 0: locus.v1.Message.refused:type_name -> locus.v1.Error
-	1, // 1: locus.v1.Message.parts:type_name -> locus.v1.WindowPart
-	0, // 2: locus.v1.DeliverRequest.messages:type_name -> locus.v1.Message
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	9, // 0: locus.v1.Message.refused:type_name -> locus.v1.Error
+	4, // 1: locus.v1.Message.parts:type_name -> locus.v1.WindowPart
+	1, // 2: locus.v1.Message.unlock:type_name -> locus.v1.Unlock
+	2, // 3: locus.v1.Unlock.writes:type_name -> locus.v1.UnlockWrite
+	0, // 4: locus.v1.DeliverRequest.messages:type_name -> locus.v1.Message
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_messages_proto_init() }
@@ -596,7 +833,7 @@ func file_locus_v1_messages_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_messages_proto_rawDesc), len(file_locus_v1_messages_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

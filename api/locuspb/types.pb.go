@@ -1130,7 +1130,7 @@ type Error struct {
 	Version      uint32 `protobuf:"varint,15,opt,name=version,proto3" json:"version,omitempty"`                               // FunctionNotFound
 	// FunctionNotFound; NotDriver: address of the driver's node; ClusterMismatch: the caller's cluster
 	Node  string `protobuf:"bytes,16,opt,name=node,proto3" json:"node,omitempty"`
-	Key   []byte `protobuf:"bytes,17,opt,name=key,proto3" json:"key,omitempty"`     // ConditionFailed, Permission
+	Key   []byte `protobuf:"bytes,17,opt,name=key,proto3" json:"key,omitempty"`     // ConditionFailed, Conflict, Permission
 	Cause *Error `protobuf:"bytes,18,opt,name=cause,proto3" json:"cause,omitempty"` // Ambiguous, SpanUnavailable
 	// TimestampUnavailable: the requested one; ClockOffset: the local clock; ConditionFailed: when the current record expires
 	OtherTimestamp uint64   `protobuf:"varint,19,opt,name=other_timestamp,json=otherTimestamp,proto3" json:"other_timestamp,omitempty"`

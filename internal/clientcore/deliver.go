@@ -230,6 +230,8 @@ func matches(o *op, m *locuspb.Response) bool {
 		return m.GetWrite() != nil
 	case *locuspb.Request_Call:
 		return m.GetCall() != nil
+	case *locuspb.Request_Transact:
+		return m.GetWrite() != nil || m.GetCall() != nil
 	case *locuspb.Request_Task:
 		return m.GetTask() != nil
 	case *locuspb.Request_ClockAt:
@@ -288,7 +290,7 @@ func (c *Core) handleError(o *op, m *locuspb.Error, current bool) {
 			return
 		}
 		c.finish(o, Done{Err: api.FromProto(m)})
-	case api.CodeConditionFailed, api.CodeFunction, api.CodeFuelExhausted, api.CodeNotOneGroup, api.CodeResultNotKept:
+	case api.CodeConditionFailed, api.CodeConflict, api.CodeFunction, api.CodeFuelExhausted, api.CodeNotOneGroup, api.CodeResultNotKept:
 		// The sequencer gives these answers after it has looked up the command's number, so they are the outcome of the
 		// command, whichever attempt they answer.
 		o.answered = true
@@ -327,8 +329,12 @@ func (c *Core) tooOld(o *op, m *locuspb.Error, current bool) {
 func (c *Core) reject(o *op, m *locuspb.Error) {
 	o.refused = true
 	err := api.FromProto(m)
-	if unknown, ok := err.(*api.InvalidArgumentError); ok && unknown.Reason == api.NoOperation && o.tmpl.GetChanges() != nil {
-		err = &api.UnavailableError{Reason: "the node of store " + o.store.id.String() + " is of an earlier release, which has no change feeds"}
+	if unknown, ok := err.(*api.InvalidArgumentError); ok && unknown.Reason == api.NoOperation && (o.feeds() || o.tmpl.GetTransact() != nil) {
+		what := "transactions"
+		if o.feeds() {
+			what = "change feeds"
+		}
+		err = &api.UnavailableError{Reason: "the node of store " + o.store.id.String() + " is of an earlier release, which has no " + what}
 		if o.route != nil { // it may not even lead the range, and does not say who does
 			o.route.clearLeaseholder(o.store.id)
 		}

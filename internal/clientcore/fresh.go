@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
@@ -43,7 +44,7 @@ func (c *Core) addChild(parent *op, tile keys.Span) {
 	child := &op{
 		slot: -1, kind: kindRead, key: tile.Start, span: tile, deadline: parent.deadline, parent: parent,
 		token: parent.token,
-		tmpl:  &locuspb.Request{Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{}}},
+		tmpl:  &locuspb.Request{Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(tile)}}},
 	}
 	c.add(child)
 	c.dispatch(child)

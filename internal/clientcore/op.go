@@ -194,6 +194,9 @@ func classify(o *op, in *Op) bool {
 		if len(o.key) == 0 {
 			o.kind = kindPure
 		}
+	case *locuspb.Request_Transact:
+		o.kind, o.key, o.size = kindCommand, message.Anchor(x.Transact), x.Transact.SizeVT()
+		return len(o.key) > 0
 	case *locuspb.Request_Task:
 		o.kind, o.key = kindCommand, x.Task.GetKey()
 		o.size = len(x.Task.GetTask().GetArgument())

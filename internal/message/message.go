@@ -39,8 +39,32 @@ func RoutingKey(req *locuspb.Request) []byte {
 		return op.Settle.GetKey()
 	case *locuspb.Request_Changes:
 		return op.Changes.GetSpan().GetStart()
+	case *locuspb.Request_Transact:
+		return Anchor(op.Transact)
+	case *locuspb.Request_Lock:
+		return op.Lock.GetKey()
+	case *locuspb.Request_Advance:
+		return op.Advance.GetKey()
+	case *locuspb.Request_Unlock:
+		return op.Unlock.GetKey()
 	}
 	return nil
+}
+
+// Anchor is the RoutingKey of a transaction. The log of its range decides whether the transaction commits.
+func Anchor(t *locuspb.TransactRequest) []byte {
+	if len(t.GetMutations()) > 0 {
+		return t.Mutations[0].GetKey()
+	}
+	return t.GetCall().GetKey()
+}
+
+// Call returns the call of a function that a request has, on one group or on the keys of a transaction; nil if it has none.
+func Call(req *locuspb.Request) *locuspb.CallRequest {
+	if t := req.GetTransact(); t != nil {
+		return t.Call
+	}
+	return req.GetCall()
 }
 
 // WriteKey is the RoutingKey of a write.

@@ -17,6 +17,7 @@
 package version
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -38,11 +39,13 @@ const (
 	Placement Number = 4
 	// Pipelines adds joins, shuffles, and the jobs that write their rows.
 	Pipelines Number = 5
+	// Transactions adds transactions over several ranges: their locks, and the messages that end them.
+	Transactions Number = 6
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Pipelines
+const Supported = Transactions
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
@@ -67,6 +70,15 @@ func (g *Gate) Need(n Number) error {
 	if at := g.Version(); at < n {
 		return &api.UnavailableError{Reason: fmt.Sprintf("this needs cluster version %d, and the cluster is at version %d: "+
 			"when all nodes have a release that supports version %d, run locus upgrade finish", n, at, n)}
+	}
+	return nil
+}
+
+// Refuse is Need for the requests of clients. Its error is an *api.InvalidArgumentError: they would repeat the request after that
+// of Need, as they do while a cluster is unavailable, and that would not help.
+func (g *Gate) Refuse(n Number) error {
+	if closed, ok := errors.AsType[*api.UnavailableError](g.Need(n)); ok {
+		return &api.InvalidArgumentError{Reason: closed.Reason}
 	}
 	return nil
 }

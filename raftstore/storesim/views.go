@@ -31,7 +31,7 @@ func (cl *Client) scanViews(t hlc.Timestamp) {
 // scanView opens a number of views of a range, one after another. The later ones find what the earlier ones have left
 // in the cache, although there may have been writes in between.
 func (cl *Client) scanView(n *Node, d *topology.Descriptor, t hlc.Timestamp, times int) {
-	n.Store.OpenView(d.ID, d.Epoch.Bounds, t, func(v raftstore.View, err error) {
+	n.Store.OpenView(d.ID, d.Epoch.Bounds, keys.Span{}, t, func(v raftstore.View, err error) {
 		if err != nil {
 			return
 		}

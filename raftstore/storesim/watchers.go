@@ -341,7 +341,7 @@ func (x *watcher) checkRefusal(n *Node, req *locuspb.Request, err error) {
 		}
 		x.refusers[from][n.ID] = true
 	}
-	n.Store.OpenView(ids.RangeID(req.RangeId), req.BoundsEpoch, from, func(v raftstore.View, err error) {
+	n.Store.OpenView(ids.RangeID(req.RangeId), req.BoundsEpoch, x.span, from, func(v raftstore.View, err error) {
 		if err == nil {
 			v.Close()
 			x.violate("W3: store %s can read range %d at %s, but has refused its changes: %w", n.ID, req.RangeId, from, old)

@@ -99,7 +99,7 @@ func (g *Gateway) clocksOf(ctx context.Context, store ids.StoreID, pieces []clus
 	for i, p := range pieces {
 		reqs[i] = &locuspb.Request{
 			Id: uint64(i + 1), RangeId: uint64(p.Route.Descriptor.ID), BoundsEpoch: p.Route.Descriptor.Epoch.Bounds,
-			Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{}},
+			Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(p.Span)}},
 		}
 	}
 	responses, err := g.o.Cluster.Do(ctx, store, reqs)

@@ -1,9 +1,11 @@
 package host
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -47,6 +49,8 @@ type Call struct {
 	Store    Store
 	Layout   keys.Layout // of the keyspace
 	Key      []byte      // global; it determines the group
+	// Keys, if there are any, are the global keys that the function may access in place of the group.
+	Keys     [][]byte
 	Codec    udf.Codec
 	Argument []byte
 	// Began is when the call began, from which its time limit counts; zero: when Run is called.
@@ -103,6 +107,9 @@ func (c *Call) Run(ctx context.Context) (udf.Outcome, error) {
 	}
 	c.Log.Context, c.group = limited, c.Layout.GroupSpanOf(c.Key)
 	info := udf.Info{ID: udf.CallID(c.Store.CallID()), Timestamp: udf.Timestamp(c.Store.Timestamp()), Key: user}
+	for _, key := range c.Keys {
+		info.Keys = append(info.Keys, bytes.Clone(key[c.Layout.HeaderLen():]))
+	}
 	out, err := c.Function.CallWrite(&c.Log, (*groupTx)(c), info, c.Codec, c.Argument)
 	if errors.Is(err, context.DeadlineExceeded) && limited.Err() != nil && ctx.Err() == nil {
 		err = limitError(c.Function.Name(), guest, limit)
@@ -130,7 +137,11 @@ func (t *groupTx) global(user []byte) ([]byte, error) {
 		return nil, err
 	}
 	key := t.Layout.Encode(user)
-	if !t.group.Contains(key) {
+	if len(t.Keys) > 0 {
+		if !slices.ContainsFunc(t.Keys, func(k []byte) bool { return bytes.Equal(k, key) }) {
+			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the key %s is not among those that the function was called on", api.Quote(user))}
+		}
+	} else if !t.group.Contains(key) {
 		return nil, api.OutsideGroup(user, t.group.Start[t.Layout.HeaderLen():], t.Layout.Group)
 	}
 	return key, nil
@@ -197,6 +208,9 @@ func (t *groupTx) Send(keyspace string, key []byte, function string, codec udf.C
 // Scan reads the part of the span that lies in the group. A span that reaches beyond the group is truncated and not
 // refused, because a function that scans everything means everything that it can see.
 func (t *groupTx) Scan(span udf.Span, f func(batch []byte) bool) error {
+	if len(t.Keys) > 0 {
+		return &api.InvalidArgumentError{Reason: "a function that is called on several keys can't scan: it has only these keys"}
+	}
 	s := t.globalSpan(span).Intersect(t.group)
 	if s.Empty() {
 		return nil

@@ -3,6 +3,7 @@ package keyrecord
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
@@ -115,7 +116,7 @@ func (r *Record) Cut(at []byte) (left, right *Record, err error) {
 
 // Crosses reports whether the record has pieces on both sides of a key.
 func (r *Record) Crosses(at []byte) bool {
-	return len(r.Pieces) > 0 && bytes.Compare(r.Key, at) < 0 && reaches(r.Pieces[len(r.Pieces)-1].Span, at)
+	return bytes.Compare(r.Key, at) < 0 && slices.ContainsFunc(r.Pieces, func(p Piece) bool { return reaches(p.Span, at) })
 }
 
 // reaches reports whether a span has keys at or above a key.

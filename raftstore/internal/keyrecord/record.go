@@ -21,14 +21,14 @@ const (
 	Task      Kind = 't' // a call that runs when it is due
 	Outbox    Kind = 'o' // a message to another group
 	Receipt   Kind = 'r' // the call of a message has run here
-	Exclusive Kind = 'x' // a key that a transaction will write
-	Shared    Kind = 'l' // keys and spans that a transaction has read
+	Exclusive Kind = 'x' // a key is locked exclusively; for reads at earlier timestamps
+	Lock      Kind = 'l' // the keys and spans that a transaction has locked
 	Progress  Kind = 'p' // how far a job is done
 	Window    Kind = 'w' // the state of one window of time
 )
 
 // Kinds has all kinds, in the order of their records in the engine.
-var Kinds = []Kind{Shared, Outbox, Progress, Receipt, Task, Window, Exclusive}
+var Kinds = []Kind{Lock, Outbox, Progress, Receipt, Task, Window, Exclusive}
 
 // Record is a key record.
 type Record struct {
@@ -39,7 +39,7 @@ type Record struct {
 	// Revision rises with every write of the record. A command that acts on a record names the revision that it has
 	// seen, and does nothing if it finds another (rule R8).
 	Revision uint64
-	// Pieces are disjoint and in key order. Key is the start of the first.
+	// Pieces are in the order of their starts, and Key is that of the first. Only those of a lock may overlap.
 	Pieces []Piece
 	Body   []byte
 	// Stored is the size of the value that Decode has read; 0: the record is new.

@@ -184,7 +184,7 @@ func (s *States) lastAtOrBelow(le *lineageEntry, t hlc.Timestamp, lo, hi ids.Seq
 	key := s.Records.Key(le.source)
 	var failed error
 	state := func(x ids.Seq) (ts hlc.Timestamp, exists bool) {
-		raw, version, found, err := s.Engine.Get(key, clampUndone(x, s.Undone))
+		raw, version, found, err := s.Engine.Get(key, ClampUndone(x, s.Undone))
 		if err == nil && found && version > le.lo {
 			if ts, err = s.Records.Timestamp(raw); err == nil {
 				return ts, true
@@ -213,8 +213,8 @@ func (s *States) lastAtOrBelow(le *lineageEntry, t hlc.Timestamp, lo, hi ids.Seq
 	return x, true, nil
 }
 
-// clampUndone moves a sequence inside an undone interval to the interval's lower end, which has the same state.
-func clampUndone(x ids.Seq, undone []Interval) ids.Seq {
+// ClampUndone moves a sequence inside an undone interval to the interval's lower end, which has the same state.
+func ClampUndone(x ids.Seq, undone []Interval) ids.Seq {
 	for _, u := range undone {
 		if x > u.Lo && x < u.Hi {
 			return u.Lo

@@ -142,7 +142,7 @@ func (h *Holds) Advance() ids.Seq {
 	for seq := range h.readers {
 		d = min(d, seq)
 	}
-	h.discard = max(h.discard, clampUndone(d, h.undone))
+	h.discard = max(h.discard, ClampUndone(d, h.undone))
 	h.undone = slices.DeleteFunc(h.undone, func(u Interval) bool { return u.Hi <= h.discard })
 	return h.discard
 }
@@ -168,7 +168,7 @@ func (h *Holds) WindowStart(now hlc.Timestamp, retention, apart time.Duration) (
 	}
 	h.window = slices.Delete(h.window, 0, i)
 	if len(h.window) > 0 && h.window[0].ts <= start {
-		if seq := clampUndone(h.window[0].seq, h.undone); seq > h.permitted {
+		if seq := ClampUndone(h.window[0].seq, h.undone); seq > h.permitted {
 			h.keptFrom = max(h.keptFrom, start)
 			return seq, h.keptFrom
 		}

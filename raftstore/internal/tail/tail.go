@@ -72,11 +72,12 @@ type Woken[W any] struct {
 	Unchanged hlc.Timestamp
 }
 
-// Add adds the range's next entry, and removes those who wait for one of its keys.
-func (t *Tail[W]) Add(e Entry) Woken[W] {
+// Add adds the range's next entry, and removes those who wait for a key that it writes or locks. The end of a lock may bring a
+// change with a timestamp below later entries, so nobody stays parked at a locked key (rule T13).
+func (t *Tail[W]) Add(e Entry, locked ...entry.DataWrite) Woken[W] {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	woken := Woken[W]{Waiters: t.waiters.takeFor(e.Data), Unchanged: t.last}
+	woken := Woken[W]{Waiters: append(t.waiters.takeFor(e.Data), t.waiters.takeFor(locked)...), Unchanged: t.last}
 	t.last = e.TS
 	if len(e.Data) > 0 && !t.closed {
 		t.entries = append(t.entries, e)

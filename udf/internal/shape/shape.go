@@ -90,6 +90,8 @@ type Info struct {
 	Timestamp Timestamp
 	// Key is the key, or the group's prefix, that the call names.
 	Key []byte
+	// Keys are those of a call on several keys, as the caller has named them; Key is the first. Other calls have none.
+	Keys [][]byte
 }
 
 // Span is the half-open interval [Start, End) of keys. An empty End means the end of the key space.

@@ -1,0 +1,254 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// Limits of a transaction. What it writes counts as in a Batch, up to MaxBatchBytes.
+const (
+	// MaxTxReads bounds the keys that it gets, the records that it scans and its scans together, and MaxTxReadBytes their keys.
+	MaxTxReads     = api.MaxTransactionReads
+	MaxTxReadBytes = api.MaxTransactionReadBytes
+	// MaxTxRanges bounds the ranges of all that it reads and writes, if it writes.
+	MaxTxRanges = api.MaxTransactionRanges
+)
+
+// Transact runs f as a transaction over any keys of any keyspaces. Its writes take effect together, exactly once, or not at all.
+// It returns their timestamp or, if f wrote nothing, one at which all that f has read was so; 0 if f read nothing either.
+//
+// Transactions are strictly serializable, together with all other writes, calls and linearizable reads: each takes effect at one
+// moment between the call and the return. Snapshots, watches and range functions show all of a transaction or nothing.
+//
+// Nothing is locked while f runs. If something that f has read is written before the commit, f runs again after a short pause, so
+// it must have no effects besides those on tx, and must reset what it collects. A run that is going to be repeated may see one key
+// before another transaction and the next key after it. Its outcome is never used: if f returns an error, nothing is written, and
+// Transact returns that error only if all that f has read was so at one moment. A panic of f is not caught.
+//
+// If ctx ends among such conflicts, the error is a *ConflictError. Without a deadline of ctx they may go on for Options.Timeout.
+// The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To be able to repeat it
+// safely, even after a restart of the program, let it put a key of your own with IfAbsent.
+//
+// The range of the first key that f writes commits the transaction, and needs no lock for it. So write the busiest key first. For
+// keys that many transactions read and write, a function on Keyspace.Keys is better: it has no conflicts.
+func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (Timestamp, error) {
+	if f == nil {
+		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
+	}
+	t := &transaction{db: db}
+	for {
+		at, err := t.run(ctx, f)
+		if err != errRunAgain {
+			return at, t.explain(ctx, err)
+		}
+		if err := t.pause(ctx); err != nil {
+			return 0, t.explain(ctx, err)
+		}
+	}
+}
+
+// errRunAgain ends a run of a transaction's function whose outcome does not count.
+var errRunAgain = errors.New("locus: the transaction has to run again")
+
+// ConflictError says that a transaction gave up, because others kept writing what it had read. Nothing was written.
+type ConflictError struct {
+	Keyspace string
+	Key      []byte // that was written during the last run
+	Tries    int
+	Cause    error // why there was no further try; the context's error, for example
+}
+
+func (e *ConflictError) Error() string {
+	return fmt.Sprintf("locus: the transaction did nothing in %d tries, because others wrote what it had read, last the key %s of keyspace %s: %s",
+		e.Tries, api.Quote(e.Key), api.Quote([]byte(e.Keyspace)), e.Cause)
+}
+
+// Unwrap returns Cause.
+func (e *ConflictError) Unwrap() error { return e.Cause }
+
+// transaction is one call of Transact.
+type transaction struct {
+	db *DB
+	// conflict is the last one, and since the time of the first.
+	conflict ConflictError
+	since    time.Time
+	// gone has the keyspaces that were dropped while it ran.
+	gone []ids.KeyspaceID
+	// readOnly counts the last runs that had a conflict and wrote nothing. last has the keyspaces of the last one.
+	readOnly int
+	last     map[ids.KeyspaceID]txKeyspace
+}
+
+// run runs the function once, and commits or checks what it has done.
+func (t *transaction) run(ctx context.Context, f func(*Tx) error) (at Timestamp, err error) {
+	tx := &Tx{ctx: ctx, db: t.db, gone: t.gone, got: make(map[string]Item), written: make(map[string]*locuspb.Mutation)}
+	if t.readOnly >= 2 {
+		if err := tx.readSnapshot(t.last); err != nil {
+			return 0, err
+		}
+	}
+	err = tx.call(f)
+	if tx.failed != nil {
+		err = tx.failed
+	}
+	wrote := err == nil && len(tx.request.Mutations) > 0
+	if wrote {
+		at, err = tx.commit()
+	}
+	var changed []byte
+	switch conflict, ok := err.(*api.ConflictError); {
+	case wrote && ok:
+		changed = conflict.Key
+	case tx.dropped != 0 && !slices.Contains(t.gone, tx.dropped) && !errors.As(err, new(*AmbiguousError)):
+		t.gone = append(t.gone, tx.dropped) // another keyspace may have its name
+		return 0, errRunAgain
+	case wrote && !errors.As(err, new(*ConditionError)) || tx.failed != nil || tx.unread && err != nil:
+		return at, err
+	default: // the outcome may rest on reads that were never true together (rule T14)
+		var failed error
+		if at, changed, failed = tx.check(wrote); failed != nil {
+			return 0, failed
+		}
+	}
+	if changed == nil {
+		if err != nil {
+			at = 0
+		}
+		return at, err
+	}
+	t.conflict.Tries++
+	t.conflict.Keyspace, t.conflict.Key = tx.userKey(changed)
+	if t.readOnly, t.last = t.readOnly+1, tx.keyspaces; wrote {
+		t.readOnly = 0
+	}
+	return 0, errRunAgain
+}
+
+// pause waits before the next run, for a random time that doubles with each conflict.
+func (t *transaction) pause(ctx context.Context) error {
+	const first, longest = 500 * time.Microsecond, 100 * time.Millisecond
+	if t.since.IsZero() {
+		t.since = time.Now()
+	}
+	if _, limited := ctx.Deadline(); !limited && time.Since(t.since) > t.db.o.Timeout {
+		return &DeadlineError{Reason: fmt.Sprintf("Options.Timeout of %s has passed", t.db.o.Timeout)}
+	}
+	timer := time.NewTimer(rand.N(min(first<<min(t.conflict.Tries, 10), longest)))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return contextError(ctx)
+	}
+}
+
+// explain returns a *ConflictError in place of an error that says that the time is up, if conflicts have taken that time.
+func (t *transaction) explain(ctx context.Context, err error) error {
+	_, late := err.(*DeadlineError)
+	if t.conflict.Tries == 0 || errors.As(err, new(*AmbiguousError)) || !late && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
+		return err
+	}
+	t.conflict.Cause = err
+	return &t.conflict
+}
+
+// commit sends what the run has read and written. A conflict is an *api.ConflictError.
+func (tx *Tx) commit() (Timestamp, error) {
+	for _, key := range slices.Sorted(maps.Keys(tx.got)) {
+		tx.request.Reads = append(tx.request.Reads, &locuspb.Read{Key: []byte(key), Timestamp: uint64(tx.got[key].Timestamp)})
+	}
+	for _, s := range tx.scans {
+		tx.request.Reads = append(tx.request.Reads, s.reads()...)
+	}
+	resp, err := tx.db.run(tx.ctx, nil, &locuspb.Request{Op: &locuspb.Request_Transact{Transact: &tx.request}}, nil)
+	switch e := err.(type) {
+	case nil:
+		return Timestamp(resp.Timestamp), nil
+	case *ConditionError:
+		for _, c := range tx.request.Conditions {
+			if bytes.Equal(c.Key, e.Key) && e.failedBy(c) {
+				e.Want = conditionOf(c)
+			}
+		}
+		if e.Keyspace, e.Key = tx.userKey(e.Key); e.Exists {
+			e.Current.Key = e.Key
+		}
+	case *KeyspaceNotFoundError:
+		err = tx.public(err)
+	}
+	return 0, err
+}
+
+// check returns a timestamp at which all that the run has read was so, or a key for which it was not. With refused the commit has
+// found that a condition fails, which counts as a read.
+func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
+	reads := len(tx.got) + len(tx.scans)
+	if reads == 0 || !refused && (reads == 1 || tx.snapshot != 0 && !tx.beyond) {
+		return tx.readAt, nil, nil
+	}
+	got := make([][]byte, 0, len(tx.got))
+	for _, key := range slices.Sorted(maps.Keys(tx.got)) {
+		got = append(got, []byte(key))
+	}
+	var fresh []clientcore.Op
+	if len(got) > 0 {
+		fresh = append(fresh, clientcore.Op{FreshKeys: got})
+	}
+	for _, s := range tx.scans {
+		if !s.span.Empty() {
+			fresh = append(fresh, clientcore.Op{Fresh: &s.span})
+		}
+	}
+	if at, err = tx.fresh(fresh); err != nil {
+		return 0, nil, err
+	}
+	now, err := tx.getAll(got, at)
+	if err != nil {
+		return 0, nil, err
+	}
+	for i, resp := range now {
+		if Timestamp(resp.GetGet().GetTimestamp()) != tx.got[string(got[i])].Timestamp {
+			return 0, got[i], nil
+		}
+	}
+	for _, s := range tx.scans {
+		if changed, err = s.changedAt(tx.ctx, at); changed != nil || err != nil {
+			return 0, changed, err
+		}
+	}
+	return at, nil, nil
+}
+
+// fresh returns the highest of some fresh timestamps.
+func (tx *Tx) fresh(ops []clientcore.Op) (at Timestamp, err error) {
+	for i := range ops {
+		ops[i].Token = tokenOf(tx.ctx)
+	}
+	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { at = max(at, Timestamp(d.Timestamp)) })
+	return at, public(err, nil)
+}
+
+// readSnapshot lets the run read some keyspaces at one fresh timestamp. If it then reads no other and writes nothing, it can't have
+// a conflict. Otherwise a function that reads many busy keys would never get through.
+func (tx *Tx) readSnapshot(keyspaces map[ids.KeyspaceID]txKeyspace) (err error) {
+	var all []clientcore.Op
+	tx.inSnapshot = slices.Sorted(maps.Keys(keyspaces))
+	for _, id := range tx.inSnapshot {
+		all = append(all, clientcore.Op{Fresh: new(keys.KeyspaceSpan(id))})
+	}
+	tx.snapshot, err = tx.fresh(all)
+	return err
+}

@@ -1,0 +1,274 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit. It is not
+// safe for concurrent use, and panics if it is used after the function has returned.
+type Tx struct {
+	ctx  context.Context
+	db   *DB
+	gone []ids.KeyspaceID
+	// keyspaces has those that the run has used. A name stands for the same one throughout.
+	keyspaces map[ids.KeyspaceID]txKeyspace
+
+	got       map[string]Item // by global key; the value is nil if there was no record
+	scans     []*txScan
+	reads     int
+	readBytes int
+	readAt    Timestamp // of the last read
+	// snapshot is the timestamp at which the keyspaces inSnapshot are read; 0: none. beyond: another one was read.
+	snapshot   Timestamp
+	inSnapshot []ids.KeyspaceID
+	beyond     bool
+
+	request locuspb.TransactRequest
+	written map[string]*locuspb.Mutation // those of request, by global key
+	size    int
+
+	// failed is the first error that ends the transaction, whatever the function does. unread: a read has failed.
+	failed  error
+	unread  bool
+	dropped ids.KeyspaceID // a keyspace that does not exist any more
+	ended   bool
+}
+
+type txKeyspace struct {
+	*Keyspace
+	layout *keys.Layout
+}
+
+func (tx *Tx) call(f func(*Tx) error) error {
+	defer func() { tx.ended = true }()
+	return f(tx)
+}
+
+// Get reads a key. If it has no record, the error is ErrNotFound, and the transaction commits only if it still has none. A key that
+// the transaction has written has no timestamp and no expiry yet.
+func (tx *Tx) Get(key Key) (Item, error) {
+	items, err := tx.GetMany(key)
+	if err != nil {
+		return Item{}, err
+	}
+	if items[0].Value == nil {
+		return Item{}, ErrNotFound
+	}
+	return items[0], nil
+}
+
+// GetMany is Get for several keys of any keyspaces, which it reads at the same time. The result has an item for each key, whose Value
+// is nil if there is no record.
+func (tx *Tx) GetMany(wanted ...Key) ([]Item, error) {
+	global, missing := make([][]byte, len(wanted)), [][]byte(nil)
+	for i, key := range wanted {
+		var err error
+		if global[i], err = tx.encode(key); err != nil {
+			return nil, err
+		}
+		if _, known := tx.got[string(global[i])]; !known && tx.written[string(global[i])] == nil {
+			missing = append(missing, global[i])
+		}
+	}
+	slices.SortFunc(missing, bytes.Compare)
+	if err := tx.fetch(slices.CompactFunc(missing, bytes.Equal)); err != nil {
+		return nil, err
+	}
+	items := make([]Item, len(wanted))
+	for i, key := range global {
+		items[i] = tx.got[string(key)]
+		if m := tx.written[string(key)]; m != nil {
+			items[i] = itemOf(m)
+		}
+		items[i].Key, items[i].Value = bytes.Clone(wanted[i].key), bytes.Clone(items[i].Value)
+	}
+	return items, nil
+}
+
+// itemOf returns what a transaction reads of its own write, without the key.
+func itemOf(m *locuspb.Mutation) Item {
+	if m.Delete {
+		return Item{}
+	}
+	return Item{Value: nonNil(m.Value)}
+}
+
+// fetch reads global keys that the run has not read before.
+func (tx *Tx) fetch(global [][]byte) error {
+	for _, key := range global {
+		if err := tx.count(key); err != nil {
+			return err
+		}
+	}
+	answers, err := tx.getAll(global, 0)
+	if err != nil {
+		tx.unread = true
+		return err
+	}
+	for i, resp := range answers {
+		item := Item{}
+		if g := resp.GetGet(); g.GetFound() {
+			item = Item{Value: nonNil(g.Value), Timestamp: Timestamp(g.Timestamp), Expires: Timestamp(g.Expires)}
+		}
+		tx.got[string(global[i])], tx.readAt = item, Timestamp(resp.Timestamp)
+	}
+	return nil
+}
+
+// getAll gets global keys at a timestamp; with 0 as the run reads them.
+func (tx *Tx) getAll(global [][]byte, at Timestamp) (answers []*locuspb.Response, err error) {
+	ops := make([]clientcore.Op, len(global))
+	for i, key := range global {
+		c := snapshotAt(at)
+		if at == 0 {
+			id, _ := keys.KeyspaceOf(key)
+			c = tx.consistency(id)
+		}
+		ops[i] = clientcore.Op{Token: tokenOf(tx.ctx), Request: &locuspb.Request{
+			Consistency: c, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
+		}}
+	}
+	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { answers = append(answers, d.Response) })
+	return answers, tx.public(err)
+}
+
+// consistency returns how the run reads a keyspace; nil: linearizably.
+func (tx *Tx) consistency(id ids.KeyspaceID) *locuspb.Consistency {
+	if slices.Contains(tx.inSnapshot, id) {
+		return snapshotAt(tx.snapshot)
+	}
+	tx.beyond = true
+	return nil
+}
+
+// public converts the error of a request, and notes a keyspace that was dropped.
+func (tx *Tx) public(err error) error {
+	if e, ok := err.(*KeyspaceNotFoundError); ok {
+		for id, k := range tx.keyspaces {
+			if e.Name == fmt.Sprintf("#%d", uint32(id)) { // nodes name a keyspace by its id
+				tx.dropped = id
+				return &KeyspaceNotFoundError{Name: k.name}
+			}
+		}
+	}
+	return public(err, nil)
+}
+
+// count counts a read of a global key against the limits.
+func (tx *Tx) count(key []byte) error {
+	tx.reads, tx.readBytes = tx.reads+1, tx.readBytes+len(key)
+	switch {
+	case tx.reads > MaxTxReads:
+		return tx.fail(&LimitError{What: "records read by one transaction", Limit: MaxTxReads, Got: int64(tx.reads)})
+	case tx.readBytes > MaxTxReadBytes:
+		return tx.fail(&LimitError{What: "bytes of the keys read by one transaction", Limit: MaxTxReadBytes, Got: int64(tx.readBytes)})
+	}
+	return nil
+}
+
+// fail lets the transaction fail with err, unless that is nil or it has failed already. It returns err.
+func (tx *Tx) fail(err error) error {
+	if tx.failed == nil {
+		tx.failed = err
+	}
+	return err
+}
+
+// Put writes a record when the transaction commits. It takes the options TTL, ExpiresAt, IfAbsent, IfValue and IfTimestamp. A
+// condition is about the record as it was before the transaction; if it does not hold, Transact returns a *ConditionError.
+// Transact also returns what is wrong with the arguments.
+func (tx *Tx) Put(key Key, value []byte, opts ...WriteOption) {
+	_ = tx.fail(tx.write(key, &locuspb.Mutation{Value: bytes.Clone(value)}, opts))
+}
+
+// Delete deletes a key when the transaction commits. It takes the same conditions as Put.
+func (tx *Tx) Delete(key Key, opts ...WriteOption) {
+	_ = tx.fail(tx.write(key, &locuspb.Mutation{Delete: true}, opts))
+}
+
+func (tx *Tx) write(key Key, m *locuspb.Mutation, opts []WriteOption) (err error) {
+	if m.Key, err = tx.encode(key); err != nil {
+		return err
+	}
+	o := writeOptionsOf(opts)
+	if o.id != nil {
+		return &InvalidArgumentError{Reason: "a transaction has no request id: to repeat it safely, let it put a key of your own with IfAbsent"}
+	}
+	if err := o.check(m.Delete); err != nil {
+		return err
+	}
+	if err := checkValue(m.Value); err != nil {
+		return err
+	}
+	w := &locuspb.WriteRequest{}
+	o.put(w, m)
+	tx.request.Conditions = append(tx.request.Conditions, w.Conditions...)
+	if old := tx.written[string(m.Key)]; old != nil {
+		tx.size += len(m.Value) - len(old.Value)
+		old.Value, old.Delete, old.TtlMs, old.ExpiresMs = m.Value, m.Delete, m.TtlMs, m.ExpiresMs
+	} else {
+		tx.size += len(m.Key) + len(m.Value) + keys.WriteOverhead
+		tx.written[string(m.Key)], tx.request.Mutations = m, append(tx.request.Mutations, m)
+	}
+	if size := tx.size + keys.WriteOverhead; size > MaxBatchBytes {
+		return &LimitError{What: "size of a transaction's writes", Limit: MaxBatchBytes, Got: int64(size)}
+	}
+	return nil
+}
+
+// encode returns the global key of a key.
+func (tx *Tx) encode(key Key) ([]byte, error) {
+	k, err := tx.keyspace("key", key.ks)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkKey(key.key); err != nil {
+		return nil, err
+	}
+	return k.layout.Encode(key.key), nil
+}
+
+// keyspace returns the keyspace of a key or span, described by what.
+func (tx *Tx) keyspace(what string, ks *Keyspace) (txKeyspace, error) {
+	switch {
+	case tx.ended:
+		panic("locus: a Tx was used after the function of Transact had returned")
+	case ks == nil:
+		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s is of no keyspace: make it with a method of Keyspace", what)}
+	case ks.db != tx.db:
+		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s is of another DB than the transaction", what)}
+	}
+	for _, k := range tx.keyspaces {
+		if k.name == ks.name {
+			return k, nil
+		}
+	}
+	l, err := ks.resolveAgain(tx.ctx, tx.gone)
+	if err != nil {
+		tx.unread = true
+		return txKeyspace{}, public(err, ks)
+	}
+	if tx.keyspaces == nil {
+		tx.keyspaces = make(map[ids.KeyspaceID]txKeyspace)
+	}
+	tx.keyspaces[l.ID] = txKeyspace{ks, l}
+	return tx.keyspaces[l.ID], nil
+}
+
+// userKey returns the name of a global key's keyspace, and the user's key.
+func (tx *Tx) userKey(global []byte) (keyspace string, key []byte) {
+	id, _ := keys.KeyspaceOf(global)
+	k, ok := tx.keyspaces[id]
+	if !ok {
+		return "", global
+	}
+	return k.name, global[min(len(global), k.layout.HeaderLen()):]
+}

@@ -1,0 +1,96 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+)
+
+// transact admits a transaction, which the store then coordinates (raftstore/transact.go). This node checks all its keys, so
+// participants trust it.
+func (d *dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locuspb.TransactRequest, finish func(*locuspb.Response)) {
+	if t.Call != nil {
+		d.call(ctx, req, t.Call, finish)
+		return
+	}
+	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
+		if req.Session == nil {
+			return false, errNoSession
+		}
+		ready, err := d.admitKeys(ctx, t, wait)
+		if err == nil && ready && slices.ContainsFunc(t.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() }) {
+			err = d.diskAdmission.check(ids.RangeID(req.RangeId))
+		}
+		return ready, err
+	}, func() { d.store.Do(req, 0, finish) })
+}
+
+// admitKeys checks that all keys of a transaction are those of users, in keyspaces that exist.
+func (d *dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, wait bool) (ready bool, err error) {
+	var l keys.Layout
+	ready = true
+	// admit checks a key, or the span from it to end.
+	admit := func(key, end []byte) {
+		if id, _ := keys.KeyspaceOf(key); ready && err == nil && (l.ID == systemKeyspace || id != l.ID) {
+			if l, ready, err = d.layout(ctx, key, wait); ready && (l.ID == systemKeyspace || d.cmap.Own(l.ID)) {
+				err = api.ErrPermission
+			}
+		}
+		switch span := (keys.Span{Start: key, End: end}); {
+		case !ready || err != nil:
+		case len(end) == 0:
+			err = l.CheckGlobalKey(key)
+		case !l.All().ContainsSpan(span) || max(len(key), len(end)) > l.HeaderLen()+keys.MaxKeyLen+1:
+			err = &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %.200s is not inside one keyspace, or its bounds are too long", span)}
+		}
+	}
+	for _, m := range t.Mutations {
+		admit(m.GetKey(), nil)
+	}
+	for _, c := range t.Conditions {
+		admit(c.GetKey(), nil)
+	}
+	for _, r := range t.Reads {
+		admit(r.GetKey(), r.GetEnd())
+	}
+	return ready, err
+}
+
+// checkCallKeys checks the keys of a function on several keys. l is the layout of its first.
+func checkCallKeys(req *locuspb.Request, call *locuspb.CallRequest, l keys.Layout) error {
+	if len(call.Keys) > 0 && req.GetTransact() == nil {
+		return &api.InvalidArgumentError{Reason: "only a transaction can call a function on several keys"}
+	}
+	if req.GetTransact() != nil && req.Session == nil {
+		return errNoSession
+	}
+	for _, key := range call.Keys {
+		if err := l.CheckGlobalKey(key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lock admits another node's request for a lock. It counts as a put. Requests that end locks are never refused (rule T15).
+func (d *dispatcher) lock(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
+	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
+		_, ready, err := d.layout(ctx, message.RoutingKey(req), wait)
+		if err == nil && ready && len(req.GetLock().GetWrites()) > 0 {
+			err = d.diskAdmission.check(ids.RangeID(req.RangeId))
+		}
+		return ready, err
+	}, func() { d.store.Do(req, 0, finish) })
+}
+
+// rangeEnd implements raftstore.Options.RangeEnd.
+func (n *Node) rangeEnd(key []byte) []byte {
+	p, _ := n.cmap.Locate(key)
+	return p.Span.End
+}
