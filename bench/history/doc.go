@@ -4,6 +4,7 @@
 //	                        └▶ CheckValues      what is read was written, at the time it says
 //	            []Event     ─▶ CheckOrder       timestamps respect real time and causality
 //	            []Addition  ─▶ CheckCounter     results of a counter are one chain, in real-time order
+//	         []Transaction  ─▶ CheckAppends     transactions on lists are strictly serializable (append.go)
 //
 // An operation of unknown outcome returns at infinity: it may have taken effect at any time after its call, or never.
 // Its client continues under a new number, because a process of the model has one operation at a time.
