@@ -339,10 +339,10 @@ func (a *applier) publish(o *outcome, last bool) {
 	var woken tail.Woken[*feedRequest]
 	locksChanged := false
 	r.update(func(s *replicaState) {
-		woken = r.feedLocked(o)
 		if locksChanged = s.locks != o.locks; locksChanged {
 			s.locks, s.locksSince = o.locks, o.seq
 		}
+		woken = r.feedLocked(o)
 		s.applied, s.visible = o.applied, o.seq
 		if o.desc != nil {
 			s.desc, s.peers = o.desc, nil

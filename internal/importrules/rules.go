@@ -56,7 +56,7 @@ var components = []component{
 		because: "the store knows api and leaf packages; network, functions and placement reach it through its interfaces",
 	},
 	{
-		path: "raftstore/storesim", knows: with("api", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "bench/history", "server/checker"), never: []string{"net", "os"},
+		path: "raftstore/storesim", knows: with("api", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "bench/history", "server/checker"), never: []string{"net", "os"},
 		because: "the simulation puts stores and clients into one goroutine: no network, no disk",
 	},
 	{

@@ -73,6 +73,7 @@ type Cluster struct {
 	versions versions
 	// standing has the run's trigger, window job and schedule; nil: it has none.
 	standing *standing
+	bank     *bank // nil until the accounts are filled
 	// onStop, if not nil, is called with a store that stopped by itself, and its error.
 	onStop func(*Node, error)
 	// onJoint, if not nil, is called when a joint configuration begins, with its leader.

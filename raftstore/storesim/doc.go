@@ -11,7 +11,8 @@
 // must be linearizable (P1, checked by bench/history), and a counter must have counted every acknowledged call once
 // (P4). A ledger of what clients wrote and read (ledger.go) checks consistent cuts (P3), the order of timestamps (P2)
 // and expiry. Each voter must be able to lead (leads.go). Watchers must get exactly the versions that were applied
-// (watchers.go), and triggers and windows must count exactly those (standing.go). The checks of replicas must raise no
+// (watchers.go), and triggers and windows must count exactly those (standing.go). Transactions must keep the sum of
+// accounts, and be strictly serializable (bank.go). The checks of replicas must raise no
 // false alarm (checks.go), and must find a store that loses keys (lostkeys.go).
 //
 // The same seed gives the same run as long as the code is the same, including the labels of events, which are hashed.

@@ -169,6 +169,13 @@ func (counter) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locuspb.Ca
 	if call.Function == noteChange || call.Function == noteText || call.Function == noteRun {
 		return &locuspb.CallResponse{}, note(call, tx)
 	}
+	if call.Function == moveMoney {
+		return &locuspb.CallResponse{}, move(call, tx)
+	}
+	if call.Function == appendNumber {
+		appendTo(call, tx)
+		return &locuspb.CallResponse{}, nil
+	}
 	if call.Function == addTally {
 		return &locuspb.CallResponse{}, addToTallies(call, tx)
 	}

@@ -149,7 +149,7 @@ var mutations = []mutation{
 		{"evaluate.go", "\t\tcase r.ended:\n", "\t\tcase true:\n"},
 	}},
 	{name: "a fresh clock without the leadership check (C2)", seeds: 100, edits: []edit{
-		{"requests.go", "\tr.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {\n\t\tst := r.snapshot()\n", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n\t\tst := r.snapshot()\n"},
+		{"requests.go", "\tr.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {\n\t\tif held", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n\t\tif held"},
 	}},
 	{name: "garbage collection passes a held timestamp (C9)", seeds: 20, edits: []edit{
 		{"internal/retention/holds.go", "start = min(start, t.Add(-apart))", "_ = t"},

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/sim"
+	clusterversion "github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -121,6 +122,8 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		return nil, err
 	}
 	n.log, n.hlc = l, hlc.NewSteadyClock(n.wall, n.clock.Monotonic, 0)
+	gate := &clusterversion.Gate{}
+	gate.Raise(clusterversion.Supported)
 	return raftstore.Open(raftstore.Options{
 		Ident: n.ident(), Engine: recordingEngine{n.eng, n.c.versions}, Log: l, Files: n.files, SnapshotDir: snapshotDir,
 		Clock: n.hlc, Monotonic: n.clock.Monotonic, TickInterval: tickInterval,
@@ -130,7 +133,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		OnFatal: func(err error) { n.failed(proc, err) },
 		// The bounds are small, so that a short run reaches them.
 		RetainedEntries: 20, CheckpointTicks: 40, MaxLagBytes: 64 << 10, MaxEntryCommands: 8, Retention: retention,
-		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes,
+		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes, Gate: gate,
 	})
 }
 
@@ -267,6 +270,9 @@ func (n *Node) collect() {
 	s.Snapshots += m.SnapshotsApplied
 	s.Checkpoints += m.Checkpoints
 	s.Splits += m.Splits
+	s.RepeatedAttempts += m.TransactionsRepeated
+	s.LockWaits += m.LockWaits
+	s.AbandonedLocks += m.LocksAbandoned
 	s.LeaseReads += m.LeaseReads
 	s.CachedScans += uint64(m.ScanCache.Hits)
 	s.EndedBlocks += uint64(m.ScanCache.Ended)

@@ -174,6 +174,9 @@ func (r *run) play() error {
 	if err := r.startJobs(); err != nil {
 		return err
 	}
+	if err := r.startBank(); err != nil {
+		return err
+	}
 	r.startPosts()
 	if w.Chance(0.5) { // the history that these jobs keep prevents many moves
 		r.startStanding()
@@ -252,7 +255,7 @@ func (r *run) settle() error {
 		r.quietHours()
 	}
 	rest := func() bool {
-		if !r.visitorsGone() || !r.jobs.idle || !r.posts.idle() || !c.standing.idle() || !r.watchersEnded() {
+		if !r.visitorsGone() || !r.jobs.idle || !r.posts.idle() || !c.bank.idle() || !c.standing.idle() || !r.watchersEnded() {
 			return false
 		}
 		for _, cl := range r.clients {
@@ -280,8 +283,8 @@ func (r *run) settle() error {
 		return c.Violation
 	}
 	if !rest() {
-		return fmt.Errorf("the cluster did not come to rest (done: visitors %v, jobs %v, posts %v, standing jobs %v, watchers %v, replicas %v, logs %v): %s",
-			r.visitorsGone(), r.jobs.idle, r.posts.idle(), c.standing.idle(), r.watchersEnded(), r.replicated(), r.caughtUp(), r.describe())
+		return fmt.Errorf("the cluster did not come to rest (done: visitors %v, jobs %v, posts %v, transactions %v, standing jobs %v, watchers %v, replicas %v, logs %v): %s",
+			r.visitorsGone(), r.jobs.idle, r.posts.idle(), c.bank.idle(), c.standing.idle(), r.watchersEnded(), r.replicated(), r.caughtUp(), r.describe())
 	}
 	if err := r.checkTiling(); err != nil {
 		return err
@@ -304,6 +307,9 @@ func (r *run) settle() error {
 		return err
 	}
 	if err := r.posts.check(); err != nil {
+		return err
+	}
+	if err := c.bank.check(); err != nil {
 		return err
 	}
 	if err := c.standing.check(); err != nil {

@@ -46,7 +46,7 @@ func acceptable(err error) bool {
 		cond     *api.ConditionError
 	)
 	return uncertain(err) || errors.As(err, &deadline) || errors.As(err, &down) || errors.As(err, &full) ||
-		errors.As(err, &tooOld) || errors.As(err, &cond)
+		errors.As(err, &tooOld) || errors.As(err, &cond) || errors.As(err, new(*api.ConflictError))
 }
 
 // rest ends an operation. The next one begins after a pause.
@@ -202,6 +202,7 @@ func (cl *Client) scanFrom(t hlc.Timestamp, from []byte, seen map[string]snapsho
 			cl.scanFrom(t, next, seen)
 			return
 		}
+		cl.c.bank.sawSpan(everything(), t, seen, "a scan")
 		for _, key := range cl.allKeys() {
 			c, ok := seen[string(key)]
 			if !ok {

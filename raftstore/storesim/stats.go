@@ -48,6 +48,11 @@ type Stats struct {
 	JobSteps          uint64 `must:"happen"`
 	JobSkips          uint64 `must:"happen"` // keys that jobs skipped because the function failed
 	Posts             uint64 `must:"happen"`
+	Transactions      uint64 `must:"happen"` // that were acknowledged (tellers.go)
+	Conflicts         uint64 `must:"happen"`
+	RepeatedAttempts  uint64 `must:"happen"` // of transactions that had to take their locks again
+	LockWaits         uint64 `must:"happen"`
+	AbandonedLocks    uint64 `must:"happen"` // locks that ended because their coordinator was gone
 	WatchedChanges    uint64 `must:"happen"` // changes that watchers got, and that were compared with the versions (watchers.go)
 	WatchResumes      uint64 `must:"happen"` // of these watchers, at a saved position
 	WatchesElsewhere  uint64 `must:"happen"` // pages from another replica, because the first was too young

@@ -10,6 +10,8 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 )
 
 // version is what one entry has written to one key.
@@ -46,11 +48,35 @@ func (e recordingEngine) Apply(batches []engine.Batch) error {
 		}
 		for _, op := range b.Ops {
 			if op.Key[0] == 'd' {
-				e.to.add(op, hlc.Timestamp(binary.BigEndian.Uint64(state.Value[1:])))
+				e.to.add(op, cmp.Or(commitOf(op, b.Ops), hlc.Timestamp(binary.BigEndian.Uint64(state.Value[1:]))))
 			}
 		}
 	}
 	return e.Memory.Apply(batches)
+}
+
+// commitOf returns the timestamp that a write has of its own; 0 if it is a delete that has that of its entry, whose writes are all.
+func commitOf(op engine.Op, all []engine.Op) hlc.Timestamp {
+	if !op.Delete {
+		value, _ := engine.ParseValue(op.Value) // add reports an error
+		return value.Timestamp
+	}
+	name := keyrecord.EncodeKey(keyrecord.Exclusive, op.Key[1:], nil)
+	for _, o := range all {
+		if o.Key[0] == 'k' && bytes.Equal(o.Key[1:], name) && !o.Delete {
+			r, _ := keyrecord.Decode(name, o.Value)
+			return locks.DeletedAt(r)
+		}
+	}
+	return 0
+}
+
+// asOf returns the version that a key has at a timestamp; the zero value if it has none yet.
+func (vs versions) asOf(key string, ts hlc.Timestamp) version {
+	if i, _ := findVersion(vs[key], ts+1); i > 0 {
+		return vs[key][i-1]
+	}
+	return version{}
 }
 
 // add adds a write, unless another store has applied it before.
@@ -60,6 +86,9 @@ func (vs versions) add(op engine.Op, ts hlc.Timestamp) {
 	if known {
 		return
 	}
+	if i < len(list) {
+		panic(fmt.Sprintf("I14: %q is written at %s after %s", op.Key[1:], ts, list[len(list)-1].ts))
+	}
 	v := version{ts: ts, deleted: op.Delete}
 	if !op.Delete {
 		value, err := engine.ParseValue(op.Value)
@@ -68,7 +97,7 @@ func (vs versions) add(op engine.Op, ts hlc.Timestamp) {
 		}
 		v.value, v.expires = string(value.Data), value.Expires
 	}
-	vs[string(op.Key[1:])] = slices.Insert(list, i, v)
+	vs[string(op.Key[1:])] = append(list, v)
 }
 
 func findVersion(list []version, ts hlc.Timestamp) (int, bool) {

@@ -72,6 +72,7 @@ func (cl *Client) checkView(v raftstore.View, d *topology.Descriptor) error {
 		if err != nil {
 			return err
 		}
+		cl.c.bank.sawSpan(span, v.Timestamp(), seen, "a view")
 		for _, key := range inside {
 			if !span.Contains(key) {
 				continue
