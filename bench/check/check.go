@@ -22,7 +22,8 @@ const (
 
 // maxOperations is the approximate maximum of operations in a run. Everything that clients were told is kept in memory
 // until it is checked, about 200 bytes per operation. So clients of long runs work more slowly. The workloads for
-// events add about a fifth to the operations, with up to 500 bytes each.
+// events add about a fifth to the operations, with up to 500 bytes each. Those for transactions add at most a third,
+// and the half of them that is on lists takes about 1.5 KB each while it is checked.
 const maxOperations = 3_000_000
 
 // every returns the minimum time between the starts of a goroutine's operations.
@@ -40,7 +41,7 @@ type Options struct {
 	Time time.Duration
 	// Faults are the kinds of faults to inject. Nil: all; empty: none.
 	Faults []Fault
-	// Clients is the number of clients, each with six goroutines, and one more for events. Default: 8.
+	// Clients is the number of clients, each with six goroutines, one more for events and two for transactions. Default: 8.
 	Clients int
 	// Nodes is the number of nodes. Default: 3.
 	Nodes int
@@ -48,6 +49,8 @@ type Options struct {
 	Seed uint64
 	// NoEvents leaves out the workloads for watchers, triggers, schedules and windows.
 	NoEvents bool
+	// NoTransactions leaves out the workloads for transactions.
+	NoTransactions bool
 	// Keep keeps the logs and data of a run that found no violation.
 	Keep bool
 	// Log, if not nil, receives a line about each fault when it is over, for a table below Heading.
@@ -102,9 +105,10 @@ type Summary struct {
 	Operations Operations    `json:"operations"`
 	Faults     map[Fault]int `json:"faults"`
 	// LongestPause is the longest time for which one of the ranges accepted no write.
-	LongestPause   time.Duration `json:"-"`
-	LongestPauseMS int64         `json:"longest_pause_ms"`
-	Verdict        Verdict       `json:"verdict"`
+	LongestPause   time.Duration     `json:"-"`
+	LongestPauseMS int64             `json:"longest_pause_ms"`
+	Verdict        Verdict           `json:"verdict"`
+	Transactions   TransactionCounts `json:"transactions"`
 	// Errors lists the errors that clients got, with their frequencies.
 	Errors string `json:"-"`
 	// Dir is the directory with logs and data; empty if it was removed.
@@ -156,6 +160,11 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 			return err
 		}
 	}
+	if !o.NoTransactions {
+		if err := l.StartTransactions(ctx); err != nil {
+			return err
+		}
+	}
 	if o.Started != nil {
 		o.Started()
 	}
@@ -169,6 +178,7 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 	s.Took = time.Since(begun)
 	s.Seconds = s.Took.Seconds()
 	s.Operations, s.Faults, s.Errors = l.Operations(), n.Counts(), l.errors.String()
+	s.Transactions = l.Transactions()
 	s.LongestPause = l.acks.longestEver()
 	s.LongestPauseMS = s.LongestPause.Milliseconds()
 	if err := l.Failure(err); err != nil {

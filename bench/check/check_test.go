@@ -76,6 +76,12 @@ var mutations = []mutant{
 	{"what an optimistic call has read may have changed (A7)", "raftstore/evaluate.go", []clustertest.Break{
 		{Right: "ok, err := b.validate(c.attempt)", Wrong: "ok, err := true, error(nil)"},
 	}, "transfer", briefly},
+	{"a transaction commits whatever it has read", "client/transact.go", []clustertest.Break{
+		{Right: "tx.request.Reads = append(tx.request.Reads, &locuspb.Read{", Wrong: "_ = append(tx.request.Reads, &locuspb.Read{"},
+	}, "transfer", briefly},
+	{"a read-only transaction is not checked (T14)", "client/transact.go", []clustertest.Break{
+		{Right: "if reads == 0 ||", Wrong: "if reads >= 0 ||"},
+	}, "transfer", briefly},
 }
 
 const briefly = 10 * time.Second

@@ -21,6 +21,8 @@
 //     key's timestamps, and never at or below an earlier mark, also if they resume from saved positions (changes.go).
 //   - A trigger, and the calls that it sends to another keyspace, handle each change once and in order for each key.
 //   - A schedule never runs twice for one second, and the results of a window job are those of what the watchers saw.
+//   - Transfers between accounts keep their sum in every snapshot, scan and read-only transaction (accounts.go).
+//   - Transactions that append to lists are strictly serializable, together with gets and snapshots (lists.go).
 //   - The cluster recovers: a range that accepts no write for Pace.Patience after a fault is over is an error too.
 //
 // NB: operations have longer timeouts than any fault lasts, so that few outcomes stay unknown.

@@ -23,10 +23,10 @@ type record struct {
 	timestamp  uint64
 }
 
-// scan reads the whole keyspace.
-func scan(ctx context.Context, db *client.DB) ([]record, error) {
+// scan reads a whole keyspace.
+func scan(ctx context.Context, db *client.DB, name string) ([]record, error) {
 	var out []record
-	for item, err := range db.Keyspace(keyspace).Scan(ctx, db.Keyspace(keyspace).All()) {
+	for item, err := range db.Keyspace(name).Scan(ctx, db.Keyspace(name).All()) {
 		if err != nil {
 			return nil, fmt.Errorf("scanning: %w", err)
 		}
@@ -37,7 +37,7 @@ func scan(ctx context.Context, db *client.DB) ([]record, error) {
 
 // Digest reads all data and returns a digest, which is equal for equal records, timestamps included.
 func (l *Load) Digest(ctx context.Context) (string, error) {
-	records, err := scan(ctx, l.admin)
+	records, err := scan(ctx, l.admin, keyspace)
 	return digest(records), err
 }
 
@@ -66,31 +66,37 @@ const copies = 3
 func (l *Load) digestEachReplica(ctx context.Context) ([]string, error) {
 	var out []string
 	for i := range copies {
-		var d string
-		// The placement driver may move a lease or a replica during the read. Then the read is repeated.
-		err := Poll(ctx, time.Minute, func() (bool, error) {
-			if err := lead(ctx, l.admin, i); err != nil {
-				return false, err
-			}
-			records, err := scan(ctx, l.admin)
-			if err != nil {
-				return false, err
-			}
-			d = digest(records)
-			return leads(ctx, l.admin, i)
-		})
+		records, err := l.scanReplica(ctx, keyspace, i)
 		if err != nil {
-			return nil, fmt.Errorf("reading everything, round %d: %w", i, err)
+			return nil, err
 		}
-		out = append(out, d)
+		out = append(out, digest(records))
 		l.readAllAgain(ctx)
 	}
 	return out, nil
 }
 
-// lead transfers the lease of each range to another replica in each round.
-func lead(ctx context.Context, db *client.DB, round int) error {
-	ranges, err := db.Keyspace(keyspace).Ranges(ctx)
+// scanReplica reads a whole keyspace, in each round from another replica of each range.
+func (l *Load) scanReplica(ctx context.Context, name string, round int) (records []record, err error) {
+	// The placement driver may move a lease or a replica during the read. Then the read is repeated.
+	err = Poll(ctx, time.Minute, func() (ok bool, err error) {
+		if err := lead(ctx, l.admin, name, round); err != nil {
+			return false, err
+		}
+		if records, err = scan(ctx, l.admin, name); err != nil {
+			return false, err
+		}
+		return leads(ctx, l.admin, name, round)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading all of %s, round %d: %w", name, round, err)
+	}
+	return records, nil
+}
+
+// lead transfers the lease of each range of a keyspace to another replica in each round.
+func lead(ctx context.Context, db *client.DB, name string, round int) error {
+	ranges, err := db.Keyspace(name).Ranges(ctx)
 	if err != nil {
 		return err
 	}
@@ -107,7 +113,7 @@ func lead(ctx context.Context, db *client.DB, round int) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	return Poll(ctx, 5*time.Second, func() (bool, error) { return leads(ctx, db, round) })
+	return Poll(ctx, 5*time.Second, func() (bool, error) { return leads(ctx, db, name, round) })
 }
 
 // replica returns the store of a range's i-th replica, ordered by store. Neighbouring ranges get different stores, so
@@ -126,8 +132,8 @@ func replica(r client.RangeInfo, i int) (client.StoreID, error) {
 	return stores[i%copies], nil
 }
 
-func leads(ctx context.Context, db *client.DB, round int) (bool, error) {
-	ranges, err := db.Keyspace(keyspace).Ranges(ctx)
+func leads(ctx context.Context, db *client.DB, name string, round int) (bool, error) {
+	ranges, err := db.Keyspace(name).Ranges(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -225,7 +231,7 @@ func (l *Load) Judge(ctx context.Context) (Verdict, error) {
 	if err := l.Failure(nil); err != nil {
 		return Verdict{}, err
 	}
-	records, err := scan(ctx, l.admin)
+	records, err := scan(ctx, l.admin, keyspace)
 	if err == nil {
 		err = l.verify(records)
 	}
@@ -246,6 +252,9 @@ func (l *Load) Judge(ctx context.Context) (Verdict, error) {
 		}
 	}
 	if err := l.Failure(nil); err != nil {
+		return Verdict{}, err
+	}
+	if err := l.judgeTransactions(ctx); err != nil {
 		return Verdict{}, err
 	}
 	v, err := l.judgeHistories()

@@ -48,6 +48,9 @@ type Load struct {
 		ops         atomic.Int64 // number of operations, which determines the generation
 		generations atomic.Int64
 	}
+
+	transactions   *transactions // nil: there are no workloads for transactions
+	noTransactions string        // why the cluster can't have them
 }
 
 // worker is one client.

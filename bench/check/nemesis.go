@@ -76,11 +76,15 @@ type Incident struct {
 	Writes time.Duration // time from its start until every initial range had accepted a write
 	Most   time.Duration // longest pause of writes to a range
 	Least  time.Duration // shortest of the ranges' longest pauses
+
+	// Accounts is the time from the kill of one node until all accounts were available; 0: not measured.
+	Accounts      time.Duration
+	awaitAccounts func() (time.Duration, error)
 }
 
 func (i Incident) String() string {
-	return fmt.Sprintf("%9s  %-9s %-36s %8s %8s %8s %8s %8s %8s", round(i.At), i.Fault, i.What,
-		round(i.Lasted), round(i.Serve), round(i.Ready), round(i.Writes), round(i.Most), round(i.Least))
+	return fmt.Sprintf("%9s  %-9s %-36s %8s %8s %8s %8s %8s %8s %8s", round(i.At), i.Fault, i.What,
+		round(i.Lasted), round(i.Serve), round(i.Ready), round(i.Writes), round(i.Most), round(i.Least), round(i.Accounts))
 }
 
 // Add records a fault that is over, with the pauses of writes since the load's last ResetPauses.
@@ -158,6 +162,9 @@ func (n *Nemesis) KillAndStart(ctx context.Context, victims []*cluster.Node) err
 		return err
 	}
 	killed := time.Now() // later acknowledgements don't come from the victims
+	if len(victims) == 1 {
+		i.awaitAccounts = n.Load.timeRecovery(ctx, killed, n.Pace.Patience)
+	}
 	if !Sleep(ctx, n.UpTo(n.Pace.Down)) {
 		return context.Cause(ctx)
 	}
@@ -186,6 +193,12 @@ func (n *Nemesis) Restart(ctx context.Context, i Incident, victims []*cluster.No
 			return err
 		}
 		i.Ready = time.Since(started)
+	}
+	if i.awaitAccounts != nil {
+		var err error
+		if i.Accounts, err = i.awaitAccounts(); err != nil {
+			return err
+		}
 	}
 	n.Add(i)
 	return nil
@@ -318,6 +331,9 @@ func (n *Nemesis) split(ctx context.Context, rng *rand.Rand) error {
 	if e := n.Load.events; e != nil {
 		defer e.split(ctx, rng)
 	}
+	if t := n.Load.transactions; t != nil {
+		defer t.split(ctx, rng)
+	}
 	id := rng.IntN(len(n.Load.writers))
 	_, err := n.Load.admin.Keyspace(keyspace).Split(ctx, uniqueKey(id, rng.IntN(n.Load.writers[id].len()+1)))
 	return err
@@ -385,7 +401,7 @@ func (n *Nemesis) Report() string {
 }
 
 // Heading is the heading of a table of incidents.
-var Heading = fmt.Sprintf("%9s  %-9s %-36s %8s %8s %8s %8s %8s %8s", "at", "fault", "of", "lasted", "serve", "ready", "writes", "pause", "(least)")
+var Heading = fmt.Sprintf("%9s  %-9s %-36s %8s %8s %8s %8s %8s %8s %8s", "at", "fault", "of", "lasted", "serve", "ready", "writes", "pause", "(least)", "accounts")
 
 func names(nodes []*cluster.Node) string {
 	var out []string

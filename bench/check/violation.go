@@ -98,6 +98,9 @@ func (l *Load) about(v *Violation) []line {
 	if l.events != nil {
 		out = append(out, l.events.about(v.Key)...)
 	}
+	if l.transactions != nil {
+		out = append(out, l.transactions.about(v.Key)...)
+	}
 	return append(out, l.seenOf(v.Key)...)
 }
 

@@ -29,15 +29,16 @@ func (s *app) checkCommand() *cobra.Command {
 	var o checkFlags
 	c := &cobra.Command{
 		Use: "check", Short: "Inject faults into a cluster of real processes under load, and check its guarantees",
-		Long: `Start nodes as processes on this machine, with clients that write, read, compare and swap, and call functions. Meanwhile,
-inject faults: kill nodes (SIGKILL), pause them (SIGSTOP), cut, delay or lose their messages to each other while clients
-still reach all of them, transfer leases and split ranges. Then end all faults, and check that
+		Long: `Start nodes as processes on this machine, with clients that write, read, compare and swap, call functions and run
+transactions. Meanwhile, inject faults: kill nodes (SIGKILL), pause them (SIGSTOP), cut, delay or lose their messages to each
+other while clients still reach all of them, transfer leases and split ranges. Then end all faults, and check that
 
 - registers are linearizable, counters are exact (also with calls in optimistic mode), and no acknowledged key is missing
 - snapshots of all ranges have exactly the writes at or below their timestamp, are fresh, and never change
 - timestamps agree with real time on each key, and with each client's order over all keys
 - watchers that stop and resume get each change once and in order, and a trigger and its messages count each change once
 - a schedule never runs twice for one second, and the results of a window job are those of what the watchers saw
+- transfers between accounts keep their sum, and transactions that append to lists are strictly serializable
 - all replicas are equal
 - every range accepts writes again after each fault
 
@@ -57,10 +58,11 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	f := c.Flags()
 	f.DurationVar(&o.Time, "time", d.Time, "how long clients work and faults happen; up to 1h")
 	f.StringSliceVar(&o.nemesis, "nemesis", all, "faults to inject, or none")
-	f.IntVar(&o.Clients, "clients", d.Clients, "clients, each with six operations under way, and one or two for events")
+	f.IntVar(&o.Clients, "clients", d.Clients, "clients, each with six operations under way, one or two for events and two for transactions")
 	f.IntVar(&o.Nodes, "nodes", d.Nodes, "nodes to start")
 	f.Uint64Var(&o.Seed, "seed", 0, "seed of the choice of faults; 0: a random one")
 	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows and the webhook")
+	f.BoolVar(&o.NoTransactions, "no-transactions", false, "leave out the transactions on accounts and lists")
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation")
 	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -178,6 +180,7 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 		output.Count(int64(o.Conflicts)), output.Count(int64(o.Ambiguous)), output.Count(int64(o.Refused)))
 	fmt.Fprintf(w, "faults         %s\n", strings.Join(faults, ", "))
 	fmt.Fprintf(w, "longest pause  %s without a write to one of the ranges\n", s.LongestPause.Round(time.Millisecond))
+	printTransactions(w, s.Transactions)
 	if s.Dir != "" {
 		fmt.Fprintf(w, "logs and data  %s\n", s.Dir)
 	}
@@ -185,6 +188,22 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 		printEvents(w, s.Verdict.Events)
 		fmt.Fprintf(w, "nothing wrong: %s operations on %s registers, %s timestamps in order, equal replicas\n",
 			output.Count(int64(s.Verdict.Operations)), output.Count(int64(s.Verdict.Registers)), output.Count(int64(s.Verdict.Timestamps)))
+	}
+}
+
+// printTransactions prints what the workloads for transactions did.
+func printTransactions(w io.Writer, c check.TransactionCounts) {
+	if c.Skipped != "" {
+		fmt.Fprintf(w, "transactions   skipped: %s\n", c.Skipped)
+		return
+	}
+	fmt.Fprintf(w, "accounts       %s transfers, %s sums checked\n", output.Count(c.Transfers), output.Count(c.Sums))
+	fmt.Fprintf(w, "lists          %s transactions that appended, %s reads\n", output.Count(c.Appends), output.Count(c.ListReads))
+	fmt.Fprintf(w, "transactions   %s runs repeated, %s outcomes unknown, %s refused\n",
+		output.Count(c.Reruns), output.Count(c.Ambiguous), output.Count(c.Refused))
+	if c.Kills > 0 {
+		fmt.Fprintf(w, "after a kill   at most %s until all accounts were available (kills of one node: %d)\n",
+			c.Unavailable.Round(time.Millisecond), c.Kills)
 	}
 }
 

@@ -1,0 +1,263 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/client"
+)
+
+const (
+	// accountsPerKeyspace is small, so that transfers often conflict and readers often meet locks.
+	accountsPerKeyspace = 8
+	openingBalance      = 100
+	// followersAnswer is an age at which any replica may answer a read of a timestamp (client.AtTimestamp).
+	followersAnswer = 4 * time.Second
+)
+
+// bank is a set of accounts in the first of txnKeyspaces, or in both. Transfers stay within a bank, so its sum is constant.
+type bank struct {
+	prefix    string
+	keyspaces int
+}
+
+// The second bank is in one keyspace, so that a single scan can read all of it.
+var banks = [...]bank{{"a/", 2}, {"b/", 1}}
+
+func (b bank) accounts() []place {
+	var out []place
+	for i := range b.keyspaces * accountsPerKeyspace {
+		out = append(out, place{i / accountsPerKeyspace, fmt.Sprintf("%s%02d", b.prefix, i%accountsPerKeyspace)})
+	}
+	return out
+}
+
+func allAccounts() []place { return append(banks[0].accounts(), banks[1].accounts()...) }
+
+// check checks the balances that were found by the reading that how describes.
+func (b bank) check(found map[place]string, how string) error {
+	sum, want := 0, len(b.accounts())*openingBalance
+	var all []string
+	for _, p := range b.accounts() {
+		n, err := balance(p, found[p])
+		if err != nil {
+			return fmt.Errorf("%s: %w", how, err)
+		}
+		sum, all = sum+n, append(all, fmt.Sprintf("%s = %d", p, n))
+	}
+	if sum != want {
+		return violates("", "%s found the sum %d instead of %d: %s", how, sum, want, strings.Join(all, ", "))
+	}
+	return nil
+}
+
+// balance parses the value of an account. No account is ever missing or overdrawn.
+func balance(p place, value string) (int, error) {
+	n, err := strconv.Atoi(value)
+	if err != nil || n < 0 {
+		return 0, violates(p.String(), "the account %s holds %q", p, value)
+	}
+	return n, nil
+}
+
+func (t *transactions) openAccounts(ctx context.Context) (err error) {
+	db := t.load.admin
+	t.opened, err = db.Transact(ctx, func(tx *client.Tx) error {
+		for _, p := range allAccounts() {
+			tx.Put(p.in(db), []byte(strconv.Itoa(openingBalance)), client.IfAbsent())
+		}
+		return nil
+	})
+	t.newest.Store(uint64(t.opened))
+	return err
+}
+
+// useAccounts makes a transfer or, one time in four, checks the sum of a bank.
+func (w *worker) useAccounts(ctx context.Context, id, _ int, rng *rand.Rand) {
+	defer w.load.sleep(leastBetweenTransactions)
+	b := banks[rng.IntN(3)/2]
+	if rng.IntN(4) > 0 {
+		w.transfer(ctx, b, rng)
+		return
+	}
+	found := make(map[place]string)
+	how, err := w.readBank(ctx, b, found, rng)
+	if err != nil {
+		w.load.errors.add("reading accounts", err)
+		return
+	}
+	w.load.failOnViolation(b.check(found, fmt.Sprintf("client %d, by %s,", id+1, how)))
+	w.load.transactions.count(func(c *TransactionCounts) { c.Sums++ })
+}
+
+// transfer moves an amount from one account to each of one or two others. It gives up if the first has too little.
+func (w *worker) transfer(ctx context.Context, b bank, rng *rand.Rand) {
+	accounts := b.accounts()
+	rng.Shuffle(len(accounts), func(i, j int) { accounts[i], accounts[j] = accounts[j], accounts[i] })
+	accounts = accounts[:2+rng.IntN(4)/3]
+	amount := 1 + rng.IntN(openingBalance/5)
+	call := w.load.clock.Now()
+	at, o, _ := w.transact(ctx, "transfer", func(tx *client.Tx) error {
+		for i, p := range accounts {
+			value, err := valueOf(tx.Get(p.in(w.db)))
+			if err != nil {
+				return err
+			}
+			n, err := balance(p, value)
+			if err != nil {
+				return err
+			}
+			if n += amount; i == 0 {
+				n -= amount * len(accounts)
+			}
+			if n < 0 {
+				return errGiveUp
+			}
+			tx.Put(p.in(w.db), []byte(strconv.Itoa(n)))
+		}
+		return nil
+	})
+	if o != acknowledged {
+		return
+	}
+	w.wrote(history.Event{Call: call, Return: w.load.clock.Now(), Timestamp: uint64(at), Write: true, Name: "transfer"})
+	w.load.transactions.newest.Store(uint64(at))
+	w.load.transactions.count(func(c *TransactionCounts) { c.Transfers++ })
+}
+
+// valueOf returns the value of a get, which is empty if the key has no record.
+func valueOf(item client.Item, err error) (string, error) {
+	if errors.Is(err, client.ErrNotFound) {
+		return "", nil
+	}
+	return string(item.Value), err
+}
+
+// readBank reads all accounts of a bank into found, in one of the ways that must show a single moment, and says which.
+func (w *worker) readBank(ctx context.Context, b bank, found map[place]string, rng *rand.Rand) (how string, err error) {
+	if b.keyspaces == 1 && rng.IntN(2) == 0 {
+		return "a scan", readerWith(ctx, w.db, client.Linearizable()).byScans(b, found)
+	}
+	how, read := "gets", reader.byGets
+	if rng.IntN(2) == 0 {
+		how, read = "scans", reader.byScans
+	}
+	if rng.IntN(3) == 0 {
+		at, err := w.db.Transact(ctx, func(tx *client.Tx) error {
+			clear(found)
+			return read(readerIn(w.db, tx), b, found)
+		})
+		return fmt.Sprintf("%s in a read-only transaction at %d", how, at), err
+	}
+	at, which, err := w.someTimestamp(ctx, rng)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%s at %d (%s)", how, at, which), read(readerWith(ctx, w.db, client.AtTimestamp(at)), b, found)
+}
+
+// someTimestamp returns a timestamp at which the accounts exist. At and just below that of a transfer, a reader is most
+// likely to see half of it.
+func (w *worker) someTimestamp(ctx context.Context, rng *rand.Rand) (at client.Timestamp, which string, err error) {
+	t := w.load.transactions
+	switch newest := client.Timestamp(t.newest.Load()); rng.IntN(5) {
+	case 0:
+		return newest, "that of a transfer", nil
+	case 1:
+		return max(t.opened, newest-1), "just below a transfer", nil
+	case 2:
+		return max(t.opened, newest.Add(-followersAnswer)), "an old snapshot", nil
+	}
+	s, err := w.db.Snapshot(ctx)
+	if err != nil {
+		return 0, "", err
+	}
+	return s.Timestamp(), "a fresh snapshot", nil
+}
+
+// reader reads in a transaction, at a timestamp, or the newest data.
+type reader struct {
+	db   *client.DB
+	get  func(place) (client.Item, error)
+	scan func(*client.Keyspace, client.Span) iter.Seq2[client.Item, error]
+}
+
+func readerIn(db *client.DB, tx *client.Tx) reader {
+	return reader{
+		db:   db,
+		get:  func(p place) (client.Item, error) { return tx.Get(p.in(db)) },
+		scan: func(_ *client.Keyspace, s client.Span) iter.Seq2[client.Item, error] { return tx.Scan(s) },
+	}
+}
+
+func readerWith(ctx context.Context, db *client.DB, o client.ReadOption) reader {
+	return reader{
+		db:   db,
+		get:  func(p place) (client.Item, error) { return p.keyspaceIn(db).Get(ctx, []byte(p.key), o) },
+		scan: func(ks *client.Keyspace, s client.Span) iter.Seq2[client.Item, error] { return ks.Scan(ctx, s, o) },
+	}
+}
+
+func (r reader) byGets(b bank, found map[place]string) (err error) {
+	for _, p := range b.accounts() {
+		if found[p], err = valueOf(r.get(p)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r reader) byScans(b bank, found map[place]string) error {
+	for i, name := range txnKeyspaces[:b.keyspaces] {
+		ks := r.db.Keyspace(name)
+		for item, err := range r.scan(ks, ks.Prefix([]byte(b.prefix))) {
+			if err != nil {
+				return err
+			}
+			p := place{i, string(item.Key)}
+			found[p] += string(item.Value) // a record that comes twice spoils the sum
+		}
+	}
+	return nil
+}
+
+// awaitAccounts waits until each account has answered a read and a write. Both wait for the account's lock.
+func (t *transactions) awaitAccounts(ctx context.Context, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	accounts := allAccounts()
+	errs := make([]error, len(accounts))
+	var wg sync.WaitGroup
+	for i, p := range accounts {
+		wg.Go(func() {
+			errs[i] = Poll(ctx, within, func() (bool, error) { err := t.touch(ctx, p); return err == nil, err })
+		})
+	}
+	wg.Wait()
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+		return fmt.Errorf("the account %s is unavailable: %w", accounts[i], errs[i])
+	}
+	return nil
+}
+
+// touch swaps the balance of an account for itself. If a transfer comes between, the refusal is an answer too.
+func (t *transactions) touch(ctx context.Context, p place) error {
+	ks := p.keyspaceIn(t.load.admin)
+	item, err := ks.Get(ctx, []byte(p.key))
+	if err == nil {
+		_, err = ks.CompareAndSwap(ctx, []byte(p.key), item.Value, item.Value)
+	}
+	if errors.As(err, new(*client.ConditionError)) || errors.Is(err, client.ErrNotFound) {
+		return nil // bank.check reports a missing account
+	}
+	return err
+}

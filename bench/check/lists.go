@@ -1,0 +1,182 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/client"
+)
+
+// Lists are replaced by new ones after a number of operations, so that they stay at about a dozen numbers. The value of
+// a list has its numbers in decimal, each followed by a space.
+const (
+	listPrefix          = "l/"
+	listsPerKeyspace    = 4
+	opsOfListGeneration = 128
+)
+
+// listsOf returns the lists of a generation. The generation comes last in a key, so that each has lists in all ranges.
+func listsOf(generation int) []place {
+	var out []place
+	for i := range len(txnKeyspaces) * listsPerKeyspace {
+		out = append(out, place{i / listsPerKeyspace, fmt.Sprintf("%s%d/%06d", listPrefix, i%listsPerKeyspace, generation)})
+	}
+	return out
+}
+
+// generation returns the newest generation of lists.
+func (t *transactions) generation() int { return int(t.begun.Load() / opsOfListGeneration) }
+
+// readStep returns the step that has read a list's value.
+func readStep(p place, value string) (history.Step, error) {
+	s := history.Step{Key: p.String()}
+	for field := range strings.FieldsSeq(value) {
+		n, err := strconv.ParseUint(field, 10, 64)
+		if err != nil {
+			return s, violates(s.Key, "the list %s holds %q", p, value)
+		}
+		s.List = append(s.List, n)
+	}
+	return s, nil
+}
+
+// record adds a transaction to the history, unless it has no steps.
+func (t *transactions) record(x history.Transaction) {
+	if len(x.Steps) == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.history = append(t.mu.history, x)
+}
+
+// recorded returns the history, which the caller must not modify.
+func (t *transactions) recorded() []history.Transaction {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clip(t.mu.history)
+}
+
+// useLists does one random operation on lists: a get, a snapshot of all, or a transaction of up to four steps.
+func (w *worker) useLists(ctx context.Context, id, _ int, rng *rand.Rand) {
+	defer w.load.sleep(leastBetweenTransactions)
+	lists := listsOf(int(w.load.transactions.begun.Add(1) / opsOfListGeneration))
+	x := history.Transaction{Client: id + 1, Call: w.load.clock.Now()}
+	switch p := rng.IntN(100); {
+	case p < 15:
+		i := rng.IntN(len(lists))
+		w.readLists(x, readerWith(ctx, w.db, client.Linearizable()), lists[i:i+1])
+	case p < 25:
+		s, err := w.db.Snapshot(ctx)
+		if err != nil {
+			w.load.errors.add("snapshot of lists", err)
+			return
+		}
+		w.readLists(x, readerWith(ctx, w.db, client.AtTimestamp(s.Timestamp())), lists)
+	default:
+		plan := listPlan{givesUp: p >= 95}
+		for range 1 + rng.IntN(4) {
+			plan.steps = append(plan.steps, plannedStep{lists[rng.IntN(len(lists))], rng.IntN(2) == 0})
+		}
+		w.transactLists(ctx, x, plan)
+	}
+}
+
+// readLists reads lists outside of a transaction, and records that as the steps of x.
+func (w *worker) readLists(x history.Transaction, r reader, lists []place) {
+	for _, p := range lists {
+		_, step, err := r.list(p)
+		if err != nil {
+			w.load.errors.add("reading lists", err)
+			w.load.failOnViolation(err)
+			return
+		}
+		x.Steps = append(x.Steps, step)
+	}
+	x.Return = w.load.clock.Now()
+	w.load.transactions.record(x)
+	w.load.transactions.count(func(c *TransactionCounts) { c.ListReads++ })
+}
+
+func (r reader) list(p place) (value string, step history.Step, err error) {
+	if value, err = valueOf(r.get(p)); err == nil {
+		step, err = readStep(p, value)
+	}
+	return value, step, err
+}
+
+// listPlan is what each run of a transaction's function does.
+type listPlan struct {
+	steps   []plannedStep
+	givesUp bool // it returns an error after the steps
+}
+
+// plannedStep reads a list, and may then append to it.
+type plannedStep struct {
+	list    place
+	appends bool
+}
+
+// transactLists runs a transaction, and records it with the client and call of x. Each run of the function appends
+// numbers of its own, so that the checker notices the effect of any run but the last.
+func (w *worker) transactLists(ctx context.Context, x history.Transaction, plan listPlan) {
+	t := w.load.transactions
+	var discarded []history.Step
+	at, o, err := w.transact(ctx, "transaction on lists", func(tx *client.Tx) error {
+		discarded, x.Steps = append(discarded, appendsOf(x.Steps)...), nil
+		for _, s := range plan.steps {
+			value, step, err := readerIn(w.db, tx).list(s.list)
+			if err != nil {
+				return err
+			}
+			if x.Steps = append(x.Steps, step); s.appends {
+				n := t.number.Add(1)
+				x.Steps = append(x.Steps, history.Step{Key: step.Key, Append: n})
+				tx.Put(s.list.in(w.db), fmt.Appendf(nil, "%s%d ", value, n))
+			}
+		}
+		if plan.givesUp {
+			return errGiveUp
+		}
+		return nil
+	})
+	x.Return = w.load.clock.Now()
+	switch {
+	case errors.Is(err, errGiveUp): // what the function has read must have been true at one moment (T14)
+		discarded, x.Steps = append(discarded, appendsOf(x.Steps)...), firstReads(x.Steps)
+		t.count(func(c *TransactionCounts) { c.ListReads++ })
+	case o == refused:
+		discarded, x.Steps = append(discarded, appendsOf(x.Steps)...), nil
+	case o == ambiguous:
+		x.Outcome = history.Indeterminate
+	case len(appendsOf(x.Steps)) == 0:
+		t.count(func(c *TransactionCounts) { c.ListReads++ })
+	default:
+		w.wrote(history.Event{Call: x.Call, Return: x.Return, Timestamp: uint64(at), Write: true, Name: "transaction on lists"})
+		t.count(func(c *TransactionCounts) { c.Appends++ })
+	}
+	t.record(x)
+	x.Steps, x.Outcome = discarded, history.Aborted
+	t.record(x)
+}
+
+func appendsOf(steps []history.Step) []history.Step {
+	return slices.DeleteFunc(slices.Clone(steps), func(s history.Step) bool { return s.Append == 0 })
+}
+
+// firstReads returns the first step on each key, which is a read that has none of the run's own appends.
+func firstReads(steps []history.Step) []history.Step {
+	var out []history.Step
+	for _, s := range steps {
+		if !slices.ContainsFunc(out, func(x history.Step) bool { return x.Key == s.Key }) {
+			out = append(out, s)
+		}
+	}
+	return out
+}

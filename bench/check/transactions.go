@@ -1,0 +1,264 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/version"
+)
+
+// txnKeyspaces are the keyspaces of the workloads for transactions. Each has accounts (accounts.go) and lists (lists.go).
+var txnKeyspaces = [...]string{"check-txn-0", "check-txn-1"}
+
+// leastBetweenTransactions is the minimum time between a goroutine's transactions. One over several ranges causes
+// about five entries, and they must not crowd out the other workloads.
+const leastBetweenTransactions = 5 * time.Millisecond
+
+// place is a key in one of txnKeyspaces.
+type place struct {
+	keyspace int
+	key      string
+}
+
+func (p place) String() string { return txnKeyspaces[p.keyspace] + ":" + p.key }
+
+func (p place) keyspaceIn(db *client.DB) *client.Keyspace {
+	return db.Keyspace(txnKeyspaces[p.keyspace])
+}
+
+func (p place) in(db *client.DB) client.Key { return p.keyspaceIn(db).Key([]byte(p.key)) }
+
+// transactions is the workloads for transactions, and a record of what they were told. The record is bounded like the
+// rest of the load: the clients of long runs work more slowly.
+type transactions struct {
+	load   *Load
+	opened client.Timestamp // of the transaction that created the accounts
+	newest atomic.Uint64    // timestamp of a recent transfer
+	number atomic.Uint64    // the last number that was appended to a list
+	begun  atomic.Int64     // operations on lists, which determine the generation
+
+	mu struct {
+		sync.Mutex
+		counts  TransactionCounts
+		history []history.Transaction // of the lists
+	}
+}
+
+// TransactionCounts counts what the workloads for transactions did.
+type TransactionCounts struct {
+	// Skipped says why there were no transactions.
+	Skipped   string `json:"skipped,omitempty"`
+	Transfers int64  `json:"transfers"`  // acknowledged
+	Sums      int64  `json:"sums"`       // readings of all accounts of a bank
+	Appends   int64  `json:"appends"`    // acknowledged transactions that appended to lists
+	ListReads int64  `json:"list_reads"` // gets, snapshots and transactions that only read lists
+	Reruns    int64  `json:"reruns"`     // runs of a transaction's function after the first
+	Ambiguous int64  `json:"ambiguous"`  // may or may not have committed
+	Refused   int64  `json:"refused"`    // had no effect, according to the cluster
+	// Kills is the number of kills of a single node, and Unavailable the longest time from one of them until every
+	// account had been read and written again.
+	Kills         int           `json:"kills"`
+	Unavailable   time.Duration `json:"-"`
+	UnavailableMS int64         `json:"unavailable_ms"`
+}
+
+// StartTransactions adds the workloads for transactions to a load. If the cluster has no transactions, it adds nothing,
+// and Transactions says why. REQUIRES: no fault has been injected yet.
+func (l *Load) StartTransactions(ctx context.Context) error {
+	s, err := l.admin.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if at := max(version.First, version.Number(s.Upgrade.Version)); at < version.Transactions {
+		l.noTransactions = fmt.Sprintf("the cluster is at version %d, and transactions need version %d", at, version.Transactions)
+		return nil
+	}
+	// Neighbouring accounts and lists share a range, so that some transactions stay in one.
+	splitAt := [][]byte{[]byte(banks[0].prefix + "04"), []byte(banks[1].prefix + "04"), []byte(listPrefix + "2")}
+	for _, name := range txnKeyspaces {
+		if err := l.admin.CreateKeyspace(ctx, name, client.KeyspaceOptions{SplitAt: splitAt}); err != nil {
+			return err
+		}
+	}
+	t := &transactions{load: l}
+	if err := t.openAccounts(ctx); err != nil {
+		return fmt.Errorf("creating the accounts: %w", err)
+	}
+	l.transactions = t
+	for i, w := range l.clients {
+		l.run(w.useAccounts, i)
+		l.run(w.useLists, i)
+	}
+	return nil
+}
+
+// Transactions returns the counts so far.
+func (l *Load) Transactions() TransactionCounts {
+	t := l.transactions
+	if t == nil {
+		return TransactionCounts{Skipped: cmp.Or(l.noTransactions, "they were not asked for")}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.mu.counts
+	c.UnavailableMS = c.Unavailable.Milliseconds()
+	return c
+}
+
+func (t *transactions) count(change func(*TransactionCounts)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change(&t.mu.counts)
+}
+
+// errGiveUp is what a transaction's function returns to abort on purpose.
+var errGiveUp = errors.New("the function gives up")
+
+// transact is DB.Transact. It counts the runs and the failures, and returns the outcome too.
+func (w *worker) transact(ctx context.Context, what string, f func(*client.Tx) error) (client.Timestamp, outcome, error) {
+	var runs int64
+	at, err := w.db.Transact(ctx, func(tx *client.Tx) error {
+		runs++
+		return f(tx)
+	})
+	o, failed := refused, !errors.Is(err, errGiveUp)
+	if failed {
+		o = w.load.outcomeOf(what, err)
+	}
+	w.load.transactions.count(func(c *TransactionCounts) {
+		c.Reruns += max(0, runs-1)
+		if o == ambiguous {
+			c.Ambiguous++
+		} else if o == refused && failed {
+			c.Refused++
+		}
+	})
+	w.load.failOnViolation(err)
+	return at, o, err
+}
+
+// failOnViolation ends the load if err is a violation.
+func (l *Load) failOnViolation(err error) {
+	if errors.As(err, new(*Violation)) {
+		l.fail(err)
+	}
+}
+
+// split splits the range of an account or of a list. That fails while nodes are down.
+func (t *transactions) split(ctx context.Context, rng *rand.Rand) {
+	places := append(allAccounts(), listsOf(t.generation())...)
+	p := places[rng.IntN(len(places))]
+	if _, err := p.keyspaceIn(t.load.admin).Split(ctx, []byte(p.key)); err != nil && !errors.Is(err, context.Canceled) {
+		t.load.errors.add("split for transactions", err)
+	}
+}
+
+// timeRecovery begins to measure for how long the accounts are unavailable after the kill of one node. The returned
+// function waits for the result, so that the next fault does not count towards it. It is nil without transactions.
+func (l *Load) timeRecovery(ctx context.Context, killed time.Time, within time.Duration) func() (time.Duration, error) {
+	t := l.transactions
+	if t == nil {
+		return nil
+	}
+	var took time.Duration
+	done := make(chan error, 1)
+	l.wg.Go(func() {
+		err := t.awaitAccounts(ctx, within)
+		if took = time.Since(killed); err == nil {
+			t.count(func(c *TransactionCounts) { c.Kills, c.Unavailable = c.Kills+1, max(c.Unavailable, took) })
+		}
+		done <- err
+	})
+	return func() (time.Duration, error) {
+		err := <-done
+		return took, err
+	}
+}
+
+// judgeTransactions checks that no account is left locked, that all replicas are equal, and their accounts and lists.
+func (l *Load) judgeTransactions(ctx context.Context) error {
+	t := l.transactions
+	if t == nil {
+		return nil
+	}
+	if err := t.awaitAccounts(ctx, opTimeout); err != nil {
+		return err
+	}
+	call := l.clock.Now()
+	there := make(map[place]string)
+	for i, name := range txnKeyspaces {
+		var first []record
+		for round := range copies {
+			records, err := l.scanReplica(ctx, name, round)
+			if err != nil {
+				return err
+			}
+			if round == 0 {
+				first = records
+			} else if digest(records) != digest(first) {
+				return violates("", "replicas of %s differ: round %d read %s, the first %s", name, round, digest(records), digest(first))
+			}
+		}
+		for _, r := range first {
+			there[place{i, r.key}] = r.value
+		}
+	}
+	return t.verify(there, call, l.clock.Now())
+}
+
+// verify checks the records that were read at the end, between call and answer, and the history of the lists. It
+// empties there.
+func (t *transactions) verify(there map[place]string, call, answer history.Instant) error {
+	for _, b := range banks {
+		if err := b.check(there, "the scan at the end"); err != nil {
+			return err
+		}
+	}
+	for _, p := range allAccounts() {
+		delete(there, p)
+	}
+	for g := range t.generation() + 1 {
+		last := history.Transaction{Call: call, Return: answer}
+		for _, p := range listsOf(g) {
+			step, err := readStep(p, there[p])
+			if err != nil {
+				return err
+			}
+			last.Steps = append(last.Steps, step)
+			delete(there, p)
+		}
+		t.record(last)
+	}
+	for p := range there {
+		return violates(p.String(), "nobody wrote %s", p)
+	}
+	err := history.CheckAppends(t.recorded())
+	if anomaly := new(history.AppendError); errors.As(err, &anomaly) {
+		return &Violation{Key: anomaly.Key, Reason: err}
+	}
+	return err
+}
+
+// about returns the transactions on the lists of a key's generation. No transaction spans two generations.
+func (t *transactions) about(key string) []line {
+	if !strings.Contains(key, ":"+listPrefix) {
+		return nil
+	}
+	var out []line
+	generation := key[strings.LastIndexByte(key, '/'):]
+	for i, x := range t.recorded() {
+		if strings.HasSuffix(x.Steps[0].Key, generation) {
+			out = append(out, line{x.Call, fmt.Sprintf("T%d: %s", i, x)})
+		}
+	}
+	return out
+}
