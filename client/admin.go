@@ -101,6 +101,8 @@ type NodeInfo struct {
 	Checks      *NodeChecks      // nil if the node is of a release that does not compare replicas
 	Certificate *CertificateInfo // nil without TLS, and if the node is of a release that does not tell
 	LocalView   *LocalView       // nil: the placement driver answered
+	// OldTransactions are those that do not end, in the ranges that it leads; nil: there are none.
+	OldTransactions *OldTransactions
 }
 
 // CertificateInfo says when the certificate of a node ends, and the authority that signed it. Certificates should be
@@ -373,6 +375,7 @@ func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
 		TimestampsAhead: time.Duration(n.TimestampsAheadMs) * time.Millisecond,
 		SinceHeartbeat:  time.Duration(n.SinceHeartbeatMs) * time.Millisecond,
 		Unheard:         n.Unheard, Certificate: certificateInfo(n.Certificate), Checks: nodeChecks(n.Checks),
+		OldTransactions: oldTransactions(n.OldTransactions),
 	}
 }
 

@@ -69,6 +69,8 @@ type RangeExplanation struct {
 	Wanted string     // where the replicas should be, and how they differ from that
 	Next   string     // the next step; empty: none is needed, or none can be planned
 	Waits  string     // why no step is taken at present; empty: it is, or none is needed
+	// Locks has what unfinished transactions have left in the range; nil: no replica has answered, or they are of an earlier release.
+	Locks *RangeLocks
 }
 
 // ExplainRange runs the placement driver's planner for a range, and returns what it does and why. PlacementLog has what was
@@ -89,7 +91,7 @@ func (db *DB) ExplainRange(ctx context.Context, id RangeID) (RangeExplanation, e
 	keyspace, _ := keys.KeyspaceOf(route.Descriptor.Span.Start)
 	e := RangeExplanation{
 		Range:  rangeInfo(route, route.Descriptor.Span, map[ids.KeyspaceID]string{keyspace: m.Keyspace}),
-		Wanted: m.Wanted, Next: m.Next, Waits: m.Waits,
+		Wanted: m.Wanted, Next: m.Next, Waits: m.Waits, Locks: rangeLocks(m.Locks),
 	}
 	for _, n := range m.Nodes {
 		e.Nodes = append(e.Nodes, nodeInfo(n))

@@ -193,7 +193,7 @@ func (n *Node) self() *locuspb.NodeInfo {
 	d := n.disk.state.Load()
 	info.CapacityBytes, info.AvailableBytes, info.UsedBytes = d.capacity, d.available, n.usedBytes()
 	info.MinFreeBytes, info.NearlyFull = d.limit, d.nearlyFull
-	info.Requests = n.loads.requests()
+	info.Requests, info.OldTransactions = n.loads.requests(), n.oldTransactions.Load()
 	if n.store != nil {
 		c := n.store.ClockState()
 		info.ClockOff, info.ClockOffsetUs = c.Off, c.Ahead.Microseconds()

@@ -80,9 +80,11 @@ type Node struct {
 	drain      drainState
 	jobs       *jobHost
 	checks     *checks
-	jobsReady  atomic.Bool // jobs is set
-	gossip     *gossip.Gossip
-	gossiped   atomic.Pointer[map[ids.StoreID]string] // addresses of living members
+	// oldTransactions is what findOldTransactions has found last; nil: none.
+	oldTransactions atomic.Pointer[locuspb.OldTransactions]
+	jobsReady       atomic.Bool // jobs is set
+	gossip          *gossip.Gossip
+	gossiped        atomic.Pointer[map[ids.StoreID]string] // addresses of living members
 
 	listener   net.Listener
 	guard      *rpc.Guard
@@ -335,6 +337,7 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.jobs.run(n.background) })
 	n.wg.Go(func() { n.pipelines.run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
+	n.wg.Go(func() { n.findOldTransactions(n.background) })
 	n.wg.Go(func() { n.disk.run(n.background, n.reporter.refresh) })
 	return nil
 }

@@ -50,10 +50,14 @@ func (s *locusService) AlterKeyspace(ctx context.Context, req *locuspb.AlterKeys
 }
 
 func (s *locusService) ExplainRange(ctx context.Context, req *locuspb.ExplainRangeRequest) (*locuspb.ExplainRangeResponse, error) {
-	return driverRPC(ctx, s.n, req, "can't explain its plans", locuspb.LocusClient.ExplainRange,
+	resp, err := driverRPC(ctx, s.n, req, "can't explain its plans", locuspb.LocusClient.ExplainRange,
 		func(_ context.Context, d *placement.Driver) (*locuspb.ExplainRangeResponse, error) {
 			return d.ExplainRange(ids.RangeID(req.RangeId))
 		})
+	if err == nil && !forwarded(ctx) {
+		resp.Locks = s.n.locksOf(ctx, resp.Route, resp.Nodes)
+	}
+	return resp, err
 }
 
 func (s *locusService) RepairRange(ctx context.Context, req *locuspb.RepairRangeRequest) (*locuspb.RepairRangeResponse, error) {

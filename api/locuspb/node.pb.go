@@ -2930,7 +2930,7 @@ var File_locus_v1_node_proto protoreflect.FileDescriptor
 
 const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x17locus/v1/pipeline.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
+	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
 	"\tRaftFrame\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -3173,7 +3173,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x15FunctionStateResponse\x12.\n" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\x98\b\n" +
+	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xe1\b\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
@@ -3190,7 +3190,9 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"ReadOutput\x12\x1b.locus.v1.ReadOutputRequest\x1a\x1c.locus.v1.ReadOutputResponse\x12J\n" +
 	"\vKeepOutputs\x12\x1c.locus.v1.KeepOutputsRequest\x1a\x1d.locus.v1.KeepOutputsResponse\x12J\n" +
-	"\vDigestRange\x12\x1c.locus.v1.DigestRangeRequest\x1a\x1d.locus.v1.DigestRangeResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\vDigestRange\x12\x1c.locus.v1.DigestRangeRequest\x1a\x1d.locus.v1.DigestRangeResponse\x12G\n" +
+	"\n" +
+	"RangeLocks\x12\x1b.locus.v1.RangeLocksRequest\x1a\x1c.locus.v1.RangeLocksResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_node_proto_rawDescOnce sync.Once
@@ -3267,10 +3269,12 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*ReadOutputRequest)(nil),       // 58: locus.v1.ReadOutputRequest
 	(*KeepOutputsRequest)(nil),      // 59: locus.v1.KeepOutputsRequest
 	(*DigestRangeRequest)(nil),      // 60: locus.v1.DigestRangeRequest
-	(*JobReport)(nil),               // 61: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 62: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 63: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 64: locus.v1.DigestRangeResponse
+	(*RangeLocksRequest)(nil),       // 61: locus.v1.RangeLocksRequest
+	(*JobReport)(nil),               // 62: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 63: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 64: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 65: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 66: locus.v1.RangeLocksResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
@@ -3335,23 +3339,25 @@ var file_locus_v1_node_proto_depIdxs = []int32{
 	58, // 59: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
 	59, // 60: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
 	60, // 61: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	4,  // 62: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 63: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 64: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	19, // 65: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	34, // 66: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	28, // 67: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	32, // 68: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	36, // 69: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	40, // 70: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	38, // 71: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	61, // 72: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	30, // 73: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	62, // 74: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	63, // 75: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	64, // 76: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	62, // [62:77] is the sub-list for method output_type
-	47, // [47:62] is the sub-list for method input_type
+	61, // 62: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	4,  // 63: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 64: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 65: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	19, // 66: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	34, // 67: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	28, // 68: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	32, // 69: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	36, // 70: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	40, // 71: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	38, // 72: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	62, // 73: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	30, // 74: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	63, // 75: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	64, // 76: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	65, // 77: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	66, // 78: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	63, // [63:79] is the sub-list for method output_type
+	47, // [47:63] is the sub-list for method input_type
 	47, // [47:47] is the sub-list for extension type_name
 	47, // [47:47] is the sub-list for extension extendee
 	0,  // [0:47] is the sub-list for field type_name
@@ -3366,6 +3372,7 @@ func file_locus_v1_node_proto_init() {
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_pipeline_proto_init()
+	file_locus_v1_placement_proto_init()
 	file_locus_v1_types_proto_init()
 	file_locus_v1_locus_proto_init()
 	file_locus_v1_node_proto_msgTypes[21].OneofWrappers = []any{

@@ -34,6 +34,7 @@ const (
 	Node_ReadOutput_FullMethodName      = "/locus.v1.Node/ReadOutput"
 	Node_KeepOutputs_FullMethodName     = "/locus.v1.Node/KeepOutputs"
 	Node_DigestRange_FullMethodName     = "/locus.v1.Node/DigestRange"
+	Node_RangeLocks_FullMethodName      = "/locus.v1.Node/RangeLocks"
 )
 
 // NodeClient is the client API for Node service.
@@ -77,6 +78,8 @@ type NodeClient interface {
 	KeepOutputs(ctx context.Context, in *KeepOutputsRequest, opts ...grpc.CallOption) (*KeepOutputsResponse, error)
 	// DigestRange returns the digest of this node's replica of a range, or tells the replica the result of a check.
 	DigestRange(ctx context.Context, in *DigestRangeRequest, opts ...grpc.CallOption) (*DigestRangeResponse, error)
+	// RangeLocks lists the locks and the undelivered writes of transactions in this node's replica of a range.
+	RangeLocks(ctx context.Context, in *RangeLocksRequest, opts ...grpc.CallOption) (*RangeLocksResponse, error)
 }
 
 type nodeClient struct {
@@ -243,6 +246,16 @@ func (c *nodeClient) DigestRange(ctx context.Context, in *DigestRangeRequest, op
 	return out, nil
 }
 
+func (c *nodeClient) RangeLocks(ctx context.Context, in *RangeLocksRequest, opts ...grpc.CallOption) (*RangeLocksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RangeLocksResponse)
+	err := c.cc.Invoke(ctx, Node_RangeLocks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NodeServer is the server API for Node service.
 // All implementations must embed UnimplementedNodeServer
 // for forward compatibility.
@@ -284,6 +297,8 @@ type NodeServer interface {
 	KeepOutputs(context.Context, *KeepOutputsRequest) (*KeepOutputsResponse, error)
 	// DigestRange returns the digest of this node's replica of a range, or tells the replica the result of a check.
 	DigestRange(context.Context, *DigestRangeRequest) (*DigestRangeResponse, error)
+	// RangeLocks lists the locks and the undelivered writes of transactions in this node's replica of a range.
+	RangeLocks(context.Context, *RangeLocksRequest) (*RangeLocksResponse, error)
 	mustEmbedUnimplementedNodeServer()
 }
 
@@ -338,6 +353,9 @@ func (UnimplementedNodeServer) KeepOutputs(context.Context, *KeepOutputsRequest)
 }
 func (UnimplementedNodeServer) DigestRange(context.Context, *DigestRangeRequest) (*DigestRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DigestRange not implemented")
+}
+func (UnimplementedNodeServer) RangeLocks(context.Context, *RangeLocksRequest) (*RangeLocksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RangeLocks not implemented")
 }
 func (UnimplementedNodeServer) mustEmbedUnimplementedNodeServer() {}
 func (UnimplementedNodeServer) testEmbeddedByValue()              {}
@@ -608,6 +626,24 @@ func _Node_DigestRange_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_RangeLocks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RangeLocksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).RangeLocks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_RangeLocks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).RangeLocks(ctx, req.(*RangeLocksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Node_ServiceDesc is the grpc.ServiceDesc for Node service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -666,6 +702,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DigestRange",
 			Handler:    _Node_DigestRange_Handler,
+		},
+		{
+			MethodName: "RangeLocks",
+			Handler:    _Node_RangeLocks_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

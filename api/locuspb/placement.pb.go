@@ -670,6 +670,7 @@ type ExplainRangeResponse struct {
 	Waits         string                 `protobuf:"bytes,4,opt,name=waits,proto3" json:"waits,omitempty"`   // why the step is not taken at present; empty: it is
 	Keyspace      string                 `protobuf:"bytes,5,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Nodes         []*NodeInfo            `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"` // those with a replica
+	Locks         *RangeLocksResponse    `protobuf:"bytes,7,opt,name=locks,proto3" json:"locks,omitempty"` // absent: no replica has answered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -746,6 +747,304 @@ func (x *ExplainRangeResponse) GetNodes() []*NodeInfo {
 	return nil
 }
 
+func (x *ExplainRangeResponse) GetLocks() *RangeLocksResponse {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
+// RangeLocksRequest asks a node what unfinished transactions have left in its replica of a range.
+type RangeLocksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RangeLocksRequest) Reset() {
+	*x = RangeLocksRequest{}
+	mi := &file_locus_v1_placement_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RangeLocksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RangeLocksRequest) ProtoMessage() {}
+
+func (x *RangeLocksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_placement_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RangeLocksRequest.ProtoReflect.Descriptor instead.
+func (*RangeLocksRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RangeLocksRequest) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+type RangeLocksResponse struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	StoreId          uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
+	Locks            []*TransactionPart     `protobuf:"bytes,2,rep,name=locks,proto3" json:"locks,omitempty"`                                                // the oldest few, the oldest first
+	LockCount        uint64                 `protobuf:"varint,3,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`                      // of all
+	Undelivered      []*TransactionPart     `protobuf:"bytes,4,rep,name=undelivered,proto3" json:"undelivered,omitempty"`                                    // the oldest few messages to participants, the oldest first
+	UndeliveredCount uint64                 `protobuf:"varint,5,opt,name=undelivered_count,json=undeliveredCount,proto3" json:"undelivered_count,omitempty"` // of all
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *RangeLocksResponse) Reset() {
+	*x = RangeLocksResponse{}
+	mi := &file_locus_v1_placement_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RangeLocksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RangeLocksResponse) ProtoMessage() {}
+
+func (x *RangeLocksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_placement_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RangeLocksResponse.ProtoReflect.Descriptor instead.
+func (*RangeLocksResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RangeLocksResponse) GetStoreId() uint64 {
+	if x != nil {
+		return x.StoreId
+	}
+	return 0
+}
+
+func (x *RangeLocksResponse) GetLocks() []*TransactionPart {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
+func (x *RangeLocksResponse) GetLockCount() uint64 {
+	if x != nil {
+		return x.LockCount
+	}
+	return 0
+}
+
+func (x *RangeLocksResponse) GetUndelivered() []*TransactionPart {
+	if x != nil {
+		return x.Undelivered
+	}
+	return nil
+}
+
+func (x *RangeLocksResponse) GetUndeliveredCount() uint64 {
+	if x != nil {
+		return x.UndeliveredCount
+	}
+	return 0
+}
+
+// TransactionPart is the part of a transaction in one participant: a lock there, or the anchor's message that ends it.
+type TransactionPart struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Attempt          []byte                 `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	AgeMs            int64                  `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // since the lock was granted, or since the commit
+	Anchor           *TransactionKey        `protobuf:"bytes,3,opt,name=anchor,proto3" json:"anchor,omitempty"`
+	AnchorRange      uint64                 `protobuf:"varint,4,opt,name=anchor_range,json=anchorRange,proto3" json:"anchor_range,omitempty"`                // 0: not known
+	ParticipantRange uint64                 `protobuf:"varint,5,opt,name=participant_range,json=participantRange,proto3" json:"participant_range,omitempty"` // 0: not known
+	Keys             []*TransactionKey      `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`                                                  // the first few
+	KeyCount         uint64                 `protobuf:"varint,7,opt,name=key_count,json=keyCount,proto3" json:"key_count,omitempty"`                         // of all
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *TransactionPart) Reset() {
+	*x = TransactionPart{}
+	mi := &file_locus_v1_placement_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionPart) ProtoMessage() {}
+
+func (x *TransactionPart) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_placement_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionPart.ProtoReflect.Descriptor instead.
+func (*TransactionPart) Descriptor() ([]byte, []int) {
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *TransactionPart) GetAttempt() []byte {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *TransactionPart) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *TransactionPart) GetAnchor() *TransactionKey {
+	if x != nil {
+		return x.Anchor
+	}
+	return nil
+}
+
+func (x *TransactionPart) GetAnchorRange() uint64 {
+	if x != nil {
+		return x.AnchorRange
+	}
+	return 0
+}
+
+func (x *TransactionPart) GetParticipantRange() uint64 {
+	if x != nil {
+		return x.ParticipantRange
+	}
+	return 0
+}
+
+func (x *TransactionPart) GetKeys() []*TransactionKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *TransactionPart) GetKeyCount() uint64 {
+	if x != nil {
+		return x.KeyCount
+	}
+	return 0
+}
+
+// TransactionKey is a user's key, or a span of them.
+type TransactionKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty: the node does not know it, and `key` is the global key
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Shared        bool                   `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"` // the transaction has only read it
+	Span          bool                   `protobuf:"varint,4,opt,name=span,proto3" json:"span,omitempty"`     // it stands for the keys from `key` up to `end`
+	End           []byte                 `protobuf:"bytes,5,opt,name=end,proto3" json:"end,omitempty"`        // empty: the end of the keyspace
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionKey) Reset() {
+	*x = TransactionKey{}
+	mi := &file_locus_v1_placement_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionKey) ProtoMessage() {}
+
+func (x *TransactionKey) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_placement_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionKey.ProtoReflect.Descriptor instead.
+func (*TransactionKey) Descriptor() ([]byte, []int) {
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *TransactionKey) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *TransactionKey) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *TransactionKey) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
+func (x *TransactionKey) GetSpan() bool {
+	if x != nil {
+		return x.Span
+	}
+	return false
+}
+
+func (x *TransactionKey) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 // PlacementLogRequest asks for the operators that nodes have run. A node that a client asks collects them from all.
 type PlacementLogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -757,7 +1056,7 @@ type PlacementLogRequest struct {
 
 func (x *PlacementLogRequest) Reset() {
 	*x = PlacementLogRequest{}
-	mi := &file_locus_v1_placement_proto_msgTypes[12]
+	mi := &file_locus_v1_placement_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +1068,7 @@ func (x *PlacementLogRequest) String() string {
 func (*PlacementLogRequest) ProtoMessage() {}
 
 func (x *PlacementLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[12]
+	mi := &file_locus_v1_placement_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +1081,7 @@ func (x *PlacementLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementLogRequest.ProtoReflect.Descriptor instead.
 func (*PlacementLogRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PlacementLogRequest) GetRangeId() uint64 {
@@ -809,7 +1108,7 @@ type PlacementLogResponse struct {
 
 func (x *PlacementLogResponse) Reset() {
 	*x = PlacementLogResponse{}
-	mi := &file_locus_v1_placement_proto_msgTypes[13]
+	mi := &file_locus_v1_placement_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +1120,7 @@ func (x *PlacementLogResponse) String() string {
 func (*PlacementLogResponse) ProtoMessage() {}
 
 func (x *PlacementLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[13]
+	mi := &file_locus_v1_placement_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +1133,7 @@ func (x *PlacementLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementLogResponse.ProtoReflect.Descriptor instead.
 func (*PlacementLogResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PlacementLogResponse) GetOperators() []*LoggedOperator {
@@ -865,7 +1164,7 @@ type LoggedOperator struct {
 
 func (x *LoggedOperator) Reset() {
 	*x = LoggedOperator{}
-	mi := &file_locus_v1_placement_proto_msgTypes[14]
+	mi := &file_locus_v1_placement_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +1176,7 @@ func (x *LoggedOperator) String() string {
 func (*LoggedOperator) ProtoMessage() {}
 
 func (x *LoggedOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[14]
+	mi := &file_locus_v1_placement_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1189,7 @@ func (x *LoggedOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedOperator.ProtoReflect.Descriptor instead.
 func (*LoggedOperator) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LoggedOperator) GetTime() int64 {
@@ -946,7 +1245,7 @@ type RepairRangeRequest struct {
 
 func (x *RepairRangeRequest) Reset() {
 	*x = RepairRangeRequest{}
-	mi := &file_locus_v1_placement_proto_msgTypes[15]
+	mi := &file_locus_v1_placement_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +1257,7 @@ func (x *RepairRangeRequest) String() string {
 func (*RepairRangeRequest) ProtoMessage() {}
 
 func (x *RepairRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[15]
+	mi := &file_locus_v1_placement_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -971,7 +1270,7 @@ func (x *RepairRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRangeRequest.ProtoReflect.Descriptor instead.
 func (*RepairRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RepairRangeRequest) GetRangeId() uint64 {
@@ -990,7 +1289,7 @@ type RepairRangeResponse struct {
 
 func (x *RepairRangeResponse) Reset() {
 	*x = RepairRangeResponse{}
-	mi := &file_locus_v1_placement_proto_msgTypes[16]
+	mi := &file_locus_v1_placement_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1301,7 @@ func (x *RepairRangeResponse) String() string {
 func (*RepairRangeResponse) ProtoMessage() {}
 
 func (x *RepairRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[16]
+	mi := &file_locus_v1_placement_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1314,7 @@ func (x *RepairRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRangeResponse.ProtoReflect.Descriptor instead.
 func (*RepairRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{16}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RepairRangeResponse) GetStores() []uint64 {
@@ -1035,7 +1334,7 @@ type Repairs struct {
 
 func (x *Repairs) Reset() {
 	*x = Repairs{}
-	mi := &file_locus_v1_placement_proto_msgTypes[17]
+	mi := &file_locus_v1_placement_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1346,7 @@ func (x *Repairs) String() string {
 func (*Repairs) ProtoMessage() {}
 
 func (x *Repairs) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[17]
+	mi := &file_locus_v1_placement_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1359,7 @@ func (x *Repairs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repairs.ProtoReflect.Descriptor instead.
 func (*Repairs) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{17}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Repairs) GetRepairs() []*Repair {
@@ -1080,7 +1379,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_locus_v1_placement_proto_msgTypes[18]
+	mi := &file_locus_v1_placement_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1391,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[18]
+	mi := &file_locus_v1_placement_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1404,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{18}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Repair) GetStoreId() uint64 {
@@ -1171,14 +1470,38 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x15AlterKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"0\n" +
 	"\x13ExplainRangeRequest\x12\x19\n" +
-	"\brange_id\x18\x01 \x01(\x04R\arangeId\"\xc5\x01\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\"\xf9\x01\n" +
 	"\x14ExplainRangeResponse\x12%\n" +
 	"\x05route\x18\x01 \x01(\v2\x0f.locus.v1.RouteR\x05route\x12\x16\n" +
 	"\x06wanted\x18\x02 \x01(\tR\x06wanted\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\tR\x04next\x12\x14\n" +
 	"\x05waits\x18\x04 \x01(\tR\x05waits\x12\x1a\n" +
 	"\bkeyspace\x18\x05 \x01(\tR\bkeyspace\x12(\n" +
-	"\x05nodes\x18\x06 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\"F\n" +
+	"\x05nodes\x18\x06 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x122\n" +
+	"\x05locks\x18\a \x01(\v2\x1c.locus.v1.RangeLocksResponseR\x05locks\".\n" +
+	"\x11RangeLocksRequest\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\"\xe9\x01\n" +
+	"\x12RangeLocksResponse\x12\x19\n" +
+	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12/\n" +
+	"\x05locks\x18\x02 \x03(\v2\x19.locus.v1.TransactionPartR\x05locks\x12\x1d\n" +
+	"\n" +
+	"lock_count\x18\x03 \x01(\x04R\tlockCount\x12;\n" +
+	"\vundelivered\x18\x04 \x03(\v2\x19.locus.v1.TransactionPartR\vundelivered\x12+\n" +
+	"\x11undelivered_count\x18\x05 \x01(\x04R\x10undeliveredCount\"\x8f\x02\n" +
+	"\x0fTransactionPart\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\fR\aattempt\x12\x15\n" +
+	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x120\n" +
+	"\x06anchor\x18\x03 \x01(\v2\x18.locus.v1.TransactionKeyR\x06anchor\x12!\n" +
+	"\fanchor_range\x18\x04 \x01(\x04R\vanchorRange\x12+\n" +
+	"\x11participant_range\x18\x05 \x01(\x04R\x10participantRange\x12,\n" +
+	"\x04keys\x18\x06 \x03(\v2\x18.locus.v1.TransactionKeyR\x04keys\x12\x1b\n" +
+	"\tkey_count\x18\a \x01(\x04R\bkeyCount\"|\n" +
+	"\x0eTransactionKey\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x16\n" +
+	"\x06shared\x18\x03 \x01(\bR\x06shared\x12\x12\n" +
+	"\x04span\x18\x04 \x01(\bR\x04span\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\fR\x03end\"F\n" +
 	"\x13PlacementLogRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x04R\x05limit\"f\n" +
@@ -1214,7 +1537,7 @@ func file_locus_v1_placement_proto_rawDescGZIP() []byte {
 	return file_locus_v1_placement_proto_rawDescData
 }
 
-var file_locus_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_locus_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_locus_v1_placement_proto_goTypes = []any{
 	(*DrainNodeRequest)(nil),         // 0: locus.v1.DrainNodeRequest
 	(*DrainNodeResponse)(nil),        // 1: locus.v1.DrainNodeResponse
@@ -1228,31 +1551,40 @@ var file_locus_v1_placement_proto_goTypes = []any{
 	(*AlterKeyspaceResponse)(nil),    // 9: locus.v1.AlterKeyspaceResponse
 	(*ExplainRangeRequest)(nil),      // 10: locus.v1.ExplainRangeRequest
 	(*ExplainRangeResponse)(nil),     // 11: locus.v1.ExplainRangeResponse
-	(*PlacementLogRequest)(nil),      // 12: locus.v1.PlacementLogRequest
-	(*PlacementLogResponse)(nil),     // 13: locus.v1.PlacementLogResponse
-	(*LoggedOperator)(nil),           // 14: locus.v1.LoggedOperator
-	(*RepairRangeRequest)(nil),       // 15: locus.v1.RepairRangeRequest
-	(*RepairRangeResponse)(nil),      // 16: locus.v1.RepairRangeResponse
-	(*Repairs)(nil),                  // 17: locus.v1.Repairs
-	(*Repair)(nil),                   // 18: locus.v1.Repair
-	(*NodeInfo)(nil),                 // 19: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 20: locus.v1.Keyspace
-	(*Route)(nil),                    // 21: locus.v1.Route
+	(*RangeLocksRequest)(nil),        // 12: locus.v1.RangeLocksRequest
+	(*RangeLocksResponse)(nil),       // 13: locus.v1.RangeLocksResponse
+	(*TransactionPart)(nil),          // 14: locus.v1.TransactionPart
+	(*TransactionKey)(nil),           // 15: locus.v1.TransactionKey
+	(*PlacementLogRequest)(nil),      // 16: locus.v1.PlacementLogRequest
+	(*PlacementLogResponse)(nil),     // 17: locus.v1.PlacementLogResponse
+	(*LoggedOperator)(nil),           // 18: locus.v1.LoggedOperator
+	(*RepairRangeRequest)(nil),       // 19: locus.v1.RepairRangeRequest
+	(*RepairRangeResponse)(nil),      // 20: locus.v1.RepairRangeResponse
+	(*Repairs)(nil),                  // 21: locus.v1.Repairs
+	(*Repair)(nil),                   // 22: locus.v1.Repair
+	(*NodeInfo)(nil),                 // 23: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 24: locus.v1.Keyspace
+	(*Route)(nil),                    // 25: locus.v1.Route
 }
 var file_locus_v1_placement_proto_depIdxs = []int32{
-	19, // 0: locus.v1.NodeStatusResponse.node:type_name -> locus.v1.NodeInfo
+	23, // 0: locus.v1.NodeStatusResponse.node:type_name -> locus.v1.NodeInfo
 	7,  // 1: locus.v1.NodeStatusResponse.unsafe:type_name -> locus.v1.Obstacle
 	7,  // 2: locus.v1.NodeStatusResponse.waits:type_name -> locus.v1.Obstacle
-	20, // 3: locus.v1.AlterKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	21, // 4: locus.v1.ExplainRangeResponse.route:type_name -> locus.v1.Route
-	19, // 5: locus.v1.ExplainRangeResponse.nodes:type_name -> locus.v1.NodeInfo
-	14, // 6: locus.v1.PlacementLogResponse.operators:type_name -> locus.v1.LoggedOperator
-	18, // 7: locus.v1.Repairs.repairs:type_name -> locus.v1.Repair
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	24, // 3: locus.v1.AlterKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	25, // 4: locus.v1.ExplainRangeResponse.route:type_name -> locus.v1.Route
+	23, // 5: locus.v1.ExplainRangeResponse.nodes:type_name -> locus.v1.NodeInfo
+	13, // 6: locus.v1.ExplainRangeResponse.locks:type_name -> locus.v1.RangeLocksResponse
+	14, // 7: locus.v1.RangeLocksResponse.locks:type_name -> locus.v1.TransactionPart
+	14, // 8: locus.v1.RangeLocksResponse.undelivered:type_name -> locus.v1.TransactionPart
+	15, // 9: locus.v1.TransactionPart.anchor:type_name -> locus.v1.TransactionKey
+	15, // 10: locus.v1.TransactionPart.keys:type_name -> locus.v1.TransactionKey
+	18, // 11: locus.v1.PlacementLogResponse.operators:type_name -> locus.v1.LoggedOperator
+	22, // 12: locus.v1.Repairs.repairs:type_name -> locus.v1.Repair
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_placement_proto_init() }
@@ -1267,7 +1599,7 @@ func file_locus_v1_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_placement_proto_rawDesc), len(file_locus_v1_placement_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -537,7 +537,8 @@ type NodeInfo struct {
 	Checks      *Checks `protobuf:"bytes,28,opt,name=checks,proto3" json:"checks,omitempty"`                               // absent: its release does not check replicas
 	Started     uint64  `protobuf:"varint,29,opt,name=started,proto3" json:"started,omitempty"`                            // its clock when its process began
 	// timestamps_ahead_ms: how far its timestamps are ahead of its wall clock, if that is more than twice the maximum offset.
-	TimestampsAheadMs int64 `protobuf:"varint,30,opt,name=timestamps_ahead_ms,json=timestampsAheadMs,proto3" json:"timestamps_ahead_ms,omitempty"`
+	TimestampsAheadMs int64            `protobuf:"varint,30,opt,name=timestamps_ahead_ms,json=timestampsAheadMs,proto3" json:"timestamps_ahead_ms,omitempty"`
+	OldTransactions   *OldTransactions `protobuf:"bytes,31,opt,name=old_transactions,json=oldTransactions,proto3" json:"old_transactions,omitempty"` // absent: none
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -782,6 +783,74 @@ func (x *NodeInfo) GetTimestampsAheadMs() int64 {
 	return 0
 }
 
+func (x *NodeInfo) GetOldTransactions() *OldTransactions {
+	if x != nil {
+		return x.OldTransactions
+	}
+	return nil
+}
+
+// OldTransactions are those that have had a lock or an undelivered write for more than 10 s, in ranges that a node leads.
+type OldTransactions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attempts      [][]byte               `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"` // their ids, each once
+	Ranges        []uint64               `protobuf:"varint,2,rep,packed,name=ranges,proto3" json:"ranges,omitempty"`
+	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // the lists are not complete
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OldTransactions) Reset() {
+	*x = OldTransactions{}
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OldTransactions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OldTransactions) ProtoMessage() {}
+
+func (x *OldTransactions) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OldTransactions.ProtoReflect.Descriptor instead.
+func (*OldTransactions) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *OldTransactions) GetAttempts() [][]byte {
+	if x != nil {
+		return x.Attempts
+	}
+	return nil
+}
+
+func (x *OldTransactions) GetRanges() []uint64 {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *OldTransactions) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 // Checks is what a node knows from the comparison of replicas.
 type Checks struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -797,7 +866,7 @@ type Checks struct {
 
 func (x *Checks) Reset() {
 	*x = Checks{}
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +878,7 @@ func (x *Checks) String() string {
 func (*Checks) ProtoMessage() {}
 
 func (x *Checks) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +891,7 @@ func (x *Checks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checks.ProtoReflect.Descriptor instead.
 func (*Checks) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Checks) GetDamaged() []*DamagedReplica {
@@ -870,7 +939,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +951,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +964,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DamagedReplica) GetRangeId() uint64 {
@@ -923,7 +992,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1004,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1017,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterVersion) GetNumber() uint32 {
@@ -980,7 +1049,7 @@ type CertificateInfo struct {
 
 func (x *CertificateInfo) Reset() {
 	*x = CertificateInfo{}
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1061,7 @@ func (x *CertificateInfo) String() string {
 func (*CertificateInfo) ProtoMessage() {}
 
 func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1074,7 @@ func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateInfo.ProtoReflect.Descriptor instead.
 func (*CertificateInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CertificateInfo) GetExpires() int64 {
@@ -1062,7 +1131,7 @@ type LocalView struct {
 
 func (x *LocalView) Reset() {
 	*x = LocalView{}
-	mi := &file_locus_v1_types_proto_msgTypes[11]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1074,7 +1143,7 @@ func (x *LocalView) String() string {
 func (*LocalView) ProtoMessage() {}
 
 func (x *LocalView) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[11]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1087,7 +1156,7 @@ func (x *LocalView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalView.ProtoReflect.Descriptor instead.
 func (*LocalView) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LocalView) GetStoreId() uint64 {
@@ -1143,7 +1212,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_locus_v1_types_proto_msgTypes[12]
+	mi := &file_locus_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1224,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[12]
+	mi := &file_locus_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1237,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Error) GetCode() uint32 {
@@ -1374,7 +1443,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x0eapprox_records\x18\x05 \x01(\x04R\rapproxRecords\x12\x1a\n" +
 	"\brequests\x18\x06 \x01(\x04R\brequests\x12\x17\n" +
 	"\awork_us\x18\a \x01(\x04R\x06workUs\x12\x1b\n" +
-	"\thot_group\x18\b \x01(\fR\bhotGroup\"\xdc\a\n" +
+	"\thot_group\x18\b \x01(\fR\bhotGroup\"\xa2\b\n" +
 	"\bNodeInfo\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
@@ -1408,7 +1477,12 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\fwithout_join\x18\x1b \x01(\bR\vwithoutJoin\x12(\n" +
 	"\x06checks\x18\x1c \x01(\v2\x10.locus.v1.ChecksR\x06checks\x12\x18\n" +
 	"\astarted\x18\x1d \x01(\x04R\astarted\x12.\n" +
-	"\x13timestamps_ahead_ms\x18\x1e \x01(\x03R\x11timestampsAheadMs\"\xa7\x01\n" +
+	"\x13timestamps_ahead_ms\x18\x1e \x01(\x03R\x11timestampsAheadMs\x12D\n" +
+	"\x10old_transactions\x18\x1f \x01(\v2\x19.locus.v1.OldTransactionsR\x0foldTransactions\"Y\n" +
+	"\x0fOldTransactions\x12\x1a\n" +
+	"\battempts\x18\x01 \x03(\fR\battempts\x12\x16\n" +
+	"\x06ranges\x18\x02 \x03(\x04R\x06ranges\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\xa7\x01\n" +
 	"\x06Checks\x122\n" +
 	"\adamaged\x18\x01 \x03(\v2\x18.locus.v1.DamagedReplicaR\adamaged\x12\x18\n" +
 	"\aunclear\x18\x02 \x03(\x04R\aunclear\x12\x14\n" +
@@ -1469,7 +1543,7 @@ func file_locus_v1_types_proto_rawDescGZIP() []byte {
 	return file_locus_v1_types_proto_rawDescData
 }
 
-var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_locus_v1_types_proto_goTypes = []any{
 	(*Span)(nil),            // 0: locus.v1.Span
 	(*Replica)(nil),         // 1: locus.v1.Replica
@@ -1478,29 +1552,31 @@ var file_locus_v1_types_proto_goTypes = []any{
 	(*Keyspace)(nil),        // 4: locus.v1.Keyspace
 	(*Route)(nil),           // 5: locus.v1.Route
 	(*NodeInfo)(nil),        // 6: locus.v1.NodeInfo
-	(*Checks)(nil),          // 7: locus.v1.Checks
-	(*DamagedReplica)(nil),  // 8: locus.v1.DamagedReplica
-	(*ClusterVersion)(nil),  // 9: locus.v1.ClusterVersion
-	(*CertificateInfo)(nil), // 10: locus.v1.CertificateInfo
-	(*LocalView)(nil),       // 11: locus.v1.LocalView
-	(*Error)(nil),           // 12: locus.v1.Error
+	(*OldTransactions)(nil), // 7: locus.v1.OldTransactions
+	(*Checks)(nil),          // 8: locus.v1.Checks
+	(*DamagedReplica)(nil),  // 9: locus.v1.DamagedReplica
+	(*ClusterVersion)(nil),  // 10: locus.v1.ClusterVersion
+	(*CertificateInfo)(nil), // 11: locus.v1.CertificateInfo
+	(*LocalView)(nil),       // 12: locus.v1.LocalView
+	(*Error)(nil),           // 13: locus.v1.Error
 }
 var file_locus_v1_types_proto_depIdxs = []int32{
 	0,  // 0: locus.v1.RangeDescriptor.span:type_name -> locus.v1.Span
 	1,  // 1: locus.v1.RangeDescriptor.replicas:type_name -> locus.v1.Replica
 	3,  // 2: locus.v1.Keyspace.group:type_name -> locus.v1.GroupRule
 	2,  // 3: locus.v1.Route.descriptor:type_name -> locus.v1.RangeDescriptor
-	10, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
-	7,  // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
-	8,  // 6: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
-	5,  // 7: locus.v1.Error.routes:type_name -> locus.v1.Route
-	0,  // 8: locus.v1.Error.span:type_name -> locus.v1.Span
-	12, // 9: locus.v1.Error.cause:type_name -> locus.v1.Error
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	11, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
+	8,  // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
+	7,  // 6: locus.v1.NodeInfo.old_transactions:type_name -> locus.v1.OldTransactions
+	9,  // 7: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
+	5,  // 8: locus.v1.Error.routes:type_name -> locus.v1.Route
+	0,  // 9: locus.v1.Error.span:type_name -> locus.v1.Span
+	13, // 10: locus.v1.Error.cause:type_name -> locus.v1.Error
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_types_proto_init() }
@@ -1514,7 +1590,7 @@ func file_locus_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_types_proto_rawDesc), len(file_locus_v1_types_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -93,12 +93,16 @@ type explanationJSON struct {
 	Next   string     `json:"next"`
 	Waits  string     `json:"waits"`
 	Last   []stepJSON `json:"last"`
+	// Transactions is null if no replica has answered.
+	Transactions *locksJSON `json:"transactions"`
 }
 
 func (s *app) rangeExplain() *cobra.Command {
 	c := &cobra.Command{
 		Use: "explain RANGE", Short: "Say where a range's replicas should be, what happens next, and why",
-		Long:    "Run the placement driver's planner for a range, and print what it does, or what it waits for, and the last steps.",
+		Long: "Run the placement driver's planner for a range, and print what it does, or what it waits for, and the last steps.\n" +
+			"Then list the oldest locks that transactions hold in the range, and the writes that it has committed for other ranges and\n" +
+			"not delivered yet, if there are any.",
 		Example: "  locus range explain 17", Args: exactly(1),
 	}
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
@@ -113,9 +117,11 @@ func (s *app) rangeExplain() *cobra.Command {
 				return err
 			}
 			if s.json() {
-				return output.JSON(s.out, explanationJSON{s.toRangesJSON([]client.RangeInfo{e.Range})[0], e.Wanted, e.Next, e.Waits, toStepsJSON(last)})
+				return output.JSON(s.out, explanationJSON{
+					s.toRangesJSON([]client.RangeInfo{e.Range})[0], e.Wanted, e.Next, e.Waits, toStepsJSON(last), s.toLocksJSON(e.Locks),
+				})
 			}
-			_, err = fmt.Fprint(s.out, s.explanationText(e, last))
+			_, err = fmt.Fprint(s.out, s.explanationText(e, last)+s.locksText(e))
 			return err
 		}, err
 	})

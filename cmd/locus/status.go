@@ -18,31 +18,33 @@ import (
 
 // statusJSON is the state of the cluster, in --output json.
 type statusJSON struct {
-	Cluster            string           `json:"cluster"`
-	Healthy            bool             `json:"healthy"`
-	LiveNodes          uint64           `json:"live_nodes"`
-	SuspectNodes       uint64           `json:"suspect_nodes"`
-	DeadNodes          uint64           `json:"dead_nodes"`
-	NearlyFull         []uint64         `json:"nearly_full_stores"`
-	StuckFull          []uint64         `json:"stuck_full_stores"` // nearly full stores with replicas that fit nowhere else
-	ClockOff           []uint64         `json:"clock_off_stores"`
-	CrowdedRanges      []uint64         `json:"crowded_ranges"`
-	EndingCertificates []uint64         `json:"ending_certificates"` // stores whose certificate or authority should be replaced
-	Holds              uint64           `json:"holds"`
-	OldestHold         string           `json:"oldest_hold,omitempty"`
-	Keyspaces          uint64           `json:"keyspaces"`
-	Ranges             uint64           `json:"ranges"`
-	WantedReplicas     uint64           `json:"wanted_replicas"`
-	UnderReplicated    uint64           `json:"under_replicated"`
-	Unavailable        uint64           `json:"unavailable"`
-	Misplaced          uint64           `json:"misplaced"`
-	DamagedRanges      []uint64         `json:"damaged_ranges"` // with a replica that differs from the majority
-	UnclearRanges      []uint64         `json:"unclear_ranges"` // whose replicas differ without a majority
-	Driver             string           `json:"driver"`
-	AnsweredBy         string           `json:"answered_by"`
-	Version            string           `json:"version"`
-	ClusterVersion     uint32           `json:"cluster_version"` // 0: the placement driver's release has none
-	Warnings           []health.Warning `json:"warnings"`        // the lines of the text that are not always there
+	Cluster              string           `json:"cluster"`
+	Healthy              bool             `json:"healthy"`
+	LiveNodes            uint64           `json:"live_nodes"`
+	SuspectNodes         uint64           `json:"suspect_nodes"`
+	DeadNodes            uint64           `json:"dead_nodes"`
+	NearlyFull           []uint64         `json:"nearly_full_stores"`
+	StuckFull            []uint64         `json:"stuck_full_stores"` // nearly full stores with replicas that fit nowhere else
+	ClockOff             []uint64         `json:"clock_off_stores"`
+	CrowdedRanges        []uint64         `json:"crowded_ranges"`
+	EndingCertificates   []uint64         `json:"ending_certificates"` // stores whose certificate or authority should be replaced
+	Holds                uint64           `json:"holds"`
+	OldestHold           string           `json:"oldest_hold,omitempty"`
+	Keyspaces            uint64           `json:"keyspaces"`
+	Ranges               uint64           `json:"ranges"`
+	WantedReplicas       uint64           `json:"wanted_replicas"`
+	UnderReplicated      uint64           `json:"under_replicated"`
+	Unavailable          uint64           `json:"unavailable"`
+	Misplaced            uint64           `json:"misplaced"`
+	DamagedRanges        []uint64         `json:"damaged_ranges"`   // with a replica that differs from the majority
+	UnclearRanges        []uint64         `json:"unclear_ranges"`   // whose replicas differ without a majority
+	OldTransactions      int              `json:"old_transactions"` // with locks or undelivered writes for more than 10 s
+	OldTransactionRanges []uint64         `json:"old_transaction_ranges"`
+	Driver               string           `json:"driver"`
+	AnsweredBy           string           `json:"answered_by"`
+	Version              string           `json:"version"`
+	ClusterVersion       uint32           `json:"cluster_version"` // 0: the placement driver's release has none
+	Warnings             []health.Warning `json:"warnings"`        // the lines of the text that are not always there
 	localViewJSON
 }
 
@@ -193,7 +195,9 @@ func (s *app) printStatus(st client.Status, nodes []client.NodeInfo, warnings []
 		oldest = st.OldestHold.String()
 	}
 	if s.json() {
+		old := health.OldTransactions(nodes)
 		return output.JSON(s.out, statusJSON{
+			OldTransactions: len(old.IDs), OldTransactionRanges: numbers(old.Ranges),
 			localViewJSON: toLocalViewJSON(st.LocalView), StuckFull: stuck, Warnings: append([]health.Warning{}, warnings...),
 			CrowdedRanges: numbers(st.CrowdedRanges), DamagedRanges: numbers(health.DamagedRanges(st, nodes)), UnclearRanges: numbers(health.Unclear(nodes)),
 			NearlyFull: numbers(st.NearlyFull), ClockOff: numbers(st.ClockOff), EndingCertificates: numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,

@@ -14,18 +14,18 @@ import (
 
 // Warning is something that an operator should know about a cluster, healthy or not.
 type Warning struct {
-	About string   `json:"about"` // one word: majority, damage, disks, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
+	About string   `json:"about"` // one word: majority, damage, locks, disks, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
 	Lines []string `json:"lines"` // at least one
 }
 
 // Warnings lists what is wrong with a cluster and what to do about it, the most urgent first. ranges and nodes may be
-// nil; without them no warning says which nodes would bring lost majorities back, and none is about certificates.
+// nil; without them no warning says which nodes would bring lost majorities back, and none is about certificates or locks.
 func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInfo) []Warning {
 	var out []Warning
 	if lost := lostMajorities(ranges, nodes); lost != "" {
 		out = append(out, Warning{"majority", []string{lost}})
 	}
-	out = append(out, damage(s, nodes)...)
+	out = slices.Concat(out, damage(s, nodes), oldTransactions(nodes))
 	if disks := disks(s); len(disks) > 0 {
 		out = append(out, Warning{"disks", disks})
 	}

@@ -1,0 +1,150 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/raftstore"
+)
+
+const (
+	// oldTransactionAge is when a transaction is reported: it takes milliseconds, and a failover some seconds.
+	oldTransactionAge = 10 * time.Second
+	// oldTransactionsPeriod is the time between two searches for them, and maxOldTransactions bounds those in a heartbeat.
+	oldTransactionsPeriod = 2 * time.Second
+	maxOldTransactions    = 100
+	// explainedLocks bounds the locks in the explanation of a range, and its messages. explainedKeys bounds the keys of each.
+	explainedLocks = 20
+	explainedKeys  = 5
+	// rangeLocksWait is how long an explanation waits for the replicas. A client waits three seconds for one node.
+	rangeLocksWait = time.Second
+)
+
+// findOldTransactions keeps n.oldTransactions up to date, until ctx ends. Heartbeats only read the result, so they never wait for
+// the engine.
+func (n *Node) findOldTransactions(ctx context.Context) {
+	tick := time.NewTicker(oldTransactionsPeriod)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		found, _ := placement.Await(ctx, func(done func([]raftstore.OldTransaction, error)) { // fails only when ctx has ended
+			n.store.OldTransactions(oldTransactionAge, maxOldTransactions+1, func(found []raftstore.OldTransaction) { done(found, nil) })
+		})
+		n.oldTransactions.Store(summarizeOld(found))
+	}
+}
+
+func summarizeOld(found []raftstore.OldTransaction) *locuspb.OldTransactions {
+	if len(found) == 0 {
+		return nil
+	}
+	out := &locuspb.OldTransactions{More: len(found) > maxOldTransactions}
+	for _, t := range found[:min(len(found), maxOldTransactions)] {
+		out.Attempts, out.Ranges = append(out.Attempts, t.Attempt), append(out.Ranges, uint64(t.Range))
+	}
+	slices.SortFunc(out.Attempts, bytes.Compare)
+	slices.Sort(out.Ranges)
+	out.Attempts, out.Ranges = slices.CompactFunc(out.Attempts, bytes.Equal), slices.Compact(out.Ranges)
+	return out
+}
+
+// locksOf asks the replicas of a range for its locks, and prefers the leaseholder's answer. Others may lag, but they also answer if
+// the range has lost its majority. It returns nil if none has answered in time.
+func (n *Node) locksOf(ctx context.Context, route *locuspb.Route, nodes []*locuspb.NodeInfo) (best *locuspb.RangeLocksResponse) {
+	ctx, cancel := context.WithTimeout(ctx, rangeLocksWait)
+	defer cancel()
+	req := &locuspb.RangeLocksRequest{RangeId: route.GetDescriptor_().GetRangeId()}
+	answers := make(chan *locuspb.RangeLocksResponse, len(nodes))
+	for _, node := range nodes {
+		go func() { // ends with ctx
+			var resp *locuspb.RangeLocksResponse // nil: no answer
+			if store := ids.StoreID(node.StoreId); store == n.ident.StoreID {
+				resp, _ = n.rangeLocks(ctx, req)
+			} else {
+				resp, _ = askStore(ctx, n, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.RangeLocksResponse, error) {
+					return locuspb.NewNodeClient(conn).RangeLocks(ctx, req)
+				})
+			}
+			answers <- resp
+		}()
+	}
+	for range nodes {
+		if resp := <-answers; resp != nil && (best == nil || resp.StoreId == route.LeaseholderStore) {
+			if best = resp; resp.StoreId == route.LeaseholderStore || route.LeaseholderStore == 0 {
+				cancel()
+			}
+		}
+	}
+	return best
+}
+
+func (s *nodeService) RangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
+	return s.n.rangeLocks(ctx, req)
+}
+
+// rangeLocks lists the locks of this node's replica of a range.
+func (n *Node) rangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
+	l, err := placement.Await(ctx, func(done func(raftstore.RangeLocks, error)) {
+		n.store.RangeLocks(ids.RangeID(req.RangeId), explainedLocks, done)
+	})
+	if err != nil {
+		return nil, err
+	}
+	resp := &locuspb.RangeLocksResponse{
+		StoreId: uint64(n.ident.StoreID), LockCount: uint64(l.LockCount), UndeliveredCount: uint64(l.UndeliveredCount),
+	}
+	for _, p := range l.Locks {
+		resp.Locks = append(resp.Locks, n.describePart(p))
+	}
+	for _, p := range l.Undelivered {
+		resp.Undelivered = append(resp.Undelivered, n.describePart(p))
+	}
+	return resp, nil
+}
+
+// describePart names a part's ranges and its first keys as users know them.
+func (n *Node) describePart(p raftstore.TransactionPart) *locuspb.TransactionPart {
+	rangeOf := func(key []byte) uint64 {
+		if piece, ok := n.cmap.Locate(key); ok && !piece.Hole() {
+			return uint64(piece.Route.Descriptor.ID)
+		}
+		return 0
+	}
+	out := &locuspb.TransactionPart{
+		Attempt: p.Attempt, AgeMs: p.Age.Milliseconds(), Anchor: n.describeKey(p.Anchor), AnchorRange: rangeOf(p.Anchor),
+		ParticipantRange: rangeOf(p.First), KeyCount: uint64(len(p.Writes) + len(p.Reads)),
+	}
+	for _, key := range p.Writes[:min(len(p.Writes), explainedKeys)] {
+		out.Keys = append(out.Keys, n.describeKey(key))
+	}
+	for _, span := range p.Reads[:min(len(p.Reads), explainedKeys-len(out.Keys))] {
+		k := n.describeKey(span.Start)
+		if k.Shared, k.Span = true, !bytes.Equal(span.End, keys.KeySpan(span.Start).End); k.Span {
+			if end := n.describeKey(span.End); end.Keyspace == k.Keyspace {
+				k.End = end.Key
+			}
+		}
+		out.Keys = append(out.Keys, k)
+	}
+	return out
+}
+
+func (n *Node) describeKey(global []byte) *locuspb.TransactionKey {
+	keyspace, key, _ := n.userKey(global) // the bound of a span may have no user's key
+	if keyspace == "" {
+		key = global
+	}
+	return &locuspb.TransactionKey{Keyspace: keyspace, Key: key}
+}
