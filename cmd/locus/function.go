@@ -106,26 +106,32 @@ func nameAndArgument(cmd *cobra.Command, args []string) error {
 func (s *app) functionCall() *cobra.Command {
 	var (
 		f   functionFlags
-		key string
+		on  keysFlag
 		dry bool
 		opt bool
 	)
 	c := &cobra.Command{
-		Use: "call NAME[@VERSION] [ARG]", Short: "Call a function, with or without a key",
+		Use: "call NAME[@VERSION] [ARG]", Short: "Call a function, on no key, on one or on several",
 		Long: "Call a function and print its result. Without --key it can access no key, and any node runs it. With --key\n" +
 			"it reads and writes that key's group, atomically and exactly once. The argument is JSON; without one it is null.\n" +
-			"\"-\" takes it from standard input.",
-		Example: "  locus fn call square 5\n  locus fn call counter --key visits 1\n  locus fn call counter@3 --key visits 1",
-		Args:    nameAndArgument,
+			"\"-\" takes it from standard input.\n\n" +
+			"With --key more than once the call is a transaction: the function gets, puts and deletes exactly these keys, in whatever\n" +
+			"ranges they are. Name the busiest key first.",
+		Example: "  locus fn call square 5\n  locus fn call counter --key visits 1\n  locus fn call counter@3 --key visits 1\n" +
+			"  locus fn call transfer --key accounts/ann --key accounts/bob --raw 5",
+		Args: nameAndArgument,
 	}
 	f.register(c)
-	c.Flags().StringVar(&key, "key", "", "the key, in --keyspace, that the function is called on, or the prefix that names a group")
+	c.Flags().Var(&on, "key", "the key, in --keyspace, that the function is called on, or the prefix that names a group; repeat it for several keys")
 	c.Flags().BoolVar(&dry, "dry-run", false, "print what the function would write, and write nothing")
 	c.Flags().BoolVar(&opt, "optimistic", false, "run concurrently with other writes, and again if they changed what it read: for long calls")
 	c.RunE = s.withDeadline(func(args []string) (action, error) {
 		name, err0 := f.name(args[0])
 		argument, err1 := f.argument(s, args[1:])
-		k, err2 := s.keys().Parse(key)
+		list, err2 := on.parse(s)
+		if len(on) > 1 && (dry || opt) {
+			err2 = errors.New("--dry-run and --optimistic go with one --key, not with several")
+		}
 		var opts []client.CallOption
 		if dry {
 			opts = append(opts, client.DryRun())
@@ -135,13 +141,15 @@ func (s *app) functionCall() *cobra.Command {
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			var target client.Target = db
-			onKey := c.Flags().Changed("key")
-			if onKey {
-				target = db.Keyspace(s.keyspace).Key(k)
+			switch ks := db.Keyspace(s.keyspace); {
+			case len(list) == 1:
+				target = ks.Key(list[0])
+			case len(list) > 1:
+				target = ks.Keys(list...)
 			}
 			r, err := call(ctx, &f, name, target, argument, opts)
 			if err != nil {
-				return f.suggestUse(ctx, db, name, s.withLog(err), func(kind string) string { return callHint(kind, onKey) })
+				return f.suggestUse(ctx, db, name, s.withLog(err), func(kind string) string { return callHint(kind, len(list) > 0) })
 			}
 			if dry {
 				return s.printDryRun(r, f.raw)
@@ -150,6 +158,28 @@ func (s *app) functionCall() *cobra.Command {
 		}, cmp.Or(err0, err1, err2)
 	})
 	return c
+}
+
+// keysFlag is a flag that may be given several times, with a key each time. Commas are part of the key.
+type keysFlag []string
+
+func (f *keysFlag) Type() string   { return "string" }
+func (f *keysFlag) String() string { return strings.Join(*f, " ") }
+
+func (f *keysFlag) Set(key string) error {
+	*f = append(*f, key)
+	return nil
+}
+
+func (f *keysFlag) parse(s *app) (list [][]byte, err error) {
+	for _, text := range *f {
+		key, err := s.keys().Parse(text)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, key)
+	}
+	return list, nil
 }
 
 // call calls a function whose argument and result types are known only at run time.

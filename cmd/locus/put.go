@@ -71,13 +71,36 @@ func (f *conditionFlags) options(c *cobra.Command) (opts []client.WriteOption, e
 	return opts, nil
 }
 
+// putFlags holds the flags of put, on the command line and in a transaction.
+type putFlags struct {
+	ttl  time.Duration
+	file string
+	raw  bool
+	cond conditionFlags
+}
+
+func (f *putFlags) register(c *cobra.Command) {
+	c.Flags().DurationVar(&f.ttl, "ttl", 0, "let the key expire after this long; 0 never")
+	c.Flags().StringVar(&f.file, "file", "", "take the value from this file")
+	c.Flags().BoolVar(&f.raw, "raw", false, "with \"put -\": take text as it is, without escapes such as \\x09")
+	f.cond.register(c, false)
+}
+
+// options returns the write options for the time to live and the condition.
+func (f *putFlags) options(c *cobra.Command) (opts []client.WriteOption, conditional bool, err error) {
+	opts, err = f.cond.options(c)
+	conditional = len(opts) > 0 || f.cond.exists
+	switch {
+	case f.ttl < 0 || f.ttl > 0 && f.ttl < time.Millisecond:
+		err = cmp.Or(err, fmt.Errorf("--ttl %s is less than a millisecond", f.ttl))
+	case f.ttl > 0:
+		opts = append(opts, client.TTL(f.ttl))
+	}
+	return opts, conditional, err
+}
+
 func (s *app) putCommand() *cobra.Command {
-	var (
-		ttl  time.Duration
-		file string
-		raw  bool
-		cond conditionFlags
-	)
+	var f putFlags
 	c := &cobra.Command{
 		Use: "put KEY VALUE", Short: "Write a key",
 		Long: "Write a key. The value is an argument, the bytes of a file (--file), or with \"-\" those of standard input.\n" +
@@ -89,37 +112,23 @@ func (s *app) putCommand() *cobra.Command {
 			"  locus scan --prefix user/ | locus put - -k copy\n" +
 			`  jq -r '.[] | "\(.id)\t\(tojson)"' users.json | locus put - --raw`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if file != "" && len(args) != 1 {
+			if f.file != "" && len(args) != 1 {
 				return fmt.Errorf("%s takes the value from --file, and 1 argument, not %d: locus put KEY --file FILE", cmd.CommandPath(), len(args))
 			}
-			if file != "" || isRecords(args) {
+			if f.file != "" || isRecords(args) {
 				return nil
 			}
 			return exactly(2)(cmd, args)
 		},
 	}
-	c.Flags().DurationVar(&ttl, "ttl", 0, "let the key expire after this long; 0 never")
-	c.Flags().StringVar(&file, "file", "", "take the value from this file")
-	c.Flags().BoolVar(&raw, "raw", false, "with \"put -\": take text as it is, without escapes such as \\x09")
-	cond.register(c, false)
-	options := func() (opts []client.WriteOption, conditional bool, err error) {
-		opts, err = cond.options(c)
-		conditional = len(opts) > 0 || cond.exists
-		switch {
-		case ttl < 0 || ttl > 0 && ttl < time.Millisecond:
-			err = cmp.Or(err, fmt.Errorf("--ttl %s is less than a millisecond", ttl))
-		case ttl > 0:
-			opts = append(opts, client.TTL(ttl))
-		}
-		return opts, conditional, err
-	}
+	f.register(c)
 	records := s.withoutDeadline(func([]string) (action, error) {
-		opts, conditional, err := options()
+		opts, conditional, err := f.options(c)
 		if conditional {
 			err = cmp.Or(err, errors.New("\"put -\" takes no conditions: they are for one key"))
 		}
 		parse := s.keys().ParseRecord
-		if raw {
+		if f.raw {
 			parse = s.keys().ParseRaw
 		}
 		return func(ctx context.Context, db *client.DB) error {
@@ -127,18 +136,18 @@ func (s *app) putCommand() *cobra.Command {
 		}, err
 	})
 	one := s.withDeadline(func(args []string) (action, error) {
-		if raw {
+		if f.raw {
 			return nil, errors.New("--raw goes with \"put -\": a single value is always taken as it is")
 		}
 		key, err1 := s.keyArgument(args[0])
-		opts, _, err2 := options()
+		opts, _, err2 := f.options(c)
 		if err := cmp.Or(err1, err2); err != nil {
 			return nil, err // report this before standard input is read
 		}
 		value := []byte(nil)
 		switch {
-		case file != "":
-			value, err1 = s.readValue(file)
+		case f.file != "":
+			value, err1 = s.readValue(f.file)
 		case args[1] == fromInput:
 			value, err1 = s.readValue(fromInput)
 		default:
@@ -147,7 +156,7 @@ func (s *app) putCommand() *cobra.Command {
 		return func(ctx context.Context, db *client.DB) error {
 			ks := db.Keyspace(s.keyspace)
 			put := func(opts ...client.WriteOption) (client.Timestamp, error) { return ks.Put(ctx, key, value, opts...) }
-			if cond.exists {
+			if f.cond.exists {
 				put = ifExists(ctx, ks, key, put)
 			}
 			ts, err := put(opts...)
@@ -158,7 +167,7 @@ func (s *app) putCommand() *cobra.Command {
 		}, err1
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		if file == "" && isRecords(args) {
+		if f.file == "" && isRecords(args) {
 			return records(cmd, args)
 		}
 		return one(cmd, args)

@@ -96,7 +96,7 @@ func newRoot(s *app) *cobra.Command {
 	s.rootFlags(root)
 	root.AddCommand(
 		s.startCommand(), s.demoCommand(), s.statusCommand(), s.versionCommand(), s.simCommand(), s.checkCommand(),
-		s.putCommand(), s.getCommand(), s.deleteCommand(), s.scanCommand(), s.importCommand(), s.exportCommand(), s.queryCommand(),
+		s.putCommand(), s.getCommand(), s.deleteCommand(), s.txnCommand(), s.scanCommand(), s.importCommand(), s.exportCommand(), s.queryCommand(),
 		s.keyspaceCommand(), s.backupCommand(), s.restoreCommand(), s.rangeCommand(), s.nodeCommand(), s.functionCommand(), s.benchCommand(),
 		s.certCommand(), s.taskCommand(), s.jobCommand(), s.expireCommand(), s.upgradeCommand(),
 		s.watchCommand(), s.sinkCommand(), s.placementCommand(),

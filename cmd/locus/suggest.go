@@ -42,6 +42,7 @@ var synonyms = map[string][]string{
 	"members": {"node"}, "new": {"create"}, "remove": {"delete", "drop"}, "rm": {"delete", "drop", "remove"}, "serve": {"start"}, "server": {"start"},
 	"set": {"put"}, "sql": {"query"}, "table": {"keyspace"}, "tables": {"keyspace"}, "write": {"put"},
 	"changefeed": {"watch"}, "changes": {"watch"}, "subscribe": {"watch"}, "tail": {"watch"}, "webhook": {"sink"},
+	"batch": {"txn"}, "begin": {"txn"}, "multi": {"txn"}, "transaction": {"txn"},
 	"cordon": {"drain"}, "uncordon": {"recommission"}, "undrain": {"recommission"},
 }
 

@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/udf"
+)
+
+func TestTxn(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	txn := func(in string, args ...string) answer {
+		return cliWith(t, in, env, append([]string{"txn"}, args...)...)
+	}
+	require.Zero(t, do("keyspace create users --split-at m").code)
+	file := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, os.WriteFile(file, []byte("\x00\r"), 0o600))
+
+	txn("put a 'one two'\nlocus put -k users ann -5 --if-absent\n-k users put zoe 2 --ttl 3600\nput --hex 00ff --file "+file+
+		"\nput b \"x\ny\"\nput c old\nput c \\\n new\nput -- d -x\nput e ''").is(t, "")
+	const written, users = "\\x00\\xff\t\\x00\\x0d\na\tone two\nb\tx\\x0ay\nc\tnew\nd\t-x\ne\t\n", "ann\t-5\nzoe\t2\n"
+	do("scan").is(t, written)
+	do("scan -k users").is(t, users)
+	require.Contains(t, do("get -k users zoe -o json").out, `"expires"`)
+
+	// Conditions fail in the anchor's range and in others.
+	for _, failing := range []string{
+		"put c x --if-absent", "put -k users zoe x --if-absent", "delete -k users ann --if-value 4", "put -k users bob x --if-exists",
+		"delete -k users ann bob --if-exists", "delete -k users zoe --if-timestamp 1767225600000.00001",
+	} {
+		a := txn("put zoe 1 --if-absent\n\n" + failing + "\ndelete a\n")
+		a.fails(t, "line 3: locus: condition failed")
+		require.Equal(t, statusCondition, a.code, failing)
+	}
+	txn("delete a\nput -k user x 1\n").fails(t, `line 2: locus: keyspace "user" does not exist; did you mean "users"?`)
+	do("scan").is(t, written)
+	do("scan -k users").is(t, users)
+
+	// The flags of txn are the defaults of the lines, and no line changes them for the next.
+	a := txn("delete -k default --hex=false a e --if-exists\nput 616e6e 6 --if-value -5\n", "-k", "users", "--hex", "-o", "json")
+	var item itemJSON
+	require.NoError(t, json.Unmarshal([]byte(do("get -k users ann -o json").out), &item))
+	a.is(t, fmt.Sprintf(`{"key":"a","timestamp":%[1]q}`+"\n"+`{"key":"e","timestamp":%[1]q}`+"\n"+`{"key":"616e6e","timestamp":%[1]q}`+"\n", item.Timestamp))
+
+	require.NoError(t, os.WriteFile(file, []byte("put f 1\n"), 0o600))
+	cliWith(t, "use users\ntxn "+file+"\nget f\n", env, "shell").is(t, "1\n")
+
+	for _, empty := range []string{"", "\ufeff\r\n", "# nothing\n"} {
+		require.Equal(t, answer{err: "the input has no command, so nothing was written\n"}, txn(empty))
+	}
+	var large strings.Builder
+	for i := range 5 {
+		fmt.Fprintf(&large, "put large/%d %s\n", i, strings.Repeat("x", 500<<10))
+	}
+	txn(large.String()).fails(t, "size of a transaction's writes")
+	do("scan --prefix large/").is(t, "")
+}
+
+func TestTxnFormsOfInput(t *testing.T) {
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String("put Ké 1\r\ndelete b\r\n")
+	require.NoError(t, err)
+	for name, text := range map[string]string{
+		"no last end":      "put Ké 1\ndelete b",
+		"CRLF":             "put Ké 1\r\ndelete b\r\n",
+		"CR":               "put Ké 1\rdelete b\r",
+		"byte order marks": "\ufeffput Ké 1\n\ufeffdelete b\n",
+		"UTF-16":           utf16,
+		"comments":         "#!/usr/bin/env locus txn\n\n \t\n\tput\tKé  1 # it's one\n  # delete c\ndelete b\n\n",
+		"letter case":      "PUT Ké 1\nLocus Delete b\n",
+	} {
+		writes, err := (&app{keyspace: "default"}).parseTxn([]byte(text))
+		require.NoError(t, err, name)
+		got := ""
+		for _, w := range writes {
+			got += fmt.Sprintf("%s=%s,%t ", w.key, w.value, w.delete)
+		}
+		require.Equal(t, "Ké=1,false b=,true ", got, name)
+	}
+}
+
+// TestTxnWrongLines: a wrong line is named, and the right line before it is not written.
+func TestTxnWrongLines(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	for _, c := range []struct {
+		line, want string
+		status     int
+	}{
+		{"get a", `a transaction has put and delete commands, not "get"`, statusUsage},
+		{"SET a 1", `did you mean "put"?`, statusUsage},
+		{"COMMIT;", "it begins and ends with the input", statusUsage},
+		{"locus", `not "locus"`, statusUsage},
+		{"put", "takes 2 arguments, not 0", statusUsage},
+		{"put a hello world", "takes 2 arguments, not 3", statusUsage},
+		{"delete", "at least 1 argument", statusUsage},
+		{"put '' 1", "the key is empty", statusUsage},
+		{"put a 'open\nput b 1", "a quote is not closed", statusUsage},
+		{"put a 'open" + strings.Repeat("\nput b 1", 100_000), "not closed within 1000 lines", statusUsage},
+		{"put a 1 \\", "ends after a backslash", statusUsage},
+		{"delete a; delete b", "needs quotes", statusUsage},
+		{"delete a | b", "needs quotes", statusUsage},
+		{"put a -", "standard input", statusUsage},
+		{"put a --file -", "standard input", statusUsage},
+		{"delete -", "standard input", statusUsage},
+		{"put a 1 --raw", "--raw goes with", statusUsage},
+		{"put a 1 --ttl soon", "--ttl", statusUsage},
+		{"put a 1 --if-absnt", "did you mean --if-absent?", statusUsage},
+		{"put a 1 --if-absent --if-exists", "don't go together", statusUsage},
+		{"delete a --if-absent", "unknown flag", statusUsage},
+		{"put a 1 --help", "--help is no flag", statusUsage},
+		{"put --hex xyz 1", "not hexadecimal", statusUsage},
+		{"put -k '' a 1", "name", statusUsage},
+		{"put a 1 --timeout 5", "give it to locus txn", statusUsage},
+		{"put a 1 -o json", "give it to locus txn", statusUsage},
+		{"delete --prefix a", "names each key", statusUsage},
+		{"put first 2 --if-value 1", "line 1 writes the key first already", statusUsage},
+		{"put a --file " + filepath.Join(t.TempDir(), "none"), "no such file", statusFailed},
+		{"delete a\rdelete b", "carriage return", statusFailed},
+		{"p\x00u\x00t\x00", "zero byte", statusFailed},
+		{"delete " + strings.Repeat("k", 5000), "4096", statusFailed},
+		{"put a " + strings.Repeat("v", 600<<10), "524288", statusFailed},
+	} {
+		a := cliWith(t, "put first '1\n'\n"+c.line+"\n", env, "txn")
+		a.fails(t, c.want)
+		require.True(t, strings.HasPrefix(a.err, "line 3"), a.err)
+		require.Equal(t, c.status, a.code, a.err)
+	}
+	cli(t, env, "scan").is(t, "")
+	cli(t, env, "txn", "put", "a", "1").fails(t, "the commands are the lines of standard input")
+}
+
+func TestCallOnSeveralKeys(t *testing.T) {
+	t.Parallel()
+	registry, err := udf.NewRegistry(udf.ReadWrite("number", func(_ context.Context, tx udf.Tx, _ any) (int, error) {
+		for i, key := range tx.Call().Keys {
+			if err := tx.Put(key, fmt.Append(nil, i)); err != nil {
+				return 0, err
+			}
+		}
+		return len(tx.Call().Keys), nil
+	}))
+	require.NoError(t, err)
+	n, err := server.Start(t.Context(), server.Options{
+		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Functions: registry, Logger: slog.New(slog.DiscardHandler),
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
+	do := func(line string) answer {
+		return cli(t, map[string]string{"LOCUS_ADDR": n.Addr(), "LOCUS_KEYSPACE": "users"}, strings.Fields(line)...)
+	}
+	require.Zero(t, do("keyspace create users --split-at m").code)
+	do("fn call number --key z --key a,b").is(t, "2\n")
+	do("fn call number --hex --key 62 --key 79").is(t, "2\n")
+	do("scan").is(t, "a,b\t1\nb\t0\ny\t1\nz\t0\n")
+	do("fn call number --key a --key z --dry-run").fails(t, "go with one --key")
+	do("fn call number --key a --key=").fails(t, "the key is empty")
+}
