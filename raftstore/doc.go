@@ -5,7 +5,7 @@
 //
 // A command that was answered without an error is in the log of a quorum, synced, and took effect exactly once; a
 // linearizable read sees every command that was answered before it began; a read at a timestamp sees exactly the
-// entries at or below it, on any replica. docs/invariants.md lists the invariants (I1 to I13) and rules (A1 to G)
+// entries at or below it, on any replica. docs/invariants.md lists the invariants (I1 to I14) and rules (A1 to G)
 // that comments here refer to.
 //
 // # What it never does
@@ -43,6 +43,8 @@
 //   - how long old versions are kept: retain.go, internal/retention
 //   - records that a leaseholder acts on when they are due: keyrecords.go, agenda.go
 //   - requests that wait for a task, and the number of dead tasks: taskwait.go, deadtasks.go
+//   - transactions: transact.go, commit.go, lock.go, unlock.go, internal/footprint, internal/locks
+//   - commands and reads that meet their locks: aside.go, asof.go, lockwait.go
 //   - change feeds: feed.go, feedpage.go, feedwait.go, internal/tail
 //   - triggers, schedules and windows: follow.go, trigger.go, causes.go, unread.go, schedule.go, window.go
 //
@@ -52,5 +54,6 @@
 // sequencer.mu, Replica.inbox, logWriter.mu,
 // taskWaiters.mu, digests.mu and applier.mu are leaf locks: whoever holds one may take the internal lock of an Executor's queue, and no
 // other.
+// lockWaiters.mu comes before Replica.mu.
 // Order: agendas.mu, then agenda.mu, and no other under them but that of hlc.Clock. Under clockWatch.mu only the lock of hlc.Clock may be taken.
 package raftstore
