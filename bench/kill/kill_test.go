@@ -47,6 +47,7 @@ func TestKill(t *testing.T) {
 	require.NoError(t, c.Start(ctx, 3))
 	l := startLoad(ctx, t, c, 8)
 	require.NoError(t, l.StartEvents(ctx))
+	require.NoError(t, l.StartTransactions(ctx))
 	memory := watchMemory(c)
 	size := sizes()
 	n := &check.Nemesis{Cluster: c, Load: l, Rand: rng, Pace: size.Pace}

@@ -45,6 +45,7 @@ func TestPowerLoss(t *testing.T) {
 	require.NoError(t, c.Start(ctx, 3))
 	l := startLoad(ctx, t, c, 4)
 	require.NoError(t, l.StartEvents(ctx))
+	require.NoError(t, l.StartTransactions(ctx))
 	size := sizes()
 	p := &power{t: t, disk: disk, nemesis: &check.Nemesis{Cluster: c, Load: l, Rand: rng, Pace: size.Pace}}
 	err := p.losses(l.Context(), *cuts, size.writes)

@@ -67,7 +67,7 @@ func TestReleasedAndBack(t *testing.T) {
 	defer db.Close()
 	s, err := db.Status(ctx)
 	require.NoError(t, err)
-	require.Equal(t, client.Upgrade{Version: 1, Next: 5}, s.Upgrade)
+	require.Equal(t, client.Upgrade{Version: 1, Next: 6}, s.Upgrade)
 	all(true)
 	require.Error(t, db.FinishUpgrade(ctx), "released nodes know no versions")
 	all(false)
@@ -78,7 +78,7 @@ func TestReleasedAndBack(t *testing.T) {
 	require.NoError(t, last.Start(ctx))
 	require.Eventually(t, func() bool {
 		s, err := db.Status(ctx)
-		return err == nil && s.Upgrade.Version == 5 && !s.Upgrade.Preparing
+		return err == nil && s.Upgrade.Version == 6 && !s.Upgrade.Preparing
 	}, time.Minute, 100*time.Millisecond)
 	require.NoError(t, l.AwaitHealthy(ctx, 3))
 	require.NoError(t, last.Stop(ctx))
