@@ -24,9 +24,12 @@ import (
 // records and functions are there, and the node can write and finish the upgrade. One of the directories is from a node
 // that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
-// format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query.
+// format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
+// format6 transactions that were under way.
 func TestOpensReleased(t *testing.T) {
-	for _, how := range []string{"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed"} {
+	for _, how := range []string{
+		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
+	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -58,9 +61,12 @@ func TestOpensReleased(t *testing.T) {
 			if strings.HasPrefix(how, "format4") {
 				requireFormat4(ctx, t, db)
 			}
-			latest := strings.HasPrefix(how, "format5")
-			if latest {
+			if strings.HasPrefix(how, "format5") {
 				requireFormat5(ctx, t, db)
+			}
+			latest := strings.HasPrefix(how, "format6")
+			if latest {
+				requireFormat6(ctx, t, db, n)
 			}
 
 			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
@@ -75,6 +81,28 @@ func TestOpensReleased(t *testing.T) {
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}
+}
+
+// requireFormat6 checks that the transactions end which the directory of cluster version 6 has. Each wrote one number to two keys in
+// two ranges. Some had only a lock, and others an undelivered write as well.
+func requireFormat6(ctx context.Context, t *testing.T, db *client.DB, n *Node) {
+	pairs := db.Keyspace("pairs")
+	halves := map[byte][]string{}
+	for item, err := range pairs.Scan(ctx, pairs.All()) {
+		require.NoError(t, err)
+		halves[item.Key[0]] = append(halves[item.Key[0]], string(item.Key[1:])+"="+string(item.Value))
+	}
+	require.NotEmpty(t, halves['a'])
+	require.Equal(t, halves['a'], halves['b'])
+	ranges, err := pairs.Ranges(ctx)
+	require.NoError(t, err)
+	for _, r := range ranges {
+		eventually(t, "no lock and no message is left", func() bool {
+			e, _ := db.ExplainRange(ctx, r.ID)
+			return e.Locks != nil && e.Locks.LockCount+e.Locks.UndeliveredCount == 0
+		})
+	}
+	require.Positive(t, n.store.Collect().LocksAbandoned)
 }
 
 // requireFormat5 reads the job that the directory of cluster version 5 has. Its timestamp is too old for it to go on.

@@ -264,7 +264,7 @@ func TestNewClusterBeginsWithItsProgramsVersion(t *testing.T) {
 	db := openClient(t, []*Node{n})
 	s, err := db.Status(context.Background())
 	require.NoError(t, err)
-	require.Equal(t, client.Upgrade{Version: 5}, s.Upgrade)
+	require.Equal(t, client.Upgrade{Version: 6}, s.Upgrade)
 	stopNode(t, n)
 	o.supports = version.Records
 	var format *FormatError
@@ -365,4 +365,37 @@ func (l *upgradeLoad) check(ctx context.Context, t *testing.T) {
 		_, err := l.db.Keyspace("default").Get(ctx, fmt.Append(nil, "load/", i))
 		require.NoError(t, err, "record %d of %d", i, l.written)
 	}
+}
+
+// TestTransactionsBeforeTheirVersion: at version 5 a transaction in one range works, because it leaves nothing that earlier
+// programs can't read. One over two ranges is refused with advice, and not repeated until its deadline.
+func TestTransactionsBeforeTheirVersion(t *testing.T) {
+	t.Parallel()
+	ctx, o := t.Context(), testOptions(t, t.TempDir())
+	o.supports = version.Pipelines
+	stopNode(t, startNode(t, o))
+	o.supports = version.Transactions
+	n := startNode(t, o)
+	db := openClient(t, []*Node{n})
+	require.NoError(t, db.CreateKeyspace(ctx, "two", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}}))
+	ks := db.Keyspace("two")
+	putBoth := func(first, second string) error {
+		_, err := db.Transact(ctx, func(tx *client.Tx) error {
+			tx.Put(ks.Key([]byte(first)), []byte("x"))
+			tx.Put(ks.Key([]byte(second)), []byte("x"))
+			return nil
+		})
+		return err
+	}
+	require.NoError(t, putBoth("a", "b"))
+	err := putBoth("c", "z")
+	require.IsType(t, &client.InvalidArgumentError{}, err)
+	require.ErrorContains(t, err, "this needs cluster version 6, and the cluster is at version 5")
+	require.ErrorContains(t, err, "run locus upgrade finish")
+	require.Len(t, valuesOf(t, ks), 2)
+
+	eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
+	eventually(t, "the gate opens", func() bool { return n.gate.Refuse(version.Transactions) == nil })
+	require.NoError(t, putBoth("c", "z"))
+	require.Len(t, valuesOf(t, ks), 4)
 }

@@ -5,7 +5,9 @@
 # make.sh BINARY ../format2, with a locus of cluster version 2, writes them with a job and a message. Only that of the killed
 # node is kept. make.sh BINARY ../format3, with one of version 3, adds a schedule, a trigger and a window job.
 # make.sh BINARY ../format4 adds the rules of a keyspace, and a store that has left. make.sh BINARY ../format5 has instead
-# the job of a query, which is paused after its first rows.
+# the job of a query, which is paused after its first rows. make.sh BINARY ../format6 has instead transactions over two ranges,
+# among which the node is killed. Whether that leaves locks and undelivered writes is chance, and likely. TestOpensReleased fails
+# without a lock of a transaction that has not committed.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -53,7 +55,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[345] ]]; then
+	if [[ ${2:-} == *format[3456] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -73,7 +75,18 @@ for how in stopped killed; do
 	for keyspace in default carts flights; do
 		run scan -k $keyspace | sed "s/^/$keyspace\t/"
 	done | gzip -9n >$how.records.gz
+	if [[ ${2:-} == *format6 && $how == killed ]]; then
+		run keyspace create pairs --split-at b
+		for writer in {1..32}; do
+			for i in {1..200}; do
+				printf 'put a/%s %s\nput b/%s %s\n' $writer $i $writer $i >"$work/$writer-$i"
+				echo "txn $work/$writer-$i"
+			done >"$work/$writer"
+		done
+		for writer in {1..32}; do run shell -k pairs --timeout 2 <"$work/$writer" 2>/dev/null & done
+		until run get -k pairs b/32; do sleep 0.01; done
+	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
-	wait $pid || true
+	wait || true
 	tar -C "$work/$how" --sparse --sort=name --owner=0 --group=0 --numeric-owner --exclude compiled --exclude RESERVE -cf - . | gzip -9n >$how.tar.gz
 done
