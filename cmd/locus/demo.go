@@ -18,7 +18,7 @@ func (s *app) demoCommand() *cobra.Command {
 		Use: "demo", Short: "Show the main features on real data: three nodes, functions, a crash",
 		Long: `Show what Locus does, on this machine, in less than a minute. The demo starts three nodes as processes, loads 100,000
 flights, runs a WebAssembly function over them on the nodes, compares it with reading every record, calls functions on
-keys, and kills the node that leads most ranges and starts it again.
+keys, commits a transaction, and kills the node that leads most ranges and starts it again.
 
 At the end, all processes and files are removed, unless --keep leaves the cluster running.`,
 		Example: "  locus demo\n  locus demo --keep\n  locus demo --file flights-3m.csv.gz",

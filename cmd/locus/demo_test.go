@@ -87,6 +87,7 @@ func TestDemo(t *testing.T) {
 		"pulling every record to the client gives the same answer",
 		"square(5) = 25",
 		"sum exact: 3200",
+		"leaves no ticket",
 		"(SIGKILL)",
 		"the job gives the same answer:",
 		"writes to its ranges paused for",

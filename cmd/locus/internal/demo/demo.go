@@ -97,7 +97,7 @@ func (d *demo) runSections(ctx context.Context) error {
 		{"Three nodes on this machine", []func(context.Context) error{d.startNodes, d.connect}},
 		{"Real data", []func(context.Context) error{d.makeKeyspace, d.load}},
 		{"A function that runs where the data lies", []func(context.Context) error{d.register, d.compare}},
-		{"Functions on no key, and on one", []func(context.Context) error{d.callSquare, d.raiseCounter}},
+		{"Functions on no key and on one, and a transaction", []func(context.Context) error{d.callSquare, d.raiseCounter, d.bookSeat}},
 		{"A node is killed", []func(context.Context) error{d.failure}},
 	}
 	for i, section := range sections {
