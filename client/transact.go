@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,48 +93,59 @@ type transaction struct {
 }
 
 // run runs the function once, and commits or checks what it has done.
-func (t *transaction) run(ctx context.Context, f func(*Tx) error) (at Timestamp, err error) {
+func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, error) {
 	tx := &Tx{ctx: ctx, db: t.db, gone: t.gone, got: make(map[string]Item), written: make(map[string]*locuspb.Mutation)}
 	if t.readOnly >= 2 {
 		if err := tx.readSnapshot(t.last); err != nil {
 			return 0, err
 		}
 	}
-	err = tx.call(f)
-	if tx.failed != nil {
-		err = tx.failed
-	}
+	err := tx.call(f)
+	err = cmp.Or(tx.failed, err)
 	wrote := err == nil && len(tx.request.Mutations) > 0
-	if wrote {
-		at, err = tx.commit()
+	var (
+		at      Timestamp
+		changed []byte
+	)
+	if tx.dropped == 0 { // otherwise the run is repeated, so it must not commit, even if the function has ignored the error
+		at, changed, err = tx.conclude(err)
 	}
-	var changed []byte
-	switch conflict, ok := err.(*api.ConflictError); {
-	case wrote && ok:
-		changed = conflict.Key
-	case tx.dropped != 0 && !slices.Contains(t.gone, tx.dropped) && !errors.As(err, new(*AmbiguousError)):
+	switch {
+	case tx.dropped != 0:
 		t.gone = append(t.gone, tx.dropped) // another keyspace may have its name
 		return 0, errRunAgain
-	case wrote && !errors.As(err, new(*ConditionError)) || tx.failed != nil || tx.unread && err != nil:
-		return at, err
-	default: // the outcome may rest on reads that were never true together (rule T14)
-		var failed error
-		if at, changed, failed = tx.check(wrote); failed != nil {
-			return 0, failed
+	case changed != nil:
+		t.conflict.Tries++
+		t.conflict.Keyspace, t.conflict.Key = tx.userKey(changed)
+		if t.readOnly, t.last = t.readOnly+1, tx.keyspaces; wrote {
+			t.readOnly = 0
+		}
+		return 0, errRunAgain
+	case err != nil:
+		return 0, err
+	}
+	return at, nil
+}
+
+// conclude commits a run whose function has returned outcome, or checks its reads. If changed is not nil, it is the global key of
+// a conflict, and the other results don't count.
+func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) {
+	if tx.failed != nil || tx.unread && outcome != nil {
+		return 0, nil, outcome
+	}
+	wrote := outcome == nil && len(tx.request.Mutations) > 0
+	if wrote {
+		switch at, outcome = tx.commit(); e := outcome.(type) {
+		case *api.ConflictError:
+			return 0, e.Key, nil
+		case *ConditionError:
+		default:
+			return at, nil, outcome
 		}
 	}
-	if changed == nil {
-		if err != nil {
-			at = 0
-		}
-		return at, err
-	}
-	t.conflict.Tries++
-	t.conflict.Keyspace, t.conflict.Key = tx.userKey(changed)
-	if t.readOnly, t.last = t.readOnly+1, tx.keyspaces; wrote {
-		t.readOnly = 0
-	}
-	return 0, errRunAgain
+	// The outcome may rest on reads that were never true together (rule T14).
+	at, changed, err = tx.check(wrote)
+	return at, changed, cmp.Or(err, outcome)
 }
 
 // pause waits before the next run, for a random time that doubles with each conflict.
@@ -226,6 +238,9 @@ func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	}
 	for _, s := range tx.scans {
 		if changed, err = s.changedAt(tx.ctx, at); changed != nil || err != nil {
+			if isKeyspaceNotFound(err) {
+				tx.noteDropped(s.layout.ID)
+			}
 			return 0, changed, err
 		}
 	}
@@ -238,7 +253,7 @@ func (tx *Tx) fresh(ops []clientcore.Op) (at Timestamp, err error) {
 		ops[i].Token = tokenOf(tx.ctx)
 	}
 	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { at = max(at, Timestamp(d.Timestamp)) })
-	return at, public(err, nil)
+	return at, tx.public(err)
 }
 
 // readSnapshot lets the run read some keyspaces at one fresh timestamp. If it then reads no other and writes nothing, it can't have
@@ -249,6 +264,8 @@ func (tx *Tx) readSnapshot(keyspaces map[ids.KeyspaceID]txKeyspace) (err error) 
 	for _, id := range tx.inSnapshot {
 		all = append(all, clientcore.Op{Fresh: new(keys.KeyspaceSpan(id))})
 	}
-	tx.snapshot, err = tx.fresh(all)
+	if tx.snapshot, err = tx.fresh(all); isKeyspaceNotFound(err) {
+		tx.snapshot, tx.inSnapshot, err = 0, nil, nil // the run finds out whether another keyspace has its name
+	}
 	return err
 }

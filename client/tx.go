@@ -154,12 +154,19 @@ func (tx *Tx) public(err error) error {
 	if e, ok := err.(*KeyspaceNotFoundError); ok {
 		for id, k := range tx.keyspaces {
 			if e.Name == fmt.Sprintf("#%d", uint32(id)) { // nodes name a keyspace by its id
-				tx.dropped = id
+				tx.noteDropped(id)
 				return &KeyspaceNotFoundError{Name: k.name}
 			}
 		}
 	}
 	return public(err, nil)
+}
+
+// noteDropped lets the run be repeated because a keyspace does not exist any more, unless an earlier run was for the same one.
+func (tx *Tx) noteDropped(id ids.KeyspaceID) {
+	if !slices.Contains(tx.gone, id) {
+		tx.dropped = id
+	}
 }
 
 // count counts a read of a global key against the limits.

@@ -91,7 +91,7 @@ func (s *txScan) run(tx *Tx) (failed error) {
 	tx.readAt = Timestamp(from.o.consistency.GetTimestamp())
 	if err != nil {
 		if tx.unread = true; isKeyspaceNotFound(err) {
-			tx.dropped = s.layout.ID
+			tx.noteDropped(s.layout.ID)
 		}
 		return err
 	}
