@@ -54,6 +54,8 @@ type (
 	//	Timestamp Timestamp
 	//	// Key is the key, or the group's prefix, that the call names.
 	//	Key []byte
+	//	// Keys are those of a call on several keys, as the caller has named them; Key is the first. Other calls have none.
+	//	Keys [][]byte
 	Info = shape.Info
 	// CallID identifies a call uniquely. A retry of the call has the same one.
 	CallID = shape.CallID

@@ -29,6 +29,9 @@ func init() {
 	guest.ReadWrite("add", add)
 	guest.ReadWrite("draw", func(_ context.Context, tx guest.Tx, _ struct{}) (uint64, error) { return tx.Rand().Uint64(), nil })
 	guest.ReadOnly("longest", longest)
+	guest.ReadOnly("keys", func(_ context.Context, r guest.Reader, _ string) (string, error) {
+		return fmt.Sprintf("%s %s", r.Call().Key, r.Call().Keys), nil
+	}, guest.Raw())
 	guest.Map("split", func(_ context.Context, sep string, b guest.Batch, emit func(string) error) error {
 		for _, v := range b.All() {
 			for part := range strings.SplitSeq(string(v), sep) {
@@ -268,6 +271,18 @@ func TestManifestReadsBack(t *testing.T) {
 	require.Equal(t, shape.Entry{Name: "square", Kind: shape.KindPure, Codec: shape.CodecJSON}, entries[0])
 	require.Equal(t, shape.Entry{Name: "upper", Kind: shape.KindPure, Codec: shape.CodecRaw}, entries[1])
 	require.Equal(t, shape.KindReadWrite, entries[len(entries)-1].Kind)
+}
+
+func TestCallKeys(t *testing.T) {
+	h := guesttest.New(nil)
+	got, err := h.CallKeys("keys", []string{"b", "a"}, "")
+	require.NoError(t, err)
+	require.Equal(t, "b [b a]", got)
+	got, err = h.Call("keys", "c", "")
+	require.NoError(t, err)
+	require.Equal(t, "c []", got)
+	_, err = h.CallKeys("keys", nil, "")
+	require.ErrorContains(t, err, "no keys")
 }
 
 // TestBatchReadsPacked compares the guest's own reader with the codec that writes batches.

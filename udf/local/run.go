@@ -21,9 +21,11 @@ type Options struct {
 	// selects it, and the default is its own.
 	Function string
 	// Key is the key that a read-only or read-write function is called on; the key is a group of its own. To call the
-	// function on a group instead, set Group to the group's prefix. These kinds of functions need exactly one of the
-	// two, all other kinds neither.
+	// function on a group instead, set Group to the group's prefix. These kinds of functions need exactly one of
+	// Key, Group and Keys, all other kinds none.
 	Key, Group []byte
+	// Keys are those of a call on several keys, up to 64, as with Keyspace.Keys of the client.
+	Keys [][]byte
 	// Argument is the function's argument, encoded in its codec. Nil means no argument, which is null in JSON.
 	Argument []byte
 	// Records are the data, in any order. If several have the same key, the last one counts.
@@ -150,6 +152,10 @@ func (o Options) check() error {
 	switch {
 	case len(o.Key) > 0 && len(o.Group) > 0:
 		return &api.InvalidArgumentError{Reason: "a function is called on a key or on a group, not on both"}
+	case len(o.Keys) > 0 && len(o.Key)+len(o.Group) > 0:
+		return &api.InvalidArgumentError{Reason: "a function that is called on several keys has no other key or group"}
+	case len(o.Keys) > api.MaxCallKeys:
+		return &api.LimitError{What: "keys of one call", Limit: api.MaxCallKeys, Got: int64(len(o.Keys))}
 	case o.Parts < 1:
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("%d parts are less than 1", o.Parts)}
 	}
@@ -160,10 +166,10 @@ func (o Options) check() error {
 func (o Options) checkFor(f *wasm.Function) error {
 	kind := f.Kind()
 	onKey := kind == udf.KindReadOnly || kind == udf.KindReadWrite
-	switch {
-	case onKey && len(o.Key) == 0 && len(o.Group) == 0:
+	switch named := len(o.Key)+len(o.Group)+len(o.Keys) > 0; {
+	case onKey && !named:
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: it is called on a key or on a group, and needs one of them", kind)}
-	case !onKey && (len(o.Key) > 0 || len(o.Group) > 0):
+	case !onKey && named:
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: it is called on no key", kind)}
 	case f.Codec() == udf.CodecJSON && o.Argument != nil && !json.Valid(o.Argument):
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("argument %q is not JSON; a text wants quotes, as in '\"text\"'", o.Argument)}
@@ -196,11 +202,13 @@ func (r *runner) log(ctx context.Context) (_ context.Context, done func()) {
 
 func (r *runner) now() hlc.Timestamp { return timestamp(r.o.Now) }
 
-// call runs a function on a key or a group as a node does. Its layout is that of a keyspace in which each key is a
-// group of its own or, if Options.Group is set, the prefix is a group.
+// call runs a function on a key, a group or several keys as a node does. Its layout is that of a keyspace in which each key
+// is a group of its own or, if Options.Group is set, the prefix is a group.
 func (r *runner) call(ctx context.Context) error {
 	key, l := r.o.Key, keys.Layout{}
-	if len(key) == 0 {
+	if len(r.o.Keys) > 0 {
+		key = r.o.Keys[0]
+	} else if len(key) == 0 {
 		key, l.Group.Length = r.o.Group, len(r.o.Group)
 	}
 	global := l.Encode(key)
@@ -209,6 +217,12 @@ func (r *runner) call(ctx context.Context) error {
 	}
 	t := &tx{layout: l, records: r.table, writes: make(map[string]Write), now: r.now()}
 	c := &host.Call{Function: r.f, Store: t, Layout: l, Key: global, Codec: r.f.Codec(), Argument: r.o.Argument, Post: t}
+	for _, key := range r.o.Keys {
+		if err := l.CheckUserKey(key); err != nil {
+			return err
+		}
+		c.Keys = append(c.Keys, l.Encode(key))
+	}
 	out, err := c.Run(ctx)
 	r.report.Result, r.report.Fuel, r.report.Logs = out.Result, out.Fuel, c.Log.Lines()
 	if err == nil {

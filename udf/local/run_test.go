@@ -55,6 +55,27 @@ func TestPartsWithoutRecords(t *testing.T) {
 	require.Equal(t, fuel(2, two), fuel(50, two))
 }
 
+func TestCallOnKeys(t *testing.T) {
+	a, b := []byte("accounts/a"), []byte("accounts/b")
+	o := Options{Keys: [][]byte{b, a}, Argument: []byte("3"), Records: records("accounts/a", "1", "accounts/b", "5")}
+	report, err := Run(ctx, module(t, "c/transfer"), o)
+	require.NoError(t, err)
+	require.Equal(t, "2 4", string(report.Result))
+	require.Len(t, report.Writes, 2)
+
+	for want, o := range map[string]Options{
+		"has no other key or group": {Keys: o.Keys, Key: a},
+		"more than the limit of 64": {Keys: make([][]byte, api.MaxCallKeys+1)},
+		"the key is empty":          {Keys: [][]byte{a, nil}},
+		"key length is 5000":        {Keys: [][]byte{a, make([]byte, 5000)}},
+	} {
+		_, err := Run(ctx, module(t, "c/transfer"), o)
+		require.ErrorContains(t, err, want)
+	}
+	_, err = Run(ctx, module(t, "c/square"), Options{Keys: o.Keys})
+	require.ErrorContains(t, err, "it is called on no key")
+}
+
 func TestReadWrite(t *testing.T) {
 	data := records("accounts/b", "5", "accounts/a", "1", "accounts/a", "100", "other", "x")
 	o := Options{Group: []byte("accounts/"), Argument: []byte("a b 30"), Records: data}

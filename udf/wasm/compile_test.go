@@ -87,6 +87,8 @@ func TestCompileRefuses(t *testing.T) {
 			"it exports locus_call as (i32, i32) -> (i64), but it must be (i32, i32, i32) -> (i64)"},
 		"wrong setup": {plainGuest().change("locus_call", func(f *guestFunc) { f.name = "_initialize" }).bytes(),
 			"it exports _initialize as (i32, i32, i32) -> (i64), but it must be () -> ()"},
+		"wrong entry for keys": {plainGuest().change("locus_call", func(f *guestFunc) { f.name = "locus_call_keys" }).bytes(),
+			"it exports locus_call_keys as (i32, i32, i32) -> (i64), but it must be (i32, i32, i32, i32) -> (i64)"},
 		"memory not exported": {func() []byte { g := plainGuest(); g.noExport = true; return g.bytes() }(),
 			`it does not export its memory under the name "memory"`},
 		"version 2": {plainGuest().change("locus_abi_version", func(f *guestFunc) { f.body = i32Const(2) }).bytes(),

@@ -92,11 +92,7 @@ func (f *Function) run(ctx context.Context, as udf.Kind, e env, codec udf.Codec,
 	defer f.pool.put(i)
 	var out udf.Outcome
 	out.Fuel, err = i.enter(ctx, e, f.bounds(ctx, as), func(ctx context.Context) error {
-		ptr, n, err := i.copyIn(ctx, arg)
-		if err != nil {
-			return err
-		}
-		at, err := i.call(ctx, &exportCall, uint64(f.index), ptr, n)
+		at, err := i.serve(ctx, arg)
 		if err != nil {
 			return err
 		}

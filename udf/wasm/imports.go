@@ -100,13 +100,17 @@ var (
 	// exportSetup is called once per instance if the module exports it. It initializes Go's runtime, or runs C++
 	// constructors.
 	exportSetup = exportSpec{"_initialize", sig(nil)}
+	// exportCallKeys serves calls on several keys if the module exports it. An import for the keys would be in every guest
+	// in Go, and nodes that don't know an import refuse the module. They ignore an export.
+	exportCallKeys = exportSpec{"locus_call_keys", sig([]api.ValueType{i32, i32, i32, i32}, i64)}
 
-	exportsOfAll   = []exportSpec{exportVersion, exportDescribe, exportAlloc}
-	exportsOfCalls = []exportSpec{exportCall}
-	exportsOfRange = []exportSpec{exportInit, exportAdd, exportMerge, exportEncode, exportResult}
-	exportsOfMap   = []exportSpec{exportInit, exportMap}
+	exportsOptional = []exportSpec{exportSetup, exportCallKeys}
+	exportsOfAll    = []exportSpec{exportVersion, exportDescribe, exportAlloc}
+	exportsOfCalls  = []exportSpec{exportCall}
+	exportsOfRange  = []exportSpec{exportInit, exportAdd, exportMerge, exportEncode, exportResult}
+	exportsOfMap    = []exportSpec{exportInit, exportMap}
 
-	exportsOfAnyKind = [][]exportSpec{{exportSetup}, exportsOfAll, exportsOfCalls, exportsOfRange, exportsOfMap}
+	exportsOfAnyKind = [][]exportSpec{exportsOptional, exportsOfAll, exportsOfCalls, exportsOfRange, exportsOfMap}
 )
 
 const abiVersion = 1

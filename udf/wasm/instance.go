@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"container/list"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -182,6 +183,23 @@ func (i *instance) call(ctx context.Context, spec *exportSpec, args ...uint64) (
 		return 0, err
 	}
 	return i.stack[0], nil
+}
+
+// serve passes a call to the guest, and returns the pointer and length of the result.
+func (i *instance) serve(ctx context.Context, arg []byte) (uint64, error) {
+	spec, input := &exportCall, arg
+	if keys := i.env.info.Keys; len(keys) > 0 && i.exports[exportCallKeys.name] != nil {
+		spec, input = &exportCallKeys, slices.Clip(arg)
+		for _, key := range keys {
+			input = append(binary.LittleEndian.AppendUint32(input, uint32(len(key))), key...)
+		}
+	}
+	ptr, _, err := i.copyIn(ctx, input)
+	if err != nil {
+		return 0, err
+	}
+	args := [...]uint64{uint64(i.f.index), ptr, uint64(len(arg)), uint64(len(input) - len(arg))}
+	return i.call(ctx, spec, args[:len(spec.params)]...)
 }
 
 // copyIn copies data into a buffer that the guest allocates, and returns the buffer as arguments for an export.

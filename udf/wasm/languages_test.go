@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -111,6 +112,46 @@ func TestTransferInEveryLanguage(t *testing.T) {
 
 		_, err = f.CallWrite(ctx, s, udf.Info{Key: []byte("vault/")}, udf.CodecRaw, []byte("alice bob 1"))
 		require.Equal(t, &api.PermissionError{Function: "transfer", Action: "read", Key: []byte("vault/alice"), Prefixes: [][]byte{[]byte("accounts/")}}, err)
+	})
+}
+
+func TestCallOnKeysInEveryLanguage(t *testing.T) {
+	a, long := "accounts/a", "accounts/"+strings.Repeat("z", 4087)
+	on := func(keys ...string) (info udf.Info) {
+		for _, key := range keys {
+			info.Key, info.Keys = []byte(keys[0]), append(info.Keys, []byte(key))
+		}
+		return info
+	}
+	inEveryLanguage(t, "transfer", func(t *testing.T, f *Function) {
+		s := memstore.New(map[string]string{a: "100", long: "5", "accounts/b": "0"})
+		for _, c := range []struct {
+			info      udf.Info
+			arg, want string
+		}{
+			{on(a, long), "30", "70 35"},
+			{on(long, a), "1", "34 71"},
+			{udf.Info{Key: []byte("accounts/")}, "a b 1", "70 1"}, // the instance keeps no keys from the call before
+		} {
+			arg := []byte(c.arg + "!")
+			out, err := f.CallWrite(ctx, s, c.info, udf.CodecRaw, arg[:len(c.arg)])
+			require.NoError(t, err)
+			require.Equal(t, c.want, string(out.Result))
+			require.Equal(t, c.arg+"!", string(arg), "the keys are not appended in the caller's memory")
+		}
+		for i, info := range []udf.Info{on(a), on(a, a), on(slices.Repeat([]string{long, a}, api.MaxCallKeys/2)...)} {
+			_, err := f.CallWrite(ctx, s, info, udf.CodecRaw, []byte("1"))
+			isBadArgument(t, err, i)
+		}
+		_, err := f.CallWrite(ctx, s, on(a, long), udf.CodecRaw, nil)
+		isBadArgument(t, err, "no argument")
+		require.Equal(t, map[string]string{a: "70", long: "34", "accounts/b": "1"}, s.Data)
+	})
+	t.Run("a module without locus_call_keys", func(t *testing.T) {
+		s := memstore.New(nil)
+		_, err := example(t, "order", moduleFile(t, guests+"c/order.wasm")).CallWrite(ctx, s, on("1", "2"), udf.CodecRaw, []byte("tea"))
+		require.NoError(t, err)
+		require.Equal(t, map[string]string{"1": "tea"}, s.Data)
 	})
 }
 

@@ -168,8 +168,10 @@ func (f *Function) inspect(ctx context.Context) error {
 	if err := checkMemoryExport(f.compiled); err != nil {
 		return err
 	}
-	if d, ok := f.compiled.ExportedFunctions()[exportSetup.name]; ok && !exportSetup.of(d) {
-		return checkExports(f.compiled, []exportSpec{exportSetup})
+	for _, spec := range exportsOptional {
+		if d, ok := f.compiled.ExportedFunctions()[spec.name]; ok && !spec.of(d) {
+			return checkExports(f.compiled, []exportSpec{spec})
+		}
 	}
 	i, err := f.pool.get(ctx)
 	if err != nil {

@@ -1,9 +1,9 @@
 /*
- * transfer: moves an amount from one account of a group to another. ../go/transfer and ../rust/transfer.rs are
- * the same.
+ * transfer: moves an amount from one account to another. ../go/transfer and ../rust/transfer.rs are the same.
  *
- * It is called on the group, which is what the names of its accounts begin with; the argument is "FROM TO AMOUNT",
- * the result is the two balances. An account is a decimal number under its key.
+ * Called on a group, which is what the names of its accounts begin with, it takes the argument "FROM TO AMOUNT". Called
+ * on the keys of two accounts, in whatever ranges, it takes "AMOUNT". The result is the two balances. An account is a
+ * decimal number under its key.
  */
 #include "../../../udf/guest/c/locus.h"
 
@@ -40,34 +40,22 @@ static int equal(word a, word b) {
     return 1;
 }
 
-static unsigned char group[MAX_GROUP];
-static uint32_t group_len;
-
-static int set(word name, int64_t balance) {
-    static unsigned char key[MAX_GROUP + MAX_NAME];
-    static char value[LOCUS_DIGITS];
-    memcpy(key, group, group_len);
-    memcpy(key + group_len, name.p, name.len);
-    return locus_put(key, group_len + name.len, value, locus_digits(value, balance), 0);
+static word next_key(const unsigned char **at) {
+    word w;
+    w.p = locus_next_value(at, &w.len);
+    return w;
 }
 
-LOCUS_EXPORT(locus_call)
-uint64_t locus_call(uint32_t function, const unsigned char *arg, uint32_t len) {
-    static unsigned char keys[2 * (4 + MAX_GROUP + MAX_NAME)], values[256];
-    static char out[2 * LOCUS_DIGITS + 1];
-    word rest = {arg, len}, from = take(&rest), to = take(&rest);
-    int64_t amount, balance[2];
-    (void)function;
-    if (!locus_integer(rest.p, rest.len, &amount) || amount < 1 || from.len == 0 || to.len == 0 || from.len > MAX_NAME ||
-        to.len > MAX_NAME || equal(from, to))
-        return BAD_ARGUMENT;
+static int set(word key, int64_t balance) {
+    static char value[LOCUS_DIGITS];
+    return locus_put(key.p, key.len, value, locus_digits(value, balance), 0);
+}
 
-    int64_t n = locus_key(group, sizeof group);
-    if (n > (int64_t)sizeof group) return locus_refuse(0, "the group's name is too long");
-    group_len = (uint32_t)n;
-    unsigned char *end = locus_pack_key(keys, group, group_len, from.p, from.len);
-    end = locus_pack_key(end, group, group_len, to.p, to.len);
-    n = locus_get_many(keys, (uint32_t)(end - keys), values, sizeof values);
+/* Moves an amount between two packed keys. */
+static uint64_t move(const unsigned char *keys, uint32_t keys_len, int64_t amount) {
+    static unsigned char values[256];
+    static char out[2 * LOCUS_DIGITS + 1];
+    int64_t balance[2], n = locus_get_many(keys, keys_len, values, sizeof values);
     if (n < 0) return 0;
     if (n > (int64_t)sizeof values) return locus_refuse(NOT_A_NUMBER, "an account does not hold a decimal number");
     const unsigned char *at = values;
@@ -82,8 +70,36 @@ uint64_t locus_call(uint32_t function, const unsigned char *arg, uint32_t len) {
     balance[0] -= amount;
     if (__builtin_add_overflow(balance[1], amount, &balance[1])) return locus_refuse(TOO_MUCH, "the account can't hold that much");
 
-    if (set(from, balance[0]) < 0 || set(to, balance[1]) < 0) return 0;
+    if (set(next_key(&keys), balance[0]) < 0 || set(next_key(&keys), balance[1]) < 0) return 0;
     uint32_t size = locus_digits(out, balance[0]);
     out[size++] = ' ';
     return locus_bytes(out, size + locus_digits(out + size, balance[1]));
+}
+
+LOCUS_EXPORT(locus_call)
+uint64_t locus_call(uint32_t function, const unsigned char *arg, uint32_t len) {
+    static unsigned char group[MAX_GROUP], keys[2 * (4 + MAX_GROUP + MAX_NAME)];
+    word rest = {arg, len}, from = take(&rest), to = take(&rest);
+    int64_t amount;
+    (void)function;
+    if (!locus_integer(rest.p, rest.len, &amount) || amount < 1 || from.len == 0 || to.len == 0 || from.len > MAX_NAME ||
+        to.len > MAX_NAME || equal(from, to))
+        return BAD_ARGUMENT;
+
+    int64_t n = locus_key(group, sizeof group);
+    if (n > (int64_t)sizeof group) return locus_refuse(0, "the group's name is too long");
+    unsigned char *end = locus_pack_key(keys, group, (uint32_t)n, from.p, from.len);
+    end = locus_pack_key(end, group, (uint32_t)n, to.p, to.len);
+    return move(keys, (uint32_t)(end - keys), amount);
+}
+
+LOCUS_EXPORT(locus_call_keys)
+uint64_t locus_call_keys(uint32_t function, const unsigned char *arg, uint32_t len, uint32_t keys_len) {
+    const unsigned char *keys = arg + len, *end = keys + keys_len, *at = keys;
+    word from = next_key(&at), to = at < end ? next_key(&at) : from;
+    int64_t amount;
+    (void)function;
+    if (!locus_integer(arg, len, &amount) || amount < 1 || at < end || equal(from, to))
+        return locus_refuse(LOCUS_BAD_ARGUMENT, "the keys must be two accounts, and the argument an amount of at least 1");
+    return move(keys, keys_len, amount);
 }

@@ -42,14 +42,23 @@ func alloc(n int32) unsafe.Pointer {
 }
 
 //go:wasmexport locus_call
-func callEntry(index, ptr, n int32) int64 {
+func callEntry(index, ptr, n int32) int64 { return serve(index, wasmHost{}, take(ptr, n)) }
+
+//go:wasmexport locus_call_keys
+func callKeysEntry(index, ptr, n, keysLen int32) int64 {
+	all := take(ptr, n+keysLen)
+	keys := cutValues(nil, append([]byte(nil), all[n:]...)) // a copy, as Info.Key is
+	return serve(index, &keysHost{keys: keys}, all[:n:n])
+}
+
+func serve(index int32, h Host, arg []byte) int64 {
 	f := entry(index)
 	if f == nil || f.call == nil {
 		fail(&shape.Error{Message: "the module has no such call function"})
 		return 0
 	}
-	tx := &Tx{host: wasmHost{}}
-	result, err := f.call(tx, take(ptr, n))
+	tx := &Tx{host: h}
+	result, err := f.call(tx, arg)
 	_ = tx.end() // the host knows its own error
 	return finish(result, err)
 }

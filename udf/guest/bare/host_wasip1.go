@@ -107,7 +107,7 @@ func (wasmHost) GetMany(keys [][]byte) ([][]byte, error) {
 	return values, nil
 }
 
-// cutValues splits the answer of a get_many into values. A key that does not exist has the value nil.
+// cutValues splits packed keys, or the answer of a get_many into values. A key that does not exist has the value nil.
 func cutValues(values [][]byte, answer []byte) [][]byte {
 	for len(answer) > 0 {
 		n := binary.LittleEndian.Uint32(answer)
@@ -208,6 +208,18 @@ func (wasmHost) Info() (info shape.Info) {
 	hostCallID(unsafe.Pointer(&info.ID))
 	info.Timestamp = shape.Timestamp(hostTimestamp())
 	info.Key, _, _ = fetch(hostKey)
+	return info
+}
+
+// keysHost is the Host of a call on several keys.
+type keysHost struct {
+	wasmHost
+	keys [][]byte
+}
+
+func (h *keysHost) Info() shape.Info {
+	info := h.wasmHost.Info()
+	info.Keys = h.keys
 	return info
 }
 

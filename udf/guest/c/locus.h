@@ -30,6 +30,16 @@
  * the entry returns. The bytes that locus_bytes refers to must stay unchanged until the next entry. An instance serves
  * many calls, and globals keep their contents: store nothing in them from one call to the next.
  *
+ * A guest that wants the keys of a call on several keys also defines this entry (examples/guests/c/transfer.c). The
+ * keys follow the argument. They are packed, so they can go to locus_get_many as they are, and locus_next_value reads them:
+ *
+ *     LOCUS_EXPORT(locus_call_keys)
+ *     uint64_t locus_call_keys(uint32_t function, const unsigned char *arg, uint32_t len, uint32_t keys_len) {
+ *         for (const unsigned char *at = arg + len; at < arg + len + keys_len;) {
+ *             uint32_t key_len;
+ *             const unsigned char *key = locus_next_value(&at, &key_len);
+ *             ...
+ *
  * The command above gives the guest a stack of 1 MiB, so that the largest value, 512 KiB, fits in a local variable.
  * With --stack-first, a call that overflows the stack ends with an error that says so.
  */

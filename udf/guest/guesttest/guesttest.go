@@ -1,6 +1,6 @@
 // Package guesttest runs the functions that a guest registers inside the process of a test, without WebAssembly and
 // without a node. It tests the logic of a function. It does not enforce the sandbox: limits and capabilities are not
-// checked, and a function sees all records, not only those of its group.
+// checked, and a function sees all records, not only those of its group or its keys.
 //
 //	func TestCounter(t *testing.T) {
 //		h := guesttest.New(map[string]string{"visits": "41"})
@@ -10,6 +10,7 @@ package guesttest
 
 import (
 	"encoding/binary"
+	"errors"
 	"time"
 
 	"github.com/locuskv/locus/udf/guest/bare"
@@ -20,7 +21,7 @@ import (
 // Host holds records and runs the functions that this program has registered with package guest or bare.
 type Host struct {
 	store *memstore.Store
-	// Info is what Call of a Reader or Tx returns. Host.Call sets its key and, if the ID is zero, gives each call one of its
+	// Info is what Call of a Reader or Tx returns. Host.Call sets its keys and, if the ID is zero, gives each call one of its
 	// own. Set the ID to draw the same random numbers again.
 	Info  shape.Info
 	calls uint64
@@ -55,8 +56,24 @@ func (h *Host) Sent() []Message { return h.store.Sent }
 // Call runs a function on a key. arg and result are encoded in the function's codec. The writes take effect only if
 // the function returns no error.
 func (h *Host) Call(name, key, arg string) (result string, err error) {
+	return h.call(name, []byte(key), nil, arg)
+}
+
+// CallKeys is Call on several keys, as with Keyspace.Keys of the client: the function finds them in its Info.
+func (h *Host) CallKeys(name string, keys []string, arg string) (result string, err error) {
+	if len(keys) == 0 {
+		return "", errors.New("the call has no keys")
+	}
+	all := make([][]byte, len(keys))
+	for i, key := range keys {
+		all[i] = []byte(key)
+	}
+	return h.call(name, []byte(keys[0]), all, arg)
+}
+
+func (h *Host) call(name string, key []byte, keys [][]byte, arg string) (result string, err error) {
 	c := &call{Store: h.store.Clone(), info: h.Info}
-	c.info.Key = []byte(key)
+	c.info.Key, c.info.Keys = key, keys
 	if h.calls++; c.info.ID == (shape.CallID{}) {
 		binary.BigEndian.PutUint64(c.info.ID[:], h.calls)
 	}

@@ -1,8 +1,8 @@
-// Command transfer moves an amount from one account of a group to another. ../../c/transfer.c and
-// ../../rust/transfer.rs are the same.
+// Command transfer moves an amount from one account to another. ../../c/transfer.c and ../../rust/transfer.rs are the same.
 //
-// It is called on the group, which is what the names of its accounts begin with; the argument is "FROM TO AMOUNT", the
-// result is the two balances. An account is a decimal number under its key.
+// Called on a group, which is what the names of its accounts begin with, it takes the argument "FROM TO AMOUNT". Called on
+// the keys of two accounts, in whatever ranges, it takes "AMOUNT". The result is the two balances. An account is a decimal
+// number under its key.
 package main
 
 import (
@@ -16,6 +16,7 @@ import (
 
 var (
 	errBadArgument = guest.Error(guest.CodeBadArgument, "the argument must be FROM TO AMOUNT, an amount of at least 1 between two accounts")
+	errBadKeys     = guest.Error(guest.CodeBadArgument, "the keys must be two accounts, and the argument an amount of at least 1")
 	errNotEnough   = guest.Error(1, "there is not enough in the account")
 	errNoAccount   = guest.Error(2, "there is no such account")
 	errNotANumber  = guest.Error(3, "an account does not hold a decimal number")
@@ -29,6 +30,14 @@ func init() {
 }
 
 func transfer(_ context.Context, tx guest.Tx, arg string) (string, error) {
+	call := tx.Call()
+	if keys := call.Keys; len(keys) > 0 {
+		amount, err := integer([]byte(arg))
+		if err != nil || amount < 1 || len(keys) != 2 || string(keys[0]) == string(keys[1]) {
+			return "", errBadKeys
+		}
+		return move(tx, keys, amount)
+	}
 	words := strings.Split(arg, " ")
 	if len(words) != 3 || bad(words[0]) || bad(words[1]) || words[0] == words[1] {
 		return "", errBadArgument
@@ -37,8 +46,11 @@ func transfer(_ context.Context, tx guest.Tx, arg string) (string, error) {
 	if err != nil || amount < 1 {
 		return "", errBadArgument
 	}
-	group := string(tx.Call().Key)
-	keys := [][]byte{[]byte(group + words[0]), []byte(group + words[1])}
+	group := string(call.Key)
+	return move(tx, [][]byte{[]byte(group + words[0]), []byte(group + words[1])}, amount)
+}
+
+func move(tx guest.Tx, keys [][]byte, amount int64) (string, error) {
 	values, err := tx.GetMany(keys)
 	if err != nil {
 		return "", err

@@ -22,9 +22,9 @@
 //! ```
 //!
 //! The macros define what the host calls: [`manifest!`] in every guest, [`call!`] for pure, read-only and read-write
-//! functions, [`range!`] for range functions, [`map!`] for map functions, [`no_std!`] where there is no std. A
-//! module with several functions has them all in one manifest, and tells them apart by `function`: the function's
-//! number in it, from 0.
+//! functions, and beside it [`call_keys!`] for their calls on several keys, [`range!`] for range functions, [`map!`] for
+//! map functions, [`no_std!`] where there is no std. A module with several functions has them all in one manifest, and
+//! tells them apart by `function`: the function's number in it, from 0.
 //!
 //! What it guarantees: nothing that the host hands out is read outside of its bounds; an error that a function
 //! returns reaches the caller with its code, and the call writes nothing. What it never does: it allocates nothing but
@@ -434,6 +434,34 @@ macro_rules! call {
     };
 }
 
+/// Defines the entry for calls on several keys, beside [`call!`]: how long a result can be, and what serves such a call,
+/// `fn(function: u32, keys: CallKeys, arg: &[u8], out: &mut Output) -> Result<()>`.
+#[macro_export]
+macro_rules! call_keys {
+    ($result_bytes:expr, $serve:expr) => {
+        #[no_mangle]
+        pub extern "C" fn locus_call_keys(function: u32, ptr: *const u8, len: u32, keys_len: u32) -> u64 {
+            static mut RESULT: [u8; $result_bytes] = [0; $result_bytes];
+            let serve: fn(u32, $crate::CallKeys, &[u8], &mut $crate::Output) -> $crate::Result<()> = $serve;
+            // The host makes one call at a time, and reads the result before the next.
+            let buf = unsafe { core::slice::from_raw_parts_mut(core::ptr::addr_of_mut!(RESULT) as *mut u8, $result_bytes) };
+            let (arg, keys) = unsafe { ($crate::entry::input(ptr, len), $crate::entry::keys(ptr.add(len as usize), keys_len)) };
+            $crate::entry::produce(buf, |out| serve(function, keys, arg, out))
+        }
+    };
+}
+
+/// The keys of a call on several keys, as the caller has named them. There is at least one.
+pub struct CallKeys<'a>(Values<'a>);
+
+impl<'a> Iterator for CallKeys<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().flatten()
+    }
+}
+
 /// Defines the entries of range functions: how long an encoded accumulator or a result can be, and a type that is a
 /// [`Fold`].
 #[macro_export]
@@ -555,6 +583,14 @@ pub mod entry {
     /// The same as for [`input`].
     pub unsafe fn batch<'a>(ptr: *const u8, len: u32) -> Batch<'a> {
         Batch(input(ptr, len))
+    }
+
+    /// The packed keys that the host has written to its buffer.
+    ///
+    /// # Safety
+    /// The same as for [`input`].
+    pub unsafe fn keys<'a>(ptr: *const u8, len: u32) -> crate::CallKeys<'a> {
+        crate::CallKeys(crate::Values { rest: input(ptr, len) })
     }
 
     /// Pointer and length, packed as the host expects them.
