@@ -106,32 +106,41 @@ func beside(b *testing.B, f figures, ks *client.Keyspace, keys int, value []byte
 }
 
 // putsDuring begins 1,000 puts of random keys a second while work runs, and returns the 99th percentile of their
-// latency. A put does not wait for those before it, so a pause counts for all puts that fall into it.
+// latency.
 func putsDuring(b *testing.B, ks *client.Keyspace, keys int, value []byte, work func()) time.Duration {
+	return quantile(latenciesDuring(b, time.Millisecond, work, func() error {
+		_, err := ks.Put(b.Context(), key(rand.IntN(keys)), value)
+		return err
+	}), 0.99)
+}
+
+// latenciesDuring begins an operation at each interval while work runs, and returns how long they took. An operation does
+// not wait for those before it, so a pause counts for all that fall into it.
+func latenciesDuring(b *testing.B, interval time.Duration, work func(), operation func() error) []time.Duration {
 	ctx, stop := context.WithCancel(b.Context())
 	defer stop()
 	var (
-		puts  sync.WaitGroup
+		all   sync.WaitGroup
 		mu    sync.Mutex
 		times []time.Duration
 	)
-	put := func() {
+	one := func() {
 		began := time.Now()
-		if _, err := ks.Put(b.Context(), key(rand.IntN(keys)), value); err != nil {
+		if err := operation(); err != nil {
 			b.Error(err)
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		times = append(times, time.Since(began))
 	}
-	puts.Go(func() {
-		for next := time.Now(); ctx.Err() == nil; next = next.Add(time.Millisecond) {
+	all.Go(func() {
+		for next := time.Now(); ctx.Err() == nil; next = next.Add(interval) {
 			time.Sleep(time.Until(next))
-			puts.Go(put)
+			all.Go(one)
 		}
 	})
 	work()
 	stop()
-	puts.Wait()
-	return quantile(times, 0.99)
+	all.Wait()
+	return times
 }

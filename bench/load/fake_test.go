@@ -88,3 +88,13 @@ func (f *fake) Increment(_ context.Context, key []byte) (int, error) {
 	f.data[string(key)] = strconv.AppendInt(nil, int64(n+1), 10)
 	return 2, nil
 }
+
+func (f *fake) Transfer(_ context.Context, from, to []byte) error {
+	if err := f.begin(); err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.log = append(f.log, string(from), string(to))
+	return nil
+}

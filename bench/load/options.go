@@ -1,6 +1,7 @@
 package load
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"strconv"
@@ -92,6 +93,8 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("--warmup %s is not between 0 and %s", o.Warmup, MaxDuration)
 	case o.Choice != "" && o.Choice != Uniform && o.Choice != Zipfian && o.Choice != Latest:
 		return fmt.Errorf("--choice %q is none of %s, %s and %s", o.Choice, Uniform, Zipfian, Latest)
+	case o.Workload == "transfer" && o.Keys == 1:
+		return errors.New("--keys 1 is too few for the workload transfer")
 	case !(o.Rate >= 0 && o.Rate <= MaxRate): // written so that NaN is refused too
 		return fmt.Errorf("--rate %v is not between 0 and %d", o.Rate, MaxRate)
 	}

@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"sync"
@@ -62,6 +63,9 @@ type run struct {
 func Run(ctx context.Context, t Target, o Options, live func(Second)) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
+	}
+	if _, ok := t.(Transactor); !ok && o.Workload == "transfer" {
+		return nil, errors.New("the workload transfer needs a target with transactions")
 	}
 	r := prepare(t, o)
 	before, err := r.counter(ctx)

@@ -271,3 +271,21 @@ func TestValidate(t *testing.T) {
 		require.Error(t, err)
 	}
 }
+
+// The figure of transfers in two ranges is true only if each has a key on either side of their bound.
+func TestTransfersCrossTheMiddle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, middle := Defaults(), string(Splits(2)[0])
+		o.Workload, o.Keys, o.Clients, o.Duration, o.Warmup = "transfer", 100, 4, 100*time.Millisecond, 0
+		f := newFake(time.Millisecond, o.Keys)
+		_, err := Run(t.Context(), f, o, nil)
+		require.NoError(t, err)
+		require.NotEmpty(t, f.log)
+		for i := 0; i < len(f.log); i += 2 {
+			require.NotEqual(t, f.log[i] < middle, f.log[i+1] < middle)
+			require.Contains(t, f.data, f.log[i+1])
+		}
+		o.Keys = 1
+		require.ErrorContains(t, o.Validate(), "--keys 1")
+	})
+}

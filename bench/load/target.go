@@ -19,6 +19,14 @@ type Target interface {
 	Increment(ctx context.Context, key []byte) (attempts int, err error)
 }
 
+// Transactor is a target with transactions, which the workload transfer needs.
+type Transactor interface {
+	Target
+	// Transfer reads two different keys and writes each one's value to the other, in a serializable transaction. It tries
+	// again until no concurrent write interferes. If a key is missing, the error is ErrNotFound.
+	Transfer(ctx context.Context, from, to []byte) error
+}
+
 // Error is an error of a target, with the kind under which it is counted.
 type Error struct {
 	Kind  string // a word or two
@@ -37,8 +45,8 @@ const (
 	KindOther    = "other"
 )
 
-// errNotFound is the cause of KindNotFound.
-var errNotFound = &Error{Kind: KindNotFound, Cause: errors.New("a loaded key is not there")}
+// ErrNotFound is the cause of KindNotFound.
+var ErrNotFound = &Error{Kind: KindNotFound, Cause: errors.New("a loaded key is not there")}
 
 // kindOf returns the kind of an error.
 func kindOf(err error) string {

@@ -119,17 +119,32 @@ func (w *worker) operate(ctx context.Context) outcome {
 		}
 	case Increment:
 		o.attempts, o.err = w.increment(ctx)
+	case Transfer:
+		from := w.choose()
+		w.key = AppendKey(AppendKey(w.key[:0], from), w.chooseOpposite(from))
+		o.err = w.run.target.(Transactor).Transfer(ctx, w.key[:KeySize], w.key[KeySize:])
 	}
 	return o
 }
 
 func (w *worker) choose() uint64 { return w.chooser.next() }
 
+// chooseOpposite chooses a key in the half of the key space that does not have key n. With very few keys that half may be empty;
+// then it returns the next key.
+func (w *worker) chooseOpposite(n uint64) uint64 {
+	for range 64 {
+		if other := w.choose(); mix(other)>>63 != mix(n)>>63 {
+			return other
+		}
+	}
+	return (n + 1) % uint64(w.run.o.Keys)
+}
+
 func (w *worker) get(ctx context.Context, n uint64) error {
 	w.key = AppendKey(w.key[:0], n)
 	_, found, err := w.run.target.Get(ctx, w.key)
 	if err == nil && !found {
-		err = errNotFound
+		err = ErrNotFound
 	}
 	return err
 }

@@ -18,10 +18,13 @@ const (
 	ReadModifyWrite Kind = "read-modify-write"
 	// Increment atomically adds one to a key, which is the same for all clients.
 	Increment Kind = "increment"
+	// Transfer reads two loaded keys and writes both in one transaction. One is in the lower half of the keys and one in the
+	// upper, so with an even number of ranges it always has two of them.
+	Transfer Kind = "transfer"
 )
 
 // kinds lists all kinds in the order of reports.
-var kinds = []Kind{Get, Put, Insert, Scan, ReadModifyWrite, Increment}
+var kinds = []Kind{Get, Put, Insert, Scan, ReadModifyWrite, Increment, Transfer}
 
 // The distributions of keys.
 const (
@@ -54,6 +57,7 @@ var workloads = []workload{
 	{"get", Uniform, []part{{Get, 100}}},
 	{"mix", Uniform, []part{{Get, 95}, {Put, 5}}},
 	{"counter", Uniform, []part{{Increment, 100}}},
+	{"transfer", Uniform, []part{{Transfer, 100}}},
 	{"ycsb-a", Zipfian, []part{{Get, 50}, {Put, 50}}},
 	{"ycsb-b", Zipfian, []part{{Get, 95}, {Put, 5}}},
 	{"ycsb-c", Zipfian, []part{{Get, 100}}},

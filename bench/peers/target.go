@@ -126,11 +126,24 @@ const (
 // failure. Without pauses, 256 clients made 13 increments a second; with them, they make over 150. The reason is that
 // each successful attempt had to wait behind a queue of outdated ones.
 func (t *target) Increment(ctx context.Context, key []byte) (int, error) {
+	return t.repeat(ctx, func(ctx context.Context, c *clientv3.Client) (bool, error) { return swap(ctx, c, string(key)) })
+}
+
+// Transfer exchanges the values of two keys if they are unchanged since it has read them, and repeats that as Increment does.
+func (t *target) Transfer(ctx context.Context, from, to []byte) error {
+	_, err := t.repeat(ctx, func(ctx context.Context, c *clientv3.Client) (bool, error) {
+		return exchange(ctx, c, string(from), string(to))
+	})
+	return err
+}
+
+// repeat calls try until it is done or fails, and returns the number of attempts.
+func (t *target) repeat(ctx context.Context, try func(context.Context, *clientv3.Client) (done bool, err error)) (int, error) {
 	ctx, cancel := t.limited(ctx)
 	defer cancel()
-	c, k, backoff := t.client(), string(key), firstBackoff
+	c, backoff := t.client(), firstBackoff
 	for attempt := 1; ; attempt++ {
-		done, err := swap(ctx, c, k)
+		done, err := try(ctx, c)
 		if done || err != nil {
 			return attempt, named(err)
 		}
@@ -160,6 +173,22 @@ func swap(ctx context.Context, c *clientv3.Client, key string) (done bool, err e
 	return err == nil && txn.Succeeded, err
 }
 
+// exchange makes one attempt of a transfer. Both gets are in one request, so it takes two round trips, as on Locus.
+func exchange(ctx context.Context, c *clientv3.Client, from, to string) (done bool, err error) {
+	r, err := c.Txn(ctx).Then(clientv3.OpGet(from), clientv3.OpGet(to)).Commit()
+	if err != nil {
+		return false, err
+	}
+	a, b := r.Responses[0].GetResponseRange().Kvs, r.Responses[1].GetResponseRange().Kvs
+	if len(a) == 0 || len(b) == 0 {
+		return false, load.ErrNotFound
+	}
+	txn, err := c.Txn(ctx).
+		If(clientv3.Compare(clientv3.ModRevision(from), "=", a[0].ModRevision), clientv3.Compare(clientv3.ModRevision(to), "=", b[0].ModRevision)).
+		Then(clientv3.OpPut(from, string(b[0].Value)), clientv3.OpPut(to, string(a[0].Value))).Commit()
+	return err == nil && txn.Succeeded, err
+}
+
 func pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -182,6 +211,9 @@ func named(err error) error {
 func kind(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return load.KindTimeout
+	}
+	if errors.Is(err, load.ErrNotFound) {
+		return load.KindNotFound
 	}
 	e := new(rpctypes.EtcdError)
 	if !errors.As(err, e) {

@@ -25,7 +25,7 @@ func (s *app) benchPeers() *cobra.Command {
 		Use: "peers", Short: "Compare Locus with etcd on this machine",
 		Long: `Compare Locus with etcd on this machine. The command starts three nodes of each on loopback with their data in one
 temporary directory, and loads the same keys into both. Then it measures them alternately, each row --rounds times, so
-that changes of the machine's speed affect both. With the defaults this takes less than 20 minutes.
+that changes of the machine's speed affect both. With the defaults this takes about 20 minutes.
 
 Each number is the median of the rounds; rates also have the lowest and the highest. The store that is not measured keeps
 running, idle. Each measurement begins when all nodes are quiet. See docs/benchmarks.md.

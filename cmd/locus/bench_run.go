@@ -29,7 +29,8 @@ func (s *app) benchRun() *cobra.Command {
 		Long: `Put a cluster under load, and measure rates and latencies. "bench load" must have written the keys.
 
 Workloads: put and get (one kind of operation, keys chosen uniformly), mix (95% get, 5% put), counter (all clients
-increment one key: a function on Locus, compare and swap on etcd), and YCSB's core workloads ycsb-a to ycsb-f.
+increment one key: a function on Locus, compare and swap on etcd), transfer (a transaction reads two keys and writes both;
+with an even number of ranges they are in two), and YCSB's core workloads ycsb-a to ycsb-f.
 
 Each client starts an operation when its previous one has ended. With --rate, operations are due at a fixed rate instead,
 and their latency is measured from the time when they were due. Operations that are in progress at the end are completed,
@@ -91,7 +92,7 @@ func (s *app) runLocus(ctx context.Context, db *client.DB, o loadgen.Options) er
 	before, cached := locusload.ReadCache(ctx, db)
 	line := s.live()
 	defer line.done()
-	r, err := loadgen.Run(ctx, locusload.NewTarget(ks), o, line.second)
+	r, err := loadgen.Run(ctx, locusload.NewTransactor(db, ks), o, line.second)
 	line.done()
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func TestWorkloads(t *testing.T) {
 	for _, name := range load.Workloads() {
 		t.Run(name, func(t *testing.T) {
 			o.Workload = name
-			report, err := load.Run(t.Context(), NewTarget(ks), o, nil)
+			report, err := load.Run(t.Context(), NewTransactor(db, ks), o, nil)
 			require.NoError(t, err)
 			require.Empty(t, report.Errors)
 			if name == "counter" {

@@ -53,6 +53,33 @@ func (t *Target) Increment(ctx context.Context, key []byte) (int, error) {
 	return 1, named(err)
 }
 
+// Transactor is a Target that can also run the workload transfer.
+type Transactor struct {
+	Target
+	db *client.DB
+}
+
+// NewTransactor returns a target for a keyspace of db.
+func NewTransactor(db *client.DB, k *client.Keyspace) *Transactor { return &Transactor{Target{k}, db} }
+
+// Transfer exchanges the values of two keys by DB.Transact. It reads both at the same time.
+func (t *Transactor) Transfer(ctx context.Context, from, to []byte) error {
+	a, b := t.keyspace.Key(from), t.keyspace.Key(to)
+	_, err := t.db.Transact(ctx, func(tx *client.Tx) error {
+		items, err := tx.GetMany(a, b)
+		if err != nil {
+			return err
+		}
+		if items[0].Value == nil || items[1].Value == nil {
+			return load.ErrNotFound
+		}
+		tx.Put(a, items[1].Value)
+		tx.Put(b, items[0].Value)
+		return nil
+	})
+	return named(err)
+}
+
 // named adds to an error the kind under which it is counted.
 func named(err error) error {
 	if err == nil {
@@ -74,6 +101,8 @@ func kind(err error) string {
 	switch {
 	case errors.As(err, &ambiguous): // must precede its cause, which is often a timeout
 		return "ambiguous"
+	case errors.Is(err, load.ErrNotFound):
+		return load.KindNotFound
 	case errors.As(err, &overloaded):
 		return "overloaded"
 	case errors.Is(err, context.DeadlineExceeded):

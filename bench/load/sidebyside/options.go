@@ -37,7 +37,7 @@ type Row struct {
 
 // Name describes the row.
 func (r Row) Name() string {
-	what := map[string]string{"put": "puts", "get": "gets", "mix": "mix 95/5"}[r.Workload]
+	what := map[string]string{"put": "puts", "get": "gets", "mix": "mix 95/5", "transfer": "transfers"}[r.Workload]
 	plural := "s"
 	if r.Clients == 1 {
 		plural = ""
@@ -49,6 +49,7 @@ func (r Row) Name() string {
 func DefaultRows(clients int) []Row {
 	return []Row{
 		{"put", clients}, {"put", 1}, {"get", clients}, {"get", 1}, {"mix", max(1, clients/4)}, {"counter", clients},
+		{"transfer", clients}, {"transfer", 1},
 	}
 }
 

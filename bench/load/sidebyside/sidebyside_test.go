@@ -64,11 +64,11 @@ func TestMedian(t *testing.T) {
 
 func TestOptions(t *testing.T) {
 	good := func() Options {
-		return Options{Rounds: 3, Duration: 1, Keys: 1, Ranges: []int{1, 12}, Rows: DefaultRows(256)}
+		return Options{Rounds: 3, Duration: 1, Keys: 2, Ranges: []int{1, 12}, Rows: DefaultRows(256)}
 	}
 	o := good()
 	require.NoError(t, o.Validate())
-	require.Equal(t, 3*6*3, o.Turns())
+	require.Equal(t, 3*8*3, o.Turns())
 	for want, change := range map[string]func(*Options){
 		"--rounds 0":             func(o *Options) { o.Rounds = 0 },
 		"--ranges 0":             func(o *Options) { o.Ranges = []int{1, 0} },
