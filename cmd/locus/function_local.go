@@ -52,7 +52,8 @@ func (s *app) functionNew() *cobra.Command {
 // trial holds the flags of "fn test".
 type trial struct {
 	function, data, dataKey, format, encoding string
-	key, group                                string
+	keys                                      keysFlag
+	group                                     string
 	ranges                                    int
 }
 
@@ -85,7 +86,7 @@ The argument is JSON, and null if it is missing. For a function with another cod
 	}
 	f := c.Flags()
 	f.StringVar(&o.function, "function", "", "name of the function, if the module has several")
-	f.StringVar(&o.key, "key", "", "the key that the function is called on")
+	f.Var(&o.keys, "key", "the key that the function is called on; repeat it for several keys")
 	f.StringVar(&o.group, "group", "", "the prefix of a group that the function is called on")
 	f.StringVar(&o.data, "data", "", "file of records")
 	f.StringVar(&o.dataKey, "data-key", "", "how a record's key is made of its fields, as import's --key")
@@ -106,17 +107,21 @@ func (s *app) tryFunction(cmd *cobra.Command, o trial, args []string) error {
 	if o.ranges < 1 {
 		return fmt.Errorf("--ranges %d is less than 1", o.ranges)
 	}
-	if o.key != "" && o.group != "" {
+	if len(o.keys) > 0 && o.group != "" {
 		return errors.New("--key and --group don't go together")
 	}
 	module, err := os.ReadFile(args[0])
 	if err != nil {
 		return err
 	}
-	key, err1 := s.keys().Parse(o.key)
+	list, err1 := o.keys.parse(s)
 	group, err2 := s.keys().Parse(o.group)
 	if err := cmp.Or(err1, err2); err != nil {
 		return err
+	}
+	var key []byte
+	if len(list) == 1 {
+		key, list = list[0], nil
 	}
 	data, err := s.trialRecords(o)
 	if err != nil {
@@ -133,7 +138,8 @@ func (s *app) tryFunction(cmd *cobra.Command, o trial, args []string) error {
 		ctx = limited
 	}
 	report, err := s.runTrial(ctx, module, local.Options{
-		Function: o.function, Key: key, Group: group, Argument: argument, Records: data.records, Expires: data.expires, Parts: o.ranges,
+		Function: o.function, Key: key, Keys: list, Group: group, Argument: argument,
+		Records: data.records, Expires: data.expires, Parts: o.ranges,
 	})
 	if err != nil {
 		s.printLog(report.Logs)

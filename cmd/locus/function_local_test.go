@@ -123,3 +123,11 @@ func TestFnNew(t *testing.T) {
 	require.Zero(t, a.code, a.err)
 	require.JSONEq(t, `{"folder":"other","files":["README.md","build.sh","data.jsonl","locus.h","other.c"]}`, a.out)
 }
+
+func TestFnTestOnSeveralKeys(t *testing.T) {
+	t.Parallel()
+	accounts := dataFile(t, `{"key":"accounts/a","value":"100"}`, `{"key":"accounts/b","value":"5"}`)
+	a := cli(t, nil, "fn", "test", guestModules+"c/transfer.wasm", "--data", accounts, "--key", "accounts/a", "--key", "accounts/b", "30")
+	require.Contains(t, a.out, "accounts/a = 70", a.err)
+	require.Contains(t, a.out, "accounts/b = 35")
+}
