@@ -21,6 +21,7 @@ var grpcCodes = map[Code]codes.Code{
 	CodeFuelExhausted:        codes.ResourceExhausted,
 	CodeAmbiguous:            codes.Unknown,
 	CodeConditionFailed:      codes.FailedPrecondition,
+	CodeConflict:             codes.Aborted,
 	CodeOverloaded:           codes.ResourceExhausted,
 	CodeTimestampUnavailable: codes.OutOfRange,
 	CodeSpanUnavailable:      codes.Unavailable,

@@ -100,7 +100,7 @@ var wire = []struct {
 	{29, &ContinuationError{Reason: "it has expired"}, codes.InvalidArgument},
 	{30, &JobExistsError{ID: "users-v2"}, codes.AlreadyExists},
 	{31, &JobNotFoundError{ID: "users-v2"}, codes.NotFound},
-	{32, &ConflictError{Key: []byte("k")}, codes.Unknown}, // only the answers in a batch have it
+	{32, &ConflictError{Key: []byte("k")}, codes.Aborted},
 }
 
 // cross marshals a message and unmarshals it, as sender and receiver do.

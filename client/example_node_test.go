@@ -17,6 +17,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 )
@@ -46,6 +47,7 @@ func startNode() (addr string, db *client.DB) {
 }
 
 func TestMain(m *testing.M) {
+	testflag.Parallel(4)
 	code := m.Run()
 	if node.db != nil {
 		done(node.db.Close())

@@ -60,6 +60,7 @@ type scanner struct {
 	left   uint64    // how many more records the limit allows; 0 if there is no limit
 	done   bool      // there is nothing left to request
 	begun  bool      // at least one item was yielded
+	fresh  bool      // it has taken a fresh timestamp, because it needs several ranges
 }
 
 // page is one response of a scan, and the part of the span that it covers.
@@ -140,7 +141,7 @@ func (s *scanner) begin(ctx context.Context) (page, error) {
 	if err != nil {
 		return page{}, public(err, s.ks)
 	}
-	s.o.consistency = snapshotAt(at)
+	s.o.consistency, s.fresh = snapshotAt(at), true
 	return s.ask(ctx).wait(ctx), nil
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
 )
 
 // Limits of a transaction. What it writes counts as in a Batch, up to MaxBatchBytes.
@@ -37,6 +36,7 @@ const (
 // it must have no effects besides those on tx, and must reset what it collects. A run that is going to be repeated may see one key
 // before another transaction and the next key after it. Its outcome is never used: if f returns an error, nothing is written, and
 // Transact returns that error only if all that f has read was so at one moment. A panic of f is not caught.
+// A function that only reads many busy keys may never get through; a Snapshot always does.
 //
 // If ctx ends among such conflicts, the error is a *ConflictError. Without a deadline of ctx they may go on for Options.Timeout.
 // The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To be able to repeat it
@@ -87,22 +87,13 @@ type transaction struct {
 	since    time.Time
 	// gone has the keyspaces that were dropped while it ran.
 	gone []ids.KeyspaceID
-	// readOnly counts the last runs that had a conflict and wrote nothing. last has the keyspaces of the last one.
-	readOnly int
-	last     map[ids.KeyspaceID]txKeyspace
 }
 
 // run runs the function once, and commits or checks what it has done.
 func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, error) {
 	tx := &Tx{ctx: ctx, db: t.db, gone: t.gone, got: make(map[string]Item), written: make(map[string]*locuspb.Mutation)}
-	if t.readOnly >= 2 {
-		if err := tx.readSnapshot(t.last); err != nil {
-			return 0, err
-		}
-	}
 	err := tx.call(f)
 	err = cmp.Or(tx.failed, err)
-	wrote := err == nil && len(tx.request.Mutations) > 0
 	var (
 		at      Timestamp
 		changed []byte
@@ -117,9 +108,6 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 	case changed != nil:
 		t.conflict.Tries++
 		t.conflict.Keyspace, t.conflict.Key = tx.userKey(changed)
-		if t.readOnly, t.last = t.readOnly+1, tx.keyspaces; wrote {
-			t.readOnly = 0
-		}
 		return 0, errRunAgain
 	case err != nil:
 		return 0, err
@@ -208,7 +196,7 @@ func (tx *Tx) commit() (Timestamp, error) {
 // found that a condition fails, which counts as a read.
 func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	reads := len(tx.got) + len(tx.scans)
-	if reads == 0 || !refused && (reads == 1 || tx.snapshot != 0 && !tx.beyond) {
+	if reads == 0 || reads == 1 && !refused && !tx.severalRanges {
 		return tx.readAt, nil, nil
 	}
 	got := make([][]byte, 0, len(tx.got))
@@ -254,18 +242,4 @@ func (tx *Tx) fresh(ops []clientcore.Op) (at Timestamp, err error) {
 	}
 	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { at = max(at, Timestamp(d.Timestamp)) })
 	return at, tx.public(err)
-}
-
-// readSnapshot lets the run read some keyspaces at one fresh timestamp. If it then reads no other and writes nothing, it can't have
-// a conflict. Otherwise a function that reads many busy keys would never get through.
-func (tx *Tx) readSnapshot(keyspaces map[ids.KeyspaceID]txKeyspace) (err error) {
-	var all []clientcore.Op
-	tx.inSnapshot = slices.Sorted(maps.Keys(keyspaces))
-	for _, id := range tx.inSnapshot {
-		all = append(all, clientcore.Op{Fresh: new(keys.KeyspaceSpan(id))})
-	}
-	if tx.snapshot, err = tx.fresh(all); isKeyspaceNotFound(err) {
-		tx.snapshot, tx.inSnapshot, err = 0, nil, nil // the run finds out whether another keyspace has its name
-	}
-	return err
 }

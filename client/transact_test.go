@@ -176,54 +176,21 @@ func TestTransactIgnoresReadsThatWereNeverTrueTogether(t *testing.T) {
 	}
 }
 
-// A function that only reads gets a snapshot after two conflicts. Without it, this one would never get through.
-func TestTransactReadsBusyKeys(t *testing.T) {
+// Rule T14: a scan of several ranges is checked like several reads. Its timestamp may be above a write in one range, and below an
+// earlier write of another client in the next.
+func TestTransactChecksAScanOfSeveralRanges(t *testing.T) {
 	n := startTxNode(t)
-	a, b := n.create("a", "m"), n.create("b")
-	runs := 0
-	write := func() {
-		must(n.Transact(ctx, func(tx *client.Tx) error {
-			for _, key := range []client.Key{keyIn(a, "a"), keyIn(a, "x"), keyIn(b, "k")} {
-				tx.Put(key, fmt.Append(nil, runs))
-			}
-			return nil
-		}))
-	}
-	write()
-	var seen string
-	at, err := n.Transact(ctx, func(tx *client.Tx) error {
-		runs++
-		require.LessOrEqual(t, runs, 3)
-		first := must(tx.Get(keyIn(a, "a")))
-		write()
-		seen = fmt.Sprintf("%s %s %s", first.Value, must(scanned(tx, a.Prefix([]byte("x"))))[0].Value, must(tx.Get(keyIn(b, "k"))).Value)
-		return nil
-	})
-	require.NoError(t, err)
-	require.Equal(t, "2 2 2", seen)
-	require.Equal(t, map[string]string{"k": "2"}, recordsOf(t, b, client.AtTimestamp(at)))
-}
-
-// A run on a snapshot has to be checked like any other if it writes, or reads a keyspace that the snapshot does not cover.
-func TestTransactLeavesItsSnapshot(t *testing.T) {
-	n := startTxNode(t)
-	a, b := n.create("a", "m"), n.create("b")
-	for name, leave := range map[string]func(*client.Tx){
-		"a write":          func(tx *client.Tx) { tx.Put(keyIn(a, "y"), nil) },
-		"another keyspace": func(tx *client.Tx) { must(tx.GetMany(keyIn(b, "k"))) },
-	} {
+	ks := n.create("a", "m")
+	for want, span := range map[int]client.Span{1: ks.Prefix([]byte("x")), 2: ks.All()} {
 		runs := 0
 		must(n.Transact(ctx, func(tx *client.Tx) error {
-			must(tx.GetMany(keyIn(a, "a"), keyIn(a, "x")))
-			if runs++; runs <= 3 {
-				must(putAll(n.DB, a, "v", "x"))
-			}
-			if runs >= 3 {
-				leave(tx)
+			must(scanned(tx, span))
+			if runs++; runs == 1 {
+				must(putAll(n.DB, ks, "v", "x"))
 			}
 			return nil
 		}))
-		require.Equal(t, 4, runs, name)
+		require.Equal(t, want, runs)
 	}
 }
 

@@ -26,10 +26,9 @@ type Tx struct {
 	reads     int
 	readBytes int
 	readAt    Timestamp // of the last read
-	// snapshot is the timestamp at which the keyspaces inSnapshot are read; 0: none. beyond: another one was read.
-	snapshot   Timestamp
-	inSnapshot []ids.KeyspaceID
-	beyond     bool
+	// severalRanges: a scan has read several ranges at one timestamp. It may show a write without an earlier one of another
+	// client, so it counts as more than one read.
+	severalRanges bool
 
 	request locuspb.TransactRequest
 	written map[string]*locuspb.Mutation // those of request, by global key
@@ -123,30 +122,20 @@ func (tx *Tx) fetch(global [][]byte) error {
 	return nil
 }
 
-// getAll gets global keys at a timestamp; with 0 as the run reads them.
+// getAll gets global keys at a timestamp; with 0 linearizably.
 func (tx *Tx) getAll(global [][]byte, at Timestamp) (answers []*locuspb.Response, err error) {
 	ops := make([]clientcore.Op, len(global))
+	var c *locuspb.Consistency
+	if at != 0 {
+		c = snapshotAt(at)
+	}
 	for i, key := range global {
-		c := snapshotAt(at)
-		if at == 0 {
-			id, _ := keys.KeyspaceOf(key)
-			c = tx.consistency(id)
-		}
 		ops[i] = clientcore.Op{Token: tokenOf(tx.ctx), Request: &locuspb.Request{
 			Consistency: c, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
 		}}
 	}
 	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { answers = append(answers, d.Response) })
 	return answers, tx.public(err)
-}
-
-// consistency returns how the run reads a keyspace; nil: linearizably.
-func (tx *Tx) consistency(id ids.KeyspaceID) *locuspb.Consistency {
-	if slices.Contains(tx.inSnapshot, id) {
-		return snapshotAt(tx.snapshot)
-	}
-	tx.beyond = true
-	return nil
 }
 
 // public converts the error of a request, and notes a keyspace that was dropped.

@@ -65,7 +65,7 @@ func (tx *Tx) scan(span Span, o readOptions, yield func(Item) bool) error {
 
 func (s *txScan) run(tx *Tx) (failed error) {
 	from := scanner{ks: s.Keyspace, o: s.o, layout: s.layout}
-	if from.o.consistency = tx.consistency(s.layout.ID); s.o.limit > 0 {
+	if s.o.limit > 0 {
 		from.o.limit += uint64(len(s.own)) // each may hide a record
 	}
 	more := true
@@ -88,7 +88,7 @@ func (s *txScan) run(tx *Tx) (failed error) {
 		}
 		return more
 	})
-	tx.readAt = Timestamp(from.o.consistency.GetTimestamp())
+	tx.readAt, tx.severalRanges = Timestamp(from.o.consistency.GetTimestamp()), tx.severalRanges || from.fresh
 	if err != nil {
 		if tx.unread = true; isKeyspaceNotFound(err) {
 			tx.noteDropped(s.layout.ID)

@@ -30,8 +30,9 @@ type courier struct {
 	peers *peers
 	life  context.Context
 
-	mu    sync.Mutex
-	lanes map[laneID]*lane
+	mu      sync.Mutex
+	lanes   map[laneID]*lane
+	running sync.WaitGroup // the lanes; none is opened once life has ended
 }
 
 // laneID names a stream. Requests for locks have their own: they may wait, and use up the stream's slots, until requests that end
@@ -47,6 +48,17 @@ type lane struct {
 	unsent  []*locuspb.Request
 	last    uint64 // id of the last request
 	waiting map[uint64]chan<- *locuspb.Response
+}
+
+// wait returns when life has ended, and all lanes with it.
+func (c *courier) wait() {
+	<-c.life.Done()
+	c.mu.Lock() // whoever is opening a lane has done so afterwards
+	open := len(c.lanes) > 0
+	c.mu.Unlock()
+	if open {
+		c.running.Wait()
+	}
 }
 
 // do sends a request, which it takes over, and returns the answer. The error is an *api.RetryError if none has come.
@@ -79,9 +91,12 @@ func (c *courier) queue(id laneID, req *locuspb.Request, answer chan<- *locuspb.
 	defer c.mu.Unlock()
 	l := c.lanes[id]
 	if l == nil {
+		if c.life.Err() != nil {
+			return nil, &api.RetryError{Reason: "the node is stopping"}
+		}
 		l = &lane{wake: make(chan struct{}, 1), waiting: make(map[uint64]chan<- *locuspb.Response)}
 		c.lanes[id] = l
-		go c.run(id, l)
+		c.running.Go(func() { c.run(id, l) })
 	}
 	if len(l.unsent) >= maxUnsent {
 		return nil, &api.OverloadedError{What: "the connection to store " + id.store.String()}

@@ -337,6 +337,7 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.jobs.run(n.background) })
 	n.wg.Go(func() { n.pipelines.run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
+	n.wg.Go(n.system.courier.wait)
 	n.wg.Go(func() { n.findOldTransactions(n.background) })
 	n.wg.Go(func() { n.disk.run(n.background, n.reporter.refresh) })
 	return nil
