@@ -74,8 +74,8 @@ func (q *lockedRead) read() {
 		q.waited = true
 		r.awaitLocks(held, endedOrBehind, q.resume)
 	default:
-		// There may never be a moment without a lock. The clock is above the commits of those that the read has found first, so
-		// its time will do (rule T10).
+		// There may never be a moment without a lock. The clock is above the commits of the locks that the read met when it began,
+		// so its time will do (rule T10).
 		q.ts = r.store.clock.Now()
 		r.whenClosed(q.ts, q.resume)
 	}

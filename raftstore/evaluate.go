@@ -149,7 +149,7 @@ func (b *batch) command(c *command) {
 		return
 	case err != nil:
 		resp = &locuspb.Response{Error: api.ToProto(err)}
-		if sess.GetRetry() && !asksForRetry(err) {
+		if sess.GetRetry() && !asksForRetry(err) && api.CodeOf(err) != api.CodeOverloaded {
 			b.recordResult(sess, session.Refused, refusalOf(c.req, resp.Error))
 		}
 	default:

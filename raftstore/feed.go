@@ -165,7 +165,8 @@ func (q *feedRequest) serve() {
 		q.fail(err)
 		return
 	}
-	if len(p.changes) == 0 && len(p.held) > 0 && (p.to == hlc.Timestamp(q.op.From) || p.span.Equal(q.span) && s.opts.Monotonic() < q.until) {
+	stands := q.op.Kind != locuspb.ChangesRequest_CHANGES || p.to == hlc.Timestamp(q.op.From)
+	if len(p.changes) == 0 && len(p.held) > 0 && (stands || p.span.Equal(q.span) && s.opts.Monotonic() < q.until) {
 		q.from = p.to
 		q.awaitLocks(p)
 		return
@@ -193,7 +194,7 @@ func (q *feedRequest) awaitLocks(p *page) {
 		switch {
 		case err == nil:
 			q.start()
-		case api.CodeOf(err) == api.CodeOverloaded && q.from > hlc.Timestamp(q.op.From):
+		case api.CodeOf(err) == api.CodeOverloaded && q.op.Kind == locuspb.ChangesRequest_CHANGES && q.from > hlc.Timestamp(q.op.From):
 			q.answer(p) // it has got somewhere since it came
 		default:
 			q.fail(err)

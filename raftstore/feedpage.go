@@ -35,7 +35,7 @@ type page struct {
 	spare   []locuspb.Change // allocated together
 	bytes   int
 	most    int // bytes
-	// held are the locks that have to end before the page can go further, or, for existing records, before it can be made.
+	// held are the locks that have to end before a page of changes can go further, or before another page can be made.
 	held []*locks.Lock
 }
 
@@ -83,7 +83,8 @@ func (p *page) read(feed *rangeFeed) error {
 }
 
 // end sets where a page of changes ends in a state of its range. A transaction that has locked a key of the span commits above the
-// timestamp of its lock, and its changes come later. So the page ends there (rule T13).
+// timestamp of its lock, and its changes come later. So the page ends there (rule T13). If that is at the end which the request
+// asks for, nothing is missing.
 func (p *page) end(s *replicaState) {
 	p.to, p.held = s.applied.TS, nil
 	if upTo := hlc.Timestamp(p.q.op.UpTo); upTo != 0 {
@@ -254,6 +255,13 @@ func (p *page) acquireVersions() (*versions, error) {
 	v := &versions{view: r.newView(s), upTo: s.visible, history: r.history, undone: holds.Undone()}
 	if p.to = cmp.Or(q.from, s.applied.TS); q.op.Kind == locuspb.ChangesRequest_CHANGES {
 		p.end(s)
+	} else if q.op.Kind == locuspb.ChangesRequest_BEGIN {
+		// These transactions may yet commit below the beginning. Then they must do so before the watcher is told (rule W2).
+		for _, l := range s.locks.ExclusiveIn(p.span) {
+			if l.Granted < p.to {
+				p.held = append(p.held, l)
+			}
+		}
 	}
 	if q.from == 0 || q.from == s.applied.TS {
 		v.view.seq = holds.Acquire(s.visible)

@@ -123,6 +123,10 @@ func (b *batch) follow(f *Follow) (out Followed, err error) {
 	stored := p.frontier()
 	switch {
 	case stored == nil || f.Restart && p.revision == f.Revision:
+		// The holder of a lock could commit later, and yet below this entry (rule Y2).
+		if err := b.mayScan(f.Span.Intersect(b.desc.Span)); err != nil {
+			return out, err
+		}
 		p.begin(b.entry.TS, f.Existing, f.Restart)
 		b.saveProgress(p)
 		return Followed{Progress: p.told(), Stale: true}, nil

@@ -51,7 +51,7 @@ type Sender interface {
 	Send(m *locuspb.Message) error
 }
 
-// outgoing has the pairs of sender and receiver between which messages are being delivered.
+// outgoing has the pairs of sender and receiver between which messages are being delivered, and the records of Replica.detach.
 type outgoing struct {
 	mu    sync.Mutex
 	pairs map[string]bool

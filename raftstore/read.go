@@ -224,8 +224,9 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, do
 			}
 		case *locuspb.Request_Scan:
 			resp, expiry, read, err = v.scan(op.Scan)
-			if q.ts == 0 && len(resp.GetScan().GetResume()) > 0 {
-				read = api.SpanFromProto(op.Scan.Span) // the next pages are read at this one's timestamp (rule T10)
+			if q.ts == 0 && (len(resp.GetScan().GetResume()) > 0 || len(v.locks.ExclusiveIn(read)) > 0) {
+				// The next pages are read at this one's timestamp, and after a delete this one reaches further (rule T10).
+				read = api.SpanFromProto(op.Scan.Span)
 			}
 		default:
 			err = &api.InvalidArgumentError{Reason: "the request is not a read"}

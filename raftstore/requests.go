@@ -149,7 +149,7 @@ func commandSize(req *locuspb.Request, limit int) (size int, err error) {
 	case *locuspb.Request_Lock:
 		return lockSize(op.Lock), nil // the coordinator has bounded it
 	case *locuspb.Request_Unlock:
-		return op.Unlock.SizeVT() + len(op.Unlock.Writes)*3*keys.WriteOverhead, nil // it must never be refused
+		return op.Unlock.SizeVT() + len(op.Unlock.Writes)*3*keys.WriteOverhead, nil // within the limit, because its commit was
 	default:
 		size = keys.WriteOverhead
 	}

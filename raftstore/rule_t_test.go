@@ -573,7 +573,7 @@ func TestT12ARecoveryUndoesTheEnd(t *testing.T) {
 		b.ok(participant, put("q", "2"))
 	}
 	// The first end is lost. So p is not locked in most of the undone sequences, and has its old value there.
-	n.crashWith(&scriptedRandom{numbers: append([]uint64{3, 0}, slices.Repeat([]uint64{1}, 50)...)})
+	n.crashWith(&scriptedRandom{numbers: append([]uint64{3, 1}, slices.Repeat([]uint64{0}, 50)...)})
 	n.start()
 	b.tick(30)
 	p := b.do(n, participant, getAt("p", hlc.Timestamp(m.Commit)))
@@ -593,7 +593,7 @@ func TestT12AFollowerGivesUp(t *testing.T) {
 	want[*api.NotLeaseholderError](t, "the read", p.err())
 }
 
-// Rule K6: a result that was made of a late write is not kept, and none that was made without it is used.
+// Rules K1, K4 and K6: a result that was made of a late write is not kept, and none that was made without it is used.
 //
 // *Breaks:* a sum takes the stored result of the participant, and is wrong by the amount of a transfer.
 func TestK6LateWritesAreNotRemembered(t *testing.T) {

@@ -281,7 +281,7 @@ func (a *try) submitted(resp *locuspb.Response) {
 	case a.outdated:
 		a.drop()
 		a.again()
-	case resp.Timestamp != 0: // an earlier copy of the request has committed
+	case resp.Timestamp != 0: // the session has the outcome of an earlier copy of the request
 		a.drop()
 		a.awaitUnlocked(resp)
 	default:

@@ -36,14 +36,35 @@ func (s *Store) sendUnlock(m *locuspb.Unlock, done func(ok bool)) {
 	})
 }
 
+// detach is for a dueHandler that has to ask another range. It gives up the record's place in the agenda at once: a range that
+// does not answer would take all places, and keep the keys of other ranges locked. The record stays due until it is gone. detach
+// returns nil if the last call for it has not ended yet; otherwise the caller ends this one with the result.
+func (r *Replica) detach(d dueRecord, done func(again hlc.Timestamp)) (end func()) {
+	key, now := d.engineKey(), r.store.clock.Now()
+	if !r.outgoing.claim(key) {
+		done(now.Add(undeliveredPause))
+		return nil
+	}
+	done(now.Add(busyPause))
+	return func() { r.outgoing.free(key) }
+}
+
 // deliverUnlock delivers a message of a commit, and removes it. It is called as a dueHandler is.
 func (s *Store) deliverUnlock(r *Replica, d dueRecord, m *locuspb.Unlock, done func(again hlc.Timestamp)) {
+	if err := r.fillOutbox(); err != nil { // the messages of earlier leaders count towards maxUnlockBytes
+		s.fatal(err)
+		return
+	}
+	end := r.detach(d, done)
+	if end == nil {
+		return
+	}
 	s.sendUnlock(m, func(ok bool) {
 		if !ok {
-			done(s.clock.Now().Add(busyPause))
+			end()
 			return
 		}
-		s.forgetWhenDue(r, d, done)
+		s.forgetWhenDue(r, d, func(hlc.Timestamp) { end() })
 	})
 }
 
@@ -110,10 +131,14 @@ func (s *Store) settleLock(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 		done(0)
 		return
 	}
+	end := r.detach(d, done)
+	if end == nil {
+		return
+	}
 	req := &locuspb.SettleRequest{Key: l.Anchor, Id: l.ID, Deadline: uint64(l.Deadline())}
 	s.opts.Carry(&locuspb.Request{Op: &locuspb.Request_Settle{Settle: req}}, func(resp *locuspb.Response) {
 		if answer := resp.GetSettle(); answer == nil || answer.Open || hlc.Timestamp(answer.Gone) <= l.Deadline() {
-			done(s.clock.Now().Add(busyPause))
+			end()
 			return
 		}
 		r.seq.submit(&command{act: func(b *batch) (*locuspb.Response, error) {
@@ -122,6 +147,6 @@ func (s *Store) settleLock(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 				s.metrics.locksAbandoned.Add(1)
 			}
 			return &locuspb.Response{}, nil
-		}, done: func(resp *locuspb.Response) { done(s.againAfter(resp)) }})
+		}, done: func(*locuspb.Response) { end() }})
 	})
 }

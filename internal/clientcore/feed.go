@@ -41,6 +41,8 @@ type Feed struct {
 	// unbegun counts the parts that have not begun. pages has those whose pages have arrived, oldest first.
 	unbegun int
 	pages   []*FeedPart
+	// uneven: the parts begin at the newest entries of their ranges, and have not been brought to one timestamp yet.
+	uneven bool
 	// page is being handed out, and belongs to part. Of its changes, taken were handed out.
 	part  *FeedPart
 	page  *locuspb.ChangesResponse
@@ -67,10 +69,10 @@ func (p *FeedPart) Request() *locuspb.Request {
 	return &locuspb.Request{Op: &locuspb.Request_Changes{Changes: p.request}}
 }
 
-// NewFeed returns a Feed that goes on from a position. Where that is done up to 0, it begins at the range's newest entry.
+// NewFeed returns a Feed that goes on from a position. If that is done up to 0, it begins at the newest entry of all ranges.
 // tiles cut the position's span where ranges are believed to end.
 func NewFeed(position frontier.Frontier, tiles []keys.Span, o FeedOptions) *Feed {
-	f := &Feed{o: o, unbegun: len(tiles), existing: hlc.Max}
+	f := &Feed{o: o, unbegun: len(tiles), uneven: position.Oldest() == 0, existing: hlc.Max}
 	if position.Resolved() < position.Oldest() {
 		f.existing = position.Oldest()
 	}
@@ -135,9 +137,28 @@ func (f *Feed) Answered(p *FeedPart, d Done) error {
 		p.done = p.done.After(page, 0)
 	}
 	p.begun = true
-	f.unbegun--
-	f.ask(p, p.done)
+	if f.unbegun--; !f.uneven {
+		f.ask(p, p.done)
+	} else if f.unbegun == 0 {
+		f.even()
+	}
 	return nil
+}
+
+// even lets all parts begin at the timestamp of the newest. Otherwise a part of a transaction could be handed out (rule W2).
+func (f *Feed) even() {
+	var newest hlc.Timestamp
+	for _, p := range f.parts {
+		newest = max(newest, p.done.Resolved())
+	}
+	f.uneven = false
+	for _, p := range f.parts {
+		if p.done.Resolved() < newest {
+			p.done, p.begun = p.done.Raise(p.done.Span(), newest), false
+			f.unbegun++
+		}
+		f.ask(p, p.done)
+	}
 }
 
 // checkPage returns an error for a page that is not about what was asked for.

@@ -76,3 +76,24 @@ func TestFeedsLeaveRoomForOtherOperations(t *testing.T) {
 	_, err := submit(changes)
 	require.NoError(t, err)
 }
+
+// A transaction commits at 700. If one range began at 500 and the other at 900, half of it would be handed out.
+func TestAllRangesBeginAtOneTimestamp(t *testing.T) {
+	all := keys.KeyspaceSpan(1)
+	tiles := []keys.Span{{Start: all.Start, End: modelKey(1)}, {Start: modelKey(1), End: all.End}}
+	f := NewFeed(frontier.Frontier{{Span: all}}, tiles, FeedOptions{})
+	answer := func(p *FeedPart, to uint64) {
+		page := &locuspb.ChangesResponse{Span: p.request.Span, To: to}
+		response := &locuspb.Response{Result: &locuspb.Response_Changes{Changes: page}}
+		require.NoError(t, f.Answered(p, Done{Covered: api.SpanFromProto(page.Span), Response: response}))
+	}
+	parts := f.Asks()
+	answer(parts[0], 500)
+	require.Empty(t, f.Asks())
+	answer(parts[1], 900)
+	require.False(t, f.Begun(), "the first range could still commit below 900")
+	require.Equal(t, locuspb.ChangesRequest_BEGIN, f.Asks()[0].request.Kind)
+	answer(parts[0], 900)
+	require.True(t, f.Begun())
+	require.Equal(t, frontier.Frontier{{Span: all, Done: 900}}, f.Position())
+}

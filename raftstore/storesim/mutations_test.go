@@ -164,7 +164,7 @@ var mutations = []mutation{
 		{"clocks.go", "return r.store.clocks.off.Load() && d != nil", "return false && d != nil"},
 	}},
 	{name: "what was said of a failed condition is not waited for (A3)", seeds: 100, edits: []edit{
-		{"evaluate.go", "\t\tif sess.GetRetry() && !asksForRetry(err) {\n", "\t\tif true {\n\t\t\tc.done(resp)\n\t\t\treturn\n\t\t}\n\t\tif sess.GetRetry() && !asksForRetry(err) {\n"},
+		{"evaluate.go", "\t\tif sess.GetRetry() && !asksForRetry(err)", "\t\tif true {\n\t\t\tc.done(resp)\n\t\t\treturn\n\t\t}\n\t\tif sess.GetRetry() && !asksForRetry(err)"},
 	}},
 	{name: "a call that only reads asks nobody whether it leads (A3)", seeds: 60, edits: []edit{{
 		"readcall.go", "\tr.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {\n", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n",

@@ -100,7 +100,10 @@ var transactionMutations = []mutation{
 		{"readcall.go", "\t\tlocks:     v.locks,\n", ""},
 	}},
 	{name: "only the page of a scan counts (T10)", byHand: ". TestT10TheRestOfAScanCounts", edits: []edit{
-		{"read.go", "if q.ts == 0 && len(resp", "if false && len(resp"},
+		{"read.go", "(len(resp.GetScan().GetResume()) > 0 ||", "(false ||"},
+	}},
+	{name: "a limit hides the locks behind it (T10)", byHand: ". TestT10ADeleteMakesAScanLonger", edits: []edit{
+		{"read.go", "len(v.locks.ExclusiveIn(read)) > 0", "false"},
 	}},
 	{name: "a read waits and starts again (T10)", byHand: ". TestT10ABusyRangeCanBeScanned", edits: []edit{
 		{"asof.go", "\t\tq.waited = true\n", ""},
@@ -126,11 +129,11 @@ var transactionMutations = []mutation{
 	{name: "a delete has the timestamp of its entry (T12, T13)", byHand: ". TestT12ReadsAtATimestamp", edits: []edit{
 		{"unlock.go", "\t\tif w.Delete {\n", "\t\tif false {\n"},
 	}},
-	{name: "a result is used in spite of a late write (K6)", byHand: ". TestK6LateWritesAreNotRemembered", edits: []edit{
-		{"view.go", "c.piece.Known && len(c.view.lateIn(c.piece.Span)) == 0", "c.piece.Known && true"},
+	{name: "a watch begins above a lock (W2)", byHand: ". TestW2ABeginningWaitsForLocks", edits: []edit{
+		{"feedpage.go", "if l.Granted < p.to {", "if l.Granted == 0 {"},
 	}},
-	{name: "a result with a late write is kept (K6)", byHand: ". TestK6LateWritesAreNotRemembered", edits: []edit{
-		{"view.go", "End: c.end})) > 0 {", "End: c.end})) < 0 {"},
+	{name: "a job begins above a lock (Y2)", byHand: ". TestY2ABeginningWaitsForLocks", edits: []edit{
+		{"follow.go", "b.desc.Span)); err != nil {", "b.desc.Span)); false {"},
 	}},
 	{name: "a page passes a lock (T13)", seeds: 20, edits: []edit{
 		{"feedpage.go", "p.to, p.held = l.Granted, []*locks.Lock{l}", "_ = l"},
