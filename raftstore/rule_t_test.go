@@ -576,6 +576,9 @@ func TestT12ARecoveryUndoesTheEnd(t *testing.T) {
 	n.crashWith(&scriptedRandom{numbers: append([]uint64{3, 1}, slices.Repeat([]uint64{0}, 50)...)})
 	n.start()
 	b.tick(30)
+	for range 7 { // otherwise the search would begin at the real end by chance
+		b.ok(participant, put("q", "3"))
+	}
 	p := b.do(n, participant, getAt("p", hlc.Timestamp(m.Commit)))
 	b.must(p.err())
 	require.Equal(t, "15", p.value())

@@ -85,6 +85,14 @@ var components = []component{
 		because: "a tail has entries and those who wait for them; the store decides what becomes of both",
 	},
 	{
+		path: "raftstore/internal/locks", knows: with("raftstore/internal/entry", "raftstore/internal/keyrecord"), never: []string{"net", "os"},
+		because: "locks know what conflicts with what; the store decides who waits",
+	},
+	{
+		path: "raftstore/internal/footprint", knows: with("api", "raftstore/internal/locks"), never: []string{"net", "os"},
+		because: "a transaction is divided by its keys and by the bounds that the caller names, without reading data",
+	},
+	{
 		path: "raftstore/internal/workers", knows: nil, never: []string{"net", "os"},
 		because: "workers run steps and do not know what the steps do",
 	},
