@@ -204,7 +204,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	}
 }
 
-// firstPosition returns where a watch begins. Timestamp 0 stands for the newest entry of each range.
+// firstPosition returns where a watch begins. Timestamp 0 stands for the newest entry of all ranges.
 func (w *Watcher) firstPosition(ctx context.Context, span keys.Span, o *watchOptions) (f frontier.Frontier, err error) {
 	var at Timestamp
 	switch {
