@@ -214,7 +214,7 @@ func TestTransactConditions(t *testing.T) {
 		for _, inAnchor := range []bool{false, true} {
 			_, err := n.Transact(ctx, func(tx *client.Tx) error {
 				if inAnchor {
-					tx.Put(keyIn(b, c.key), []byte("w")) // the condition is not about this write
+					tx.Put(keyIn(b, c.key+"2"), []byte("w"))
 				}
 				tx.Put(keyIn(a, c.key), nil, client.IfAbsent())
 				tx.Put(keyIn(b, c.key), nil, c.option)
@@ -448,4 +448,70 @@ func TestTransactHasNoWriteSkew(t *testing.T) {
 	}
 	all.Wait()
 	require.Len(t, recordsOf(t, ks), places)
+}
+
+func TestTransactKeepsTheExpiryOfItsOwnWrite(t *testing.T) {
+	db := startTxNode(t)
+	ks := db.create("sessions")
+	for _, expiry := range []client.WriteOption{client.TTL(time.Hour), client.ExpiresAt(time.Now().Add(time.Hour))} {
+		must(db.Transact(ctx, func(tx *client.Tx) error {
+			key := ks.Key([]byte("s"))
+			tx.Put(key, []byte("1"), expiry)
+			tx.Put(key, []byte("2"), client.ExpiresAt(must(tx.Get(key)).Expires.Time()))
+			for item, err := range tx.Scan(ks.All()) {
+				require.NoError(t, err)
+				tx.Put(key, []byte("3"), client.ExpiresAt(item.Expires.Time()))
+			}
+			return nil
+		}))
+		require.WithinDuration(t, time.Now().Add(time.Hour), must(ks.Get(ctx, []byte("s"))).Expires.Time(), time.Minute)
+	}
+}
+
+func TestTransactFromSeveralGoroutines(t *testing.T) {
+	db := startTxNode(t)
+	ks := db.create("keys", "4")
+	var all [][]byte
+	must(db.Transact(ctx, func(tx *client.Tx) error {
+		var wg sync.WaitGroup
+		all = nil
+		for i := range 200 {
+			key := fmt.Append(nil, i)
+			all = append(all, key)
+			wg.Go(func() {
+				_, err := tx.Get(ks.Key(key))
+				assert.ErrorIs(t, err, client.ErrNotFound)
+				tx.Put(ks.Key(key), key)
+			})
+		}
+		wg.Wait()
+		return nil
+	}))
+	for i, item := range must(ks.GetMany(ctx, all)) {
+		require.Equal(t, all[i], item.Value)
+	}
+}
+
+// Each of these functions returns nil, although it has not got what it has asked for.
+func TestTransactDoesNotCommitOnAMistake(t *testing.T) {
+	db := startTxNode(t)
+	ks := db.create("names")
+	key := ks.Key([]byte("ann"))
+	for name, mistake := range map[string]func(*client.Tx){
+		"a second claim": func(tx *client.Tx) { tx.Put(key, []byte("2"), client.IfAbsent()) },
+		"a failed get":   func(tx *client.Tx) { _, _ = tx.Get(client.Key{}) },
+		"a failed scan": func(tx *client.Tx) {
+			for range tx.Scan(ks.All(), client.Eventual()) {
+			}
+		},
+	} {
+		_, err := db.Transact(ctx, func(tx *client.Tx) error {
+			tx.Put(key, []byte("1"), client.IfAbsent())
+			mistake(tx)
+			return nil
+		})
+		require.ErrorAs(t, err, new(*client.InvalidArgumentError), name)
+	}
+	_, err := ks.Get(ctx, []byte("ann"))
+	require.ErrorIs(t, err, client.ErrNotFound)
 }

@@ -5,16 +5,24 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
+	"time"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit. It is not
-// safe for concurrent use, and panics if it is used after the function has returned.
+// Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit. Calls from
+// several goroutines take turns. It panics if it is used after the function has returned.
+//
+// If a read fails, other than for a missing record or keyspace, the transaction fails, even if the function ignores the error.
 type Tx struct {
+	// mu guards the fields until the function has returned. A scan does not hold it while it yields.
+	mu   sync.Mutex
 	ctx  context.Context
 	db   *DB
 	gone []ids.KeyspaceID
@@ -34,9 +42,10 @@ type Tx struct {
 	written map[string]*locuspb.Mutation // those of request, by global key
 	size    int
 
-	// failed is the first error that ends the transaction, whatever the function does. unread: a read has failed.
+	// failed is the first error that ends the transaction, whatever the function does. unread is that of a read, if the
+	// function has none of its own.
 	failed  error
-	unread  bool
+	unread  error
 	dropped ids.KeyspaceID // a keyspace that does not exist any more
 	ended   bool
 }
@@ -47,12 +56,16 @@ type txKeyspace struct {
 }
 
 func (tx *Tx) call(f func(*Tx) error) error {
-	defer func() { tx.ended = true }()
+	defer func() {
+		tx.mu.Lock()
+		defer tx.mu.Unlock()
+		tx.ended = true
+	}()
 	return f(tx)
 }
 
 // Get reads a key. If it has no record, the error is ErrNotFound, and the transaction commits only if it still has none. A key that
-// the transaction has written has no timestamp and no expiry yet.
+// the transaction has written has no timestamp yet. It is found whatever its expiry is, which for a TTL is by this machine's clock.
 func (tx *Tx) Get(key Key) (Item, error) {
 	items, err := tx.GetMany(key)
 	if err != nil {
@@ -67,11 +80,13 @@ func (tx *Tx) Get(key Key) (Item, error) {
 // GetMany is Get for several keys of any keyspaces, which it reads at the same time. The result has an item for each key, whose Value
 // is nil if there is no record.
 func (tx *Tx) GetMany(wanted ...Key) ([]Item, error) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
 	global, missing := make([][]byte, len(wanted)), [][]byte(nil)
 	for i, key := range wanted {
 		var err error
 		if global[i], err = tx.encode(key); err != nil {
-			return nil, err
+			return nil, tx.readFailed(err)
 		}
 		if _, known := tx.got[string(global[i])]; !known && tx.written[string(global[i])] == nil {
 			missing = append(missing, global[i])
@@ -97,7 +112,13 @@ func itemOf(m *locuspb.Mutation) Item {
 	if m.Delete {
 		return Item{}
 	}
-	return Item{Value: nonNil(m.Value)}
+	item := Item{Value: nonNil(m.Value)}
+	if m.ExpiresMs != 0 {
+		item.Expires = Timestamp(hlc.Make(m.ExpiresMs, 0))
+	} else if m.TtlMs != 0 {
+		item.Expires = Timestamp(hlc.FromTime(time.Now()).AddMillis(m.TtlMs))
+	}
+	return item
 }
 
 // fetch reads global keys that the run has not read before.
@@ -109,8 +130,7 @@ func (tx *Tx) fetch(global [][]byte) error {
 	}
 	answers, err := tx.getAll(global, 0)
 	if err != nil {
-		tx.unread = true
-		return err
+		return tx.readFailed(err)
 	}
 	for i, resp := range answers {
 		item := Item{}
@@ -178,15 +198,27 @@ func (tx *Tx) fail(err error) error {
 	return err
 }
 
+// readFailed notes the error of a read, and returns it. A missing keyspace hides no other error.
+func (tx *Tx) readFailed(err error) error {
+	if tx.unread == nil || isKeyspaceNotFound(tx.unread) {
+		tx.unread = err
+	}
+	return err
+}
+
 // Put writes a record when the transaction commits. It takes the options TTL, ExpiresAt, IfAbsent, IfValue and IfTimestamp. A
-// condition is about the record as it was before the transaction; if it does not hold, Transact returns a *ConditionError.
-// Transact also returns what is wrong with the arguments.
+// condition is about the record as it was before the transaction, so only the first write of a key can have one. If it does not
+// hold, Transact returns a *ConditionError. Transact also returns what is wrong with the arguments.
 func (tx *Tx) Put(key Key, value []byte, opts ...WriteOption) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
 	_ = tx.fail(tx.write(key, &locuspb.Mutation{Value: bytes.Clone(value)}, opts))
 }
 
 // Delete deletes a key when the transaction commits. It takes the same conditions as Put.
 func (tx *Tx) Delete(key Key, opts ...WriteOption) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
 	_ = tx.fail(tx.write(key, &locuspb.Mutation{Delete: true}, opts))
 }
 
@@ -203,6 +235,10 @@ func (tx *Tx) write(key Key, m *locuspb.Mutation, opts []WriteOption) (err error
 	}
 	if err := checkValue(m.Value); err != nil {
 		return err
+	}
+	if o.condition != nil && tx.written[string(m.Key)] != nil {
+		return &InvalidArgumentError{Reason: fmt.Sprintf("the transaction has written the key %s already, and a condition is about the key "+
+			"as it was before: read it with Get instead", api.Quote(key.key))}
 	}
 	w := &locuspb.WriteRequest{}
 	o.put(w, m)
@@ -249,7 +285,6 @@ func (tx *Tx) keyspace(what string, ks *Keyspace) (txKeyspace, error) {
 	}
 	l, err := ks.resolveAgain(tx.ctx, tx.gone)
 	if err != nil {
-		tx.unread = true
 		return txKeyspace{}, public(err, ks)
 	}
 	if tx.keyspaces == nil {

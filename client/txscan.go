@@ -17,8 +17,15 @@ import (
 // passed. So leave the loop, or set a Limit, as early as possible.
 func (tx *Tx) Scan(span Span, opts ...ReadOption) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		if err := tx.scan(span, readOptionsOf(opts), func(item Item) bool { return yield(item, nil) }); err != nil {
-			yield(Item{}, err)
+		tx.mu.Lock()
+		defer tx.mu.Unlock()
+		unlocked := func(item Item, err error) bool {
+			tx.mu.Unlock()
+			defer tx.mu.Lock()
+			return yield(item, err)
+		}
+		if err := tx.scan(span, readOptionsOf(opts), func(item Item) bool { return unlocked(item, nil) }); err != nil {
+			unlocked(Item{}, tx.readFailed(err))
 		}
 	}
 }
@@ -55,7 +62,7 @@ func (tx *Tx) scan(span Span, o readOptions, yield func(Item) bool) error {
 	s := &txScan{txKeyspace: k, o: o, whole: whole, span: keys.Span{Start: whole.Start, End: whole.Start}, left: o.limit, yield: yield}
 	for _, m := range tx.request.Mutations {
 		if whole.Contains(m.Key) {
-			s.own = append(s.own, &locuspb.Mutation{Key: m.Key, Value: m.Value, Delete: m.Delete})
+			s.own = append(s.own, &locuspb.Mutation{Key: m.Key, Value: m.Value, Delete: m.Delete, TtlMs: m.TtlMs, ExpiresMs: m.ExpiresMs})
 		}
 	}
 	slices.SortFunc(s.own, func(a, b *locuspb.Mutation) int { return s.compare(a.Key, b.Key) })
@@ -90,7 +97,7 @@ func (s *txScan) run(tx *Tx) (failed error) {
 	})
 	tx.readAt, tx.severalRanges = Timestamp(from.o.consistency.GetTimestamp()), tx.severalRanges || from.fresh
 	if err != nil {
-		if tx.unread = true; isKeyspaceNotFound(err) {
+		if isKeyspaceNotFound(err) {
 			tx.noteDropped(s.layout.ID)
 		}
 		return err
