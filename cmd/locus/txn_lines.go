@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -74,15 +76,25 @@ func txnLines(input []byte) ([]string, error) {
 			return nil, fmt.Errorf("line %d has a carriage return or a zero byte within it: commands are text in UTF-8, and other bytes "+
 				"need --hex or --file", i+1)
 		}
+		if !utf8.ValidString(line) {
+			return nil, fmt.Errorf("line %d is not UTF-8: save the commands in that encoding; other bytes need --hex or --file", i+1)
+		}
 	}
 	return lines, nil
 }
+
+var likeCommand = regexp.MustCompile(`(?i)^\s*(locus\s+)?(put|delete)\s+\S`)
 
 // splitCommand splits the command that begins on the first of some lines, and returns how many of them it takes.
 func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 	for taken = 1; taken <= min(len(lines), maxCommandLines); taken++ {
 		if line = prompt.Split(strings.Join(lines[:taken], "\n")); !line.Open {
-			return line, taken, nil
+			// Two apostrophes, as in O'Brien and D'Arcy, would make a value of all commands between them.
+			if i := slices.IndexFunc(lines[1:taken], likeCommand.MatchString); i >= 0 {
+				err = fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into double "+
+					"quotes, or use --file for such a value", lines[1+i])
+			}
+			return line, taken, err
 		}
 	}
 	if len(lines) > maxCommandLines {
