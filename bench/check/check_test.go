@@ -129,3 +129,10 @@ func TestMutants(t *testing.T) {
 		})
 	}
 }
+
+// A prefix without a writer would count as a range that takes no writes.
+func TestEachPrefixHasAWriter(t *testing.T) {
+	for clients := 1; clients <= MaxClients; clients++ {
+		require.GreaterOrEqual(t, clients*writersOfEach(clients), prefixes)
+	}
+}

@@ -69,6 +69,9 @@ const shortAttempt = 100 * time.Millisecond
 // goroutines is the number of goroutines of a client, each with one operation under way.
 const goroutines = writersPerClient + 4
 
+// writersOfEach returns how many writers each of some clients has. Few clients have more, so that each prefix gets a writer.
+func writersOfEach(clients int) int { return max(writersPerClient, (prefixes+clients-1)/clients) }
+
 // Start creates the keyspace and starts the clients. every is the minimum time between the starts of a goroutine's
 // operations; 0 means no limit. The caller must call Stop to end the load, and Close to close its connections.
 func Start(ctx context.Context, c *cluster.Cluster, clients int, every time.Duration) (*Load, error) {
@@ -80,8 +83,8 @@ func Start(ctx context.Context, c *cluster.Cluster, clients int, every time.Dura
 	l.wg.Go(l.watch)
 	l.acks.begin()
 	for i, w := range l.clients {
-		for j := range writersPerClient {
-			l.run(w.write, writersPerClient*i+j)
+		for j := range writersOfEach(clients) {
+			l.run(w.write, writersOfEach(clients)*i+j)
 		}
 		l.run(w.read, i)
 		l.run(w.count, i)
@@ -103,7 +106,7 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 	for i := range l.counters {
 		l.counters[i] = &counterLog{}
 	}
-	for range clients * writersPerClient {
+	for range clients * writersOfEach(clients) {
 		l.writers = append(l.writers, &ledger{})
 	}
 	for i := range clients {
