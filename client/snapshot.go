@@ -10,6 +10,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -35,7 +37,7 @@ type Snapshot struct {
 // the timestamp readable until its deadline.
 //
 // A fresh timestamp needs an answer from the leaseholder of every range of every keyspace, so Snapshot can't succeed
-// while any range has no leaseholder. AtTimestamp(Timestamp(db.Token())) needs no request: that snapshot has everything
+// while any of them has no leaseholder. AtTimestamp(Timestamp(db.Token())) needs no request: that snapshot has everything
 // that this DB has read or written, but perhaps not the latest writes of others.
 func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, error) {
 	o := readOptionsOf(opts)
@@ -46,7 +48,7 @@ func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, erro
 	case locuspb.ConsistencyLevel_SNAPSHOT:
 		s.at = Timestamp(o.consistency.Timestamp)
 	case locuspb.ConsistencyLevel_LINEARIZABLE:
-		s.at, err = db.fresh(ctx, all)
+		s.at, err = db.freshOfAll(ctx, all)
 	default:
 		err = &InvalidArgumentError{Reason: "a snapshot is fresh or at a timestamp"}
 	}
@@ -57,6 +59,31 @@ func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, erro
 		return nil, public(err, nil)
 	}
 	return s, nil
+}
+
+// freshOfAll returns a fresh timestamp of all keyspaces. The ranges of a dropped one may be lost for good, so if any range is slow
+// to answer, it finds out which keyspaces there are. Without the placement driver it has to wait for all ranges.
+func (db *DB) freshOfAll(ctx context.Context, all keys.Span) (Timestamp, error) {
+	const patience = time.Second
+	if budget(ctx, db.o.Timeout) < 3*patience {
+		return db.fresh(ctx, all)
+	}
+	first := db.driver.do(ctx, clientcore.Op{Fresh: &all, Deadline: patience, Token: tokenOf(ctx)})
+	if first.Err == nil {
+		return Timestamp(first.Timestamp), nil
+	}
+	listing, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	living, err := db.Keyspaces(listing)
+	if err != nil {
+		return db.fresh(ctx, all)
+	}
+	ops, at := make([]clientcore.Op, len(living)), Timestamp(0)
+	for i, k := range living {
+		ops[i] = clientcore.Op{Fresh: new(keys.KeyspaceSpan(ids.KeyspaceID(k.ID))), Token: tokenOf(ctx)}
+	}
+	err = db.doMany(ctx, ops, func(d *clientcore.Done) { at = max(at, Timestamp(d.Timestamp)) })
+	return at, err
 }
 
 // Timestamp returns the timestamp of the snapshot.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/topology"
 )
@@ -126,4 +127,39 @@ func (c *testCluster) requireCounts(client *testClient) {
 		}
 		return true
 	})
+}
+
+// The only replica of a keyspace is lost, and the keyspace is dropped. Its range will never answer again, and must not keep
+// snapshots, and with them backups, from being made.
+func TestSnapshotBesideALostKeyspace(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("three nodes")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	c := startCluster(t, 3)
+	db := openClient(t, c.nodes())
+	require.NoError(t, db.CreateKeyspace(ctx, "solo", client.KeyspaceOptions{Replicas: 1}))
+	var ranges []client.RangeInfo
+	admin := newTestClient(t, c.nodes)
+	eventually(t, "one replica of the keyspace, and three of the others", func() bool {
+		var err error
+		ranges, err = db.Keyspace("solo").Ranges(ctx)
+		s := c.status(admin)
+		return err == nil && len(ranges[0].Replicas) == 1 && s.WantedReplicas == 3 && s.Underreplicated == 0
+	})
+	written, err := openClient(t, c.nodes()).Keyspace("default").Put(ctx, []byte("k"), []byte("v"))
+	require.NoError(t, err)
+	for dir, n := range c.by {
+		if uint64(n.ident.StoreID) == uint64(ranges[0].Replicas[0].Store) {
+			c.set(dir, nil)
+			crash(t, n)
+		}
+	}
+	require.NoError(t, db.DropKeyspace(ctx, "solo"))
+	s, err := db.Snapshot(ctx, client.Hold(time.Minute))
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, s.Timestamp(), written)
+	require.NoError(t, s.Close())
 }
