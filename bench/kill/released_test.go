@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster"
@@ -65,9 +66,11 @@ func TestReleasedAndBack(t *testing.T) {
 	db, err := client.Open(ctx, client.Options{Addrs: c.Addrs()})
 	require.NoError(t, err)
 	defer db.Close()
-	s, err := db.Status(ctx)
-	require.NoError(t, err)
-	require.Equal(t, client.Upgrade{Version: 1, Next: 6}, s.Upgrade)
+	require.EventuallyWithT(t, func(t *assert.CollectT) { // the last node tells its version with its first heartbeat
+		s, err := db.Status(ctx)
+		require.NoError(t, err)
+		require.Equal(t, client.Upgrade{Version: 1, Next: 6}, s.Upgrade)
+	}, time.Minute, 100*time.Millisecond)
 	all(true)
 	require.Error(t, db.FinishUpgrade(ctx), "released nodes know no versions")
 	all(false)

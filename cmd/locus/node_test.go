@@ -59,7 +59,8 @@ func TestLifeOfNodes(t *testing.T) {
 	require.Eventually(t, func() bool {
 		err := json.Unmarshal([]byte(cli(t, env, "range", "list", "-k", "orders", "-o", "json").out), &ranges)
 		return err == nil && !slices.ContainsFunc(ranges, func(r rangeJSON) bool { return r.Leaseholder != 2 }) &&
-			!strings.Contains(cli(t, env, "status").out, "zones")
+			!strings.Contains(cli(t, env, "status").out, "zones") &&
+			strings.Contains(cli(t, env, "range", "explain", fmt.Sprint(ranges[1].ID)).out, "leads)") // once s2 has reported it
 	}, time.Minute, 100*time.Millisecond)
 	id := fmt.Sprint(ranges[1].ID)
 	prints(t, env, `^range \d+ of orders, from d, to m: .*s2 \(zone b, leads\).*\nwanted   3 replicas in zones a, b and c, led from zone b`, "range", "explain", id)
