@@ -26,11 +26,20 @@ func numbered(n, length int) (names []string) {
 	return names
 }
 
+// startForLargest starts a node for transactions of the largest size. These have a second to get their locks, like all others
+// (rule T1), which is too little for a node with the race detector.
+func startForLargest(t *testing.T) *txNode {
+	if testing.Short() {
+		t.Skip("transactions of the largest size")
+	}
+	return startTxNode(t)
+}
+
 // keyHeader is what a key of a keyspace that is partitioned by range counts besides its bytes.
 const keyHeader = 4
 
 func TestTransactLimitOfWrites(t *testing.T) {
-	n := startTxNode(t)
+	n := startForLargest(t)
 	ks := n.create("a", "00001", "00002")
 	write := func(names []string, size int) error {
 		return second(n.Transact(ctx, func(tx *client.Tx) error {
@@ -54,7 +63,7 @@ func TestTransactLimitOfWrites(t *testing.T) {
 }
 
 func TestTransactLimitOfReads(t *testing.T) {
-	n := startTxNode(t)
+	n := startForLargest(t)
 	ks, out := n.create("a", "00100", "10000"), n.create("out")
 	names := numbered(client.MaxTxReads+1, 5)
 	must(putAll(n.DB, ks, "", names...))
@@ -91,7 +100,7 @@ func TestTransactLimitOfReads(t *testing.T) {
 
 // The longest keys are read, written and bounds of scans, with as many bytes of each as the limits allow together.
 func TestTransactLongestKeys(t *testing.T) {
-	n := startTxNode(t)
+	n := startForLargest(t)
 	ks := n.create("a", "00001")
 	names := numbered(500, keys.MaxKeyLen)
 	must(putAll(n.DB, ks, "1", names...))
@@ -110,7 +119,7 @@ func TestTransactLongestKeys(t *testing.T) {
 
 // The values of conditions count only for the size of the request.
 func TestTransactLargeConditions(t *testing.T) {
-	n := startTxNode(t)
+	n := startForLargest(t)
 	ks, value := n.create("a", "00001"), strings.Repeat("v", keys.MaxValueLen)
 	names := numbered(33, 5)
 	deleteAll := func(names []string) error {
