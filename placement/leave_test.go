@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -343,6 +344,44 @@ func TestOnlyReplicaOnASilentStore(t *testing.T) {
 			s, _ := w.driver.NodeStatus(id)
 			return s.GetNode().GetState() == "left"
 		})
+	})
+}
+
+// Rule T16: a range of a dropped keyspace is lost when a majority of its stores have left, and no sooner. Later drivers know it too.
+func TestT16RangesAreLostWithTheirMajority(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "", "", "", "", "")
+		k := keys.KeyspaceSpan(ids.KeyspaceID(w.idOf("k")))
+		ours := func(r *simRange) bool { return r.desc.Span.Intersect(k).Equal(r.desc.Span) }
+		var doomed *topology.Descriptor // no range of another keyspace needs both of its first two stores
+		for _, r := range w.sortedRanges() {
+			spared := func(rep topology.Replica) bool {
+				return rep.Store != r.desc.Replicas[0].Store && rep.Store != r.desc.Replicas[1].Store
+			}
+			if !slices.ContainsFunc(w.sortedRanges(), func(o *simRange) bool { return !ours(o) && !o.desc.Quorum(spared) }) {
+				doomed = r.desc
+			}
+		}
+		lostAfter := func(leaves ids.StoreID) bool {
+			require.NoError(t, w.decommission(leaves, false))
+			w.must(2*time.Minute, "the store to leave", func() bool {
+				s, _ := w.driver.NodeStatus(leaves)
+				return s.GetNode().GetState() == "left"
+			})
+			w.depose()
+			w.run(30 * time.Second)
+			resp := &locuspb.HeartbeatResponse{}
+			w.driver.step(func(c *core) { c.addMap(c.o.Now(), resp, 0) })
+			require.NotEmpty(t, resp.Keyspaces)
+			return slices.ContainsFunc(resp.Lost, func(s *locuspb.Span) bool { return api.SpanFromProto(s).Equal(doomed.Span) })
+		}
+		w.kill(doomed.Replicas[0].Store)
+		w.kill(doomed.Replicas[1].Store)
+		w.run(20 * time.Second)
+		w.dropUntil("k")
+		w.run(10 * time.Second)
+		require.False(t, lostAfter(doomed.Replicas[0].Store), "the second store may come back")
+		require.True(t, lostAfter(doomed.Replicas[1].Store))
 	})
 }
 

@@ -21,6 +21,8 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"L5 left with a replica there", "leave.go", "case n.state == Up && len(n.holding) > 0:", "case false:", "TestL3"},
 	{"L5 left while a descriptor names it", "leave.go", "on.replicas > 0 || d.keepsEmpty", "d.keepsEmpty", "TestL4Silent"},
 	{"L5 left while ranges are unknown", "leave.go", "case !d.rangesReported():", "case false:", "TestL5"},
+	{"T16 a range is lost with its first store", "leave.go", "has && !r.desc.Quorum(stays)", "has && stays != nil", "TestT16"},
+	{"T16 stores that left earlier count", "leave.go", " && !d.cat.leaves[rep.Store].GetLeft()", "", "TestT16"},
 	{"L6 a replaced disk is waited for", "cluster.go", "n.leaving || n.succeeded", "n.leaving", "TestL6"},
 	{"L6 known stores count too", "join.go", "info.StoreId >= d.cat.nextStore", "true", "TestL6"},
 	{"a new keyspace waits for a silent node", "creation.go", " && n.silence(now) < d.o.SuspectAfter", " && now >= 0", "TestKeyspaceIsCreated"},

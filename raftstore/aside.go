@@ -20,8 +20,9 @@ import (
 // are. Until these locks have ended or are too old for a commit, they count as locks of all keys for whoever writes. They are
 // the range's barrier (rule T9).
 
-// maxLockWait bounds the time for which a command or a transaction waits for locks.
-const maxLockWait = 5 * time.Second
+// maxLockWait bounds the time for which a command or a transaction waits for locks. A client gives an attempt three seconds, so it
+// still hears why it was refused.
+const maxLockWait = 2500 * time.Millisecond
 
 // ErrLocked stops a command at a key that a transaction has locked. An Evaluator gets it from the Tx. Whatever it makes of it, the
 // call leaves nothing behind, and runs again when the lock has ended.

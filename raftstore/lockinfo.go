@@ -64,7 +64,7 @@ func (r *Replica) listLocks(limit int) (RangeLocks, error) {
 	out, now := RangeLocks{LockCount: len(held), UndeliveredCount: len(waiting)}, r.store.clock.Now()
 	for _, l := range held[:min(len(held), limit)] {
 		out.Locks = append(out.Locks, TransactionPart{
-			Attempt: attemptOfLock(l.ID), Age: max(0, now.Sub(l.Granted)), Anchor: l.Anchor, First: l.Span().Start, Writes: l.Writes, Reads: l.Reads,
+			Attempt: AttemptOfLock(l.ID), Age: max(0, now.Sub(l.Granted)), Anchor: l.Anchor, First: l.Span().Start, Writes: l.Writes, Reads: l.Reads,
 		})
 	}
 	for _, rec := range waiting[:min(len(waiting), limit)] {
@@ -72,7 +72,7 @@ func (r *Replica) listLocks(limit int) (RangeLocks, error) {
 		if err != nil {
 			return RangeLocks{}, err
 		}
-		p := TransactionPart{Attempt: attemptOfLock(rec.ID), Age: max(0, now.Sub(rec.Due)), Anchor: rec.Key, First: m.GetUnlock().GetKey()}
+		p := TransactionPart{Attempt: AttemptOfLock(rec.ID), Age: max(0, now.Sub(rec.Due)), Anchor: rec.Key, First: m.GetUnlock().GetKey()}
 		for _, w := range m.GetUnlock().GetWrites() {
 			p.Writes = append(p.Writes, w.Key)
 		}
@@ -100,7 +100,7 @@ func (s *Store) OldTransactions(age time.Duration, limit int, done func([]OldTra
 		for _, r := range busy {
 			note := func(id []byte, since hlc.Timestamp) bool {
 				if now.Sub(since) > age && len(found) < limit {
-					found = append(found, OldTransaction{r.id, attemptOfLock(id)})
+					found = append(found, OldTransaction{r.id, AttemptOfLock(id)})
 				}
 				return len(found) < limit
 			}
@@ -145,5 +145,5 @@ func (r *Replica) unlockRecords(f func(*keyrecord.Record) bool) (failed error) {
 	return cmp.Or(err, failed)
 }
 
-// attemptOfLock returns the id of the attempt that a lock's id begins with.
-func attemptOfLock(id []byte) []byte { return bytes.Clone(id[:min(len(id), locks.AttemptLen)]) }
+// AttemptOfLock returns the id of the attempt that a lock's id begins with.
+func AttemptOfLock(id []byte) []byte { return bytes.Clone(id[:min(len(id), locks.AttemptLen)]) }

@@ -238,11 +238,11 @@ func TestT5WaitingEnds(t *testing.T) {
 	want[*api.OverloadedError](t, "beyond a quarter of the queue", b.at("p", put("p", "3")).err())
 	b.lock(2, "q")
 	reader := b.at("q", get("q"))
-	b.tick(49)
+	b.tick(24)
 	b.waits(p)
 	b.tick(3)
-	want[*api.OverloadedError](t, "a put after 5 s", p.err())
-	want[*api.OverloadedError](t, "a get after 5 s", reader.err())
+	want[*api.OverloadedError](t, "a put after 2.5 s", p.err())
+	want[*api.OverloadedError](t, "a get after 2.5 s", reader.err())
 }
 
 // Rule T6: a lock lasts to the end of the entry that ends it.

@@ -42,7 +42,13 @@ func (n *Node) findOldTransactions(ctx context.Context) {
 		found, _ := placement.Await(ctx, func(done func([]raftstore.OldTransaction, error)) { // fails only when ctx has ended
 			n.store.OldTransactions(oldTransactionAge, maxOldTransactions+1, func(found []raftstore.OldTransaction) { done(found, nil) })
 		})
-		n.oldTransactions.Store(summarizeOld(found))
+		old := summarizeOld(found)
+		switch before := n.oldTransactions.Swap(old); {
+		case before == nil && old != nil:
+			n.log.Warn("transactions do not end, and keep keys locked: see locus range explain", "ranges", old.Ranges)
+		case before != nil && old == nil && ctx.Err() == nil:
+			n.log.Info("no range that is led here has an old transaction any more")
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -129,6 +132,32 @@ func (c *testCluster) requireCounts(client *testClient) {
 	})
 }
 
+// loseKeyspace makes the keyspace "solo" with one replica, calls before, and crashes the node of that replica.
+func (c *testCluster) loseKeyspace(ctx context.Context, db *client.DB, before func()) (solo keys.Layout, store client.StoreID) {
+	require.NoError(c.t, db.CreateKeyspace(ctx, "solo", client.KeyspaceOptions{Replicas: 1}))
+	admin := newTestClient(c.t, c.nodes)
+	eventually(c.t, "one replica of the keyspace, and three of the others", func() bool {
+		ranges, err := db.Keyspace("solo").Ranges(ctx)
+		if err != nil || len(ranges[0].Replicas) != 1 {
+			return false
+		}
+		store = ranges[0].Replicas[0].Store
+		e, err := db.ExplainRange(ctx, ranges[0].ID)
+		s := c.status(admin)
+		return err == nil && e.Next == "" && s.WantedReplicas == 3 && s.Underreplicated == 0
+	})
+	before()
+	for dir, n := range c.by {
+		if uint64(n.ident.StoreID) == uint64(store) {
+			ks, _ := n.cmap.Keyspace("solo")
+			solo = message.Layout(ks)
+			c.set(dir, nil)
+			crash(c.t, n)
+		}
+	}
+	return solo, store
+}
+
 // The only replica of a keyspace is lost, and the keyspace is dropped. Its range will never answer again, and must not keep
 // snapshots, and with them backups, from being made.
 func TestSnapshotBesideALostKeyspace(t *testing.T) {
@@ -140,26 +169,60 @@ func TestSnapshotBesideALostKeyspace(t *testing.T) {
 	defer cancel()
 	c := startCluster(t, 3)
 	db := openClient(t, c.nodes())
-	require.NoError(t, db.CreateKeyspace(ctx, "solo", client.KeyspaceOptions{Replicas: 1}))
-	var ranges []client.RangeInfo
-	admin := newTestClient(t, c.nodes)
-	eventually(t, "one replica of the keyspace, and three of the others", func() bool {
+	var written client.Timestamp
+	c.loseKeyspace(ctx, db, func() {
 		var err error
-		ranges, err = db.Keyspace("solo").Ranges(ctx)
-		s := c.status(admin)
-		return err == nil && len(ranges[0].Replicas) == 1 && s.WantedReplicas == 3 && s.Underreplicated == 0
+		written, err = openClient(t, c.nodes()).Keyspace("default").Put(ctx, []byte("k"), []byte("v"))
+		require.NoError(t, err)
 	})
-	written, err := openClient(t, c.nodes()).Keyspace("default").Put(ctx, []byte("k"), []byte("v"))
-	require.NoError(t, err)
-	for dir, n := range c.by {
-		if uint64(n.ident.StoreID) == uint64(ranges[0].Replicas[0].Store) {
-			c.set(dir, nil)
-			crash(t, n)
-		}
-	}
 	require.NoError(t, db.DropKeyspace(ctx, "solo"))
 	s, err := db.Snapshot(ctx, client.Hold(time.Minute))
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, s.Timestamp(), written)
 	require.NoError(t, s.Close())
+}
+
+// Rule T16: a lock whose anchor is lost stays until the anchor's node has been decommissioned, and then ends. Meanwhile requests
+// for its key say why they fail.
+func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("four nodes")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
+	defer cancel()
+	c := startCluster(t, 4)
+	db := openClient(t, c.nodes())
+	ks, k := db.Keyspace("default"), []byte("k")
+	solo, store := c.loseKeyspace(ctx, db, func() {})
+	carry := func(req *locuspb.Request) *locuspb.Response {
+		answer := make(chan *locuspb.Response, 1)
+		c.nodes()[0].carry(req, func(resp *locuspb.Response) { answer <- resp })
+		return <-answer
+	}
+	key := defaultLayout.Encode(k)
+	eventually(t, "the lock", func() bool {
+		return carry(&locuspb.Request{Op: &locuspb.Request_Lock{Lock: &locuspb.LockRequest{
+			Key: key, Id: make([]byte, 18), Age: []byte{1}, Anchor: solo.Encode(k), Clock: uint64(c.nodes()[0].clock.Now()), Writes: [][]byte{key},
+		}}}).GetLock().GetGranted() != 0
+	})
+	require.NoError(t, db.DropKeyspace(ctx, "solo"))
+	eventually(t, "a get and a put that name the lock", func() bool {
+		errs := make(chan error, 2)
+		short, cancel := context.WithTimeout(ctx, 4*time.Second)
+		defer cancel()
+		go func() { _, err := ks.Get(short, k); errs <- err }()
+		go func() { _, err := ks.Put(short, k, k); errs <- err }()
+		first, second := <-errs, <-errs
+		require.Error(t, first, "a drop alone has ended the lock")
+		require.Error(t, second, "a drop alone has ended the lock")
+		return strings.Contains(first.Error(), "has locked keys") && strings.Contains(second.Error(), "has locked keys")
+	})
+
+	require.NoError(t, db.DecommissionNode(ctx, store))
+	_, err := ks.Put(ctx, k, k)
+	require.NoError(t, err)
+	eventually(t, "a message to the lost range counts as delivered", func() bool {
+		return carry(&locuspb.Request{Op: &locuspb.Request_Unlock{Unlock: &locuspb.Unlock{Key: solo.Encode(k)}}}).GetUnlock() != nil
+	})
 }

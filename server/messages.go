@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -40,6 +41,10 @@ func (n *Node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
 		return
 	}
 	go func() {
+		if resp := n.answerForLost(req); resp != nil {
+			done(resp)
+			return
+		}
 		ctx, cancel := context.WithTimeout(n.background, writeTimeout)
 		defer cancel()
 		resp, err := n.system.do(ctx, message.RoutingKey(req), req)
@@ -48,6 +53,22 @@ func (n *Node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
 		}
 		done(resp)
 	}()
+}
+
+// answerForLost answers in the place of a range that is lost for good, so that transactions with it end in the other ranges (rule
+// T16). It returns nil for all other requests.
+func (n *Node) answerForLost(req *locuspb.Request) *locuspb.Response {
+	span, lost := n.cmap.Lost(message.RoutingKey(req))
+	switch settle := req.GetSettle(); {
+	case !lost:
+	case req.GetUnlock() != nil:
+		return &locuspb.Response{Result: &locuspb.Response_Unlock{Unlock: &locuspb.UnlockResponse{RangeEnd: span.End}}}
+	case settle.GetDeadline() != 0:
+		n.log.Warn("a lock ends without its transaction's writes, because the anchor's range is lost for good; other ranges may have theirs",
+			"transaction", hex.EncodeToString(raftstore.AttemptOfLock(settle.Id)))
+		return &locuspb.Response{Result: &locuspb.Response_Settle{Settle: &locuspb.SettleResponse{Gone: settle.Deadline + 1}}}
+	}
+	return nil
 }
 
 // deliver resolves the functions of messages that have arrived, and passes the messages to the range. A function that can't

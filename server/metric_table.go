@@ -52,6 +52,7 @@ type sample struct {
 	lag         time.Duration // of the triggers and window jobs in the ranges that are led here
 	deadTasks   uint64        // in the ranges that are led here
 	checks      *locuspb.Checks
+	old         *locuspb.OldTransactions
 }
 
 // heldStats count held timestamps.
@@ -86,6 +87,7 @@ func takeSample(n *Node) *sample {
 		refusesFiles: n.creds.own.refusesFiles(),
 		jobs:         n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 		lag: n.jobs.worker.lags.longest(n.clock.Wall()), notReading: n.jobs.notReading.Load(), checks: n.checks.info(),
+		old: n.oldTransactions.Load(),
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -142,6 +144,7 @@ var metricTable = []struct {
 	{"locus_transaction_repeats_total", "Attempts of transactions that had to give up their locks and begin again.", counter, func(s *sample) float64 { return float64(s.store.TransactionsRepeated) }},
 	{"locus_lock_waits_total", "Times that a command or a read waited for the lock of a transaction.", counter, func(s *sample) float64 { return float64(s.store.LockWaits) }},
 	{"locus_locks_abandoned_total", "Locks that ended because their transaction's coordinator was gone.", counter, func(s *sample) float64 { return float64(s.store.LocksAbandoned) }},
+	{"locus_transactions_old", "Transactions that have had a lock or an undelivered write for more than 10 s in ranges led here; at most 100.", gauge, func(s *sample) float64 { return float64(len(s.old.GetAttempts())) }},
 	{"locus_watch_changes_total", "Changes sent to watchers and triggers.", counter, func(s *sample) float64 { return float64(s.store.Changes) }},
 	{"locus_watch_waiting", "Requests of watchers and triggers that wait for a change; a watch has one in each of its ranges.", gauge, func(s *sample) float64 { return float64(s.watchers) }},
 	{"locus_lease_reads_total", "Reads that a lease confirmed, without asking a quorum.", counter, func(s *sample) float64 { return float64(s.store.LeaseReads) }},

@@ -1480,6 +1480,7 @@ type HeartbeatResponse struct {
 	Silences             *Silences       `protobuf:"bytes,14,opt,name=silences,proto3" json:"silences,omitempty"` // unset: the driver's release does not send silences, and earlier ones are void
 	ClusterVersion       *ClusterVersion `protobuf:"bytes,15,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
 	Left                 bool            `protobuf:"varint,16,opt,name=left,proto3" json:"left,omitempty"` // the store has been decommissioned; the response has nothing else
+	Lost                 []*Span         `protobuf:"bytes,17,rep,name=lost,proto3" json:"lost,omitempty"`  // of ranges that will never answer again (rule T16); sent together with the keyspaces
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1624,6 +1625,13 @@ func (x *HeartbeatResponse) GetLeft() bool {
 		return x.Left
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetLost() []*Span {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
 }
 
 // GoneReplica tells a store that its replicas of the range with an id below next_replica_id do not belong to the
@@ -3059,7 +3067,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
 	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\x97\x05\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\xbb\x05\n" +
 	"\x11HeartbeatResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x04R\n" +
@@ -3078,7 +3086,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x15functions_unconfirmed\x18\r \x01(\bR\x14functionsUnconfirmed\x12.\n" +
 	"\bsilences\x18\x0e \x01(\v2\x12.locus.v1.SilencesR\bsilences\x12A\n" +
 	"\x0fcluster_version\x18\x0f \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\x12\x12\n" +
-	"\x04left\x18\x10 \x01(\bR\x04left\"P\n" +
+	"\x04left\x18\x10 \x01(\bR\x04left\x12\"\n" +
+	"\x04lost\x18\x11 \x03(\v2\x0e.locus.v1.SpanR\x04lost\"P\n" +
 	"\vGoneReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12&\n" +
 	"\x0fnext_replica_id\x18\x02 \x01(\x04R\rnextReplicaId\"\xa2\x03\n" +
@@ -3306,61 +3315,62 @@ var file_locus_v1_node_proto_depIdxs = []int32{
 	16, // 26: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
 	14, // 27: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
 	44, // 28: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	22, // 29: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
-	23, // 30: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
-	24, // 31: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
-	25, // 32: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
-	26, // 33: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
-	49, // 34: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	41, // 35: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	45, // 36: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	50, // 37: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
-	27, // 38: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
-	45, // 39: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
-	51, // 40: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
-	52, // 41: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
-	28, // 42: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
-	53, // 43: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	54, // 44: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	55, // 45: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	56, // 46: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
-	0,  // 47: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
-	5,  // 48: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
-	8,  // 49: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
-	13, // 50: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	33, // 51: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
-	27, // 52: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	31, // 53: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	35, // 54: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	39, // 55: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	37, // 56: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	57, // 57: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	29, // 58: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
-	58, // 59: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
-	59, // 60: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
-	60, // 61: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	61, // 62: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	4,  // 63: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 64: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 65: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	19, // 66: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	34, // 67: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	28, // 68: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	32, // 69: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	36, // 70: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	40, // 71: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	38, // 72: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	62, // 73: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	30, // 74: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	63, // 75: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	64, // 76: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	65, // 77: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	66, // 78: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	63, // [63:79] is the sub-list for method output_type
-	47, // [47:63] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	41, // 29: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
+	22, // 30: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
+	23, // 31: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
+	24, // 32: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
+	25, // 33: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
+	26, // 34: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
+	49, // 35: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	41, // 36: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	45, // 37: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	50, // 38: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	27, // 39: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
+	45, // 40: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	51, // 41: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	52, // 42: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	28, // 43: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
+	53, // 44: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	54, // 45: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	55, // 46: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	56, // 47: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	0,  // 48: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
+	5,  // 49: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
+	8,  // 50: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
+	13, // 51: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
+	33, // 52: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	27, // 53: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	31, // 54: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	35, // 55: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	39, // 56: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	37, // 57: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	57, // 58: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	29, // 59: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	58, // 60: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	59, // 61: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	60, // 62: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	61, // 63: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	4,  // 64: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 65: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 66: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	19, // 67: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	34, // 68: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	28, // 69: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	32, // 70: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	36, // 71: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	40, // 72: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	38, // 73: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	62, // 74: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	30, // 75: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	63, // 76: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	64, // 77: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	65, // 78: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	66, // 79: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	64, // [64:80] is the sub-list for method output_type
+	48, // [48:64] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_node_proto_init() }

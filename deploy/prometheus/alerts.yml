@@ -114,6 +114,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The replicas of a range have not been compared for {{ $value | humanizeDuration }}: locus range check"
+      - alert: LocusTransactionsStuck
+        expr: sum without (instance) (locus_transactions_old) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Transactions do not end, and requests for their keys time out: locus status"
       - alert: LocusSessionTableFull
         expr: locus_session_table_fullest > 0.8
         for: 5m

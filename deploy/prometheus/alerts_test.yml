@@ -228,6 +228,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "One in a hundred fsyncs on a takes longer than 778.2ms: writes wait for them"}
+  - name: transactions do not end
+    interval: 1m
+    input_series:
+      - {series: 'locus_transactions_old{job="stuck", instance="a"}', values: "0 2x5"}
+      - {series: 'locus_transactions_old{job="failover", instance="a"}', values: "0 2 0x4"}
+    alert_rule_test:
+      - alertname: LocusTransactionsStuck
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: stuck}
+            exp_annotations: {summary: "Transactions do not end, and requests for their keys time out: locus status"}
   - name: replicas differ, or are not compared
     interval: 1m
     input_series:

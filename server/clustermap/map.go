@@ -44,6 +44,7 @@ type state struct {
 	// reused, so a keyspace with an id up to this one that the map does not list has been dropped.
 	maxKeyspaceID ids.KeyspaceID
 	own           ids.KeyspaceID // see Own
+	lost          []keys.Span    // see Lost
 	functions     []*locuspb.FunctionInfo
 	byName        map[string][]*locuspb.FunctionInfo
 }
@@ -77,6 +78,10 @@ func (m *Map) Apply(r *locuspb.HeartbeatResponse) (current bool) {
 	if len(r.Keyspaces) > 0 { // an answer without any has no map, because "default" always exists
 		next.keyspaces = keyspacesByID(r.Keyspaces)
 		next.own = ownKeyspace(next.keyspaces)
+		next.lost = nil
+		for _, span := range r.Lost {
+			next.lost = append(next.lost, api.SpanFromProto(span))
+		}
 		for id := range next.keyspaces {
 			next.maxKeyspaceID = max(next.maxKeyspaceID, id)
 		}
@@ -282,6 +287,17 @@ func (m *Map) Gone(id ids.KeyspaceID) bool {
 	s := m.load()
 	k, ok := s.keyspaces[id]
 	return ok && k.Dropped || !ok && id <= s.maxKeyspaceID
+}
+
+// Lost returns the span of the range with a key, if that range will never answer again: its keyspace has been dropped, and a
+// majority of its stores have been decommissioned.
+func (m *Map) Lost(key []byte) (keys.Span, bool) {
+	for _, span := range m.load().lost {
+		if span.Contains(key) {
+			return span, true
+		}
+	}
+	return keys.Span{}, false
 }
 
 // Living reports whether a keyspace is known and not dropped.
