@@ -245,6 +245,17 @@ func TestT5WaitingEnds(t *testing.T) {
 	want[*api.OverloadedError](t, "a get after 2.5 s", reader.err())
 }
 
+// A transaction gives up in time for its client to hear why, even if that cuts its last attempt short.
+func TestT5ATransactionGivesUpInTime(t *testing.T) {
+	b := newBank(t)
+	b.lock(1, "p")
+	p := b.at("a", b.transaction("a=1 p=1"))
+	b.tick(24)
+	b.waits(p)
+	b.tick(3)
+	want[*api.OverloadedError](t, "after 2.5 s", p.err())
+}
+
 // Rule T6: a lock lasts to the end of the entry that ends it.
 //
 // *Breaks:* a put gets into that entry. Only the last write to a key is kept, so no snapshot shows the transaction's.

@@ -156,8 +156,8 @@ func (t *transaction) begin() {
 			Sole: len(others) == 1, Fetch: t.req.GetTransact().Call != nil, Writes: p.Writes, Conditions: p.Conditions, Reads: p.Reads,
 		}}}, func(resp *locuspb.Response) { a.locked(p, resp) })
 	}
-	// By then the first locks are too old for a commit, and others wait for them.
-	t.after(locks.CommitWithin, func() {
+	// After a second the first locks are too old for a commit, and others wait for them.
+	t.after(min(locks.CommitWithin, max(0, t.until-s.opts.Monotonic())), func() {
 		if !a.decided {
 			a.drop()
 			a.again()
