@@ -118,7 +118,7 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 // conclude commits a run whose function has returned outcome, or checks its reads. If changed is not nil, it is the global key of
 // a conflict, and the other results don't count.
 func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) {
-	if tx.failed != nil || tx.unread != nil && (outcome != nil || !isKeyspaceNotFound(tx.unread)) {
+	if tx.failed != nil || tx.unread != nil {
 		return 0, nil, cmp.Or(outcome, tx.unread)
 	}
 	wrote := outcome == nil && len(tx.request.Mutations) > 0

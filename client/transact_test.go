@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"sync"
 	"testing"
@@ -365,19 +366,39 @@ func TestTransactWhileKeyspaceIsReplaced(t *testing.T) {
 	}
 }
 
-// A function may ignore that a keyspace is gone. Its run must not both commit and be repeated for that reason.
-func TestTransactCommitsOnceBesideDroppedKeyspace(t *testing.T) {
+// No commit can check that a keyspace is still missing. A function that ignored it could see half of a transaction.
+func TestTransactFailsAtAMissingKeyspace(t *testing.T) {
 	n := startTxNode(t)
 	stays, dropped := n.create("stays"), n.create("dropped")
 	must(dropped.Put(ctx, []byte("k"), nil))
 	require.NoError(t, n.open(time.Minute).DropKeyspace(ctx, "dropped"))
-	must(n.Transact(ctx, func(tx *client.Tx) error {
-		errorAs[*client.KeyspaceNotFoundError](t, second(tx.Get(keyIn(dropped, "k"))))
-		old := must(tx.GetMany(keyIn(stays, "k")))[0]
-		tx.Put(keyIn(stays, "k"), append(old.Value, '+'))
-		return nil
+	for _, missing := range []*client.Keyspace{dropped, n.Keyspace("never")} {
+		for _, writes := range []bool{true, false} {
+			errorAs[*client.KeyspaceNotFoundError](t, second(n.Transact(ctx, func(tx *client.Tx) error {
+				errorAs[*client.KeyspaceNotFoundError](t, second(tx.Get(keyIn(missing, "k"))))
+				if writes {
+					tx.Put(keyIn(stays, "k"), nil)
+				}
+				return nil
+			})))
+		}
+	}
+	require.Empty(t, recordsOf(t, stays))
+}
+
+func TestTransactWithAScanThatNeverEnds(t *testing.T) {
+	n := startTxNode(t)
+	ks := n.create("a")
+	must(ks.Put(ctx, []byte("k"), nil))
+	written := must(ks.Put(ctx, []byte("l"), nil))
+	var next func() (client.Item, error, bool)
+	at := must(n.Transact(ctx, func(tx *client.Tx) error {
+		next, _ = iter.Pull2(tx.Scan(ks.All()))
+		_, err, _ := next()
+		return err
 	}))
-	require.Equal(t, map[string]string{"k": "+"}, recordsOf(t, stays))
+	require.GreaterOrEqual(t, at, written)
+	require.Panics(t, func() { _, _, _ = next() })
 }
 
 func TestTransactRefusesWrongArguments(t *testing.T) {

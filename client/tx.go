@@ -19,7 +19,7 @@ import (
 // Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit. Calls from
 // several goroutines take turns. It panics if it is used after the function has returned.
 //
-// If a read fails, other than for a missing record or keyspace, the transaction fails, even if the function ignores the error.
+// If a read fails, other than for a missing record, the transaction fails, even if the function ignores the error.
 type Tx struct {
 	// mu guards the fields until the function has returned. A scan does not hold it while it yields.
 	mu   sync.Mutex
@@ -62,6 +62,12 @@ func (tx *Tx) call(f func(*Tx) error) error {
 		tx.ended = true
 	}()
 	return f(tx)
+}
+
+func (tx *Tx) checkOpen() {
+	if tx.ended {
+		panic("locus: a Tx was used after the function of Transact had returned")
+	}
 }
 
 // Get reads a key. If it has no record, the error is ErrNotFound, and the transaction commits only if it still has none. A key that
@@ -198,9 +204,9 @@ func (tx *Tx) fail(err error) error {
 	return err
 }
 
-// readFailed notes the error of a read, and returns it. A missing keyspace hides no other error.
+// readFailed notes the error of a read, and returns it.
 func (tx *Tx) readFailed(err error) error {
-	if tx.unread == nil || isKeyspaceNotFound(tx.unread) {
+	if tx.unread == nil {
 		tx.unread = err
 	}
 	return err
@@ -270,9 +276,7 @@ func (tx *Tx) encode(key Key) ([]byte, error) {
 
 // keyspace returns the keyspace of a key or span, described by what.
 func (tx *Tx) keyspace(what string, ks *Keyspace) (txKeyspace, error) {
-	switch {
-	case tx.ended:
-		panic("locus: a Tx was used after the function of Transact had returned")
+	switch tx.checkOpen(); {
 	case ks == nil:
 		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s is of no keyspace: make it with a method of Keyspace", what)}
 	case ks.db != tx.db:

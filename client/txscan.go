@@ -24,7 +24,13 @@ func (tx *Tx) Scan(span Span, opts ...ReadOption) iter.Seq2[Item, error] {
 			defer tx.mu.Lock()
 			return yield(item, err)
 		}
-		if err := tx.scan(span, readOptionsOf(opts), func(item Item) bool { return unlocked(item, nil) }); err != nil {
+		pass := func(item Item) (more bool) {
+			if more = unlocked(item, nil); more {
+				tx.checkOpen()
+			}
+			return more
+		}
+		if err := tx.scan(span, readOptionsOf(opts), pass); err != nil {
 			unlocked(Item{}, tx.readFailed(err))
 		}
 	}
@@ -75,8 +81,13 @@ func (s *txScan) run(tx *Tx) (failed error) {
 	if s.o.limit > 0 {
 		from.o.limit += uint64(len(s.own)) // each may hide a record
 	}
+	// With iter.Pull the function may return before the scan does, so each record notes the read.
+	noteRead := func() {
+		tx.readAt, tx.severalRanges = Timestamp(from.o.consistency.GetTimestamp()), tx.severalRanges || from.fresh
+	}
 	more := true
 	err := from.runIn(tx.ctx, s.whole, func(item Item, _ error) bool {
+		noteRead()
 		key := s.layout.Encode(item.Key)
 		for more && len(s.own) > 0 && s.compare(s.own[0].Key, key) < 0 {
 			more = s.passOwn()
@@ -95,8 +106,7 @@ func (s *txScan) run(tx *Tx) (failed error) {
 		}
 		return more
 	})
-	tx.readAt, tx.severalRanges = Timestamp(from.o.consistency.GetTimestamp()), tx.severalRanges || from.fresh
-	if err != nil {
+	if noteRead(); err != nil {
 		if isKeyspaceNotFound(err) {
 			tx.noteDropped(s.layout.ID)
 		}

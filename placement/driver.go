@@ -63,6 +63,7 @@ type core struct {
 	creations   map[ids.KeyspaceID]*creation
 	keyspaceGCs map[ids.KeyspaceID]*keyspaceGC
 	pending     []*pendingOperator
+	lost        lostRanges
 
 	priorSilences *locuspb.Silences // the latest that an earlier driver told the nodes; nil: no node has reported any
 
@@ -139,6 +140,7 @@ func (d *Driver) Tick() {
 			c.expire()
 			c.finishPreparing()
 			c.finishLeaves(now)
+			c.findLost(now)
 			c.beginRepairs()
 			c.giveNotices(now)
 		}

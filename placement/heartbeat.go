@@ -81,7 +81,7 @@ func (d *core) addMap(now time.Duration, resp *locuspb.HeartbeatResponse, have u
 	if resp.MapVersion != have {
 		resp.Routes = d.cl.routesSince(d.versionIn(have))
 		resp.Nodes = d.nodeInfos(now)
-		resp.Keyspaces, resp.Lost = d.keyspaces(true), d.lostSpans()
+		resp.Keyspaces, resp.Lost = d.keyspaces(true), d.lost.wire()
 	}
 }
 

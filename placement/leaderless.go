@@ -48,21 +48,31 @@ func (c *cluster) remember(known []*topology.Descriptor) {
 	}
 }
 
-// leaderless lists, in key order, the remembered ranges in the holes of the map, and counts the parts of the holes that
+// leaderless lists, in key order, the remembered ranges in the holes of the map, and the parts of the holes that
 // these don't cover.
-func (c *cluster) leaderless() (list []*rangeState, unknown int) {
+func (c *cluster) leaderless() (list []*rangeState, unknown []keys.Span) {
 	t := c.tile()
 	if t.holes == 0 {
-		return nil, 0
+		return nil, nil
 	}
 	states := slices.Collect(maps.Values(c.remembered))
 	states = slices.DeleteFunc(states, func(r *rangeState) bool { return c.ranges[r.id] != nil })
 	known := tiling{list: withoutOverlaps(states)}
 	for _, hole := range t.holesIn(keys.Span{}) {
 		list = append(list, known.in(hole)...)
-		unknown += len(known.holesIn(hole))
+		unknown = append(unknown, known.holesIn(hole)...)
 	}
 	return slices.Compact(list), unknown
+}
+
+// missed counts the spans that somebody needs.
+func (d *core) missed(spans []keys.Span) (n int) {
+	for _, s := range spans {
+		if !d.unused(s) {
+			n++
+		}
+	}
+	return n
 }
 
 // withoutOverlaps sorts ranges by key, and drops those that are outdated. Where two ranges overlap, one of them has

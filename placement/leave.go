@@ -122,11 +122,6 @@ func (d *core) setLeave(id ids.StoreID, record *locuspb.Leave) {
 	if d.cat.leaves[id] = record; record == nil {
 		delete(d.cat.leaves, id)
 	}
-	for _, wire := range record.GetLost() { // no node may know it any more, and an unknown range counts as unavailable
-		if desc, err := api.DescriptorFromProto(wire); err == nil {
-			d.cl.remember([]*topology.Descriptor{desc})
-		}
-	}
 	n := d.cl.nodes[id]
 	switch {
 	case n == nil || !record.GetLeft() && n.leaving == (record != nil):
@@ -156,7 +151,7 @@ func (d *core) finishLeaves(now time.Duration) {
 			continue
 		}
 		left := proto.CloneOf(d.cat.leaves[id])
-		left.Left, left.Lost = true, d.lostWith(id)
+		left.Left = true
 		d.enqueue(job{ // the queue is empty, so nothing comes between the check and the write
 			prepare: func() ([]*locuspb.Mutation, error) { return []*locuspb.Mutation{putMessage(leaveKey(id), left)}, nil },
 			commit:  func() { d.setLeave(id, left) },
@@ -216,33 +211,10 @@ func (d *core) rangesOn(id ids.StoreID) (out []*rangeState) {
 	return out
 }
 
-// lostWith lists the ranges that can never have a majority again once a store has left (rule T16). Only those of dropped keyspaces
-// can still have a replica there.
-func (d *core) lostWith(id ids.StoreID) (lost []*locuspb.RangeDescriptor) {
-	stays := func(rep topology.Replica) bool { return rep.Store != id && !d.cat.leaves[rep.Store].GetLeft() }
-	leaderless, _ := d.cl.leaderless()
-	for _, r := range slices.Concat(d.cl.tile().list, leaderless) {
-		if _, has := r.desc.On(id); has && !r.desc.Quorum(stays) {
-			lost = append(lost, r.wire)
-		}
-	}
-	return lost
-}
-
-// lostSpans lists the spans of all ranges that were lost with stores that have left.
-func (d *core) lostSpans() (spans []*locuspb.Span) {
-	for _, id := range slices.Sorted(maps.Keys(d.cat.leaves)) {
-		for _, desc := range d.cat.leaves[id].Lost {
-			spans = append(spans, desc.Span)
-		}
-	}
-	return spans
-}
-
 // rangesReported says whether all ranges that anybody needs have reported to this driver.
 func (d *core) rangesReported() bool {
 	leaderless, unknown := d.cl.leaderless()
-	return unknown == 0 && !slices.ContainsFunc(leaderless, func(r *rangeState) bool { return !d.unused(r.desc.Span) })
+	return d.missed(unknown) == 0 && !slices.ContainsFunc(leaderless, func(r *rangeState) bool { return !d.unused(r.desc.Span) })
 }
 
 // staying lists the nodes that are neither dead nor leaving, by store id.

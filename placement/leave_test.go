@@ -369,7 +369,7 @@ func TestT16RangesAreLostWithTheirMajority(t *testing.T) {
 				return s.GetNode().GetState() == "left"
 			})
 			w.depose()
-			w.run(30 * time.Second)
+			w.run(time.Minute)
 			resp := &locuspb.HeartbeatResponse{}
 			w.driver.step(func(c *core) { c.addMap(c.o.Now(), resp, 0) })
 			require.NotEmpty(t, resp.Keyspaces)
@@ -383,6 +383,63 @@ func TestT16RangesAreLostWithTheirMajority(t *testing.T) {
 		require.False(t, lostAfter(doomed.Replicas[0].Store), "the second store may come back")
 		require.True(t, lostAfter(doomed.Replicas[1].Store))
 	})
+}
+
+// Rule T16 after a restart of all nodes: store 3 is gone, and nobody reports the keyspaces 2 and 3, which have been dropped.
+func TestT16WhatTheDriverMustKnow(t *testing.T) {
+	gap := keys.Span{Start: keys.KeyspacePrefix(2), End: keys.KeyspacePrefix(4)}
+	descriptor := func(stores ...ids.StoreID) []*topology.Descriptor {
+		d := &topology.Descriptor{ID: 7, Span: gap}
+		for _, s := range stores {
+			d.Replicas = append(d.Replicas, topology.Replica{ID: ids.ReplicaID(s), Store: s, Role: topology.Voter})
+		}
+		return []*topology.Descriptor{d}
+	}
+	for name, c := range map[string]struct {
+		known                []*topology.Descriptor
+		held                 []uint64 // by store 2
+		silent, exists, lost bool
+	}{
+		"nobody knows the range":                    {lost: true},
+		"its only store has left":                   {known: descriptor(3), lost: true},
+		"a silent node may have a newer descriptor": {known: descriptor(3), silent: true},
+		"a node has a replica of an unknown range":  {held: []uint64{7}},
+		"the stores that stay are a majority":       {known: descriptor(1, 2, 3), held: []uint64{7}},
+		"one of the keyspaces has not been dropped": {exists: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			rec := newTable()
+			rec.records[string(recordKey(keyVersion))] = putMessage(nil, &locuspb.ClusterVersion{Number: uint32(version.Placement)}).Value
+			b := started(t, rec)
+			b.core.cat.nextKeyspace = 4
+			info := func(id uint64) *locuspb.NodeInfo {
+				return &locuspb.NodeInfo{StoreId: id, NodeId: fmt.Sprint("n", id), Address: fmt.Sprint("a", id), Supports: uint32(version.Supported)}
+			}
+			for _, id := range []uint64{2, 3} {
+				b.core.cl.admit(0, info(id))
+				b.core.cat.putStore(info(id))
+			}
+			if b.core.setLeave(3, &locuspb.Leave{StoreId: 3, Left: c.exists}); c.exists {
+				b.core.cat.putSpace(&locuspb.Keyspace{Id: 3, Name: "k"})
+			}
+			b.Remember(c.known)
+			for range 60 {
+				b.now += time.Second
+				_, err := b.Heartbeat(&locuspb.HeartbeatRequest{Node: info(1), Clock: uint64(b.now), Leading: []*locuspb.RangeReport{
+					report(1, keys.Span{End: gap.Start}, 1, 1, 1, 1), report(2, keys.Span{Start: gap.End}, 1, 1, 1, 1),
+				}})
+				require.NoError(t, err)
+				if !c.silent {
+					_, err = b.Heartbeat(&locuspb.HeartbeatRequest{Node: info(2), Clock: uint64(b.now), Holding: c.held})
+					require.NoError(t, err)
+				}
+				b.Tick()
+			}
+			require.True(t, b.core.cat.leaves[3].Left)
+			require.Equal(t, c.lost, slices.ContainsFunc(b.core.lost.spans, gap.Equal))
+			require.Equal(t, c.exists, b.core.status().Unavailable > 0)
+		})
+	}
 }
 
 // TestAlterKeyspace changes all rules while messages are lost and the driver moves, and loses the lease zone for a while.

@@ -79,7 +79,7 @@ func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse, v 
 			s.Unsafe = addObstacle(s.Unsafe, r.Desc.ID, why)
 		}
 	}
-	if _, unknown := d.cl.leaderless(); unknown > 0 {
+	if _, unknown := d.cl.leaderless(); d.missed(unknown) > 0 {
 		s.Unsafe = addObstacle(s.Unsafe, 0, "some ranges have not reported to the placement driver")
 	}
 	s.SafeToStop = len(s.Unsafe) == 0

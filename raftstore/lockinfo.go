@@ -63,22 +63,36 @@ func (r *Replica) listLocks(limit int) (RangeLocks, error) {
 	slices.SortStableFunc(waiting, func(a, b *keyrecord.Record) int { return cmp.Compare(a.Due, b.Due) })
 	out, now := RangeLocks{LockCount: len(held), UndeliveredCount: len(waiting)}, r.store.clock.Now()
 	for _, l := range held[:min(len(held), limit)] {
-		out.Locks = append(out.Locks, TransactionPart{
-			Attempt: AttemptOfLock(l.ID), Age: max(0, now.Sub(l.Granted)), Anchor: l.Anchor, First: l.Span().Start, Writes: l.Writes, Reads: l.Reads,
-		})
+		out.Locks = append(out.Locks, partOfLock(l, now))
 	}
 	for _, rec := range waiting[:min(len(waiting), limit)] {
 		m, err := decodeMessageRecord(rec)
 		if err != nil {
 			return RangeLocks{}, err
 		}
-		p := TransactionPart{Attempt: AttemptOfLock(rec.ID), Age: max(0, now.Sub(rec.Due)), Anchor: rec.Key, First: m.GetUnlock().GetKey()}
+		p := TransactionPart{Attempt: attemptOfLock(rec.ID), Age: max(0, now.Sub(rec.Due)), Anchor: rec.Key, First: m.GetUnlock().GetKey()}
 		for _, w := range m.GetUnlock().GetWrites() {
 			p.Writes = append(p.Writes, w.Key)
 		}
 		out.Undelivered = append(out.Undelivered, p)
 	}
 	return out, nil
+}
+
+// LocksWithID returns the locks with an id in all replicas of this store. There are several if a split has divided one.
+func (s *Store) LocksWithID(id []byte) (parts []TransactionPart) {
+	for _, r := range s.allReplicas() {
+		if l := r.snapshot().locks.Find(id); l != nil {
+			parts = append(parts, partOfLock(l, s.clock.Now()))
+		}
+	}
+	return parts
+}
+
+func partOfLock(l *locks.Lock, now hlc.Timestamp) TransactionPart {
+	return TransactionPart{
+		Attempt: attemptOfLock(l.ID), Age: max(0, now.Sub(l.Granted)), Anchor: l.Anchor, First: l.Span().Start, Writes: l.Writes, Reads: l.Reads,
+	}
 }
 
 // OldTransactions finds up to limit locks and undelivered messages that are older than age, in the ranges that this store leads.
@@ -100,7 +114,7 @@ func (s *Store) OldTransactions(age time.Duration, limit int, done func([]OldTra
 		for _, r := range busy {
 			note := func(id []byte, since hlc.Timestamp) bool {
 				if now.Sub(since) > age && len(found) < limit {
-					found = append(found, OldTransaction{r.id, AttemptOfLock(id)})
+					found = append(found, OldTransaction{r.id, attemptOfLock(id)})
 				}
 				return len(found) < limit
 			}
@@ -145,5 +159,5 @@ func (r *Replica) unlockRecords(f func(*keyrecord.Record) bool) (failed error) {
 	return cmp.Or(err, failed)
 }
 
-// AttemptOfLock returns the id of the attempt that a lock's id begins with.
-func AttemptOfLock(id []byte) []byte { return bytes.Clone(id[:min(len(id), locks.AttemptLen)]) }
+// attemptOfLock returns the id of the attempt that a lock's id begins with.
+func attemptOfLock(id []byte) []byte { return bytes.Clone(id[:min(len(id), locks.AttemptLen)]) }

@@ -3,11 +3,14 @@ package server
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -118,6 +121,21 @@ func (n *Node) rangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (
 		resp.Undelivered = append(resp.Undelivered, n.describePart(p))
 	}
 	return resp, nil
+}
+
+// logLostWrites logs the keys that a lock with a lost anchor has held for writing.
+func (n *Node) logLostWrites(lock []byte) {
+	for _, p := range n.store.LocksWithID(lock) {
+		var names []string
+		for _, key := range p.Writes[:min(len(p.Writes), explainedKeys)] {
+			k := n.describeKey(key)
+			names = append(names, api.Quote(k.Key)+" of "+k.Keyspace)
+		}
+		if len(names) > 0 {
+			n.log.Warn("a lock ends without its transaction's writes, because the anchor's range is lost for good; other ranges may have theirs",
+				"transaction", hex.EncodeToString(p.Attempt), "writes", len(p.Writes), "keys", strings.Join(names, ", "))
+		}
+	}
 }
 
 // describePart names a part's ranges and its first keys as users know them.

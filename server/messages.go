@@ -3,7 +3,6 @@ package server
 import (
 	"bytes"
 	"context"
-	"encoding/hex"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -64,8 +63,7 @@ func (n *Node) answerForLost(req *locuspb.Request) *locuspb.Response {
 	case req.GetUnlock() != nil:
 		return &locuspb.Response{Result: &locuspb.Response_Unlock{Unlock: &locuspb.UnlockResponse{RangeEnd: span.End}}}
 	case settle.GetDeadline() != 0:
-		n.log.Warn("a lock ends without its transaction's writes, because the anchor's range is lost for good; other ranges may have theirs",
-			"transaction", hex.EncodeToString(raftstore.AttemptOfLock(settle.Id)))
+		n.logLostWrites(settle.Id)
 		return &locuspb.Response{Result: &locuspb.Response_Settle{Settle: &locuspb.SettleResponse{Gone: settle.Deadline + 1}}}
 	}
 	return nil

@@ -201,12 +201,10 @@ func (*DecommissionNodeResponse) Descriptor() ([]byte, []int) {
 
 // Leave is the record of a store that is being decommissioned, or has left.
 type Leave struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	StoreId  uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
-	Left     bool                   `protobuf:"varint,2,opt,name=left,proto3" json:"left,omitempty"`
-	Replicas uint64                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"` // how many the store had at the beginning
-	// lost has the ranges of dropped keyspaces that can never have a majority again, because this store has left (rule T16).
-	Lost          []*RangeDescriptor `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StoreId       uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
+	Left          bool                   `protobuf:"varint,2,opt,name=left,proto3" json:"left,omitempty"`
+	Replicas      uint64                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"` // how many the store had at the beginning
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,13 +258,6 @@ func (x *Leave) GetReplicas() uint64 {
 		return x.Replicas
 	}
 	return 0
-}
-
-func (x *Leave) GetLost() []*RangeDescriptor {
-	if x != nil {
-		return x.Lost
-	}
-	return nil
 }
 
 type NodeStatusRequest struct {
@@ -1442,12 +1433,11 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x17DecommissionNodeRequest\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x12\n" +
 	"\x04undo\x18\x02 \x01(\bR\x04undo\"\x1a\n" +
-	"\x18DecommissionNodeResponse\"\x81\x01\n" +
+	"\x18DecommissionNodeResponse\"R\n" +
 	"\x05Leave\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12\x1a\n" +
-	"\breplicas\x18\x03 \x01(\x04R\breplicas\x12-\n" +
-	"\x04lost\x18\x04 \x03(\v2\x19.locus.v1.RangeDescriptorR\x04lost\".\n" +
+	"\breplicas\x18\x03 \x01(\x04R\breplicas\".\n" +
 	"\x11NodeStatusRequest\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\"\xe1\x03\n" +
 	"\x12NodeStatusResponse\x12&\n" +
@@ -1572,31 +1562,29 @@ var file_locus_v1_placement_proto_goTypes = []any{
 	(*RepairRangeResponse)(nil),      // 20: locus.v1.RepairRangeResponse
 	(*Repairs)(nil),                  // 21: locus.v1.Repairs
 	(*Repair)(nil),                   // 22: locus.v1.Repair
-	(*RangeDescriptor)(nil),          // 23: locus.v1.RangeDescriptor
-	(*NodeInfo)(nil),                 // 24: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 25: locus.v1.Keyspace
-	(*Route)(nil),                    // 26: locus.v1.Route
+	(*NodeInfo)(nil),                 // 23: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 24: locus.v1.Keyspace
+	(*Route)(nil),                    // 25: locus.v1.Route
 }
 var file_locus_v1_placement_proto_depIdxs = []int32{
-	23, // 0: locus.v1.Leave.lost:type_name -> locus.v1.RangeDescriptor
-	24, // 1: locus.v1.NodeStatusResponse.node:type_name -> locus.v1.NodeInfo
-	7,  // 2: locus.v1.NodeStatusResponse.unsafe:type_name -> locus.v1.Obstacle
-	7,  // 3: locus.v1.NodeStatusResponse.waits:type_name -> locus.v1.Obstacle
-	25, // 4: locus.v1.AlterKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	26, // 5: locus.v1.ExplainRangeResponse.route:type_name -> locus.v1.Route
-	24, // 6: locus.v1.ExplainRangeResponse.nodes:type_name -> locus.v1.NodeInfo
-	13, // 7: locus.v1.ExplainRangeResponse.locks:type_name -> locus.v1.RangeLocksResponse
-	14, // 8: locus.v1.RangeLocksResponse.locks:type_name -> locus.v1.TransactionPart
-	14, // 9: locus.v1.RangeLocksResponse.undelivered:type_name -> locus.v1.TransactionPart
-	15, // 10: locus.v1.TransactionPart.anchor:type_name -> locus.v1.TransactionKey
-	15, // 11: locus.v1.TransactionPart.keys:type_name -> locus.v1.TransactionKey
-	18, // 12: locus.v1.PlacementLogResponse.operators:type_name -> locus.v1.LoggedOperator
-	22, // 13: locus.v1.Repairs.repairs:type_name -> locus.v1.Repair
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	23, // 0: locus.v1.NodeStatusResponse.node:type_name -> locus.v1.NodeInfo
+	7,  // 1: locus.v1.NodeStatusResponse.unsafe:type_name -> locus.v1.Obstacle
+	7,  // 2: locus.v1.NodeStatusResponse.waits:type_name -> locus.v1.Obstacle
+	24, // 3: locus.v1.AlterKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	25, // 4: locus.v1.ExplainRangeResponse.route:type_name -> locus.v1.Route
+	23, // 5: locus.v1.ExplainRangeResponse.nodes:type_name -> locus.v1.NodeInfo
+	13, // 6: locus.v1.ExplainRangeResponse.locks:type_name -> locus.v1.RangeLocksResponse
+	14, // 7: locus.v1.RangeLocksResponse.locks:type_name -> locus.v1.TransactionPart
+	14, // 8: locus.v1.RangeLocksResponse.undelivered:type_name -> locus.v1.TransactionPart
+	15, // 9: locus.v1.TransactionPart.anchor:type_name -> locus.v1.TransactionKey
+	15, // 10: locus.v1.TransactionPart.keys:type_name -> locus.v1.TransactionKey
+	18, // 11: locus.v1.PlacementLogResponse.operators:type_name -> locus.v1.LoggedOperator
+	22, // 12: locus.v1.Repairs.repairs:type_name -> locus.v1.Repair
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_placement_proto_init() }

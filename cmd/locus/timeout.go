@@ -23,10 +23,11 @@ type timeoutError struct {
 
 func (e *timeoutError) Error() string {
 	text := fmt.Sprintf("%s has not ended within %s (--timeout)", e.command, e.after)
-	var unknown *client.AmbiguousError
-	if errors.As(e.cause, &unknown) {
-		text += ", and may have had its effect"
-	} else if why := reasons(e.cause); why != "" {
+	cause := e.cause
+	if unknown, ok := errors.AsType[*client.AmbiguousError](cause); ok {
+		text, cause = text+", and may have had its effect", unknown.Cause
+	}
+	if why := reasons(cause); why != "" {
 		text += ": " + why
 	}
 	return text + "; " + e.advice
@@ -45,7 +46,7 @@ func (e *advisedError) Unwrap() error { return e.cause }
 
 // reasons joins the errors that err wraps, without those that only say that the time is over.
 func reasons(err error) string {
-	if late := (*client.DeadlineError)(nil); err == context.DeadlineExceeded || errors.As(err, &late) && late.Reason == context.DeadlineExceeded.Error() {
+	if late := (*client.DeadlineError)(nil); err == nil || err == context.DeadlineExceeded || errors.As(err, &late) && late.Reason == context.DeadlineExceeded.Error() {
 		return ""
 	}
 	joined, ok := err.(interface{ Unwrap() []error })
