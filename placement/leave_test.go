@@ -382,6 +382,10 @@ func TestT16RangesAreLostWithTheirMajority(t *testing.T) {
 		w.run(10 * time.Second)
 		require.False(t, lostAfter(doomed.Replicas[0].Store), "the second store may come back")
 		require.True(t, lostAfter(doomed.Replicas[1].Store))
+		w.create(hashKeyspace("next", 12), func(*locuspb.Keyspace) {})
+		w.run(time.Minute)
+		added := w.joinLatest("node-8", "")
+		w.must(2*time.Minute, "balancing beside the lost range", func() bool { return w.on(added) > 0 })
 	})
 }
 

@@ -254,10 +254,10 @@ func (d *core) proposedSplit(r *rangeState) *locuspb.SplitWish {
 	return r.split
 }
 
-// settled says whether the map is complete enough to balance on: it has no holes, and every node has reported in this
-// term or has had the time to.
+// settled says whether the map is complete enough to balance on: it has no holes but in dropped keyspaces, and every node
+// has reported in this term or has had the time to.
 func (d *core) settled(now time.Duration) bool {
-	return d.cl.tile().holes == 0 && (d.cl.allReported() || now-d.since >= min(d.o.Grace, d.o.SuspectAfter))
+	return d.rangesReported() && (d.cl.allReported() || now-d.since >= min(d.o.Grace, d.o.SuspectAfter))
 }
 
 // idlePlanInterval is the longest time between two plans. It bounds the delay of what changes with time alone, such as

@@ -83,7 +83,10 @@ func (s *locusService) Routes(ctx context.Context, req *locuspb.RoutesRequest) (
 		s.n.reporter.refresh()
 	}
 	if req.Sizes {
-		routes = s.n.sizedRoutes(ctx, span, int(req.Limit))
+		routes = slices.DeleteFunc(s.n.sizedRoutes(ctx, span, int(req.Limit)), func(r api.Route) bool {
+			_, lost := s.n.cmap.Lost(r.Descriptor.Span.Start) // it is of no use to people, and can't be checked or moved
+			return lost
+		})
 	}
 	return &locuspb.RoutesResponse{
 		Routes: api.RoutesToProto(routes), Nodes: s.n.cmap.Nodes(), Clock: uint64(s.n.clock.Hint()),

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -222,6 +223,10 @@ func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 	require.NoError(t, db.DecommissionNode(ctx, store))
 	_, err := ks.Put(ctx, k, k)
 	require.NoError(t, err)
+	eventually(t, "a list of ranges without the lost one", func() bool {
+		ranges, err := db.Ranges(ctx)
+		return err == nil && !slices.ContainsFunc(ranges, func(r client.RangeInfo) bool { return r.Replicas[0].Store == store })
+	})
 	eventually(t, "a message to the lost range counts as delivered", func() bool {
 		return carry(&locuspb.Request{Op: &locuspb.Request_Unlock{Unlock: &locuspb.Unlock{Key: solo.Encode(k)}}}).GetUnlock() != nil
 	})

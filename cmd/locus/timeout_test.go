@@ -67,6 +67,8 @@ func TestTimeoutOfRegister(t *testing.T) {
 	s := &app{timeout: time.Second}
 	err := s.explainTimeout(&cobra.Command{Use: "register"}, time.Time{}, &client.AmbiguousError{Cause: context.DeadlineExceeded})
 	require.ErrorContains(t, err, "may have had its effect; repeat it: a module that is stored already gets no second version")
+	locked := &client.AmbiguousError{Cause: errors.Join(context.DeadlineExceeded, errors.New("the key is locked"))}
+	require.ErrorContains(t, s.explainTimeout(&cobra.Command{Use: "put"}, time.Time{}, locked), "may have had its effect: the key is locked; ")
 
 	s.timeout = time.Hour
 	require.NotContains(t, s.explainTimeout(&cobra.Command{Use: "register"}, time.Now(), context.DeadlineExceeded).Error(), "--timeout")

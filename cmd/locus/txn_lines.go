@@ -88,8 +88,11 @@ var likeCommand = regexp.MustCompile(`(?i)^\s*(locus\s+)?(put|delete)\s+\S`)
 // splitCommand splits the command that begins on the first of some lines, and returns how many of them it takes.
 func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 	for taken = 1; taken <= min(len(lines), maxCommandLines); taken++ {
-		if line = prompt.Split(strings.Join(lines[:taken], "\n")); !line.Open {
-			// Two apostrophes, as in O'Brien and D'Arcy, would make a value of all commands between them.
+		switch line = prompt.Split(strings.Join(lines[:taken], "\n")); {
+		case line.InnerQuote:
+			return line, taken, errors.New(`a quote within a word would not be stored: quote the whole word, as in "O'Brien" or '{"a":1}'`)
+		case !line.Open:
+			// Two apostrophes, as in 'tis and 'twas, would make a value of all commands between them.
 			if i := slices.IndexFunc(lines[1:taken], likeCommand.MatchString); i >= 0 {
 				err = fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into double "+
 					"quotes, or use --file for such a value", lines[1+i])

@@ -21,6 +21,8 @@ type Line struct {
 	// Operator is the first word after the command that a POSIX shell would take for an operator, and not for text: >
 	// file, a; and #x have such words. The user expects its effect in other shells, so the line must not run.
 	Operator string
+	// InnerQuote says that a quote begins directly behind unquoted text other than "=", as in O'Brien and {"a":1}.
+	InnerQuote bool
 }
 
 // Split parses a line as a POSIX shell does, without expanding anything. Between single quotes every character is
@@ -83,6 +85,7 @@ type splitter struct {
 	quote  byte // the open quote: ', ", or a backslash; 0 for none
 	within byte // the quote around a backslash: " or 0
 	closed bool // the last character is an unquoted semicolon
+	text   int  // the byte offset behind the last unquoted character of a word, unless that is "="
 }
 
 // operator records the first operator after the command. If the command itself is unknown, that is reported instead.
@@ -146,11 +149,13 @@ func (s *splitter) next(i int, c string) {
 	s.closed = c == ";"
 	switch c {
 	case "'", `"`:
-		s.quote = c[0]
+		s.quote, s.InnerQuote = c[0], s.InnerQuote || i > 0 && i == s.text
 	case `\`:
 		s.quote, s.within = '\\', 0
 	default:
-		s.word.WriteString(c)
+		if s.word.WriteString(c); c != "=" {
+			s.text = i + len(c)
+		}
 	}
 }
 
