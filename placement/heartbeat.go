@@ -73,7 +73,7 @@ func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*loc
 // is better. The answer then has the first version number of this term. It is below that of any map of the term, and
 // makes the node ignore the maps of earlier drivers.
 func (d *core) addMap(now time.Duration, resp *locuspb.HeartbeatResponse, have uint64) {
-	if d.cl.tile().holes > 0 && now-d.since < d.o.Grace {
+	if now-d.since < d.o.Grace && !d.rangesReported() {
 		resp.MapVersion = max(have, d.cat.driverTerm<<32)
 		return
 	}

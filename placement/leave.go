@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/version"
 )
@@ -172,7 +174,7 @@ func (d *core) keepsEmpty(n *node) string {
 	}
 	switch {
 	case !d.rangesReported():
-		return "some ranges have no leaseholder, and may have a replica there"
+		return "some ranges have no leaseholder, and may have a replica there" + d.unreportedKeyspaces()
 	case n.state == Suspect:
 		return "it has not reported lately"
 	case n.state == Up && len(n.holding) > 0:
@@ -215,6 +217,21 @@ func (d *core) rangesOn(id ids.StoreID) (out []*rangeState) {
 func (d *core) rangesReported() bool {
 	leaderless, unknown := d.cl.leaderless()
 	return d.missed(unknown) == 0 && !slices.ContainsFunc(leaderless, func(r *rangeState) bool { return !d.unused(r.desc.Span) })
+}
+
+// unreportedKeyspaces names the first keyspaces with ranges that have not reported to this driver, as the end of a sentence.
+func (d *core) unreportedKeyspaces() string {
+	const most = 10
+	var names []string
+	for _, ks := range d.keyspaces(false) {
+		if len(names) < most && len(d.cl.tile().holesIn(keys.KeyspaceSpan(ids.KeyspaceID(ks.Id)))) > 0 {
+			names = append(names, ks.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "; they belong to " + strings.Join(names, ", ")
 }
 
 // staying lists the nodes that are neither dead nor leaving, by store id.

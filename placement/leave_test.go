@@ -442,6 +442,11 @@ func TestT16WhatTheDriverMustKnow(t *testing.T) {
 			require.True(t, b.core.cat.leaves[3].Left)
 			require.Equal(t, c.lost, slices.ContainsFunc(b.core.lost.spans, gap.Equal))
 			require.Equal(t, c.exists, b.core.status().Unavailable > 0)
+			require.Equal(t, c.lost, b.core.status().Ranges == 2)
+			require.Equal(t, c.exists, b.core.unreportedKeyspaces() == "; they belong to k")
+			resp := &locuspb.HeartbeatResponse{}
+			b.core.addMap(b.core.since, resp, 0)
+			require.Equal(t, c.exists, len(resp.Routes) == 0, "the map is held back at the beginning of the term")
 		})
 	}
 }

@@ -65,6 +65,16 @@ func (c *cluster) knowsAllHeld() bool {
 	return true
 }
 
+// among counts the lost ones of some ranges and holes.
+func (l *lostRanges) among(ranges []*rangeState, holes []keys.Span) (n int) {
+	for _, s := range l.spans {
+		if slices.ContainsFunc(holes, s.Equal) || slices.ContainsFunc(ranges, func(r *rangeState) bool { return r.desc.Span.Equal(s) }) {
+			n++
+		}
+	}
+	return n
+}
+
 func (l *lostRanges) wire() (spans []*locuspb.Span) {
 	for _, s := range l.spans {
 		spans = append(spans, api.SpanToProto(s))

@@ -93,7 +93,7 @@ func (d *core) status() *locuspb.StatusResponse {
 	needed := d.cl.countNeeded(replicas) - replaced
 	s := &locuspb.StatusResponse{
 		ClusterId:      d.o.ClusterID,
-		Ranges:         uint64(len(ranges) + len(unknown)),
+		Ranges:         uint64(len(ranges) + len(unknown) - d.lost.among(ranges, unknown)),
 		Unavailable:    uint64(d.missed(unknown)),
 		LiveNodes:      uint64(d.cl.countNodes(Up)),
 		DeadNodes:      uint64(dead + replaced),

@@ -89,8 +89,8 @@ var likeCommand = regexp.MustCompile(`(?i)^\s*(locus\s+)?(put|delete)\s+\S`)
 func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 	for taken = 1; taken <= min(len(lines), maxCommandLines); taken++ {
 		switch line = prompt.Split(strings.Join(lines[:taken], "\n")); {
-		case line.InnerQuote:
-			return line, taken, errors.New(`a quote within a word would not be stored: quote the whole word, as in "O'Brien" or '{"a":1}'`)
+		case line.Stray:
+			return line, taken, errors.New(`a quote or backslash within a word would not be stored: quote the word, as in "O'Brien", '{"a":1}' or 'C:\new'`)
 		case !line.Open:
 			// Two apostrophes, as in 'tis and 'twas, would make a value of all commands between them.
 			if i := slices.IndexFunc(lines[1:taken], likeCommand.MatchString); i >= 0 {

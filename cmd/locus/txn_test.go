@@ -78,7 +78,7 @@ func TestTxnFormsOfInput(t *testing.T) {
 		"byte order marks": "\ufeffput Ké 1\n\ufeffdelete b\n",
 		"UTF-16":           utf16,
 		"comments":         "#!/usr/bin/env locus txn\n\n \t\n\tput\tKé  1 # it's one\n  # delete c\ndelete b\n\n",
-		"quotes":           "put 'K'\"é\" --ttl='1h' \\1''\ndelete \"b\"\n",
+		"quotes":           "put 'K'\"é\" --ttl='1h' 1\ndelete \"b\"\n",
 		"letter case":      "PUT Ké 1\nLocus Delete b\n",
 	} {
 		writes, err := (&app{keyspace: "default"}).parseTxn([]byte(text))
@@ -110,8 +110,11 @@ func TestTxnWrongLines(t *testing.T) {
 		{"put a 'open\nput b 1", "a quote is not closed", statusUsage},
 		{"put a 'open" + strings.Repeat("\nput b 1", 100_000), "not closed within 1000 lines", statusUsage},
 		{"put a 'tis\ndelete c\nput b 'twas", `goes on into "delete c"`, statusUsage},
-		{"put a O'Brien\n# it's", "a quote within a word", statusUsage},
-		{`put a {"n":"ann"}`, "a quote within a word", statusUsage},
+		{"put a O'Brien\n# it's", "within a word", statusUsage},
+		{"put a 'O''Brien'", "within a word", statusUsage},
+		{`put a "say ""hi"""`, "within a word", statusUsage},
+		{`put a C:\new`, "within a word", statusUsage},
+		{`put a {"n":"ann"}`, "within a word", statusUsage},
 		{"put a 1 \\", "ends after a backslash", statusUsage},
 		{"delete a; delete b", "needs quotes", statusUsage},
 		{"delete a | b", "needs quotes", statusUsage},

@@ -21,8 +21,8 @@ type Line struct {
 	// Operator is the first word after the command that a POSIX shell would take for an operator, and not for text: >
 	// file, a; and #x have such words. The user expects its effect in other shells, so the line must not run.
 	Operator string
-	// InnerQuote says that a quote begins directly behind unquoted text other than "=", as in O'Brien and {"a":1}.
-	InnerQuote bool
+	// Stray says that a quote or a backslash was removed that is probably meant as text: O'Brien, {"a":1}, 'it''s', C:\new.
+	Stray bool
 }
 
 // Split parses a line as a POSIX shell does, without expanding anything. Between single quotes every character is
@@ -85,7 +85,8 @@ type splitter struct {
 	quote  byte // the open quote: ', ", or a backslash; 0 for none
 	within byte // the quote around a backslash: " or 0
 	closed bool // the last character is an unquoted semicolon
-	text   int  // the byte offset behind the last unquoted character of a word, unless that is "="
+	// before is the character before, if it is unquoted text of this word or has closed a quote.
+	before string
 }
 
 // operator records the first operator after the command. If the command itself is unknown, that is reported instead.
@@ -107,9 +108,12 @@ func (s *splitter) endWord() {
 
 // next processes the character c, which is at byte i.
 func (s *splitter) next(i int, c string) {
+	before := s.before
+	s.before = ""
+	r, _ := utf8.DecodeRuneInString(c)
 	switch s.quote {
 	case '\\':
-		s.quote = s.within
+		s.quote, s.Stray = s.within, s.Stray || s.within == 0 && (unicode.IsLetter(r) || unicode.IsDigit(r))
 		switch {
 		case c == "\n": // the line continues; if the backslash would begin a word, the word has not begun yet
 			s.inWord = s.within != 0 || s.Last < i-1
@@ -121,7 +125,7 @@ func (s *splitter) next(i int, c string) {
 		return
 	case '\'':
 		if c == "'" {
-			s.quote = 0
+			s.quote, s.before = 0, c
 		} else {
 			s.word.WriteString(c)
 		}
@@ -129,7 +133,7 @@ func (s *splitter) next(i int, c string) {
 	case '"':
 		switch c {
 		case `"`:
-			s.quote = 0
+			s.quote, s.before = 0, c
 		case `\`:
 			s.quote, s.within = '\\', '"'
 		default:
@@ -137,7 +141,7 @@ func (s *splitter) next(i int, c string) {
 		}
 		return
 	}
-	if r, _ := utf8.DecodeRuneInString(c); unicode.IsSpace(r) {
+	if unicode.IsSpace(r) {
 		if s.inWord {
 			s.endWord()
 		}
@@ -149,13 +153,12 @@ func (s *splitter) next(i int, c string) {
 	s.closed = c == ";"
 	switch c {
 	case "'", `"`:
-		s.quote, s.InnerQuote = c[0], s.InnerQuote || i > 0 && i == s.text
+		s.quote, s.Stray = c[0], s.Stray || before == c || !strings.Contains(`='"`, before)
 	case `\`:
 		s.quote, s.within = '\\', 0
 	default:
-		if s.word.WriteString(c); c != "=" {
-			s.text = i + len(c)
-		}
+		s.word.WriteString(c)
+		s.before = c
 	}
 }
 

@@ -14,9 +14,9 @@ func TestSplit(t *testing.T) {
 		"get\t a ":               {Words: []string{"get", "a"}, Last: 7},
 		`put 'a b' "c d"`:        {Words: []string{"put", "a b", "c d"}, Last: 10},
 		`put a ''`:               {Words: []string{"put", "a", ""}, Last: 6},
-		`a'b'"c"\ d`:             {Words: []string{"abc d"}, InnerQuote: true},
+		`a'b'"c"\ d`:             {Words: []string{"abc d"}, Stray: true},
 		`'$HOME' *.go ~ $(x)`:    {Words: []string{"$HOME", "*.go", "~", "$(x)"}, Last: 15},
-		`"\"\\\$\n" '\n' \n`:     {Words: []string{`"\$\n`, `\n`, "n"}, Last: 16},
+		`"\"\\\$\n" '\n' \n`:     {Words: []string{`"\$\n`, `\n`, "n"}, Last: 16, Stray: true},
 		`put x '{"a": 1}'`:       {Words: []string{"put", "x", `{"a": 1}`}, Last: 6},
 		`get 'a`:                 {Words: []string{"get", "a"}, Last: 4, Open: true},
 		`get "a\`:                {Words: []string{"get", "a"}, Last: 4, Open: true},
@@ -31,7 +31,7 @@ func TestSplit(t *testing.T) {
 		`get #1 > f`:             {Words: []string{"get", "#1", ">", "f"}, Last: 9, Operator: "#1"},
 		`get a; get b`:           {Words: []string{"get", "a;", "get", "b"}, Last: 11, Operator: "a;"},
 		`get 'a b';`:             {Words: []string{"get", "a b;"}, Last: 4, Operator: "a b;"},
-		`get a';' b\; ";" a;b`:   {Words: []string{"get", "a;", "b;", ";", "a;b"}, Last: 17, InnerQuote: true},
+		`get a';' b\; ";" a;b`:   {Words: []string{"get", "a;", "b;", ";", "a;b"}, Last: 17, Stray: true},
 		`get a && get b`:         {Words: []string{"get", "a", "&&", "get", "b"}, Last: 13, Operator: "&&"},
 		`get a 2>/dev/null`:      {Words: []string{"get", "a", "2>/dev/null"}, Last: 6, Operator: "2>/dev/null"},
 		`put a n>5 AT&T 7 '<b>'`: {Words: []string{"put", "a", "n>5", "AT&T", "7", "<b>"}, Last: 17},
@@ -54,7 +54,7 @@ func FuzzQuote(f *testing.F) {
 		l := Split("get " + Quote(word))
 		require.Equal(t, []string{"get", word}, l.Words)
 		require.False(t, l.Open)
-		require.False(t, l.InnerQuote)
+		require.False(t, l.Stray)
 		require.False(t, l.HasPipe)
 		require.Empty(t, l.Operator)
 	})
