@@ -69,8 +69,9 @@ func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*loc
 }
 
 // addMap adds the cluster map to an answer if the node has another version. Of the routes it adds those that have
-// changed. At the beginning of a term a map with holes is held back, because the node's own map, from the term before,
-// is better. The answer then has the first version number of this term. It is below that of any map of the term, and
+// changed. At the beginning of a term a map that lacks ranges in use is held back, because the node's own map, from the
+// term before, is better.
+// The answer then has the first version number of this term. It is below that of any map of the term, and
 // makes the node ignore the maps of earlier drivers.
 func (d *core) addMap(now time.Duration, resp *locuspb.HeartbeatResponse, have uint64) {
 	if now-d.since < d.o.Grace && !d.rangesReported() {

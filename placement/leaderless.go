@@ -15,7 +15,8 @@ import (
 // A range without a majority has no leader, so nobody reports it to a driver that begins its term after the loss. What
 // the driver's map has there is a hole, and neighbouring ranges make one hole. The nodes still have the descriptors,
 // from earlier maps and from their own replicas. The driver is given them with Remember, and uses them to count ranges
-// and replicas. Plans never depend on them, because they may be out of date.
+// and replicas. Plans never depend on them, because they may be out of date. lost.go does, once all nodes have been up for a
+// while.
 
 // Remember adds descriptors of ranges that a node knows. They describe the parts of the key space that no leader
 // reports in this term. Of two descriptors of a range, the newer one counts. Remember may be called at any time.
@@ -65,7 +66,7 @@ func (c *cluster) leaderless() (list []*rangeState, unknown []keys.Span) {
 	return slices.Compact(list), unknown
 }
 
-// missed counts the spans that somebody needs.
+// missed counts the spans that have keys outside dropped keyspaces.
 func (d *core) missed(spans []keys.Span) (n int) {
 	for _, s := range spans {
 		if !d.unused(s) {
