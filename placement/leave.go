@@ -129,11 +129,20 @@ func (d *core) setLeave(id ids.StoreID, record *locuspb.Leave) {
 	case n == nil || !record.GetLeft() && n.leaving == (record != nil):
 		return
 	case record.GetLeft():
-		delete(d.cl.nodes, id)
+		d.removeNode(id)
 	default:
 		n.leaving, n.leftBefore = record != nil, nil
 	}
 	d.cl.version++
+}
+
+// removeNode forgets a store that has left. Ranges that were given up with it count no longer as without a majority, and no notice
+// may say that they have one again.
+func (d *core) removeNode(id ids.StoreID) {
+	before, _, _ := d.cl.withoutMajority((*node).silent)
+	delete(d.cl.nodes, id)
+	after, _, _ := d.cl.withoutMajority((*node).silent)
+	d.notices.lost = max(0, d.notices.lost-(before-after))
 }
 
 // finishLeaves records that a store has left (rule L5), once all ranges have reported to this driver, none has a replica

@@ -69,7 +69,7 @@ func (d *core) giveNotices(now time.Duration) {
 			back = append(back, id)
 		}
 	}
-	lost, all, needed := d.cl.withoutMajority(func(n *node) bool { return n.state != Up })
+	lost, all, needed := d.cl.withoutMajority((*node).silent)
 	complete := d.noticeStores(now, StoresDead, died)
 	complete = d.noticeStores(now, StoresBack, back) && complete
 	complete = d.noticeMajorities(now, lost, all, needed) && complete
@@ -124,6 +124,8 @@ func (d *core) noticeMajorities(now time.Duration, lost, all int, needed []ids.S
 	d.notify(n, needed)
 	return true
 }
+
+func (n *node) silent() bool { return n.state != Up }
 
 // withoutMajority counts the known ranges, and those that can't commit entries because of silent stores. It lists the
 // silent stores of these.

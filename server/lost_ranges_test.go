@@ -3,6 +3,8 @@ package server
 import (
 	"context"
 	"fmt"
+	"io"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -192,7 +194,8 @@ func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
-	c := startCluster(t, 4)
+	var log lockedBuffer
+	c := startCluster(t, 4, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&log, testWriter{t}), nil)) })
 	db := openClient(t, c.nodes())
 	ks, k := db.Keyspace("default"), []byte("k")
 	solo, store := c.loseKeyspace(ctx, db, func() {})
@@ -223,6 +226,8 @@ func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 	require.NoError(t, db.DecommissionNode(ctx, store))
 	_, err := ks.Put(ctx, k, k)
 	require.NoError(t, err)
+	require.Regexp(t, `a lock ends without its transaction.* writes=1 keys="\\"k\\" of default"`, log.String())
+	require.NotContains(t, log.String(), "majority of their replicas again")
 	eventually(t, "a list of ranges without the lost one", func() bool {
 		ranges, err := db.Ranges(ctx)
 		return err == nil && !slices.ContainsFunc(ranges, func(r client.RangeInfo) bool { return r.Replicas[0].Store == store })
