@@ -251,7 +251,11 @@ func (b *bench) aggregate(ctx context.Context, row *Row, l *layout, state string
 			row.aim(state, w.nodeFunction.name+", times fewer bytes to the client", "x", times(median(pull.received), median(w.received)), 1000, false)
 		}
 	}
-	return nil
+	again := slices.IndexFunc(nodeFunctions, func(w functionContender) bool { return w.nodeFunction.name == operatorsName })
+	if state == "cold" || again < 0 {
+		return nil
+	}
+	return b.afterWrites(ctx, row, b.db.Keyspace(l.keyspace), nodeFunctions[again].contender)
 }
 
 // functionContender is a range function with its measurements.

@@ -29,11 +29,13 @@ import (
 )
 
 // clientsOf has the rows, and how many operations of each are in progress at a time.
-var clientsOf = map[string]int{"get": 64, "put": 256, "put-alone": 1, "mix": 64, "increment": 256, "read-call": 64, "write-call": 256}
+var clientsOf = map[string]int{
+	"get": 64, "put": 256, "put-alone": 1, "mix": 64, "increment": 256, "read-call": 64, "write-call": 256, "first-query": 1, "large-query": 1,
+}
 
 func main() {
 	old := flag.String("old", "7b1e193", "the commit to compare with")
-	rows := flag.String("rows", "get,put,increment,read-call,write-call", "what is measured; there are also put-alone and mix")
+	rows := flag.String("rows", "get,put,increment,read-call,write-call", "what is measured; there are also put-alone, mix, first-query and large-query")
 	ranges := flag.Int("ranges", 3, "the number of ranges that have the keys")
 	duration := flag.Duration("duration", time.Minute, "how long each row is measured, both versions together")
 	flag.Parse()

@@ -39,7 +39,7 @@ var (
 func main() {
 	addrs := flag.String("addrs", "", "the nodes, HOST:PORT,...")
 	module := flag.String("prepare", "", "write the keys, and register the functions of this WebAssembly module")
-	row := flag.String("row", "", "what is measured: get, put, put-alone, mix, increment, read-call or write-call")
+	row := flag.String("row", "", "what is measured: a row of bench/versions")
 	ranges := flag.Int("ranges", 3, "the number of ranges that --prepare makes")
 	clients := flag.Int("clients", 64, "operations in progress at a time")
 	parity := flag.Int64("parity", 0, "work in even slots (0) or in odd ones (1)")
@@ -60,7 +60,7 @@ func run(ctx context.Context, addrs []string, module, row string, ranges, client
 	if module != "" {
 		return prepare(ctx, db, module, ranges)
 	}
-	operation, err := operationOf(row, db.Keyspace(keyspace))
+	operation, err := operationOf(row, db)
 	if err != nil {
 		return err
 	}
@@ -89,8 +89,13 @@ func prepare(ctx context.Context, db *client.DB, module string, ranges int) erro
 	return locusload.Fill(ctx, db.Keyspace(keyspace), o, nil)
 }
 
-func operationOf(row string, ks *client.Keyspace) (func(ctx context.Context, key []byte) error, error) {
-	value := make([]byte, 128)
+func operationOf(row string, db *client.DB) (func(ctx context.Context, key []byte) error, error) {
+	ks, value := db.Keyspace(keyspace), make([]byte, 128)
+	query := func(ctx context.Context, q client.Query) error {
+		q.Layout, q.Aggregates = "x:i16@0", []string{"count()", "mean(x)", "p95(x)"}
+		_, err := db.Query(ctx, ks.All(), q)
+		return err
+	}
 	switch t := locusload.NewTarget(ks); row {
 	case "get":
 		return func(ctx context.Context, key []byte) error {
@@ -121,6 +126,14 @@ func operationOf(row string, ks *client.Keyspace) (func(ctx context.Context, key
 		return func(ctx context.Context, key []byte) error {
 			_, err := writeCall.Call(ctx, ks.Key(key), value)
 			return err
+		}, nil
+	case "first-query": // each has a condition of its own, which is true for all records, so no remembered result serves it
+		return func(ctx context.Context, _ []byte) error {
+			return query(ctx, client.Query{Where: fmt.Sprint("x < ", 1<<15+rand.Int64N(1<<40))})
+		}, nil
+	case "large-query": // its results are too large to be remembered
+		return func(ctx context.Context, _ []byte) error {
+			return query(ctx, client.Query{GroupBy: []string{"x % 4096"}, Top: 1})
 		}, nil
 	}
 	return nil, fmt.Errorf("there is no row %q", row)
