@@ -75,7 +75,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.Uint64Var(&o.MaxRangeRequests, "range-max-requests", server.DefaultMaxRangeRequests, "requests per second above which a range on a busy node is split, at least 10; the same on all nodes")
 	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "bytes of the disk below which ranges with a replica here take no puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")
 	f.Int64Var(&o.ShuffleMemory, "shuffle-memory", 0, "bytes of memory in which queries sort and join; the rest goes to the disk (default: 256 MiB, at least 128 MiB)")
-	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory that keep what functions have scanned (default: 256 MiB; below 0 nothing is kept)")
+	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory that keep what functions have scanned, and their results (default: 256 MiB; below 0 nothing is kept)")
 	f.BoolVar(&bench, "bench-functions", false, "offer the native functions of \"locus bench functions\" too")
 	_ = f.MarkHidden("bench-functions")
 	f.StringVar(&level, "log-level", "warn", "what is logged on standard error: debug, info, warn or error")
