@@ -88,17 +88,19 @@ var likeCommand = regexp.MustCompile(`(?i)^\s*(locus\s+)?(put|delete)\s+\S`)
 // splitCommand splits the command that begins on the first of some lines, and returns how many of them it takes.
 func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 	for taken = 1; taken <= min(len(lines), maxCommandLines); taken++ {
-		switch line = prompt.Split(strings.Join(lines[:taken], "\n")); {
-		case line.Stray:
-			return line, taken, errors.New(`a quote or backslash within a word would not be stored: quote the word, as in "O'Brien", '{"a":1}' or 'C:\new'`)
-		case !line.Open:
-			// Two apostrophes, as in 'tis and 'twas, would make a value of all commands between them.
-			if i := slices.IndexFunc(lines[1:taken], likeCommand.MatchString); i >= 0 {
-				err = fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into double "+
-					"quotes, or use --file for such a value", lines[1+i])
-			}
-			return line, taken, err
+		line = prompt.Split(strings.Join(lines[:taken], "\n"))
+		if line.Open && !line.Stray {
+			continue
 		}
+		// Two apostrophes, as in 'tis and 'twas, would make a value of all commands between them.
+		if i := slices.IndexFunc(lines[1:taken], likeCommand.MatchString); i >= 0 {
+			err = fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into double "+
+				"quotes, or use --file for such a value", lines[1+i])
+		} else if line.Stray {
+			err = errors.New(`there is a quote, a backslash or a no-break space within a word: ` +
+				`put the whole word into quotes, as in "O'Brien", '{"a":1}' or 'C:\new'`)
+		}
+		return line, taken, err
 	}
 	if len(lines) > maxCommandLines {
 		return line, taken, fmt.Errorf("a quote is not closed within %d lines; longer values need --file", maxCommandLines)

@@ -21,7 +21,8 @@ type Line struct {
 	// Operator is the first word after the command that a POSIX shell would take for an operator, and not for text: >
 	// file, a; and #x have such words. The user expects its effect in other shells, so the line must not run.
 	Operator string
-	// Stray says that a quote or a backslash was removed that is probably meant as text: O'Brien, {"a":1}, 'it''s', C:\new.
+	// Stray says that a quote or a backslash was removed that is probably meant as text: O'Brien, {"a":1}, "a",1, 'it''s', C:\new.
+	// Or the line has an unquoted space that separates no words, such as a no-break space.
 	Stray bool
 }
 
@@ -30,7 +31,7 @@ type Line struct {
 // end; outside of quotes it quotes any character. A word that is only # begins a comment, and a line that begins with #
 // has no words.
 func Split(line string) Line {
-	if strings.HasPrefix(strings.TrimLeftFunc(line, unicode.IsSpace), "#") {
+	if strings.HasPrefix(strings.TrimLeftFunc(line, isBlank), "#") {
 		return Line{Last: len(line)}
 	}
 	s := splitter{Line: Line{Last: len(line)}}
@@ -60,9 +61,12 @@ func Split(line string) Line {
 	return s.Line
 }
 
+// isBlank says whether a character separates words. Other spaces, such as the no-break space, are text.
+func isBlank(r rune) bool { return r < utf8.RuneSelf && unicode.IsSpace(r) }
+
 // firstWord returns the text before the first space.
 func firstWord(line string) string {
-	if end := strings.IndexFunc(line, unicode.IsSpace); end >= 0 {
+	if end := strings.IndexFunc(line, isBlank); end >= 0 {
 		return line[:end]
 	}
 	return line
@@ -113,7 +117,7 @@ func (s *splitter) next(i int, c string) {
 	r, _ := utf8.DecodeRuneInString(c)
 	switch s.quote {
 	case '\\':
-		s.quote, s.Stray = s.within, s.Stray || s.within == 0 && (unicode.IsLetter(r) || unicode.IsDigit(r))
+		s.quote, s.Stray = s.within, s.Stray || s.within == 0 && !unicode.IsSpace(r) && !strings.Contains(`'";|&<>#`, c)
 		switch {
 		case c == "\n": // the line continues; if the backslash would begin a word, the word has not begun yet
 			s.inWord = s.within != 0 || s.Last < i-1
@@ -141,7 +145,7 @@ func (s *splitter) next(i int, c string) {
 		}
 		return
 	}
-	if unicode.IsSpace(r) {
+	if isBlank(r) {
 		if s.inWord {
 			s.endWord()
 		}
@@ -153,14 +157,17 @@ func (s *splitter) next(i int, c string) {
 	s.closed = c == ";"
 	switch c {
 	case "'", `"`:
-		s.quote, s.Stray = c[0], s.Stray || before == c || !strings.Contains(`='"`, before)
+		flag := before == "=" && strings.HasPrefix(s.word.String(), "-")
+		s.quote, s.Stray = c[0], s.Stray || before == c || before != "" && !isQuote(before) && !flag
 	case `\`:
 		s.quote, s.within = '\\', 0
 	default:
 		s.word.WriteString(c)
-		s.before = c
+		s.before, s.Stray = c, s.Stray || isQuote(before) && !s.closed || unicode.IsSpace(r)
 	}
 }
+
+func isQuote(c string) bool { return c == "'" || c == `"` }
 
 // Quote quotes a word so that Split returns it unchanged.
 func Quote(word string) string {
