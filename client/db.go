@@ -31,6 +31,8 @@ type DB struct {
 	parked    atomic.Int64 // questions about tasks that may be parked at the moment
 	// polling counts the other requests for tasks.
 	polling atomic.Int64
+	// undropped are the spans of all keyspaces, present and future, but for those that freshOfAll has found dropped; nil: all.
+	undropped atomic.Pointer[[]keys.Span]
 
 	scanHoldAfter, dropHeardAfter, watchHoldEvery time.Duration // the constants of these names; tests change them
 

@@ -142,9 +142,7 @@ func (db *DB) DropKeyspace(ctx context.Context, name string) error {
 func (db *DB) Keyspaces(ctx context.Context) ([]KeyspaceInfo, error) {
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
-	m, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ListKeyspacesResponse, error) {
-		return c.ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
-	})
+	m, err := db.listKeyspaces(ctx)
 	if err != nil {
 		return nil, public(err, nil)
 	}
@@ -155,6 +153,12 @@ func (db *DB) Keyspaces(ctx context.Context) ([]KeyspaceInfo, error) {
 		}
 	}
 	return out, nil
+}
+
+func (db *DB) listKeyspaces(ctx context.Context) (*locuspb.ListKeyspacesResponse, error) {
+	return call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ListKeyspacesResponse, error) {
+		return c.ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
+	})
 }
 
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {

@@ -2,8 +2,10 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"iter"
+	"slices"
 	"sync"
 	"time"
 
@@ -62,25 +64,50 @@ func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, erro
 }
 
 // freshOfAll returns a fresh timestamp of all keyspaces. The ranges of a dropped one may be lost for good, so if any range is slow
-// to answer, it finds out which keyspaces there are. Without the placement driver it has to wait for all ranges.
+// to answer, it finds out which keyspaces there are, and leaves the others out from then on. Without the placement driver it has to
+// wait for all ranges.
 func (db *DB) freshOfAll(ctx context.Context, all keys.Span) (Timestamp, error) {
-	const patience = time.Second
-	if budget(ctx, db.o.Timeout) < 3*patience {
-		return db.fresh(ctx, all)
+	const least, most = 100 * time.Millisecond, time.Second
+	spans := []keys.Span{all}
+	if known := db.undropped.Load(); known != nil {
+		spans = *known
 	}
-	first := db.driver.do(ctx, clientcore.Op{Fresh: &all, Deadline: patience, Token: tokenOf(ctx)})
-	if first.Err == nil {
-		return Timestamp(first.Timestamp), nil
+	patience := min(budget(ctx, db.o.Timeout)/3, most)
+	if patience < least {
+		return db.freshOfSpans(ctx, spans)
+	}
+	first, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if at, err := db.freshOfSpans(first, spans); err == nil {
+		return at, nil
 	}
 	listing, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	living, err := db.Keyspaces(listing)
-	if err != nil {
-		return db.fresh(ctx, all)
+	if list, err := db.listKeyspaces(listing); err == nil {
+		if spans = spansOfKeyspaces(list.Keyspaces); list.NextId != 0 {
+			db.undropped.Store(new(append(spans, keys.Span{Start: keys.KeyspacePrefix(ids.KeyspaceID(list.NextId))})))
+		}
 	}
-	ops, at := make([]clientcore.Op, len(living)), Timestamp(0)
-	for i, k := range living {
-		ops[i] = clientcore.Op{Fresh: new(keys.KeyspaceSpan(ids.KeyspaceID(k.ID))), Token: tokenOf(ctx)}
+	return db.freshOfSpans(ctx, spans)
+}
+
+// spansOfKeyspaces returns the spans of some keyspaces, and joins those of neighbours.
+func spansOfKeyspaces(list []*locuspb.Keyspace) (spans []keys.Span) {
+	slices.SortFunc(list, func(a, b *locuspb.Keyspace) int { return cmp.Compare(a.GetId(), b.GetId()) })
+	for i, k := range list {
+		if span := keys.KeyspaceSpan(ids.KeyspaceID(k.GetId())); i > 0 && list[i-1].GetId()+1 == k.GetId() {
+			spans[len(spans)-1].End = span.End
+		} else {
+			spans = append(spans, span)
+		}
+	}
+	return spans
+}
+
+func (db *DB) freshOfSpans(ctx context.Context, spans []keys.Span) (at Timestamp, err error) {
+	ops := make([]clientcore.Op, len(spans))
+	for i, span := range spans {
+		ops[i] = clientcore.Op{Fresh: &span, Token: tokenOf(ctx)}
 	}
 	err = db.doMany(ctx, ops, func(d *clientcore.Done) { at = max(at, Timestamp(d.Timestamp)) })
 	return at, err

@@ -40,10 +40,10 @@ func (d *Driver) DropKeyspace(req *locuspb.DropKeyspaceRequest, done func(error)
 }
 
 // ListKeyspaces lists the keyspaces by name. Those whose Creating is set are not ready yet.
-func (d *Driver) ListKeyspaces() (list []*locuspb.Keyspace, err error) {
+func (d *Driver) ListKeyspaces() (list *locuspb.ListKeyspacesResponse, err error) {
 	d.step(func(c *core) {
 		if err = c.ready(); err == nil {
-			list = c.keyspaces(false)
+			list = &locuspb.ListKeyspacesResponse{Keyspaces: c.keyspaces(false), NextId: uint32(c.cat.nextKeyspace)}
 		}
 	})
 	return list, err

@@ -198,9 +198,9 @@ func TestCreate(t *testing.T) {
 	} else {
 		wantError[*api.KeyspaceNotFoundError](t, err)
 	}
-	list, _ := o.ListKeyspaces()
-	if len(list) != 2 || list[0].Name != "default" || list[1].Name != "flights" {
-		t.Errorf("list %v", list)
+	resp, _ := o.ListKeyspaces()
+	if list := resp.GetKeyspaces(); len(list) != 2 || list[0].Name != "default" || list[1].Name != "flights" || resp.NextId <= list[1].Id {
+		t.Errorf("list %v", resp)
 	}
 }
 

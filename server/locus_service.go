@@ -164,8 +164,7 @@ func (s *locusService) allKeyspaces(ctx context.Context, req *locuspb.ListKeyspa
 func (s *locusService) keyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 	return currentDriverCall(ctx, s.n,
 		func(_ context.Context, d *placement.Driver) (*locuspb.ListKeyspacesResponse, error) {
-			list, err := d.ListKeyspaces()
-			return &locuspb.ListKeyspacesResponse{Keyspaces: list}, err
+			return d.ListKeyspaces()
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ListKeyspacesResponse, error) {
 			return locuspb.NewLocusClient(conn).ListKeyspaces(ctx, req)
@@ -346,14 +345,15 @@ func (s *locusService) status(ctx context.Context, req *locuspb.StatusRequest) (
 // refetchKeyspaces fetches keyspaces that this node does not know yet from the driver's node.
 func (n *Node) refetchKeyspaces(ctx context.Context) error {
 	list, err := currentDriverCall(ctx, n,
-		func(_ context.Context, d *placement.Driver) ([]*locuspb.Keyspace, error) { return d.ListKeyspaces() },
-		func(ctx context.Context, conn grpc.ClientConnInterface) ([]*locuspb.Keyspace, error) {
-			resp, err := locuspb.NewLocusClient(conn).ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
-			return resp.GetKeyspaces(), err
+		func(_ context.Context, d *placement.Driver) (*locuspb.ListKeyspacesResponse, error) {
+			return d.ListKeyspaces()
+		},
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ListKeyspacesResponse, error) {
+			return locuspb.NewLocusClient(conn).ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
 		})
 	if err != nil {
 		return err
 	}
-	n.cmap.AddKeyspaces(list)
+	n.cmap.AddKeyspaces(list.Keyspaces)
 	return nil
 }

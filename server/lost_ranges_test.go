@@ -183,6 +183,21 @@ func TestSnapshotBesideALostKeyspace(t *testing.T) {
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, s.Timestamp(), written)
 	require.NoError(t, s.Close())
+
+	// The client waits for the lost range only once, and sees later keyspaces too.
+	other := openClient(t, c.nodes())
+	require.NoError(t, other.CreateKeyspace(ctx, "later", client.KeyspaceOptions{}))
+	written, err = other.Keyspace("later").Put(ctx, []byte("k"), nil)
+	require.NoError(t, err)
+	within := func(db *client.DB, d time.Duration) bool {
+		short, cancel := context.WithTimeout(ctx, d)
+		defer cancel()
+		s, err := db.Snapshot(short)
+		require.True(t, err != nil || s.Timestamp() >= written)
+		return err == nil
+	}
+	eventually(t, "a snapshot without a wait", func() bool { return within(db, 200*time.Millisecond) })
+	eventually(t, "a first snapshot with a short deadline", func() bool { return within(other, 2*time.Second) })
 }
 
 // Rule T16: a lock whose anchor is lost stays until the anchor's node has been decommissioned, and then ends. Meanwhile requests

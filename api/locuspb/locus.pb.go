@@ -3428,6 +3428,7 @@ type ListKeyspacesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspaces     []*Keyspace            `protobuf:"bytes,1,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
 	LocalView     *LocalView             `protobuf:"bytes,2,opt,name=local_view,json=localView,proto3" json:"local_view,omitempty"` // only with local_view_will_do
+	NextId        uint32                 `protobuf:"varint,3,opt,name=next_id,json=nextId,proto3" json:"next_id,omitempty"`         // keyspaces that are created later have this id or a higher one; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3474,6 +3475,13 @@ func (x *ListKeyspacesResponse) GetLocalView() *LocalView {
 		return x.LocalView
 	}
 	return nil
+}
+
+func (x *ListKeyspacesResponse) GetNextId() uint32 {
+	if x != nil {
+		return x.NextId
+	}
+	return 0
 }
 
 type DropKeyspaceRequest struct {
@@ -6048,11 +6056,12 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"U\n" +
 	"\x14ListKeyspacesRequest\x12+\n" +
 	"\x12local_view_will_do\x18\x01 \x01(\bR\x0flocalViewWillDo\x12\x10\n" +
-	"\x03own\x18\x02 \x01(\bR\x03own\"}\n" +
+	"\x03own\x18\x02 \x01(\bR\x03own\"\x96\x01\n" +
 	"\x15ListKeyspacesResponse\x120\n" +
 	"\tkeyspaces\x18\x01 \x03(\v2\x12.locus.v1.KeyspaceR\tkeyspaces\x122\n" +
 	"\n" +
-	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\"E\n" +
+	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\x12\x17\n" +
+	"\anext_id\x18\x03 \x01(\rR\x06nextId\"E\n" +
 	"\x13DropKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x13\n" +
 	"\x02id\x18\x02 \x01(\rH\x00R\x02id\x88\x01\x01B\x05\n" +
