@@ -2,6 +2,7 @@ package client
 
 import (
 	"fmt"
+	"iter"
 	"testing"
 	"time"
 
@@ -238,4 +239,19 @@ func TestASlowScanHoldsItsTimestamp(t *testing.T) {
 		require.Equal(t, f.holds[0].Timestamp, h.Timestamp)
 	}
 	require.Equal(t, []string{string(f.holds[0].Id)}, f.released)
+}
+
+func TestAbandonedScanEndsItsHoldWithTheTransaction(t *testing.T) {
+	f, ks, _ := withKeys(t)
+	ks.db.scanHoldAfter = time.Millisecond
+	var stop func()
+	_, _ = ks.db.Transact(ctx, func(tx *Tx) error {
+		var next func() (Item, error, bool)
+		next, stop = iter.Pull2(tx.Scan(ks.All(), PageBytes(1)))
+		_, err, _ := next()
+		require.Eventually(t, func() bool { made, _ := f.held(); return made > 0 }, time.Minute, time.Millisecond)
+		return err
+	})
+	defer stop()
+	require.Eventually(t, func() bool { made, left := f.held(); return left < made }, 20*time.Second, time.Millisecond)
 }

@@ -153,9 +153,9 @@ type scanHold struct {
 	done  chan struct{} // if the timer has fired: closed when the hold has ended
 }
 
-// holdLater holds a timestamp from scanHoldAfter on until the scanHold ends, for at most scanHoldMax.
-func (db *DB) holdLater(at Timestamp) *scanHold {
-	ctx, cancel := context.WithCancel(context.Background())
+// holdLater holds a timestamp from scanHoldAfter on until the scanHold or ctx ends, for at most scanHoldMax.
+func (db *DB) holdLater(ctx context.Context, at Timestamp) *scanHold {
+	ctx, cancel := context.WithCancel(ctx)
 	k := &scanHold{stop: cancel, done: make(chan struct{})}
 	k.timer = time.AfterFunc(db.scanHoldAfter, func() {
 		held := func(life context.Context) {

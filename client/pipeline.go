@@ -228,7 +228,7 @@ func (s *rowStream) take(ctx context.Context, m *locuspb.QueryRowsResponse) (err
 			return err
 		}
 		s.tops = slices.ContainsFunc(s.result.Columns, func(c Column) bool { return c.CountError > 0 })
-		s.hold = s.db.holdLater(s.result.Timestamp)
+		s.hold = s.db.holdLater(context.Background(), s.result.Timestamp)
 		if f := s.o.summary.before; f != nil {
 			f(&QueryResult{Columns: slices.Clone(s.result.Columns), Timestamp: s.result.Timestamp})
 		}

@@ -101,7 +101,7 @@ func (s *scanner) runIn(ctx context.Context, whole keys.Span, yield func(Item, e
 		// Request the next page before this one is consumed.
 		next := s.ask(ctx)
 		if next != nil && held == nil && s.o.consistency.GetLevel() == locuspb.ConsistencyLevel_SNAPSHOT {
-			held = s.ks.db.holdLater(Timestamp(s.o.consistency.Timestamp))
+			held = s.ks.db.holdLater(ctx, Timestamp(s.o.consistency.Timestamp))
 		}
 		if more, err := s.emit(ctx, p.resp, yield); err != nil || !more {
 			next.drop()

@@ -93,7 +93,6 @@ type transaction struct {
 func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, error) {
 	tx := &Tx{ctx: ctx, db: t.db, gone: t.gone, got: make(map[string]Item), written: make(map[string]*locuspb.Mutation)}
 	err := tx.call(f)
-	err = cmp.Or(tx.failed, err)
 	var (
 		at      Timestamp
 		changed []byte
@@ -118,8 +117,12 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 // conclude commits a run whose function has returned outcome, or checks its reads. If changed is not nil, it is the global key of
 // a conflict, and the other results don't count.
 func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) {
-	if tx.failed != nil || tx.unread != nil {
-		return 0, nil, cmp.Or(outcome, tx.unread)
+	if failure := tx.failure(outcome); failure != nil {
+		// A run that has seen two states may have made a wrong key of them, or named a keyspace that was gone.
+		if _, changed, err = tx.check(true); err == nil || tx.ctx.Err() != nil {
+			err = failure
+		}
+		return 0, changed, err
 	}
 	wrote := outcome == nil && len(tx.request.Mutations) > 0
 	if wrote {
@@ -134,6 +137,20 @@ func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) 
 	// The outcome may rest on reads that were never true together (rule T14).
 	at, changed, err = tx.check(wrote)
 	return at, changed, cmp.Or(err, outcome)
+}
+
+// failure returns the error of a run in which a read or a write has failed; nil if none has. The function's own error counts only
+// if it wraps that of the read. Otherwise the function may have taken the failure for a missing record.
+func (tx *Tx) failure(outcome error) error {
+	switch {
+	case tx.failed != nil, tx.unread == nil:
+		return tx.failed
+	case outcome == nil:
+		return tx.unread
+	case errors.Is(outcome, tx.unread):
+		return outcome
+	}
+	return fmt.Errorf("%w (after this failed read, the function of the transaction returned: %s)", tx.unread, outcome.Error())
 }
 
 // pause waits before the next run, for a random time that doubles with each conflict.
@@ -192,8 +209,8 @@ func (tx *Tx) commit() (Timestamp, error) {
 	return 0, err
 }
 
-// check returns a timestamp at which all that the run has read was so, or a key for which it was not. With refused the commit has
-// found that a condition fails, which counts as a read.
+// check returns a timestamp at which all that the run has read was so, or a key for which it was not. With refused a condition, a
+// read or a write has failed, which counts as a further read.
 func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	reads := len(tx.got) + len(tx.scans)
 	if reads == 0 || reads == 1 && !refused && !tx.severalRanges {

@@ -536,3 +536,46 @@ func TestTransactDoesNotCommitOnAMistake(t *testing.T) {
 	_, err := ks.Get(ctx, []byte("ann"))
 	require.ErrorIs(t, err, client.ErrNotFound)
 }
+
+// Rule T14 also holds for the errors of reads and of arguments: a run that has seen two states may cause them.
+func TestTransactRepeatsAMistakeOfATornRun(t *testing.T) {
+	n := startTxNode(t)
+	ks := n.create("a")
+	for name, mistake := range map[string]func(*client.Tx){
+		"a get of no key":    func(tx *client.Tx) { _, _ = tx.Get(ks.Key(nil)) },
+		"a put of no key":    func(tx *client.Tx) { tx.Put(ks.Key(nil), nil) },
+		"a missing keyspace": func(tx *client.Tx) { _, _ = tx.Get(keyIn(n.Keyspace("missing"), "k")) },
+	} {
+		must(putAll(n.DB, ks, "old", "pointer"))
+		_, err := n.Transact(ctx, func(tx *client.Tx) error {
+			if string(must(tx.Get(keyIn(ks, "pointer"))).Value) == "old" {
+				must(putAll(n.DB, ks, "new", "pointer"))
+				mistake(tx)
+			}
+			return nil
+		})
+		require.NoError(t, err, name)
+	}
+}
+
+// A function that takes a failed read for a missing record draws a conclusion that nobody may act on.
+func TestTransactReturnsTheErrorOfAnIgnoredRead(t *testing.T) {
+	n := startTxNode(t)
+	key, soldOut := keyIn(n.create("a"), "k"), errors.New("sold out")
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	_, err := n.Transact(ended, func(tx *client.Tx) error {
+		_, _ = tx.Get(key)
+		return soldOut
+	})
+	require.ErrorIs(t, err, context.Canceled)
+	require.NotErrorIs(t, err, soldOut)
+	require.ErrorContains(t, err, "sold out")
+
+	var own error
+	_, err = n.Transact(ended, func(tx *client.Tx) error {
+		own = fmt.Errorf("the stock: %w", second(tx.Get(key)))
+		return own
+	})
+	require.Same(t, own, err)
+}

@@ -19,7 +19,8 @@ import (
 // Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit. Calls from
 // several goroutines take turns. It panics if it is used after the function has returned.
 //
-// If a read fails, other than for a missing record, the transaction fails, even if the function ignores the error.
+// If a read fails, other than for a missing record, the transaction fails with the read's error, even if the function ignores it. The
+// function may wrap that error; any other that it returns is only quoted in the message.
 type Tx struct {
 	// mu guards the fields until the function has returned. A scan does not hold it while it yields.
 	mu   sync.Mutex
@@ -42,8 +43,8 @@ type Tx struct {
 	written map[string]*locuspb.Mutation // those of request, by global key
 	size    int
 
-	// failed is the first error that ends the transaction, whatever the function does. unread is that of a read, if the
-	// function has none of its own.
+	// failed is the first error that ends the transaction, whatever the function does. unread is the first error of a
+	// read, which the function may wrap.
 	failed  error
 	unread  error
 	dropped ids.KeyspaceID // a keyspace that does not exist any more
@@ -60,6 +61,9 @@ func (tx *Tx) call(f func(*Tx) error) error {
 		tx.mu.Lock()
 		defer tx.mu.Unlock()
 		tx.ended = true
+		for _, s := range tx.scans {
+			s.cancel() // with iter.Pull it may never return, and would hold its timestamp
+		}
 	}()
 	return f(tx)
 }

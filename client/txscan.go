@@ -48,6 +48,8 @@ type txScan struct {
 	own   []*locuspb.Mutation
 	left  uint64
 	yield func(Item) bool
+
+	cancel context.CancelFunc
 }
 
 func (tx *Tx) scan(span Span, o readOptions, yield func(Item) bool) error {
@@ -73,10 +75,12 @@ func (tx *Tx) scan(span Span, o readOptions, yield func(Item) bool) error {
 	}
 	slices.SortFunc(s.own, func(a, b *locuspb.Mutation) int { return s.compare(a.Key, b.Key) })
 	tx.scans = append(tx.scans, s)
-	return s.run(tx)
+	ctx, cancel := context.WithCancel(tx.ctx)
+	s.cancel = cancel
+	return s.run(ctx, tx)
 }
 
-func (s *txScan) run(tx *Tx) (failed error) {
+func (s *txScan) run(ctx context.Context, tx *Tx) (failed error) {
 	from := scanner{ks: s.Keyspace, o: s.o, layout: s.layout}
 	if s.o.limit > 0 {
 		from.o.limit += uint64(len(s.own)) // each may hide a record
@@ -86,7 +90,7 @@ func (s *txScan) run(tx *Tx) (failed error) {
 		tx.readAt, tx.severalRanges = Timestamp(from.o.consistency.GetTimestamp()), tx.severalRanges || from.fresh
 	}
 	more := true
-	err := from.runIn(tx.ctx, s.whole, func(item Item, _ error) bool {
+	err := from.runIn(ctx, s.whole, func(item Item, _ error) bool {
 		noteRead()
 		key := s.layout.Encode(item.Key)
 		for more && len(s.own) > 0 && s.compare(s.own[0].Key, key) < 0 {

@@ -182,7 +182,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	w.mu.Lock()
 	w.mu.feed = clientcore.NewFeed(position, tiles.Tiles, fo)
 	if position.Resolved() < position.Oldest() && o.hold == 0 && w.mu.underWay != nil {
-		w.mu.held, w.mu.heldAt = db.holdLater(Timestamp(position.Oldest())), position.Oldest()
+		w.mu.held, w.mu.heldAt = db.holdLater(context.Background(), Timestamp(position.Oldest())), position.Oldest()
 	}
 	w.mu.Unlock()
 	for {
