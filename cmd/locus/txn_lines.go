@@ -97,8 +97,7 @@ func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 			err = fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into double "+
 				"quotes, or use --file for such a value", lines[1+i])
 		} else if line.Stray {
-			err = errors.New(`there is a quote, a backslash or a no-break space within a word: ` +
-				`put the whole word into quotes, as in "O'Brien", '{"a":1}' or 'C:\new'`)
+			err = errors.New(`a quote or backslash within a word would not be stored: quote the word, as in "O'Brien", '{"a":1}' or 'C:\new'`)
 		}
 		return line, taken, err
 	}
@@ -112,6 +111,8 @@ func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 func (s *app) parseTxnLine(line prompt.Line) ([]txnWrite, error) {
 	words := line.Words
 	switch {
+	case line.Space != 0:
+		return nil, spaceError(line.Space)
 	case line.HasPipe:
 		return nil, errors.New(`"|" needs quotes to be text: write '|'`)
 	case line.Operator != "":

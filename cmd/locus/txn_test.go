@@ -57,6 +57,8 @@ func TestTxn(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("put f 1\n"), 0o600))
 	cliWith(t, "use users\ntxn "+file+"\nget f\n", env, "shell").is(t, "1\n")
 
+	cliWith(t, "use users\ndelete a\u00a0# not f\n", env, "shell").fails(t, "special space U+00A0")
+
 	for _, empty := range []string{"", "\ufeff\r\n", "# nothing\n"} {
 		require.Equal(t, answer{err: "the input has no command, so nothing was written\n"}, txn(empty))
 	}
@@ -118,7 +120,10 @@ func TestTxnWrongLines(t *testing.T) {
 		{`put a "n":1`, "within a word", statusUsage},
 		{`put a size="10"`, "within a word", statusUsage},
 		{`put a ^a\.b\$`, "within a word", statusUsage},
-		{"delete a\u00a0b", "within a word", statusUsage},
+		{`put a "n";1`, "within a word", statusUsage},
+		{`put a -- -n="1"`, "within a word", statusUsage},
+		{"delete dir\\\n# keep b", "within a word", statusUsage},
+		{"delete a\u00a0b", "U+00A0", statusUsage},
 		{"put a 1 \\", "ends after a backslash", statusUsage},
 		{"delete a; delete b", "needs quotes", statusUsage},
 		{"delete a | b", "needs quotes", statusUsage},

@@ -1,6 +1,7 @@
 package prompt
 
 import (
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -22,8 +23,10 @@ type Line struct {
 	// file, a; and #x have such words. The user expects its effect in other shells, so the line must not run.
 	Operator string
 	// Stray says that a quote or a backslash was removed that is probably meant as text: O'Brien, {"a":1}, "a",1, 'it''s', C:\new.
-	// Or the line has an unquoted space that separates no words, such as a no-break space.
 	Stray bool
+	// Space is an unquoted space that is not of ASCII, such as the no-break space; 0: there is none. It may be meant as text or
+	// to separate words, so the line must not run.
+	Space rune
 }
 
 // Split parses a line as a POSIX shell does, without expanding anything. Between single quotes every character is
@@ -61,7 +64,7 @@ func Split(line string) Line {
 	return s.Line
 }
 
-// isBlank says whether a character separates words. Other spaces, such as the no-break space, are text.
+// isBlank says whether a character separates words.
 func isBlank(r rune) bool { return r < utf8.RuneSelf && unicode.IsSpace(r) }
 
 // firstWord returns the text before the first space.
@@ -81,6 +84,9 @@ func isOperator(word string) bool {
 	behind := strings.TrimLeft(word, "0123456789&") // 2>file, &>file
 	return strings.HasPrefix(word, "#") || strings.HasPrefix(behind, ">") || strings.HasPrefix(behind, "<")
 }
+
+// special has the characters that shells and their tools escape with a backslash.
+const special = "!\"#$&'()*,;<>?[\\]^`{|}~"
 
 type splitter struct {
 	Line
@@ -117,7 +123,8 @@ func (s *splitter) next(i int, c string) {
 	r, _ := utf8.DecodeRuneInString(c)
 	switch s.quote {
 	case '\\':
-		s.quote, s.Stray = s.within, s.Stray || s.within == 0 && !unicode.IsSpace(r) && !strings.Contains(`'";|&<>#`, c)
+		needed := strings.Contains(special, c) || unicode.IsSpace(r) && (c != "\n" || s.Last == i-1)
+		s.quote, s.Stray = s.within, s.Stray || s.within == 0 && !needed
 		switch {
 		case c == "\n": // the line continues; if the backslash would begin a word, the word has not begun yet
 			s.inWord = s.within != 0 || s.Last < i-1
@@ -157,13 +164,16 @@ func (s *splitter) next(i int, c string) {
 	s.closed = c == ";"
 	switch c {
 	case "'", `"`:
-		flag := before == "=" && strings.HasPrefix(s.word.String(), "-")
+		flag := before == "=" && strings.HasPrefix(s.word.String(), "-") && !slices.Contains(s.Words, "--")
 		s.quote, s.Stray = c[0], s.Stray || before == c || before != "" && !isQuote(before) && !flag
 	case `\`:
 		s.quote, s.within = '\\', 0
 	default:
 		s.word.WriteString(c)
-		s.before, s.Stray = c, s.Stray || isQuote(before) && !s.closed || unicode.IsSpace(r)
+		s.before, s.Stray = c, s.Stray || isQuote(before)
+		if unicode.IsSpace(r) {
+			s.Space = r
+		}
 	}
 }
 

@@ -23,20 +23,21 @@ func TestSplit(t *testing.T) {
 		`get \`:                   {Words: []string{"get", ""}, Last: 4, Open: true},
 		"get 'a\nb'":              {Words: []string{"get", "a\nb"}, Last: 4},
 		"get a \\\n--hex":         {Words: []string{"get", "a", "--hex"}, Last: 8},
-		"get a \\\n b\\\nc":       {Words: []string{"get", "a", "bc"}, Last: 9},
+		"get a \\\n b\\\nc":       {Words: []string{"get", "a", "bc"}, Last: 9, Stray: true},
 		"get \"\\\n\"":            {Words: []string{"get", ""}, Last: 4},
 		`# get a`:                 {Last: 7},
 		`get a # it's`:            {Words: []string{"get", "a"}, Last: 12},
 		`get a#b '#' \#c`:         {Words: []string{"get", "a#b", "#", "#c"}, Last: 12},
 		`get #1 > f`:              {Words: []string{"get", "#1", ">", "f"}, Last: 9, Operator: "#1"},
 		`get a; get b`:            {Words: []string{"get", "a;", "get", "b"}, Last: 11, Operator: "a;"},
-		`get 'a b';`:              {Words: []string{"get", "a b;"}, Last: 4, Operator: "a b;"},
+		`get 'a b';`:              {Words: []string{"get", "a b;"}, Last: 4, Operator: "a b;", Stray: true},
 		`get a';' b\; ";" a;b`:    {Words: []string{"get", "a;", "b;", ";", "a;b"}, Last: 17, Stray: true},
 		`get a && get b`:          {Words: []string{"get", "a", "&&", "get", "b"}, Last: 13, Operator: "&&"},
 		`get a 2>/dev/null`:       {Words: []string{"get", "a", "2>/dev/null"}, Last: 6, Operator: "2>/dev/null"},
 		`put a n>5 AT&T 7 '<b>'`:  {Words: []string{"put", "a", "n>5", "AT&T", "7", "<b>"}, Last: 17},
 		`exit;`:                   {Words: []string{"exit;"}},
-		"delete a\u00a0b c\u3000": {Words: []string{"delete", "a\u00a0b", "c\u3000"}, Last: 12, Stray: true},
+		"delete a\u00a0b c\u3000": {Words: []string{"delete", "a\u00a0b", "c\u3000"}, Last: 12, Space: 0x3000},
+		`put \$5 C:\\new\,`:       {Words: []string{"put", "$5", `C:\new,`}, Last: 8},
 		`get Zürich`:              {Words: []string{"get", "Zürich"}, Last: 4},
 		"get \xff\ufffd":          {Words: []string{"get", "\xff\ufffd"}, Last: 4},
 		`scan | less -S 'x`:       {Words: []string{"scan"}, Last: 17, Pipe: "less -S 'x", HasPipe: true},
@@ -56,6 +57,7 @@ func FuzzQuote(f *testing.F) {
 		require.Equal(t, []string{"get", word}, l.Words)
 		require.False(t, l.Open)
 		require.False(t, l.Stray)
+		require.Zero(t, l.Space)
 		require.False(t, l.HasPipe)
 		require.Empty(t, l.Operator)
 	})
