@@ -74,21 +74,37 @@ func (db *DB) freshOfAll(ctx context.Context, all keys.Span) (Timestamp, error) 
 	}
 	patience := min(budget(ctx, db.o.Timeout)/3, most)
 	if patience < least {
-		return db.freshOfSpans(ctx, spans)
+		at, err := db.freshOfSpans(ctx, spans)
+		if err != nil {
+			db.spawn(func(life context.Context) { db.livingSpans(life, most) }) // for the next call
+		}
+		return at, err
 	}
 	first, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if at, err := db.freshOfSpans(first, spans); err == nil {
 		return at, nil
 	}
-	listing, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if list, err := db.listKeyspaces(listing); err == nil {
-		if spans = spansOfKeyspaces(list.Keyspaces); list.NextId != 0 {
-			db.undropped.Store(new(append(spans, keys.Span{Start: keys.KeyspacePrefix(ids.KeyspaceID(list.NextId))})))
-		}
+	if living := db.livingSpans(ctx, patience); living != nil {
+		spans = living
 	}
 	return db.freshOfSpans(ctx, spans)
+}
+
+// livingSpans returns the spans of the keyspaces that there are, and sets db.undropped. It returns nil if the placement driver has
+// not answered in time.
+func (db *DB) livingSpans(ctx context.Context, within time.Duration) []keys.Span {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	list, err := db.listKeyspaces(ctx)
+	if err != nil {
+		return nil
+	}
+	spans := spansOfKeyspaces(list.Keyspaces)
+	if list.NextId != 0 {
+		db.undropped.Store(new(append(spans, keys.Span{Start: keys.KeyspacePrefix(ids.KeyspaceID(list.NextId))})))
+	}
+	return spans
 }
 
 // spansOfKeyspaces returns the spans of some keyspaces, and joins those of neighbours.

@@ -118,10 +118,7 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 // a conflict, and the other results don't count.
 func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) {
 	if failure := tx.failure(outcome); failure != nil {
-		// A run that has seen two states may have made a wrong key of them, or named a keyspace that was gone.
-		if _, changed, err = tx.check(true); err == nil || tx.ctx.Err() != nil {
-			err = failure
-		}
+		changed, err = tx.checkFailure(failure)
 		return 0, changed, err
 	}
 	wrote := outcome == nil && len(tx.request.Mutations) > 0
@@ -151,6 +148,19 @@ func (tx *Tx) failure(outcome error) error {
 		return outcome
 	}
 	return fmt.Errorf("%w (after this failed read, the function of the transaction returned: %s)", tx.unread, outcome.Error())
+}
+
+// checkFailure is check for a run that has failed. One that has seen two states may have made a wrong key of them, or named a keyspace
+// that was gone (rule T14). Other failures, such as limits and deadlines, end the transaction at once.
+func (tx *Tx) checkFailure(failure error) (changed []byte, err error) {
+	missing := errors.As(failure, new(*KeyspaceNotFoundError))
+	if !missing && !errors.As(failure, new(*InvalidArgumentError)) {
+		return nil, failure
+	}
+	if _, changed, err = tx.check(missing); err != nil {
+		return nil, fmt.Errorf("%w (while checking the reads of a run that had failed: %s)", err, failure.Error())
+	}
+	return changed, failure
 }
 
 // pause waits before the next run, for a random time that doubles with each conflict.
@@ -209,8 +219,8 @@ func (tx *Tx) commit() (Timestamp, error) {
 	return 0, err
 }
 
-// check returns a timestamp at which all that the run has read was so, or a key for which it was not. With refused a condition, a
-// read or a write has failed, which counts as a further read.
+// check returns a timestamp at which all that the run has read was so, or a key for which it was not. With refused a condition has
+// failed, or a keyspace was missing, which counts as a read.
 func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	reads := len(tx.got) + len(tx.scans)
 	if reads == 0 || reads == 1 && !refused && !tx.severalRanges {

@@ -542,8 +542,8 @@ func TestTransactRepeatsAMistakeOfATornRun(t *testing.T) {
 	n := startTxNode(t)
 	ks := n.create("a")
 	for name, mistake := range map[string]func(*client.Tx){
-		"a get of no key":    func(tx *client.Tx) { _, _ = tx.Get(ks.Key(nil)) },
-		"a put of no key":    func(tx *client.Tx) { tx.Put(ks.Key(nil), nil) },
+		"a get of no key":    func(tx *client.Tx) { _, _ = tx.Get(ks.Key(must(tx.GetMany(keyIn(ks, "old")))[0].Value)) },
+		"a put of no key":    func(tx *client.Tx) { tx.Put(ks.Key(must(tx.GetMany(keyIn(ks, "old")))[0].Value), nil) },
 		"a missing keyspace": func(tx *client.Tx) { _, _ = tx.Get(keyIn(n.Keyspace("missing"), "k")) },
 	} {
 		must(putAll(n.DB, ks, "old", "pointer"))
@@ -555,6 +555,27 @@ func TestTransactRepeatsAMistakeOfATornRun(t *testing.T) {
 			return nil
 		})
 		require.NoError(t, err, name)
+	}
+}
+
+// No further run helps against these, however busy the keys are that it reads.
+func TestTransactDoesNotRepeatACertainFailure(t *testing.T) {
+	n := startTxNode(t)
+	ks := n.create("a")
+	for name, mistake := range map[string]func(*client.Tx){
+		"no key, after one read": func(tx *client.Tx) { tx.Put(ks.Key(nil), nil) },
+		"a limit, after two":     func(tx *client.Tx) { must(tx.GetMany(keyIn(ks, "k"))); tx.Put(keyIn(ks, "k"), make([]byte, 3<<20)) },
+	} {
+		runs := 0
+		_, err := n.Transact(ctx, func(tx *client.Tx) error {
+			runs++
+			require.Equal(t, 1, runs, name)
+			must(tx.GetMany(keyIn(ks, "busy")))
+			must(putAll(n.DB, ks, "", "busy"))
+			mistake(tx)
+			return nil
+		})
+		require.Error(t, err, name)
 	}
 }
 

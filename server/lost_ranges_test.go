@@ -197,7 +197,7 @@ func TestSnapshotBesideALostKeyspace(t *testing.T) {
 		return err == nil
 	}
 	eventually(t, "a snapshot without a wait", func() bool { return within(db, 200*time.Millisecond) })
-	eventually(t, "a first snapshot with a short deadline", func() bool { return within(other, 2*time.Second) })
+	eventually(t, "a snapshot of a client that has only short deadlines", func() bool { return within(other, 200*time.Millisecond) })
 }
 
 // Rule T16: a lock whose anchor is lost stays until the anchor's node has been decommissioned, and then ends. Meanwhile requests
