@@ -191,8 +191,8 @@ func (p *session) run(ctx context.Context, line prompt.Line) error {
 		return nil
 	}
 	switch {
-	case line.Space != 0:
-		return spaceError(line.Space)
+	case line.Lookalike != 0:
+		return lookalikeError(line.Lookalike)
 	case line.Operator != "":
 		return operatorError(line.Operator)
 	case line.HasPipe && !p.typed:
@@ -207,9 +207,9 @@ func (p *session) run(ctx context.Context, line prompt.Line) error {
 	return p.execute(ctx, line.Words, p.s.out)
 }
 
-// spaceError refuses an unquoted space that is not of ASCII. Whether it were text or not, "delete" could take a wrong key.
-func spaceError(r rune) error {
-	return wrongUse(fmt.Errorf("the line has the special space %U: replace it with a plain one, or put its word into quotes", r))
+// lookalikeError refuses a character that looks like syntax. Whether it were text or not, "delete" could take a wrong key.
+func lookalikeError(r rune) error {
+	return wrongUse(fmt.Errorf("the line has the special character %U: replace it with a plain space or dashes, or put its word into quotes", r))
 }
 
 // operatorError says what to write instead of an operator of other shells. Such a word is not taken for text: otherwise

@@ -96,7 +96,7 @@ func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 		if i := slices.IndexFunc(lines[1:taken], likeCommand.MatchString); i >= 0 {
 			err = fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into double "+
 				"quotes, or use --file for such a value", lines[1+i])
-		} else if line.Stray {
+		} else if line.Stray && line.Lookalike == 0 {
 			err = errors.New(`a quote or backslash within a word would not be stored: quote the word, as in "O'Brien", '{"a":1}' or 'C:\new'`)
 		}
 		return line, taken, err
@@ -111,8 +111,8 @@ func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 func (s *app) parseTxnLine(line prompt.Line) ([]txnWrite, error) {
 	words := line.Words
 	switch {
-	case line.Space != 0:
-		return nil, spaceError(line.Space)
+	case line.Lookalike != 0:
+		return nil, lookalikeError(line.Lookalike)
 	case line.HasPipe:
 		return nil, errors.New(`"|" needs quotes to be text: write '|'`)
 	case line.Operator != "":

@@ -24,9 +24,9 @@ type Line struct {
 	Operator string
 	// Stray says that a quote or a backslash was removed that is probably meant as text: O'Brien, {"a":1}, "a",1, 'it''s', C:\new.
 	Stray bool
-	// Space is an unquoted space that is not of ASCII, such as the no-break space; 0: there is none. It may be meant as text or
-	// to separate words, so the line must not run.
-	Space rune
+	// Lookalike is an unquoted character that may be meant as text or as syntax, so that the line must not run; 0: there is none.
+	// Word processors write them: a no-break space, or at the beginning of a word an invisible one or the dash of –if-value.
+	Lookalike rune
 }
 
 // Split parses a line as a POSIX shell does, without expanding anything. Between single quotes every character is
@@ -87,6 +87,13 @@ func isOperator(word string) bool {
 
 // special has the characters that shells and their tools escape with a backslash.
 const special = "!\"#$&'()*,;<>?[\\]^`{|}~"
+
+// Characters that look like nothing, or like syntax, at the beginning of a word.
+const (
+	invisible         = "\u200b\u2060\ufeff"
+	typographicQuotes = "“„‘"
+	dashes            = "–—"
+)
 
 type splitter struct {
 	Line
@@ -171,8 +178,12 @@ func (s *splitter) next(i int, c string) {
 	default:
 		s.word.WriteString(c)
 		s.before, s.Stray = c, s.Stray || isQuote(before)
-		if unicode.IsSpace(r) {
-			s.Space = r
+		if begins := s.Last == i; unicode.IsSpace(r) || begins && strings.ContainsRune(invisible, r) {
+			s.Lookalike = r
+		} else if begins {
+			s.Stray = s.Stray || strings.ContainsRune(typographicQuotes, r)
+		} else if last, _ := utf8.DecodeRuneInString(before); strings.ContainsRune(dashes, last) && s.Last == i-len(before) && 'a' <= r && r <= 'z' {
+			s.Lookalike = last
 		}
 	}
 }
@@ -182,7 +193,7 @@ func isQuote(c string) bool { return c == "'" || c == `"` }
 // Quote quotes a word so that Split returns it unchanged.
 func Quote(word string) string {
 	plain := word != "" && word != "|" && !isOperator(word) && !strings.HasSuffix(word, ";") && strings.IndexFunc(word, func(r rune) bool {
-		return unicode.IsSpace(r) || strings.ContainsRune("'\"\\", r)
+		return unicode.IsSpace(r) || strings.ContainsRune("'\"\\"+invisible+typographicQuotes+dashes, r)
 	}) < 0
 	if plain {
 		return word

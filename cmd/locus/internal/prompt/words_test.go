@@ -36,7 +36,7 @@ func TestSplit(t *testing.T) {
 		`get a 2>/dev/null`:       {Words: []string{"get", "a", "2>/dev/null"}, Last: 6, Operator: "2>/dev/null"},
 		`put a n>5 AT&T 7 '<b>'`:  {Words: []string{"put", "a", "n>5", "AT&T", "7", "<b>"}, Last: 17},
 		`exit;`:                   {Words: []string{"exit;"}},
-		"delete a\u00a0b c\u3000": {Words: []string{"delete", "a\u00a0b", "c\u3000"}, Last: 12, Space: 0x3000},
+		"delete a\u00a0b c\u3000": {Words: []string{"delete", "a\u00a0b", "c\u3000"}, Last: 12, Lookalike: 0x3000},
 		`put \$5 C:\\new\,`:       {Words: []string{"put", "$5", `C:\new,`}, Last: 8},
 		`get Zürich`:              {Words: []string{"get", "Zürich"}, Last: 4},
 		"get \xff\ufffd":          {Words: []string{"get", "\xff\ufffd"}, Last: 4},
@@ -49,7 +49,7 @@ func TestSplit(t *testing.T) {
 }
 
 func FuzzQuote(f *testing.F) {
-	for _, s := range []string{"", "a", "a b", "it's", `\`, "|", "#x", "a\nb", "\xff", "\u00a0", "#", "a;", ";", "&&", "2>x", "<b>"} {
+	for _, s := range []string{"", "a", "a b", "it's", `\`, "|", "#x", "a\nb", "\xff", "\u00a0", "#", "a;", ";", "&&", "2>x", "<b>", "–a", "“a", "\u200b"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, word string) {
@@ -57,7 +57,7 @@ func FuzzQuote(f *testing.F) {
 		require.Equal(t, []string{"get", word}, l.Words)
 		require.False(t, l.Open)
 		require.False(t, l.Stray)
-		require.Zero(t, l.Space)
+		require.Zero(t, l.Lookalike)
 		require.False(t, l.HasPipe)
 		require.Empty(t, l.Operator)
 	})
