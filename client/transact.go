@@ -85,6 +85,8 @@ type transaction struct {
 	// conflict is the last one, and since the time of the first.
 	conflict ConflictError
 	since    time.Time
+	// discarded is the error of the run that had the last conflict; nil: it had none.
+	discarded error
 	// gone has the keyspaces that were dropped while it ran.
 	gone []ids.KeyspaceID
 }
@@ -105,7 +107,7 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 		t.gone = append(t.gone, tx.dropped) // another keyspace may have its name
 		return 0, errRunAgain
 	case changed != nil:
-		t.conflict.Tries++
+		t.conflict.Tries, t.discarded = t.conflict.Tries+1, err
 		t.conflict.Keyspace, t.conflict.Key = tx.userKey(changed)
 		return 0, errRunAgain
 	case err != nil:
@@ -188,7 +190,9 @@ func (t *transaction) explain(ctx context.Context, err error) error {
 	if t.conflict.Tries == 0 || errors.As(err, new(*AmbiguousError)) || !late && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 		return err
 	}
-	t.conflict.Cause = err
+	if t.conflict.Cause = err; t.discarded != nil {
+		t.conflict.Cause = fmt.Errorf("%w (that run had also failed: %s)", err, t.discarded.Error())
+	}
 	return &t.conflict
 }
 

@@ -600,3 +600,23 @@ func TestTransactReturnsTheErrorOfAnIgnoredRead(t *testing.T) {
 	})
 	require.Same(t, own, err)
 }
+
+func TestTransactNamesTheErrorOfItsLastConflict(t *testing.T) {
+	n := startTxNode(t)
+	ks := n.create("a")
+	soon, cancel := context.WithCancel(ctx)
+	defer cancel()
+	runs := 0
+	_, err := n.Transact(soon, func(tx *client.Tx) error {
+		if runs++; runs == 2 {
+			cancel()
+		}
+		if _, err := tx.GetMany(keyIn(ks, "busy")); err != nil {
+			return err
+		}
+		must(putAll(n.DB, ks, "", "busy"))
+		return second(tx.Get(keyIn(n.Keyspace("misspelt"), "k")))
+	})
+	require.ErrorContains(t, errorAs[*client.ConflictError](t, err), "misspelt")
+	require.ErrorIs(t, err, context.Canceled)
+}
