@@ -246,8 +246,13 @@ func TestShellAbandonsSlowCommands(t *testing.T) {
 	p.shows("default>")
 	p.types("sim --seeds 1000000" + enter)
 	p.until("a simulation", func(text string) bool { return strings.Contains(text, "seeds   [") })
-	p.types(ctrlC + ctrlC)
-	p.until("the prompt", func(text string) bool { return strings.Contains(text, "\ninterrupted\ndefault>") })
+	require.Eventually(t, func() bool {
+		if strings.Contains(p.text(), "\ninterrupted\ndefault>") {
+			return true
+		}
+		p.types(ctrlC) // one at a time, because the system merges signals that a process has not taken yet
+		return false
+	}, patience, 200*time.Millisecond)
 }
 
 // TestShellOutlivesItsNode: the shell reports that its node is away, at the start and for each command. As soon as the
