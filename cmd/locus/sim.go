@@ -79,6 +79,7 @@ func (s *app) simulate(ctx context.Context, o simulation) error {
 		c.Options.Logger = slog.New(slog.NewTextHandler(s.err, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 	step := s.progress().Step("seeds", int64(o.seeds), progress.Things)
+	defer context.AfterFunc(ctx, step.Done)() // the seeds in progress go on, perhaps behind the prompt of "locus shell"
 	c.Played = func(sum storesim.Summary) { step.Set(int64(sum.Seeds)) }
 	begin := time.Now()
 	sum, err := c.Run(ctx)
