@@ -35,7 +35,7 @@ const (
 // Nothing is locked while f runs. If something that f has read is written before the commit, f runs again after a short pause, so
 // it must have no effects besides those on tx, and must reset what it collects. A run that is going to be repeated may see one key
 // before another transaction and the next key after it. Its outcome is never used: if f returns an error, nothing is written, and
-// Transact returns that error only if all that f has read was so at one moment. A panic of f is not caught.
+// Transact returns that error only if all that f has read was so at one moment (for a failed read see Tx). A panic of f is not caught.
 // A function that only reads many busy keys may never get through; a Snapshot always does.
 //
 // If ctx ends among such conflicts, the error is a *ConflictError. Without a deadline of ctx they may go on for Options.Timeout.

@@ -136,8 +136,8 @@ func (d *core) setLeave(id ids.StoreID, record *locuspb.Leave) {
 	d.cl.version++
 }
 
-// removeNode forgets a store that has left. Ranges that were given up with it count no longer as without a majority, and no notice
-// may say that they have one again.
+// removeNode forgets a store that has left. The ranges that are lost with it drop out of the count of those without a majority.
+// That must not cause a notice that they have one again.
 func (d *core) removeNode(id ids.StoreID) {
 	before, _, _ := d.cl.withoutMajority((*node).silent)
 	delete(d.cl.nodes, id)
