@@ -2,7 +2,6 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +37,7 @@ const (
 // Transact returns that error only if all that f has read was so at one moment (for a failed read see Tx). A panic of f is not caught.
 // A function that only reads many busy keys may never get through; a Snapshot always does.
 //
-// If ctx ends among such conflicts, the error is a *ConflictError. Without a deadline of ctx they may go on for Options.Timeout.
+// If ctx ends after such a conflict, the error is a *ConflictError. Without a deadline of ctx they may go on for Options.Timeout.
 // The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To be able to repeat it
 // safely, even after a restart of the program, let it put a key of your own with IfAbsent.
 //
@@ -51,29 +50,40 @@ func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (Timestamp, er
 	t := &transaction{db: db}
 	for {
 		at, err := t.run(ctx, f)
-		if err != errRunAgain {
-			return at, t.explain(ctx, err)
+		switch {
+		case isTimeUp(ctx, err):
+			return 0, t.giveUp(err)
+		case err != errRunAgain:
+			return at, err
 		}
 		if err := t.pause(ctx); err != nil {
-			return 0, t.explain(ctx, err)
+			return 0, t.giveUp(err)
 		}
 	}
 }
 
+// maxRunsOverLimit is how many runs may exceed a limit. One that has seen two states may do so by mistake (rule T14), but a
+// transaction that is too large and reads a busy key must not take until its deadline to say so.
+const maxRunsOverLimit = 3
+
 // errRunAgain ends a run of a transaction's function whose outcome does not count.
 var errRunAgain = errors.New("locus: the transaction has to run again")
 
-// ConflictError says that a transaction gave up, because others kept writing what it had read. Nothing was written.
+// ConflictError says that a transaction's time was up after others had written what it had read. Nothing was written.
 type ConflictError struct {
 	Keyspace string
-	Key      []byte // that was written during the last run
-	Tries    int
-	Cause    error // why there was no further try; the context's error, for example
+	Key      []byte // of the last conflict
+	Tries    int    // that had a conflict
+	Cause    error  // why there was no further try; the context's error, for example
 }
 
 func (e *ConflictError) Error() string {
-	return fmt.Sprintf("locus: the transaction did nothing in %d tries, because others wrote what it had read, last the key %s of keyspace %s: %s",
-		e.Tries, api.Quote(e.Key), api.Quote([]byte(e.Keyspace)), e.Cause)
+	tries := fmt.Sprintf("%d tries", e.Tries)
+	if e.Tries == 1 {
+		tries = "one try"
+	}
+	return fmt.Sprintf("locus: the transaction did nothing: in %s others wrote what it had read, last the key %s of keyspace %s; then: %s",
+		tries, api.Quote(e.Key), api.Quote([]byte(e.Keyspace)), e.Cause)
 }
 
 // Unwrap returns Cause.
@@ -87,6 +97,8 @@ type transaction struct {
 	since    time.Time
 	// discarded is the error of the run that had the last conflict; nil: it had none.
 	discarded error
+	// overLimit counts the runs that have exceeded a limit.
+	overLimit int
 	// gone has the keyspaces that were dropped while it ran.
 	gone []ids.KeyspaceID
 }
@@ -102,10 +114,15 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 	if tx.dropped == 0 { // otherwise the run is repeated, so it must not commit, even if the function has ignored the error
 		at, changed, err = tx.conclude(err)
 	}
+	if tx.overLimit {
+		t.overLimit++
+	}
 	switch {
 	case tx.dropped != 0:
 		t.gone = append(t.gone, tx.dropped) // another keyspace may have its name
 		return 0, errRunAgain
+	case tx.overLimit && t.overLimit >= maxRunsOverLimit:
+		return 0, err
 	case changed != nil:
 		t.conflict.Tries, t.discarded = t.conflict.Tries+1, err
 		t.conflict.Keyspace, t.conflict.Key = tx.userKey(changed)
@@ -119,8 +136,8 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 // conclude commits a run whose function has returned outcome, or checks its reads. If changed is not nil, it is the global key of
 // a conflict, and the other results don't count.
 func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) {
-	if failure := tx.failure(outcome); failure != nil {
-		changed, err = tx.checkFailure(failure)
+	if tx.failed != nil {
+		changed, err = tx.checkFailure(outcome)
 		return 0, changed, err
 	}
 	wrote := outcome == nil && len(tx.request.Mutations) > 0
@@ -129,40 +146,46 @@ func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) 
 		case *api.ConflictError:
 			return 0, e.Key, nil
 		case *ConditionError:
+		case *LimitError:
+			tx.overLimit = true
 		default:
 			return at, nil, outcome
 		}
 	}
 	// The outcome may rest on reads that were never true together (rule T14).
-	at, changed, err = tx.check(wrote)
-	return at, changed, cmp.Or(err, outcome)
-}
-
-// failure returns the error of a run in which a read or a write has failed; nil if none has. The function's own error counts only
-// if it wraps that of the read. Otherwise the function may have taken the failure for a missing record.
-func (tx *Tx) failure(outcome error) error {
-	switch {
-	case tx.failed != nil, tx.unread == nil:
-		return tx.failed
-	case outcome == nil:
-		return tx.unread
-	case errors.Is(outcome, tx.unread):
-		return outcome
+	if at, changed, err = tx.check(wrote); err != nil {
+		return 0, nil, quoting(err, unchecked, outcome)
 	}
-	return fmt.Errorf("%w (after this failed read, the function of the transaction returned: %s)", tx.unread, outcome.Error())
+	return at, changed, outcome
 }
 
-// checkFailure is check for a run that has failed. One that has seen two states may have made a wrong key of them, or named a keyspace
-// that was gone (rule T14). Other failures, such as limits and deadlines, end the transaction at once.
-func (tx *Tx) checkFailure(failure error) (changed []byte, err error) {
-	missing := errors.As(failure, new(*KeyspaceNotFoundError))
-	if !missing && !errors.As(failure, new(*InvalidArgumentError)) {
-		return nil, failure
+// checkFailure is check for a run in which a read or a write has failed. A run that has seen two states may have made a wrong key of
+// them, named a keyspace that was gone, or exceeded a limit (rule T14). Other failures, such as deadlines, end the transaction at once.
+func (tx *Tx) checkFailure(outcome error) (changed []byte, err error) {
+	// The function's error counts only if it wraps the failure. Otherwise it may have taken a failed read for a missing record.
+	if !errors.Is(outcome, tx.failed) {
+		outcome = quoting(tx.failed, "after this failure, the function of the transaction returned", outcome)
+	}
+	missing := errors.As(tx.failed, new(*KeyspaceNotFoundError))
+	tx.overLimit = errors.As(tx.failed, new(*LimitError))
+	if !missing && !tx.overLimit && !errors.As(tx.failed, new(*InvalidArgumentError)) {
+		return nil, outcome
 	}
 	if _, changed, err = tx.check(missing); err != nil {
-		return nil, fmt.Errorf("%w (while checking the reads of a run that had failed: %s)", err, failure.Error())
+		return nil, quoting(err, unchecked, outcome)
 	}
-	return changed, failure
+	return changed, outcome
+}
+
+// unchecked introduces the error of a run whose check has failed.
+const unchecked = "while checking the reads of a try that had failed with"
+
+// quoting adds another error, if there is one, to the message of err. Nobody may act on it, so it is not wrapped.
+func quoting(err error, introduction string, other error) error {
+	if other == nil {
+		return err
+	}
+	return fmt.Errorf("%w (%s: %s)", err, introduction, other.Error())
 }
 
 // pause waits before the next run, for a random time that doubles with each conflict.
@@ -184,20 +207,32 @@ func (t *transaction) pause(ctx context.Context) error {
 	}
 }
 
-// explain returns a *ConflictError in place of an error that says that the time is up, if conflicts have taken that time.
-func (t *transaction) explain(ctx context.Context, err error) error {
-	_, late := err.(*DeadlineError)
-	if t.conflict.Tries == 0 || errors.As(err, new(*AmbiguousError)) || !late && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
-		return err
+// isTimeUp says whether err tells of the end of ctx, and of nothing that may have happened. A request notices the deadline before
+// the context does.
+func isTimeUp(ctx context.Context, err error) bool {
+	if err == nil || errors.As(err, new(*AmbiguousError)) {
+		return false
 	}
-	if t.conflict.Cause = err; t.discarded != nil {
-		t.conflict.Cause = fmt.Errorf("%w (that run had also failed: %s)", err, t.discarded.Error())
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) && errors.Is(err, context.DeadlineExceeded) {
+		return true
 	}
+	return errors.Is(err, ctx.Err())
+}
+
+// giveUp returns the error of a transaction that has no more time.
+func (t *transaction) giveUp(cause error) error {
+	if t.conflict.Tries == 0 {
+		return cause
+	}
+	t.conflict.Cause = quoting(cause, "the try with the last conflict had failed with", t.discarded)
 	return &t.conflict
 }
 
 // commit sends what the run has read and written. A conflict is an *api.ConflictError.
 func (tx *Tx) commit() (Timestamp, error) {
+	if err := contextError(tx.ctx); err != nil {
+		return 0, err
+	}
 	for _, key := range slices.Sorted(maps.Keys(tx.got)) {
 		tx.request.Reads = append(tx.request.Reads, &locuspb.Read{Key: []byte(key), Timestamp: uint64(tx.got[key].Timestamp)})
 	}

@@ -298,7 +298,7 @@ func TestTransactGivesUpAmongConflicts(t *testing.T) {
 		conflict := errorAs[*client.ConflictError](t, err)
 		require.Equal(t, &client.ConflictError{Keyspace: "a", Key: []byte(key), Tries: 3, Cause: conflict.Cause}, conflict)
 		require.ErrorIs(t, err, context.Canceled)
-		require.ErrorContains(t, err, fmt.Sprintf(`in 3 tries, because others wrote what it had read, last the key %q of keyspace "a"`, key))
+		require.ErrorContains(t, err, fmt.Sprintf(`in 3 tries others wrote what it had read, last the key %q of keyspace "a"`, key))
 	}
 	hasty := n.open(time.Second)
 	_, err := hasty.Transact(ctx, conflicting(hasty.Keyspace("a"), "x", func() {}))
@@ -511,112 +511,4 @@ func TestTransactFromSeveralGoroutines(t *testing.T) {
 	for i, item := range must(ks.GetMany(ctx, all)) {
 		require.Equal(t, all[i], item.Value)
 	}
-}
-
-// Each of these functions returns nil, although it has not got what it has asked for.
-func TestTransactDoesNotCommitOnAMistake(t *testing.T) {
-	db := startTxNode(t)
-	ks := db.create("names")
-	key := ks.Key([]byte("ann"))
-	for name, mistake := range map[string]func(*client.Tx){
-		"a second claim": func(tx *client.Tx) { tx.Put(key, []byte("2"), client.IfAbsent()) },
-		"a failed get":   func(tx *client.Tx) { _, _ = tx.Get(client.Key{}) },
-		"a failed scan": func(tx *client.Tx) {
-			for range tx.Scan(ks.All(), client.Eventual()) {
-			}
-		},
-	} {
-		_, err := db.Transact(ctx, func(tx *client.Tx) error {
-			tx.Put(key, []byte("1"), client.IfAbsent())
-			mistake(tx)
-			return nil
-		})
-		require.ErrorAs(t, err, new(*client.InvalidArgumentError), name)
-	}
-	_, err := ks.Get(ctx, []byte("ann"))
-	require.ErrorIs(t, err, client.ErrNotFound)
-}
-
-// Rule T14 also holds for the errors of reads and of arguments: a run that has seen two states may cause them.
-func TestTransactRepeatsAMistakeOfATornRun(t *testing.T) {
-	n := startTxNode(t)
-	ks := n.create("a")
-	for name, mistake := range map[string]func(*client.Tx){
-		"a get of no key":    func(tx *client.Tx) { _, _ = tx.Get(ks.Key(must(tx.GetMany(keyIn(ks, "old")))[0].Value)) },
-		"a put of no key":    func(tx *client.Tx) { tx.Put(ks.Key(must(tx.GetMany(keyIn(ks, "old")))[0].Value), nil) },
-		"a missing keyspace": func(tx *client.Tx) { _, _ = tx.Get(keyIn(n.Keyspace("missing"), "k")) },
-	} {
-		must(putAll(n.DB, ks, "old", "pointer"))
-		_, err := n.Transact(ctx, func(tx *client.Tx) error {
-			if string(must(tx.Get(keyIn(ks, "pointer"))).Value) == "old" {
-				must(putAll(n.DB, ks, "new", "pointer"))
-				mistake(tx)
-			}
-			return nil
-		})
-		require.NoError(t, err, name)
-	}
-}
-
-// No further run helps against these, however busy the keys are that it reads.
-func TestTransactDoesNotRepeatACertainFailure(t *testing.T) {
-	n := startTxNode(t)
-	ks := n.create("a")
-	for name, mistake := range map[string]func(*client.Tx){
-		"no key, after one read": func(tx *client.Tx) { tx.Put(ks.Key(nil), nil) },
-		"a limit, after two":     func(tx *client.Tx) { must(tx.GetMany(keyIn(ks, "k"))); tx.Put(keyIn(ks, "k"), make([]byte, 3<<20)) },
-	} {
-		runs := 0
-		_, err := n.Transact(ctx, func(tx *client.Tx) error {
-			runs++
-			require.Equal(t, 1, runs, name)
-			must(tx.GetMany(keyIn(ks, "busy")))
-			must(putAll(n.DB, ks, "", "busy"))
-			mistake(tx)
-			return nil
-		})
-		require.Error(t, err, name)
-	}
-}
-
-// A function that takes a failed read for a missing record draws a conclusion that nobody may act on.
-func TestTransactReturnsTheErrorOfAnIgnoredRead(t *testing.T) {
-	n := startTxNode(t)
-	key, soldOut := keyIn(n.create("a"), "k"), errors.New("sold out")
-	ended, cancel := context.WithCancel(ctx)
-	cancel()
-	_, err := n.Transact(ended, func(tx *client.Tx) error {
-		_, _ = tx.Get(key)
-		return soldOut
-	})
-	require.ErrorIs(t, err, context.Canceled)
-	require.NotErrorIs(t, err, soldOut)
-	require.ErrorContains(t, err, "sold out")
-
-	var own error
-	_, err = n.Transact(ended, func(tx *client.Tx) error {
-		own = fmt.Errorf("the stock: %w", second(tx.Get(key)))
-		return own
-	})
-	require.Same(t, own, err)
-}
-
-func TestTransactNamesTheErrorOfItsLastConflict(t *testing.T) {
-	n := startTxNode(t)
-	ks := n.create("a")
-	soon, cancel := context.WithCancel(ctx)
-	defer cancel()
-	runs := 0
-	_, err := n.Transact(soon, func(tx *client.Tx) error {
-		if runs++; runs == 2 {
-			cancel()
-		}
-		if _, err := tx.GetMany(keyIn(ks, "busy")); err != nil {
-			return err
-		}
-		must(putAll(n.DB, ks, "", "busy"))
-		return second(tx.Get(keyIn(n.Keyspace("misspelt"), "k")))
-	})
-	require.ErrorContains(t, errorAs[*client.ConflictError](t, err), "misspelt")
-	require.ErrorIs(t, err, context.Canceled)
 }

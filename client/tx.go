@@ -20,7 +20,7 @@ import (
 // several goroutines take turns. It panics if it is used after the function has returned.
 //
 // If a read fails, other than for a missing record, the transaction fails with the read's error, even if the function ignores it. The
-// function may wrap that error; any other that it returns is only quoted in the message.
+// function may wrap that error; any other that it returns is only quoted in the message. All reads that fail return the first one's.
 type Tx struct {
 	// mu guards the fields until the function has returned. A scan does not hold it while it yields.
 	mu   sync.Mutex
@@ -43,12 +43,12 @@ type Tx struct {
 	written map[string]*locuspb.Mutation // those of request, by global key
 	size    int
 
-	// failed is the first error that ends the transaction, whatever the function does. unread is the first error of a
-	// read, which the function may wrap.
-	failed  error
-	unread  error
-	dropped ids.KeyspaceID // a keyspace that does not exist any more
-	ended   bool
+	// failed is the first error of a read or a write. It ends the run, whatever the function does. unread is the first of a read.
+	failed    error
+	unread    error
+	overLimit bool           // the run has ended with a *LimitError that is not the function's own
+	dropped   ids.KeyspaceID // a keyspace that does not exist any more
+	ended     bool
 }
 
 type txKeyspace struct {
@@ -135,7 +135,7 @@ func itemOf(m *locuspb.Mutation) Item {
 func (tx *Tx) fetch(global [][]byte) error {
 	for _, key := range global {
 		if err := tx.count(key); err != nil {
-			return err
+			return tx.readFailed(err)
 		}
 	}
 	answers, err := tx.getAll(global, 0)
@@ -193,27 +193,27 @@ func (tx *Tx) count(key []byte) error {
 	tx.reads, tx.readBytes = tx.reads+1, tx.readBytes+len(key)
 	switch {
 	case tx.reads > MaxTxReads:
-		return tx.fail(&LimitError{What: "records read by one transaction", Limit: MaxTxReads, Got: int64(tx.reads)})
+		return &LimitError{What: "number of records that a transaction reads, plus one for each scan,", Limit: MaxTxReads, Got: int64(tx.reads)}
 	case tx.readBytes > MaxTxReadBytes:
-		return tx.fail(&LimitError{What: "bytes of the keys read by one transaction", Limit: MaxTxReadBytes, Got: int64(tx.readBytes)})
+		return &LimitError{What: "size of the keys that a transaction reads", Limit: MaxTxReadBytes, Got: int64(tx.readBytes)}
 	}
 	return nil
 }
 
-// fail lets the transaction fail with err, unless that is nil or it has failed already. It returns err.
-func (tx *Tx) fail(err error) error {
+// fail lets the run fail with err, unless that is nil or it has failed already.
+func (tx *Tx) fail(err error) {
 	if tx.failed == nil {
 		tx.failed = err
 	}
-	return err
 }
 
-// readFailed notes the error of a read, and returns it.
+// readFailed notes the error of a read. It returns the first such error, so that the function wraps the one that counts.
 func (tx *Tx) readFailed(err error) error {
 	if tx.unread == nil {
 		tx.unread = err
 	}
-	return err
+	tx.fail(err)
+	return tx.unread
 }
 
 // Put writes a record when the transaction commits. It takes the options TTL, ExpiresAt, IfAbsent, IfValue and IfTimestamp. A
@@ -222,14 +222,14 @@ func (tx *Tx) readFailed(err error) error {
 func (tx *Tx) Put(key Key, value []byte, opts ...WriteOption) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	_ = tx.fail(tx.write(key, &locuspb.Mutation{Value: bytes.Clone(value)}, opts))
+	tx.fail(tx.write(key, &locuspb.Mutation{Value: bytes.Clone(value)}, opts))
 }
 
 // Delete deletes a key when the transaction commits. It takes the same conditions as Put.
 func (tx *Tx) Delete(key Key, opts ...WriteOption) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	_ = tx.fail(tx.write(key, &locuspb.Mutation{Delete: true}, opts))
+	tx.fail(tx.write(key, &locuspb.Mutation{Delete: true}, opts))
 }
 
 func (tx *Tx) write(key Key, m *locuspb.Mutation, opts []WriteOption) (err error) {
