@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ func (s *app) shellCommand() *cobra.Command {
 "use NAME" chooses another one, and "set" changes the defaults of --output, --timeout and the other shared flags.
 
 Words are quoted as in a POSIX shell, but nothing in them is expanded. "scan | less" sends the output to another program. A "#"
-begins a comment. Other operators of shells, such as ";" and ">", are errors unless they are quoted.
+begins a comment. Other operators of shells, such as ";" and ">", are errors unless they are quoted, and so are O'Brien and {"a":1}.
 Tab completes, Ctrl-R searches the history, Ctrl-C ends a command, Ctrl-D ends the shell. Lines that begin with a space are not kept.
 
 Without a terminal, the commands are read from standard input. The first one that fails ends the shell with its message and its
@@ -149,7 +150,7 @@ func (p *session) script(ctx context.Context, keepGoing bool) error {
 		for line.Open {
 			more, err := in.Line(ctx, "")
 			if errors.Is(err, io.EOF) {
-				return fmt.Errorf("line %d: a quote is not closed", begun)
+				return wrongUse(fmt.Errorf("line %d: %w", begun, cmp.Or(checkEncoding(text), checkWords(line), errors.New("a quote is not closed"))))
 			}
 			if err != nil {
 				return fmt.Errorf("standard input, line %d: %w", number, err)
@@ -158,7 +159,9 @@ func (p *session) script(ctx context.Context, keepGoing bool) error {
 			text += "\n" + more
 			line = prompt.Split(text)
 		}
-		err = p.run(ctx, line)
+		if err = checkEncoding(text); err == nil {
+			err = p.run(ctx, line)
+		}
 		if errors.Is(err, errExit) {
 			return failed
 		}
@@ -190,11 +193,10 @@ func (p *session) run(ctx context.Context, line prompt.Line) error {
 		}
 		return nil
 	}
+	if err := checkWords(line); err != nil {
+		return err
+	}
 	switch {
-	case line.Lookalike != 0:
-		return lookalikeError(line.Lookalike)
-	case line.Operator != "":
-		return operatorError(line.Operator)
 	case line.HasPipe && !p.typed:
 		// A script may have been generated from data, and data must not be able to run programs.
 		return errors.New(`"|" sends output to a program only at a terminal; to pass it as text, quote it: '|'`)
@@ -205,24 +207,6 @@ func (p *session) run(ctx context.Context, line prompt.Line) error {
 		return errors.Join(p.execute(ctx, line.Words, w), w.End())
 	}
 	return p.execute(ctx, line.Words, p.s.out)
-}
-
-// lookalikeError refuses a character that looks like syntax. Whether it were text or not, "delete" could take a wrong key.
-func lookalikeError(r rune) error {
-	return wrongUse(fmt.Errorf("the line has the special character %U: replace it with a plain space or dashes, or put its word into quotes", r))
-}
-
-// operatorError says what to write instead of an operator of other shells. Such a word is not taken for text: otherwise
-// "delete a # b" would delete three keys.
-func operatorError(word string) error {
-	cure := "write one command a line"
-	switch {
-	case strings.HasPrefix(word, "#"):
-		cure = `begin a comment with "# "`
-	case strings.ContainsAny(word, "<>"):
-		cure = `write an answer to a file with "| cat > FILE", at a terminal`
-	}
-	return wrongUse(fmt.Errorf("%q needs quotes to be text: %s, or write %s", word, cure, prompt.Quote(word)))
 }
 
 // pipe runs a command and sends its answer to the standard input of a program.

@@ -253,6 +253,7 @@ func TestShellAbandonsSlowCommands(t *testing.T) {
 		p.types(ctrlC) // one at a time, because the system merges signals that a process has not taken yet
 		return false
 	}, patience, 200*time.Millisecond)
+	require.Contains(t, p.text(), "finishing the seeds in progress")
 }
 
 // TestShellOutlivesItsNode: the shell reports that its node is away, at the start and for each command. As soon as the
@@ -355,6 +356,25 @@ func TestShellScript(t *testing.T) {
 		require.Equal(t, statusUsage, a.code, line)
 		require.Contains(t, a.err, "needs quotes to be text")
 	}
+	// So is all else that would write or delete other keys and values than its author sees.
+	for line, want := range map[string]string{
+		"delete a\u00a0# not b":             "special space U+00A0",
+		"delete “a b c”":                    "typographic quote",
+		"delete a –-if-value b":             "typographic dash",
+		"put a\u200b 2 --if-absent":         `"a\u200b" has the invisible character`,
+		`put a {"n":1}`:                     "within a word",
+		"put a O'Brien":                     "within a word",
+		"put a O'Brien\ndelete b\n# O'Neil": "within a word",
+		"# a comment\rdelete b\r":           "carriage return",
+		"put a \xe9t\xe9":                   "not UTF-8",
+		"\xff\xfeg\x00e\x00t\x00 \x00a\x00": "not UTF-8",
+	} {
+		require.Contains(t, cliWith(t, line, env, "shell", "--keep-going").err, want)
+	}
+	cli(t, env, "delete", "a", "–if-value", "-7").fails(t, "looks like a flag")
+	cli(t, env, "delete", "‑k", "users", "a").fails(t, "looks like a flag")
+	cli(t, env, "delete", "–if-value").is(t, "")
+	cli(t, env, "delete", "–x", "–y").is(t, "")
 	cli(t, env, "scan").is(t, "a\t1\nb\t1\nb;c\t1\n")
 
 	for line, want := range map[string]string{

@@ -218,7 +218,7 @@ func (s *app) deleteCommand() *cobra.Command {
 			if asJob() {
 				return nil
 			}
-			return atLeastOne(cmd, args)
+			return cmp.Or(atLeastOne(cmd, args), checkKeysLikeFlags(cmd, args))
 		},
 	}
 	cond.register(c, true)

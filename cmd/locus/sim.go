@@ -79,7 +79,10 @@ func (s *app) simulate(ctx context.Context, o simulation) error {
 		c.Options.Logger = slog.New(slog.NewTextHandler(s.err, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 	step := s.progress().Step("seeds", int64(o.seeds), progress.Things)
-	defer context.AfterFunc(ctx, step.Done)() // the seeds in progress go on, perhaps behind the prompt of "locus shell"
+	defer context.AfterFunc(ctx, func() {
+		step.Done() // the seeds in progress go on, perhaps behind the prompt of "locus shell"
+		s.progress().Note("finishing the seeds in progress; a second Ctrl-C does not wait for them")
+	})()
 	c.Played = func(sum storesim.Summary) { step.Set(int64(sum.Seeds)) }
 	begin := time.Now()
 	sum, err := c.Run(ctx)

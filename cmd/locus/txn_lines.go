@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -63,6 +64,9 @@ func txnLines(input []byte) ([]string, error) {
 		if input, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), input); err != nil {
 			return nil, fmt.Errorf("reading UTF-16: %w", err)
 		}
+		if bytes.ContainsRune(input, utf8.RuneError) { // the decoder writes it for what it can't read
+			return nil, errors.New("the commands are in UTF-16, and are cut off or have a broken character")
+		}
 	}
 	text, end := string(input), "\n"
 	if !strings.Contains(text, end) {
@@ -71,13 +75,8 @@ func txnLines(input []byte) ([]string, error) {
 	lines := strings.Split(strings.TrimSuffix(text, end), end)
 	for i, line := range lines {
 		lines[i] = strings.TrimRight(strings.TrimPrefix(line, "\ufeff"), "\r") // joined files have a mark each
-		// A carriage return counts as a space between words: "delete a\rdelete b" would delete the key "delete".
-		if strings.ContainsAny(lines[i], "\r\x00") {
-			return nil, fmt.Errorf("line %d has a carriage return or a zero byte within it: commands are text in UTF-8, and other bytes "+
-				"need --hex or --file", i+1)
-		}
-		if !utf8.ValidString(line) {
-			return nil, fmt.Errorf("line %d is not UTF-8: save the commands in that encoding; other bytes need --hex or --file", i+1)
+		if err := checkEncoding(lines[i]); err != nil {
+			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
 	}
 	return lines, nil
@@ -96,10 +95,8 @@ func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 		if i := slices.IndexFunc(lines[1:taken], likeCommand.MatchString); i >= 0 {
 			err = fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into double "+
 				"quotes, or use --file for such a value", lines[1+i])
-		} else if line.Stray && line.Lookalike == 0 {
-			err = errors.New(`a quote or backslash within a word would not be stored: quote the word, as in "O'Brien", '{"a":1}' or 'C:\new'`)
 		}
-		return line, taken, err
+		return line, taken, cmp.Or(err, checkWords(line))
 	}
 	if len(lines) > maxCommandLines {
 		return line, taken, fmt.Errorf("a quote is not closed within %d lines; longer values need --file", maxCommandLines)
@@ -111,12 +108,8 @@ func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
 func (s *app) parseTxnLine(line prompt.Line) ([]txnWrite, error) {
 	words := line.Words
 	switch {
-	case line.Lookalike != 0:
-		return nil, lookalikeError(line.Lookalike)
 	case line.HasPipe:
 		return nil, errors.New(`"|" needs quotes to be text: write '|'`)
-	case line.Operator != "":
-		return nil, operatorError(line.Operator)
 	case len(words) == 0:
 		return nil, nil
 	case len(words) > 1 && strings.EqualFold(words[0], "locus"):

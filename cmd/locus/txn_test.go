@@ -57,7 +57,7 @@ func TestTxn(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("put f 1\n"), 0o600))
 	cliWith(t, "use users\ntxn "+file+"\nget f\n", env, "shell").is(t, "1\n")
 
-	cliWith(t, "use users\ndelete a\u00a0# not f\n", env, "shell").fails(t, "special character U+00A0")
+	txn("\xff\xfep\x00u\x00t\x00 \x00a\x00 \x00b\x00c").fails(t, "cut off")
 
 	for _, empty := range []string{"", "\ufeff\r\n", "# nothing\n"} {
 		require.Equal(t, answer{err: "the input has no command, so nothing was written\n"}, txn(empty))
@@ -127,7 +127,7 @@ func TestTxnWrongLines(t *testing.T) {
 		{"put a 'v'\u00a0--if-absent", "U+00A0", statusUsage},
 		{"delete a \u200b# b", "U+200B", statusUsage},
 		{"delete a –if-value b", "U+2013", statusUsage},
-		{"delete “a b c”", "quote the word", statusUsage},
+		{"delete “a b c”", `the word "“a" has the typographic quote U+201C`, statusUsage},
 		{"put a 1 \\", "ends after a backslash", statusUsage},
 		{"delete a; delete b", "needs quotes", statusUsage},
 		{"delete a | b", "needs quotes", statusUsage},

@@ -24,9 +24,8 @@ type Line struct {
 	Operator string
 	// Stray says that a quote or a backslash was removed that is probably meant as text: O'Brien, {"a":1}, "a",1, 'it''s', C:\new.
 	Stray bool
-	// Lookalike is an unquoted character that may be meant as text or as syntax, so that the line must not run; 0: there is none.
-	// Word processors write them: a no-break space, or at the beginning of a word an invisible one or the dash of –if-value.
-	Lookalike rune
+	// Lookalike is the first unquoted character that may be meant as text or as syntax, so that the line must not run.
+	Lookalike *Lookalike
 }
 
 // Split parses a line as a POSIX shell does, without expanding anything. Between single quotes every character is
@@ -88,13 +87,6 @@ func isOperator(word string) bool {
 // special has the characters that shells and their tools escape with a backslash.
 const special = "!\"#$&'()*,;<>?[\\]^`{|}~"
 
-// Characters that look like nothing, or like syntax, at the beginning of a word.
-const (
-	invisible         = "\u200b\u2060\ufeff"
-	typographicQuotes = "“„‘"
-	dashes            = "–—"
-)
-
 type splitter struct {
 	Line
 	word   strings.Builder
@@ -102,6 +94,7 @@ type splitter struct {
 	quote  byte // the open quote: ', ", or a backslash; 0 for none
 	within byte // the quote around a backslash: " or 0
 	closed bool // the last character is an unquoted semicolon
+	quoted bool // the word has had a quote or a backslash
 	// before is the character before, if it is unquoted text of this word or has closed a quote.
 	before string
 }
@@ -118,9 +111,12 @@ func (s *splitter) endWord() {
 	if s.closed {
 		s.operator(word)
 	}
+	if s.Lookalike != nil && s.Lookalike.Word == "" {
+		s.Lookalike.Word = word
+	}
 	s.Words = append(s.Words, word)
 	s.word.Reset()
-	s.inWord, s.closed = false, false
+	s.inWord, s.closed, s.quoted = false, false, false
 }
 
 // next processes the character c, which is at byte i.
@@ -168,7 +164,7 @@ func (s *splitter) next(i int, c string) {
 	if !s.inWord {
 		s.inWord, s.Last = true, i
 	}
-	s.closed = c == ";"
+	s.closed, s.quoted = c == ";", s.quoted || isQuote(c) || c == `\`
 	switch c {
 	case "'", `"`:
 		flag := before == "=" && strings.HasPrefix(s.word.String(), "-") && !slices.Contains(s.Words, "--")
@@ -176,15 +172,11 @@ func (s *splitter) next(i int, c string) {
 	case `\`:
 		s.quote, s.within = '\\', 0
 	default:
+		if s.Lookalike == nil {
+			s.Lookalike = lookalike(s.word.String(), r, s.quoted)
+		}
 		s.word.WriteString(c)
 		s.before, s.Stray = c, s.Stray || isQuote(before)
-		if begins := s.Last == i; unicode.IsSpace(r) || begins && strings.ContainsRune(invisible, r) {
-			s.Lookalike = r
-		} else if begins {
-			s.Stray = s.Stray || strings.ContainsRune(typographicQuotes, r)
-		} else if last, _ := utf8.DecodeRuneInString(before); strings.ContainsRune(dashes, last) && s.Last == i-len(before) && 'a' <= r && r <= 'z' {
-			s.Lookalike = last
-		}
 	}
 }
 
@@ -192,10 +184,7 @@ func isQuote(c string) bool { return c == "'" || c == `"` }
 
 // Quote quotes a word so that Split returns it unchanged.
 func Quote(word string) string {
-	plain := word != "" && word != "|" && !isOperator(word) && !strings.HasSuffix(word, ";") && strings.IndexFunc(word, func(r rune) bool {
-		return unicode.IsSpace(r) || strings.ContainsRune("'\"\\"+invisible+typographicQuotes+dashes, r)
-	}) < 0
-	if plain {
+	if l := Split("get " + word); slices.Equal(l.Words, []string{"get", word}) && l.Operator == "" && l.Lookalike == nil {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
