@@ -34,8 +34,9 @@ const (
 // Nothing is locked while f runs. If something that f has read is written before the commit, f runs again after a short pause, so
 // it must have no effects besides those on tx, and must reset what it collects. A run that is going to be repeated may see one key
 // before another transaction and the next key after it. Its outcome is never used: if f returns an error, nothing is written, and
-// Transact returns that error only if all that f has read was so at one moment (for a failed read see Tx). A panic of f is not caught.
-// A function that only reads many busy keys may never get through; a Snapshot always does.
+// Transact returns that error only if all that f has read was so at one moment (for a failed read see Tx). The third run that exceeds a
+// limit is the last, whatever it has read. A panic of f is not caught. A function that only reads many busy keys may never get through;
+// a Snapshot always does.
 //
 // If ctx ends after such a conflict, the error is a *ConflictError. Without a deadline of ctx they may go on for Options.Timeout.
 // The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To be able to repeat it
@@ -51,7 +52,7 @@ func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (Timestamp, er
 	for {
 		at, err := t.run(ctx, f)
 		switch {
-		case isTimeUp(ctx, err):
+		case t.conflict.Tries > 0 && isTimeUp(ctx, err):
 			return 0, t.giveUp(err)
 		case err != errRunAgain:
 			return at, err
@@ -162,16 +163,16 @@ func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) 
 // checkFailure is check for a run in which a read or a write has failed. A run that has seen two states may have made a wrong key of
 // them, named a keyspace that was gone, or exceeded a limit (rule T14). Other failures, such as deadlines, end the transaction at once.
 func (tx *Tx) checkFailure(outcome error) (changed []byte, err error) {
-	// The function's error counts only if it wraps the failure. Otherwise it may have taken a failed read for a missing record.
-	if !errors.Is(outcome, tx.failed) {
-		outcome = quoting(tx.failed, "after this failure, the function of the transaction returned", outcome)
-	}
 	missing := errors.As(tx.failed, new(*KeyspaceNotFoundError))
 	tx.overLimit = errors.As(tx.failed, new(*LimitError))
-	if !missing && !tx.overLimit && !errors.As(tx.failed, new(*InvalidArgumentError)) {
-		return nil, outcome
+	if missing || tx.overLimit || errors.As(tx.failed, new(*InvalidArgumentError)) {
+		_, changed, err = tx.check(missing)
 	}
-	if _, changed, err = tx.check(missing); err != nil {
+	// The function's error counts only if it wraps the failure. Otherwise it may have taken a failed read for a missing record.
+	if outcome != tx.failed && (changed != nil || !errors.Is(outcome, tx.failed)) {
+		outcome = quoting(tx.failed, "after this failure, the function of the transaction returned", outcome)
+	}
+	if err != nil {
 		return nil, quoting(err, unchecked, outcome)
 	}
 	return changed, outcome

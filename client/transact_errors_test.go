@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"testing"
 	"time"
 
@@ -218,4 +219,25 @@ func TestTransactReturnsItsFirstFailure(t *testing.T) {
 		return nil
 	})
 	require.ErrorAs(t, err, new(*client.KeyspaceNotFoundError))
+}
+
+// The third run that exceeds a limit ends the transaction. If it is torn, what the function has concluded still does not count.
+func TestTransactOnlyQuotesATornRunOverALimit(t *testing.T) {
+	n := startTxNode(t)
+	ks, loss := n.create("a"), errors.New("money is missing")
+	_, err := n.Transact(ctx, func(tx *client.Tx) error {
+		must(tx.GetMany(keyIn(ks, "a")))
+		must(putAll(n.DB, ks, "", "a", "b"))
+		must(tx.GetMany(keyIn(ks, "b")))
+		return errors.Join(loss, second(tx.Get(ks.Key(make([]byte, 1<<20)))))
+	})
+	require.ErrorAs(t, err, new(*client.LimitError))
+	require.NotErrorIs(t, err, loss)
+	require.ErrorContains(t, err, loss.Error())
+}
+
+// A nil pointer in an error is the caller's mistake, but no reason for a panic.
+func TestTransactReturnsANilPointerAsItIs(t *testing.T) {
+	_, err := startTxNode(t).Transact(ctx, func(*client.Tx) error { return (*fs.PathError)(nil) })
+	require.IsType(t, (*fs.PathError)(nil), err)
 }

@@ -19,8 +19,9 @@ import (
 // Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit. Calls from
 // several goroutines take turns. It panics if it is used after the function has returned.
 //
-// If a read fails, other than for a missing record, the transaction fails with the read's error, even if the function ignores it. The
-// function may wrap that error; any other that it returns is only quoted in the message. All reads that fail return the first one's.
+// If a write has wrong arguments, or a read fails other than for a missing record, the transaction fails with the first such error, even
+// if the function ignores it. The function may wrap that error; any other that it returns is only quoted in the message. All reads that
+// fail return the error of the first.
 type Tx struct {
 	// mu guards the fields until the function has returned. A scan does not hold it while it yields.
 	mu   sync.Mutex
