@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,8 +11,8 @@ import (
 )
 
 // withNumbers lets negative numbers be arguments: "put temperature -5". No flag of locus is a digit, so an argument
-// that begins with a dash and a digit or a point is never meant as a flag. If there is such an argument, all arguments
-// are moved behind a "--", which ends the flags.
+// that begins with a dash and a digit or a point is never meant as a flag. It is moved behind a "--", which ends
+// the flags, together with all later arguments.
 func withNumbers(root *cobra.Command, args []string) []string {
 	c, rest, err := root.Find(args)
 	if err != nil || c.HasSubCommands() {
@@ -19,14 +20,14 @@ func withNumbers(root *cobra.Command, args []string) []string {
 	}
 	c.InheritedFlags() // merges the root's flags into c.Flags()
 	var flags, arguments []string
-	numbers := false
+	numbers, end := false, len(rest) // end is the number of arguments before the "--"
 	for i := 0; i < len(rest); i++ {
 		switch arg := rest[i]; {
 		case arg == "--":
-			arguments = append(arguments, rest[i+1:]...)
+			end, arguments = min(end, len(arguments)), append(arguments, rest[i+1:]...)
 			i = len(rest)
 		case isNumber(arg):
-			arguments, numbers = append(arguments, arg), true
+			end, arguments, numbers = min(end, len(arguments)), append(arguments, arg), true
 		case len(arg) < 2 || arg[0] != '-':
 			arguments = append(arguments, arg)
 		case takesNext(c.Flags(), arg) && i+1 < len(rest):
@@ -39,8 +40,7 @@ func withNumbers(root *cobra.Command, args []string) []string {
 	if !numbers {
 		return args
 	}
-	out := append(strings.Fields(c.CommandPath())[1:], flags...)
-	return append(append(out, "--"), arguments...)
+	return slices.Concat(strings.Fields(c.CommandPath())[1:], flags, arguments[:end], []string{"--"}, arguments[end:])
 }
 
 // isNumber says whether an argument begins like a negative number.

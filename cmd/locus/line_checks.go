@@ -3,6 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
+	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -14,15 +17,49 @@ import (
 // The checks here refuse commands that would do something else than their author sees. Whatever "delete" does not understand is
 // a key to it.
 
-// checkEncoding refuses a command of a script or a transaction that is not text in UTF-8.
-func checkEncoding(command string) error {
+// maxCommandLines bounds the lines of one command. It is split anew with each of them, so a forgotten quote in a large input
+// would take quadratic time.
+const maxCommandLines = 1000
+
+var likeCommand = regexp.MustCompile(`(?i)^\s*(locus\s+)?(put|delete)\s+\S`)
+
+// readCommand reads the lines of one command of a script or a transaction. It returns io.EOF if there is none. After any other error
+// nobody knows where the command ends, so no later line may run.
+func readCommand(next func() (string, error)) (line prompt.Line, err error) {
+	var lines []string
+	for len(lines) == 0 || line.Open && checkWords(line) == nil {
+		text, err := next()
+		switch {
+		case errors.Is(err, io.EOF) && line.Open:
+			return line, wrongUse(errors.New("a quote is not closed, or the input ends after a backslash"))
+		case err != nil:
+			return line, err
+		case len(lines) == maxCommandLines:
+			return line, wrongUse(fmt.Errorf("a quote is not closed within %d lines; longer values need --file", maxCommandLines))
+		}
+		if err := checkEncoding(text); err != nil {
+			return line, &inputError{err}
+		}
+		lines = append(lines, text)
+		line = prompt.Split(strings.Join(lines, "\n"))
+	}
+	// Two apostrophes, as in 'tis and 'twas, would make a value of all commands between them.
+	if i := slices.IndexFunc(lines[1:], likeCommand.MatchString); i >= 0 {
+		return line, wrongUse(fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into "+
+			"double quotes, or use --file for such a value", lines[1+i]))
+	}
+	return line, checkWords(line)
+}
+
+// checkEncoding refuses a line of a script or a transaction that is not text in UTF-8.
+func checkEncoding(line string) error {
 	const other = "other bytes need --hex or --file"
 	switch {
-	case !utf8.ValidString(command):
+	case !utf8.ValidString(line):
 		return errors.New("the text is not UTF-8: save the commands in that encoding; " + other)
-	case strings.Contains(command, "\x00"):
+	case strings.Contains(line, "\x00"):
 		return errors.New("the text has a zero byte: save the commands in UTF-8; " + other)
-	case strings.Contains(command, "\r"): // it counts as a space: "delete a\rdelete b" would delete the key "delete"
+	case strings.Contains(line, "\r"): // it counts as a space: "delete a\rdelete b" would delete the key "delete"
 		return errors.New("a carriage return is within the line: end lines with LF or CRLF; " + other)
 	}
 	return nil
@@ -33,8 +70,6 @@ func checkWords(line prompt.Line) error {
 	switch {
 	case line.Lookalike != nil:
 		return lookalikeError(*line.Lookalike)
-	case line.Operator != "":
-		return operatorError(line.Operator)
 	case line.Stray:
 		return wrongUse(errors.New(`a quote or backslash within a word would be lost: quote the word, as in "O'Brien", '{"a":1}' or 'C:\new'`))
 	}
@@ -64,12 +99,18 @@ func operatorError(word string) error {
 	return wrongUse(fmt.Errorf("%q needs quotes to be text: %s, or write %s", word, cure, prompt.Quote(word)))
 }
 
-// checkKeysLikeFlags refuses a list of keys in which one is a flag of the command, written with typographic dashes.
+// checkKeysLikeFlags refuses a list of keys in which one before "--" is a flag of the command, written with typographic dashes.
 func checkKeysLikeFlags(c *cobra.Command, keys []string) error {
+	if len(keys) == 1 {
+		return nil
+	}
+	if n := c.ArgsLenAtDash(); n >= 0 {
+		keys = keys[:n]
+	}
 	for _, key := range keys {
-		dash, name := prompt.LikeFlag(key)
-		if dash != 0 && len(keys) > 1 && (c.Flags().Lookup(name) != nil || len(name) == 1 && c.Flags().ShorthandLookup(name) != nil) {
-			return fmt.Errorf("%q looks like a flag, but has the typographic dash %U: write plain dashes, or name such a key alone", key, dash)
+		dash, name := prompt.LikeFlag(strings.ToLower(key))
+		if dash != 0 && (c.Flags().Lookup(name) != nil || c.Flags().ShorthandLookup(name[:1]) != nil) {
+			return fmt.Errorf(`%q looks like a flag, but has the typographic dash %U: write plain dashes, or "--" before such keys`, key, dash)
 		}
 	}
 	return nil

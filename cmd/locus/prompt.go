@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -137,31 +136,19 @@ func (p *session) read(ctx context.Context, in *prompt.Input) (prompt.Line, erro
 func (p *session) script(ctx context.Context, keepGoing bool) error {
 	in := prompt.NewScript(p.s.in)
 	var failed error
-	for number := 1; ; number++ {
-		begun := number
-		text, err := in.Line(ctx, "")
+	for number := 0; ; {
+		begun := number + 1
+		line, err := readCommand(func() (string, error) {
+			number++
+			return in.Line(ctx, "")
+		})
 		if errors.Is(err, io.EOF) {
 			return failed
 		}
 		if err != nil {
-			return fmt.Errorf("standard input, line %d: %w", number, err)
+			return fmt.Errorf("line %d: %w", begun, err)
 		}
-		line := prompt.Split(text)
-		for line.Open {
-			more, err := in.Line(ctx, "")
-			if errors.Is(err, io.EOF) {
-				return wrongUse(fmt.Errorf("line %d: %w", begun, cmp.Or(checkEncoding(text), checkWords(line), errors.New("a quote is not closed"))))
-			}
-			if err != nil {
-				return fmt.Errorf("standard input, line %d: %w", number, err)
-			}
-			number++
-			text += "\n" + more
-			line = prompt.Split(text)
-		}
-		if err = checkEncoding(text); err == nil {
-			err = p.run(ctx, line)
-		}
+		err = p.run(ctx, line)
 		if errors.Is(err, errExit) {
 			return failed
 		}
@@ -197,6 +184,8 @@ func (p *session) run(ctx context.Context, line prompt.Line) error {
 		return err
 	}
 	switch {
+	case line.Operator != "":
+		return operatorError(line.Operator)
 	case line.HasPipe && !p.typed:
 		// A script may have been generated from data, and data must not be able to run programs.
 		return errors.New(`"|" sends output to a program only at a terminal; to pass it as text, quote it: '|'`)

@@ -34,10 +34,15 @@ func (p *session) complete(text string, pos int) (head string, offers []string, 
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), p.tabTime)
 	defer cancel()
-	for _, word := range p.candidates(ctx, words) {
+	candidates := p.candidates(ctx, words)
+	for _, word := range candidates {
 		offers = append(offers, prompt.Quote(word))
 	}
-	if len(offers) == 1 && tail == "" && !strings.HasSuffix(offers[0], "=") && !strings.HasSuffix(offers[0], string(filepath.Separator)) {
+	switch {
+	case len(offers) != 1 || tail != "":
+	case strings.HasSuffix(candidates[0], string(filepath.Separator)):
+		offers[0] = strings.TrimSuffix(offers[0], "'") // the word goes on, within its quotes
+	case !strings.HasSuffix(offers[0], "="):
 		offers[0] += " " // the only completion, so the word is finished
 	}
 	return head, offers, tail

@@ -339,7 +339,7 @@ func TestShellsShareTheirHistory(t *testing.T) {
 func TestShellScript(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cliWith(t, "\ufeff# a comment\r\nput a 'x\ny'\r\n\r\nget a", env, "shell").is(t, "x\ny\n")
+	cliWith(t, "\ufeff# a comment\r\nput a 'x\ny'\r\n\r\n\ufeffget a", env, "shell").is(t, "x\ny\n")
 
 	const lines = "put a 1\nget 'b\n'\nget a\nget c\n"
 	a := cliWith(t, lines, env, "shell")
@@ -358,21 +358,27 @@ func TestShellScript(t *testing.T) {
 	}
 	// So is all else that would write or delete other keys and values than its author sees.
 	for line, want := range map[string]string{
-		"delete a\u00a0# not b":             "special space U+00A0",
-		"delete “a b c”":                    "typographic quote",
-		"delete a –-if-value b":             "typographic dash",
-		"put a\u200b 2 --if-absent":         `"a\u200b" has the invisible character`,
-		`put a {"n":1}`:                     "within a word",
-		"put a O'Brien":                     "within a word",
-		"put a O'Brien\ndelete b\n# O'Neil": "within a word",
-		"# a comment\rdelete b\r":           "carriage return",
-		"put a \xe9t\xe9":                   "not UTF-8",
-		"\xff\xfeg\x00e\x00t\x00 \x00a\x00": "not UTF-8",
+		"delete a\u00a0# not b":                "special space U+00A0",
+		"delete “a b c”":                       "typographic quote",
+		"delete a –-if-value b":                "typographic dash",
+		"put a\u200b 2 --if-absent":            `"a\u200b" has the invisible character`,
+		`put a {"n":1}`:                        "within a word",
+		"put a O'Brien":                        "within a word",
+		"put a 'tis\ndelete b\n'":              "goes on into",
+		"put c “x\ndelete b\n”":                "typographic quote",
+		"put a O'Brien\nput c 'x\ndelete b\n'": "within a word",
+		"# a comment\rdelete b\r":              "carriage return",
+		"put a \xe9t\xe9":                      "not UTF-8",
+		"\xff\xfeg\x00e\x00t\x00 \x00a\x00":    "not UTF-8",
 	} {
 		require.Contains(t, cliWith(t, line, env, "shell", "--keep-going").err, want)
 	}
 	cli(t, env, "delete", "a", "–if-value", "-7").fails(t, "looks like a flag")
-	cli(t, env, "delete", "‑k", "users", "a").fails(t, "looks like a flag")
+	for _, flag := range []string{"‑k", "–kusers", "–If-value", "–if-value\u00a07"} {
+		cli(t, env, "delete", "a", flag).fails(t, "looks like a flag")
+		cliWith(t, "delete a '"+flag+"'", env, "txn").fails(t, "looks like a flag")
+		cli(t, env, "delete", "--", "none", flag, "-7").is(t, "")
+	}
 	cli(t, env, "delete", "–if-value").is(t, "")
 	cli(t, env, "delete", "–x", "–y").is(t, "")
 	cli(t, env, "scan").is(t, "a\t1\nb\t1\nb;c\t1\n")
@@ -458,6 +464,11 @@ func TestShellCompletes(t *testing.T) {
 	}
 	_, offers, _ := p.complete("scan --lim", 10)
 	require.Equal(t, []string{"--limit "}, offers, "goes on behind the word")
+
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "my dir"), 0o700))
+	typed := "import " + dir + "/m"
+	_, offers, _ = p.complete(typed, len(typed))
+	require.Equal(t, []string{"'" + dir + "/my dir/"}, offers, "goes on within the quotes")
 
 	// There are more keys than are offered, so the editor must not complete 0 to the common prefix 00.
 	_, offers, _ = p.complete("get -k many 0", 13)

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os/signal"
 	"runtime"
 	"runtime/debug"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -57,10 +55,8 @@ seeds and their rate. To continue after an earlier run, begin at its first seed 
 		if o.seeds < 1 || o.steps < 1 || o.parallel < 0 {
 			return wrongUse(fmt.Errorf("--seeds %d, --steps %d and --parallel %d: the first two must be at least 1, the last not negative", o.seeds, o.steps, o.parallel))
 		}
-		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
-		defer stop()
-		context.AfterFunc(ctx, stop) // the seeds in progress are completed, which a second Ctrl-C does not wait for
-		return s.simulate(ctx, o)
+		const grace = time.Hour // the summary needs the seeds in progress
+		return interruptible(cmd.Context(), grace, func(ctx context.Context) error { return s.simulate(ctx, o) })
 	}
 	return c
 }

@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
+	"io"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -20,10 +20,6 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// maxCommandLines bounds the lines of one command. It is split anew with each of them, so a forgotten quote in a large input
-// would take quadratic time.
-const maxCommandLines = 1000
-
 // parseTxn returns the writes of a transaction's commands in their order, or an error that names a line.
 func (s *app) parseTxn(input []byte) (writes []txnWrite, err error) {
 	lines, err := txnLines(input)
@@ -33,9 +29,14 @@ func (s *app) parseTxn(input []byte) (writes []txnWrite, err error) {
 	first, size := map[[2]string]int{}, 0 // first has the first line for each keyspace and key
 	for i := 0; i < len(lines); {
 		number := i + 1
-		line, taken, err := splitCommand(lines[i:])
+		line, err := readCommand(func() (string, error) {
+			if i++; i > len(lines) {
+				return "", io.EOF
+			}
+			return lines[i-1], nil
+		})
 		var more []txnWrite
-		if i += taken; err == nil {
+		if err == nil {
 			more, err = s.parseTxnLine(line)
 		}
 		if err != nil {
@@ -65,7 +66,7 @@ func txnLines(input []byte) ([]string, error) {
 			return nil, fmt.Errorf("reading UTF-16: %w", err)
 		}
 		if bytes.ContainsRune(input, utf8.RuneError) { // the decoder writes it for what it can't read
-			return nil, errors.New("the commands are in UTF-16, and are cut off or have a broken character")
+			return nil, errors.New("the commands are in UTF-16, and are cut off or have a broken character (U+FFFD)")
 		}
 	}
 	text, end := string(input), "\n"
@@ -75,33 +76,8 @@ func txnLines(input []byte) ([]string, error) {
 	lines := strings.Split(strings.TrimSuffix(text, end), end)
 	for i, line := range lines {
 		lines[i] = strings.TrimRight(strings.TrimPrefix(line, "\ufeff"), "\r") // joined files have a mark each
-		if err := checkEncoding(lines[i]); err != nil {
-			return nil, fmt.Errorf("line %d: %w", i+1, err)
-		}
 	}
 	return lines, nil
-}
-
-var likeCommand = regexp.MustCompile(`(?i)^\s*(locus\s+)?(put|delete)\s+\S`)
-
-// splitCommand splits the command that begins on the first of some lines, and returns how many of them it takes.
-func splitCommand(lines []string) (line prompt.Line, taken int, err error) {
-	for taken = 1; taken <= min(len(lines), maxCommandLines); taken++ {
-		line = prompt.Split(strings.Join(lines[:taken], "\n"))
-		if line.Open && !line.Stray {
-			continue
-		}
-		// Two apostrophes, as in 'tis and 'twas, would make a value of all commands between them.
-		if i := slices.IndexFunc(lines[1:taken], likeCommand.MatchString); i >= 0 {
-			err = fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into double "+
-				"quotes, or use --file for such a value", lines[1+i])
-		}
-		return line, taken, cmp.Or(err, checkWords(line))
-	}
-	if len(lines) > maxCommandLines {
-		return line, taken, fmt.Errorf("a quote is not closed within %d lines; longer values need --file", maxCommandLines)
-	}
-	return line, taken, errors.New("a quote is not closed, or the input ends after a backslash")
 }
 
 // parseTxnLine returns the writes of one command; none for an empty line or a comment.
@@ -110,6 +86,8 @@ func (s *app) parseTxnLine(line prompt.Line) ([]txnWrite, error) {
 	switch {
 	case line.HasPipe:
 		return nil, errors.New(`"|" needs quotes to be text: write '|'`)
+	case line.Operator != "":
+		return nil, operatorError(line.Operator)
 	case len(words) == 0:
 		return nil, nil
 	case len(words) > 1 && strings.EqualFold(words[0], "locus"):
@@ -226,7 +204,7 @@ func (l *txnLine) delete(c *cobra.Command, args []string) (writes []txnWrite, er
 		w.delete = true
 		writes = append(writes, w)
 	}
-	return writes, atLeastOne(c, args)
+	return writes, cmp.Or(atLeastOne(c, args), checkKeysLikeFlags(c, args))
 }
 
 // write returns the write of a key with the line's flags, without a value.

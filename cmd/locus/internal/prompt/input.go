@@ -80,16 +80,12 @@ func NewTyped(r io.Reader, w io.Writer) *Input {
 // NewScript returns an Input for a script. It writes no prompts and does not handle interruptions.
 func NewScript(r io.Reader) *Input {
 	lines := bufio.NewReader(r)
-	first := true
 	return &Input{read: func(string) (string, error) {
 		text, err := lines.ReadString('\n')
-		if first {
-			text, first = strings.TrimPrefix(text, "\ufeff"), false
-		}
 		if text != "" {
 			err = nil // the next call returns io.EOF
 		}
-		return strings.TrimRight(text, "\r\n"), err
+		return strings.TrimRight(strings.TrimPrefix(text, "\ufeff"), "\r\n"), err // joined files have a byte order mark each
 	}}
 }
 

@@ -19,7 +19,7 @@ type LookalikeKind int
 // The kinds of lookalikes.
 const (
 	Space         LookalikeKind = iota // not of ASCII, anywhere in a word
-	Invisible                          // anywhere in a word; those that scripts and emoji need only at its beginning
+	Invisible                          // anywhere in a word; those that scripts and emoji need only at its beginning or behind a to z
 	QuotationMark                      // typographic, at the beginning of a word or of a flag's value
 	Dash                               // of a word like –flag
 )
@@ -32,7 +32,7 @@ func lookalike(beginning string, r rune, quoted bool) *Lookalike {
 	switch {
 	case unicode.IsSpace(r):
 		return &Lookalike{Char: r, Kind: Space}
-	case unicode.Is(unicode.Cf, r) && !unicode.Is(unicode.Prepended_Concatenation_Mark, r) && (beginning == "" || !joins(r)):
+	case isInvisible(beginning, r):
 		return &Lookalike{Char: r, Kind: Invisible}
 	case (beginning == "" || value) && (unicode.In(r, unicode.Pi, unicode.Pf) || strings.ContainsRune("„‚＂＇", r)):
 		return &Lookalike{Char: r, Kind: QuotationMark}
@@ -44,8 +44,15 @@ func lookalike(beginning string, r rune, quoted bool) *Lookalike {
 	return nil
 }
 
-// joins says whether an invisible character is a part of words: of Persian and Indic ones, or of emoji.
-func joins(r rune) bool { return unicode.Is(unicode.Join_Control, r) || 0xe0020 <= r && r <= 0xe007f }
+// isInvisible says whether a character has no effect that can be seen behind the beginning of a word.
+func isInvisible(beginning string, r rune) bool {
+	const mongolianVowelSeparator, firstTag, lastTag = 0x180e, 0xe0020, 0xe007f
+	if unicode.In(r, unicode.Join_Control, unicode.Variation_Selector) || r == mongolianVowelSeparator || firstTag <= r && r <= lastTag {
+		last, size := utf8.DecodeLastRuneInString(beginning) // these shape emoji and the letters of some scripts
+		return size == 0 || size == 1 && unicode.IsLetter(last)
+	}
+	return unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point) && !unicode.Is(unicode.Prepended_Concatenation_Mark, r)
+}
 
 // isDash says whether a character looks like a hyphen. The last one is what Japanese keyboards type for it.
 func isDash(r rune) bool { return unicode.Is(unicode.Dash, r) || r == 'ー' }
@@ -53,11 +60,11 @@ func isDash(r rune) bool { return unicode.Is(unicode.Dash, r) || r == 'ー' }
 // LikeFlag finds words that would be a flag if their dashes were plain ones. It returns the first other dash, or 0, and the
 // flag's name.
 func LikeFlag(word string) (dash rune, name string) {
-	name = strings.TrimLeftFunc(word, isDash)
-	dash, size := utf8.DecodeRuneInString(strings.TrimLeft(word[:len(word)-len(name)], "-"))
-	if size == 0 || name == "" || name[0] < 'a' || name[0] > 'z' {
+	rest := strings.TrimLeftFunc(word, isDash)
+	dash, size := utf8.DecodeRuneInString(strings.TrimLeft(word[:len(word)-len(rest)], "-"))
+	name = rest[:len(rest)-len(strings.TrimLeft(rest, "abcdefghijklmnopqrstuvwxyz-"))]
+	if size == 0 || name == "" {
 		return 0, ""
 	}
-	name, _, _ = strings.Cut(name, "=")
 	return dash, name
 }

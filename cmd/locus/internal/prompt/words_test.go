@@ -51,7 +51,7 @@ func TestSplit(t *testing.T) {
 func TestLookalikes(t *testing.T) {
 	for kind, words := range map[LookalikeKind][]string{
 		Space:         {"a\u202fb", "'a'\u00a0"},
-		Invisible:     {"\u200e--if-value", "\u00ad--hex", "a\u200b", "a\ufeffb", "'a'\u2060", "\u200da"},
+		Invisible:     {"\u200e--if-value", "\u00ad--hex", "a\u200b", "a\ufeffb", "'a'\u2060", "\u200da", "a\u200d", "a\ufe0f", "\u3164"},
 		QuotationMark: {"“a", "„a", "«a", "”a", "‘a", "＂a", "--if-value=“a"},
 		Dash:          {"–hex", "—hex", "–-hex", "-–hex", "––hex", "‐‐hex", "‑k", "−k", "－k", "ーk"},
 	} {
@@ -64,7 +64,7 @@ func TestLookalikes(t *testing.T) {
 	}
 	for _, word := range []string{
 		"l’été", "5″", "−5", "–", "a–b", "—Ann", "--a–b", "「はい」", "ラーメン", "👩\u200d🚀", "🏴\U000e0067\U000e007f", "می\u200cخواهم",
-		"'“a b”'", "\"a\u200b\"", "'–'k", `\–k`, "a=“b”",
+		"'“a b”'", "\"a\u200b\"", "'–'k", `\–k`, "a=“b”", "1\ufe0f\u20e3", "ᠬᠠᠷ\u180eᠠ",
 	} {
 		require.Nil(t, Split("put a "+word).Lookalike, "%+q", word)
 	}
