@@ -10,37 +10,41 @@ import (
 	"github.com/locuskv/locus/internal/duration"
 )
 
-// withNumbers lets negative numbers be arguments: "put temperature -5". No flag of locus is a digit, so an argument
-// that begins with a dash and a digit or a point is never meant as a flag. It is moved behind a "--", which ends
-// the flags, together with all later arguments.
-func withNumbers(root *cobra.Command, args []string) []string {
+// prepareArgs returns a command line as cobra has to see it. Negative numbers may be arguments: "put temperature -5". No flag of
+// locus is a digit, so an argument that begins with a dash and a digit or a point is never meant as a flag. If there is such an
+// argument, all arguments are moved behind a "--", which ends the flags.
+func prepareArgs(root *cobra.Command, args []string) ([]string, error) {
 	c, rest, err := root.Find(args)
 	if err != nil || c.HasSubCommands() {
-		return args
+		return args, nil
 	}
 	c.InheritedFlags() // merges the root's flags into c.Flags()
-	var flags, arguments []string
-	numbers, end := false, len(rest) // end is the number of arguments before the "--"
+	path := strings.Fields(c.CommandPath())[1:]
+	var flags, arguments, behind []string
 	for i := 0; i < len(rest); i++ {
 		switch arg := rest[i]; {
 		case arg == "--":
-			end, arguments = min(end, len(arguments)), append(arguments, rest[i+1:]...)
-			i = len(rest)
-		case isNumber(arg):
-			end, arguments, numbers = min(end, len(arguments)), append(arguments, arg), true
-		case len(arg) < 2 || arg[0] != '-':
+			behind, i = rest[i+1:], len(rest)
+		case isNumber(arg), len(arg) < 2 || arg[0] != '-':
 			arguments = append(arguments, arg)
-		case takesNext(c.Flags(), arg) && i+1 < len(rest):
+		case !takesNext(c.Flags(), arg):
+			flags = append(flags, arg)
+		case i+1 == len(rest): // cobra says that its value is missing, as long as nothing follows it
+			return slices.Concat(path, flags, []string{arg}), nil
+		default:
 			flags = append(flags, arg, rest[i+1])
 			i++
-		default:
-			flags = append(flags, arg)
 		}
 	}
-	if !numbers {
-		return args
+	if _, ok := c.Annotations[deletesKeys]; ok && len(arguments)+len(behind) > 1 {
+		if err := checkKeysLikeFlags(c, arguments); err != nil {
+			return nil, err
+		}
 	}
-	return slices.Concat(strings.Fields(c.CommandPath())[1:], flags, arguments[:end], []string{"--"}, arguments[end:])
+	if !slices.ContainsFunc(arguments, isNumber) {
+		return args, nil
+	}
+	return slices.Concat(path, flags, []string{"--"}, arguments, behind), nil
 }
 
 // isNumber says whether an argument begins like a negative number.

@@ -43,9 +43,13 @@ func readCommand(next func() (string, error)) (line prompt.Line, err error) {
 		lines = append(lines, text)
 		line = prompt.Split(strings.Join(lines, "\n"))
 	}
+	// A script may have been generated from data, and data must not be able to run programs.
+	if line.HasPipe {
+		return line, wrongUse(errors.New(`"|" needs quotes to be text: write '|'; it sends output to a program only at a terminal`))
+	}
 	// Two apostrophes, as in 'tis and 'twas, would make a value of all commands between them.
 	if i := slices.IndexFunc(lines[1:], likeCommand.MatchString); i >= 0 {
-		return line, wrongUse(fmt.Errorf("a quote goes on into %.40q, which looks like a command: put a word with an apostrophe into "+
+		return line, wrongUse(fmt.Errorf("a quote or backslash goes on into %.40q, which looks like a command: put a word with an apostrophe into "+
 			"double quotes, or use --file for such a value", lines[1+i]))
 	}
 	return line, checkWords(line)
@@ -99,18 +103,17 @@ func operatorError(word string) error {
 	return wrongUse(fmt.Errorf("%q needs quotes to be text: %s, or write %s", word, cure, prompt.Quote(word)))
 }
 
-// checkKeysLikeFlags refuses a list of keys in which one before "--" is a flag of the command, written with typographic dashes.
+// deletesKeys is the annotation of a command that deletes any number of keys.
+const deletesKeys = "deletes keys"
+
+// checkKeysLikeFlags refuses keys that are flags of the command, written with typographic dashes.
 func checkKeysLikeFlags(c *cobra.Command, keys []string) error {
-	if len(keys) == 1 {
-		return nil
-	}
-	if n := c.ArgsLenAtDash(); n >= 0 {
-		keys = keys[:n]
-	}
 	for _, key := range keys {
 		dash, name := prompt.LikeFlag(strings.ToLower(key))
-		if dash != 0 && (c.Flags().Lookup(name) != nil || c.Flags().ShorthandLookup(name[:1]) != nil) {
-			return fmt.Errorf(`%q looks like a flag, but has the typographic dash %U: write plain dashes, or "--" before such keys`, key, dash)
+		short := len(name) == 1 && c.Flags().ShorthandLookup(name) != nil
+		withKeyspace := strings.HasPrefix(name, "k") && key == strings.ToLower(key) // –kusers
+		if dash != 0 && (c.Flags().Lookup(name) != nil || short || withKeyspace) {
+			return wrongUse(fmt.Errorf(`%q looks like a flag, but has the typographic dash %U: write plain dashes, or "--" before such keys`, key, dash))
 		}
 	}
 	return nil

@@ -53,7 +53,6 @@ status, unless --keep-going is given.`,
 func (p *session) interactive(ctx context.Context) (err error) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	p.typed = true
 	var in *prompt.Input
 	if p.s.out == io.Writer(os.Stdout) && cwriter.IsTerminal(int(os.Stdout.Fd())) {
 		state := prompt.StateDir(p.s.getenv, "locus")
@@ -145,10 +144,10 @@ func (p *session) script(ctx context.Context, keepGoing bool) error {
 		if errors.Is(err, io.EOF) {
 			return failed
 		}
-		if err != nil {
-			return fmt.Errorf("line %d: %w", begun, err)
+		unreadable := err != nil
+		if !unreadable {
+			err = p.run(ctx, line)
 		}
-		err = p.run(ctx, line)
 		if errors.Is(err, errExit) {
 			return failed
 		}
@@ -168,7 +167,9 @@ func (p *session) script(ctx context.Context, keepGoing bool) error {
 		if failed == nil {
 			failed = &scriptError{first: err}
 		}
-		failed.(*scriptError).count++
+		if failed.(*scriptError).count++; unreadable {
+			return fmt.Errorf("%w; the lines behind line %d were not run", failed, begun)
+		}
 	}
 }
 
@@ -186,9 +187,6 @@ func (p *session) run(ctx context.Context, line prompt.Line) error {
 	switch {
 	case line.Operator != "":
 		return operatorError(line.Operator)
-	case line.HasPipe && !p.typed:
-		// A script may have been generated from data, and data must not be able to run programs.
-		return errors.New(`"|" sends output to a program only at a terminal; to pass it as text, quote it: '|'`)
 	case line.HasPipe:
 		return p.pipe(ctx, line)
 	case p.toTerminal:

@@ -41,7 +41,9 @@ func (p *session) complete(text string, pos int) (head string, offers []string, 
 	switch {
 	case len(offers) != 1 || tail != "":
 	case strings.HasSuffix(candidates[0], string(filepath.Separator)):
-		offers[0] = strings.TrimSuffix(offers[0], "'") // the word goes on, within its quotes
+		if _, err := os.Stat(candidates[0]); err == nil {
+			offers[0] = strings.TrimSuffix(offers[0], "'") // a directory: the word goes on, within its quotes
+		}
 	case !strings.HasSuffix(offers[0], "="):
 		offers[0] += " " // the only completion, so the word is finished
 	}

@@ -25,7 +25,6 @@ type session struct {
 	s          *app
 	flags      *pflag.FlagSet // defaults of the commands' flags
 	timing     bool           // print how long each command took
-	typed      bool           // the lines are typed, not read from a script
 	toTerminal bool           // answers go to a terminal
 	tabTime    time.Duration  // how long the Tab key may take
 	connection connection
@@ -77,7 +76,10 @@ func (p *session) execute(ctx context.Context, words []string, out io.Writer) er
 			s.output = "text" // a command without CSV ignores "set output csv", but refuses its own --output csv
 		}
 	}
-	root.SetArgs(withNumbers(root, words))
+	if words, err = prepareArgs(root, words); err != nil {
+		return err
+	}
+	root.SetArgs(words)
 	err = interruptible(ctx, cleanupTime, root.ExecuteContext)
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.Canceled):

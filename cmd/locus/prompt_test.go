@@ -365,6 +365,7 @@ func TestShellScript(t *testing.T) {
 		`put a {"n":1}`:                        "within a word",
 		"put a O'Brien":                        "within a word",
 		"put a 'tis\ndelete b\n'":              "goes on into",
+		"put c | 'x\ndelete b\n'":              "were not run",
 		"put c “x\ndelete b\n”":                "typographic quote",
 		"put a O'Brien\nput c 'x\ndelete b\n'": "within a word",
 		"# a comment\rdelete b\r":              "carriage return",
@@ -380,14 +381,17 @@ func TestShellScript(t *testing.T) {
 		cli(t, env, "delete", "--", "none", flag, "-7").is(t, "")
 	}
 	cli(t, env, "delete", "–if-value").is(t, "")
-	cli(t, env, "delete", "–x", "–y").is(t, "")
+	cli(t, env, "delete", "–x", "—Oslo", "—Kiel", "–hello").is(t, "")
+	cli(t, env, "delete", "a", "-7", "–if-value", "b").fails(t, "looks like a flag")
+	cli(t, env, "delete", "a", "-7", "--if-value").fails(t, "needs an argument")
+	require.Equal(t, statusNotFound, cliWith(t, "get none\nput a O'Brien", env, "shell", "--keep-going").code)
 	cli(t, env, "scan").is(t, "a\t1\nb\t1\nb;c\t1\n")
 
 	for line, want := range map[string]string{
 		"gte a":              `did you mean`,
 		"put a 'b":           "line 1: a quote is not closed",
 		"put a b | rm":       "only at a terminal",
-		"| less":             `there is no command before "|"`,
+		"| less":             "only at a terminal",
 		"start --insecure":   `with "locus start"`,
 		"demo":               `with "locus demo"`,
 		"shell":              "this is the shell already",

@@ -204,7 +204,7 @@ func (s *app) deleteCommand() *cobra.Command {
 	var job jobFlags
 	asJob := func() bool { return part != (spanFlags{}) || job.where.set }
 	c := &cobra.Command{
-		Use: "delete KEY...", Short: "Delete keys; one that does not exist is no error",
+		Use: "delete KEY...", Short: "Delete keys; one that does not exist is no error", Annotations: map[string]string{deletesKeys: ""},
 		Long: "Delete keys; one that does not exist is no error. \"-\" stands for the keys on standard input, one a line, as scan writes them.\n" +
 			"Each key is deleted by itself: after a failure some are gone, and deleting again deletes the rest.\n\n" +
 			"With --prefix, or --start and --end, and no key, all records that this part of the keyspace has now are deleted by a job,\n" +
@@ -218,7 +218,7 @@ func (s *app) deleteCommand() *cobra.Command {
 			if asJob() {
 				return nil
 			}
-			return cmp.Or(atLeastOne(cmd, args), checkKeysLikeFlags(cmd, args))
+			return atLeastOne(cmd, args)
 		},
 	}
 	cond.register(c, true)

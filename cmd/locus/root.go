@@ -45,8 +45,11 @@ type app struct {
 func run(ctx context.Context, args []string, streams streams) int {
 	s := &app{streams: streams}
 	root := newRoot(s)
-	root.SetArgs(append([]string{}, withNumbers(root, args)...)) // cobra takes nil for the arguments of the process
-	err := root.ExecuteContext(ctx)
+	args, err := prepareArgs(root, args)
+	if err == nil {
+		root.SetArgs(append([]string{}, args...)) // cobra takes nil for the arguments of the process
+		err = root.ExecuteContext(ctx)
+	}
 	if !s.validated {
 		err = wrongUse(err)
 	}

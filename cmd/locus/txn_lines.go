@@ -84,8 +84,6 @@ func txnLines(input []byte) ([]string, error) {
 func (s *app) parseTxnLine(line prompt.Line) ([]txnWrite, error) {
 	words := line.Words
 	switch {
-	case line.HasPipe:
-		return nil, errors.New(`"|" needs quotes to be text: write '|'`)
 	case line.Operator != "":
 		return nil, operatorError(line.Operator)
 	case len(words) == 0:
@@ -96,7 +94,11 @@ func (s *app) parseTxnLine(line prompt.Line) ([]txnWrite, error) {
 	words = slices.Concat([]string{strings.ToLower(words[0])}, words[1:])
 	l := &txnLine{app: app{keyspace: s.keyspace, hex: s.hex}}
 	root := l.commands()
-	c, rest, err := root.Find(withNumbers(root, words))
+	args, err := prepareArgs(root, words)
+	if err != nil {
+		return nil, err
+	}
+	c, rest, err := root.Find(args)
 	if err != nil || c == root {
 		return nil, notInTxn(words[0])
 	}
@@ -162,6 +164,7 @@ func (l *txnLine) commands() *cobra.Command {
 	root.PersistentFlags().BoolVar(&l.hex, "hex", l.hex, "")
 	l.flags.register(put)
 	l.flags.cond.register(del, true)
+	del.Annotations = map[string]string{deletesKeys: ""}
 	takeSecondsIn(put.Flags())
 	root.AddCommand(put, del)
 	return root
@@ -204,7 +207,7 @@ func (l *txnLine) delete(c *cobra.Command, args []string) (writes []txnWrite, er
 		w.delete = true
 		writes = append(writes, w)
 	}
-	return writes, cmp.Or(atLeastOne(c, args), checkKeysLikeFlags(c, args))
+	return writes, atLeastOne(c, args)
 }
 
 // write returns the write of a key with the line's flags, without a value.
