@@ -110,9 +110,10 @@ const deletesKeys = "deletes keys"
 func checkKeysLikeFlags(c *cobra.Command, keys []string) error {
 	for _, key := range keys {
 		dash, name := prompt.LikeFlag(strings.ToLower(key))
-		short := len(name) == 1 && c.Flags().ShorthandLookup(name) != nil
-		withKeyspace := strings.HasPrefix(name, "k") && key == strings.ToLower(key) // –kusers
-		if dash != 0 && (c.Flags().Lookup(name) != nil || short || withKeyspace) {
+		_, typed := prompt.LikeFlag(key)
+		short := typed != "" && c.Flags().ShorthandLookup(typed[:1]) != nil // with its value, too: –kusers
+		help := name == "help" || name == "h"                               // cobra adds this flag later
+		if dash != 0 && (c.Flags().Lookup(name) != nil || short || help) {
 			return wrongUse(fmt.Errorf(`%q looks like a flag, but has the typographic dash %U: write plain dashes, or "--" before such keys`, key, dash))
 		}
 	}
