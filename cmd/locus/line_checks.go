@@ -9,8 +9,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/spf13/cobra"
-
 	"github.com/locuskv/locus/cmd/locus/internal/prompt"
 )
 
@@ -106,16 +104,13 @@ func operatorError(word string) error {
 // deletesKeys is the annotation of a command that deletes any number of keys.
 const deletesKeys = "deletes keys"
 
-// checkKeysLikeFlags refuses keys that are flags of the command, written with typographic dashes.
-func checkKeysLikeFlags(c *cobra.Command, keys []string) error {
-	for _, key := range keys {
-		dash, name := prompt.LikeFlag(strings.ToLower(key))
-		_, typed := prompt.LikeFlag(key)
-		short := typed != "" && c.Flags().ShorthandLookup(typed[:1]) != nil // with its value, too: –kusers
-		help := name == "help" || name == "h"                               // cobra adds this flag later
-		if dash != 0 && (c.Flags().Lookup(name) != nil || short || help) {
-			return wrongUse(fmt.Errorf(`%q looks like a flag, but has the typographic dash %U: write plain dashes, or "--" before such keys`, key, dash))
-		}
+// dashAdvice is for arguments that begin with a dash. It names the flags too, because behind "--" they would be arguments.
+const dashAdvice = "write all flags first, then --, then arguments that begin with a dash"
+
+// checkKeysLikeFlags refuses keys that may be meant as flags, but were pasted with other dashes or with special spaces.
+func checkKeysLikeFlags(keys []string) error {
+	if i := slices.IndexFunc(keys, prompt.LikeFlag); i >= 0 {
+		return wrongUse(fmt.Errorf("%+.60q looks like a flag, but has a typographic dash or a special space: type it again, or %s", keys[i], dashAdvice))
 	}
 	return nil
 }

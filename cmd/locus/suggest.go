@@ -51,7 +51,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if errors.As(err, &unknown) {
 		if letters := unknown.GetSpecifiedShortnames(); letters != "" {
-			return fmt.Errorf("%s: %w (write -- before arguments that begin with a dash)", cmd.CommandPath(), err)
+			return fmt.Errorf("%s: %w (%s)", cmd.CommandPath(), err, dashAdvice)
 		}
 		var names []string
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {

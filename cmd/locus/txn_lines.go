@@ -103,7 +103,7 @@ func (s *app) parseTxnLine(line prompt.Line) ([]txnWrite, error) {
 		return nil, notInTxn(words[0])
 	}
 	if err := c.ParseFlags(rest); errors.Is(err, pflag.ErrHelp) {
-		return nil, errors.New("--help is no flag of a transaction's line (write -- before arguments that begin with a dash)")
+		return nil, errors.New("--help is no flag of a transaction's line (" + dashAdvice + ")")
 	} else if err != nil {
 		return nil, txnFlagError(c, err)
 	}

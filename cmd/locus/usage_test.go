@@ -59,7 +59,7 @@ func TestWrongUse(t *testing.T) {
 		"put a b --if-absent --if-value c": "--if-absent, --if-exists, --if-value and --if-timestamp don't go together",
 		"put a b --if-timestamp 5":         `--if-timestamp "5" is not a timestamp`,
 		"get a --raw -o json":              "--raw and --output json don't go together",
-		"put a -x":                         "unknown shorthand flag: 'x' in -x (write -- before arguments that begin with a dash)",
+		"put a -x":                         "unknown shorthand flag: 'x' in -x (write all flags first, then --, then arguments that begin with a dash)",
 		"keyspce list":                     `unknown command "keyspce" for "locus"; did you mean "keyspace"?`,
 		"keyspace ls":                      `unknown command "ls" for "locus keyspace"; did you mean "list"?`,
 		"set a b":                          `unknown command "set" for "locus"; did you mean "put"?`,

@@ -36,8 +36,8 @@ func lookalike(beginning string, r rune, quoted bool) *Lookalike {
 		return &Lookalike{Char: r, Kind: Invisible}
 	case (beginning == "" || value) && (unicode.In(r, unicode.Pi, unicode.Pf) || strings.ContainsRune("„‚＂＇", r)):
 		return &Lookalike{Char: r, Kind: QuotationMark}
-	case !quoted && len(beginning) <= longestDashes && strings.TrimLeftFunc(beginning, isDash) == "":
-		if dash, _ := LikeFlag(beginning + string(r)); dash != 0 {
+	case !quoted && 'a' <= r && r <= 'z' && len(beginning) <= longestDashes && strings.TrimLeftFunc(beginning, isDash) == "":
+		if dash, size := utf8.DecodeRuneInString(strings.TrimLeft(beginning, "-")); size > 0 {
 			return &Lookalike{Char: dash, Kind: Dash}
 		}
 	}
@@ -57,14 +57,16 @@ func isInvisible(beginning string, r rune) bool {
 // isDash says whether a character looks like a hyphen. The last one is what Japanese keyboards type for it.
 func isDash(r rune) bool { return unicode.Is(unicode.Dash, r) || r == 'ー' }
 
-// LikeFlag finds words that would be a flag if their dashes were plain ones. It returns the first other dash, or 0, and the
-// flag's name.
-func LikeFlag(word string) (dash rune, name string) {
-	rest := strings.TrimLeftFunc(word, isDash)
-	dash, size := utf8.DecodeRuneInString(strings.TrimLeft(word[:len(word)-len(rest)], "-"))
-	name = rest[:len(rest)-len(strings.TrimLeft(rest, "abcdefghijklmnopqrstuvwxyz-"))]
-	if size == 0 || name == "" {
-		return 0, ""
+// LikeFlag finds words that look like a flag, or as if one followed within them: dashes of any kind and a letter of ASCII, at the
+// beginning or behind a special space. Spaces and invisible characters before the dashes don't count.
+func LikeFlag(word string) bool {
+	for part := range strings.FieldsFuncSeq(word, func(r rune) bool { return r != ' ' && unicode.IsSpace(r) }) {
+		part = strings.TrimLeftFunc(part, func(r rune) bool { return r == ' ' || isInvisible("", r) })
+		first, _ := utf8.DecodeRuneInString(part)
+		name := strings.TrimLeftFunc(part, func(r rune) bool { return isDash(r) || isInvisible("", r) })
+		if isDash(first) && name != "" && name[0] < utf8.RuneSelf && unicode.IsLetter(rune(name[0])) {
+			return true
+		}
 	}
-	return dash, name
+	return false
 }
