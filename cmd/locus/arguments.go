@@ -37,7 +37,7 @@ func prepareArgs(root *cobra.Command, args []string) ([]string, error) {
 		}
 	}
 	if _, ok := c.Annotations[deletesKeys]; ok && len(arguments)+len(behind) > 1 {
-		if err := checkKeysLikeFlags(arguments); err != nil {
+		if err := checkPasted("write all flags first, then --, then the keys", arguments...); err != nil {
 			return nil, err
 		}
 	}

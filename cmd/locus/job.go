@@ -119,7 +119,7 @@ func (s *app) functionApply() *cobra.Command {
 	c.RunE = s.withChosenDeadline(func(args []string) (action, error) {
 		name, err0 := f.name(args[0])
 		argument, err1 := f.argument(s, args[1:])
-		span, err2 := part.span(s)
+		span, err2 := part.spanToChange(s)
 		return func(ctx context.Context, db *client.DB) error {
 			return s.watchJob(ctx, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				where := span(db.Keyspace(s.keyspace))
@@ -153,7 +153,7 @@ func (s *app) expireCommand() *cobra.Command {
 	c.Flags().DurationVar(&ttl, "ttl", 0, "time to live from now on: 30 (seconds), 5m, 7d")
 	c.Flags().BoolVar(&force, "force", false, "even if triggers run for the records again, and window jobs count them again")
 	c.RunE = s.withChosenDeadline(func([]string) (action, error) {
-		span, err := part.span(s)
+		span, err := part.spanToChange(s)
 		if err == nil && ttl <= 0 {
 			err = errors.New("expire needs a --ttl above 0")
 		}
@@ -174,7 +174,7 @@ func (s *app) expireCommand() *cobra.Command {
 // deleteSpan is "locus delete" with --prefix or --where instead of keys.
 func (s *app) deleteSpan(part *spanFlags, j *jobFlags) runE {
 	return s.withChosenDeadline(func([]string) (action, error) {
-		span, err := part.span(s)
+		span, err := part.spanToChange(s)
 		return func(ctx context.Context, db *client.DB) error {
 			return s.watchJob(ctx, db, j, func(opts ...client.JobOption) (*client.Job, error) {
 				return db.DeleteSpan(ctx, span(db.Keyspace(s.keyspace)), opts...)

@@ -178,6 +178,13 @@ func (f *spanFlags) span(s *app) (func(*client.Keyspace) client.Span, error) {
 	}, err
 }
 
+// spanToChange is span for jobs that change or delete records. A typographic quote sorts behind all of ASCII, so --end “b” would
+// select almost every key.
+func (f *spanFlags) spanToChange(s *app) (func(*client.Keyspace) client.Span, error) {
+	span, err := f.span(s)
+	return span, cmp.Or(checkPasted("use --hex", f.prefix, f.start, f.end), err)
+}
+
 // parse returns the prefix, if there is one, and the bounds of the selected keys.
 func (f *spanFlags) parse(s *app) (prefix []byte, bounds keys.Span, err error) {
 	parse := func(text string) ([]byte, error) {

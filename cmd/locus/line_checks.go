@@ -107,10 +107,11 @@ const deletesKeys = "deletes keys"
 // dashAdvice is for arguments that begin with a dash. It names the flags too, because behind "--" they would be arguments.
 const dashAdvice = "write all flags first, then --, then arguments that begin with a dash"
 
-// checkKeysLikeFlags refuses keys that may be meant as flags, but were pasted with other dashes or with special spaces.
-func checkKeysLikeFlags(keys []string) error {
-	if i := slices.IndexFunc(keys, prompt.LikeFlag); i >= 0 {
-		return wrongUse(fmt.Errorf("%+.60q looks like a flag, but has a typographic dash or a special space: type it again, or %s", keys[i], dashAdvice))
+// checkPasted refuses keys that may be meant as flags or as quoted words. The cure says how to pass such a key.
+func checkPasted(cure string, keys ...string) error {
+	if i := slices.IndexFunc(keys, prompt.LooksPasted); i >= 0 {
+		return wrongUse(fmt.Errorf("%+.60q has a typographic dash or quote, a special space or an invisible character: type it again, "+
+			"or, if it is meant as a key, %s", keys[i], cure))
 	}
 	return nil
 }

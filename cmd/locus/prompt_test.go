@@ -374,19 +374,6 @@ func TestShellScript(t *testing.T) {
 	} {
 		require.Contains(t, cliWith(t, line, env, "shell", "--keep-going").err, want)
 	}
-	cli(t, env, "delete", "a", "–if-value", "-7").fails(t, "looks like a flag")
-	for _, flag := range []string{
-		"‑k", "–kUsers", "–ojson", "—help", "–If-value", "–if-value\u00a07", "‑‑if‑value", "–dry-run",
-		"\u00a0--if-value", "\u200b-k", " -k", "–\u200bk", "b\u00a0--if-value",
-	} {
-		cli(t, env, "delete", "a", flag).fails(t, "looks like a flag")
-		cliWith(t, "delete a '"+flag+"'", env, "txn").fails(t, "looks like a flag")
-		cli(t, env, "delete", "--", "none", flag, "-7").is(t, "")
-	}
-	cli(t, env, "delete", "–if-value").is(t, "")
-	cli(t, env, "delete", "Oslo–Kiel", "Oslo –Kiel", "—", "–7", "—Привет", "\u00a0x").is(t, "")
-	cli(t, env, "delete", "a", "-7", "–if-value", "b").fails(t, "looks like a flag")
-	cli(t, env, "delete", "a", "-7", "--if-value").fails(t, "needs an argument")
 	require.Equal(t, statusNotFound, cliWith(t, "get none\nput a O'Brien", env, "shell", "--keep-going").code)
 	cli(t, env, "scan").is(t, "a\t1\nb\t1\nb;c\t1\n")
 

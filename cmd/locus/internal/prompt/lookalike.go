@@ -34,7 +34,7 @@ func lookalike(beginning string, r rune, quoted bool) *Lookalike {
 		return &Lookalike{Char: r, Kind: Space}
 	case isInvisible(beginning, r):
 		return &Lookalike{Char: r, Kind: Invisible}
-	case (beginning == "" || value) && (unicode.In(r, unicode.Pi, unicode.Pf) || strings.ContainsRune("„‚＂＇", r)):
+	case (beginning == "" || value) && isTypographicQuote(r):
 		return &Lookalike{Char: r, Kind: QuotationMark}
 	case !quoted && 'a' <= r && r <= 'z' && len(beginning) <= longestDashes && strings.TrimLeftFunc(beginning, isDash) == "":
 		if dash, size := utf8.DecodeRuneInString(strings.TrimLeft(beginning, "-")); size > 0 {
@@ -57,16 +57,20 @@ func isInvisible(beginning string, r rune) bool {
 // isDash says whether a character looks like a hyphen. The last one is what Japanese keyboards type for it.
 func isDash(r rune) bool { return unicode.Is(unicode.Dash, r) || r == 'ー' }
 
-// LikeFlag finds words that look like a flag, or as if one followed within them: dashes of any kind and a letter of ASCII, at the
-// beginning or behind a special space. Spaces and invisible characters before the dashes don't count.
-func LikeFlag(word string) bool {
-	for part := range strings.FieldsFuncSeq(word, func(r rune) bool { return r != ' ' && unicode.IsSpace(r) }) {
-		part = strings.TrimLeftFunc(part, func(r rune) bool { return r == ' ' || isInvisible("", r) })
-		first, _ := utf8.DecodeRuneInString(part)
-		name := strings.TrimLeftFunc(part, func(r rune) bool { return isDash(r) || isInvisible("", r) })
-		if isDash(first) && name != "" && name[0] < utf8.RuneSelf && unicode.IsLetter(rune(name[0])) {
+func isTypographicQuote(r rune) bool {
+	return unicode.In(r, unicode.Pi, unicode.Pf) || strings.ContainsRune("„‚＂＇", r)
+}
+
+// LooksPasted says whether an argument of a command line has a character that may be meant as syntax: a typographic dash or
+// quote, a special space or an invisible character at its beginning, or any dash behind one of the last two.
+func LooksPasted(word string) bool {
+	behindUnseen := false
+	for i, r := range word {
+		unseen := r >= utf8.RuneSelf && (unicode.IsSpace(r) || isInvisible(word[:i], r))
+		if i == 0 && (unseen || isTypographicQuote(r) || isDash(r) && r != '-') || behindUnseen && isDash(r) {
 			return true
 		}
+		behindUnseen = unseen || i == 0 && r == ' ' // "\ -k" is what remains of two lines that were joined
 	}
 	return false
 }

@@ -1,0 +1,42 @@
+package main
+
+import "testing"
+
+const looksPasted = "has a typographic dash or quote"
+
+func TestDeleteRefusesPastedKeys(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	cli(t, env, "put", "a", "1").is(t, "")
+	for _, word := range []string{
+		"‑k", "–kUsers", "—help", "‑‑if‑value", "–dry-run", "–if-value\u00a07", "–", "－ｋ", "–к", "“a",
+		"\u00a0--if-value", "\u200b-k", "\u00adk", " -k", "b\u00a0--if-value", "b\u200b-k",
+	} {
+		cli(t, env, "delete", "a", word).fails(t, looksPasted)
+		cliWith(t, "delete a '"+word+"'", env, "txn").fails(t, looksPasted)
+		cli(t, env, "delete", "--", "none", word, "-7").is(t, "")
+		cli(t, env, "delete", word).is(t, "")
+	}
+	cli(t, env, "delete", "Oslo–Kiel", "Oslo –Kiel", "山田\u3000太郎", "❤\ufe0f-x", "l’été", " x").is(t, "")
+
+	// A negative number hides no mistake.
+	cli(t, env, "delete", "a", "–if-value", "-7").fails(t, looksPasted)
+	cli(t, env, "delete", "a", "-7", "–if-value", "b").fails(t, looksPasted)
+	cli(t, env, "delete", "a", "-7", "--if-value").fails(t, "needs an argument")
+	cli(t, env, "scan").is(t, "a\t1\n")
+}
+
+func TestJobsRefusePastedBounds(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	cliWith(t, "a\t1\nc\t1\n“b”\t1\n", env, "put", "-")
+	for _, job := range [][]string{{"delete"}, {"expire", "--ttl", "1ms"}, {"fn", "apply", "none"}} {
+		for _, bound := range []string{"--end=“b”", "--end=\u00a0b", "--end=−1", "--start=a\u00a0--end\u00a0b", "--prefix=“b”"} {
+			cli(t, env, append(job, bound)...).fails(t, looksPasted)
+		}
+	}
+	cli(t, env, "scan", "--start", "“b”").is(t, "“b”\t1\n")
+	cli(t, env, "delete", "--start", "-x", "--end", "b")
+	cli(t, env, "delete", "--hex", "--prefix", "e2809c")
+	cli(t, env, "scan").is(t, "c\t1\n")
+}
