@@ -37,7 +37,8 @@ func prepareArgs(root *cobra.Command, args []string) ([]string, error) {
 		}
 	}
 	if _, ok := c.Annotations[deletesKeys]; ok && len(arguments)+len(behind) > 1 {
-		if err := checkPasted("write all flags first, then --, then the keys", arguments...); err != nil {
+		cure := func(string) string { return "write all flags first, then --, then the keys" }
+		if err := checkPasted(arguments, cure); err != nil {
 			return nil, err
 		}
 	}

@@ -182,7 +182,11 @@ func (f *spanFlags) span(s *app) (func(*client.Keyspace) client.Span, error) {
 // select almost every key.
 func (f *spanFlags) spanToChange(s *app) (func(*client.Keyspace) client.Span, error) {
 	span, err := f.span(s)
-	return span, cmp.Or(checkPasted("use --hex", f.prefix, f.start, f.end), err)
+	cure := func(text string) string {
+		key, _ := s.keys().Parse(text) // an error is in err
+		return fmt.Sprintf("add --hex and write all bounds in hexadecimal, this one as %x", key)
+	}
+	return span, cmp.Or(err, checkPasted([]string{f.prefix, f.start, f.end}, cure))
 }
 
 // parse returns the prefix, if there is one, and the bounds of the selected keys.

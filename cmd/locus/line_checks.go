@@ -84,6 +84,7 @@ func lookalikeError(l prompt.Lookalike) error {
 		prompt.Invisible:     "the invisible character %U: remove it",
 		prompt.QuotationMark: "the typographic quote %U: replace it with a plain one",
 		prompt.Dash:          "the typographic dash %U: write flags with plain dashes",
+		prompt.Break:         "the line or page break %U: replace it with a plain line end",
 	}[l.Kind]
 	return wrongUse(fmt.Errorf("the word %.60q has %s, or put the word into plain quotes if it is meant as text", l.Word, fmt.Sprintf(text, l.Char)))
 }
@@ -108,10 +109,10 @@ const deletesKeys = "deletes keys"
 const dashAdvice = "write all flags first, then --, then arguments that begin with a dash"
 
 // checkPasted refuses keys that may be meant as flags or as quoted words. The cure says how to pass such a key.
-func checkPasted(cure string, keys ...string) error {
+func checkPasted(keys []string, cure func(key string) string) error {
 	if i := slices.IndexFunc(keys, prompt.LooksPasted); i >= 0 {
-		return wrongUse(fmt.Errorf("%+.60q has a typographic dash or quote, a special space or an invisible character: type it again, "+
-			"or, if it is meant as a key, %s", keys[i], cure))
+		return wrongUse(fmt.Errorf("%.60q has a typographic dash or quote, a special space or an invisible character: type it again, "+
+			"or, if it is meant as a key, %s", keys[i], cure(keys[i])))
 	}
 	return nil
 }

@@ -18,6 +18,10 @@ func TestDeleteRefusesPastedKeys(t *testing.T) {
 		cli(t, env, "delete", word).is(t, "")
 	}
 	cli(t, env, "delete", "Oslo–Kiel", "Oslo –Kiel", "山田\u3000太郎", "❤\ufe0f-x", "l’été", " x").is(t, "")
+	for _, command := range []string{"txn", "shell"} {
+		cliWith(t, "delete b\vput a 7", env, command).fails(t, "line or page break U+000B")
+		cliWith(t, "delete b\fput a 7", env, command).fails(t, "line or page break U+000C")
+	}
 
 	// A negative number hides no mistake.
 	cli(t, env, "delete", "a", "–if-value", "-7").fails(t, looksPasted)
@@ -31,12 +35,13 @@ func TestJobsRefusePastedBounds(t *testing.T) {
 	env := node(t)
 	cliWith(t, "a\t1\nc\t1\n“b”\t1\n", env, "put", "-")
 	for _, job := range [][]string{{"delete"}, {"expire", "--ttl", "1ms"}, {"fn", "apply", "none"}} {
-		for _, bound := range []string{"--end=“b”", "--end=\u00a0b", "--end=−1", "--start=a\u00a0--end\u00a0b", "--prefix=“b”"} {
+		for _, bound := range []string{"--end=“b”", "--end=\u00a0b", "--end=b\u00a0", "--end=−1", "--start=a\u00a0--end\u00a0b", "--prefix=“b”"} {
 			cli(t, env, append(job, bound)...).fails(t, looksPasted)
 		}
 	}
 	cli(t, env, "scan", "--start", "“b”").is(t, "“b”\t1\n")
 	cli(t, env, "delete", "--start", "-x", "--end", "b")
+	cli(t, env, "delete", "--prefix", "“").fails(t, "this one as e2809c")
 	cli(t, env, "delete", "--hex", "--prefix", "e2809c")
 	cli(t, env, "scan").is(t, "c\t1\n")
 }

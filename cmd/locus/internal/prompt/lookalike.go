@@ -22,6 +22,7 @@ const (
 	Invisible                          // anywhere in a word; those that scripts and emoji need only at its beginning or behind a to z
 	QuotationMark                      // typographic, at the beginning of a word or of a flag's value
 	Dash                               // of a word like –flag
+	Break                              // of a line or a page, other than LF and CR
 )
 
 // lookalike returns what is found in a word when the unquoted character r follows its beginning; nil if nothing. With quoted the
@@ -30,6 +31,8 @@ func lookalike(beginning string, r rune, quoted bool) *Lookalike {
 	const longestDashes = 4 * utf8.UTFMax // bounds the work for each character of a long word
 	value := strings.HasPrefix(beginning, "-") && strings.HasSuffix(beginning, "=")
 	switch {
+	case strings.ContainsRune("\v\f\u0085\u2028\u2029", r):
+		return &Lookalike{Char: r, Kind: Break}
 	case unicode.IsSpace(r):
 		return &Lookalike{Char: r, Kind: Space}
 	case isInvisible(beginning, r):
@@ -62,15 +65,15 @@ func isTypographicQuote(r rune) bool {
 }
 
 // LooksPasted says whether an argument of a command line has a character that may be meant as syntax: a typographic dash or
-// quote, a special space or an invisible character at its beginning, or any dash behind one of the last two.
+// quote at its beginning, or a special space or an invisible character at either end or before a dash.
 func LooksPasted(word string) bool {
-	behindUnseen := false
+	var unseen, behindUnseen bool
 	for i, r := range word {
-		unseen := r >= utf8.RuneSelf && (unicode.IsSpace(r) || isInvisible(word[:i], r))
+		unseen = r >= utf8.RuneSelf && (unicode.IsSpace(r) || isInvisible(word[:i], r))
 		if i == 0 && (unseen || isTypographicQuote(r) || isDash(r) && r != '-') || behindUnseen && isDash(r) {
 			return true
 		}
 		behindUnseen = unseen || i == 0 && r == ' ' // "\ -k" is what remains of two lines that were joined
 	}
-	return false
+	return unseen
 }

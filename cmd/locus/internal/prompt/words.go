@@ -64,7 +64,7 @@ func Split(line string) Line {
 }
 
 // isBlank says whether a character separates words.
-func isBlank(r rune) bool { return r < utf8.RuneSelf && unicode.IsSpace(r) }
+func isBlank(r rune) bool { return strings.ContainsRune(" \t\n\r", r) }
 
 // firstWord returns the text before the first space.
 func firstWord(line string) string {
