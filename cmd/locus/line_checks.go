@@ -102,6 +102,15 @@ func operatorError(word string) error {
 	return wrongUse(fmt.Errorf("%q needs quotes to be text: %s, or write %s", word, cure, prompt.Quote(word)))
 }
 
+// changesSettings says whether a command of a script is "use" or "set". If it fails, the next ones would run in another keyspace, or
+// read their keys in another way, than their author means.
+func changesSettings(words []string) bool {
+	if len(words) > 1 && words[0] == "locus" {
+		words = words[1:]
+	}
+	return len(words) > 0 && (strings.EqualFold(words[0], "use") || strings.EqualFold(words[0], "set"))
+}
+
 // deletesKeys is the annotation of a command that deletes any number of keys.
 const deletesKeys = "deletes keys"
 

@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
 
 const looksPasted = "has a typographic dash or quote"
 
@@ -21,6 +25,8 @@ func TestDeleteRefusesPastedKeys(t *testing.T) {
 	for _, command := range []string{"txn", "shell"} {
 		cliWith(t, "delete b\vput a 7", env, command).fails(t, "line or page break U+000B")
 		cliWith(t, "delete b\fput a 7", env, command).fails(t, "line or page break U+000C")
+		cliWith(t, "# first\vuse users\ndelete a", env, command).fails(t, "line or page break U+000B")
+		cliWith(t, "delete a # then\u2028put b 7", env, command).fails(t, "line or page break U+2028")
 	}
 
 	// A negative number hides no mistake.
@@ -35,7 +41,7 @@ func TestJobsRefusePastedBounds(t *testing.T) {
 	env := node(t)
 	cliWith(t, "a\t1\nc\t1\n“b”\t1\n", env, "put", "-")
 	for _, job := range [][]string{{"delete"}, {"expire", "--ttl", "1ms"}, {"fn", "apply", "none"}} {
-		for _, bound := range []string{"--end=“b”", "--end=\u00a0b", "--end=b\u00a0", "--end=−1", "--start=a\u00a0--end\u00a0b", "--prefix=“b”"} {
+		for _, bound := range []string{"--end=“b”", "--end=\u00a0b", "--end=b\u00a0", "--start=\vc", "--end=b\r", "--end=−1", "--start=a\u00a0--end\u00a0b", "--prefix=“b”"} {
 			cli(t, env, append(job, bound)...).fails(t, looksPasted)
 		}
 	}
@@ -44,4 +50,14 @@ func TestJobsRefusePastedBounds(t *testing.T) {
 	cli(t, env, "delete", "--prefix", "“").fails(t, "this one as e2809c")
 	cli(t, env, "delete", "--hex", "--prefix", "e2809c")
 	cli(t, env, "scan").is(t, "c\t1\n")
+}
+
+func TestScriptEndsAfterFailedSetting(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	cli(t, env, "put", "a", "1").is(t, "")
+	for _, line := range []string{"use none", "USE users;", "locus use", "set keyspace", "set hex perhaps"} {
+		require.Contains(t, cliWith(t, line+"\ndelete a", env, "shell", "--keep-going").err, "the lines behind line 1 were not run")
+	}
+	cli(t, env, "scan").is(t, "a\t1\n")
 }

@@ -167,7 +167,7 @@ func (p *session) script(ctx context.Context, keepGoing bool) error {
 		if failed == nil {
 			failed = &scriptError{first: err}
 		}
-		if failed.(*scriptError).count++; unreadable {
+		if failed.(*scriptError).count++; unreadable || changesSettings(line.Words) {
 			return fmt.Errorf("%w; the lines behind line %d were not run", failed, begun)
 		}
 	}

@@ -31,7 +31,7 @@ func lookalike(beginning string, r rune, quoted bool) *Lookalike {
 	const longestDashes = 4 * utf8.UTFMax // bounds the work for each character of a long word
 	value := strings.HasPrefix(beginning, "-") && strings.HasSuffix(beginning, "=")
 	switch {
-	case strings.ContainsRune("\v\f\u0085\u2028\u2029", r):
+	case isBreak(r):
 		return &Lookalike{Char: r, Kind: Break}
 	case unicode.IsSpace(r):
 		return &Lookalike{Char: r, Kind: Space}
@@ -42,6 +42,18 @@ func lookalike(beginning string, r rune, quoted bool) *Lookalike {
 	case !quoted && 'a' <= r && r <= 'z' && len(beginning) <= longestDashes && strings.TrimLeftFunc(beginning, isDash) == "":
 		if dash, size := utf8.DecodeRuneInString(strings.TrimLeft(beginning, "-")); size > 0 {
 			return &Lookalike{Char: dash, Kind: Dash}
+		}
+	}
+	return nil
+}
+
+func isBreak(r rune) bool { return strings.ContainsRune("\v\f\u0085\u2028\u2029", r) }
+
+// breakInComment finds a break in a comment; nil if it has none. What follows it looks like a command, but would not run.
+func breakInComment(comment string) *Lookalike {
+	for _, r := range comment {
+		if isBreak(r) {
+			return &Lookalike{Char: r, Kind: Break, Word: comment}
 		}
 	}
 	return nil
@@ -69,7 +81,7 @@ func isTypographicQuote(r rune) bool {
 func LooksPasted(word string) bool {
 	var unseen, behindUnseen bool
 	for i, r := range word {
-		unseen = r >= utf8.RuneSelf && (unicode.IsSpace(r) || isInvisible(word[:i], r))
+		unseen = r != ' ' && (unicode.IsSpace(r) || isInvisible(word[:i], r))
 		if i == 0 && (unseen || isTypographicQuote(r) || isDash(r) && r != '-') || behindUnseen && isDash(r) {
 			return true
 		}

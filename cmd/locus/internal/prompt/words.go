@@ -1,6 +1,7 @@
 package prompt
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"unicode"
@@ -34,7 +35,7 @@ type Line struct {
 // has no words.
 func Split(line string) Line {
 	if strings.HasPrefix(strings.TrimLeftFunc(line, isBlank), "#") {
-		return Line{Last: len(line)}
+		return Line{Last: len(line), Lookalike: breakInComment(line)}
 	}
 	s := splitter{Line: Line{Last: len(line)}}
 	for i, size := 0, 0; i < len(line); i += size {
@@ -46,7 +47,7 @@ func Split(line string) Line {
 				s.Pipe, s.HasPipe, s.Last = strings.TrimSpace(line[i+1:]), true, len(line)
 				return s.Line
 			case word == "#":
-				s.Last = len(line)
+				s.Last, s.Lookalike = len(line), cmp.Or(s.Lookalike, breakInComment(line[i:]))
 				return s.Line
 			case isOperator(word):
 				s.operator(word)
