@@ -102,25 +102,16 @@ func operatorError(word string) error {
 	return wrongUse(fmt.Errorf("%q needs quotes to be text: %s, or write %s", word, cure, prompt.Quote(word)))
 }
 
-// changesSettings says whether a command of a script is "use" or "set". If it fails, the next ones would run in another keyspace, or
-// read their keys in another way, than their author means.
-func changesSettings(words []string) bool {
-	if len(words) > 1 && words[0] == "locus" {
-		words = words[1:]
-	}
-	return len(words) > 0 && (strings.EqualFold(words[0], "use") || strings.EqualFold(words[0], "set"))
-}
-
 // deletesKeys is the annotation of a command that deletes any number of keys.
 const deletesKeys = "deletes keys"
 
 // dashAdvice is for arguments that begin with a dash. It names the flags too, because behind "--" they would be arguments.
 const dashAdvice = "write all flags first, then --, then arguments that begin with a dash"
 
-// checkPasted refuses keys that may be meant as flags or as quoted words. The cure says how to pass such a key.
+// checkPasted refuses keys that look pasted. The result of cure tells the user how to pass such a key anyway.
 func checkPasted(keys []string, cure func(key string) string) error {
 	if i := slices.IndexFunc(keys, prompt.LooksPasted); i >= 0 {
-		return wrongUse(fmt.Errorf("%.60q has a typographic dash or quote, a special space or an invisible character: type it again, "+
+		return wrongUse(fmt.Errorf("%.60q has a typographic dash or quote, a stray space or an invisible character: type it again, "+
 			"or, if it is meant as a key, %s", keys[i], cure(keys[i])))
 	}
 	return nil

@@ -21,7 +21,7 @@ func TestDeleteRefusesPastedKeys(t *testing.T) {
 		cli(t, env, "delete", "--", "none", word, "-7").is(t, "")
 		cli(t, env, "delete", word).is(t, "")
 	}
-	cli(t, env, "delete", "Oslo–Kiel", "Oslo –Kiel", "山田\u3000太郎", "❤\ufe0f-x", "l’été", " x").is(t, "")
+	cli(t, env, "delete", "Oslo–Kiel", "Oslo –Kiel", "山田\u3000太郎", "❤\ufe0f-x", "l’été", "x ").is(t, "")
 	for _, command := range []string{"txn", "shell"} {
 		cliWith(t, "delete b\vput a 7", env, command).fails(t, "line or page break U+000B")
 		cliWith(t, "delete b\fput a 7", env, command).fails(t, "line or page break U+000C")
@@ -41,7 +41,10 @@ func TestJobsRefusePastedBounds(t *testing.T) {
 	env := node(t)
 	cliWith(t, "a\t1\nc\t1\n“b”\t1\n", env, "put", "-")
 	for _, job := range [][]string{{"delete"}, {"expire", "--ttl", "1ms"}, {"fn", "apply", "none"}} {
-		for _, bound := range []string{"--end=“b”", "--end=\u00a0b", "--end=b\u00a0", "--start=\vc", "--end=b\r", "--end=−1", "--start=a\u00a0--end\u00a0b", "--prefix=“b”"} {
+		for _, bound := range []string{
+			"--end=“b”", "--end=\u00a0b", "--end=b\u00a0", "--start=\vc", "--start= c", "--end=b\r", "--end=−1",
+			"--start=a\u00a0--end\u00a0b", "--prefix=“b”",
+		} {
 			cli(t, env, append(job, bound)...).fails(t, looksPasted)
 		}
 	}
@@ -52,11 +55,14 @@ func TestJobsRefusePastedBounds(t *testing.T) {
 	cli(t, env, "scan").is(t, "c\t1\n")
 }
 
-func TestScriptEndsAfterFailedSetting(t *testing.T) {
+func TestScriptEndsAfterWrongLineOrFailedSetting(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	cli(t, env, "put", "a", "1").is(t, "")
-	for _, line := range []string{"use none", "USE users;", "locus use", "set keyspace", "set hex perhaps"} {
+	for _, line := range []string{
+		"use none", "USE users;", "locus use", "set keyspace", "set hex perhaps", "--timeout 5 use none", "-o json set timeout x",
+		"--timeout x use default", "uses users", "get a; use users",
+	} {
 		require.Contains(t, cliWith(t, line+"\ndelete a", env, "shell", "--keep-going").err, "the lines behind line 1 were not run")
 	}
 	cli(t, env, "scan").is(t, "a\t1\n")

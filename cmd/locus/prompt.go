@@ -167,7 +167,9 @@ func (p *session) script(ctx context.Context, keepGoing bool) error {
 		if failed == nil {
 			failed = &scriptError{first: err}
 		}
-		if failed.(*scriptError).count++; unreadable || changesSettings(line.Words) {
+		// After a failed "use" the next lines would run in the wrong keyspace, and any wrong line may have been meant as one.
+		mustEnd := unreadable || exitStatus(err) == statusUsage || errors.As(err, new(*settingError))
+		if failed.(*scriptError).count++; mustEnd {
 			return fmt.Errorf("%w; the lines behind line %d were not run", failed, begun)
 		}
 	}

@@ -238,19 +238,34 @@ func exitCommand() *cobra.Command {
 // skipValidation replaces the check of the shared flags for commands that do not use them.
 func skipValidation(*cobra.Command, []string) error { return nil }
 
+// settingError is a failure of "use" or "set".
+type settingError struct{ error }
+
+func (e *settingError) Unwrap() error { return e.error }
+
+// changingSettings marks the errors of a command as those of a setting.
+func changingSettings(run runE) runE {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := run(cmd, args); err != nil {
+			return &settingError{err}
+		}
+		return nil
+	}
+}
+
 func (p *session) useCommand(s *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "use KEYSPACE", Short: "Choose the keyspace of the next commands", Example: "  use flights", Args: exactly(1),
 		ValidArgsFunction: s.names(keyspaceNames),
 	}
-	c.RunE = s.withDeadline(func(args []string) (action, error) {
+	c.RunE = changingSettings(s.withDeadline(func(args []string) (action, error) {
 		return func(ctx context.Context, db *client.DB) error {
 			if _, err := db.Keyspace(args[0]).Info(ctx); err != nil {
 				return err
 			}
 			return p.flags.Set("keyspace", args[0])
 		}, nil
-	})
+	}))
 	return c
 }
 
@@ -271,12 +286,12 @@ func (p *session) setCommand(s *app) *cobra.Command {
 		},
 		ValidArgsFunction: p.completeSetting,
 		PersistentPreRunE: skipValidation,
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: changingSettings(func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return p.settings(s.out)
 			}
 			return p.set(strings.TrimLeft(args[0], "-"), args[1])
-		},
+		}),
 	}
 }
 

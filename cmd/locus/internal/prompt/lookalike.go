@@ -76,16 +76,17 @@ func isTypographicQuote(r rune) bool {
 	return unicode.In(r, unicode.Pi, unicode.Pf) || strings.ContainsRune("„‚＂＇", r)
 }
 
-// LooksPasted says whether an argument of a command line has a character that may be meant as syntax: a typographic dash or
-// quote at its beginning, or a special space or an invisible character at either end or before a dash.
+// LooksPasted says whether an argument of a command line has a character that its author may not have meant as text: a
+// typographic dash or quote or a plain space at its beginning, or a special space or an invisible character at either end or
+// before a dash.
 func LooksPasted(word string) bool {
-	var unseen, behindUnseen bool
+	behindUnseen := false
 	for i, r := range word {
-		unseen = r != ' ' && (unicode.IsSpace(r) || isInvisible(word[:i], r))
+		unseen := unicode.IsSpace(r) || isInvisible(word[:i], r)
 		if i == 0 && (unseen || isTypographicQuote(r) || isDash(r) && r != '-') || behindUnseen && isDash(r) {
 			return true
 		}
-		behindUnseen = unseen || i == 0 && r == ' ' // "\ -k" is what remains of two lines that were joined
+		behindUnseen = unseen && r != ' '
 	}
-	return unseen
+	return behindUnseen
 }
