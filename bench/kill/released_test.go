@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/version"
 )
 
 // TestReleasedAndBack runs nodes of the released program and of this one in one cluster, under load. One node after
@@ -18,7 +19,13 @@ import (
 // this one again. Then "locus upgrade finish" begins the next version, while a node is killed, and the way back is closed.
 func TestReleasedAndBack(t *testing.T) {
 	t.Parallel()
-	released := clustertest.Released(t)
+	for _, r := range clustertest.Releases() {
+		t.Run(r.Commit, func(t *testing.T) { releasedAndBack(t, r) })
+	}
+}
+
+func releasedAndBack(t *testing.T, release clustertest.Release) {
+	released := release.Binary(t)
 	c, rng := newCluster(t), newRand(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
@@ -63,16 +70,24 @@ func TestReleasedAndBack(t *testing.T) {
 		}
 	}
 	all(false)
+	if release.Version == int(version.Supported) { // there is no upgrade to finish
+		all(true)
+		l.Stop()
+		judge(ctx, t, l, 3)
+		return
+	}
 	db, err := client.Open(ctx, client.Options{Addrs: c.Addrs()})
 	require.NoError(t, err)
 	defer db.Close()
 	require.EventuallyWithT(t, func(t *assert.CollectT) { // the last node tells its version with its first heartbeat
 		s, err := db.Status(ctx)
 		require.NoError(t, err)
-		require.Equal(t, client.Upgrade{Version: 1, Next: 6}, s.Upgrade)
+		require.Equal(t, client.Upgrade{Version: release.Version, Next: int(version.Supported)}, s.Upgrade)
 	}, time.Minute, 100*time.Millisecond)
 	all(true)
-	require.Error(t, db.FinishUpgrade(ctx), "released nodes know no versions")
+	if release.Version == int(version.First) {
+		require.Error(t, db.FinishUpgrade(ctx), "nodes of the first release know no versions")
+	}
 	all(false)
 
 	require.Eventually(t, func() bool { return db.FinishUpgrade(ctx) == nil }, time.Minute, 100*time.Millisecond)
@@ -81,7 +96,7 @@ func TestReleasedAndBack(t *testing.T) {
 	require.NoError(t, last.Start(ctx))
 	require.Eventually(t, func() bool {
 		s, err := db.Status(ctx)
-		return err == nil && s.Upgrade.Version == 6 && !s.Upgrade.Preparing
+		return err == nil && s.Upgrade.Version == int(version.Supported) && !s.Upgrade.Preparing
 	}, time.Minute, 100*time.Millisecond)
 	require.NoError(t, l.AwaitHealthy(ctx, 3))
 	require.NoError(t, last.Stop(ctx))
