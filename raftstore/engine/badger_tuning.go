@@ -1,0 +1,52 @@
+package engine
+
+import (
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/options"
+)
+
+// badgerOptions sets the options that differ from Badger's defaults.
+func badgerOptions(o BadgerOptions, log badger.Logger) badger.Options {
+	const (
+		maxThreshold   = 1 << 20 // Badger's upper bound of ValueThreshold
+		batchShare     = 15      // percent of a memtable that one transaction may fill, in Badger
+		levelMemTables = 8       // size of the first level below level 0
+		minVlogBytes   = 1 << 20 // the value log stays empty; Badger maps twice this size
+		numGoroutines  = 2       // used only by Badger's streams, which are not used here
+		fewestCompacts = 2       // Badger refuses one; more would take CPU time from requests on two cores
+	)
+	b := badger.DefaultOptions(o.Dir).WithLogger(log)
+
+	// The Raft log is what makes writes durable (see Sync).
+	b.SyncWrites = false
+	// The caller orders all writes, so there are no conflicts.
+	b.DetectConflicts = false
+	b.NumVersionsToKeep = 1 // at and below the discard sequence
+
+	b.MemTableSize = o.MemTableBytes
+	b.NumMemtables = o.MemTables
+	// A compaction of level 0 writes five memtables. If the next level is smaller than that, as with Badger's default of
+	// 10 MiB, almost all of it moves on at once: 7.5 million puts wrote 14 GB instead of 10.
+	b.BaseLevelSize = levelMemTables * o.MemTableBytes
+	b.NumCompactors = fewestCompacts
+	b.NumGoroutines = numGoroutines
+	// No value goes to the value log: its garbage collection has lost and resurrected data before.
+	b.ValueThreshold = min(maxThreshold, o.MemTableBytes*batchShare/100)
+	b.ValueLogFileSize = minVlogBytes
+	b.CompactL0OnClose = false
+
+	// Badger checks each block when it reads it. verifyTables checks whole tables at open, because Badger's own check
+	// panics when it finds damage.
+	b.ChecksumVerificationMode = options.OnBlockRead
+	b.VerifyValueChecksum = true
+	b.Compression = options.None
+	// No block cache. A block of an uncompressed table is a sub-slice of the mapped file, and Badger 4.9.6 counts its
+	// capacity, which reaches to the end of the file: some megabytes for a block of 4 KiB. So a cache of 64 MiB held
+	// ten blocks.
+	b.BlockCacheSize = 0
+	b.MetricsEnabled = false
+
+	b.ExternalMagicVersion = FormatVersion
+	b.BypassLockGuard = true // dirLock holds the same lock, with a clearer error
+	return b
+}
