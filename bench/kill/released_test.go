@@ -70,7 +70,7 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 		}
 	}
 	all(false)
-	if release.Version == int(version.Supported) { // there is no upgrade to finish
+	if release.Version == uint32(version.Supported) { // there is no upgrade to finish
 		all(true)
 		l.Stop()
 		judge(ctx, t, l, 3)
@@ -82,10 +82,10 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) { // the last node tells its version with its first heartbeat
 		s, err := db.Status(ctx)
 		require.NoError(t, err)
-		require.Equal(t, client.Upgrade{Version: release.Version, Next: int(version.Supported)}, s.Upgrade)
+		require.Equal(t, client.Upgrade{Version: release.Version, Next: uint32(version.Supported)}, s.Upgrade)
 	}, time.Minute, 100*time.Millisecond)
 	all(true)
-	if release.Version == int(version.First) {
+	if release.Version == uint32(version.First) {
 		require.Error(t, db.FinishUpgrade(ctx), "nodes of the first release know no versions")
 	}
 	all(false)
@@ -96,7 +96,7 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 	require.NoError(t, last.Start(ctx))
 	require.Eventually(t, func() bool {
 		s, err := db.Status(ctx)
-		return err == nil && s.Upgrade.Version == int(version.Supported) && !s.Upgrade.Preparing
+		return err == nil && s.Upgrade.Version == uint32(version.Supported) && !s.Upgrade.Preparing
 	}, time.Minute, 100*time.Millisecond)
 	require.NoError(t, l.AwaitHealthy(ctx, 3))
 	require.NoError(t, last.Stop(ctx))

@@ -10,7 +10,7 @@ import (
 // Release is a release whose nodes and clients must work together with those of this tree.
 type Release struct {
 	Commit  string
-	Version int // the highest cluster version that it supports
+	Version uint32 // the highest cluster version that it supports
 }
 
 // Releases returns all releases, oldest first.
