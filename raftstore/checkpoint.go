@@ -57,6 +57,7 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 			return
 		}
 		extra.Store = append(extra.Store, raftlog.StoreRecord{Kind: recordCheckpoint, Value: mustMarshal(cut)}, s.gapHints())
+		extra.Store = append(extra.Store, s.reclaimRecords()...)
 		s.logWriter.append(&appendTask{extra: extra, durable: func() {
 			s.holds.Checkpointed(ids.Seq(cut.Seq), discard)
 			s.metrics.checkpoint()

@@ -167,6 +167,8 @@ type Options struct {
 	Retention time.Duration
 	// UnreadKept bounds how long changes are kept for a trigger or a window job that does not read them (rule Y4). Default 1 hour.
 	UnreadKept time.Duration
+	// Flow configures how the store slows its writers.
+	Flow FlowOptions
 }
 
 func setDefault[T comparable](p *T, v T) {

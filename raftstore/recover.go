@@ -80,6 +80,9 @@ func Open(o Options) (*Store, error) {
 	s.logWriter = newLogWriter(s)
 	s.disk = s.exec.NewQueue(QueueDisk)
 	s.clock.Advance(hlc.Timestamp(checkpoint.Clock))
+	if err := s.openFlow(); err != nil {
+		return nil, err
+	}
 	if err := s.removeLeftovers(); err != nil {
 		return nil, err
 	}

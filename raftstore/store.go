@@ -46,6 +46,7 @@ type Store struct {
 	liveness    storeLiveness
 	clocks      clockWatch
 	reclaim     reclaimer
+	flow        flowControl
 	recount     recounter
 	deadRounds  recounter // of counting dead tasks
 	agendas     agendas
@@ -281,6 +282,7 @@ func (s *Store) Tick() {
 	s.tickAlarms()
 	s.tickFeeds()
 	s.tickDigests()
+	s.tickFlow()
 	if s.ticks.Load()%housekeepingTicks == 0 {
 		s.housekeeping()
 	}
