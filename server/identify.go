@@ -40,14 +40,10 @@ func (n *Node) openDirectory(context.Context) error {
 	// On a full disk, the log and the engine open with the space of the reserve. A new store creates its reserve once
 	// it is open.
 	reserve := n.reserve()
-	logFiles := reserve.FS(n.dir.fs, engine.ReservedBytes(n.o.MemTableBytes))
-	if n.raftLog, err = raftlog.Open(raftlog.Options{FS: logFiles, Dir: n.dir.file(logDir), SegmentSize: n.logSegment(), Logger: n.log}); err != nil {
+	if n.raftLog, err = raftlog.Open(n.raftLogOptions(reserve)); err != nil {
 		return n.openError(err)
 	}
-	n.engine, err = engine.OpenBadger(engine.BadgerOptions{
-		Dir: n.dir.file(engineDir), MemTableBytes: n.o.MemTableBytes, Reserve: reserve, Logger: n.log,
-	})
-	if err != nil {
+	if n.engine, err = engine.OpenBadger(n.engineOptions(reserve)); err != nil {
 		return n.openError(err)
 	}
 	n.disk = newDisk(n.diskUsage, n.o.MinFreeBytes, n.log)

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -265,97 +264,8 @@ func (b *Badger) SetDiscard(seq ids.Seq) {
 	b.db.SetDiscardTs(uint64(seq))
 }
 
-// Reclaim implements Engine. Data in memtables is not reclaimed: Badger flushes a memtable only when it is full, or at
-// Close.
-//
-// Badger's Flatten stops normal compactions while it runs, and would run for as long as new tables are written. So
-// Reclaim ends it once reclaimRotations memtables were filled since it began; Badger's normal compactions then free the
-// rest.
-func (b *Badger) Reclaim() error {
-	if err := b.log.failure(); err != nil {
-		return err
-	}
-	done := make(chan error, 1)
-	b.flattening.Lock()
-	go func() {
-		defer b.flattening.Unlock()
-		done <- b.flatten()
-	}()
-	var err error
-	select {
-	case err = <-done:
-	case <-b.reclaimEnds:
-	case <-b.log.failed:
-	}
-	if failed := b.log.failure(); failed != nil {
-		return failed
-	}
-	if err != nil {
-		return fmt.Errorf("engine: reclaim: %w", err)
-	}
-	return nil
-}
-
-// EndReclaim makes a running Reclaim return at once, and later ones do nothing. The compaction step that is running is
-// finished before Close returns.
-func (b *Badger) EndReclaim() { b.endReclaim.Do(func() { close(b.reclaimEnds) }) }
-
-// reclaimRotations is how many memtables may be filled while Reclaim runs.
-const reclaimRotations = 4
-
-// flattenStopped is the panic value by which checkFlatten ends Badger's Flatten.
-type flattenStopped struct{}
-
-func (b *Badger) flatten() (err error) {
-	defer func() {
-		if r := recover(); r != nil && r != any(flattenStopped{}) {
-			panic(r)
-		}
-	}()
-	b.flattenUntil.Store(b.logs.rotations.Load() + reclaimRotations)
-	return b.db.Flatten(1)
-}
-
-// checkFlatten is called from within Badger's Flatten before each of its steps, and panics to end it. Flatten has no
-// other way to be cancelled. The panic is safe: no step is running then, and Flatten restarts normal compactions in a
-// deferred call.
-func (b *Badger) checkFlatten() {
-	select {
-	case <-b.reclaimEnds:
-		panic(flattenStopped{})
-	default:
-	}
-	if b.logs.rotations.Load() >= b.flattenUntil.Load() {
-		panic(flattenStopped{})
-	}
-}
-
 // Limits implements Engine.
 func (b *Badger) Limits() Limits { return b.limits }
-
-// Size implements Engine. It counts allocated blocks, not file lengths, because memtable logs are sparse.
-func (b *Badger) Size() int64 {
-	entries, err := os.ReadDir(b.dir)
-	if err != nil {
-		return 0
-	}
-	total := int64(0)
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil { // otherwise the file was removed in the meantime
-			total += blocks(info)
-		}
-	}
-	return total
-}
-
-// blocks is how many bytes of disk space a file takes.
-func blocks(info os.FileInfo) int64 {
-	const blockBytes = 512 // the unit of st_blocks on every file system
-	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		return st.Blocks * blockBytes
-	}
-	return info.Size()
-}
 
 // flushGrace is how long Close waits for Badger after a background failure.
 const flushGrace = 2 * time.Second

@@ -24,6 +24,8 @@ type BadgerOptions struct {
 	// SkipVerify opens the engine without reading all tables and checking their checksums first. Opening is then quick
 	// however large the store is; damage is found by Verify, or not at all (see doc.go).
 	SkipVerify bool
+	// Tuning adjusts how the engine uses memory and the disk.
+	Tuning Tuning
 	// Reserve is space on the engine's disk that is released when the disk is full. Default: none.
 	Reserve *vfs.Reserve
 	// Logger receives Badger's log messages. Default: they are dropped.
