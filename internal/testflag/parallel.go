@@ -1,4 +1,4 @@
-// Package testflag sets defaults of the flags of test binaries.
+// Package testflag configures test binaries: how many tests run in parallel, and whether the long tests run.
 package testflag
 
 import (
