@@ -1,12 +1,6 @@
 package raftstore
 
 import (
-	"cmp"
-	"errors"
-	"slices"
-
-	"go.etcd.io/raft/v3"
-
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/raftstore/raftlog"
@@ -24,8 +18,15 @@ import (
 // checkpoint takes a checkpoint as soon as no snapshot is being ingested. extra is written to the log in the same frame
 // as the checkpoint. durable is called on the log writer's queue once that frame is durable.
 func (s *Store) checkpoint(extra raftlog.Batch, durable func()) {
+	s.checkpointing.Add(1)
+	done := func() {
+		s.checkpointing.Add(-1)
+		if durable != nil {
+			durable()
+		}
+	}
 	s.applier.run(func() {
-		s.applier.whenNoIngest(func() { s.checkpointNow(extra, durable) })
+		s.applier.whenNoIngest(func() { s.checkpointNow(extra, done) })
 	})
 }
 
@@ -35,16 +36,15 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 	cut := &locuspb.Checkpoint{Seq: uint64(s.applier.seq), Clock: uint64(s.clock.Last())}
 	discard, kept := s.holds.WindowStart(s.clock.Wall(), s.opts.Retention, s.clock.MaxOffset())
 	cut.Discard, cut.KeptFrom = uint64(discard), uint64(kept)
-	applied := make(map[ids.RangeID]appliedState)
+	var applied []coveredLog
 	for _, r := range s.allReplicas() {
 		if r.apply.desc == nil || r.snapshot().gone {
 			continue
 		}
 		st := r.apply.state
-		applied[r.id] = st
+		applied = append(applied, coveredLog{r, st.Index})
 		cut.Applied = append(cut.Applied, &locuspb.AppliedIndex{RangeId: uint64(r.id), Index: uint64(st.Index), Term: uint64(st.Term)})
 	}
-	slices.SortFunc(cut.Applied, func(a, b *locuspb.AppliedIndex) int { return cmp.Compare(a.RangeId, b.RangeId) })
 	for _, u := range s.holds.Undone() {
 		cut.Undone = append(cut.Undone, &locuspb.SeqInterval{Lo: uint64(u.Lo), Hi: uint64(u.Hi)})
 	}
@@ -69,65 +69,14 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 	})
 }
 
-// truncate lets each group drop the log entries that a checkpoint covers. applied is the checkpoint's cut.
-func (s *Store) truncate(applied map[ids.RangeID]appliedState) {
-	for _, r := range s.allReplicas() {
-		st, ok := applied[r.id]
-		if !ok {
-			continue
-		}
-		r.post(raftInput{run: func() { r.truncate(st.Index) }})
-	}
-}
-
-// truncate drops log entries at or below durable, the applied index of the last checkpoint, except for the last
-// Options.RetainedEntries of them, and of those only what fits into retainedLags times Options.MaxLagBytes. If the disk
-// is nearly full, all are dropped but one. While the group's log is below Options.MaxLagBytes, a leader also keeps what
-// its active followers have not acknowledged.
-func (r *Replica) truncate(durable ids.Index) {
-	if r.raft.stopped {
-		return
-	}
-	keep := ids.Index(r.store.opts.RetainedEntries)
-	if r.store.opts.DiskNearlyFull() {
-		keep = min(keep, 1)
-	}
-	st := r.snapshot()
-	to := max(durable, keep) - keep
-	to = max(to, min(durable, r.store.log.Newest(r.id, retainedLags*r.store.opts.MaxLagBytes)))
-	if st.isLeader && r.store.log.GroupSize(r.id) < r.store.opts.MaxLagBytes {
-		for _, p := range st.progress {
-			if p.Active {
-				to = min(to, p.Match)
-			}
-		}
-	}
-	first, _ := r.store.log.Bounds(r.id)
-	if to <= first {
-		return
-	}
-	term, err := r.store.log.Term(r.id, to)
-	if errors.Is(err, raftlog.ErrNoGroup) || errors.Is(err, raft.ErrCompacted) {
-		return // meanwhile a snapshot has reset the group's log, or the replica was removed
-	}
-	if err != nil {
-		r.store.fatal(err)
-		return
-	}
-	r.store.logWriter.append(&appendTask{extra: raftlog.Batch{Groups: []raftlog.Write{
-		{Group: r.id, Truncate: &raftlog.Position{Index: to, Term: term}},
-	}}})
-}
-
-// retainedLags: entries can have a mebibyte each, so that a thousand of them would take ten times the space of their
-// range. Twice MaxLagBytes lets a follower whose disk stalls for some seconds under load go on without a snapshot.
-const retainedLags = 2
-
 // checkpointDue takes a checkpoint if Options.CheckpointBytes were applied since the last one, or if anything was and
 // Options.CheckpointTicks have passed. It also takes one when the disk has become nearly full, because only a checkpoint
 // lets the log be truncated, and a store that refuses puts may apply nothing any more.
 func (s *Store) checkpointDue() {
 	s.sinceCheckpoint += housekeepingTicks
+	if s.checkpointing.Load() > 0 {
+		return // on a slow disk, checkpoints become less frequent instead of piling up
+	}
 	applied := s.metrics.appliedBytes()
 	full := s.opts.DiskNearlyFull()
 	filled := full && !s.wasNearlyFull

@@ -7,10 +7,10 @@ import (
 )
 
 // TestLogOfLargeEntriesIsBounded: the entries that a log keeps for followers are bounded in bytes too. Entries of an
-// import have up to a mebibyte, so the default of 1,024 of them would take ten times the space of their range.
+// import have up to a mebibyte, so 1,024 of them would take ten times the space of their range.
 func TestLogOfLargeEntriesIsBounded(t *testing.T) {
 	const value, lag = 1000, 20_000
-	c := newTestCluster(t, 3, func(o *Options) { o.MaxLagBytes = lag })
+	c := newTestCluster(t, 3, func(o *Options) { o.RetainedEntries, o.MaxLagBytes = 1024, lag })
 	for i := range 200 {
 		c.ok(testRange, put("k", strings.Repeat(fmt.Sprint(i%10), value)))
 	}
@@ -27,11 +27,12 @@ func TestLogOfLargeEntriesIsBounded(t *testing.T) {
 func TestLogOnAFullDisk(t *testing.T) {
 	full := false
 	c := newTestCluster(t, 3, func(o *Options) { o.DiskNearlyFull = func() bool { return full } })
+	c.cut(3)
 	for range 200 {
 		c.ok(testRange, put("k", strings.Repeat("v", 1000)))
 	}
 	c.tick(700)
-	for _, n := range c.nodes {
+	for _, n := range c.nodes[:2] {
 		if size := n.Store.log.GroupSize(testRange); size < 200_000 {
 			t.Errorf("the log on store %d has %d bytes, and kept nothing for followers", n.id, size)
 		}

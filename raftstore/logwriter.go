@@ -119,5 +119,18 @@ func (w *logWriter) waits() bool {
 	return len(w.mu.pending) > 0
 }
 
-// run calls f between two frames, for example to compact the log.
+// run calls f on the log writer's queue.
 func (w *logWriter) run(f func()) { w.queue.Post(f) }
+
+// maintain is run for work on the log: it is skipped once the store has stopped, and its error stops the store. Appends
+// wait for f, so it must be short.
+func (w *logWriter) maintain(f func() error) {
+	w.run(func() {
+		if w.s.stopped() {
+			return
+		}
+		if err := f(); err != nil {
+			w.s.fatal(err)
+		}
+	})
+}

@@ -150,12 +150,15 @@ type Options struct {
 	// undone and replayed, at about 75,000 versions a second. Defaults 16 MiB and 300 ticks.
 	CheckpointBytes uint64
 	CheckpointTicks int
-	// RetainedEntries is the number of entries below the checkpoint that a group's log keeps for followers that lag
-	// slightly, or fewer if they are larger than twice MaxLagBytes. Default 1,024. For a follower that lags further the
-	// log keeps all the entries that it needs while the log is smaller than MaxLagBytes, default 32 MiB. Beyond that the
-	// follower gets a snapshot.
+	// LogBytes bounds the entries that the log keeps for replicas that lag or are away, for all ranges together. Above it
+	// the largest logs are shortened, and their followers get snapshots. Entries above the checkpoint are always kept.
+	// Default 256 MiB, which covers an absence of 25 s at 10 MB/s.
+	LogBytes int64
+	// RetainedEntries, if not 0, makes each range keep this many entries below the checkpoint, instead of those that absent
+	// replicas lack. A leader still keeps what its active followers lack. LogBytes and MaxLagBytes apply in either case.
 	RetainedEntries uint64
-	MaxLagBytes     int64
+	// MaxLagBytes bounds what a single range keeps for other replicas, to twice this size. Default 32 MiB.
+	MaxLagBytes int64
 	// DiskNearlyFull says whether the disk is nearly full. Then logs keep no entries for followers that are away. Default:
 	// it never is.
 	DiskNearlyFull func() bool
@@ -206,7 +209,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.CellBytes, 1<<20)
 	setDefault(&o.CheckpointBytes, 16<<20)
 	setDefault(&o.CheckpointTicks, 300)
-	setDefault(&o.RetainedEntries, 1024)
+	setDefault(&o.LogBytes, 256<<20)
 	setDefault(&o.MaxLagBytes, 32<<20)
 	setDefault(&o.ReclaimKeys, 100_000)
 	setDefault(&o.Retention, 10*time.Minute)

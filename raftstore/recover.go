@@ -78,6 +78,7 @@ func Open(o Options) (*Store, error) {
 	})
 	s.published.Store(uint64(seq))
 	s.logWriter = newLogWriter(s)
+	s.logs = newLogKeeper(s)
 	s.disk = s.exec.NewQueue(QueueDisk)
 	s.clock.Advance(hlc.Timestamp(checkpoint.Clock))
 	if err := s.openFlow(); err != nil {

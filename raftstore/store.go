@@ -64,6 +64,7 @@ type Store struct {
 
 	applier   *applier
 	logWriter *logWriter
+	logs      *logKeeper
 	disk      Queue
 	holds     *retention.Holds
 	metrics   metrics
@@ -72,6 +73,8 @@ type Store struct {
 	gaps      *gapcache.Cache
 	// published is the highest sequence such that everything at or below it is visible to readers.
 	published atomic.Uint64
+	// checkpointing counts the calls of checkpoint that are not durable yet.
+	checkpointing atomic.Int32
 	// lastCommand is Timer.Elapsed when a command of a client was last evaluated in any range.
 	lastCommand atomic.Int64
 	// optimistic counts the optimistic calls that wait, run, or wait for their validation. readCalls counts the
@@ -182,6 +185,7 @@ func (s *Store) setReplicaLocked(id ids.RangeID, r *Replica) {
 
 // removeWiped removes a replica whose data has been deleted, and frees its span.
 func (s *Store) removeWiped(id ids.RangeID) {
+	s.logs.noteReplicated(id, 0)
 	s.mu.Lock()
 	delete(s.mu.wiping, id)
 	if r := s.mu.replicas[id]; r != nil && r.snapshot().gone {
@@ -306,23 +310,10 @@ func (s *Store) housekeeping() {
 	s.recountDue()
 	s.countDeadDue()
 	s.surveyFrontiersDue()
-	s.logWriter.run(func() {
-		if s.stopped() {
-			return
-		}
-		if err := s.log.Compact(); err != nil {
-			s.fatal(err)
-		}
-	})
+	s.logs.trim()
+	s.logs.compact()
 	if n := s.metrics.appends.Load(); n == s.appended {
-		s.logWriter.run(func() {
-			if s.stopped() {
-				return
-			}
-			if err := s.log.MarkEnd(); err != nil {
-				s.fatal(err)
-			}
-		})
+		s.logWriter.maintain(s.log.MarkEnd)
 	} else {
 		s.appended = n
 	}
@@ -338,7 +329,7 @@ func (s *Store) Stop(done func()) {
 	s.checkpoint(raftlog.Batch{}, func() {
 		s.halted.Store(true)
 		s.refuseWaiters()
-		s.logWriter.run(done)
+		s.logs.files.Post(func() { s.logWriter.run(done) }) // behind a compaction that is still running
 	})
 }
 

@@ -1,127 +1,187 @@
 package raftlog
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3"
 
 	"github.com/locuskv/locus/internal/ids"
 )
 
-// Segments are dropped only from the oldest on, so a missing segment in the middle is always damage. The oldest segment
-// may hold a few live entries and be followed by many dead ones; a single idle group is enough for that. So Compact
-// looks for the shortest run of oldest segments of which at most half is live, extends it by the wholly dead segments
-// that follow, appends copies of the live entries to the log, and drops the run. Each copied byte frees at least two,
-// and the log without its active segment stays below twice the size of the live entries.
+// Segments are dropped only from the oldest on, so a missing segment in the middle is always damage. Entries are usually
+// truncated in about the order in which they were written, and then the oldest segment becomes empty by itself. But a
+// single group that keeps its entries can hold the oldest segment, and with it all dead segments that follow. In that
+// case its entries are copied to the end of the log.
 
-// Compact implements Log.
+// Compactor is a Log that can be compacted while its writer continues to append. The Log that Open returns is one.
+type Compactor interface {
+	// BeginCompaction returns the next step of compaction, or nil if there is nothing to do. Only the log's writer may
+	// call it, and only after the previous step is finished. It may sync the log.
+	BeginCompaction() (*Compaction, error)
+}
+
+// Compaction is one step of compaction: it either removes empty segments or copies about a mebibyte of entries. Call Run
+// and then Finish. A step may be abandoned if the log is closed next.
+type Compaction struct {
+	l      *log
+	empty  []*segment // the oldest segments, to be removed
+	source *segment   // the segment to copy from, if there are no empty ones
+	copies []record
+	err    error
+}
+
+// slackSegments is the dead space, in segments, that is tolerated before entries are copied. Truncation in the order of
+// writing leaves at most one. With two, entries much newer than those in the oldest segment have been truncated, so
+// waiting for the next truncation is unlikely to help.
+const slackSegments = 2
+
+// BeginCompaction implements Compactor.
+func (l *log) BeginCompaction() (*Compaction, error) {
+	return l.beginCompaction(slackSegments * l.o.SegmentSize)
+}
+
+// beginCompaction copies only if the full segments have at least slack dead bytes, and at least as many dead as live
+// ones. So on average each copied byte frees two.
 //
-// Crash: the copies, and the truncations that made the other entries dead, are synced before a file is removed. Each
-// removal is synced before the next one, so that a crash can't bring back a segment in the middle.
-func (l *log) Compact() error {
+// Crash: the copies and truncations that emptied a segment are synced before its file is removed.
+func (l *log) beginCompaction(slack int64) (*Compaction, error) {
 	if l.err != nil {
+		return nil, l.err
+	}
+	full := l.mu.segments[:len(l.mu.segments)-1]
+	var live, dead int64
+	empty := 0
+	for _, s := range full {
+		live, dead = live+s.live, dead+s.capacity-s.live
+		if live == 0 {
+			empty++
+		}
+	}
+	switch {
+	case empty > 0:
+		if err := l.syncActive(); err != nil {
+			return nil, err
+		}
+		return &Compaction{l: l, empty: full[:empty]}, nil
+	case live > 0 && dead >= max(live, slack):
+		return &Compaction{l: l, source: full[0]}, nil
+	}
+	return nil, nil
+}
+
+// Run removes files or reads entries. Any goroutine may call it, concurrently with every method of the log but Close
+// and Compact. Finish reports its error.
+func (c *Compaction) Run() {
+	if c.source != nil {
+		c.err = c.read()
+	}
+	for _, s := range c.empty {
+		if c.err = c.l.dropOldest(s); c.err != nil {
+			return
+		}
+	}
+}
+
+// Finish appends the entries that Run has read in one frame, except for those that were truncated or replaced in the
+// meantime. It does not sync. Only the log's writer may call it.
+func (c *Compaction) Finish() error {
+	l := c.l
+	switch {
+	case l.err != nil:
 		return l.err
+	case c.err != nil && c.source == nil:
+		return l.fail(fmt.Errorf("dropping a segment: %w", c.err))
+	case c.err != nil:
+		return c.err
 	}
-	victims := l.chooseVictims()
-	if victims == 0 {
-		return nil
+	l.records = l.records[:0]
+	for _, r := range c.copies {
+		g, i := l.mu.index.groups[r.id()], r.pos.Index
+		if g != nil && i > g.before.Index && i <= g.last && g.slot(i).seg == c.source {
+			l.records = append(l.records, r)
+		}
 	}
-	limit := l.mu.segments[victims-1].id
-	if err := l.moveEntries(limit); err != nil {
-		return err
-	}
-	if err := l.syncActive(); err != nil {
-		return err
-	}
-	for l.mu.segments[0].id <= limit && l.mu.segments[0].live == 0 {
-		if err := l.dropOldest(); err != nil {
-			return l.fail(err)
+	return l.appendRecords()
+}
+
+// read collects the next entries of the source. Reading checks their checksums, so damage is not copied.
+func (c *Compaction) read() error {
+	budget := min(maxRun, c.l.o.SegmentSize/4)
+	for _, id := range c.l.Groups() {
+		lo, hi, size := c.l.firstRun(id, c.source, budget)
+		if size == 0 {
+			continue
+		}
+		entries, err := c.l.Entries(id, lo, hi, uint64(size))
+		if errors.Is(err, raft.ErrCompacted) || errors.Is(err, raft.ErrUnavailable) || errors.Is(err, ErrNoGroup) {
+			continue // the writer has changed the group since firstRun
+		}
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			r := entryRecord(recordMoved, e)
+			r.group = uint64(id)
+			c.copies = append(c.copies, r)
+		}
+		if budget -= size; budget <= 0 {
+			break
 		}
 	}
 	return nil
 }
 
-// chooseVictims returns how many of the oldest segments to drop.
-func (l *log) chooseVictims() int {
-	var live, size int64
-	victims := 0
-	for i, s := range l.mu.segments[:len(l.mu.segments)-1] {
-		if victims > 0 && s.live > 0 {
-			break
-		}
-		live += s.live
-		size += s.capacity
-		if 2*live <= size {
-			victims = i + 1
-		}
+// firstRun returns a group's first consecutive entries [lo, hi) in a segment, up to about maxBytes, and their size.
+func (l *log) firstRun(id ids.RangeID, in *segment, maxBytes int64) (lo, hi ids.Index, size int64) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	g := l.mu.index.groups[id]
+	if g == nil {
+		return 0, 0, 0
 	}
-	return victims
+	lo = g.before.Index + 1
+	for lo <= g.last && g.slot(lo).seg != in {
+		lo++
+	}
+	for hi = lo; hi <= g.last && g.slot(hi).seg == in && size < maxBytes; hi++ {
+		size += int64(g.slot(hi).size)
+	}
+	return lo, hi, size
 }
 
-// dropOldest removes the oldest segment, which holds no live entry. Running reads keep its file open.
-func (l *log) dropOldest() error {
-	s := l.mu.segments[0]
-	l.mu.Lock()
-	l.mu.segments = append([]*segment(nil), l.mu.segments[1:]...)
-	l.mu.Unlock()
+// dropOldest removes s, the oldest segment, which holds no live entry. Running reads keep its file open.
+//
+// Crash: each removal is synced before the next one, so that a crash can't leave a gap between segments.
+func (l *log) dropOldest(s *segment) error {
 	if err := l.o.FS.Remove(s.name); err != nil {
-		return fmt.Errorf("dropping a segment: %w", err)
+		return err
 	}
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-		return fmt.Errorf("dropping a segment: %w", err)
+		return err
 	}
+	l.mu.Lock()
+	l.mu.segments = slices.Clone(l.mu.segments[1:])
+	l.mu.Unlock()
 	l.o.Logger.Debug("raftlog: dropped a segment", "file", s.name)
 	return s.release()
 }
 
-// moveEntries appends copies of the entries in the segments up to limit, as many as one call of Compact may.
-func (l *log) moveEntries(limit uint64) error {
-	budget := max(l.o.SegmentSize/4, minSegmentSize)
-	for _, id := range l.mu.index.sortedGroups() {
-		g := l.mu.index.groups[id]
-		for i := g.before.Index + 1; i <= g.last && budget > 0; {
-			if g.slot(i).seg.id > limit {
-				i++
-				continue
-			}
-			end := g.runEnd(i, limit, min(budget, maxRun))
-			n, err := l.moveRun(id, i, end)
-			if err != nil {
-				return err
-			}
-			budget -= n
-			i = end
+// compactSteps bounds the work of one call of Compact.
+const compactSteps = 16
+
+// Compact implements Log.
+func (l *log) Compact() error {
+	for range compactSteps {
+		c, err := l.beginCompaction(0)
+		if c == nil {
+			return err
+		}
+		c.Run()
+		if err := c.Finish(); err != nil {
+			return err
 		}
 	}
 	return nil
-}
-
-// runEnd returns the end of the run of entries that begins at i, lies in segments up to limit, and has about maxBytes.
-func (g *group) runEnd(i ids.Index, limit uint64, maxBytes int64) ids.Index {
-	for bytes := int64(0); i <= g.last && g.slot(i).seg.id <= limit && bytes < maxBytes; i++ {
-		bytes += int64(g.slot(i).size)
-	}
-	return i
-}
-
-// moveRun appends copies of the entries [lo, hi) in one frame, and returns its bytes. It checks the entries' checksums
-// when it reads them, so damage is not copied.
-func (l *log) moveRun(id ids.RangeID, lo, hi ids.Index) (int64, error) {
-	const all = ^uint64(0)
-	entries, err := l.Entries(id, lo, hi, all)
-	if err != nil {
-		return 0, err
-	}
-	l.records = movedRecords(l.records[:0], id, entries)
-	size := encodedSize(l.records)
-	return size, l.appendRecords()
-}
-
-func movedRecords(dst []record, id ids.RangeID, entries []*raftpb.Entry) []record {
-	for _, e := range entries {
-		r := entryRecord(recordMoved, e)
-		r.group = uint64(id)
-		dst = append(dst, r)
-	}
-	return dst
 }

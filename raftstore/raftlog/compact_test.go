@@ -178,3 +178,83 @@ func TestConcurrentReads(t *testing.T) {
 		require.NoError(t, <-failed)
 	}
 }
+
+// TestCompactionBesideWrites changes a group after its entries were read for copying. The copies must not undo that.
+func TestCompactionBesideWrites(t *testing.T) {
+	for name, writes := range map[string][]Write{
+		"appended":  {{Group: 1, Entries: entries(6, 8, 1)}},
+		"truncated": {{Group: 1, Truncate: at(3, 1)}},
+		"replaced":  {{Group: 1, Entries: entries(3, 5, 2)}},
+		"destroyed": {{Group: 1, Destroy: true}},
+		"recreated": {{Group: 1, Destroy: true}, create(1), {Group: 1, Entries: entries(1, 4, 3)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := vfs.NewMemory()
+			l := open(t, m, minSegmentSize)
+			write(t, l, create(1), create(2), Write{Group: 1, Entries: entries(1, 6, 1)})
+			for i := ids.Index(1); len(l.mu.segments) < 4; i++ {
+				write(t, l, Write{Group: 2, Entries: entries(i, i+1, 1), Truncate: at(i, 1)})
+			}
+			c, err := l.BeginCompaction()
+			require.NoError(t, err)
+			c.Run()
+			require.Len(t, c.copies, 5)
+			write(t, l, writes...)
+			want := dump(t, l)
+			require.NoError(t, c.Finish())
+
+			c, err = l.BeginCompaction()
+			require.NoError(t, err)
+			c.Run()
+			require.NoError(t, c.Finish())
+			require.Len(t, l.mu.segments, 1)
+			require.Equal(t, want, dump(t, open(t, m.CrashClean(), minSegmentSize)))
+		})
+	}
+}
+
+// countingFS counts the bytes that are written to the files that it creates.
+type countingFS struct {
+	vfs.FS
+	written *int
+}
+
+type countingFile struct {
+	vfs.File
+	written *int
+}
+
+func (c countingFS) Create(name string) (vfs.File, error) {
+	f, err := c.FS.Create(name)
+	return countingFile{f, c.written}, err
+}
+
+func (c countingFile) WriteAt(b []byte, off int64) (int, error) {
+	*c.written += len(b)
+	return c.File.WriteAt(b, off)
+}
+
+// TestBulkLoadIsWrittenOnce: large entries that are truncated in order are neither copied nor preceded by zeros.
+func TestBulkLoadIsWrittenOnce(t *testing.T) {
+	const segment, size, count, lag = 512 << 10, 40_000, 300, 20
+	written := 0
+	l, err := Open(Options{FS: countingFS{vfs.NewMemory(), &written}, Dir: testDir, SegmentSize: segment})
+	require.NoError(t, err)
+	write(t, l, create(1))
+	for i := ids.Index(1); i <= count; i++ {
+		w := Write{Group: 1, Entries: entries(i, i+1, 1)}
+		w.Entries[0].Data = make([]byte, size)
+		if i > lag {
+			w.Truncate = at(i-lag, 1)
+		}
+		write(t, l, w)
+		c, err := l.(Compactor).BeginCompaction()
+		require.NoError(t, err)
+		if c != nil {
+			c.Run()
+			require.NoError(t, c.Finish())
+		}
+		require.LessOrEqual(t, l.Size(), int64(3*segment))
+	}
+	require.InEpsilon(t, count*size, written, 0.06)
+}

@@ -56,7 +56,8 @@
 //
 // One goroutine writes (Append, Sync, MarkEnd, Compact, Close). One read-write lock guards the index and the list of
 // segments; it is never held during file I/O. Readers hold a reference to the segments that they read, so that a
-// dropped segment stays open until they are done. No other lock is taken while it is held.
+// dropped segment stays open until they are done. No other lock is taken while it is held. With Compactor, another
+// goroutine removes segments and reads the entries to be copied while the writer appends.
 //
 // Start reading at Log (raftlog.go), then log.go for writes, recover.go for opening, rules.go for the checks.
 package raftlog

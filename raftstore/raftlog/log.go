@@ -11,7 +11,8 @@ import (
 )
 
 // log implements Log. The fields before mu belong to the goroutine that writes. Only that goroutine changes what mu
-// guards, so it reads it without the lock. No lock is held during file I/O.
+// guards, so it reads it without the lock. The exception is the list of segments, which Compaction.Run shortens.
+// No lock is held during file I/O.
 type log struct {
 	o    Options
 	lock io.Closer
@@ -19,6 +20,7 @@ type log struct {
 	active *segment
 	off    int64    // offset of the next frame in active
 	zeroed int64    // offset up to which active was written, with frames or with zeros
+	bulk   int      // number of further frames for which no zeros are written ahead
 	seq    uint64   // of the next frame
 	synced position // everything before this position is durable
 	marked bool     // the last frame says that all before it is synced, and is durable itself
@@ -117,6 +119,10 @@ func encodedSize(records []record) int64 {
 
 // writeFrame seals the frame in buf and writes it to the active segment, or to a new one.
 func (l *log) writeFrame(kind frameKind, buf []byte) (at position, err error) {
+	l.bulk = max(0, l.bulk-1)
+	if len(buf) >= bulkFrameSize {
+		l.bulk = bulkFrames
+	}
 	if l.off+int64(len(buf)) > l.active.capacity {
 		if err := l.rotate(int64(len(buf))); err != nil {
 			return at, l.fail(err)

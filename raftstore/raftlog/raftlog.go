@@ -99,8 +99,8 @@ type Log interface {
 	GroupSize(id ids.RangeID) int64
 	// Newest is the index before a group's newest entries: as many as take at most maxBytes, and at least one.
 	Newest(id ids.RangeID, maxBytes int64) ids.Index
-	// Compact drops or rewrites segments that hold mostly dead entries. The log writer calls it after truncations. It
-	// may append and sync. The work of one call is bounded; the next call goes on.
+	// Compact drops or rewrites segments that hold mostly dead entries. It may append and sync. The work of one
+	// call is bounded; the next call goes on. A writer that must not wait for it uses Compactor instead.
 	Compact() error
 	// Close marks the end and closes the files. The log can't be used afterwards.
 	Close() error

@@ -20,6 +20,10 @@ const (
 	// journal commit of the file system at the next sync; writing zeros ahead reduces that to one commit per mebibyte.
 	// Zeroing a whole segment at once would make the log wait.
 	zeroChunk = 1 << 20
+	// Zeros double the bytes that reach the disk, which pays only if a chunk takes many frames. So none are written for
+	// bulkFrames frames after one of at least bulkFrameSize bytes.
+	bulkFrameSize = 32 << 10
+	bulkFrames    = 64
 )
 
 var zeros [zeroChunk]byte
@@ -98,7 +102,7 @@ func (l *log) createSegment(id uint64, frameSize int64) error {
 	l.active = newSegment(id, name, file, capacity)
 	l.seq++
 	l.off = int64(len(begin))
-	l.zeroed = min(capacity, l.off+zeroChunk)
+	l.zeroed = l.off
 	l.synced = position{id, l.off}
 	l.marked = true
 	l.mu.Lock()
@@ -144,15 +148,14 @@ func (l *log) fillFile(file vfs.File, begin []byte, capacity int64) error {
 	if _, err := file.WriteAt(begin, 0); err != nil {
 		return err
 	}
-	off := int64(len(begin))
-	if _, err := file.WriteAt(zeros[:min(capacity-off, zeroChunk)], off); err != nil {
-		return err
-	}
 	return file.Sync()
 }
 
 // zeroAhead writes more zeros when the frames come close to the end of the zeroed part.
 func (l *log) zeroAhead() error {
+	if l.bulk > 0 {
+		return nil
+	}
 	if l.off <= l.zeroed && (l.zeroed-l.off >= zeroChunk/2 || l.zeroed == l.active.capacity) {
 		return nil
 	}

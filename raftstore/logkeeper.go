@@ -1,0 +1,199 @@
+package raftstore
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore/raftlog"
+)
+
+// logKeeper bounds the size of the store's log. An entry that a checkpoint covers is kept only while another replica
+// lacks it, and only within Options.LogBytes. Followers keep the same entries as their leader, because any of them may be
+// the leader when the other replica returns.
+type logKeeper struct {
+	s *Store
+	// files runs the file I/O of compactions, so that neither appends nor checkpoints queue behind it.
+	files      Queue
+	compacting atomic.Bool
+
+	mu sync.Mutex
+	// covered lists the replicas whose logs still have entries that the last checkpoint covers.
+	covered []coveredLog
+	// replicated has the last report of each range's leader (Replica.replicatedIndex).
+	replicated map[ids.RangeID]ids.Index
+}
+
+// coveredLog is a replica and its applied index in the last checkpoint.
+type coveredLog struct {
+	r       *Replica
+	durable ids.Index
+}
+
+func newLogKeeper(s *Store) *logKeeper {
+	return &logKeeper{s: s, files: s.exec.NewQueue(QueueDisk), replicated: make(map[ids.RangeID]ids.Index)}
+}
+
+// truncate lets the groups drop the log entries that a durable checkpoint covers. It takes ownership of applied.
+func (s *Store) truncate(applied []coveredLog) {
+	s.logs.mu.Lock()
+	s.logs.covered = applied
+	s.logs.mu.Unlock()
+	s.logs.trim()
+}
+
+// noteReplicated records the index up to which a range's leader needs no entries for any follower. 0 forgets it.
+func (k *logKeeper) noteReplicated(id ids.RangeID, index ids.Index) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if index == 0 {
+		delete(k.replicated, id)
+		return
+	}
+	k.replicated[id] = index
+}
+
+// replicatedIndex returns the index up to which no follower of a leader needs entries; 0 if that is not known.
+func (r *Replica) replicatedIndex(st *replicaState) ids.Index {
+	if st.desc == nil || len(st.progress) != len(st.desc.Replicas) {
+		return 0
+	}
+	first, index := r.store.log.Bounds(r.id)
+	for _, p := range st.progress {
+		// A follower that is away and behind the start of the log will need a snapshot whatever is kept.
+		lost := !p.Active && !p.Snapshotting && p.Match != 0 && p.Match < first
+		if p.Replica != r.self && !lost {
+			index = min(index, p.Match)
+		}
+	}
+	return index
+}
+
+// trim truncates the logs that have covered entries as far as followers and the budget allow. It runs after each
+// checkpoint and periodically, because followers also catch up while no checkpoint is taken.
+func (k *logKeeper) trim() {
+	log, o := k.s.log, &k.s.opts
+	full := o.DiskNearlyFull()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.covered = slices.DeleteFunc(k.covered, func(c coveredLog) bool {
+		first, _ := log.Bounds(c.r.id)
+		return c.durable <= first || c.r.snapshot().gone
+	})
+	unneeded := make([]ids.Index, len(k.covered))
+	var sizes []int64
+	for i, c := range k.covered {
+		if unneeded[i] = k.unneededLocked(c, full); unneeded[i] < c.durable {
+			sizes = append(sizes, log.GroupSize(c.r.id))
+		}
+	}
+	share := min(fairShare(sizes, o.LogBytes), retainedLags*o.MaxLagBytes)
+	for i, c := range k.covered {
+		to := min(c.durable, max(unneeded[i], log.Newest(c.r.id, share)))
+		if first, _ := log.Bounds(c.r.id); to > first {
+			c.r.post(raftInput{run: func() { c.r.truncate(to) }})
+		}
+	}
+}
+
+// retainedLags times Options.MaxLagBytes bounds the log of one range. By default that is about the size of a range,
+// beyond which a snapshot is cheaper than the entries.
+const retainedLags = 2
+
+// unneededLocked returns the index up to which a replica would drop its entries if there were no budget. full says
+// whether the disk is nearly full.
+func (k *logKeeper) unneededLocked(c coveredLog, full bool) ids.Index {
+	st := c.r.snapshot()
+	if keep := ids.Index(k.s.opts.RetainedEntries); keep > 0 || full {
+		to := c.durable
+		if !full {
+			to -= min(to, keep)
+		}
+		for _, p := range st.progress {
+			if p.Active {
+				to = min(to, p.Match)
+			}
+		}
+		return to
+	}
+	switch quiesced, _ := c.r.quiescedLeader(); {
+	case quiesced: // a range quiesces only when all its replicas have the whole log
+		return c.durable
+	case st.isLeader:
+		return c.r.replicatedIndex(&st)
+	}
+	return k.replicated[c.r.id]
+}
+
+// fairShare returns the largest limit such that the sizes, each cut to the limit, sum to at most budget. So busy ranges
+// lose their entries first, and a range with a few writes needs no snapshot because of them. It sorts sizes.
+func fairShare(sizes []int64, budget int64) int64 {
+	slices.Sort(sizes)
+	for i, size := range sizes {
+		if share := budget / int64(len(sizes)-i); size > share {
+			return share
+		}
+		budget -= size
+	}
+	return math.MaxInt64
+}
+
+// truncate drops the log entries up to an index. REQUIRES: the Raft queue; a durable checkpoint covers them (I10).
+func (r *Replica) truncate(to ids.Index) {
+	if r.raft.stopped {
+		return
+	}
+	term, err := r.store.log.Term(r.id, to)
+	if errors.Is(err, raftlog.ErrNoGroup) || errors.Is(err, raft.ErrCompacted) {
+		return // meanwhile a snapshot has reset the group's log, or the replica was removed
+	}
+	if err != nil {
+		r.store.fatal(err)
+		return
+	}
+	r.store.logWriter.append(&appendTask{extra: raftlog.Batch{Groups: []raftlog.Write{
+		{Group: r.id, Truncate: &raftlog.Position{Index: to, Term: term}},
+	}}})
+}
+
+// compactionSteps bounds the steps of one compaction, and thereby the rate of copying to about 32 MiB a second.
+const compactionSteps = 32
+
+// compact frees the space of truncated entries, unless a compaction is still under way.
+func (k *logKeeper) compact() {
+	if k.compacting.CompareAndSwap(false, true) {
+		k.s.logWriter.maintain(func() error { return k.compactStep(compactionSteps) })
+	}
+}
+
+// compactStep begins the next of at most left steps. REQUIRES: the log writer's queue.
+func (k *logKeeper) compactStep(left int) (err error) {
+	var c *raftlog.Compaction
+	if log, ok := k.s.log.(raftlog.Compactor); !ok {
+		err = k.s.log.Compact()
+	} else if left > 0 {
+		c, err = log.BeginCompaction()
+	}
+	if c == nil {
+		k.compacting.Store(false)
+		return err
+	}
+	k.files.Post(func() {
+		if k.s.stopped() {
+			return
+		}
+		c.Run()
+		k.s.logWriter.maintain(func() error {
+			if err := c.Finish(); err != nil {
+				return err
+			}
+			return k.compactStep(left - 1)
+		})
+	})
+	return nil
+}

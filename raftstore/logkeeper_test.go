@@ -1,0 +1,125 @@
+package raftstore
+
+import (
+	"math"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/vfs"
+)
+
+// putKilobytes overwrites a key n times with 10 kB.
+func (c *testCluster) putKilobytes(id ids.RangeID, k string, n int) {
+	c.t.Helper()
+	for range n {
+		c.ok(id, put(k, strings.Repeat("v", 10_000)))
+	}
+}
+
+// watchSnapshots returns the set of ranges for which snapshots are sent from here on.
+func (c *testCluster) watchSnapshots() map[ids.RangeID]bool {
+	sent := make(map[ids.RangeID]bool)
+	c.lose = func(m testMessage) bool {
+		if m.snap != nil {
+			sent[ids.RangeID(m.env.RangeId)] = true
+		}
+		return false
+	}
+	return sent
+}
+
+// TestLogIsKeptUntilAllReplicasHaveIt: a replica that was away catches up from the log, also under another leader. Then
+// all replicas drop the entries.
+func TestLogIsKeptUntilAllReplicasHaveIt(t *testing.T) {
+	c := newTestCluster(t, 3, func(o *Options) { o.CheckpointTicks = 10 })
+	snapshots := c.watchSnapshots()
+	c.node(3).crash(true)
+	for range 1100 {
+		c.ok(testRange, put("k", "v"))
+	}
+	c.tick(50)
+	c.elect(testRange, 2)
+	c.tick(50)
+	c.node(3).start()
+	c.ok(testRange, put("k", "v"))
+	c.tick(100)
+	c.equal(testRange)
+	require.Empty(t, snapshots)
+	for _, n := range c.nodes {
+		require.Zero(t, n.wal.GroupSize(testRange), "store %s", n.id)
+	}
+}
+
+// TestLogBudgetIsShared: two busy ranges exceed the budget together, and neither does alone. A third keeps its entries.
+func TestLogBudgetIsShared(t *testing.T) {
+	const budget, second, calm = 300_000, 100, 101
+	c := newTestCluster(t, 3, func(o *Options) { o.CheckpointTicks, o.LogBytes = 10, budget })
+	c.split(testRange, "m", second)
+	c.split(second, "t", calm)
+	c.tick(20)
+	snapshots := c.watchSnapshots()
+	c.node(3).crash(true)
+	c.putKilobytes(calm, "z", 2)
+	c.putKilobytes(testRange, "a", 20)
+	c.putKilobytes(second, "n", 20)
+	c.tick(50)
+	for _, n := range c.nodes[:2] {
+		require.LessOrEqual(t, n.wal.GroupSize(testRange)+n.wal.GroupSize(second)+n.wal.GroupSize(calm), int64(budget))
+	}
+	c.node(3).start()
+	c.tick(50)
+	require.Equal(t, map[ids.RangeID]bool{testRange: true, second: true}, snapshots)
+	c.equal(calm)
+}
+
+func TestFairShare(t *testing.T) {
+	for _, test := range []struct {
+		sizes []int64
+		want  int64
+	}{
+		{nil, math.MaxInt64},
+		{[]int64{90, 10}, math.MaxInt64},
+		{[]int64{200}, 100},
+		{[]int64{70, 10, 500}, 45},
+	} {
+		require.Equal(t, test.want, fairShare(test.sizes, 100), "%v", test.sizes)
+	}
+}
+
+// TestAppendsDoNotWaitForCompaction: while the compaction's queue stands still no segment is removed, writes succeed, and no
+// second compaction is queued.
+func TestAppendsDoNotWaitForCompaction(t *testing.T) {
+	c := newTestCluster(t, 1, func(o *Options) { o.CheckpointTicks = 10 })
+	n, removed := c.node(1), 0
+	n.files.SetHook(func(op vfs.Op, _ string) error {
+		if op == vfs.OpRemove {
+			removed++
+		}
+		return nil
+	})
+	files := n.logs.files.(*stepQueue)
+	files.held = true
+	for range 4 {
+		c.putKilobytes(testRange, "k", 110)
+		c.tick(20)
+	}
+	require.Zero(t, removed)
+	require.Len(t, files.steps, 1)
+	files.held = false
+	c.settle()
+	require.Equal(t, 4, removed)
+}
+
+func TestCheckpointsDoNotPileUp(t *testing.T) {
+	c := newTestCluster(t, 1, func(o *Options) { o.CheckpointTicks = 10 })
+	disk := c.node(1).disk.(*stepQueue)
+	disk.held = true
+	for range 5 {
+		c.ok(testRange, put("k", "v"))
+		c.tick(10)
+	}
+	require.Len(t, disk.steps, 1)
+}
