@@ -349,7 +349,7 @@ type writeMessages struct {
 }
 
 func (m *writeMessages) request() *locuspb.Request {
-	m.mutations[0] = &m.mutation
+	m.mutations[0], m.req.Bulk = &m.mutation, true
 	m.write.Mutations, m.op.Write, m.req.Op = m.mutations[:], &m.write, &m.op
 	return &m.req
 }

@@ -92,7 +92,7 @@ func (w *BulkWriter) refused(b *bulkWrite, why *api.ConditionError) (over []*bul
 // BulkEvents.Refused needs. The request is a new message, because an attempt with the old one may still be queued on a
 // connection.
 func (b *bulkWrite) reissue(conditions []*locuspb.Condition) *bulkWrite {
-	b.req = &locuspb.Request{Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
+	b.req = &locuspb.Request{Bulk: true, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
 		Mutations: b.write().Mutations, Conditions: conditions, TellReplaced: b.write().TellReplaced,
 	}}}
 	return b

@@ -423,6 +423,9 @@ type Request struct {
 	TimeoutMs   int64                  `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // 0: the server's default
 	Session     *Session               `protobuf:"bytes,6,opt,name=session,proto3" json:"session,omitempty"`                       // commands only
 	Consistency *Consistency           `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`               // reads only
+	// A hint that the command is part of a bulk load. A store that has to slow its writers delays these first. Nodes that
+	// do not know the field ignore it.
+	Bulk bool `protobuf:"varint,8,opt,name=bulk,proto3" json:"bulk,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Request_Get
@@ -521,6 +524,13 @@ func (x *Request) GetConsistency() *Consistency {
 		return x.Consistency
 	}
 	return nil
+}
+
+func (x *Request) GetBulk() bool {
+	if x != nil {
+		return x.Bulk
+	}
+	return false
 }
 
 func (x *Request) GetOp() isRequest_Op {
@@ -5803,7 +5813,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vConsistency\x120\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.locus.v1.ConsistencyLevelR\x05level\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12(\n" +
-	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xc4\a\n" +
+	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xd8\a\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12!\n" +
@@ -5812,7 +5822,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x05 \x01(\x03R\ttimeoutMs\x12+\n" +
 	"\asession\x18\x06 \x01(\v2\x11.locus.v1.SessionR\asession\x127\n" +
-	"\vconsistency\x18\a \x01(\v2\x15.locus.v1.ConsistencyR\vconsistency\x12(\n" +
+	"\vconsistency\x18\a \x01(\v2\x15.locus.v1.ConsistencyR\vconsistency\x12\x12\n" +
+	"\x04bulk\x18\b \x01(\bR\x04bulk\x12(\n" +
 	"\x03get\x18\n" +
 	" \x01(\v2\x14.locus.v1.GetRequestH\x00R\x03get\x12+\n" +
 	"\x04scan\x18\v \x01(\v2\x15.locus.v1.ScanRequestH\x00R\x04scan\x12.\n" +
