@@ -6,6 +6,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore/engine/internal/scrub"
 )
 
 // Badger is the production Engine. See doc.go for how Badger is used, and which of its promises are not relied on.
@@ -25,6 +27,11 @@ type Badger struct {
 	logs   *memLogs
 	tables *tableWatcher
 	limits Limits
+
+	damage    *damageState
+	synced    *syncedLogs
+	scrubber  *scrub.Scrubber
+	stopScrub func() // returns when the scrub has ended
 
 	maxSeq    atomic.Uint64
 	iterators atomic.Int64
@@ -73,6 +80,12 @@ func (b *Badger) Apply(batches []Batch) error {
 	}
 	if err := commits.failure(); err != nil {
 		return fmt.Errorf("engine: apply: %w", err)
+	}
+	for _, batch := range slices.Backward(batches) {
+		if len(batch.Ops) > 0 { // an empty batch leaves nothing in the log
+			b.synced.written(b.logs.active, uint64(batch.Seq))
+			break
+		}
 	}
 	if n := len(batches); n > 0 {
 		b.maxSeq.Store(uint64(batches[n-1].Seq))
@@ -141,13 +154,22 @@ func (b *Badger) Get(key []byte, seq ids.Seq) ([]byte, ids.Seq, bool, error) {
 	if len(key) == 0 {
 		return nil, 0, false, nil
 	}
-	txn := b.db.NewTransactionAt(uint64(seq), false)
-	defer txn.Discard()
-	p, err := lookup(txn, key)
+	p, err := b.get(key, seq)
 	if err != nil {
 		return nil, 0, false, fmt.Errorf("engine: get %q at sequence %d: %w", key, seq, err)
 	}
 	return p.value, p.version, p.version != 0 && !p.deleted, nil
+}
+
+func (b *Badger) get(key []byte, seq ids.Seq) (p point, err error) {
+	guard, err := b.guardRead()
+	if err != nil {
+		return point{}, err
+	}
+	defer guard.finish(&key, &err)
+	txn := b.db.NewTransactionAt(uint64(seq), false)
+	defer txn.Discard()
+	return lookup(txn, key)
 }
 
 // point is one version of a key; version 0 means that there is none.
@@ -221,21 +243,25 @@ func (b *Badger) Sync() error {
 	if err := b.log.failure(); err != nil {
 		return err
 	}
+	if err := b.synced.sync(b.syncFiles); err != nil {
+		return fmt.Errorf("engine: sync: %w", err)
+	}
+	return b.log.failure()
+}
+
+func (b *Badger) syncFiles() error {
 	entries, err := os.ReadDir(b.dir)
 	if err != nil {
-		return fmt.Errorf("engine: sync: %w", err)
+		return err
 	}
 	for _, e := range entries {
 		if name := e.Name(); strings.HasSuffix(name, ".mem") || strings.HasSuffix(name, ".vlog") {
 			if err := fsync(filepath.Join(b.dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-				return fmt.Errorf("engine: sync: %w", err)
+				return err
 			}
 		}
 	}
-	if err := fsync(b.dir); err != nil {
-		return fmt.Errorf("engine: sync: %w", err)
-	}
-	return b.log.failure()
+	return fsync(b.dir)
 }
 
 func fsync(path string) error {
@@ -282,6 +308,7 @@ func (b *Badger) Close() error {
 		return nil
 	}
 	b.EndReclaim()
+	b.stopScrub()
 	b.tables.closing.Store(true)
 	if err := b.logs.claimLastTable(); err != nil {
 		return fmt.Errorf("engine: close: %w", &BackgroundError{Err: err})
@@ -305,6 +332,9 @@ func (b *Badger) Close() error {
 	err = errors.Join(err, b.logs.close(), b.tables.close())
 	if failed := b.log.failure(); failed != nil {
 		err = failed
+	}
+	if err == nil {
+		err = b.synced.close()
 	}
 	if released := b.lock.release(); err == nil {
 		err = released

@@ -22,6 +22,7 @@ const maxSteps = 8
 // come oldest first, so the record is copied out, and Badger's iterator already stands on the next key.
 type badgerIterator struct {
 	engine   *Badger
+	guard    readGuard
 	o        IterOptions
 	txn      *badger.Txn // reads all versions, whatever their sequence
 	pointTxn *badger.Txn // reads at o.Seq; created for the first hot key
@@ -50,6 +51,9 @@ func (b *Badger) NewIterator(o IterOptions) Iterator {
 	if it.err = b.readable(o.Seq); it.err != nil {
 		return it
 	}
+	if it.guard, it.err = b.guardRead(); it.err != nil {
+		return it
+	}
 	if b.db.IsClosed() {
 		it.err = fmt.Errorf("engine: iterate: %w", badger.ErrDBClosed)
 		return it
@@ -61,8 +65,26 @@ func (b *Badger) NewIterator(o IterOptions) Iterator {
 		Prefix:      o.Span.Prefix(), // lets Badger skip tables
 		SinceTs:     uint64(o.Since),
 	})
-	it.rewind()
+	it.first()
 	return it
+}
+
+// first positions a new iterator.
+func (it *badgerIterator) first() {
+	from := &it.o.Span.Start
+	if it.o.Reverse {
+		from = &it.o.Span.End
+	}
+	defer it.checkMove(from)
+	it.rewind()
+}
+
+// checkMove is deferred by each call that moves the iterator from a key. If the move has met a bad block, the record
+// that it found may follow skipped ones or be an outdated version, so the iterator fails instead.
+func (it *badgerIterator) checkMove(from *[]byte) {
+	if err := it.guard.check(*from, recover()); err != nil {
+		it.err, it.valid, it.item, it.value = err, false, nil, nil
+	}
 }
 
 func (it *badgerIterator) Valid() bool { return it.valid }
@@ -135,6 +157,7 @@ func (it *badgerIterator) Next() {
 	if !it.valid {
 		return
 	}
+	defer it.checkMove(&it.key)
 	if it.item != nil {
 		it.key = append(it.key[:0], it.item.Key()...)
 		if it.walk.Next(); it.takeNext() {
@@ -162,8 +185,11 @@ func (it *badgerIterator) takeNext() bool {
 }
 
 func (it *badgerIterator) Seek(key []byte) {
+	if it.walk == nil || it.err != nil {
+		return
+	}
+	defer it.checkMove(&key)
 	switch {
-	case it.walk == nil || it.err != nil:
 	case it.o.Reverse:
 		if end := it.o.Span.End; end == nil || bytes.Compare(key, end) < 0 {
 			it.before(key)

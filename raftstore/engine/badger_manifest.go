@@ -49,13 +49,16 @@ type change struct {
 const manifestHead = 8
 
 // readChanges reads the records of a MANIFEST. As in Badger, an incomplete record ends it. ok is false if a record is
-// damaged; Badger then reports the error.
+// damaged.
 //
 //	length of the change, u32 | CRC-32C of it, u32 | the change; big endian
 func readChanges(manifest []byte) (changes []change, ok bool) {
 	for rest := manifest[min(manifestHead, len(manifest)):]; len(rest) >= 8; {
 		n := int(binary.BigEndian.Uint32(rest))
 		if n > len(rest)-8 {
+			if hasPrefixWithCRC(rest[8:], binary.BigEndian.Uint32(rest[4:])) {
+				return nil, false // the record is complete, and its length is damaged
+			}
 			break
 		}
 		content := rest[8 : 8+n]
@@ -75,6 +78,16 @@ func readChanges(manifest []byte) (changes []change, ok bool) {
 		rest = rest[8+n:]
 	}
 	return changes, true
+}
+
+func hasPrefixWithCRC(b []byte, want uint32) bool {
+	sum := uint32(0)
+	for i := range b {
+		if sum = crc32.Update(sum, y.CastagnoliCrcTable, b[i:i+1]); sum == want {
+			return true
+		}
+	}
+	return false
 }
 
 // missingTables returns the tables that exist according to the changes but have no file.

@@ -52,25 +52,40 @@ func openLocked(o BadgerOptions, lock *dirLock) (*Badger, error) {
 	if err := errors.Join(lock.sign(), repairManifest(o.Dir)); err != nil {
 		return nil, &OpenError{Dir: o.Dir, Detail: err.Error(), Err: ErrUnusable}
 	}
-	if !o.SkipVerify {
-		if err := verifyTables(o.Dir); err != nil {
-			return nil, err
-		}
+	if err := checkRecordedDamage(o.Dir); err != nil {
+		return nil, openError(o.Dir, err)
+	}
+	flushed, err := verifyAtOpen(o)
+	if err != nil {
+		return nil, openError(o.Dir, err)
 	}
 	b := &Badger{dir: o.Dir, lock: lock, log: newBadgerLogger(o.Logger), reclaimEnds: make(chan struct{})}
-	var err error
+	b.damage = &damageState{dir: o.Dir, log: b.log}
+	if b.synced, err = openSyncedLogs(o.Dir, flushed); err != nil {
+		return nil, openError(o.Dir, err)
+	}
 	if b.tables, err = newTableWatcher(o, b.log); err != nil {
 		return nil, &OpenError{Dir: o.Dir, Detail: err.Error(), Err: ErrUnusable}
 	}
 	if err := b.open(o); err != nil {
 		return nil, errors.Join(err, b.tables.close())
 	}
+	b.startScrub(o)
 	return b, nil
 }
 
 // open opens Badger. The callbacks are set first, so that no file is written without them.
 func (b *Badger) open(o BadgerOptions) error {
-	b.log.onTable, b.log.onTablesBegun, b.log.onCompacted = b.tables.onTable, b.tables.onTablesBegun, b.tables.onCompacted
+	guard := &compactionGuard{damage: b.damage}
+	b.log.onTable = func(compactor int, records, skipped uint64) {
+		guard.hold() // as early as possible, because Badger panics on some damaged trailers
+		b.tables.onTable(compactor, records, skipped)
+	}
+	b.log.onTablesBegun = func() {
+		guard.hold()
+		b.tables.onTablesBegun()
+	}
+	b.log.onCompacted = b.tables.onCompacted
 	b.log.onFailure = func() {
 		if err := recordUnmade(o.Dir); err != nil {
 			o.Logger.Error("can't record which tables are missing after a failure", "error", err)
@@ -79,8 +94,9 @@ func (b *Badger) open(o BadgerOptions) error {
 	b.log.onFlatten = b.checkFlatten
 	var err error
 	if b.db, err = badger.OpenManaged(badgerOptions(o, b.log)); err != nil {
-		return &OpenError{Dir: o.Dir, Err: err}
+		return explainRefusal(o.Dir, err)
 	}
+	guard.db.Store(b.db)
 	b.tables.db.Store(b.db)
 	if err := b.check(o); err != nil {
 		return errors.Join(err, b.db.Close())
@@ -88,7 +104,10 @@ func (b *Badger) open(o BadgerOptions) error {
 	if b.logs, err = openMemLogs(o, b.log, b.tables); err != nil {
 		return errors.Join(err, b.db.Close())
 	}
-	b.log.onRotate = b.logs.onRotate
+	b.log.onRotate = func() {
+		b.synced.written(b.logs.active, memTableSeq(b.db))
+		b.logs.onRotate()
+	}
 	b.maxSeq.Store(b.db.MaxVersion())
 	return nil
 }

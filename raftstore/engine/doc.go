@@ -52,11 +52,13 @@
 //     removes the change (badger_manifest.go).
 //   - Flatten runs for as long as new tables are written, and has no way to be cancelled. Reclaim ends it from within
 //     one of its log calls.
-//   - A block whose checksum is wrong reads as if it were empty, without an error, in reads and in compactions.
-//     OpenBadger therefore checks every table first (verifyTables), and Verify does so on a live engine. Known gap:
-//     damage that appears after that check, and before the block is read, is not noticed.
+//   - A block whose checksum is wrong reads as the end of its table, without an error. Therefore reads and compactions
+//     are guarded (badger_guard.go), and a scrub verifies what nobody reads (badger_scrub.go). The first damage stops
+//     the engine for good (badger_damage.go). Known gap: a read does not notice damage to a table's index, nor all
+//     damage to the last ten bytes of a block. docs/checks.md says what finds those.
 //   - Badger replays the log of a memtable up to its first damaged record and cuts the log there, without an error.
-//     Known gap: damage in the middle of an unflushed log is not noticed either.
+//     Therefore Sync records how far each log is durable, and OpenBadger refuses a log that ends before that
+//     (badger_synced.go).
 //
 // Compression is off: blocks are read from the mapped file without a copy, and a machine with two cores needs its CPU
 // time elsewhere. There is no block cache either, because the operating system caches the mapped file.
@@ -74,6 +76,7 @@
 // Start with engine.go, then Apply and Sync in badger.go, then undo.go. value.go and scan.go know the format of user
 // records.
 //
-// Locks: Memory has one mutex. Badger.discarding and Badger.flattening are taken before Badger's own locks. All other
-// locks here may be taken while Badger holds its own, so Badger is never called under them.
+// Locks: Memory has one mutex. Badger.discarding, Badger.flattening and compactionGuard.mu are taken before Badger's own
+// locks, and compactionGuard.mu before damageState.locating. All other locks here may be taken while Badger holds its
+// own, so Badger is never called under them.
 package engine

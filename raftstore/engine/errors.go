@@ -78,3 +78,29 @@ func (e *OpenError) Error() string {
 }
 
 func (e *OpenError) Unwrap() error { return e.Err }
+
+// openError classifies an error that was met while the files of a directory were checked.
+func openError(dir string, err error) *OpenError {
+	if errors.Is(err, ErrCorrupt) {
+		return &OpenError{Dir: dir, Detail: err.Error(), Err: ErrCorrupt}
+	}
+	return &OpenError{Dir: dir, Detail: err.Error(), Err: ErrUnusable}
+}
+
+// DamageError says that a file does not hold what the engine wrote. It matches ErrCorrupt. Once an open engine has found
+// damage, all of its reads and writes fail with this error, and its directory does not open again.
+type DamageError struct {
+	File   string `json:"file"`   // path; empty if the damage could not be located
+	Offset int64  `json:"offset"` // the damage is at or behind this byte
+	Reason string `json:"reason"`
+}
+
+func (e *DamageError) Error() string {
+	if e.File == "" {
+		return "a table is damaged: " + e.Reason
+	}
+	return fmt.Sprintf("file %s is damaged at offset %d: %s", e.File, e.Offset, e.Reason)
+}
+
+// Unwrap returns ErrCorrupt.
+func (e *DamageError) Unwrap() error { return ErrCorrupt }

@@ -15,10 +15,10 @@ func ManifestTables(t testing.TB, manifest []byte) map[string]bool {
 	t.Helper()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "MANIFEST"), manifest, 0o600))
-	tables, err := tableCompressions(dir)
+	tables, err := liveTables(dir)
 	require.NoError(t, err)
 	names := map[string]bool{}
-	for id := range tables {
+	for _, id := range tables {
 		names[filepath.Base(table.NewFilename(id, dir))] = true
 	}
 	return names

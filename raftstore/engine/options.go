@@ -21,8 +21,8 @@ type BadgerOptions struct {
 	// MinBatchBytes is the batch size that the engine must accept, or it does not open. Entries are formed up to this
 	// size, and an entry that no replica can apply would stop its range for ever. Default 4 MiB.
 	MinBatchBytes int64
-	// SkipVerify opens the engine without reading all tables and checking their checksums first. Opening is then quick
-	// however large the store is; damage is found by Verify, or not at all (see doc.go).
+	// SkipVerify turns off the checks of tables that nobody reads: that of the newest tables at open, and the scrub.
+	// Reads and compactions still notice damage (see doc.go).
 	SkipVerify bool
 	// Tuning adjusts how the engine uses memory and the disk.
 	Tuning Tuning

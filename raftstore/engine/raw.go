@@ -17,11 +17,16 @@ func (b *Badger) CountRaw(span keys.Span) (records, size int64, err error) {
 	if b.db.IsClosed() {
 		return 0, 0, fmt.Errorf("engine: count: %w", badger.ErrDBClosed)
 	}
+	guard, err := b.guardRead()
+	if err != nil {
+		return 0, 0, err
+	}
+	var last []byte
+	defer guard.finish(&last, &err)
 	txn := b.db.NewTransactionAt(math.MaxUint64, false)
 	defer txn.Discard()
 	it := txn.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: span.Prefix()})
 	defer it.Close()
-	var last []byte
 	add := func(value []byte) error {
 		records++
 		size += int64(len(value))

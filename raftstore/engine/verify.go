@@ -2,106 +2,113 @@ package engine
 
 import (
 	"errors"
-	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/options"
 	"github.com/dgraph-io/badger/v4/table"
-	"github.com/dgraph-io/ristretto/v2/z"
+
+	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
-// Verify reads every table and checks the checksum of each of its blocks; damage is an *OpenError with
-// ErrCorrupt that names the file. It reads the whole store: run it now and then, in the background.
-func (b *Badger) Verify() (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = &OpenError{Dir: b.dir, Detail: damage(r), Err: ErrCorrupt}
-		}
-	}()
-	if err := b.db.VerifyChecksum(); err != nil {
-		return &OpenError{Dir: b.dir, Detail: firstLine(err.Error()), Err: ErrCorrupt}
+// Verify reads every table at full speed and checks all of it. Damage stops the engine, and is returned as an
+// *OpenError with ErrCorrupt that names the file.
+func (b *Badger) Verify() error {
+	if err := verifyAllTables(b.dir); err != nil {
+		return openError(b.dir, b.damage.report(err))
 	}
 	return nil
 }
 
-// verifyTables checks the tables of a directory that no engine has open: while one is open, Badger truncates the files
-// that it removes, which must not happen under a mapping.
-func verifyTables(dir string) error {
-	compressions, err := tableCompressions(dir)
+func verifyAllTables(dir string) error {
+	tables, err := liveTables(dir)
 	if err != nil {
 		return err
 	}
-	names, err := filepath.Glob(filepath.Join(dir, "*.sst"))
-	if err != nil {
-		return &OpenError{Dir: dir, Detail: err.Error(), Err: ErrUnusable}
-	}
-	for _, name := range names {
-		id, ok := table.ParseFileID(filepath.Base(name))
-		compression, listed := compressions[id]
-		if !ok || !listed {
-			continue // not a table of the store: left over from a flush or compaction that did not finish
+	return verifyTables(&tablefile.Verifier{}, dir, tables...)
+}
+
+// verifyTables checks tables that the MANIFEST has named. Badger may remove them meanwhile, which is no error.
+func verifyTables(v *tablefile.Verifier, dir string, tables ...uint64) error {
+	for _, id := range tables {
+		path := table.NewFilename(id, dir)
+		err := tableError(path, v.Verify(path))
+		if err == nil {
+			continue
 		}
-		if err := verifyTable(name, compression); err != nil {
-			return &OpenError{Dir: dir, Detail: fmt.Sprintf("table %s: %v", filepath.Base(name), err), Err: ErrCorrupt}
+		// Badger truncates and removes a table only after it has taken it out of the MANIFEST.
+		live, listErr := liveTables(dir)
+		if listErr != nil {
+			return listErr
+		}
+		if slices.Contains(live, id) {
+			return err
 		}
 	}
 	return nil
 }
 
-// tableCompressions lists the tables that the MANIFEST names, with their compression.
-func tableCompressions(dir string) (map[uint64]options.CompressionType, error) {
-	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, &OpenError{Dir: dir, Detail: err.Error(), Err: ErrUnusable}
-	}
-	defer func() { _ = f.Close() }() // read only
-	log := newBadgerLogger(BadgerOptions{}.withDefaults().Logger)
-	manifest, _, err := badger.ReplayManifestFile(f, FormatVersion, badger.DefaultOptions(dir).WithLogger(log))
-	if err != nil {
-		return nil, &OpenError{Dir: dir, Detail: "MANIFEST: " + err.Error(), Err: ErrCorrupt}
-	}
-	out := make(map[uint64]options.CompressionType, len(manifest.Tables))
-	for id, t := range manifest.Tables {
-		out[id] = t.Compression
-	}
-	return out, nil
-}
+// newestBytes is how much of the newest tables is verified at open. Recovery reads those first, and they are the ones
+// that a disk that ignores syncs loses in a crash.
+const newestBytes = 64 << 20
 
-// verifyTable checks one file. Badger panics on some kinds of damage, here and when it opens a table.
-func verifyTable(name string, compression options.CompressionType) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = errors.New(damage(r))
+// verifyAtOpen checks the tail of every table, and the newest tables completely. It returns their highest sequence.
+func verifyAtOpen(o BadgerOptions) (maxSeq uint64, err error) {
+	tables, err := liveTables(o.Dir)
+	if err != nil {
+		return 0, err
+	}
+	var v tablefile.Verifier
+	verified := int64(0)
+	for _, id := range slices.Backward(tables) {
+		path := table.NewFilename(id, o.Dir)
+		info, err := v.VerifyTail(path)
+		if err == nil && !o.SkipVerify && verified < newestBytes {
+			verified += info.Size
+			err = v.Verify(path)
 		}
-	}()
-	f, err := z.OpenMmapFile(name, os.O_RDONLY, 0)
-	if err != nil {
-		return err
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // Badger reports a missing table
+			return 0, tableError(path, err)
+		}
+		maxSeq = max(maxSeq, info.MaxVersion)
 	}
-	t, err := table.OpenTable(f, table.Options{
-		ReadOnly:    true,
-		Compression: compression,
-		BlockSize:   badger.DefaultOptions("").BlockSize,
-		ChkMode:     options.OnBlockRead,
-	})
-	if err != nil {
-		return err
-	}
-	err = t.VerifyChecksum()
-	return errors.Join(err, t.Close(-1))
+	return maxSeq, nil
 }
 
-func damage(panicked any) string {
-	return fmt.Sprintf("a block does not match its checksum, or an index is damaged (%s)", firstLine(fmt.Sprint(panicked)))
+var tableName = regexp.MustCompile(`\d+\.sst`)
+
+// explainRefusal turns the error with which Badger refused to open a directory into an *OpenError. Badger's errors have
+// no types, so the table that it names, if any, is verified.
+func explainRefusal(dir string, refusal error) error {
+	if id, ok := table.ParseFileID(tableName.FindString(refusal.Error())); ok {
+		if err := verifyTables(&tablefile.Verifier{}, dir, id); errors.Is(err, ErrCorrupt) {
+			return openError(dir, err)
+		}
+	}
+	return &OpenError{Dir: dir, Err: refusal}
 }
 
-func firstLine(s string) string {
-	s, _, _ = strings.Cut(s, "\n")
-	return s
+// liveTables returns the numbers of the tables that the MANIFEST names, ascending.
+func liveTables(dir string) ([]uint64, error) {
+	path := filepath.Join(dir, badger.ManifestFilename)
+	manifest, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	changes, ok := readChanges(manifest)
+	if !ok {
+		return nil, &DamageError{File: path, Reason: "a record does not match its checksum"}
+	}
+	return slices.Sorted(maps.Keys(missingTables(changes, nil))), nil // without files, every table is missing
+}
+
+// tableError adds the file's name to damage that package tablefile has found.
+func tableError(path string, err error) error {
+	if d, ok := errors.AsType[*tablefile.DamageError](err); ok {
+		return &DamageError{File: path, Offset: d.Offset, Reason: d.Reason}
+	}
+	return err
 }

@@ -1,0 +1,116 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/locuskv/locus/raftstore/engine/internal/memlog"
+)
+
+// syncedFile says how far each memtable log was synced: see package memlog.
+const syncedFile = "SYNCED"
+
+// syncedLogs knows the last sequence in each memtable log, and keeps syncedFile.
+type syncedLogs struct {
+	dir string
+
+	syncing sync.Mutex    // held during sync, so that older marks never replace newer ones; taken before mu
+	stored  []memlog.Mark // guarded by syncing
+
+	mu struct {
+		sync.Mutex
+		last map[int]uint64 // by the number of the log; sync drops the logs that are gone
+	}
+}
+
+// openSyncedLogs returns a *DamageError if a log has lost synced writes. It is called before Badger cuts the logs.
+// flushed is the highest sequence in the tables. Memtables are flushed in order, so no log is needed up to there.
+func openSyncedLogs(dir string, flushed uint64) (*syncedLogs, error) {
+	marks, valid, err := memlog.ReadMarks(filepath.Join(dir, syncedFile))
+	if err == nil && !valid {
+		err = memlog.WriteMarks(filepath.Join(dir, syncedFile), nil) // allocates the file while there is space
+	}
+	if err != nil {
+		return nil, err
+	}
+	logs, err := memLogIDs(dir)
+	if err != nil {
+		return nil, err
+	}
+	s := &syncedLogs{dir: dir, stored: marks}
+	s.mu.last = make(map[int]uint64)
+	for _, id := range logs {
+		c, err := memlog.Scan(memLogName(dir, id))
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range marks {
+			if int(m.Log) == id && m.Seq > flushed && m.Lost(c) {
+				return nil, &DamageError{File: memLogName(dir, id), Offset: c.End,
+					Reason: fmt.Sprintf("the log was synced up to sequence %d, but can be read only up to %d", m.Seq, c.Seq)}
+			}
+		}
+		s.written(id, c.Seq)
+	}
+	return s, nil
+}
+
+// written notes that a log holds the whole batch at seq.
+func (s *syncedLogs) written(log int, seq uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.last[log] = seq
+}
+
+// sync calls syncFiles, which syncs all logs, and then records what they held before the call.
+//
+// Crash: in between, the previous marks remain. They cover the previous checkpoint, which is still the one in force.
+func (s *syncedLogs) sync(syncFiles func() error) error {
+	s.syncing.Lock()
+	defer s.syncing.Unlock()
+	marks, err := s.marks()
+	if err != nil {
+		return err
+	}
+	if err := syncFiles(); err != nil || slices.Equal(marks, s.stored) {
+		return err
+	}
+	if err := memlog.WriteMarks(filepath.Join(s.dir, syncedFile), marks); err != nil {
+		return err
+	}
+	s.stored = marks
+	return nil
+}
+
+// marks describes the logs that exist, oldest first.
+func (s *syncedLogs) marks() (marks []memlog.Mark, err error) {
+	s.mu.Lock()
+	last := maps.Clone(s.mu.last)
+	s.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(last)) {
+		f, err := os.Open(memLogName(s.dir, id))
+		if errors.Is(err, os.ErrNotExist) {
+			s.mu.Lock()
+			delete(s.mu.last, id)
+			s.mu.Unlock()
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		nonce, err := memlog.ReadNonce(f)
+		if err := errors.Join(err, f.Close()); err != nil {
+			return nil, err
+		}
+		marks = append(marks, memlog.Mark{Log: uint32(id), Nonce: nonce, Seq: last[id]})
+	}
+	return marks, nil
+}
+
+// close removes the marks. REQUIRES: Badger is closed, and has flushed all memtables.
+func (s *syncedLogs) close() error { return os.RemoveAll(filepath.Join(s.dir, syncedFile)) }

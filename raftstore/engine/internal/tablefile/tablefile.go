@@ -1,0 +1,173 @@
+// Package tablefile verifies Badger's table files (*.sst). It does not use Badger's reader, which panics on some kinds
+// of damage and maps the file, so that it can't read a table that Badger may truncate.
+//
+// Tables are neither compressed nor encrypted. Lengths are big-endian u32, and a checksum is a protobuf message that
+// holds a CRC-32C:
+//
+//	table:  block ... | index | length of the index | checksum of the index | length of the checksum
+//	block:  records | their offsets | their number | checksum of all that | length of the checksum
+//
+// Verify covers every bit of a file.
+package tablefile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"syscall"
+
+	"github.com/dgraph-io/badger/v4/fb"
+	"github.com/dgraph-io/badger/v4/y"
+)
+
+// DamageError says which part of a table is damaged. All other errors of this package mean that the file could not be
+// read.
+type DamageError struct {
+	Offset int64 // where the damaged part begins
+	Reason string
+}
+
+func (e *DamageError) Error() string { return fmt.Sprintf("offset %d: %s", e.Offset, e.Reason) }
+
+// Verifier verifies tables, one at a time, and reuses its buffers. The zero value reads through the page cache at full
+// speed.
+type Verifier struct {
+	// Direct bypasses the page cache where the system allows that. It checks what is on the disk, and evicts nothing.
+	Direct bool
+	// Pace, if set, is called after each read with its size in bytes. An error ends Verify, which returns it.
+	Pace func(bytes int) error
+
+	buffer, index []byte
+}
+
+// Verify reads a whole table and checks its footer, its index and all blocks. A table that is truncated meanwhile is
+// reported as damaged.
+func (v *Verifier) Verify(path string) error {
+	r, err := v.open(path)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	f, err := readFooter(r)
+	if err != nil {
+		return err
+	}
+	raw, err := r.read(f.indexStart, f.indexLen)
+	if err != nil {
+		return err
+	}
+	if !matches(raw, f.checksum) {
+		return &DamageError{f.indexStart, "the index does not match its checksum"}
+	}
+	v.index = append(v.index[:0], raw...)
+	r.ahead = readAhead
+	_, err = verifyBlocks(r, f, v.index, func(int) int { return 0 })
+	return err
+}
+
+// Info describes a table.
+type Info struct {
+	Size       int64
+	MaxVersion uint64
+}
+
+// VerifyTail checks the footer and the last block, and reads only a few pages. Badger reads both when it opens a table,
+// and panics if their lengths are wrong. The checksum of the index is left to Badger.
+//
+// REQUIRES: Badger does not have the table open, because the file is mapped.
+func (v *Verifier) VerifyTail(path string) (Info, error) {
+	r, err := v.open(path)
+	if err != nil {
+		return Info{}, err
+	}
+	defer r.close()
+	f, err := readFooter(r)
+	if err != nil {
+		return Info{}, err
+	}
+	mapped, err := syscall.Mmap(int(r.file.Fd()), 0, int(r.size), syscall.PROT_READ, syscall.MAP_SHARED)
+	if err != nil {
+		return Info{}, fmt.Errorf("map %s: %w", path, err)
+	}
+	defer func() { _ = syscall.Munmap(mapped) }() // fails only for a wrong address
+	return verifyBlocks(r, f, mapped[f.indexStart:][:f.indexLen], func(blocks int) int { return blocks - 1 })
+}
+
+// verifyBlocks checks the blocks that an index lists. first chooses the block to begin with, given their number.
+func verifyBlocks(r *reader, f footer, rawIndex []byte, first func(blocks int) int) (info Info, err error) {
+	malformed := &DamageError{f.indexStart, "the index is malformed"}
+	defer func() {
+		if recover() != nil { // FlatBuffers follows offsets without checking them
+			err = malformed
+		}
+	}()
+	index := fb.GetRootAsTableIndex(rawIndex, 0)
+	var entry fb.BlockOffset
+	for i, n := first(index.OffsetsLength()), index.OffsetsLength(); i < n; i++ {
+		index.Offsets(&entry, i)
+		start, length := int64(entry.Offset()), int64(entry.Len())
+		if start+length > f.indexStart {
+			return Info{}, malformed
+		}
+		block, err := r.read(start, length)
+		if err != nil {
+			return Info{}, err
+		}
+		if content, checksum, ok := cutChecksum(block); !ok || !matches(content, checksum) {
+			return Info{}, &DamageError{start, fmt.Sprintf("the block that begins with key %.64q does not match its checksum", y.ParseKey(entry.KeyBytes()))}
+		}
+	}
+	return Info{Size: r.size, MaxVersion: index.MaxVersion()}, nil
+}
+
+const (
+	lengthBytes = 4
+	// checksumTag begins an encoded checksum: field 2, a varint. Field 1, the algorithm, is 0 for CRC-32C and left out.
+	checksumTag      = 2 << 3
+	maxChecksumBytes = 1 + binary.MaxVarintLen32
+)
+
+type footer struct {
+	indexStart, indexLen int64
+	checksum             []byte
+}
+
+func readFooter(r *reader) (footer, error) {
+	start := max(0, r.size-2*lengthBytes-maxChecksumBytes)
+	tail, err := r.read(start, r.size-start)
+	if err != nil {
+		return footer{}, err
+	}
+	if rest, checksum, ok := cutChecksum(tail); ok && len(rest) >= lengthBytes {
+		at := len(rest) - lengthBytes
+		length := int64(binary.BigEndian.Uint32(rest[at:]))
+		if end := start + int64(at); 0 < length && length < end {
+			return footer{indexStart: end - length, indexLen: length, checksum: bytes.Clone(checksum)}, nil
+		}
+	}
+	return footer{}, &DamageError{start, "the footer is malformed"}
+}
+
+// cutChecksum splits off the checksum and its length at the end of b.
+func cutChecksum(b []byte) (rest, checksum []byte, ok bool) {
+	end := len(b) - lengthBytes
+	if end < 0 {
+		return nil, nil, false
+	}
+	n := binary.BigEndian.Uint32(b[end:])
+	if n > maxChecksumBytes || int(n) > end {
+		return nil, nil, false
+	}
+	start := end - int(n)
+	return b[:start], b[start:end], n == 0 || b[start] == checksumTag
+}
+
+// matches compares encoded checksums, so that it also notices a change that a protobuf decoder would ignore.
+func matches(content, checksum []byte) bool {
+	want := make([]byte, 0, maxChecksumBytes)
+	if sum := crc32.Checksum(content, y.CastagnoliCrcTable); sum != 0 {
+		want = binary.AppendUvarint(append(want, checksumTag), uint64(sum))
+	}
+	return bytes.Equal(want, checksum)
+}
