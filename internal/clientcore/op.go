@@ -233,7 +233,7 @@ func (o *op) message(token hlc.Timestamp, timeout time.Duration) *locuspb.Reques
 	m := o.tmpl
 	s, scan := m.Op.(*locuspb.Request_Scan)
 	if o.attempt > 1 || o.clipped() {
-		m = &locuspb.Request{Consistency: o.tmpl.Consistency, Op: o.tmpl.Op}
+		m = &locuspb.Request{Consistency: o.tmpl.Consistency, Bulk: o.tmpl.Bulk, Op: o.tmpl.Op}
 	}
 	m.Id = o.requestID()
 	m.RangeId, m.BoundsEpoch = uint64(o.rangeID), o.bounds
