@@ -36,14 +36,20 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 	cut := &locuspb.Checkpoint{Seq: uint64(s.applier.seq), Clock: uint64(s.clock.Last())}
 	discard, kept := s.holds.WindowStart(s.clock.Wall(), s.opts.Retention, s.clock.MaxOffset())
 	cut.Discard, cut.KeptFrom = uint64(discard), uint64(kept)
+	cut.Samples = s.holds.SavedSamples(s.opts.Retention)
+	s.remeasured.Store(false)
 	var applied []coveredLog
 	for _, r := range s.allReplicas() {
-		if r.apply.desc == nil || r.snapshot().gone {
+		shared := r.snapshot()
+		if r.apply.desc == nil || shared.gone {
 			continue
 		}
 		st := r.apply.state
 		applied = append(applied, coveredLog{r, st.Index})
-		cut.Applied = append(cut.Applied, &locuspb.AppliedIndex{RangeId: uint64(r.id), Index: uint64(st.Index), Term: uint64(st.Term)})
+		cut.Applied = append(cut.Applied, &locuspb.AppliedIndex{
+			RangeId: uint64(r.id), Index: uint64(st.Index), Term: uint64(st.Term),
+			Measured: shared.measuredToProto(), NoLocks: r.apply.locks == nil,
+		})
 	}
 	for _, u := range s.holds.Undone() {
 		cut.Undone = append(cut.Undone, &locuspb.SeqInterval{Lo: uint64(u.Lo), Hi: uint64(u.Hi)})
@@ -69,9 +75,9 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 	})
 }
 
-// checkpointDue takes a checkpoint if Options.CheckpointBytes were applied since the last one, or if anything was and
-// Options.CheckpointTicks have passed. It also takes one when the disk has become nearly full, because only a checkpoint
-// lets the log be truncated, and a store that refuses puts may apply nothing any more.
+// checkpointDue takes a checkpoint if Options.CheckpointBytes were applied since the last one, or if anything was applied
+// or measured and Options.CheckpointTicks have passed. It also takes one when the disk has become nearly full, because
+// only a checkpoint lets the log be truncated, and a store that refuses puts may apply nothing any more.
 func (s *Store) checkpointDue() {
 	s.sinceCheckpoint += housekeepingTicks
 	if s.checkpointing.Load() > 0 {
@@ -86,7 +92,7 @@ func (s *Store) checkpointDue() {
 		s.checkpoint(raftlog.Batch{}, nil)
 		return
 	}
-	if applied == s.checkpointedBytes {
+	if applied == s.checkpointedBytes && !s.remeasured.Load() {
 		return
 	}
 	if applied-s.checkpointedBytes < s.opts.CheckpointBytes && s.sinceCheckpoint < s.opts.CheckpointTicks {

@@ -117,6 +117,7 @@ type Options struct {
 	// itself can, up to twice as much (rule Q4). Default 256 MiB.
 	MaxHeldBytes int64
 	// MaxInflightEntries bounds the entries of a range that are proposed and not yet applied. Default 4.
+	// Commands that wait for a busy key have four times as many entries of their own.
 	MaxInflightEntries int
 
 	// Limits that are passed to the Raft library, all in bytes except MaxInflightMessages. Defaults 512 KiB, 16 MiB, 64
@@ -139,6 +140,9 @@ type Options struct {
 	// TailBytes bounds the newest entries that a watched range keeps in memory for its watchers. All ranges together keep 16
 	// times as much. Default 4 MiB.
 	TailBytes int64
+	// ExpiryBytes bounds the memory in which the store's leaseholders list the keys that expire next. Expired records
+	// that are not listed are found later, by a scan. Default 32 MiB.
+	ExpiryBytes int64
 	// CellBytes is about how many bytes of records a function's result is remembered for. Default 1 MiB.
 	CellBytes int
 	// GapRecords is the number of consecutive deleted or expired records that a reader steps over before it looks for a
@@ -206,6 +210,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.RowCacheBytes, 256<<20)
 	setDefault(&o.ScanCacheBytes, 256<<20)
 	setDefault(&o.TailBytes, 4<<20)
+	setDefault(&o.ExpiryBytes, 32<<20)
 	setDefault(&o.CellBytes, 1<<20)
 	setDefault(&o.CheckpointBytes, 16<<20)
 	setDefault(&o.CheckpointTicks, 300)

@@ -21,6 +21,8 @@ const (
 	// slowestRecount is how many bytes a second a measurement reads at least. One that takes longer had to wait, for a
 	// processor or for its queue, and that does not lengthen the pause: on a busy machine it could be minutes.
 	slowestRecount = 20 << 20
+	// costlyRecount is the size in bytes from which a measurement is worth messages and a checkpoint on an idle store.
+	costlyRecount = 256 << 10
 )
 
 // recounter tracks whether a measurement is running, and when the next one may begin.
@@ -71,5 +73,17 @@ func (s *Store) recountDue() {
 		read := time.Millisecond + time.Duration(m.Bytes)*time.Second/slowestRecount
 		c.notBefore.Store(int64(ended + recountPause*min(ended-began, read)))
 		c.running.Store(false)
+		if m.Bytes >= costlyRecount {
+			s.remeasured.Store(true)
+			worst.post(raftInput{run: worst.shareMeasured})
+		}
 	})
+}
+
+// shareMeasured sends the measurement to the followers of a quiesced range, which get no regular heartbeats. Otherwise
+// the next leaseholder would measure the range again.
+func (r *Replica) shareMeasured() {
+	for _, rep := range r.snapshot().desc.Replicas {
+		r.repeatQuiesce(rep.ID)
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/raftstore/rowcache"
@@ -101,6 +102,10 @@ func Open(o Options) (*Store, error) {
 	s.notePeers(all)
 	s.clocks.mu.confirmed = !s.clock.Steady()
 	s.judgeOwnClock()
+	s.beginReplay(seq > ids.Seq(checkpoint.Seq))
+	for _, r := range all {
+		s.logs.covered = append(s.logs.covered, coveredLog{r, r.apply.state.Index})
+	}
 	for _, r := range all {
 		s.startOpened(r)
 	}
@@ -166,6 +171,10 @@ func (s *Store) readTombstones() ([]*locuspb.Tombstone, error) {
 // child of a split opens when its parent applies the split again. A replica that never received its first snapshot
 // opens when its leader sends the next message.
 func (s *Store) openReplicas(checkpoint *locuspb.Checkpoint, seq ids.Seq) error {
+	saved := make(map[ids.RangeID]*locuspb.AppliedIndex, len(checkpoint.Applied))
+	for _, a := range checkpoint.Applied {
+		saved[ids.RangeID(a.RangeId)] = a
+	}
 	it := s.engine.NewIterator(engine.IterOptions{Span: keys.Span{Start: []byte{prefixLocal}, End: []byte{prefixLocal + 1}}, Seq: seq})
 	defer it.Close()
 	for it.Valid() {
@@ -174,7 +183,7 @@ func (s *Store) openReplicas(checkpoint *locuspb.Checkpoint, seq ids.Seq) error 
 			return &CorruptStoreError{Reason: fmt.Sprintf("engine key %q is not a range record", key)}
 		}
 		id := ids.RangeID(binary.BigEndian.Uint64(key[1:9]))
-		if err := s.openReplica(id, seq); err != nil {
+		if err := s.openReplica(id, seq, saved[id]); err != nil {
 			return err
 		}
 		it.Seek(localSpan(id).End)
@@ -195,8 +204,8 @@ func (s *Store) openReplicas(checkpoint *locuspb.Checkpoint, seq ids.Seq) error 
 	return nil
 }
 
-// openReplica opens one range from its records in the engine.
-func (s *Store) openReplica(id ids.RangeID, seq ids.Seq) error {
+// openReplica opens one range from its records in the engine, and from its part of the checkpoint, which may be nil.
+func (s *Store) openReplica(id ids.RangeID, seq ids.Seq, saved *locuspb.AppliedIndex) error {
 	corrupt := func(reason string) error { return &CorruptStoreError{Range: id, Reason: reason} }
 	rawDesc, _, found, err := s.engine.Get(localKey(id, suffixDescriptor), seq)
 	if err != nil {
@@ -237,15 +246,20 @@ func (s *Store) openReplica(id ids.RangeID, seq ids.Seq) error {
 	if err != nil {
 		return err
 	}
-	held, err := s.loadLocks(desc.Span, seq)
-	if err != nil {
-		return err
+	var held *locks.Table
+	if !saved.GetNoLocks() { // looking for locks walks over all released ones that the engine still has
+		if held, err = s.loadLocks(desc.Span, seq); err != nil {
+			return err
+		}
 	}
 	r := newReplica(s, id, meta.Replica)
 	r.apply.state, r.apply.desc, r.apply.locks, r.history = st, desc, held, h
 	r.mu.state.locks, r.mu.state.locksSince = held, max(version, seq)
 	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = desc, st, max(version, seq)
 	r.mu.state.change = lastChangeOf(st)
+	if m := saved.GetMeasured(); m != nil {
+		r.mu.state.noteMeasured(m)
+	}
 	s.clock.Advance(st.TS)
 	s.setReplicaLocked(id, r)
 	return nil

@@ -27,6 +27,10 @@ func (s *Store) Retain(holds []Hold) (from hlc.Timestamp) {
 	return start.Add(s.clock.MaxOffset())
 }
 
+// ConfirmHolds tells the store that it knows all holds of the cluster: those of the last call of Retain, or none. Until
+// then a store drops no further versions during the first retention window after a restart, because a hold may need them.
+func (s *Store) ConfirmHolds() { s.restart.holdsKnown.Store(true) }
+
 // Retention returns Options.Retention.
 func (s *Store) Retention() time.Duration { return s.opts.Retention }
 

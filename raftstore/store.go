@@ -47,6 +47,7 @@ type Store struct {
 	clocks      clockWatch
 	reclaim     reclaimer
 	flow        flowControl
+	restart     restart
 	recount     recounter
 	deadRounds  recounter // of counting dead tasks
 	agendas     agendas
@@ -75,6 +76,8 @@ type Store struct {
 	published atomic.Uint64
 	// checkpointing counts the calls of checkpoint that are not durable yet.
 	checkpointing atomic.Int32
+	// remeasured is set if a large range was measured since the last checkpoint.
+	remeasured atomic.Bool
 	// lastCommand is Timer.Elapsed when a command of a client was last evaluated in any range.
 	lastCommand atomic.Int64
 	// optimistic counts the optimistic calls that wait, run, or wait for their validation. readCalls counts the
@@ -287,6 +290,7 @@ func (s *Store) Tick() {
 	s.tickFeeds()
 	s.tickDigests()
 	s.tickFlow()
+	s.tickReplay()
 	if s.ticks.Load()%housekeepingTicks == 0 {
 		s.housekeeping()
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
 // Every replica keeps the versions that the triggers and window jobs of its range have yet to read (rule Y4). It knows their
@@ -17,12 +18,15 @@ import (
 // is so young that the window keeps it.
 const surveysPerWindow = 20
 
-// surveyFrontiersDue reads the frontiers if it is time for that.
+// surveyFrontiersDue reads the frontiers if it is time for that, or if garbage collection waits for them after a restart.
 func (s *Store) surveyFrontiersDue() {
 	every := max(1, int32(s.opts.Retention/surveysPerWindow/s.opts.TickInterval/housekeepingTicks))
-	if s.ticks.Load()/housekeepingTicks%every != 0 || !s.clock.Anchored() || !s.surveying.CompareAndSwap(false, true) {
+	resume := s.restart.mayResume()
+	due := resume || s.ticks.Load()/housekeepingTicks%every == 0
+	if !due || !s.clock.Anchored() || !s.surveying.CompareAndSwap(false, true) {
 		return
 	}
+	s.restart.resumed = s.restart.resumed || resume
 	s.exec.Go(QueueRead, func() {
 		defer s.surveying.Store(false)
 		if s.stopped() {
@@ -34,6 +38,9 @@ func (s *Store) surveyFrontiersDue() {
 			return
 		}
 		s.holds.KeepUnread(oldest)
+		if resume && s.holds.Resume() {
+			s.checkpoint(raftlog.Batch{}, nil) // only a checkpoint raises the discard sequence
+		}
 	})
 }
 

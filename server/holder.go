@@ -1,6 +1,8 @@
 package server
 
 import (
+	"time"
+
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/raftstore"
@@ -12,6 +14,22 @@ type holder struct {
 	seen uint64        // the highest version received; a lower one is from a replaced driver, which may lack holds
 	kept uint64        // the version that the store observes; 0: there are no holds
 	from hlc.Timestamp // older timestamps may have been dropped before the store learned of the holds
+	// confirmAt is the time, on the monotonic clock, from which answers confirm the holds; 0 before the first answer.
+	confirmAt time.Duration
+}
+
+// confirmHoldsAfter is longer than a replaced driver keeps answering, which is about two election timeouts. Such a driver
+// may lack holds, and a node that has just started can't tell it from the current one.
+const confirmHoldsAfter = 5 * time.Second
+
+// answered is called after update, with the time at which the heartbeat was sent.
+func (h *holder) answered(s store, sent time.Duration) {
+	if h.confirmAt == 0 {
+		h.confirmAt = sent + confirmHoldsAfter
+	}
+	if sent >= h.confirmAt {
+		s.ConfirmHolds()
+	}
 }
 
 // update takes over the holds in an answer; nil: no change.

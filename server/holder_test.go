@@ -2,6 +2,7 @@ package server
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,9 +14,12 @@ import (
 // retainer is a store that records the holds that it receives.
 type retainer struct {
 	store
-	holds []raftstore.Hold
-	from  hlc.Timestamp
+	holds     []raftstore.Hold
+	from      hlc.Timestamp
+	confirmed bool
 }
+
+func (r *retainer) ConfirmHolds() { r.confirmed = true }
 
 func (r *retainer) Retain(holds []raftstore.Hold) hlc.Timestamp {
 	r.holds = holds
@@ -50,4 +54,15 @@ func TestHolder(t *testing.T) {
 	is(0, 0)
 	h.update(s, &locuspb.Holds{Version: 1<<32 | 9, Held: []*locuspb.Held{{Timestamp: 7, Deadline: 9}}})
 	is(0, 0)
+}
+
+// TestHolderConfirms: the first answers after a start may come from a replaced driver, so only later ones confirm the holds.
+func TestHolderConfirms(t *testing.T) {
+	s := &retainer{}
+	var h holder
+	h.answered(s, time.Minute)
+	h.answered(s, time.Minute+time.Second)
+	require.False(t, s.confirmed)
+	h.answered(s, time.Minute+confirmHoldsAfter)
+	require.True(t, s.confirmed)
 }

@@ -320,6 +320,7 @@ func (r *reporter) handleAnswer(began time.Duration, resp *locuspb.HeartbeatResp
 	}
 	r.onVersion(resp.ClusterVersion)
 	r.holder.update(r.store, resp.Holds)
+	r.holder.answered(r.store, began)
 	if len(resp.Nodes) > 0 {
 		r.onNodes(resp.Nodes)
 	}

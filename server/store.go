@@ -30,6 +30,7 @@ type store interface {
 	RememberedBytes(span keys.Span, name string) uint64
 	RemoveReplica(id ids.RangeID, nextReplica ids.ReplicaID)
 	Retain(holds []raftstore.Hold) (from hlc.Timestamp)
+	ConfirmHolds()
 	RaiseClusterVersion(n version.Number)
 	Tick()
 	Stop(done func())

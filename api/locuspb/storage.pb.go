@@ -99,7 +99,8 @@ type Checkpoint struct {
 	Clock   uint64                 `protobuf:"varint,4,opt,name=clock,proto3" json:"clock,omitempty"`     // upper bound of the store's hybrid clock
 	Discard uint64                 `protobuf:"varint,5,opt,name=discard,proto3" json:"discard,omitempty"` // the engine may have dropped versions that are only visible below this sequence
 	// kept_from: all versions that are visible at or above this timestamp are kept. 0: no version was dropped.
-	KeptFrom      uint64 `protobuf:"varint,6,opt,name=kept_from,json=keptFrom,proto3" json:"kept_from,omitempty"`
+	KeptFrom      uint64       `protobuf:"varint,6,opt,name=kept_from,json=keptFrom,proto3" json:"kept_from,omitempty"`
+	Samples       []*SeqSample `protobuf:"bytes,7,rep,name=samples,proto3" json:"samples,omitempty"` // oldest first; garbage collection resumes from them after a restart
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -176,18 +177,80 @@ func (x *Checkpoint) GetKeptFrom() uint64 {
 	return 0
 }
 
+func (x *Checkpoint) GetSamples() []*SeqSample {
+	if x != nil {
+		return x.Samples
+	}
+	return nil
+}
+
+// SeqSample says that the store had applied everything up to seq at a time of its wall clock.
+type SeqSample struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Clock         uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
+	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeqSample) Reset() {
+	*x = SeqSample{}
+	mi := &file_locus_v1_storage_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeqSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeqSample) ProtoMessage() {}
+
+func (x *SeqSample) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_storage_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeqSample.ProtoReflect.Descriptor instead.
+func (*SeqSample) Descriptor() ([]byte, []int) {
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SeqSample) GetClock() uint64 {
+	if x != nil {
+		return x.Clock
+	}
+	return 0
+}
+
+func (x *SeqSample) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
 type AppliedIndex struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
+	Measured      *Measured              `protobuf:"bytes,4,opt,name=measured,proto3" json:"measured,omitempty"`               // the range's last measurement, if there is one
+	NoLocks       bool                   `protobuf:"varint,5,opt,name=no_locks,json=noLocks,proto3" json:"no_locks,omitempty"` // the range has no locks of transactions; false: it may have some
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppliedIndex) Reset() {
 	*x = AppliedIndex{}
-	mi := &file_locus_v1_storage_proto_msgTypes[2]
+	mi := &file_locus_v1_storage_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -199,7 +262,7 @@ func (x *AppliedIndex) String() string {
 func (*AppliedIndex) ProtoMessage() {}
 
 func (x *AppliedIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[2]
+	mi := &file_locus_v1_storage_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -212,7 +275,7 @@ func (x *AppliedIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedIndex.ProtoReflect.Descriptor instead.
 func (*AppliedIndex) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{2}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AppliedIndex) GetRangeId() uint64 {
@@ -236,6 +299,20 @@ func (x *AppliedIndex) GetTerm() uint64 {
 	return 0
 }
 
+func (x *AppliedIndex) GetMeasured() *Measured {
+	if x != nil {
+		return x.Measured
+	}
+	return nil
+}
+
+func (x *AppliedIndex) GetNoLocks() bool {
+	if x != nil {
+		return x.NoLocks
+	}
+	return false
+}
+
 type SeqInterval struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lo            uint64                 `protobuf:"varint,1,opt,name=lo,proto3" json:"lo,omitempty"` // exclusive
@@ -246,7 +323,7 @@ type SeqInterval struct {
 
 func (x *SeqInterval) Reset() {
 	*x = SeqInterval{}
-	mi := &file_locus_v1_storage_proto_msgTypes[3]
+	mi := &file_locus_v1_storage_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -258,7 +335,7 @@ func (x *SeqInterval) String() string {
 func (*SeqInterval) ProtoMessage() {}
 
 func (x *SeqInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[3]
+	mi := &file_locus_v1_storage_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -271,7 +348,7 @@ func (x *SeqInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqInterval.ProtoReflect.Descriptor instead.
 func (*SeqInterval) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{3}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SeqInterval) GetLo() uint64 {
@@ -298,7 +375,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_locus_v1_storage_proto_msgTypes[4]
+	mi := &file_locus_v1_storage_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -310,7 +387,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[4]
+	mi := &file_locus_v1_storage_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -323,7 +400,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{4}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Lineage) GetEntries() []*LineageEntry {
@@ -345,7 +422,7 @@ type LineageEntry struct {
 
 func (x *LineageEntry) Reset() {
 	*x = LineageEntry{}
-	mi := &file_locus_v1_storage_proto_msgTypes[5]
+	mi := &file_locus_v1_storage_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -357,7 +434,7 @@ func (x *LineageEntry) String() string {
 func (*LineageEntry) ProtoMessage() {}
 
 func (x *LineageEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[5]
+	mi := &file_locus_v1_storage_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -370,7 +447,7 @@ func (x *LineageEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageEntry.ProtoReflect.Descriptor instead.
 func (*LineageEntry) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{5}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LineageEntry) GetSourceRange() uint64 {
@@ -413,7 +490,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_locus_v1_storage_proto_msgTypes[6]
+	mi := &file_locus_v1_storage_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +502,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[6]
+	mi := &file_locus_v1_storage_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +515,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{6}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Tombstone) GetRangeId() uint64 {
@@ -473,7 +550,7 @@ type GroupOrigin struct {
 
 func (x *GroupOrigin) Reset() {
 	*x = GroupOrigin{}
-	mi := &file_locus_v1_storage_proto_msgTypes[7]
+	mi := &file_locus_v1_storage_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +562,7 @@ func (x *GroupOrigin) String() string {
 func (*GroupOrigin) ProtoMessage() {}
 
 func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[7]
+	mi := &file_locus_v1_storage_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -498,7 +575,7 @@ func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrigin.ProtoReflect.Descriptor instead.
 func (*GroupOrigin) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GroupOrigin) GetParentRange() uint64 {
@@ -527,7 +604,7 @@ type IngestFlag struct {
 
 func (x *IngestFlag) Reset() {
 	*x = IngestFlag{}
-	mi := &file_locus_v1_storage_proto_msgTypes[8]
+	mi := &file_locus_v1_storage_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -539,7 +616,7 @@ func (x *IngestFlag) String() string {
 func (*IngestFlag) ProtoMessage() {}
 
 func (x *IngestFlag) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[8]
+	mi := &file_locus_v1_storage_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -552,7 +629,7 @@ func (x *IngestFlag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IngestFlag.ProtoReflect.Descriptor instead.
 func (*IngestFlag) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *IngestFlag) GetSnapshotId() []byte {
@@ -592,7 +669,7 @@ type SnapshotHead struct {
 
 func (x *SnapshotHead) Reset() {
 	*x = SnapshotHead{}
-	mi := &file_locus_v1_storage_proto_msgTypes[9]
+	mi := &file_locus_v1_storage_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +681,7 @@ func (x *SnapshotHead) String() string {
 func (*SnapshotHead) ProtoMessage() {}
 
 func (x *SnapshotHead) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[9]
+	mi := &file_locus_v1_storage_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +694,7 @@ func (x *SnapshotHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHead.ProtoReflect.Descriptor instead.
 func (*SnapshotHead) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SnapshotHead) GetFormat() uint32 {
@@ -680,7 +757,7 @@ type RunKeys struct {
 
 func (x *RunKeys) Reset() {
 	*x = RunKeys{}
-	mi := &file_locus_v1_storage_proto_msgTypes[10]
+	mi := &file_locus_v1_storage_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +769,7 @@ func (x *RunKeys) String() string {
 func (*RunKeys) ProtoMessage() {}
 
 func (x *RunKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[10]
+	mi := &file_locus_v1_storage_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +782,7 @@ func (x *RunKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunKeys.ProtoReflect.Descriptor instead.
 func (*RunKeys) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RunKeys) GetKeys() []*RunKey {
@@ -726,7 +803,7 @@ type RunKey struct {
 
 func (x *RunKey) Reset() {
 	*x = RunKey{}
-	mi := &file_locus_v1_storage_proto_msgTypes[11]
+	mi := &file_locus_v1_storage_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +815,7 @@ func (x *RunKey) String() string {
 func (*RunKey) ProtoMessage() {}
 
 func (x *RunKey) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[11]
+	mi := &file_locus_v1_storage_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +828,7 @@ func (x *RunKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunKey.ProtoReflect.Descriptor instead.
 func (*RunKey) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RunKey) GetId() uint64 {
@@ -796,7 +873,7 @@ type RunState struct {
 
 func (x *RunState) Reset() {
 	*x = RunState{}
-	mi := &file_locus_v1_storage_proto_msgTypes[12]
+	mi := &file_locus_v1_storage_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +885,7 @@ func (x *RunState) String() string {
 func (*RunState) ProtoMessage() {}
 
 func (x *RunState) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[12]
+	mi := &file_locus_v1_storage_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +898,7 @@ func (x *RunState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunState.ProtoReflect.Descriptor instead.
 func (*RunState) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RunState) GetFunction() string {
@@ -916,7 +993,7 @@ type RunPiece struct {
 
 func (x *RunPiece) Reset() {
 	*x = RunPiece{}
-	mi := &file_locus_v1_storage_proto_msgTypes[13]
+	mi := &file_locus_v1_storage_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1005,7 @@ func (x *RunPiece) String() string {
 func (*RunPiece) ProtoMessage() {}
 
 func (x *RunPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[13]
+	mi := &file_locus_v1_storage_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1018,7 @@ func (x *RunPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunPiece.ProtoReflect.Descriptor instead.
 func (*RunPiece) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RunPiece) GetSpan() *Span {
@@ -1000,7 +1077,7 @@ type FunctionHead struct {
 
 func (x *FunctionHead) Reset() {
 	*x = FunctionHead{}
-	mi := &file_locus_v1_storage_proto_msgTypes[14]
+	mi := &file_locus_v1_storage_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1012,7 +1089,7 @@ func (x *FunctionHead) String() string {
 func (*FunctionHead) ProtoMessage() {}
 
 func (x *FunctionHead) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[14]
+	mi := &file_locus_v1_storage_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1025,7 +1102,7 @@ func (x *FunctionHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionHead.ProtoReflect.Descriptor instead.
 func (*FunctionHead) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FunctionHead) GetName() string {
@@ -1060,14 +1137,14 @@ var File_locus_v1_storage_proto protoreflect.FileDescriptor
 
 const file_locus_v1_storage_proto_rawDesc = "" +
 	"\n" +
-	"\x16locus/v1/storage.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"w\n" +
+	"\x16locus/v1/storage.proto\x12\blocus.v1\x1a\x13locus/v1/node.proto\x1a\x14locus/v1/types.proto\"w\n" +
 	"\n" +
 	"StoreIdent\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\tR\x06nodeId\x12\x19\n" +
-	"\bstore_id\x18\x04 \x01(\x04R\astoreId\"\xcc\x01\n" +
+	"\bstore_id\x18\x04 \x01(\x04R\astoreId\"\xfb\x01\n" +
 	"\n" +
 	"Checkpoint\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x120\n" +
@@ -1075,11 +1152,17 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\x06undone\x18\x03 \x03(\v2\x15.locus.v1.SeqIntervalR\x06undone\x12\x14\n" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x12\x18\n" +
 	"\adiscard\x18\x05 \x01(\x04R\adiscard\x12\x1b\n" +
-	"\tkept_from\x18\x06 \x01(\x04R\bkeptFrom\"S\n" +
+	"\tkept_from\x18\x06 \x01(\x04R\bkeptFrom\x12-\n" +
+	"\asamples\x18\a \x03(\v2\x13.locus.v1.SeqSampleR\asamples\"3\n" +
+	"\tSeqSample\x12\x14\n" +
+	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\x9e\x01\n" +
 	"\fAppliedIndex\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04term\x18\x03 \x01(\x04R\x04term\"-\n" +
+	"\x04term\x18\x03 \x01(\x04R\x04term\x12.\n" +
+	"\bmeasured\x18\x04 \x01(\v2\x12.locus.v1.MeasuredR\bmeasured\x12\x19\n" +
+	"\bno_locks\x18\x05 \x01(\bR\anoLocks\"-\n" +
 	"\vSeqInterval\x12\x0e\n" +
 	"\x02lo\x18\x01 \x01(\x04R\x02lo\x12\x0e\n" +
 	"\x02hi\x18\x02 \x01(\x04R\x02hi\";\n" +
@@ -1157,41 +1240,45 @@ func file_locus_v1_storage_proto_rawDescGZIP() []byte {
 	return file_locus_v1_storage_proto_rawDescData
 }
 
-var file_locus_v1_storage_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_locus_v1_storage_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_locus_v1_storage_proto_goTypes = []any{
 	(*StoreIdent)(nil),      // 0: locus.v1.StoreIdent
 	(*Checkpoint)(nil),      // 1: locus.v1.Checkpoint
-	(*AppliedIndex)(nil),    // 2: locus.v1.AppliedIndex
-	(*SeqInterval)(nil),     // 3: locus.v1.SeqInterval
-	(*Lineage)(nil),         // 4: locus.v1.Lineage
-	(*LineageEntry)(nil),    // 5: locus.v1.LineageEntry
-	(*Tombstone)(nil),       // 6: locus.v1.Tombstone
-	(*GroupOrigin)(nil),     // 7: locus.v1.GroupOrigin
-	(*IngestFlag)(nil),      // 8: locus.v1.IngestFlag
-	(*SnapshotHead)(nil),    // 9: locus.v1.SnapshotHead
-	(*RunKeys)(nil),         // 10: locus.v1.RunKeys
-	(*RunKey)(nil),          // 11: locus.v1.RunKey
-	(*RunState)(nil),        // 12: locus.v1.RunState
-	(*RunPiece)(nil),        // 13: locus.v1.RunPiece
-	(*FunctionHead)(nil),    // 14: locus.v1.FunctionHead
-	(*Span)(nil),            // 15: locus.v1.Span
-	(*RangeDescriptor)(nil), // 16: locus.v1.RangeDescriptor
+	(*SeqSample)(nil),       // 2: locus.v1.SeqSample
+	(*AppliedIndex)(nil),    // 3: locus.v1.AppliedIndex
+	(*SeqInterval)(nil),     // 4: locus.v1.SeqInterval
+	(*Lineage)(nil),         // 5: locus.v1.Lineage
+	(*LineageEntry)(nil),    // 6: locus.v1.LineageEntry
+	(*Tombstone)(nil),       // 7: locus.v1.Tombstone
+	(*GroupOrigin)(nil),     // 8: locus.v1.GroupOrigin
+	(*IngestFlag)(nil),      // 9: locus.v1.IngestFlag
+	(*SnapshotHead)(nil),    // 10: locus.v1.SnapshotHead
+	(*RunKeys)(nil),         // 11: locus.v1.RunKeys
+	(*RunKey)(nil),          // 12: locus.v1.RunKey
+	(*RunState)(nil),        // 13: locus.v1.RunState
+	(*RunPiece)(nil),        // 14: locus.v1.RunPiece
+	(*FunctionHead)(nil),    // 15: locus.v1.FunctionHead
+	(*Measured)(nil),        // 16: locus.v1.Measured
+	(*Span)(nil),            // 17: locus.v1.Span
+	(*RangeDescriptor)(nil), // 18: locus.v1.RangeDescriptor
 }
 var file_locus_v1_storage_proto_depIdxs = []int32{
-	2,  // 0: locus.v1.Checkpoint.applied:type_name -> locus.v1.AppliedIndex
-	3,  // 1: locus.v1.Checkpoint.undone:type_name -> locus.v1.SeqInterval
-	5,  // 2: locus.v1.Lineage.entries:type_name -> locus.v1.LineageEntry
-	15, // 3: locus.v1.Tombstone.span:type_name -> locus.v1.Span
-	16, // 4: locus.v1.SnapshotHead.descriptor:type_name -> locus.v1.RangeDescriptor
-	11, // 5: locus.v1.RunKeys.keys:type_name -> locus.v1.RunKey
-	15, // 6: locus.v1.RunState.span:type_name -> locus.v1.Span
-	13, // 7: locus.v1.RunState.done:type_name -> locus.v1.RunPiece
-	15, // 8: locus.v1.RunPiece.span:type_name -> locus.v1.Span
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	3,  // 0: locus.v1.Checkpoint.applied:type_name -> locus.v1.AppliedIndex
+	4,  // 1: locus.v1.Checkpoint.undone:type_name -> locus.v1.SeqInterval
+	2,  // 2: locus.v1.Checkpoint.samples:type_name -> locus.v1.SeqSample
+	16, // 3: locus.v1.AppliedIndex.measured:type_name -> locus.v1.Measured
+	6,  // 4: locus.v1.Lineage.entries:type_name -> locus.v1.LineageEntry
+	17, // 5: locus.v1.Tombstone.span:type_name -> locus.v1.Span
+	18, // 6: locus.v1.SnapshotHead.descriptor:type_name -> locus.v1.RangeDescriptor
+	12, // 7: locus.v1.RunKeys.keys:type_name -> locus.v1.RunKey
+	17, // 8: locus.v1.RunState.span:type_name -> locus.v1.Span
+	14, // 9: locus.v1.RunState.done:type_name -> locus.v1.RunPiece
+	17, // 10: locus.v1.RunPiece.span:type_name -> locus.v1.Span
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_storage_proto_init() }
@@ -1199,6 +1286,7 @@ func file_locus_v1_storage_proto_init() {
 	if File_locus_v1_storage_proto != nil {
 		return
 	}
+	file_locus_v1_node_proto_init()
 	file_locus_v1_types_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1206,7 +1294,7 @@ func file_locus_v1_storage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_storage_proto_rawDesc), len(file_locus_v1_storage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -21,10 +21,10 @@ func (i Interval) Contains(seq ids.Seq) bool { return seq > i.Lo && seq <= i.Hi 
 // The placement driver has the list of holds and sends it to each store with the responses to its heartbeats. A store
 // applies the last list by its own clock, so a hold ends at its deadline even if there is no driver.
 //
-// Crash: after a restart a store knows no holds. It also has no samples of (clock, sequence), so its discard sequence
-// stays where the last checkpoint put it until a whole retention window has passed. Long before that it has received
-// the holds again. If it does not hear from a driver for that long, it drops the history: then reads at a held
-// timestamp are refused there, and never return less than they should.
+// Crash: after a restart a store knows no holds. So it does not use the saved samples of (clock, sequence) until it has
+// received the holds again (Resume), and its discard sequence stays where the last checkpoint put it. If it does not hear
+// from a driver for a whole retention window, it drops the history: then reads at a held timestamp are refused there,
+// and never return less than they should.
 type Hold struct {
 	Timestamp hlc.Timestamp
 	Deadline  hlc.Timestamp // by this store's clock
@@ -42,7 +42,9 @@ type Holds struct {
 	readers map[ids.Seq]int
 	// window has samples of the store's sequence over time, to find the sequence at the start of the retention window.
 	window []sample
-	undone []Interval
+	// restored has the samples from before the restart, until Resume.
+	restored []sample
+	undone   []Interval
 	// checkpoint is the sequence of the newest checkpoint. discard never exceeds it, because recovery goes back to it.
 	checkpoint ids.Seq
 	// permitted is the discard sequence that the newest checkpoint names. discard never exceeds it either, because
@@ -63,8 +65,13 @@ func NewHolds(cut *locuspb.Checkpoint, undone []Interval) *Holds {
 	if discard > 0 && keptFrom == 0 {
 		keptFrom = hlc.Timestamp(cut.Clock) // the checkpoint's format may be one without this field
 	}
+	var restored []sample
+	for _, s := range cut.Samples {
+		restored = append(restored, sample{ts: hlc.Timestamp(s.Clock), seq: ids.Seq(s.Seq)})
+	}
 	return &Holds{
 		readers: make(map[ids.Seq]int), checkpoint: ids.Seq(cut.Seq), discard: discard, permitted: discard, keptFrom: keptFrom, undone: undone,
+		restored: restored,
 	}
 }
 

@@ -100,3 +100,24 @@ func TestNewHolds(t *testing.T) {
 		t.Fatalf("a checkpoint without the field keeps from %s on", from)
 	}
 }
+
+// TestSavedSamples: the samples of a long hold are bounded, and restarts lose none of the saved ones.
+func TestSavedSamples(t *testing.T) {
+	for seconds, want := range map[int]int{600: 21, 86400: 181} {
+		h := sampled(seconds)
+		for range 3 {
+			saved := h.SavedSamples(10 * time.Minute)
+			if len(saved) != want {
+				t.Fatalf("%d samples are saved for %d s, want %d", len(saved), seconds, want)
+			}
+			h = NewHolds(&locuspb.Checkpoint{Samples: saved}, nil)
+		}
+		if seq, _ := h.WindowStart(second(1080), 10*time.Minute, 0); seq != 0 {
+			t.Fatalf("the window starts at %d before Resume", seq)
+		}
+		h.Resume()
+		if seq, _ := h.WindowStart(second(1080), 10*time.Minute, 0); seq != 4790 {
+			t.Fatalf("the window starts at %d", seq)
+		}
+	}
+}

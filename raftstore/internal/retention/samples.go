@@ -1,0 +1,57 @@
+package retention
+
+import (
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+)
+
+const (
+	// savedPerWindow is the number of samples that a checkpoint saves for each retention window. Versions from before a
+	// restart are kept up to this fraction of a window longer than necessary.
+	savedPerWindow = 20
+	// maxSaved bounds the saved samples when a hold keeps many windows.
+	maxSaved = 256
+)
+
+// SavedSamples returns the samples for a checkpoint: the last one of each period of the clock. The periods are the same
+// in every process, so repeated restarts don't thin the samples any further.
+func (h *Holds) SavedSamples(retention time.Duration) []*locuspb.SeqSample {
+	h.mu.Lock()
+	all := slices.DeleteFunc(slices.Concat(h.restored, h.window), func(s sample) bool { return s.seq <= h.permitted })
+	h.mu.Unlock()
+	for period := max(retention/savedPerWindow, time.Millisecond); ; period *= 2 {
+		if all = lastOfEach(all, period); len(all) <= maxSaved {
+			break
+		}
+	}
+	saved := make([]*locuspb.SeqSample, len(all))
+	for i, s := range all {
+		saved[i] = &locuspb.SeqSample{Clock: uint64(s.ts), Seq: uint64(s.seq)}
+	}
+	return saved
+}
+
+// lastOfEach keeps the last sample of each period, in place.
+func lastOfEach(samples []sample, period time.Duration) []sample {
+	kept := samples[:0]
+	for i, s := range samples {
+		if i+1 == len(samples) || s.ts.Sub(0)/period < samples[i+1].ts.Sub(0)/period {
+			kept = append(kept, s)
+		}
+	}
+	return kept
+}
+
+// Resume lets WindowStart use the samples from before the restart, and reports whether there are any.
+//
+// REQUIRES: the current holds and frontiers, if there are any, were passed to Retain and KeepUnread (rules C9 and Y4).
+func (h *Holds) Resume() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	// If the clock was set back, samples from its future would block the newer ones.
+	older := slices.DeleteFunc(h.restored, func(s sample) bool { return len(h.window) > 0 && s.ts > h.window[0].ts })
+	h.window, h.restored = append(older, h.window...), nil
+	return len(older) > 0
+}
