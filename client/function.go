@@ -159,6 +159,8 @@ type Result[Out any] struct {
 	Value Out
 	// Timestamp is that of the call and of its writes, or the one that a range function read at. 0 for a call that
 	// touches no key.
+	//
+	// It is not a version token for IfTimestamp: a later write of the same key can have the same timestamp.
 	Timestamp Timestamp
 	Fuel      uint64  // instructions that the function used
 	Version   uint32  // the version of the function that ran

@@ -72,6 +72,9 @@ func IfValue(v []byte) WriteOption {
 // IfTimestamp writes only if the key's record was written at t, as Item.Timestamp says. Otherwise the write fails
 // with *ConditionError. No record has the timestamp 0, so IfTimestamp(0) is an *InvalidArgumentError; for a key that
 // must not exist there is IfAbsent.
+//
+// t may also be the timestamp that a put, batch or transaction returned, or that of ConditionError.Current. Each names
+// one version of the key. The timestamp of a function call does not.
 func IfTimestamp(t Timestamp) WriteOption {
 	return condition(&locuspb.Condition{Kind: locuspb.Condition_TIMESTAMP, Timestamp: uint64(t)})
 }

@@ -24,8 +24,8 @@ import (
 // still hears why it was refused.
 const maxLockWait = 2500 * time.Millisecond
 
-// ErrLocked stops a command at a key that a transaction has locked. An Evaluator gets it from the Tx. Whatever it makes of it, the
-// call leaves nothing behind, and runs again when the lock has ended.
+// ErrLocked stops a command at a key that a transaction has locked, or that can't be written again in the current entry.
+// An Evaluator gets it from the Tx. Whatever it makes of it, the call leaves nothing behind, and runs again when the key is free.
 var ErrLocked = &api.RetryError{Reason: "a transaction has locked a key"}
 
 // lockWait is why a command waits.
@@ -33,6 +33,8 @@ type lockWait struct {
 	// holder is one of the locks that it waits for. With barrier, it waits for the end of that instead.
 	holder  *locks.Lock
 	barrier bool
+	// postponed: it waits for no lock, but for a later entry (postpone.go).
+	postponed bool
 	// wants has all keys at which it was stopped so far. No younger transaction gets these (rule T4).
 	wants locks.Claim
 	age   []byte
@@ -103,6 +105,9 @@ func (b *batch) waitFor(holders []*locks.Lock, claim *locks.Claim, age []byte) e
 
 // mayWrite returns ErrLocked if a command has to wait before it writes a key.
 func (b *batch) mayWrite(key []byte) error {
+	if b.taken(key) {
+		return b.later(key)
+	}
 	if b.q.locks.Len() == 0 {
 		return nil
 	}
@@ -146,6 +151,10 @@ func (b *batch) maySplit() error {
 // setAside lets a command wait that was stopped by ErrLocked. Such commands may take a quarter of what the queue may.
 func (b *batch) setAside(c *command) {
 	a, limits, w := &b.q.aside, &b.q.r.store.opts, b.stopped
+	if w.postponed {
+		b.postpone(c)
+		return
+	}
 	if len(a.waiting) >= limits.MaxQueuedCommands/4 || a.bytes+c.bytes > limits.MaxQueuedBytes/4 {
 		c.fail(b.q.r.lockedTooLong())
 		return

@@ -71,6 +71,12 @@ func (b *batch) mayCommit(a *try) error {
 	if len(a.parts) > 0 && b.q.r.outbox.partsBytes(unlocksJob) >= maxUnlockBytes {
 		return &api.OverloadedError{What: "the delivery of transactions from range " + b.q.r.id.String(), RetryAfter: retryAfter}
 	}
+	if slices.ContainsFunc(a.own.Writes, b.taken) {
+		if len(a.parts) > 0 {
+			return b.later() // it holds locks, so it does not queue behind the other writers of its keys
+		}
+		return b.later(a.own.Writes...)
+	}
 	if b.q.locks.Len() == 0 {
 		return nil
 	}

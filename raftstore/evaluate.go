@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/topology"
@@ -38,6 +39,10 @@ type batch struct {
 	answers []answer
 	// at is the position of each key in entry.Data: of several writes to one key only the last remains (rule A5).
 	at map[string]int
+	// sealed says, by position in entry.Data, which writes must not be replaced (postpone.go).
+	sealed []bool
+	// queues: the current command waits behind the postponed commands of its keys. postponed: it has to wait.
+	queues, postponed bool
 	// causes has those of the writes that no client has made, by position in entry.Data.
 	causes map[int]cause
 	// recordsAt is the position of each key record in entry.Records.
@@ -159,6 +164,11 @@ func (b *batch) command(c *command) {
 		b.post(message.Call(c.req).GetKey(), 0)
 		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded {
 			b.add(writes)
+			if resp.GetWrite() != nil {
+				for i := range writes {
+					b.seal(writes[i].Key)
+				}
+			}
 			b.recordResult(sess, session.Applied, resultOf(resp))
 		}
 	}
@@ -399,11 +409,12 @@ func (b *batch) add(writes []entry.DataWrite) {
 	for _, w := range writes {
 		key := string(w.Key)
 		if i, ok := b.at[key]; ok {
+			invariant.Check(!b.sealed[i], "a version whose timestamp was reported is replaced in its entry (A5)")
 			b.entry.Data[i] = w
 			delete(b.causes, i)
 		} else {
 			b.at[key] = len(b.entry.Data)
-			b.entry.Data = append(b.entry.Data, w)
+			b.entry.Data, b.sealed = append(b.entry.Data, w), append(b.sealed, false)
 		}
 		b.view.overlay.putAt(key, w, b.entry.Timestamp(&w), b.entry.Base)
 		b.bytes += w.Size()
@@ -445,6 +456,9 @@ func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Re
 	resp := &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}
 	if w.DeleteSpan {
 		return b.deleteSpan(w, resp)
+	}
+	if err := b.mayMutate(w); err != nil {
+		return nil, nil, err
 	}
 	if b.q.locks.Len() > 0 {
 		if err := b.mayAccess(claimOf(w)); err != nil {
@@ -524,6 +538,9 @@ func (b *batch) condition(c *locuspb.Condition) (record, error) {
 	if ok {
 		return rec, nil
 	}
+	if found {
+		b.seal(c.Key) // the error names the version
+	}
 	return rec, &api.ConditionError{Key: c.Key, Exists: found, Value: rec.Value, Timestamp: rec.TS, Expires: rec.Expires}
 }
 
@@ -548,6 +565,9 @@ func (b *batch) deleteSpan(w *locuspb.WriteRequest, resp *locuspb.Response) (*lo
 		writes, size = append(writes, w), size+w.Size()
 		return true
 	})
+	if err == nil && b.mayAdd(writes) != nil {
+		return nil, nil, ErrLocked
+	}
 	if err == nil && !more {
 		more, err = b.dropRecords(span, limit-len(writes))
 	}

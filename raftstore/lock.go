@@ -34,6 +34,9 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 	}
 	held := b.q.locks.Find(q.Id)
 	if held == nil {
+		if slices.ContainsFunc(q.Writes, b.awaited) { // otherwise a series of transactions would starve postponed writes
+			return nil, b.later(q.Writes...)
+		}
 		if ok, err := b.mayLock(l, q.Sole); !ok {
 			return resp, err
 		}

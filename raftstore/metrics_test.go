@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -57,7 +58,7 @@ func TestDurationsOfSteps(t *testing.T) {
 			}
 			var sent []*pending
 			for range commandSampling {
-				sent = append(sent, n.send(testRange, put("x", "2")))
+				sent = append(sent, n.send(testRange, put(fmt.Sprint("x", len(sent)), "2")))
 			}
 			c.settle()
 			if test.stores != nil {

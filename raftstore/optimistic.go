@@ -316,5 +316,5 @@ func (b *batch) finishAttempt(a *attempt, dryRun bool) (*locuspb.Response, []ent
 			writes[i].Expires = b.expiry(w.ttlMillis, w.Delete)
 		}
 	}
-	return resp, writes, nil
+	return resp, writes, b.mayAdd(writes)
 }

@@ -45,7 +45,7 @@ func TestA8WritesTellWhatTheyReplace(t *testing.T) {
 	c.pass(2 * time.Second)
 	c.ok(testRange, asking(put("brief", "4"))).replaces(t, "a record that has expired", 0)
 
-	// Two writes in one entry, and a third while that entry is in flight: only the overlay has their records.
+	// Two writes at once, and a third while their entries are in flight: only the overlay has their records.
 	lead.exec.hold(true, QueueApply, QueueEval)
 	a, b := lead.send(testRange, asking(put("new", "1"))), lead.send(testRange, asking(put("new", "2")))
 	lead.exec.hold(false, QueueEval)
@@ -57,10 +57,10 @@ func TestA8WritesTellWhatTheyReplace(t *testing.T) {
 	}
 	lead.exec.hold(false, QueueApply)
 	c.settle()
-	a.replaces(t, "the first write of an entry", 0)
+	a.replaces(t, "the first write", 0)
 	b.replaces(t, "the second one", a.ts())
 	last.replaces(t, "a write in the next entry", b.ts())
-	if a.ts() != b.ts() || last.ts() == b.ts() {
+	if a.ts() == b.ts() || last.ts() == b.ts() {
 		t.Fatalf("the entries are not as the test wants them: %s, %s, %s", a.ts(), b.ts(), last.ts())
 	}
 

@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/message"
 )
 
-// run evaluates commands in order, but puts slow calls into the fair queue.
+// run evaluates commands in order.
 func (q *sequencer) run(b *batch, cmds []*command) {
 	now, before := q.timer.Elapsed(), q.slow.others
 	for i, c := range cmds {
@@ -16,18 +16,26 @@ func (q *sequencer) run(b *batch, cmds []*command) {
 			q.putBack(cmds[i:])
 			break
 		}
-		if f := q.slow.queueFor(c, now); f != nil {
-			q.enqueue(f, c)
-			continue
-		}
-		now = q.evaluateTimed(b, c, now)
-		if c.req != nil { // the store's own commands don't compete for time
-			q.slow.others = now
-		}
+		// A step of a job has an entry of its own, and a commit must not keep the keys of other ranges locked for long.
+		b.queues = c.share == 0 && (c.try == nil || len(c.try.parts) == 0)
+		now = q.runOne(b, c, now)
 	}
 	if q.slow.others != before {
 		q.r.store.lastCommand.Store(int64(now))
 	}
+}
+
+// runOne evaluates a command, or puts it into the fair queue if it is a slow call. It returns the time at which it ended.
+func (q *sequencer) runOne(b *batch, c *command, now time.Duration) time.Duration {
+	if f := q.slow.queueFor(c, now); f != nil {
+		q.enqueue(f, c)
+		return now
+	}
+	now = q.evaluateTimed(b, c, now)
+	if c.req != nil { // the store's own commands don't compete for time
+		q.slow.others = now
+	}
+	return now
 }
 
 // enqueue adds a slow call to the fair queue. That queue has limits of its own, half as large as those of the
@@ -45,7 +53,12 @@ func (q *sequencer) enqueue(f *functionQueue, c *command) {
 // time taken to the fair queue. Each look at the clock takes a hundredth of the time of a small call, so the end of a
 // command is also the beginning of the next.
 func (q *sequencer) evaluateTimed(b *batch, c *command, began time.Duration) (now time.Duration) {
-	defer q.r.store.evaluated(c)
+	b.postponed = false
+	defer func() {
+		if !b.postponed {
+			q.r.store.evaluated(c)
+		}
+	}()
 	if message.Call(c.req) == nil || c.attempt != nil {
 		b.command(c)
 		return q.timer.Elapsed()
@@ -90,8 +103,7 @@ func (q *sequencer) roundDue() bool {
 func (q *sequencer) mayDelay() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	changing := q.changingLocked() || len(q.mu.waiting) > 0 && q.mu.waiting[0].change != nil
-	return !changing && len(q.mu.inflight) < q.r.store.opts.MaxInflightEntries
+	return !q.changeFirstLocked() && q.hasRoomLocked()
 }
 
 // round evaluates slow calls until slowCall has passed, at least one of them, and returns their number.
@@ -110,13 +122,15 @@ func (q *sequencer) round(b *batch) (calls int) {
 	return calls
 }
 
-// delayed reports whether slow calls or steps of jobs wait for their share of time.
-func (q *sequencer) delayed() bool { return q.slow.length.Load() > 0 || q.steps.length.Load() > 0 }
+// delayed reports whether slow calls or steps of jobs wait for their share of time, or commands are postponed.
+func (q *sequencer) delayed() bool {
+	return q.slow.length.Load() > 0 || q.steps.length.Load() > 0 || q.postponed.length.Load() > 0
+}
 
 // awaitRound schedules a step of the sequencer for the time at which the next round or the next step of a job is due,
 // because no other command may arrive before.
 func (q *sequencer) awaitRound() {
-	if !q.delayed() {
+	if q.slow.length.Load() == 0 && q.steps.length.Load() == 0 {
 		return
 	}
 	now, at := q.timer.Elapsed(), time.Duration(1<<63-1)

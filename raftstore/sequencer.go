@@ -69,6 +69,9 @@ type inflight struct {
 	entry    *entry.Batch
 	proposed time.Duration // Options.Stopwatch when its entry was proposed
 	answers  []answer
+	// postponed: it is a batch of postponed commands (postpone.go). bytes is the approximate size of its entry.
+	postponed bool
+	bytes     int
 	// applied: the entry was accepted and its writes are visible. read, for a batch without an entry: a leadership
 	// check that was made after its evaluation has succeeded or failed (rule A3).
 	applied, read bool
@@ -134,6 +137,8 @@ type sequencer struct {
 	bounds uint64
 	// aside has the commands that wait for locks.
 	aside asideQueue
+	// postponed has the commands that wait for an entry in which their keys are not sealed.
+	postponed postponedQueue
 	// leaving has the applied batches whose writes are removed from the overlay before the next evaluation (rule A4).
 	leaving []*inflight
 	// slow has the waiting calls of functions that take long.
@@ -207,7 +212,11 @@ func (q *sequencer) step() {
 	}
 	defer q.r.store.holds.Release(v.seq)
 	q.r.store.yield()
-	if q.roundDue() {
+	due := q.postponedDue()
+	if due {
+		defer q.schedule()
+	}
+	if q.postponed.served = due && !q.postponed.served; q.postponed.served || q.roundDue() {
 		q.evaluate(nil, v, desc)
 		q.schedule()
 		return
@@ -265,7 +274,7 @@ func (q *sequencer) take() (cmds []*command, more bool) {
 	limits := &q.r.store.opts
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.mu.waiting) == 0 || len(q.mu.inflight) >= limits.MaxInflightEntries {
+	if len(q.mu.waiting) == 0 || !q.hasRoomLocked() {
 		return nil, false
 	}
 	if len(q.mu.inflight) > 0 && (q.mu.waiting[0].change != nil || q.changingLocked() || !q.worthAnEntryLocked()) {
@@ -289,6 +298,22 @@ func (q *sequencer) take() (cmds []*command, more bool) {
 	return cmds, len(q.mu.waiting) > 0
 }
 
+// hasRoomLocked reports whether another batch may be in flight. Those of postponed commands don't count.
+func (q *sequencer) hasRoomLocked() bool {
+	n := 0
+	for _, f := range q.mu.inflight {
+		if !f.postponed {
+			n++
+		}
+	}
+	return n < q.r.store.opts.MaxInflightEntries
+}
+
+// changeFirstLocked reports whether a descriptor change is in flight or next in the queue.
+func (q *sequencer) changeFirstLocked() bool {
+	return q.changingLocked() || len(q.mu.waiting) > 0 && q.mu.waiting[0].change != nil
+}
+
 // changingLocked reports whether a descriptor change is in flight. Nothing is evaluated behind it until it is applied
 // (rule A2).
 func (q *sequencer) changingLocked() bool {
@@ -305,7 +330,7 @@ func (q *sequencer) worthAnEntryLocked() bool {
 	}
 	n := 0
 	for _, f := range q.mu.inflight {
-		if f.entry != nil {
+		if f.entry != nil && !f.postponed {
 			n += len(f.answers)
 		}
 	}
@@ -325,7 +350,8 @@ func (q *sequencer) putBack(cmds []*command) {
 	q.scheduleLocked()
 }
 
-// evaluate evaluates a batch of commands and proposes its writes. Without commands it evaluates a round of slow calls.
+// evaluate evaluates a batch of commands and proposes its writes. Without commands it evaluates postponed commands
+// if it is their turn, and otherwise a round of slow calls.
 func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor) {
 	s := q.r.store
 	if q.sessions == nil {
@@ -349,9 +375,12 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 		if q.sessions.Crowded() {
 			b.pruneSessions(commands)
 		}
-		if commands > 0 {
+		switch {
+		case commands > 0:
 			q.run(b, cmds)
-		} else {
+		case q.postponed.served:
+			commands = q.runPostponed(b)
+		default:
 			commands = q.round(b)
 		}
 		b.finish(commands)
@@ -379,7 +408,7 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 func (q *sequencer) propose(b *batch) {
 	e := b.entry
 	invariant.Check(e.TS > q.lastTS && e.TS > q.closed, "range %s: entry timestamp %s not above %s and closed %s (I4, I5)", q.r.id, e.TS, q.lastTS, q.closed)
-	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers}
+	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers, postponed: q.postponed.served, bytes: b.bytes}
 	q.base, q.lastTS, q.closed = e.Base+1, e.TS, e.Closed
 	if len(e.Data) > 0 {
 		q.lastData = e.TS
@@ -395,7 +424,7 @@ func (q *sequencer) propose(b *batch) {
 // answerUnwritten answers a batch that writes nothing. Its answers wait until everything that it may have seen in the
 // overlay is applied, and for a leadership check that begins now (rule A3).
 func (q *sequencer) answerUnwritten(b *batch) {
-	f := &inflight{base: q.base, answers: b.answers}
+	f := &inflight{base: q.base, answers: b.answers, postponed: q.postponed.served}
 	q.mu.Lock()
 	q.mu.inflight = append(q.mu.inflight, f)
 	q.mu.Unlock()
@@ -491,6 +520,7 @@ func (q *sequencer) rejectWaiting() {
 	waiting := q.mu.waiting
 	q.mu.waiting, q.mu.bytes = nil, 0
 	q.mu.Unlock()
+	waiting = append(waiting, q.postponed.clear()...)
 	waiting = append(waiting, q.slow.clear()...)
 	waiting = append(waiting, q.steps.clear()...)
 	waiting = append(waiting, q.aside.take(func(*command) bool { return true })...)

@@ -271,6 +271,9 @@ func (l *Load) judgeHistories() (Verdict, error) {
 	if err == nil {
 		err = history.CheckValues(ops)
 	}
+	if err == nil && l.register.versioned {
+		err = history.CheckVersions(ops)
+	}
 	if err == nil {
 		err = history.CheckKeys(ops)
 	}

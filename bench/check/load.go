@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/version"
 )
 
 // opTimeout is how long an operation may take. It is longer than any recovery, so that few outcomes stay unknown.
@@ -47,6 +48,8 @@ type Load struct {
 	register struct {
 		ops         atomic.Int64 // number of operations, which determines the generation
 		generations atomic.Int64
+		// versioned: the cluster's version excludes releases in which two puts of a key can share a timestamp.
+		versioned bool
 	}
 
 	transactions   *transactions // nil: there are no workloads for transactions
@@ -103,6 +106,11 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 	if err := l.admin.CreateKeyspace(ctx, keyspace, client.KeyspaceOptions{SplitAt: splitKeys()}); err != nil {
 		return err
 	}
+	status, err := l.admin.Status(ctx)
+	if err != nil {
+		return err
+	}
+	l.register.versioned = version.Number(status.Upgrade.Version) >= version.Supported
 	for i := range l.counters {
 		l.counters[i] = &counterLog{}
 	}

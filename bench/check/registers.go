@@ -21,7 +21,15 @@ const (
 // process.
 type process struct {
 	id   int
-	seen map[string]history.Value // the last value that was seen in each register
+	seen map[string]seenVersion // the last version that was seen in each register
+	// byTimestamp alternates, so that every other swap compares the timestamp instead of the value.
+	byTimestamp bool
+}
+
+// seenVersion is a value with the timestamp that a read, a write or a failed condition has reported for it.
+type seenVersion struct {
+	value     history.Value
+	timestamp uint64
 }
 
 // work does one random operation on a register.
@@ -34,7 +42,7 @@ func (w *worker) work(ctx context.Context, _, n int, rng *rand.Rand) {
 		w.load.register.generations.Store(g)
 	}
 	if w.process.seen == nil || len(w.process.seen) > 4*registers {
-		w.process.seen = make(map[string]history.Value)
+		w.process.seen = make(map[string]seenVersion)
 	}
 	in := history.Input{Key: registerKey(generation, rng.IntN(registers))}
 	fresh := history.Of(fmt.Sprintf("%d.%d", w.process.id, n))
@@ -43,7 +51,7 @@ func (w *worker) work(ctx context.Context, _, n int, rng *rand.Rand) {
 	case p < 70:
 		in.Kind, in.New = history.Put, fresh
 	case p < 92:
-		in.Kind, in.Old, in.New = history.CompareAndSwap, w.process.seen[in.Key], fresh
+		in.Kind, in.Old, in.New = history.CompareAndSwap, w.process.seen[in.Key].value, fresh
 	default:
 		in.Kind = history.Delete
 	}
@@ -66,9 +74,9 @@ func (w *worker) operate(ctx context.Context, in history.Input) {
 	wrote := in.Kind != history.Get && !out.Failed
 	switch {
 	case wrote:
-		w.process.seen[in.Key] = in.New
+		w.process.seen[in.Key] = seenVersion{in.New, out.Timestamp}
 	default:
-		w.process.seen[in.Key] = out.Value
+		w.process.seen[in.Key] = seenVersion{out.Value, out.Timestamp}
 	}
 	e := history.Event{Call: o.Call, Return: o.Return, Timestamp: out.Timestamp, Write: wrote, Name: history.Describe(in, out)}
 	w.session.add(e)
@@ -88,6 +96,12 @@ func (w *worker) ask(ctx context.Context, in history.Input) (out history.Output,
 	case history.Delete:
 		ts, err = w.ks.Delete(ctx, key)
 	case history.CompareAndSwap:
+		// A timestamp names one version, so the history treats a condition on it as one on the value.
+		if w.process.byTimestamp = !w.process.byTimestamp; w.process.byTimestamp && in.Old.Exists && w.load.register.versioned {
+			at := client.Timestamp(w.process.seen[in.Key].timestamp)
+			ts, err = w.ks.Put(ctx, key, []byte(in.New.Data), client.IfTimestamp(at))
+			break
+		}
 		var old []byte
 		if in.Old.Exists {
 			old = []byte(in.Old.Data)

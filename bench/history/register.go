@@ -231,3 +231,27 @@ func CheckValues(ops []Operation) error {
 	}
 	return nil
 }
+
+// CheckVersions checks that a timestamp names one version of a key: all operations that report it have written or found
+// the same value, and at most one has written. The error is a *ValueError.
+func CheckVersions(ops []Operation) error {
+	type version struct {
+		key       string
+		timestamp uint64
+	}
+	values, written := make(map[version]Value), make(map[version]bool)
+	for _, o := range ops {
+		value := o.Output.Value
+		if o.wrote() {
+			value = o.Input.New
+		} else if !value.Exists {
+			continue
+		}
+		v := version{o.Input.Key, o.Output.Timestamp}
+		if other, ok := values[v]; ok && (other != value || written[v] && o.wrote()) {
+			return &ValueError{o, fmt.Sprintf("its timestamp also names another version, %s", other)}
+		}
+		values[v], written[v] = value, written[v] || o.wrote()
+	}
+	return nil
+}

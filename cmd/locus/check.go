@@ -35,7 +35,7 @@ other while clients still reach all of them, transfer leases and split ranges. T
 
 - registers are linearizable, counters are exact (also with calls in optimistic mode), and no acknowledged key is missing
 - snapshots of all ranges have exactly the writes at or below their timestamp, are fresh, and never change
-- timestamps agree with real time on each key, and with each client's order over all keys
+- a timestamp names one version of a key; timestamps agree with real time on each key, and with each client's order
 - watchers that stop and resume get each change once and in order, and a trigger and its messages count each change once
 - a schedule never runs twice for one second, and the results of a window job are those of what the watchers saw
 - transfers between accounts keep their sum, and transactions that append to lists are strictly serializable

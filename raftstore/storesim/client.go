@@ -120,6 +120,9 @@ func (cl *Client) draw() (history.Input, *locuspb.Request, []byte) {
 	x := w.Rand.IntN(100)
 	if cl.c.burstUntil > w.Now() && w.Chance(0.8) {
 		x = 99
+		if cl.c.burstUntil%3 == 0 { // in some bursts the clients write one register instead of the counter
+			x, key = 50+w.Rand.IntN(30), cl.keys[0]
+		}
 	}
 	in := history.Input{Key: string(key)}
 	switch {
@@ -134,9 +137,13 @@ func (cl *Client) draw() (history.Input, *locuspb.Request, []byte) {
 		in.Kind = history.Delete
 		return in, mutation(&locuspb.Mutation{Delete: true}), key
 	case x < 80:
-		in.Kind, in.Old, in.New = history.CompareAndSwap, cl.lastSeen(key), history.Of(value)
+		old, at := cl.lastSeen(key)
+		in.Kind, in.Old, in.New = history.CompareAndSwap, old, history.Of(value)
 		cond := &locuspb.Condition{Key: key, Kind: locuspb.Condition_ABSENT}
-		if in.Old.Exists {
+		if old.Exists && at != 0 && x%2 == 0 {
+			// A timestamp names one version, so the history treats a condition on it as one on the value (rule A5).
+			cond = &locuspb.Condition{Key: key, Kind: locuspb.Condition_TIMESTAMP, Timestamp: at}
+		} else if old.Exists {
 			cond = &locuspb.Condition{Key: key, Kind: locuspb.Condition_VALUE, Value: []byte(in.Old.Data)}
 		}
 		return in, mutation(&locuspb.Mutation{Value: []byte(value)}, cond), key
@@ -150,19 +157,20 @@ func (cl *Client) draw() (history.Input, *locuspb.Request, []byte) {
 	}
 }
 
-// lastSeen is the newest value of a key in this client's history, or one that it failed to write.
-func (cl *Client) lastSeen(key []byte) history.Value {
+// lastSeen is the newest value of a key in this client's history, and the timestamp that was reported for it; 0 if the
+// outcome of its write is unknown.
+func (cl *Client) lastSeen(key []byte) (history.Value, uint64) {
 	for i := len(cl.History) - 1; i >= 0; i-- {
 		o := &cl.History[i]
 		switch {
 		case o.Input.Key != string(key):
-		case o.Input.Kind == history.Get:
-			return o.Output.Value
+		case o.Input.Kind == history.Get || o.Output.Failed:
+			return o.Output.Value, o.Output.Timestamp
 		default:
-			return o.Input.New
+			return o.Input.New, o.Output.Timestamp
 		}
 	}
-	return history.Value{}
+	return history.Value{}, 0
 }
 
 // finished records the result of an operation.
@@ -351,6 +359,9 @@ func Check(clients []*Client, final uint64) error {
 	}
 	if err := history.CheckRegisters(ops, ""); err != nil {
 		return fmt.Errorf("P1: %w", err)
+	}
+	if err := history.CheckVersions(ops); err != nil {
+		return fmt.Errorf("A5: %w", err)
 	}
 	if final < uint64(done) || final > uint64(done+unknown) {
 		return fmt.Errorf("the counter is %d after %d increments and %d of unknown outcome (P4)", final, done, unknown)

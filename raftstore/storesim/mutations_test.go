@@ -36,6 +36,9 @@ type mutation struct {
 type edit struct{ file, old, new string }
 
 var mutations = []mutation{
+	{name: "writes of one key share a timestamp (A5)", seeds: 10, edits: []edit{
+		{"postpone.go", "\t\tb.sealed[i] = true\n", "\t\tb.sealed[i], ok = false, false\n"},
+	}},
 	{name: "answer before the sync (I9)", seeds: 20, edits: []edit{{
 		"logwriter.go",
 		"\tw.queue.Post(func() { w.sync(tasks, sync) })\n",

@@ -40,7 +40,7 @@ func (l *ledger) checkReplacement(r *replacement) {
 	}
 	lives := last != nil && !last.deleted && last.expires() > r.by.at.ts
 	switch {
-	case r.was > r.by.at.ts:
+	case r.was >= r.by.at.ts:
 		l.breaks("A8: %q, written to %s at %s, says that it replaced a record of %s", r.by.value, r.by.key, r.by.at.ts, r.was)
 	case r.was == 0:
 		if lives && !removal {

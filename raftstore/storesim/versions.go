@@ -104,8 +104,7 @@ func findVersion(list []version, ts hlc.Timestamp) (int, bool) {
 	return slices.BinarySearchFunc(list, ts, func(v version, ts hlc.Timestamp) int { return cmp.Compare(v.ts, ts) })
 }
 
-// agreeWith checks the versions against what the clients were told: each acknowledged write has a version, which is that of
-// the last write of the key in its entry (rule A5).
+// agreeWith checks the versions against what the clients were told: each acknowledged write has a version of its own (rule A5).
 func (vs versions) agreeWith(l *ledger) error {
 	for _, key := range slices.Sorted(maps.Keys(l.writes)) {
 		for _, w := range l.writes[key] {
@@ -113,11 +112,7 @@ func (vs versions) agreeWith(l *ledger) error {
 				continue
 			}
 			i, found := findVersion(vs[key], w.at.ts)
-			same := func(o *keyWrite) bool {
-				v := vs[key][i]
-				return (o == w || o.end == 0 || o.at.ts == w.at.ts && w.at.less(o.at)) && o.deleted == v.deleted && (o.deleted || o.value == v.value)
-			}
-			if !found || !slices.ContainsFunc(l.writes[key], same) {
+			if !found || vs[key][i].deleted != w.deleted || !w.deleted && vs[key][i].value != w.value {
 				return fmt.Errorf("no store has applied the write of %q to %q, which was acknowledged at %s", w.value, key, w.at.ts)
 			}
 		}

@@ -1,0 +1,141 @@
+package raftstore
+
+import (
+	"bytes"
+	"slices"
+	"sync/atomic"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/keyqueue"
+)
+
+// An entry has one timestamp and leaves one version of each key. When a response names that version by its timestamp,
+// the key is sealed for the rest of the entry, and a command that would write it again is postponed to a later entry
+// (rule A5). Function calls seal nothing, so any number of them can update a key in one entry.
+//
+// Postponed commands get entries of their own, which alternate with the ordinary ones and have a separate limit in
+// flight. So a busy key does not use up the entries of other keys.
+
+// postponedFactor times Options.MaxInflightEntries bounds the entries of postponed commands in flight, and with that
+// the puts of one key per round of replication. No further one is begun while they have Options.MaxEntryBytes in total.
+const postponedFactor = 4
+
+// postponedQueue has the commands that wait for a later entry. Only the evaluation uses it, except for length.
+type postponedQueue struct {
+	keyqueue.Queue[*command]
+	length atomic.Int32
+	bytes  int
+	// served: the sequencer's current or last step evaluated postponed commands.
+	served bool
+}
+
+func (p *postponedQueue) pop() *command {
+	c := p.Pop()
+	p.bytes -= c.bytes
+	p.length.Add(-1)
+	return c
+}
+
+func (p *postponedQueue) clear() (all []*command) {
+	for !p.Empty() {
+		all = append(all, p.pop())
+	}
+	return all
+}
+
+// seal makes the entry's write of a key final, and reports whether there is one.
+func (b *batch) seal(key []byte) bool {
+	i, ok := b.at[string(key)]
+	if ok {
+		b.sealed[i] = true
+	}
+	return ok
+}
+
+// awaited reports whether the current command has to queue behind postponed commands of a key.
+func (b *batch) awaited(key []byte) bool { return b.queues && b.q.postponed.Has(key) }
+
+// taken reports whether the current command can't write a key in this entry.
+func (b *batch) taken(key []byte) bool {
+	i, ok := b.at[string(key)]
+	return ok && b.sealed[i] || b.awaited(key)
+}
+
+// later stops the current command, and notes the keys for which it is to be postponed.
+func (b *batch) later(keys ...[]byte) error {
+	b.stopped = lockWait{postponed: true}
+	for _, key := range keys {
+		b.stopped.wants.Writes = append(b.stopped.wants.Writes, bytes.Clone(key))
+	}
+	return ErrLocked
+}
+
+// mayAdd returns ErrLocked unless all writes can go into this entry.
+func (b *batch) mayAdd(writes []entry.DataWrite) error {
+	if !slices.ContainsFunc(writes, func(w entry.DataWrite) bool { return b.taken(w.Key) }) {
+		return nil
+	}
+	keys := make([][]byte, len(writes))
+	for i := range writes {
+		keys[i] = writes[i].Key
+	}
+	return b.later(keys...)
+}
+
+// mayMutate is mayAdd for a client's write. One that reports the timestamp of what it replaces (rule A8) names that
+// version too, so it also waits if a function has written the key in this entry.
+func (b *batch) mayMutate(w *locuspb.WriteRequest) error {
+	for _, m := range w.Mutations {
+		if b.taken(m.Key) || w.TellReplaced && b.seal(m.Key) {
+			return b.later(claimOf(w).Writes...)
+		}
+	}
+	return nil
+}
+
+// postpone queues a command that was stopped by later. Such commands may take half of what the sequencer's queue may.
+func (b *batch) postpone(c *command) {
+	p, limits := &b.q.postponed, &b.q.r.store.opts
+	b.postponed = true
+	switch {
+	case p.served: // it is still the head of the queue
+	case !p.Empty() && (int(p.length.Load()) >= limits.MaxQueuedCommands/2 || p.bytes+c.bytes > limits.MaxQueuedBytes/2):
+		c.fail(&api.OverloadedError{What: "a key of range " + b.q.r.id.String(), RetryAfter: retryAfter})
+	default:
+		p.Push(c, b.stopped.wants.Writes)
+		p.bytes += c.bytes
+		p.length.Add(1)
+	}
+}
+
+// postponedDue reports whether there are postponed commands, and room for an entry of them. A descriptor change that
+// waits or is in flight takes precedence (rule A2).
+func (q *sequencer) postponedDue() bool {
+	if q.postponed.Empty() {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	entries, size := 0, 0
+	for _, f := range q.mu.inflight {
+		if f.postponed {
+			entries, size = entries+1, size+f.bytes
+		}
+	}
+	limits := &q.r.store.opts
+	return !q.changeFirstLocked() && entries < postponedFactor*limits.MaxInflightEntries && size < limits.MaxEntryBytes
+}
+
+// runPostponed evaluates postponed commands until one meets a sealed key, and returns their number.
+func (q *sequencer) runPostponed(b *batch) (n int) {
+	p, now := &q.postponed, q.timer.Elapsed()
+	for ; !p.Empty() && !b.full() && n < q.r.store.opts.MaxEntryCommands; n++ {
+		if now = q.runOne(b, p.Head(), now); b.postponed {
+			break
+		}
+		p.pop()
+	}
+	return n
+}
