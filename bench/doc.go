@@ -9,6 +9,7 @@
 //	bench/aims      queues, jobs, backups, sessions and doors against their aims: Go benchmarks on real nodes
 //	bench/functions functions near the data against pulling it: "locus bench functions"
 //	bench/idle      the resources that idle ranges use: "locus bench idle"
+//	bench/soak      a cluster whose data grows and ages: "locus bench soak"
 //	bench/watch     watchers, triggers, tasks and messages, with etcd's watches beside them: "locus bench watch"
 //	bench/load      the load generator of "locus bench", over Locus and others
 //	bench/peers     etcd as a server and under load: a module of its own, the helper of "locus bench peers"

@@ -38,6 +38,11 @@ func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 	return out, nil
 }
 
+// Goroutines returns the stacks of all goroutines of the node, as text.
+func (n *Node) Goroutines(ctx context.Context) ([]byte, error) {
+	return n.get(ctx, "/debug/pprof/goroutine?debug=2")
+}
+
 // get reads a page of the node's HTTP server.
 func (n *Node) get(ctx context.Context, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+path, nil)

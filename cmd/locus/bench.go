@@ -24,7 +24,7 @@ import (
 func (s *app) benchCommand() *cobra.Command {
 	return commandGroup("bench", "Measure a cluster, compare it with etcd, and measure functions, watchers and idle ranges",
 		"  locus bench load --keys 100000\n  locus bench run --workload mix --clients 64\n  locus bench peers",
-		s.benchLoad(), s.benchRun(), s.benchPeers(), s.benchFunctions(), s.benchIdle(), s.benchCost(), s.benchWatch())
+		s.benchLoad(), s.benchRun(), s.benchPeers(), s.benchFunctions(), s.benchIdle(), s.benchCost(), s.benchWatch(), s.benchSoak())
 }
 
 // childBinary returns this binary, for nodes that are child processes. They have another working directory, so it makes
