@@ -56,7 +56,8 @@ func readChanges(manifest []byte) (changes []change, ok bool) {
 	for rest := manifest[min(manifestHead, len(manifest)):]; len(rest) >= 8; {
 		n := int(binary.BigEndian.Uint32(rest))
 		if n > len(rest)-8 {
-			if hasPrefixWithCRC(rest[8:], binary.BigEndian.Uint32(rest[4:])) {
+			// The first record, which may be empty, is never torn: the file gets its name after a sync.
+			if len(changes) == 0 || hasPrefixWithCRC(rest[8:], binary.BigEndian.Uint32(rest[4:])) {
 				return nil, false // the record is complete, and its length is damaged
 			}
 			break

@@ -247,7 +247,7 @@ func TestBadgerDefaultsFitTheLargestEntry(t *testing.T) {
 	require.NoError(t, e.Apply([]engine.Batch{b}))
 }
 
-// One flipped bit anywhere in a table is found at open, and named.
+// One flipped bit anywhere in one of the newest tables is found at open, and named.
 func TestBadgerFindsDamage(t *testing.T) {
 	dir := t.TempDir()
 	e := openSmall(t, dir)

@@ -3,6 +3,7 @@ package engine
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,4 +46,22 @@ func BeforeFailure(b *Badger, f func()) {
 		f()
 		note()
 	}
+}
+
+// Scrub makes one pass of the scrub, and ends the scrub in the background.
+func (b *Badger) Scrub(t testing.TB) error {
+	b.stopScrub()
+	return b.scrubber.Pass(t.Context())
+}
+
+// ScrubTable verifies one table as the scrub does.
+func (b *Badger) ScrubTable(id uint64, pace func(bytes int) error) error {
+	return (&scrubbedTables{damage: b.damage}).Verify(id, pace)
+}
+
+// Compacted reports whether a table has left the MANIFEST.
+func (b *Badger) Compacted(t testing.TB, id uint64) bool {
+	tables, err := liveTables(b.dir)
+	require.NoError(t, err)
+	return !slices.Contains(tables, id)
 }
