@@ -106,8 +106,7 @@ func (v *readView) complete(span keys.Span) (held []*locks.Lock, failed error) {
 		}
 		return failed == nil
 	})
-	err = cmp.Or(err, failed)
-	v.fatalIf(err)
+	err = v.r.store.failRead(cmp.Or(err, failed))
 	v.completed = span
 	return held, err
 }

@@ -73,7 +73,7 @@ func (v *view) records(kind keyrecord.Kind, span keys.Span, f func(*keyrecord.Re
 	defer it.Close()
 	ov := v.overlay.records.Iter()
 	pending := ov.Seek(string(span.Start)) && span.Contains([]byte(ov.Key()))
-	for it.Valid() || pending {
+	for it.Valid() || pending && it.Err() == nil {
 		order := -1 // the engine's record comes first
 		if !it.Valid() {
 			order = 1

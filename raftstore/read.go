@@ -77,8 +77,7 @@ func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestam
 	seq, ok, err := r.history.At(states, ts, oldest, s.visible)
 	r.store.holds.Release(oldest)
 	if err != nil {
-		r.store.fatal(err)
-		return nil, err
+		return nil, r.store.failRead(err)
 	}
 	if ok && seq == s.visible {
 		v.seq, v.at = r.store.holds.Acquire(seq), ts
@@ -293,14 +292,7 @@ func (v *readView) record(key []byte) (engine.Value, bool, error) {
 		}
 	}
 	val, found, err := v.r.store.get(key, v.seq, v.rows)
-	v.fatalIf(err)
-	return val, found, err
-}
-
-func (v *readView) fatalIf(err error) {
-	if err != nil {
-		v.r.store.fatal(err)
-	}
+	return val, found, v.r.store.failRead(err)
 }
 
 // defaultScanBytes bounds the bytes of records in a scan response if the request names no limit. maxScanBytes is the
@@ -359,6 +351,5 @@ func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hl
 func (v *readView) packed(o engine.ScanOptions) (engine.ScanResult, error) {
 	o.Seq, o.At, o.Gaps = v.seq, v.at, v.r.store.gaps
 	res, err := engine.ScanPacked(v.r.store.engine, o)
-	v.fatalIf(err)
-	return res, err
+	return res, v.r.store.failRead(err)
 }

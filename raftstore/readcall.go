@@ -71,8 +71,7 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, done func(*loc
 	v.release()
 	switch {
 	case tx.failed != nil:
-		s.fatal(tx.failed)
-		fail(tx.failed)
+		fail(s.failRead(tx.failed))
 	case tx.locked:
 		s.command(r, req, done) // there it waits for the lock, and no younger transaction takes its keys meanwhile (rule T10)
 	case tx.view.expiredByClock:

@@ -63,6 +63,8 @@ func (n *Node) openError(err error) error {
 		return &FormatError{Path: n.dir.path, Have: int(format.Version), Supported: int(format.Known)}
 	case errors.Is(err, engine.ErrLocked):
 		return &DirectoryInUseError{Path: n.dir.path}
+	case errors.Is(err, engine.ErrCorrupt):
+		return fmt.Errorf("%w; start with an empty directory and --join, and the cluster copies the data back", err)
 	}
 	return err
 }

@@ -145,6 +145,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	}
 	n.ready.Store(true)
 	go n.stopWhenLeft()
+	go n.stopWithEngine()
 	n.log.Info("node started", "cluster", n.ident.ClusterID, "node", n.ident.NodeID, "store", n.ident.StoreID,
 		"address", n.address, "http", n.httpAddress, "gossip", n.gossip.Address())
 	return n, nil

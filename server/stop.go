@@ -30,6 +30,18 @@ func (n *Node) Stop(ctx context.Context) error {
 	return n.mu.stopErr
 }
 
+// stopWithEngine stops the node when its engine has failed. An idle store would not notice what a compaction or the scrub
+// has found. Halting the store is not enough in a process that lives on: clients and peers turn to other nodes only once
+// this one is unreachable.
+func (n *Node) stopWithEngine() {
+	select {
+	case <-n.background.Done():
+	case <-n.engine.Failed():
+		n.store.Halt(n.engine.Err())
+		_ = n.Stop(context.Background()) // Wait and later calls of Stop return the error
+	}
+}
+
 func (n *Node) stop(ctx context.Context) error {
 	n.ready.Store(false)
 	n.log.Info("node stops", "node", n.ident.NodeID)

@@ -1,0 +1,89 @@
+package server
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/raftstore/engine"
+)
+
+// flipInTable flips a bit among the records of a checkedCluster in a node's only table, and returns the table's path.
+func flipInTable(t *testing.T, n *Node) string {
+	tables, err := filepath.Glob(filepath.Join(n.o.Data, engineDir, "*.sst"))
+	require.NoError(t, err)
+	require.Len(t, tables, 1)
+	content, err := os.ReadFile(tables[0])
+	require.NoError(t, err)
+	at := bytes.Index(content, []byte("flip here"))
+	require.Positive(t, at)
+	f, err := os.OpenFile(tables[0], os.O_WRONLY, 0)
+	require.NoError(t, err)
+	_, err = f.WriteAt([]byte{content[at] ^ 1}, int64(at))
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
+	return tables[0]
+}
+
+// A leaseholder with a flipped bit stops, whether a scan finds it or no request at all. The scan is complete, because the
+// others take over. The node does not start again, and is replaced as docs/runbook.md says.
+func TestADamagedTableStopsItsNode(t *testing.T) {
+	t.Parallel()
+	for _, finder := range []string{"scan", "background"} {
+		t.Run(finder, func(t *testing.T) {
+			c, ctx := startChecked(t, 3, -1), t.Context()
+			_, err := c.ks.Put(ctx, []byte("k0500"), []byte("flip here"))
+			require.NoError(t, err)
+			c.await(client.CheckEqual)
+			n, peer := c.nodes()[2], c.nodes()[0]
+			stopNode(t, n) // flushes the memtable
+			o := testOptions(t, n.o.Data, peer.Addr())
+			o.Listen = n.Addr()
+			c.change(&o)
+			n, err = Start(ctx, o)
+			require.NoError(t, err)
+			defer func() { require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt) }()
+			store := client.StoreID(n.StoreID())
+			lead := func() bool { return c.db.TransferRange(ctx, c.theRange().ID, store) == nil }
+			eventually(t, "the node has the lease", lead)
+
+			table := flipInTable(t, n)
+			scan := func() {
+				records := 0
+				for _, err := range c.ks.Scan(ctx, c.ks.All()) {
+					require.NoError(t, err)
+					records++
+				}
+				require.Equal(t, 1000, records)
+			}
+			if finder == "background" {
+				require.Error(t, n.engine.Verify())
+			}
+			eventually(t, "the node has failed", func() bool {
+				if finder == "scan" && n.failure() == nil && lead() { // balancing may have moved the lease
+					scan()
+				}
+				return n.failure() != nil
+			})
+			require.ErrorContains(t, n.Wait(), table)
+			_, err = c.ks.Put(ctx, []byte("k0500"), []byte("written without the node"))
+			require.NoError(t, err)
+			scan()
+
+			require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt)
+			_, err = Start(ctx, o)
+			require.ErrorIs(t, err, engine.ErrCorrupt)
+			require.ErrorContains(t, err, table)
+			require.ErrorContains(t, err, "recorded in DAMAGED")
+
+			require.NoError(t, os.Rename(o.Data, o.Data+".damaged"))
+			c.set(o.Data, startNode(t, o))
+			require.NoError(t, c.db.DecommissionNode(ctx, store))
+			c.await(client.CheckEqual)
+		})
+	}
+}
