@@ -33,13 +33,14 @@ type Badger struct {
 	scrubber  *scrub.Scrubber
 	stopScrub func() // returns when the scrub has ended
 
+	writing   sync.Mutex // orders Apply and the writes of Rewrite
 	maxSeq    atomic.Uint64
 	iterators atomic.Int64
 
-	flattening   sync.Mutex    // held while Badger's Flatten runs
-	flattenUntil atomic.Uint64 // number of memtable rotations at which Flatten is ended
-	reclaimEnds  chan struct{} // closed by EndReclaim
-	endReclaim   sync.Once
+	flattening  sync.Mutex    // held while Badger's Flatten runs
+	flattened   func() bool   // says when the running Flatten is to end
+	reclaimEnds chan struct{} // closed by EndReclaim
+	endReclaim  sync.Once
 
 	discarding sync.Mutex // keeps Badger's discard sequence in step with discard
 	discard    atomic.Uint64
@@ -60,6 +61,25 @@ func (b *Badger) Apply(batches []Batch) error {
 	if err != nil {
 		return err
 	}
+	b.writing.Lock()
+	defer b.writing.Unlock()
+	if err := b.write(batches, bytes, ops); err != nil {
+		return err
+	}
+	for _, batch := range slices.Backward(batches) {
+		if len(batch.Ops) > 0 { // an empty batch leaves nothing in the log
+			b.synced.written(b.logs.active, uint64(batch.Seq))
+			break
+		}
+	}
+	if n := len(batches); n > 0 {
+		b.maxSeq.Store(uint64(batches[n-1].Seq))
+	}
+	return nil
+}
+
+// write commits batches that have so many bytes and operations together. REQUIRES: b.writing.
+func (b *Badger) write(batches []Batch, bytes, ops int64) error {
 	if err := b.logs.ensureSpace(bytes + ops*opMemory); err != nil {
 		return err
 	}
@@ -80,15 +100,6 @@ func (b *Badger) Apply(batches []Batch) error {
 	}
 	if err := commits.failure(); err != nil {
 		return fmt.Errorf("engine: apply: %w", err)
-	}
-	for _, batch := range slices.Backward(batches) {
-		if len(batch.Ops) > 0 { // an empty batch leaves nothing in the log
-			b.synced.written(b.logs.active, uint64(batch.Seq))
-			break
-		}
-	}
-	if n := len(batches); n > 0 {
-		b.maxSeq.Store(uint64(batches[n-1].Seq))
 	}
 	return nil
 }
@@ -309,7 +320,7 @@ func (b *Badger) Close() error {
 	}
 	b.EndReclaim()
 	b.stopScrub()
-	b.tables.closing.Store(true)
+	b.tables.detach()
 	if err := b.logs.claimLastTable(); err != nil {
 		return fmt.Errorf("engine: close: %w", &BackgroundError{Err: err})
 	}

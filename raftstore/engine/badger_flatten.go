@@ -9,6 +9,12 @@ import "fmt"
 // Reclaim ends it once reclaimRotations memtables were filled since it began; Badger's normal compactions then free the
 // rest.
 func (b *Badger) Reclaim() error {
+	until := b.logs.rotations.Load() + reclaimRotations
+	return b.flatten(func() bool { return b.logs.rotations.Load() >= until })
+}
+
+// flatten runs Badger's Flatten, and ends it before the first step for which enough returns true.
+func (b *Badger) flatten(enough func() bool) error {
 	if err := b.log.failure(); err != nil {
 		return err
 	}
@@ -16,7 +22,8 @@ func (b *Badger) Reclaim() error {
 	b.flattening.Lock()
 	go func() {
 		defer b.flattening.Unlock()
-		done <- b.flatten()
+		b.flattened = enough
+		done <- b.runFlatten()
 	}()
 	var err error
 	select {
@@ -33,7 +40,7 @@ func (b *Badger) Reclaim() error {
 	return nil
 }
 
-// EndReclaim makes a running Reclaim return at once, and later ones do nothing. The compaction step that is running is
+// EndReclaim makes a running Reclaim or Rewrite return at once, and later ones do nothing. The compaction step that is running is
 // finished before Close returns.
 func (b *Badger) EndReclaim() { b.endReclaim.Do(func() { close(b.reclaimEnds) }) }
 
@@ -43,13 +50,12 @@ const reclaimRotations = 4
 // flattenStopped is the panic value by which checkFlatten ends Badger's Flatten.
 type flattenStopped struct{}
 
-func (b *Badger) flatten() (err error) {
+func (b *Badger) runFlatten() (err error) {
 	defer func() {
 		if r := recover(); r != nil && r != any(flattenStopped{}) {
 			panic(r)
 		}
 	}()
-	b.flattenUntil.Store(b.logs.rotations.Load() + reclaimRotations)
 	return b.db.Flatten(1)
 }
 
@@ -57,12 +63,16 @@ func (b *Badger) flatten() (err error) {
 // other way to be cancelled. The panic is safe: no step is running then, and Flatten restarts normal compactions in a
 // deferred call.
 func (b *Badger) checkFlatten() {
+	if b.reclaimEnded() || b.flattened() {
+		panic(flattenStopped{})
+	}
+}
+
+func (b *Badger) reclaimEnded() bool {
 	select {
 	case <-b.reclaimEnds:
-		panic(flattenStopped{})
+		return true
 	default:
-	}
-	if b.logs.rotations.Load() >= b.flattenUntil.Load() {
-		panic(flattenStopped{})
+		return false
 	}
 }

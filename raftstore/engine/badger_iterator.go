@@ -27,6 +27,7 @@ type badgerIterator struct {
 	txn      *badger.Txn // reads all versions, whatever their sequence
 	pointTxn *badger.Txn // reads at o.Seq; created for the first hot key
 	walk     *badger.Iterator
+	meter    scanMeter
 
 	valid   bool
 	item    *badger.Item // if not nil, the current record; otherwise it is the following four fields
@@ -160,7 +161,7 @@ func (it *badgerIterator) Next() {
 	defer it.checkMove(&it.key)
 	if it.item != nil {
 		it.key = append(it.key[:0], it.item.Key()...)
-		if it.walk.Next(); it.takeNext() {
+		if it.meter.next(it.engine, it.walk); it.takeNext() {
 			return
 		}
 		it.skipVersions()
@@ -283,7 +284,7 @@ func (it *badgerIterator) pickForward() bool {
 // skipKey moves past the current key.
 func (it *badgerIterator) skipKey() {
 	it.key = append(it.key[:0], it.walk.Item().Key()...)
-	it.walk.Next()
+	it.meter.next(it.engine, it.walk)
 	it.skipVersions()
 }
 
@@ -293,7 +294,7 @@ func (it *badgerIterator) skipVersions() {
 		if !it.onKey() {
 			return
 		}
-		it.walk.Next()
+		it.meter.next(it.engine, it.walk)
 	}
 	if it.onKey() {
 		it.walk.Seek(keys.Next(it.key))
@@ -304,7 +305,7 @@ func (it *badgerIterator) skipVersions() {
 func (it *badgerIterator) skipNewer(key []byte) bool {
 	it.key = append(it.key[:0], key...)
 	for range maxSteps {
-		it.walk.Next()
+		it.meter.next(it.engine, it.walk)
 		if !it.onKey() {
 			return true
 		}
@@ -329,7 +330,7 @@ func (it *badgerIterator) pickBackward() bool {
 		} else {
 			it.later = lower(it.later, v)
 		}
-		it.walk.Next()
+		it.meter.next(it.engine, it.walk)
 		if !it.onKey() {
 			return it.version != 0 && it.o.selects(it.version, it.deleted)
 		}

@@ -97,11 +97,16 @@ func (b *Badger) open(o BadgerOptions) error {
 		return explainRefusal(o.Dir, err)
 	}
 	guard.db.Store(b.db)
-	b.tables.db.Store(b.db)
+	if err := b.tables.attach(b.db); err != nil {
+		b.tables.detach()
+		return errors.Join(err, b.db.Close())
+	}
 	if err := b.check(o); err != nil {
+		b.tables.detach()
 		return errors.Join(err, b.db.Close())
 	}
 	if b.logs, err = openMemLogs(o, b.log, b.tables); err != nil {
+		b.tables.detach()
 		return errors.Join(err, b.db.Close())
 	}
 	b.log.onRotate = func() {

@@ -35,6 +35,7 @@ type memLogs struct {
 	log       *badgerLogger
 	disk      *vfs.Reserve
 	tables    *tableWatcher
+	first     int           // number of the log that was active at the open
 	rotations atomic.Uint64 // number of rotations so far
 
 	active    int   // number of the active log
@@ -93,7 +94,8 @@ func openMemLogs(o BadgerOptions, log *badgerLogger, t *tableWatcher) (*memLogs,
 		if err != nil || len(ids) == 0 {
 			return nil, errors.Join(err, errors.New("engine: badger created no memtable log"))
 		}
-		m.active = ids[len(ids)-1]
+		m.first = ids[len(ids)-1]
+		m.active = m.first
 		if m.allocated, err = m.allocate(m.active, 0, 0); err == nil {
 			return m, nil
 		}

@@ -129,7 +129,7 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	require.NoError(t, err)
 	f, err := os.Create(other)
 	require.NoError(t, err)
-	require.NoError(t, vfs.Allocate(f, free-16<<20)) // some tables fit, and not all
+	require.NoError(t, vfs.Allocate(f, free-6<<20)) // some tables fit, and not all
 	require.NoError(t, f.Close())
 
 	before, done := lastTable(t, o.Dir), make(chan error)

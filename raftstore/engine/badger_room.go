@@ -10,9 +10,8 @@ import (
 // space in the middle keeps both, and the disk stays full until the next start, which deletes the new tables. So a
 // compaction waits before its first table until the disk has room for all of them. It holds no disk space until then.
 //
-// Badger does not say which tables it compacts. The largest compaction is that of the first level into the base level,
-// and every other is much smaller. How much of that is left over is estimated from the records that the compaction has
-// dropped before its first table. If many were deleted, it needs little room, and frees much.
+// How much of its inputs is left over is estimated from the records that the compaction has dropped before its first
+// table. If many were deleted, it needs little room, and frees much.
 type compactionRoom struct {
 	mu    sync.Mutex
 	begun map[int]*beginning // by the number of Badger's compactor, which runs one compaction at a time
@@ -23,7 +22,7 @@ type beginning struct{ once sync.Once }
 
 // await waits until there is room for the compaction that writes its next table. It gives up when the engine can't go on
 // without the compaction: then it begins, and each of its tables waits on its own.
-func (c *compactionRoom) await(t *tableWatcher, compactor int, kept float64) {
+func (c *compactionRoom) await(t *tableWatcher, compactor int, bytes int64) {
 	c.mu.Lock()
 	if c.begun == nil {
 		c.begun = map[int]*beginning{}
@@ -36,7 +35,7 @@ func (c *compactionRoom) await(t *tableWatcher, compactor int, kept float64) {
 	c.mu.Unlock()
 	b.once.Do(func() {
 		for warned := false; ; time.Sleep(100 * time.Millisecond) {
-			err := t.disk.EnsureFree(int64(kept*float64(t.largestCompaction())), math.MaxInt64) // without releasing the reserve
+			err := t.disk.EnsureFree(bytes, math.MaxInt64) // without releasing the reserve
 			if err == nil || t.pressed() != nil {
 				return
 			}
@@ -55,25 +54,11 @@ func (c *compactionRoom) end(compactor int) {
 	delete(c.begun, compactor)
 }
 
-// largestCompaction is the size of the tables of the largest compaction that Badger may run.
-func (t *tableWatcher) largestCompaction() (bytes int64) {
-	db := t.db.Load()
-	if db == nil {
-		return 0
-	}
-	for _, l := range db.Levels() {
-		if l.Level == 0 || l.IsBaseLevel {
-			bytes += l.Size
-		}
-	}
-	return bytes
-}
-
 // CompactionRoom is how much disk space the engine needs for the next compaction of its first level. With less free
 // space that compaction would not begin, and later nothing could be written any more.
 func (b *Badger) CompactionRoom() int64 {
 	room := int64(b.db.Opts().NumLevelZeroTables) * b.db.Opts().MemTableSize
-	for _, l := range b.db.Levels() {
+	for _, l := range b.tables.pacer.tree.Levels() {
 		if l.IsBaseLevel {
 			room += l.Size
 		}

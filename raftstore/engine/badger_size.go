@@ -5,15 +5,15 @@ import (
 	"syscall"
 )
 
-// Size implements Engine. It counts allocated blocks, not file lengths, because memtable logs are sparse.
-func (b *Badger) Size() int64 {
-	entries, err := os.ReadDir(b.dir)
-	if err != nil {
-		return 0
+// Size implements Engine. It counts the tables of the tree, and the allocated blocks of the memtables' logs, which are
+// sparse. It does not list the directory, which has tens of thousands of files in a large store.
+func (b *Badger) Size() (total int64) {
+	for _, l := range b.tables.pacer.tree.Levels() {
+		total += l.Size
 	}
-	total := int64(0)
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil { // otherwise the file was removed in the meantime
+	next := b.logs.first + int(b.logs.rotations.Load()) + 1
+	for id := next; id >= next-b.tables.waits-2; id-- { // the next log, the active one, and those that are not flushed
+		if info, err := os.Stat(memLogName(b.dir, id)); err == nil {
 			total += blocks(info)
 		}
 	}

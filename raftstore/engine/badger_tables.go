@@ -27,8 +27,8 @@ import (
 // tableWatcher prevents that:
 //
 //	Badger, one part of a compaction         tableWatcher
-//	collects a table's records          →    onTable: waits for disk space (badger_room.go), and expects a table with so
-//	                                         many records
+//	collects a table's records          →    onTable: waits for disk space (badger_room.go) and for its turn
+//	                                         (badger_pacer.go), and expects a table with so many records
 //	creates and syncs the file          →    follow: allocates its blocks, syncs it too, reads its number of records
 //	has started to write its last table →    onTablesBegun: returns when all expected tables are durable
 //	names the new tables in the MANIFEST, and deletes the old ones
@@ -43,17 +43,20 @@ import (
 // Another process may take the disk space of a table after tableWatcher has claimed it and before follow has allocated
 // the blocks. Then SIGBUS ends this process when Badger writes to the table. No acknowledged write is lost.
 type tableWatcher struct {
-	dir     string
-	log     *badgerLogger
-	disk    *vfs.Reserve
-	keep    int64         // how much of the reserve compactions leave untouched
-	waits   int           // how many memtables may wait to be flushed
-	timeout time.Duration // how long a table is waited for while nothing happens to any table
-	watch   io.Closer
-	db      atomic.Pointer[badger.DB] // nil until Badger is open
-	events  atomic.Uint64             // number of events of any table: created, durable
-	closing atomic.Bool
-	room    compactionRoom
+	dir      string
+	log      *badgerLogger
+	disk     *vfs.Reserve
+	keep     int64         // how much of the reserve compactions leave untouched
+	waits    int           // how many memtables may wait to be flushed
+	timeout  time.Duration // how long a table is waited for while nothing happens to any table
+	watch    io.Closer
+	tuning   Tuning
+	pacer    *pacer // set once Badger is open, before attached is closed
+	attached chan struct{}
+	turn     sync.Mutex    // held by the part of a compaction that writes the next table
+	events   atomic.Uint64 // number of events of any table: created, durable
+	closing  atomic.Bool
+	room     compactionRoom
 
 	mu struct {
 		sync.Mutex
@@ -73,15 +76,15 @@ const (
 	tableTimeout = time.Minute
 	// tablePoll is how often a table that is being written is checked.
 	tablePoll = time.Millisecond
-	// largestTable is the largest table of a compaction: Badger doubles the size with each level, from 2 MiB.
-	largestTable = 72 << 20
+	// tablesInFlight bounds the tables that compactions write at a time, each from a buffer of its own.
+	tablesInFlight = 2
 )
 
 // newTableWatcher starts to watch a directory. It is called before Badger opens the directory.
 func newTableWatcher(o BadgerOptions, log *badgerLogger) (*tableWatcher, error) {
 	t := &tableWatcher{
 		dir: o.Dir, log: log, disk: o.Reserve, keep: ReservedBytes(o.MemTableBytes) + logChunk(o.MemTableBytes), waits: o.MemTables,
-		timeout: tableTimeout,
+		timeout: tableTimeout, tuning: o.Tuning.withDefaults(), attached: make(chan struct{}),
 	}
 	if o.tableTimeout != 0 {
 		t.timeout = o.tableTimeout
@@ -98,6 +101,32 @@ func newTableWatcher(o BadgerOptions, log *badgerLogger) (*tableWatcher, error) 
 	return t, err
 }
 
+// attach is called once Badger is open.
+func (t *tableWatcher) attach(db *badger.DB) (err error) {
+	if t.pacer, err = startPacer(db, t.tuning); err == nil {
+		close(t.attached)
+	}
+	return err
+}
+
+// paced returns the pacer; nil for a compaction that runs while Badger is still opening.
+func (t *tableWatcher) paced() *pacer {
+	select {
+	case <-t.attached:
+		return t.pacer
+	default:
+		return nil
+	}
+}
+
+// detach is called before Badger is closed, which waits for the running compactions.
+func (t *tableWatcher) detach() {
+	t.closing.Store(true)
+	if p := t.paced(); p != nil {
+		p.stop()
+	}
+}
+
 func (t *tableWatcher) close() error { return t.watch.Close() }
 
 // onTable implements badgerLogger.onTable.
@@ -105,16 +134,31 @@ func (t *tableWatcher) onTable(compactor int, records, skipped uint64) {
 	if records == 0 {
 		return // Badger creates no table without records
 	}
-	size := t.tableSize(records)
-	t.room.await(t, compactor, float64(records)/float64(records+skipped))
-	t.awaitSpace(size)
+	p, size := t.paced(), t.tuning.TableBytes
+	if p != nil {
+		in := p.tree.Inputs()
+		size = min(size, int64(in.RecordBytes*float64(records)))
+		t.room.await(t, compactor, int64(float64(in.Bytes)*float64(records)/float64(records+skipped)))
+	}
+	t.turn.Lock()
+	defer t.turn.Unlock()
+	t.awaitTables(tablesInFlight - 1)
+	if p != nil {
+		p.await(size)
+	}
+	t.awaitSpace(size + size/8 + fileSlack)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.expected = append(t.mu.expected, &expectedTable{records: records, made: make(chan struct{})})
 }
 
 // onCompacted implements badgerLogger.onCompacted.
-func (t *tableWatcher) onCompacted(compactor int) { t.room.end(compactor) }
+func (t *tableWatcher) onCompacted(compactor, level int) {
+	t.room.end(compactor)
+	if p := t.paced(); p != nil {
+		p.compacted(level)
+	}
+}
 
 // awaitSpace delays a compaction until the disk has space for its next table. If a flush waits for that compaction,
 // Apply would wait for ever, so the engine stops instead.
@@ -197,34 +241,15 @@ func fits(a, b, size int64) bool {
 	return a >= size && a < b
 }
 
-// tableSize estimates the size of a compaction's next table. Badger ends a table once it has the size of its level,
-// except that it merges tables of the first level into a single one. Then the number of records tells the size.
-func (t *tableWatcher) tableSize(records uint64) int64 {
-	db := t.db.Load()
-	if db == nil {
-		return largestTable // Badger is still opening
-	}
-	usual, first, perRecord := int64(0), int64(0), 0.0
-	for _, l := range db.Levels() {
-		if l.Level > 0 {
-			usual = max(usual, l.TargetFileSize)
-		} else {
-			first = l.Size
-		}
-	}
-	for _, i := range db.Tables() {
-		perRecord = max(perRecord, float64(i.OnDiskSize)/float64(max(1, i.KeyCount)))
-	}
-	size := int64(perRecord * float64(records))
-	return min(size, max(usual, first)) + size/8 + fileSlack
-}
-
 // onTablesBegun implements badgerLogger.onTablesBegun.
-func (t *tableWatcher) onTablesBegun() {
+func (t *tableWatcher) onTablesBegun() { t.awaitTables(0) }
+
+// awaitTables waits until the tables that are expected now are durable, except for the newest ones.
+func (t *tableWatcher) awaitTables(except int) {
 	t.mu.Lock()
 	expected := append([]*expectedTable(nil), t.mu.expected...) // also those of other compactions
 	t.mu.Unlock()
-	for _, e := range expected {
+	for _, e := range expected[:max(0, len(expected)-except)] {
 		if !t.await(e) {
 			t.log.fail(&BackgroundError{Err: fmt.Errorf("a table of %d records could not be made; no data is lost, and the compaction is repeated after a restart",
 				e.records)})

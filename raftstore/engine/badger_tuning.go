@@ -10,7 +10,6 @@ func badgerOptions(o BadgerOptions, log badger.Logger) badger.Options {
 	const (
 		maxThreshold   = 1 << 20 // Badger's upper bound of ValueThreshold
 		batchShare     = 15      // percent of a memtable that one transaction may fill, in Badger
-		levelMemTables = 8       // size of the first level below level 0
 		minVlogBytes   = 1 << 20 // the value log stays empty; Badger maps twice this size
 		numGoroutines  = 2       // used only by Badger's streams, which are not used here
 		fewestCompacts = 2       // Badger refuses one; more would take CPU time from requests on two cores
@@ -25,9 +24,13 @@ func badgerOptions(o BadgerOptions, log badger.Logger) badger.Options {
 
 	b.MemTableSize = o.MemTableBytes
 	b.NumMemtables = o.MemTables
-	// A compaction of level 0 writes five memtables. If the next level is smaller than that, as with Badger's default of
-	// 10 MiB, almost all of it moves on at once: 7.5 million puts wrote 14 GB instead of 10.
-	b.BaseLevelSize = levelMemTables * o.MemTableBytes
+	t := o.Tuning.withDefaults()
+	b.NumLevelZeroTables, b.NumLevelZeroTablesStall = t.Level0Tables, stallDebt*t.Level0Tables
+	b.BaseLevelSize = int64(t.BaseMemTables) * o.MemTableBytes
+	// Tables have the same size in all levels, because that size bounds the memory of compactions.
+	b.BaseTableSize, b.TableSizeMultiplier = t.TableBytes, 1
+	// Twice Badger's default halves the indexes, which are read at each open and should stay in the page cache.
+	b.BlockSize = 8 << 10
 	b.NumCompactors = fewestCompacts
 	b.NumGoroutines = numGoroutines
 	// No value goes to the value log: its garbage collection has lost and resurrected data before.

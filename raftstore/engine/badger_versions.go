@@ -33,7 +33,8 @@ func (b *Badger) Versions(span keys.Span, after, upTo ids.Seq, f func(Record) bo
 	it := txn.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: span.Prefix(), SinceTs: uint64(after)})
 	defer it.Close()
 	setValue := func(value []byte) error { r.Value = value; return nil }
-	for it.Seek(span.Start); it.Valid(); it.Next() {
+	var meter scanMeter
+	for it.Seek(span.Start); it.Valid(); meter.next(b, it) {
 		if err := guard.check(r.Key, nil); err != nil {
 			return err
 		}

@@ -6,7 +6,8 @@ import (
 	"github.com/locuskv/locus/internal/vfs"
 )
 
-// Flusher is an engine that keeps its newest writes in memtables, which Reclaim does not reach.
+// Flusher is an engine that keeps its newest writes in memtables, which Reclaim does not reach. A store uses
+// Rewriter instead, which applies the fillers itself.
 type Flusher interface {
 	// Fillers returns how many filler batches must be applied to make the engine write everything before them to files,
 	// in a form in which Reclaim reaches everything that may be dropped; 0 if there is no room for them. Filler returns
@@ -37,7 +38,7 @@ var _ Flusher = (*Badger)(nil)
 // keys are below all data, except for one key in each batch, which is above all data.
 const (
 	lowestPrefix, highestPrefix = 0, 0xff
-	// fillerKeyLen leaves room for many keys in a block of a table: a block has 4 KiB, stores its first key whole, and
+	// fillerKeyLen leaves room for many keys in a block of a table: a block has 8 KiB, stores its first key whole, and
 	// ends where another whole key would not fit.
 	fillerKeyLen = 1024
 	// fillerMemory is the least that one filler operation takes in a memtable.
@@ -50,9 +51,14 @@ const (
 // to be flushed.
 const fillerRoom = 5
 
+func (b *Badger) hasRoomForFillers() bool {
+	free, err := vfs.Free(b.dir)
+	return err == nil && free >= fillerRoom*b.db.Opts().MemTableSize
+}
+
 // Fillers implements Flusher. If the disk has too little free space it returns 0.
 func (b *Badger) Fillers() int {
-	if free, err := vfs.Free(b.dir); err != nil || free < fillerRoom*b.db.Opts().MemTableSize {
+	if !b.hasRoomForFillers() {
 		return 0
 	}
 	first, others := 0, 0

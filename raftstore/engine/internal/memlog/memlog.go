@@ -36,7 +36,7 @@ const (
 // Contents describes the part of a log that Badger would replay.
 type Contents struct {
 	Nonce Nonce
-	Seq   uint64 // version of the last complete transaction; 0 if there is none
+	Seq   uint64 // highest version of a complete transaction; 0 if there is none
 	End   int64  // offset behind that transaction
 }
 
@@ -71,7 +71,7 @@ func Scan(path string) (c Contents, err error) {
 			return c, err
 		}
 		if offset += int64(len(record)); record[0]&endsTransaction != 0 {
-			c.Seq, c.End = y.ParseTs(key), offset
+			c.Seq, c.End = max(c.Seq, y.ParseTs(key)), offset
 		}
 	}
 }

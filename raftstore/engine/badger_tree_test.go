@@ -1,0 +1,185 @@
+package engine
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+const treeRecords = 40_000
+
+// grownTree returns an engine with 40 MB in some 160 tables, all in the last level.
+func grownTree(t *testing.T) *Badger {
+	t.Helper()
+	t.Parallel()
+	e, err := OpenBadger(BadgerOptions{
+		Dir: t.TempDir(), MemTableBytes: 4 << 20, MinBatchBytes: 512 << 10, Tuning: Tuning{TableBytes: 256 << 10, Level0Tables: 20, BaseMemTables: 2},
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, e.Close()) })
+	writeEvery(t, e, 1, treeRecords, false)
+	e.SetDiscard(e.MaxSeq())
+	rewrite(t, e)
+	require.Greater(t, len(e.tables.pacer.tree.TableIDs(e.lastLevel())), 150)
+	return e
+}
+
+func treeKey(i int) []byte { return fmt.Appendf(nil, "d%08d", i) }
+
+func writeEvery(t *testing.T, e *Badger, step, end int, remove bool) {
+	t.Helper()
+	var ops []Op
+	for i, value := 0, make([]byte, 1000); i < end; i += step {
+		if ops = append(ops, Op{Key: treeKey(i), Value: value, Delete: remove}); len(ops) == 200 || i+step >= end {
+			require.NoError(t, e.Apply([]Batch{{Seq: e.MaxSeq() + 1, Ops: ops}}))
+			ops = nil
+		}
+	}
+}
+
+func rewrite(t *testing.T, e *Badger) {
+	t.Helper()
+	complete, err := e.Rewrite()
+	require.NoError(t, err)
+	require.True(t, complete)
+}
+
+func countKeys(t *testing.T, e *Badger, o IterOptions) (n int) {
+	t.Helper()
+	it := e.NewIterator(o)
+	defer it.Close()
+	for ; it.Valid(); it.Next() {
+		n++
+	}
+	require.NoError(t, it.Err())
+	return n
+}
+
+// TestRewriteTakesSmallSteps: without fences, one compaction takes the whole last level. The tombstones have reached that
+// level while they were still needed, so no ordinary compaction would drop them.
+func TestRewriteTakesSmallSteps(t *testing.T) {
+	e := grownTree(t)
+	before := e.MaxSeq()
+	writeEvery(t, e, 2, treeRecords, true)
+	rewrite(t, e)
+	require.Equal(t, treeRecords, countKeys(t, e, IterOptions{Seq: before}), "versions above the discard sequence stay")
+	size := e.Size()
+
+	var largest, leaked atomic.Int64
+	last, onTable := e.MaxSeq(), e.log.onTable
+	e.log.onTable = func(compactor int, records, skipped uint64) {
+		if in := e.tables.pacer.tree.Inputs().Bytes; in > largest.Load() {
+			largest.Store(in)
+			if err := e.Versions(keys.Span{}, last, ids.Seq(1<<62), func(Record) bool { return leaked.Add(1) == 0 }); err != nil {
+				t.Error(err)
+			}
+		}
+		onTable(compactor, records, skipped)
+	}
+	e.SetDiscard(last)
+	rewrite(t, e)
+	require.Less(t, largest.Load(), size/4)
+	require.Zero(t, leaked.Load(), "a change feed must not see fences")
+	require.Less(t, e.Size(), size*6/10)
+	require.Equal(t, last, e.MaxSeq())
+	require.Equal(t, treeRecords/2, countKeys(t, e, IterOptions{Span: keys.Span{Start: []byte("d"), End: []byte("e")}, Seq: last, Tombstones: true}))
+}
+
+// TestRewriteEndsUnderWrites: it completes while many memtables are filled, and loses none of their writes.
+func TestRewriteEndsUnderWrites(t *testing.T) {
+	e := grownTree(t)
+	writeEvery(t, e, 1, treeRecords, true)
+	e.SetDiscard(e.MaxSeq())
+	var ended atomic.Bool
+	go func() {
+		defer ended.Store(true)
+		if complete, err := e.Rewrite(); !complete {
+			t.Error("incomplete:", err)
+		}
+	}()
+	for first := true; first || !ended.Load(); first = false {
+		writeEvery(t, e, 1, 200, false)
+		e.SetDiscard(e.MaxSeq())
+		time.Sleep(10 * time.Millisecond) // up to five memtables a second
+	}
+	require.Equal(t, 200, countKeys(t, e, IterOptions{Seq: e.MaxSeq()}))
+	require.Less(t, e.tables.pacer.tree.Levels()[e.lastLevel()].Size, int64(10<<20))
+}
+
+// TestReadAheadIsForScans asks the kernel which mappings have read-ahead.
+func TestReadAheadIsForScans(t *testing.T) {
+	if _, err := os.Stat("/proc/self/smaps"); err != nil {
+		t.Skip(err)
+	}
+	e := grownTree(t)
+	mapping := regexp.MustCompile(`(?s)` + regexp.QuoteMeta(e.dir) + `/\d+\.sst\n.*?VmFlags:([^\n]*)`)
+	withReadAhead := func() (n int) {
+		smaps, err := os.ReadFile("/proc/self/smaps")
+		require.NoError(t, err)
+		for _, m := range mapping.FindAllStringSubmatch(string(smaps), -1) {
+			if !strings.Contains(m[1], " rr") {
+				n++
+			}
+		}
+		return n
+	}
+	none := func() bool { return withReadAhead() == 0 }
+	require.Eventually(t, none, time.Minute, 100*time.Millisecond)
+	countKeys(t, e, IterOptions{Seq: e.MaxSeq(), Span: keys.Span{Start: treeKey(100), End: treeKey(110)}})
+	require.True(t, none(), "a short scan")
+	require.Eventually(t, func() bool { // the advice lasts for a second only
+		countKeys(t, e, IterOptions{Seq: e.MaxSeq()})
+		return withReadAhead() > 100
+	}, time.Minute, time.Millisecond)
+	require.Eventually(t, none, time.Minute, 100*time.Millisecond)
+}
+
+func TestDebtAndPace(t *testing.T) {
+	for _, tc := range []struct {
+		level0 int
+		base   int64
+		debt   float64
+		pause  time.Duration
+	}{
+		{5, 100, 0.5, time.Second},
+		{10, 100, 1, time.Second},
+		{0, 200, 1, time.Second}, // compacting level 0 into a full level only moves the debt
+		{10, 200, 2, time.Second / 4},
+		{0, 9000, unpacedDebt, 0},
+		{40, 0, maxDebt, 0},
+	} {
+		s := compactionStats([]badger.LevelInfo{{NumTables: tc.level0}, {IsBaseLevel: true, Size: tc.base, TargetSize: 100}}, 10, 10)
+		require.Equal(t, tc.debt, s.Debt)
+		require.Equal(t, tc.pause, tablePause(1000, 1000, s.Debt))
+	}
+}
+
+// TestPressureComesBeforeTheStall: while compactions make no progress, pressure rises step by step and is full while Apply
+// still returns.
+func TestPressureComesBeforeTheStall(t *testing.T) {
+	t.Parallel()
+	e, err := OpenBadger(BadgerOptions{Dir: t.TempDir(), MemTableBytes: 4 << 20, MinBatchBytes: 512 << 10})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, e.Close()) }()
+	e.tables.turn.Lock()
+	defer e.tables.turn.Unlock()
+	seen := map[float64]bool{}
+	for e.Pressure() < 1 {
+		writeEvery(t, e, 1, 1000, false)
+		require.NoError(t, e.poll(func() (bool, error) { return e.Flushed(e.Memtable()) }))
+		e.tables.pacer.refresh()
+		seen[e.Pressure()] = true
+	}
+	require.Greater(t, len(seen), 8)
+	require.Less(t, e.CompactionStats().Level0Tables, e.db.Opts().NumLevelZeroTablesStall)
+}

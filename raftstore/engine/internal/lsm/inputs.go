@@ -1,0 +1,34 @@
+package lsm
+
+import (
+	"maps"
+
+	"github.com/dgraph-io/badger/v4/table"
+)
+
+// Inputs describes the tables that the running compactions read.
+type Inputs struct {
+	Bytes int64
+	// RecordBytes is the largest average size of a record in one of the tables.
+	RecordBytes float64
+}
+
+// Inputs returns the inputs of all running compactions together.
+func (t *Tree) Inputs() (in Inputs) {
+	ids := t.inputIDs()
+	for _, l := range t.levels {
+		l.each(func(tb *table.Table) {
+			if _, ok := ids[tb.ID()]; ok {
+				in.Bytes += tb.Size()
+				in.RecordBytes = max(in.RecordBytes, float64(tb.Size())/float64(max(1, tb.KeyCount())))
+			}
+		})
+	}
+	return in
+}
+
+func (t *Tree) inputIDs() map[uint64]struct{} {
+	t.compactingMu.RLock()
+	defer t.compactingMu.RUnlock()
+	return maps.Clone(*t.compacting)
+}

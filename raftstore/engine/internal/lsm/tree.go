@@ -1,0 +1,162 @@
+// Package lsm observes and steers the LSM tree of an open Badger database, where Badger has no option for it.
+//
+// It finds a few unexported fields by reflection: the tables of each level, the tables that are being compacted, and the
+// pool of buffers for building tables. Attach checks the name and type of each, so a release of Badger that changes them
+// fails to open instead of misbehaving. The fields are accessed under Badger's own locks.
+//
+// Nothing here changes what a read returns or what a compaction writes. It only influences which compactions Badger
+// chooses, how much memory it keeps, and how the kernel reads its files.
+//
+// Lock order: Tree.mu, then one of Badger's locks at a time.
+package lsm
+
+import (
+	"fmt"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/badger/v4/y"
+	"github.com/dgraph-io/ristretto/v2/z"
+)
+
+// Tree is the LSM tree of one database. It is safe for concurrent use.
+type Tree struct {
+	db      *badger.DB
+	levels  []level
+	buffers *z.AllocatorPool
+
+	compactingMu *sync.RWMutex
+	compacting   *map[uint64]struct{} // ids of the inputs of running compactions
+
+	mu struct {
+		sync.Mutex
+		detached bool
+		padding  []int64 // by level: what Pad has added to its size
+		advice   map[uint64]advice
+	}
+}
+
+// level points into one of Badger's levels.
+type level struct {
+	*sync.RWMutex
+	tables *[]*table.Table
+	bytes  *int64
+}
+
+// Attach finds the tree of a database. Detach must be called before the database is closed.
+func Attach(db *badger.DB) (t *Tree, err error) {
+	defer func() {
+		if r := recover(); r != nil { // a field is missing, or has another type
+			t, err = nil, fmt.Errorf("lsm: the program was built with an unsupported release of Badger: %v", r)
+		}
+	}()
+	root := reflect.ValueOf(db).Elem()
+	controller := root.FieldByName("lc").Elem()
+	status := controller.FieldByName("cstatus")
+	t = &Tree{
+		db: db, buffers: *field[*z.AllocatorPool](root, "allocPool"),
+		compactingMu: field[sync.RWMutex](status, "RWMutex"), compacting: field[map[uint64]struct{}](status, "tables"),
+	}
+	for _, l := range controller.FieldByName("levels").Seq2() {
+		l = l.Elem()
+		t.levels = append(t.levels, level{field[sync.RWMutex](l, "RWMutex"), field[[]*table.Table](l, "tables"), field[int64](l, "totalSize")})
+	}
+	t.mu.padding, t.mu.advice = make([]int64, len(t.levels)), map[uint64]advice{}
+	return t, nil
+}
+
+// field returns the address of a struct's field. It panics unless the field has type T.
+func field[T any](of reflect.Value, name string) *T {
+	f := of.FieldByName(name)
+	return reflect.NewAt(f.Type(), f.Addr().UnsafePointer()).Interface().(*T)
+}
+
+// Detach ends all use of the tables' mappings, which Badger removes when it closes.
+func (t *Tree) Detach() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.detached = true
+}
+
+// each calls f with the tables of a level, under the level's lock.
+func (l level) each(f func(*table.Table)) {
+	l.RLock()
+	defer l.RUnlock()
+	for _, tb := range *l.tables {
+		f(tb)
+	}
+}
+
+// Levels is DB.Levels, with sizes that exclude what Pad has added.
+func (t *Tree) Levels() []badger.LevelInfo {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	levels := t.db.Levels()
+	for i := range levels {
+		levels[i].Size -= t.mu.padding[i]
+	}
+	return levels
+}
+
+// Pad makes a level seem larger than it is by so many bytes, in place of any earlier padding. Badger's compactors move
+// tables out of a level, oldest first, while it has its target size or more.
+func (t *Tree) Pad(level int, bytes int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.levels[level]
+	l.Lock()
+	defer l.Unlock()
+	*l.bytes += bytes - t.mu.padding[level]
+	t.mu.padding[level] = bytes
+}
+
+// FirstKeys returns the first key of each table of a level. Except in level 0 they are in order. The caller must not
+// modify them.
+func (t *Tree) FirstKeys(level int) (keys [][]byte) {
+	t.levels[level].each(func(tb *table.Table) { keys = append(keys, y.ParseKey(tb.Smallest())) })
+	return keys
+}
+
+// TableIDs returns the ids of the tables of a level.
+func (t *Tree) TableIDs(level int) (ids []uint64) {
+	t.levels[level].each(func(tb *table.Table) { ids = append(ids, tb.ID()) })
+	return ids
+}
+
+// PreventMerges keeps Badger from merging the current tables of level 0 with each other. Badger does that when the next
+// level is busy. It builds the result in memory as a single table, which can take gigabytes, and has to write all of it
+// again later. It leaves out tables that are less than ten seconds old, so PreventMerges dates the tables ahead, and
+// must be called more often than that.
+func (t *Tree) PreventMerges() {
+	l, ahead := t.levels[0], time.Now().AddDate(1, 0, 0)
+	l.Lock()
+	defer l.Unlock()
+	for _, tb := range *l.tables {
+		tb.CreatedAt = ahead
+	}
+}
+
+// TrimBuffers frees the pooled buffers for building tables, except for keep of them that have at most so many bytes.
+// Badger pools eight buffers and uses them in turn. A flush grows its buffer to twice the size of a memtable, so
+// without trimming all eight reach that size.
+//
+// REQUIRES: it is called from within a compaction, so that the pool is open.
+func (t *Tree) TrimBuffers(keep int, bytes int64) {
+	const fresh = 512 // the size of the buffer that an empty pool creates for Get(0)
+	var kept []*z.Allocator
+	for empty := false; !empty; {
+		a := t.buffers.Get(0, "")
+		size := int64(a.Allocated())
+		if empty = size <= fresh; empty || size > bytes || len(kept) == keep {
+			a.Release()
+		} else {
+			kept = append(kept, a)
+		}
+	}
+	for _, a := range kept {
+		t.buffers.Return(a)
+	}
+}
