@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore/internal/flow"
 )
 
 // A leaseholder whose wall clock is ahead writes timestamps that lie in the future. All other stores would refuse a
@@ -251,12 +252,15 @@ func (s *Store) allApplied(st *replicaState, id ids.RangeID) bool {
 }
 
 func (s *Store) sendProbe(to ids.StoreID, p *locuspb.ClockProbe) {
+	h := s.flow.Health(s.opts.StoreID)
+	p.Pressure, p.Stalled = h.Pressure, h.Stalled
 	s.opts.Transport.Send(to, []*locuspb.RaftEnvelope{{FromStore: uint64(s.opts.StoreID), ToStore: uint64(to), Probe: p}})
 }
 
 // heardProbe handles a clock probe of another store: it answers a question, or takes the answer to a question that this
 // process has asked.
 func (s *Store) heardProbe(from ids.StoreID, p *locuspb.ClockProbe) {
+	s.flow.Report(from, flow.Health{Pressure: p.Pressure, Stalled: p.Stalled})
 	if p.Wall == 0 {
 		s.sendProbe(from, &locuspb.ClockProbe{Incarnation: p.Incarnation, Asked: p.Asked, Wall: s.clock.Reading().UnixNano()})
 		return

@@ -1,6 +1,8 @@
 package raftstore
 
 import (
+	"bytes"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
@@ -101,8 +103,7 @@ func (s *Store) wipe(id ids.RangeID, next ids.ReplicaID, span keys.Span, initial
 			s.checkpoint(raftlog.Batch{Store: []raftlog.StoreRecord{t}}, func() { s.removeWiped(id) })
 			return
 		}
-		a := s.applier
-		found, rest, err := keysIn(s.engine, spans[0], a.seq, wipeBatch)
+		rest, err := s.applier.wipeSome(spans[0])
 		if err != nil {
 			s.fatal(err)
 			return
@@ -110,19 +111,32 @@ func (s *Store) wipe(id ids.RangeID, next ids.ReplicaID, span keys.Span, initial
 		if spans[0] = rest; rest.Empty() {
 			spans = spans[1:]
 		}
-		if len(found) > 0 {
-			a.seq++
-			b := engine.Batch{Seq: a.seq}
-			s.reclaim.deleted(len(found), 0, a.seq, s.clock.Wall())
-			for _, k := range found {
-				b.Ops = append(b.Ops, engine.Op{Key: k, Delete: true})
-			}
-			if err := s.commit(b); err != nil {
-				s.fatal(err)
-				return
-			}
-		}
-		a.run(step)
+		s.applier.run(step)
 	}
 	s.applier.run(step)
+}
+
+// wipeSome deletes the first keys of an engine span, and returns the rest of the span. Keys that are deleted already
+// count towards the limit, so that a step is short even in a span that was wiped before. REQUIRES: the apply queue.
+func (a *applier) wipeSome(span keys.Span) (rest keys.Span, err error) {
+	const maxBytes = 4 << 20
+	b, size := engine.Batch{Seq: a.seq + 1}, 0
+	it := a.s.engine.NewIterator(engine.IterOptions{Span: span, Seq: a.seq, Tombstones: true})
+	for visited := 0; it.Valid() && visited < wipeBatch && size < maxBytes; it.Next() {
+		visited++
+		if r := it.Record(); !r.Deleted {
+			b.Ops, size = append(b.Ops, engine.Op{Key: bytes.Clone(r.Key), Delete: true}), size+len(r.Key)+len(r.Value)
+		}
+	}
+	if rest = (keys.Span{Start: span.End, End: span.End}); it.Valid() {
+		rest.Start = bytes.Clone(it.Key())
+	}
+	err = it.Err()
+	it.Close()
+	if err != nil || len(b.Ops) == 0 {
+		return rest, err
+	}
+	a.seq++
+	a.s.reclaim.deleted(len(b.Ops), uint64(size), a.seq, a.s.clock.Wall())
+	return rest, a.s.commit(b)
 }

@@ -157,6 +157,9 @@ func (r *Replica) step(m *raftpb.Message) {
 		if s := r.snapshot(); r.unfit(&s) {
 			return // this replica must not lead (rules C4 and O12); the leader tries another successor
 		}
+		if m.GetTerm() == r.raft.node.BasicStatus().GetTerm() {
+			r.store.metrics.transfers.Add(1)
+		}
 	}
 	if r.overrules(m) {
 		r.store.fatal(fmt.Errorf("range %s: %w", r.id, errOverruled))
@@ -482,7 +485,7 @@ func (r *Replica) envelope(s *replicaState, m *raftpb.Message, to ids.StoreID) *
 		case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap, raftpb.MsgVote, raftpb.MsgPreVote:
 			e.Span = api.SpanToProto(s.desc.Span)
 			if m.GetType() == raftpb.MsgHeartbeat {
-				e.Measured = s.measuredToProto()
+				e.Measured, e.Replicated = s.measuredToProto(), uint64(r.replicatedIndex(s))
 			}
 		case raftpb.MsgHeartbeatResp:
 			e.Oldest = uint64(r.oldestHere())

@@ -42,6 +42,9 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 			s.logger.Warn("raft message refused", "from", from, "range", env.RangeId, "error", err)
 			continue
 		}
+		if len(m.GetEntries()) > 0 && !s.flow.acceptEntries(len(env.Message), s.opts.Flow.BacklogBytes) {
+			continue
+		}
 		r, err := s.receiver(env, mayCreateReplica(m.GetType()))
 		if err != nil {
 			// The sender may be a replica that was removed long ago and that writes to a replica which is gone as well.
@@ -58,6 +61,9 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 		}
 		if env.Measured != nil {
 			r.update(func(st *replicaState) { st.noteMeasured(env.Measured) })
+		}
+		if m.GetType() == raftpb.MsgHeartbeat {
+			s.logs.noteReplicated(r.id, ids.Index(env.Replicated))
 		}
 		in := raftInput{message: m}
 		if env.Quiet && m.GetType() == raftpb.MsgHeartbeat {

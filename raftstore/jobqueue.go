@@ -4,17 +4,20 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore/internal/flow"
 )
 
 // jobQueue has the steps of jobs that wait for their share of a range's time. After a step, other commands get
-// command.share-1 times as long as it took, if there are any. Only the evaluation uses the queue, except for length
-// and visited.
+// command.share-1 times as long as it took, if there are any. Only the evaluation uses the queue, except for the
+// atomic fields.
 type jobQueue struct {
 	waiting []*command
 	length  atomic.Int32
 	resume  time.Duration // when the other commands have had their share of time
 	visited atomic.Int32  // keys of the last step
+	unpaid  atomic.Int64  // bytes that steps have written, and that admission control has not counted
 }
 
 // expectedKeys returns about how many keys the next step will visit at most.
@@ -30,8 +33,18 @@ func (q *jobQueue) clear() (steps []*command) {
 }
 
 // submitStep queues a step of a job, or refuses it. Each job sends the next step after the last one was evaluated, so
-// there are no more than jobs.
+// there are no more than jobs. A step is a bulk write for admission control. What it writes is not known yet, so it pays
+// for the range's earlier steps.
 func (q *sequencer) submitStep(c *command) {
+	f, unpaid := &q.r.store.flow, int(q.steps.unpaid.Swap(0))
+	if d := q.r.snapshot().desc; d != nil && f.Limiting() {
+		f.Admit(d, flow.Write{Class: flow.Bulk, Bytes: unpaid, Patient: true, Start: func() { q.queueStep(c) }})
+		return
+	}
+	q.queueStep(c)
+}
+
+func (q *sequencer) queueStep(c *command) {
 	q.queue.Post(func() {
 		if q.term == 0 {
 			c.fail(q.r.notLeaseholder())
@@ -60,7 +73,12 @@ func (q *sequencer) dueStep() *command {
 
 // evaluateStep evaluates a step of a job as a batch of its own.
 func (q *sequencer) evaluateStep(c *command, v *view, desc *topology.Descriptor) {
-	began := q.timer.Elapsed()
+	began, act := q.timer.Elapsed(), c.act
+	c.act = func(b *batch) (*locuspb.Response, error) {
+		c.act = act
+		defer func() { q.steps.unpaid.Add(int64(b.bytes)) }()
+		return act(b)
+	}
 	q.evaluate([]*command{c}, v, desc)
 	now := q.timer.Elapsed()
 	took := now - began

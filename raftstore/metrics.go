@@ -35,6 +35,7 @@ type Metrics struct {
 	ScanCache            scancache.Stats
 	Gaps                 gapcache.Stats
 	Elections            uint64
+	LeaseTransfers       uint64 // to replicas of this store
 	Quiesced             uint64
 	OptimisticRuns       uint64
 	OptimisticReruns     uint64
@@ -63,10 +64,10 @@ type Metrics struct {
 
 // metrics has the counters behind Metrics. Its methods only add to atomics, so that the protocol code stays readable.
 type metrics struct {
-	commands, batches, proposed, proposedBytes, appends, writes, commits, applied, refused, acks                                     atomic.Uint64
-	bytes, reads, rounds, elections, splits, sent, restored, checkpoints, removals, undo, leased, quiescences, runs, reruns, crowded atomic.Uint64
-	commitsToEngine, writesToEngine, arrivals, changesRead                                                                           atomic.Uint64
-	transactions, transactionsRepeated, lockWaits, locksAbandoned                                                                    atomic.Uint64
+	commands, batches, proposed, proposedBytes, appends, writes, commits, applied, refused, acks                                                atomic.Uint64
+	bytes, reads, rounds, elections, transfers, splits, sent, restored, checkpoints, removals, undo, leased, quiescences, runs, reruns, crowded atomic.Uint64
+	commitsToEngine, writesToEngine, arrivals, changesRead                                                                                      atomic.Uint64
+	transactions, transactionsRepeated, lockWaits, locksAbandoned                                                                               atomic.Uint64
 
 	evaluation, appending, committing, applying histogram.Histogram
 }
@@ -142,7 +143,8 @@ func (s *Store) Collect() Metrics {
 		CommittedEntries: m.commits.Load(), AppliedEntries: m.applied.Load(), AppliedBytes: m.bytes.Load(), RefusedEntries: m.refused.Load(),
 		EngineCommits: m.commitsToEngine.Load(), EngineWrites: m.writesToEngine.Load(),
 		AcknowledgedCommands: m.acks.Load(), Reads: m.reads.Load(), ReadRounds: m.rounds.Load(), LeaseReads: m.leased.Load(), RowCache: s.rows.Stats(), ScanCache: s.scans.Stats(), Gaps: s.gaps.Stats(),
-		Elections: m.elections.Load(), Quiesced: m.quiescences.Load(), OptimisticRuns: m.runs.Load(), OptimisticReruns: m.reruns.Load(), Splits: m.splits.Load(), SnapshotsSent: m.sent.Load(),
+		LeaseTransfers: m.transfers.Load(),
+		Elections:      m.elections.Load(), Quiesced: m.quiescences.Load(), OptimisticRuns: m.runs.Load(), OptimisticReruns: m.reruns.Load(), Splits: m.splits.Load(), SnapshotsSent: m.sent.Load(),
 		SnapshotsApplied: m.restored.Load(), Checkpoints: m.checkpoints.Load(), ReplicasRemoved: m.removals.Load(),
 		UndoneSequences: m.undo.Load(), Changes: m.changesRead.Load(), SessionRefusals: m.crowded.Load(),
 		Transactions: m.transactions.Load(), TransactionsRepeated: m.transactionsRepeated.Load(), LockWaits: m.lockWaits.Load(), LocksAbandoned: m.locksAbandoned.Load(),

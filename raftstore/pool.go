@@ -20,7 +20,7 @@ type PoolOptions struct {
 	Raft int // default GOMAXPROCS
 	Eval int // default max(1, GOMAXPROCS-1)
 	Read int // default 2*GOMAXPROCS
-	Disk int // default 2
+	Disk int // default 4
 	// Call is the number of workers for calls in optimistic mode. Default 64: native functions may wait for long, and
 	// guests have a limit of their own (udf/wasm).
 	Call int
@@ -35,7 +35,7 @@ func NewPool(o PoolOptions) *Pool {
 	setDefault(&o.Raft, n)
 	setDefault(&o.Eval, max(1, n-1))
 	setDefault(&o.Read, 2*n)
-	setDefault(&o.Disk, 2)
+	setDefault(&o.Disk, 4)
 	setDefault(&o.Call, 64)
 	setDefault(&o.ReadCall, max(1, n-1))
 	p := &Pool{started: time.Now()}

@@ -48,8 +48,8 @@ func TestDeletedSpaceIsReclaimed(t *testing.T) {
 	if e.asked != 1 {
 		t.Fatalf("asked %d times", e.asked)
 	}
-	if d, last := n.holds.Advance(), n.reclaim.last.Load(); uint64(d) < last {
-		t.Fatalf("the discard sequence %d is below the last deletion at %d", d, last)
+	if dead, retained := n.reclaim.Advance(0); dead != 0 || retained != 0 {
+		t.Fatalf("%d dead and %d retained bytes are left", dead, retained)
 	}
 	c.tick(1000)
 	if e.asked != 1 {
@@ -70,35 +70,58 @@ func TestDeletedSpaceIsReclaimed(t *testing.T) {
 	}
 }
 
-// roomless has no room for fillers until room is set.
-type roomless struct {
+// rewriting is an engine of a given size that counts its rewrites. They are complete once there is room.
+type rewriting struct {
 	reclaiming
-	room    bool
-	fillers int
+	size     int64
+	room     bool
+	complete int
 }
 
-func (e *roomless) Fillers() int {
+func (e *rewriting) Size() int64 { return e.size }
+
+func (e *rewriting) Rewrite() (bool, error) {
 	if e.room {
-		return 1
+		e.complete++
 	}
-	return 0
+	return e.room, e.Reclaim()
 }
 
-func (e *roomless) Filler(int) []engine.Op {
-	e.fillers++
-	return []engine.Op{{Key: []byte{0}, Delete: true}}
+// TestARewriteNeedsAShareOfTheStore: deletions add up across restarts until they are a quarter of the store, or until the
+// disk is nearly full.
+func TestARewriteNeedsAShareOfTheStore(t *testing.T) {
+	e, full := &rewriting{size: 4 * 200 * deletedKeyBytes, room: true}, false
+	c := newTestCluster(t, 1, func(o *Options) {
+		e.Engine = o.Engine
+		o.Engine, o.ReclaimKeys, o.Retention, o.DiskNearlyFull = e, 50, time.Minute, func() bool { return full }
+	})
+	deleteAndRestart := func(keys, rewrites int) {
+		t.Helper()
+		for i := range keys {
+			c.ok(testRange, remove(fmt.Sprint("k", i)))
+		}
+		c.tick(400) // a checkpoint
+		c.node(1).crash(false)
+		c.node(1).start()
+		c.tick(3000)
+		if e.asked != rewrites {
+			t.Fatalf("%d rewrites, want %d", e.asked, rewrites)
+		}
+	}
+	deleteAndRestart(110, 0)
+	deleteAndRestart(110, 1)
+	deleteAndRestart(110, 1)
+	full = true
+	deleteAndRestart(0, 2)
 }
-
-func (e *roomless) Memtable() int             { return 1 }
-func (e *roomless) Flushed(int) (bool, error) { return true, nil }
 
 // TestSpaceIsReclaimedOnAFullDisk: without room for fillers the store reclaims what it can, and tries again until there
 // was room. If it waited for other writes to flush the memtables, it would wait for ever: on
 // a full disk there are none.
 func TestSpaceIsReclaimedOnAFullDisk(t *testing.T) {
-	var e *roomless
+	var e *rewriting
 	c := newTestCluster(t, 1, func(o *Options) {
-		e = &roomless{reclaiming: reclaiming{Engine: o.Engine}}
+		e = &rewriting{reclaiming: reclaiming{Engine: o.Engine}}
 		o.Engine, o.ReclaimKeys, o.Retention = e, 50, time.Minute
 	})
 	for i := range 60 {
@@ -113,8 +136,8 @@ func TestSpaceIsReclaimedOnAFullDisk(t *testing.T) {
 	}
 	e.room = true
 	c.tick(2000)
-	if e.fillers != 1 {
-		t.Fatalf("%d fillers with room", e.fillers)
+	if e.complete != 1 {
+		t.Fatalf("%d rewrites with room", e.complete)
 	}
 	asked := e.asked
 	c.tick(2000)

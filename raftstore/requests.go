@@ -93,7 +93,7 @@ func (s *Store) observeToken(token hlc.Timestamp) error {
 	return err
 }
 
-// command validates a write or a call and queues it on the sequencer.
+// command validates a write or a call and passes it to admission control.
 func (s *Store) command(r *Replica, req *locuspb.Request, reply func(*locuspb.Response)) {
 	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
 	st := r.snapshot()
@@ -106,6 +106,12 @@ func (s *Store) command(r *Replica, req *locuspb.Request, reply func(*locuspb.Re
 		fail(err)
 		return
 	}
+	r.admit(st.desc, req, size, reply)
+}
+
+// startCommand starts a command that was admitted.
+func (r *Replica) startCommand(req *locuspb.Request, size int, reply func(*locuspb.Response)) {
+	s := r.store
 	if req.GetTransact() != nil {
 		r.transact(req, size, reply)
 		return

@@ -77,6 +77,10 @@ func (r *Replica) transferTo(store ids.StoreID, done func(error)) {
 			done(&api.RetryError{Reason: "the replica is damaged"})
 			return
 		}
+		if r.store.stalled(store) {
+			done(&api.RetryError{Reason: "the replica's store is stalled"})
+			return
+		}
 		for _, p := range s.progress {
 			if p.Replica != rep.ID {
 				continue
@@ -107,10 +111,10 @@ func (r *Replica) transferToBest(s *replicaState) {
 	}
 	var to []ReplicaProgress
 	for _, p := range s.progress {
-		if s.reportsDamage(p.Replica) {
+		rep, _ := s.desc.Replica(p.Replica)
+		if s.reportsDamage(p.Replica) || r.store.stalled(rep.Store) {
 			continue
 		}
-		rep, _ := s.desc.Replica(p.Replica)
 		if (rep.Role == topology.Voter || rep.Role == topology.VoterIncoming) && p.Active && !p.Snapshotting && p.Replica != r.self && r.recentlyHeard(rep.Store) {
 			to = append(to, p)
 		}

@@ -117,9 +117,11 @@ type RaftEnvelope struct {
 	Probe       *ClockProbe `protobuf:"bytes,12,opt,name=probe,proto3" json:"probe,omitempty"` // with range_id 0: a request for the receiver's clock, or the response
 	// oldest is set with a heartbeat response: the oldest timestamp that can be read from the sender's replica. 0: not
 	// known.
-	Oldest        uint64    `protobuf:"varint,13,opt,name=oldest,proto3" json:"oldest,omitempty"`
-	Asks          bool      `protobuf:"varint,14,opt,name=asks,proto3" json:"asks,omitempty"`        // there is no message: the sender asks whether its replica still belongs to the range
-	Measured      *Measured `protobuf:"bytes,15,opt,name=measured,proto3" json:"measured,omitempty"` // set with a heartbeat of a leaseholder that has measured its range
+	Oldest   uint64    `protobuf:"varint,13,opt,name=oldest,proto3" json:"oldest,omitempty"`
+	Asks     bool      `protobuf:"varint,14,opt,name=asks,proto3" json:"asks,omitempty"`        // there is no message: the sender asks whether its replica still belongs to the range
+	Measured *Measured `protobuf:"bytes,15,opt,name=measured,proto3" json:"measured,omitempty"` // set with a heartbeat of a leaseholder that has measured its range
+	// replicated is set with a heartbeat: no replica needs the entries up to this index from the log. 0: not known.
+	Replicated    uint64 `protobuf:"varint,16,opt,name=replicated,proto3" json:"replicated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -259,6 +261,13 @@ func (x *RaftEnvelope) GetMeasured() *Measured {
 	return nil
 }
 
+func (x *RaftEnvelope) GetReplicated() uint64 {
+	if x != nil {
+		return x.Replicated
+	}
+	return 0
+}
+
 // Measured is the size of a range that a leaseholder has measured, and what all replicas had counted at that moment.
 // From both a follower knows the size as well as the leaseholder does, also when it takes over.
 type Measured struct {
@@ -360,7 +369,10 @@ type ClockProbe struct {
 	Asked       int64                  `protobuf:"varint,2,opt,name=asked,proto3" json:"asked,omitempty"`             // monotonic clock of that process, in nanoseconds
 	// wall is set in a response: the wall clock of the receiver, in nanoseconds since the Unix epoch. 0: this is a
 	// request.
-	Wall          int64 `protobuf:"varint,3,opt,name=wall,proto3" json:"wall,omitempty"`
+	Wall int64 `protobuf:"varint,3,opt,name=wall,proto3" json:"wall,omitempty"`
+	// Requests and responses also carry the health of their sender.
+	Pressure      float64 `protobuf:"fixed64,4,opt,name=pressure,proto3" json:"pressure,omitempty"` // see NodeInfo.pressure
+	Stalled       bool    `protobuf:"varint,5,opt,name=stalled,proto3" json:"stalled,omitempty"`    // its disk or engine makes no progress, so it should get no lease
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,6 +426,20 @@ func (x *ClockProbe) GetWall() int64 {
 		return x.Wall
 	}
 	return 0
+}
+
+func (x *ClockProbe) GetPressure() float64 {
+	if x != nil {
+		return x.Pressure
+	}
+	return 0
+}
+
+func (x *ClockProbe) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
 }
 
 type RaftAck struct {
@@ -2946,7 +2972,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"from_store\x18\x02 \x01(\x04R\tfromStore\x12\x19\n" +
 	"\bto_store\x18\x03 \x01(\x04R\atoStore\x12\x14\n" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x124\n" +
-	"\tenvelopes\x18\x05 \x03(\v2\x16.locus.v1.RaftEnvelopeR\tenvelopes\"\xd6\x03\n" +
+	"\tenvelopes\x18\x05 \x03(\v2\x16.locus.v1.RaftEnvelopeR\tenvelopes\"\xf6\x03\n" +
 	"\fRaftEnvelope\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12!\n" +
 	"\ffrom_replica\x18\x02 \x01(\x04R\vfromReplica\x12\x1d\n" +
@@ -2966,7 +2992,10 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x05probe\x18\f \x01(\v2\x14.locus.v1.ClockProbeR\x05probe\x12\x16\n" +
 	"\x06oldest\x18\r \x01(\x04R\x06oldest\x12\x12\n" +
 	"\x04asks\x18\x0e \x01(\bR\x04asks\x12.\n" +
-	"\bmeasured\x18\x0f \x01(\v2\x12.locus.v1.MeasuredR\bmeasured\"\xea\x01\n" +
+	"\bmeasured\x18\x0f \x01(\v2\x12.locus.v1.MeasuredR\bmeasured\x12\x1e\n" +
+	"\n" +
+	"replicated\x18\x10 \x01(\x04R\n" +
+	"replicated\"\xea\x01\n" +
 	"\bMeasured\x12!\n" +
 	"\fbounds_epoch\x18\x01 \x01(\x04R\vboundsEpoch\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
@@ -2974,12 +3003,14 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\rcounted_bytes\x18\x04 \x01(\x04R\fcountedBytes\x12'\n" +
 	"\x0fcounted_records\x18\x05 \x01(\x04R\x0ecountedRecords\x12'\n" +
 	"\x0fcounted_entries\x18\x06 \x01(\x04R\x0ecountedEntries\x12\x14\n" +
-	"\x05stale\x18\a \x01(\x04R\x05stale\"X\n" +
+	"\x05stale\x18\a \x01(\x04R\x05stale\"\x8e\x01\n" +
 	"\n" +
 	"ClockProbe\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05asked\x18\x02 \x01(\x03R\x05asked\x12\x12\n" +
-	"\x04wall\x18\x03 \x01(\x03R\x04wall\"\t\n" +
+	"\x04wall\x18\x03 \x01(\x03R\x04wall\x12\x1a\n" +
+	"\bpressure\x18\x04 \x01(\x01R\bpressure\x12\x18\n" +
+	"\astalled\x18\x05 \x01(\bR\astalled\"\t\n" +
 	"\aRaftAck\"\x91\x01\n" +
 	"\rSnapshotChunk\x120\n" +
 	"\x06header\x18\x01 \x01(\v2\x18.locus.v1.SnapshotHeaderR\x06header\x12\x12\n" +

@@ -539,8 +539,11 @@ type NodeInfo struct {
 	// timestamps_ahead_ms: how far its timestamps are ahead of its wall clock, if that is more than twice the maximum offset.
 	TimestampsAheadMs int64            `protobuf:"varint,30,opt,name=timestamps_ahead_ms,json=timestampsAheadMs,proto3" json:"timestamps_ahead_ms,omitempty"`
 	OldTransactions   *OldTransactions `protobuf:"bytes,31,opt,name=old_transactions,json=oldTransactions,proto3" json:"old_transactions,omitempty"` // absent: none
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// pressure is between 0 and 1. Above 0 the store slows bulk writes and jobs, and above 0.5 all writes.
+	Pressure      float64  `protobuf:"fixed64,32,opt,name=pressure,proto3" json:"pressure,omitempty"`
+	Stalls        []*Stall `protobuf:"bytes,33,rep,name=stalls,proto3" json:"stalls,omitempty"` // the latest of each stage that had one recently
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeInfo) Reset() {
@@ -790,6 +793,89 @@ func (x *NodeInfo) GetOldTransactions() *OldTransactions {
 	return nil
 }
 
+func (x *NodeInfo) GetPressure() float64 {
+	if x != nil {
+		return x.Pressure
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetStalls() []*Stall {
+	if x != nil {
+		return x.Stalls
+	}
+	return nil
+}
+
+// Stall is a time of a second or more in which a stage of a store made no progress.
+type Stall struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stage         string                 `protobuf:"bytes,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	DurationMs    int64                  `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	Ongoing       bool                   `protobuf:"varint,3,opt,name=ongoing,proto3" json:"ongoing,omitempty"`
+	AgoMs         int64                  `protobuf:"varint,4,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"` // since it ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Stall) Reset() {
+	*x = Stall{}
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stall) ProtoMessage() {}
+
+func (x *Stall) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stall.ProtoReflect.Descriptor instead.
+func (*Stall) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Stall) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *Stall) GetDurationMs() int64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *Stall) GetOngoing() bool {
+	if x != nil {
+		return x.Ongoing
+	}
+	return false
+}
+
+func (x *Stall) GetAgoMs() int64 {
+	if x != nil {
+		return x.AgoMs
+	}
+	return 0
+}
+
 // OldTransactions are those that have had a lock or an undelivered write for more than 10 s, in ranges that a node leads.
 type OldTransactions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -802,7 +888,7 @@ type OldTransactions struct {
 
 func (x *OldTransactions) Reset() {
 	*x = OldTransactions{}
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +900,7 @@ func (x *OldTransactions) String() string {
 func (*OldTransactions) ProtoMessage() {}
 
 func (x *OldTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +913,7 @@ func (x *OldTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldTransactions.ProtoReflect.Descriptor instead.
 func (*OldTransactions) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OldTransactions) GetAttempts() [][]byte {
@@ -866,7 +952,7 @@ type Checks struct {
 
 func (x *Checks) Reset() {
 	*x = Checks{}
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +964,7 @@ func (x *Checks) String() string {
 func (*Checks) ProtoMessage() {}
 
 func (x *Checks) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +977,7 @@ func (x *Checks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checks.ProtoReflect.Descriptor instead.
 func (*Checks) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Checks) GetDamaged() []*DamagedReplica {
@@ -939,7 +1025,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1037,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1050,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DamagedReplica) GetRangeId() uint64 {
@@ -992,7 +1078,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1090,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1103,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClusterVersion) GetNumber() uint32 {
@@ -1049,7 +1135,7 @@ type CertificateInfo struct {
 
 func (x *CertificateInfo) Reset() {
 	*x = CertificateInfo{}
-	mi := &file_locus_v1_types_proto_msgTypes[11]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1147,7 @@ func (x *CertificateInfo) String() string {
 func (*CertificateInfo) ProtoMessage() {}
 
 func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[11]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1160,7 @@ func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateInfo.ProtoReflect.Descriptor instead.
 func (*CertificateInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CertificateInfo) GetExpires() int64 {
@@ -1131,7 +1217,7 @@ type LocalView struct {
 
 func (x *LocalView) Reset() {
 	*x = LocalView{}
-	mi := &file_locus_v1_types_proto_msgTypes[12]
+	mi := &file_locus_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1229,7 @@ func (x *LocalView) String() string {
 func (*LocalView) ProtoMessage() {}
 
 func (x *LocalView) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[12]
+	mi := &file_locus_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1242,7 @@ func (x *LocalView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalView.ProtoReflect.Descriptor instead.
 func (*LocalView) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LocalView) GetStoreId() uint64 {
@@ -1212,7 +1298,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_locus_v1_types_proto_msgTypes[13]
+	mi := &file_locus_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1310,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[13]
+	mi := &file_locus_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1323,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Error) GetCode() uint32 {
@@ -1443,7 +1529,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x0eapprox_records\x18\x05 \x01(\x04R\rapproxRecords\x12\x1a\n" +
 	"\brequests\x18\x06 \x01(\x04R\brequests\x12\x17\n" +
 	"\awork_us\x18\a \x01(\x04R\x06workUs\x12\x1b\n" +
-	"\thot_group\x18\b \x01(\fR\bhotGroup\"\xa2\b\n" +
+	"\thot_group\x18\b \x01(\fR\bhotGroup\"\xe7\b\n" +
 	"\bNodeInfo\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
@@ -1478,7 +1564,15 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x06checks\x18\x1c \x01(\v2\x10.locus.v1.ChecksR\x06checks\x12\x18\n" +
 	"\astarted\x18\x1d \x01(\x04R\astarted\x12.\n" +
 	"\x13timestamps_ahead_ms\x18\x1e \x01(\x03R\x11timestampsAheadMs\x12D\n" +
-	"\x10old_transactions\x18\x1f \x01(\v2\x19.locus.v1.OldTransactionsR\x0foldTransactions\"Y\n" +
+	"\x10old_transactions\x18\x1f \x01(\v2\x19.locus.v1.OldTransactionsR\x0foldTransactions\x12\x1a\n" +
+	"\bpressure\x18  \x01(\x01R\bpressure\x12'\n" +
+	"\x06stalls\x18! \x03(\v2\x0f.locus.v1.StallR\x06stalls\"o\n" +
+	"\x05Stall\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\tR\x05stage\x12\x1f\n" +
+	"\vduration_ms\x18\x02 \x01(\x03R\n" +
+	"durationMs\x12\x18\n" +
+	"\aongoing\x18\x03 \x01(\bR\aongoing\x12\x15\n" +
+	"\x06ago_ms\x18\x04 \x01(\x03R\x05agoMs\"Y\n" +
 	"\x0fOldTransactions\x12\x1a\n" +
 	"\battempts\x18\x01 \x03(\fR\battempts\x12\x16\n" +
 	"\x06ranges\x18\x02 \x03(\x04R\x06ranges\x12\x12\n" +
@@ -1543,7 +1637,7 @@ func file_locus_v1_types_proto_rawDescGZIP() []byte {
 	return file_locus_v1_types_proto_rawDescData
 }
 
-var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_locus_v1_types_proto_goTypes = []any{
 	(*Span)(nil),            // 0: locus.v1.Span
 	(*Replica)(nil),         // 1: locus.v1.Replica
@@ -1552,31 +1646,33 @@ var file_locus_v1_types_proto_goTypes = []any{
 	(*Keyspace)(nil),        // 4: locus.v1.Keyspace
 	(*Route)(nil),           // 5: locus.v1.Route
 	(*NodeInfo)(nil),        // 6: locus.v1.NodeInfo
-	(*OldTransactions)(nil), // 7: locus.v1.OldTransactions
-	(*Checks)(nil),          // 8: locus.v1.Checks
-	(*DamagedReplica)(nil),  // 9: locus.v1.DamagedReplica
-	(*ClusterVersion)(nil),  // 10: locus.v1.ClusterVersion
-	(*CertificateInfo)(nil), // 11: locus.v1.CertificateInfo
-	(*LocalView)(nil),       // 12: locus.v1.LocalView
-	(*Error)(nil),           // 13: locus.v1.Error
+	(*Stall)(nil),           // 7: locus.v1.Stall
+	(*OldTransactions)(nil), // 8: locus.v1.OldTransactions
+	(*Checks)(nil),          // 9: locus.v1.Checks
+	(*DamagedReplica)(nil),  // 10: locus.v1.DamagedReplica
+	(*ClusterVersion)(nil),  // 11: locus.v1.ClusterVersion
+	(*CertificateInfo)(nil), // 12: locus.v1.CertificateInfo
+	(*LocalView)(nil),       // 13: locus.v1.LocalView
+	(*Error)(nil),           // 14: locus.v1.Error
 }
 var file_locus_v1_types_proto_depIdxs = []int32{
 	0,  // 0: locus.v1.RangeDescriptor.span:type_name -> locus.v1.Span
 	1,  // 1: locus.v1.RangeDescriptor.replicas:type_name -> locus.v1.Replica
 	3,  // 2: locus.v1.Keyspace.group:type_name -> locus.v1.GroupRule
 	2,  // 3: locus.v1.Route.descriptor:type_name -> locus.v1.RangeDescriptor
-	11, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
-	8,  // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
-	7,  // 6: locus.v1.NodeInfo.old_transactions:type_name -> locus.v1.OldTransactions
-	9,  // 7: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
-	5,  // 8: locus.v1.Error.routes:type_name -> locus.v1.Route
-	0,  // 9: locus.v1.Error.span:type_name -> locus.v1.Span
-	13, // 10: locus.v1.Error.cause:type_name -> locus.v1.Error
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	12, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
+	9,  // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
+	8,  // 6: locus.v1.NodeInfo.old_transactions:type_name -> locus.v1.OldTransactions
+	7,  // 7: locus.v1.NodeInfo.stalls:type_name -> locus.v1.Stall
+	10, // 8: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
+	5,  // 9: locus.v1.Error.routes:type_name -> locus.v1.Route
+	0,  // 10: locus.v1.Error.span:type_name -> locus.v1.Span
+	14, // 11: locus.v1.Error.cause:type_name -> locus.v1.Error
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_types_proto_init() }
@@ -1590,7 +1686,7 @@ func file_locus_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_types_proto_rawDesc), len(file_locus_v1_types_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
