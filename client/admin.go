@@ -103,6 +103,8 @@ type NodeInfo struct {
 	LocalView   *LocalView       // nil: the placement driver answered
 	// OldTransactions are those that do not end, in the ranges that it leads; nil: there are none.
 	OldTransactions *OldTransactions
+	// Flow is nil if the node keeps up with its writes and had no recent stall.
+	Flow *NodeFlow
 }
 
 // CertificateInfo says when the certificate of a node ends, and the authority that signed it. Certificates should be
@@ -376,6 +378,7 @@ func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
 		SinceHeartbeat:  time.Duration(n.SinceHeartbeatMs) * time.Millisecond,
 		Unheard:         n.Unheard, Certificate: certificateInfo(n.Certificate), Checks: nodeChecks(n.Checks),
 		OldTransactions: oldTransactions(n.OldTransactions),
+		Flow:            nodeFlow(n),
 	}
 }
 

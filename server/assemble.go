@@ -36,12 +36,12 @@ func (n *Node) assemble(context.Context) error {
 	n.peers = &peers{self: n.ident.StoreID, clock: n.clock, pool: n.pool, cmap: n.cmap, local: n, hint: n.gossipAddressOf}
 	n.raft = transport.New(transport.Options{
 		ClusterID: n.ident.ClusterID, Self: n.ident.StoreID, Dialer: n.peers, Clock: n.clock, Logger: n.log,
-		SnapshotRate: n.o.SnapshotRate,
+		SnapshotRate: n.o.SnapshotRate, QueueBytes: n.o.memoryPlan().PeerQueue,
 	})
 	compiled := cmp.Or(n.o.CompiledDir, n.dir.file(compiledDir))
 	modules, err := wasm.NewRuntime(wasm.Options{
-		CacheDir: compiled,
-		Log:      func(function, line string) { n.log.Debug("guest", "function", function, "line", line) },
+		CacheDir: compiled, PoolBytes: n.o.memoryPlan().Instances,
+		Log: func(function, line string) { n.log.Debug("guest", "function", function, "line", line) },
 	})
 	if err != nil {
 		return fmt.Errorf("server: starting the WebAssembly runtime: %w", err)
@@ -82,12 +82,16 @@ func (c wasmCompiler) Close() error { return c.runtime.Close() }
 
 func (n *Node) storeOptions() raftstore.Options {
 	n.executor = raftstore.NewPool(raftstore.PoolOptions{})
+	plan := n.o.memoryPlan()
 	return raftstore.Options{
 		Ident: n.ident, Engine: n.engine, Log: n.raftLog, Files: n.dir.fs, SnapshotDir: n.dir.file(snapshotDir),
 		Clock: n.clock, Monotonic: boottime.Now, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.state.Load().nearlyFull },
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.
+		RowCacheBytes: plan.RowCache, MaxQueuedBytes: int(min(32<<20, plan.Commands/4)), TailBytes: plan.Tails / 16,
+		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
 		Gate: &n.gate, RaiseFormat: n.dir.raise,
 		Evaluator: &evaluator{
 			functions: n.functions, cmap: n.cmap, node: n.ident.NodeID, loads: n.loads, needRecords: n.needRecords,
@@ -147,7 +151,7 @@ func (n *Node) connectStore(s store) {
 	n.ownCalls.d.Store(n.dispatcher)
 	n.runner = newRangeRunner(s, n.clock, n.functions, n.dispatcher)
 	n.runKeys = newRunKeys(n.system, n.clock, n.log)
-	n.gateway = gateway.New(gateway.Options{Cluster: gatewayCluster{n}, Clock: n.clock, Keys: n.runKeys, WorkBytes: n.o.workBytes})
+	n.gateway = gateway.New(gateway.Options{Cluster: gatewayCluster{n}, Clock: n.clock, Keys: n.runKeys, WorkBytes: n.o.workBytes, PendingBytes: int(n.o.memoryPlan().Partials)})
 }
 
 // do and runRange let the node serve its own requests without a connection (localNode).
@@ -195,7 +199,8 @@ func (n *Node) self() *locuspb.NodeInfo {
 	info.MinFreeBytes, info.NearlyFull = d.limit, d.nearlyFull
 	info.Requests, info.OldTransactions = n.loads.requests(), n.oldTransactions.Load()
 	if n.store != nil {
-		c := n.store.ClockState()
+		c, flow := n.store.ClockState(), n.store.FlowStats()
+		info.Pressure, info.Stalls = flow.Pressure, recentStalls(flow.Stalls)
 		info.ClockOff, info.ClockOffsetUs = c.Off, c.Ahead.Microseconds()
 		info.Checks, info.TimestampsAheadMs = n.checks.info(), n.clock.Ahead().Milliseconds()
 	}

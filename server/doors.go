@@ -19,7 +19,7 @@ func (n *Node) openDoors(context.Context) error {
 	if n.redis == nil {
 		return nil
 	}
-	o := redisdoor.Options{Client: n.doorClient, Keyspace: n.o.RedisKeyspace, Version: n.o.Version}
+	o := redisdoor.Options{Client: n.doorClient, Keyspace: n.o.RedisKeyspace, Version: n.o.Version, MaxBytes: n.o.memoryPlan().Frontend}
 	if n.creds.own != nil {
 		o.TLS = n.creds.own.toCallers
 	}

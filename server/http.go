@@ -52,7 +52,7 @@ func (n *Node) serveHTTP(context.Context) error {
 	}
 	handler := http.Handler(open)
 	if n.o.Insecure || n.o.exposesHTTP() {
-		n.door = httpdoor.New(httpdoor.Options{Client: n.doorClient})
+		n.door = httpdoor.New(httpdoor.Options{Client: n.doorClient, MaxBodyBytes: n.o.memoryPlan().Frontend})
 		handler = n.door.Beside(open)
 		n.servePage(mux)
 	}

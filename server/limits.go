@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/locuskv/locus/server/internal/memory"
 	"github.com/locuskv/locus/server/pipeline"
 )
 
@@ -54,6 +55,7 @@ func (o Options) validateNumbers() error {
 		within("--range-max-bytes", o.MaxRangeBytes, leastRangeBytes, 0, size),
 		within("--range-max-requests", o.MaxRangeRequests, leastRangeRequests, 0, count),
 		within("CapacityBytes", o.CapacityBytes, leastCapacity, 0, size),
+		within("--memory", o.Memory, memory.Least, 0, signed),
 		within("MemTableBytes", o.MemTableBytes, leastMemTable, mostMemTable, signed),
 		within("--shuffle-memory", o.ShuffleMemory, pipeline.LeastMemory, 0, signed),
 		within("SnapshotRate", o.SnapshotRate, leastSnapshotRate, 0, func(n int64) string { return signed(n) + " bytes per second" }),

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/server/transport"
@@ -53,6 +54,10 @@ type sample struct {
 	deadTasks   uint64        // in the ranges that are led here
 	checks      *locuspb.Checks
 	old         *locuspb.OldTransactions
+	flow        raftstore.FlowStats
+	tree        engine.CompactionStats
+	scrub       engine.ScrubStats
+	memory      int64
 }
 
 // heldStats count held timestamps.
@@ -87,7 +92,7 @@ func takeSample(n *Node) *sample {
 		refusesFiles: n.creds.own.refusesFiles(),
 		jobs:         n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 		lag: n.jobs.worker.lags.longest(n.clock.Wall()), notReading: n.jobs.notReading.Load(), checks: n.checks.info(),
-		old: n.oldTransactions.Load(),
+		old: n.oldTransactions.Load(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -135,6 +140,17 @@ var metricTable = []struct {
 	{"locus_append_writes_total", "Groups' writes appended; writes per frame is how well groups share a sync.", counter, func(s *sample) float64 { return float64(s.store.AppendedWrites) }},
 	{"locus_commit_entries_total", "Entries that Raft handed over as committed.", counter, func(s *sample) float64 { return float64(s.store.CommittedEntries) }},
 	{"locus_apply_entries_total", "Entries applied to the engine.", counter, func(s *sample) float64 { return float64(s.store.AppliedEntries) }},
+	{"locus_write_pressure", "How far the store is behind, from 0 to 1. Above 0 it slows bulk writes and jobs, and above 0.5 all writes.", gauge, func(s *sample) float64 { return s.flow.Pressure }},
+	{"locus_writes_delayed_total", "Writes that waited because of the pressure of this store or of a follower.", counter, func(s *sample) float64 { return float64(s.flow.Delayed) }},
+	{"locus_writes_overloaded_total", "Writes that were refused because too many were waiting in the store. Clients retry them.", counter, func(s *sample) float64 { return float64(s.flow.Refused) }},
+	{"locus_backlog_dropped_total", "Raft messages that were dropped because too many entries were waiting in the store.", counter, func(s *sample) float64 { return float64(s.flow.Dropped) }},
+	{"locus_memory_budget_bytes", "The memory budget of the node (--memory).", gauge, func(s *sample) float64 { return float64(s.memory) }},
+	{"locus_scrub_bytes_total", "Bytes of tables whose checksums the scrub has verified.", counter, func(s *sample) float64 { return float64(s.scrub.Bytes) }},
+	{"locus_scrub_last_pass_timestamp_seconds", "When the scrub last finished a pass over all tables; 0 if it never has.", gauge, func(s *sample) float64 { return unixSeconds(s.scrub.LastPass) }},
+	{"locus_engine_tables", "Table files of the engine. Each takes a file descriptor and a memory mapping.", gauge, func(s *sample) float64 { return float64(s.tree.Tables) }},
+	{"locus_engine_level0_tables", "Flushed memtables that are not compacted yet.", gauge, func(s *sample) float64 { return float64(s.tree.Level0Tables) }},
+	{"locus_engine_compaction_debt", "Work that waits for compactions. They begin at 1, and writers are slowed from 2.25.", gauge, func(s *sample) float64 { return s.tree.Debt }},
+	{"locus_engine_dead_bytes", "Estimated bytes of deleted records whose space can be freed.", gauge, func(s *sample) float64 { return float64(s.flow.DeadBytes) }},
 	{"locus_engine_commits_total", "Times that the store wrote to the engine; writes per commit is how well entries share one.", counter, func(s *sample) float64 { return float64(s.store.EngineCommits) }},
 	{"locus_engine_writes_total", "Keys written to the engine, deletions included.", counter, func(s *sample) float64 { return float64(s.store.EngineWrites) }},
 	{"locus_apply_refused_total", "Entries refused at apply, on all replicas alike.", counter, func(s *sample) float64 { return float64(s.store.RefusedEntries) }},
@@ -157,6 +173,7 @@ var metricTable = []struct {
 	{"locus_scan_cache_results_total", "Parts of the data that a function did not have to read, because its result was remembered.", counter, func(s *sample) float64 { return float64(s.store.ScanCache.Remembered) }},
 	{"locus_scan_cache_results_bytes", "Memory of the remembered results of functions.", gauge, func(s *sample) float64 { return float64(s.store.ScanCache.CellBytes) }},
 	{"locus_read_rounds_total", "ReadIndex rounds; reads per round is how well reads share one.", counter, func(s *sample) float64 { return float64(s.store.ReadRounds) }},
+	{"locus_lease_transfers_total", "Leases that were handed to replicas here.", counter, func(s *sample) float64 { return float64(s.store.LeaseTransfers) }},
 	{"locus_elections_total", "Elections won by replicas here.", counter, func(s *sample) float64 { return float64(s.store.Elections) }},
 	{"locus_fell_quiet_total", "Times that a replica stopped its clock because its range was idle.", counter, func(s *sample) float64 { return float64(s.store.Quiesced) }},
 	{"locus_splits_total", "Splits applied here.", counter, func(s *sample) float64 { return float64(s.store.Splits) }},

@@ -47,6 +47,8 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 	ch <- requestDuration
 	ch <- rangeChecks
+	ch <- stallCount
+	ch <- stallSeconds
 }
 
 // Collect implements prometheus.Collector.
@@ -62,6 +64,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		h := c.node.dispatcher.latencies[kind].Snapshot()
 		ch <- newHistogram(requestDuration, &h, name)
 	}
+	collectStalls(ch, s.flow.Stalls)
 	for number := range locuspb.CheckResult_name {
 		result := locuspb.CheckResult(number)
 		ch <- prometheus.MustNewConstMetric(rangeChecks, counter, float64(c.node.checks.Count(result)), checker.ResultName(result))

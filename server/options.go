@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -20,6 +21,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/checker"
+	"github.com/locuskv/locus/server/internal/memory"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/udf"
 )
@@ -162,14 +164,18 @@ type Options struct {
 	watchVersion func(step string)
 	// watchCompiler wraps the compiler in tests; may be nil.
 	watchCompiler func(compiler) compiler
+	// Memory is the budget, in bytes, from which the node sizes its caches and queues. It does not include the page cache.
+	// The three options that follow override their parts. Default: half of the container's memory limit, or else a quarter
+	// of the machine's memory; at least 768 MiB. See also HeapLimit.
+	Memory int64
 	// MemTableBytes sizes the engine's memtables: 15% of it is the largest entry, which has to hold a range's
 	// session table twice when it splits. Default 64 MiB.
 	MemTableBytes int64
 	// ScanCacheBytes bounds the cache of the records that functions have scanned, which are read from it when
-	// functions run again. Default 256 MiB; a negative value disables the cache.
+	// functions run again. Default: a share of Memory; a negative value disables the cache.
 	ScanCacheBytes int64
 	// ShuffleMemory bounds the memory in which pipelines sort, join and keep rows. What does not fit goes to the disk. More lets
-	// more parts work at the same time: one for each 64 MiB. Default 256 MiB; at least 128 MiB.
+	// more parts work at the same time: one for each 64 MiB. Default: a share of Memory; at least 128 MiB.
 	ShuffleMemory int64
 
 	// Version is what the node calls itself in status and gossip. Default "dev".
@@ -228,9 +234,6 @@ func (o Options) withDefaults() Options {
 			*d.p = d.v
 		}
 	}
-	if o.ShuffleMemory == 0 {
-		o.ShuffleMemory = 256 << 20
-	}
 	if o.supports == 0 {
 		o.supports = version.Supported
 	}
@@ -252,6 +255,11 @@ func (o Options) withDefaults() Options {
 	if o.MemTableBytes == 0 {
 		o.MemTableBytes = 64 << 20
 	}
+	if o.Memory == 0 {
+		o.Memory = memory.Default()
+	}
+	plan := o.memoryPlan()
+	o.ShuffleMemory, o.ScanCacheBytes = cmp.Or(o.ShuffleMemory, plan.Shuffle), cmp.Or(o.ScanCacheBytes, plan.ScanCache)
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}

@@ -74,8 +74,9 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.Uint64Var(&o.MaxRangeBytes, "range-max-bytes", server.DefaultMaxRangeBytes, "bytes of keys and values above which a range is split, at least 32768; the same on all nodes")
 	f.Uint64Var(&o.MaxRangeRequests, "range-max-requests", server.DefaultMaxRangeRequests, "requests per second above which a range on a busy node is split, at least 10; the same on all nodes")
 	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "bytes of the disk below which ranges with a replica here take no puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")
-	f.Int64Var(&o.ShuffleMemory, "shuffle-memory", 0, "bytes of memory in which queries sort and join; the rest goes to the disk (default: 256 MiB, at least 128 MiB)")
-	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory that keep what functions have scanned, and their results (default: 256 MiB; below 0 nothing is kept)")
+	f.Var((*sizeFlag)(&o.Memory), "memory", "memory budget that sizes all caches and queues, such as 4GiB; the page cache comes on top (default: half of the container's limit, or a quarter of the machine; at least 768MiB)")
+	f.Int64Var(&o.ShuffleMemory, "shuffle-memory", 0, "bytes of memory in which queries sort and join; the rest goes to the disk (default: a share of --memory, at least 128 MiB)")
+	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory that keep what functions have scanned, and their results (default: a share of --memory; below 0 nothing is kept)")
 	f.BoolVar(&bench, "bench-functions", false, "offer the native functions of \"locus bench functions\" too")
 	_ = f.MarkHidden("bench-functions")
 	f.StringVar(&level, "log-level", "warn", "what is logged on standard error: debug, info, warn or error")
@@ -97,6 +98,9 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 		}
 		if s.getenv("GOGC") == "" {
 			debug.SetGCPercent(nodeGCPercent)
+		}
+		if s.getenv("GOMEMLIMIT") == "" {
+			debug.SetMemoryLimit(o.HeapLimit())
 		}
 		if format == string(nodelog.JSON) {
 			s.output = "json" // containers put what is on both streams into one log

@@ -14,7 +14,7 @@ import (
 
 // Warning is something that an operator should know about a cluster, healthy or not.
 type Warning struct {
-	About string   `json:"about"` // one word: majority, damage, locks, disks, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
+	About string   `json:"about"` // one word: majority, damage, stalls, writes, locks, disks, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
 	Lines []string `json:"lines"` // at least one
 }
 
@@ -25,7 +25,7 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 	if lost := lostMajorities(ranges, nodes); lost != "" {
 		out = append(out, Warning{"majority", []string{lost}})
 	}
-	out = slices.Concat(out, damage(s, nodes), oldTransactions(nodes))
+	out = slices.Concat(out, damage(s, nodes), stalls(nodes), oldTransactions(nodes))
 	if disks := disks(s); len(disks) > 0 {
 		out = append(out, Warning{"disks", disks})
 	}

@@ -1,0 +1,36 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/locuskv/locus/client"
+)
+
+// stalls warns of nodes that are stalled or were recently, and of those that slow their writers.
+func stalls(nodes []client.NodeInfo) (out []Warning) {
+	var stalled, slowed []string
+	for _, n := range nodes {
+		if n.Flow == nil || n.State != "up" {
+			continue
+		}
+		for _, s := range n.Flow.Stalls {
+			took := s.Duration.Round(100 * time.Millisecond)
+			if s.Ongoing {
+				stalled = append(stalled, fmt.Sprintf("s%d has been stalled for %s in stage %s", n.Store, took, s.Stage))
+			} else {
+				stalled = append(stalled, fmt.Sprintf("s%d was stalled for %s in stage %s, %s ago", n.Store, took, s.Stage, s.Ago.Round(time.Second)))
+			}
+		}
+		if p := n.Flow.Pressure; p > 0 {
+			slowed = append(slowed, fmt.Sprintf("s%d does not keep up and has a write pressure of %.2f: bulk writes and jobs are slowed, and above 0.5 all writes", n.Store, p))
+		}
+	}
+	if len(stalled) > 0 {
+		out = append(out, Warning{"stalls", stalled})
+	}
+	if len(slowed) > 0 {
+		out = append(out, Warning{"writes", slowed})
+	}
+	return out
+}

@@ -1,0 +1,74 @@
+// Package memory divides a node's memory budget among its caches and queues.
+//
+// The budget covers the memory that the process allocates. It does not cover the operating system's page cache, through
+// which the engine reads its tables, so the default leaves most of a machine to that.
+package memory
+
+import (
+	"math/bits"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+const mib = 1 << 20
+
+// Least is the smallest budget. The engine takes more than half of it.
+const Least = 768 * mib
+
+// Default returns the budget for this process's container or machine.
+func Default() int64 {
+	container, _ := memlimit.FromCgroup() // 0 without a limit
+	machine, _ := memlimit.FromSystem()
+	return defaultFor(container, machine)
+}
+
+// defaultFor returns half of a container's limit, or else a quarter of the machine, which other programs may share.
+func defaultFor(container, machine uint64) int64 {
+	if container != 0 && (container < machine || machine == 0) {
+		return max(Least, int64(container/2))
+	}
+	return max(Least, int64(machine/4))
+}
+
+// Plan has the limit of each part, in bytes. Caches and queues allocate memory only as they fill.
+type Plan struct {
+	// QueuedMemTables is the number of full memtables that may wait for the one that is being flushed.
+	QueuedMemTables int
+	// Table is the largest size of tables that compactions have the memory for.
+	Table int64
+
+	RowCache, ScanCache, LogCache int64
+	Shuffle                       int64 // sorts and joins of pipelines
+	Instances                     int64 // of WebAssembly modules
+	Commands                      int64 // of clients, until they are answered
+	Backlog                       int64 // entries from leaders that wait for the log or the engine
+	PeerQueue                     int64 // Raft messages to one other node
+	Tails                         int64 // recent entries of watched ranges
+	Waiting                       int64 // the schedule of due tasks; as much again for parked watch requests
+	Frontend                      int64 // requests of HTTP clients; as much again for Redis clients
+	Partials                      int64 // partial results of one run of a range function
+}
+
+// Divide divides a budget, given the size of the engine's memtables.
+func Divide(budget, memTable int64) Plan {
+	p := Plan{QueuedMemTables: 1, Table: min(64*mib, int64(1)<<(bits.Len64(uint64(budget/128))-1))}
+	if budget >= 32*memTable {
+		p.QueuedMemTables = 2
+	}
+	// The parts take 44 of 64 shares of what the engine leaves. The others are for the state of ranges, for connections,
+	// and for garbage that is not collected yet. A part's minimum is what its largest request needs.
+	share := max(0, budget-p.engine(memTable)) / 64
+	part := func(shares, least, most int64) int64 { return min(max(shares*share, least*mib), most*mib) }
+	const unbounded = 1 << 30
+	p.RowCache, p.ScanCache, p.LogCache = part(9, 8, unbounded), part(9, 8, unbounded), part(2, 8, 64)
+	p.Shuffle, p.Instances, p.Partials = part(6, 128, unbounded), part(3, 32, 1024), part(1, 16, 64)
+	p.Commands, p.Backlog, p.PeerQueue = part(3, 32, 512), part(3, 32, 512), part(1, 16, 32)
+	p.Tails, p.Waiting, p.Frontend = part(1, 16, 64), part(1, 8, 64), part(2, 80, 256)
+	return p
+}
+
+// engine is the most that the engine takes: its memtables with their overhead, the buffer of a flush, and the buffers of
+// twelve tables that compactions are building or writing.
+func (p Plan) engine(memTable int64) int64 {
+	return int64(p.QueuedMemTables+2)*memTable*13/10 + 2*memTable + 12*2*p.Table
+}
