@@ -123,3 +123,13 @@ func TestCheckpointsDoNotPileUp(t *testing.T) {
 	}
 	require.Len(t, disk.steps, 1)
 }
+
+// TestBusyFollowersTruncate: in a range that never quiesces, heartbeats tell followers which entries they can drop.
+func TestBusyFollowersTruncate(t *testing.T) {
+	c := newTestCluster(t, 3, func(o *Options) { o.CheckpointTicks, o.QuiesceTicks = 10, -1 })
+	c.putKilobytes(testRange, "k", 10)
+	c.tick(50)
+	for _, n := range c.nodes {
+		require.Zero(t, n.wal.GroupSize(testRange), "store %s", n.id)
+	}
+}
