@@ -74,7 +74,7 @@ func TestCountersMatchTheSessions(t *testing.T) {
 			r[k] += len(s.records)
 			n[k]++
 			pools[s.id.pool()] += s.size()
-			if s.part.byEnd[s.slot] != s {
+			if s.part.byEnd[s.index] != s {
 				t.Fatal("slot")
 			}
 		}

@@ -120,8 +120,8 @@ func decodeDelta(b []byte) (Delta, error) {
 	return s, d.End("session record")
 }
 
-// Suffix is the first byte of the suffix of a session record's key. The session's id and the base of the entry that
-// wrote the record follow.
+// Suffix is the first byte of the suffix of a session record's key. The session's id and the record's slot follow
+// (see Table.Record).
 const Suffix = 's'
 
 const (
@@ -130,15 +130,15 @@ const (
 	prefixLen = 1 + 8
 )
 
-func suffix(id ID, base uint64) []byte {
+func suffix(id ID, slot uint64) []byte {
 	out := make([]byte, 0, suffixLen)
 	out = append(out, Suffix)
 	out = append(out, id[:]...)
-	return binary.BigEndian.AppendUint64(out, base)
+	return binary.BigEndian.AppendUint64(out, slot)
 }
 
 // parseKey splits a session record's engine key.
-func parseKey(key []byte) (id ID, base uint64, err error) {
+func parseKey(key []byte) (id ID, slot uint64, err error) {
 	if len(key) != prefixLen+suffixLen {
 		return id, 0, fmt.Errorf("raftstore: session key %q has length %d", key, len(key))
 	}

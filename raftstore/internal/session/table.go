@@ -32,6 +32,9 @@ const (
 	// table that exceeds its limit by an eighth has at most limit/Overhead records, which bounds the writes of a split
 	// and of a dropped session (rule A6, raftstore.Options).
 	recordOverhead = Overhead + Overhead/8
+	// reuseBytes is how much a session writes to the same keys, about 300,000 results of puts. The engine keeps all versions
+	// of a key in one table, so without a limit a busy session would make a table of any size.
+	reuseBytes = 4 << 20
 )
 
 // session has one client's commands on one range.
@@ -41,12 +44,14 @@ type session struct {
 	// lastFirstAttempt is the highest first_attempt of the session's commands. The last of them expires Window later.
 	lastFirstAttempt hlc.Timestamp
 	results          map[uint64]Result
-	// records refers to the session's records on disk, oldest first. Each has the base of its entry and the highest
-	// number in it.
+	// records refers to the session's records on disk, in the order of their slots.
 	records []recordRef
-	part    *part
-	slot    int // index in part.byEnd
-	pool    *pool
+	// New records take the lowest free slot from firstSlot on. written counts their bytes since firstSlot was set.
+	firstSlot uint64
+	written   int
+	part      *part
+	index     int // in part.byEnd
+	pool      *pool
 }
 
 // part has the sessions for commands of one kind: those with little time left, or long ones (longCommand). A session that
@@ -75,7 +80,8 @@ type pool struct {
 }
 
 type recordRef struct {
-	base, highest uint64
+	slot    uint64 // the last part of the record's key
+	highest uint64 // the highest number among its results
 }
 
 // Table has a range's sessions, including those that are only in the overlay. It is accessed by the leaseholder's
@@ -117,11 +123,11 @@ func (h endHeap) Less(i, j int) bool {
 }
 func (h endHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].slot, h[j].slot = i, j
+	h[i].index, h[j].index = i, j
 }
 func (h *endHeap) Push(x any) {
 	s := x.(*session)
-	s.slot = len(*h)
+	s.index = len(*h)
 	*h = append(*h, s)
 }
 func (h *endHeap) Pop() any {
@@ -139,7 +145,7 @@ func Load(e engine.Engine, span keys.Span, seq ids.Seq, now hlc.Timestamp, l Lim
 	it := e.NewIterator(engine.IterOptions{Span: span, Seq: seq})
 	defer it.Close()
 	for ; it.Valid(); it.Next() {
-		sid, base, err := parseKey(it.Key())
+		sid, slot, err := parseKey(it.Key())
 		if err != nil {
 			return nil, err
 		}
@@ -147,7 +153,9 @@ func Load(e engine.Engine, span keys.Span, seq ids.Seq, now hlc.Timestamp, l Lim
 		if err != nil {
 			return nil, err
 		}
-		t.add(sid, base, &delta)
+		s := t.get(sid)
+		s.records = append(s.records, recordRef{slot: slot, highest: t.add(s, &delta)})
+		s.firstSlot = s.records[0].slot
 	}
 	return t, it.Err()
 }
@@ -234,10 +242,10 @@ func (t *Table) count(s *session, bytes int) {
 func (t *Table) extend(s *session, first hlc.Timestamp) {
 	s.lastFirstAttempt = first
 	if s.part == &t.long || !isLong(first, t.now) {
-		heap.Fix(&s.part.byEnd, s.slot)
+		heap.Fix(&s.part.byEnd, s.index)
 		return
 	}
-	heap.Remove(&t.short.byEnd, s.slot)
+	heap.Remove(&t.short.byEnd, s.index)
 	heap.Push(&t.long.byEnd, s)
 	s.part = &t.long
 	size := s.size()
@@ -247,25 +255,23 @@ func (t *Table) extend(s *session, first hlc.Timestamp) {
 	t.long.records += len(s.records)
 }
 
-// add merges a delta into the table.
-func (t *Table) add(id ID, base uint64, d *Delta) {
-	s := t.get(id)
+// add merges a record into a session, and returns the highest number among its results.
+func (t *Table) add(s *session, d *Delta) (highest uint64) {
 	if d.TS > s.lastFirstAttempt {
 		t.extend(s, d.TS)
 	}
-	ref := recordRef{base: base}
 	for i := range d.Results {
 		r := d.Results[i]
-		ref.highest = max(ref.highest, r.Number)
+		highest = max(highest, r.Number)
 		if r.Number < s.floor {
 			continue
 		}
 		s.results[r.Number] = r
 		t.count(s, r.Size())
 	}
-	s.records = append(s.records, ref)
 	s.part.records++
 	t.raiseFloor(s, d.Floor)
+	return highest
 }
 
 // raiseFloor removes the results below a new floor.
@@ -297,24 +303,50 @@ func (t *Table) Frees(id ID, floor uint64) bool {
 }
 
 // Record applies an entry's change to a session and returns the writes that make it durable: the new record, and
-// deletions of the records that the floor has passed.
+// deletions of the records that the floor has passed. base is that of the entry.
+//
+// A session reuses the keys of its records. Load and Split have to step over each deleted key, but they skip the old
+// versions of a key with one seek.
+//
+// Invariant: a record's slot is at most the base of the entry that wrote it. So the slot base is always free, which
+// leaseholders of earlier releases rely on: they write every record there.
 func (t *Table) Record(id ID, base uint64, d *Delta) []entry.LocalWrite {
-	old := t.get(id).records
-	t.add(id, base, d)
-	s := t.sessions[id]
+	s := t.get(id)
+	// A new session takes new keys, because this entry may also delete the records of an ended session with the same id,
+	// and an entry must not write a key twice.
+	if len(s.records) == 0 || s.written >= reuseBytes {
+		s.firstSlot, s.written = base, 0
+	}
+	highest := t.add(s, d)
 	d.Floor, d.TS = s.floor, s.lastFirstAttempt
-	writes := []entry.LocalWrite{{Suffix: suffix(id, base), Value: d.encode()}}
+	slot := s.freeSlot()
+	writes := []entry.LocalWrite{{Suffix: suffix(id, slot), Value: d.encode()}}
+	s.written += len(writes[0].Value)
 	kept := s.records[:0:0]
-	for _, ref := range old {
-		if ref.highest < s.floor {
-			writes = append(writes, entry.LocalWrite{Suffix: suffix(id, ref.base)})
-			s.part.records--
+	for _, ref := range s.records {
+		if ref.highest >= s.floor {
+			kept = append(kept, ref)
 			continue
 		}
-		kept = append(kept, ref)
+		s.part.records--
+		if ref.slot != slot {
+			writes = append(writes, entry.LocalWrite{Suffix: suffix(id, ref.slot)})
+		}
 	}
-	s.records = append(kept, s.records[len(old):]...)
+	at, _ := slices.BinarySearchFunc(kept, slot, func(r recordRef, slot uint64) int { return cmp.Compare(r.slot, slot) })
+	s.records = slices.Insert(kept, at, recordRef{slot: slot, highest: highest})
 	return writes
+}
+
+// freeSlot returns the lowest slot from firstSlot on that has no record, or one that the floor has passed.
+func (s *session) freeSlot() uint64 {
+	slot := s.firstSlot
+	for _, ref := range s.records {
+		if ref.slot == slot && ref.highest >= s.floor {
+			slot++
+		}
+	}
+	return slot
 }
 
 // ended reports whether no command of a session can be evaluated any more, neither at now nor by a leaseholder whose
@@ -355,14 +387,14 @@ func (t *Table) Drop(writes []entry.LocalWrite, id ID) []entry.LocalWrite {
 
 func (t *Table) drop(writes []entry.LocalWrite, s *session) []entry.LocalWrite {
 	for _, ref := range s.records {
-		writes = append(writes, entry.LocalWrite{Suffix: suffix(s.id, ref.base)})
+		writes = append(writes, entry.LocalWrite{Suffix: suffix(s.id, ref.slot)})
 	}
 	t.count(s, -s.size())
 	if s.pool.sessions--; s.pool.sessions == 0 {
 		delete(t.pools, s.id.pool())
 	}
 	s.part.records -= len(s.records)
-	heap.Remove(&s.part.byEnd, s.slot)
+	heap.Remove(&s.part.byEnd, s.index)
 	delete(t.sessions, s.id)
 	return writes
 }

@@ -126,19 +126,11 @@ func TestExpireDropsWholeSessions(t *testing.T) {
 func TestSplitMergesRecords(t *testing.T) {
 	e := engine.NewMemory(engine.Limits{})
 	table := newTable(Limits{})
-	var ops []engine.Op
 	for i := range uint64(6) {
 		d := &Delta{TS: hlc.Timestamp(i), Floor: i / 2, Results: []Result{{Number: i + 1, Kind: Applied, Result: []byte{byte(i)}}}}
-		for _, w := range table.Record(ID{byte(i % 2)}, i, d) {
-			if w.Value != nil {
-				ops = append(ops, engine.Op{Key: rangeKey(w.Suffix), Value: w.Value})
-			}
-		}
+		apply(t, e, ids.Seq(i+1), table.Record(ID{byte(i % 2)}, i, d))
 	}
-	if err := e.Apply([]engine.Batch{{Seq: 1, Ops: ops}}); err != nil {
-		t.Fatal(err)
-	}
-	merged, err := Split(e, keys.PrefixSpan(rangeKey(nil)), 1, 9)
+	merged, err := Split(e, keys.PrefixSpan(rangeKey(nil)), 6, 9)
 	if err != nil || len(merged) != 2 {
 		t.Fatalf("%d records of 2 sessions, %v", len(merged), err)
 	}
