@@ -22,7 +22,8 @@ import (
 type BulkOptions struct {
 	// MaxInFlight is the maximum number of writes that are not acknowledged yet, and MaxBytes the maximum size of their
 	// keys and values in bytes. Put and Delete wait while a write would exceed a limit. Defaults, also for negative
-	// values: 2,048 writes and 16 MiB.
+	// values: 2,048 writes and 16 MiB. The writer keeps fewer in flight while the cluster refuses writes, or while they
+	// queue there for more than 100 ms, because the requests of other clients wait in the same queues.
 	MaxInFlight int
 	MaxBytes    int
 	// Timeout bounds each write: if the cluster has not acknowledged it by then, the writer ends. The deadline of the
@@ -135,14 +136,21 @@ type bulkWrite struct {
 	w      *BulkWriter
 	req    *locuspb.Request
 	size   int
-	number uint64          // counted from 1, in the order in which writes were accepted
-	id     clientcore.OpID // the operation of the last submission; guarded by BulkWriter.mu
+	number uint64             // counted from 1, in the order in which writes were accepted
+	id     clientcore.OpID    // the operation of the last submission; guarded by BulkWriter.mu
+	sentAt clientcore.Instant // when it was last submitted
 	// Other writes to the same key: see bulkorder.go.
 	superseded, followers []*bulkWrite
 	sameCondition         int
 }
 
 func (b *bulkWrite) complete(d clientcore.Done) { b.w.finished(b, d) }
+
+func (b *bulkWrite) overloaded() {
+	b.w.mu.Lock()
+	defer b.w.mu.Unlock()
+	b.w.mu.window.overloaded(b.number, b.w.mu.accepted)
+}
 
 func (b *bulkWrite) write() *locuspb.WriteRequest { return b.req.GetWrite() }
 
@@ -431,8 +439,9 @@ func (w *BulkWriter) submit(writes []*bulkWrite) {
 		return
 	}
 	ops := make([]clientcore.Op, len(writes))
-	deadline := budget(w.ctx, w.o.Timeout)
+	deadline, now := budget(w.ctx, w.o.Timeout), w.ks.db.driver.now()
 	for i := range writes {
+		writes[i].sentAt = now
 		ops[i] = clientcore.Op{Request: writes[i].req, Deadline: deadline, Tag: writes[i]}
 	}
 	ids, errs := w.ks.db.driver.submitAll(ops)
@@ -504,9 +513,6 @@ func (w *BulkWriter) finished(b *bulkWrite, d clientcore.Done) {
 		w.ks.invalidateLayout(d.Err)
 	}
 	w.mu.Lock()
-	if d.Overloaded {
-		w.mu.window.overloaded(b.number, w.mu.accepted)
-	}
 	w.mu.sent--
 	w.mu.count -= len(ended)
 	for _, e := range ended {
@@ -516,6 +522,7 @@ func (w *BulkWriter) finished(b *bulkWrite, d clientcore.Done) {
 	case d.Err == nil:
 		w.mu.written += uint64(len(ended))
 		w.mu.window.acknowledged(len(ended))
+		w.mu.window.measure(roundTrip{b.number, d.Range, d.Store, w.ks.db.driver.now() - b.sentAt}, w.mu.accepted)
 	case refused != nil && w.events.Refused != nil: // the cluster has answered all the same
 		w.mu.window.acknowledged(1)
 	default:

@@ -204,3 +204,28 @@ func TestBulkWriterCloseWaitsAfterAnError(t *testing.T) {
 	defer f.mu.Unlock()
 	require.EqualValues(t, w.Written(), len(f.applied)-1, "of %d, beside the first", n)
 }
+
+// TestBulkWindowShrinksAtARefusal: the writer does not wait for the end of a refused write before it sends less.
+func TestBulkWindowShrinksAtARefusal(t *testing.T) {
+	f := newFake(t, 1)
+	ks := f.open().Keyspace("default")
+	f.mu.Lock()
+	f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
+		if r.Bulk {
+			return refuse(&OverloadedError{What: "the store"}), true
+		}
+		return nil, true
+	}
+	f.mu.Unlock()
+	w := ks.BulkWriter(ctx, BulkOptions{})
+	require.NoError(t, w.Put([]byte("k"), nil))
+	require.Eventually(t, func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.mu.window.size == firstWindow/2
+	}, 30*time.Second, time.Millisecond)
+	f.mu.Lock()
+	f.intercept = nil
+	f.mu.Unlock()
+	require.NoError(t, w.Close())
+}

@@ -20,6 +20,9 @@ import (
 // and must not block.
 type completer interface{ complete(clientcore.Done) }
 
+// overloadObserver is a completer that is also told when a store refuses an attempt for lack of room.
+type overloadObserver interface{ overloaded() }
+
 // transport sends requests to stores and fetches routes. The driver calls its methods with its lock held, so they
 // must not block or call the driver.
 type transport interface {
@@ -95,11 +98,17 @@ func (d *driver) event(f func(core *clientcore.Core, now clientcore.Instant)) {
 		d.idle = nil
 	}
 	d.mu.Unlock()
+	for _, tag := range e.Overloaded {
+		if o, ok := tag.(overloadObserver); ok {
+			o.overloaded()
+		}
+	}
 	for i := range e.Done {
 		if c, ok := e.Done[i].Tag.(completer); ok {
 			c.complete(e.Done[i])
 		}
 	}
+	clear(e.Overloaded)
 	clear(e.Done)
 	effects.Put(e)
 }

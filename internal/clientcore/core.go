@@ -97,7 +97,9 @@ func (s *Send) OnLink(link uint64) { s.op.link = link }
 // Effects is what the driver has to do, in the order of the fields.
 type Effects struct {
 	Sends []Send
-	Done  []Done
+	// Overloaded has the tags of the bulk writes that a store has refused for lack of room. The Core retries them.
+	Overloaded []any
+	Done       []Done
 	// Routes, if not nil, asks the driver for the routes of a span, at most RoutesLimit of them from its start (0:
 	// all). The driver answers with RoutesArrived or RoutesFailed. The core makes no further request for routes
 	// before that.
@@ -344,7 +346,7 @@ func (c *Core) finish(o *op, d Done) {
 	case kindRelease:
 		return
 	}
-	d.ID, d.Tag, d.Overloaded = o.id, o.tag, o.overloaded
+	d.ID, d.Tag = o.id, o.tag
 	c.out.Done = append(c.out.Done, d)
 }
 
@@ -355,6 +357,7 @@ func (c *Core) dropNumber(o *op) {
 		return
 	}
 	o.session = nil
+	delete(s.paused, o.number)
 	s.lateCopies = s.lateCopies || o.mayHaveApplied || o.attempt > 0 && !o.refused && !o.answered
 	if s.answer(o.number) {
 		if s.idle() && s.of == 0 {
@@ -362,6 +365,7 @@ func (c *Core) dropNumber(o *op) {
 			c.idle = append(c.idle, s)
 		}
 		c.resumeWaiting(s.pool)
+		c.resumePaused(s)
 	}
 }
 

@@ -199,7 +199,7 @@ func (c *Core) handleResponse(m *locuspb.Response) {
 		o.answered = attempt == o.attempt
 		c.budget.success()
 		c.token = max(c.token, shown(m))
-		c.finish(o, Done{Response: m, Covered: o.covered})
+		c.finish(o, Done{Response: m, Covered: o.covered, Range: o.rangeID, Store: o.store.id})
 	}
 }
 
@@ -252,7 +252,7 @@ func (c *Core) handleError(o *op, m *locuspb.Error, current bool) {
 	case api.CodeOverloaded, api.CodeUnavailable:
 		// These codes guarantee that the attempt did nothing.
 		if current {
-			o.refused, o.overloaded = true, o.overloaded || code == api.CodeOverloaded
+			o.refused = true
 			after := time.Duration(m.RetryAfterMs) * time.Millisecond
 			o.store.restUntil = max(o.store.restUntil, c.now+min(after, maxOverloadDelay))
 			if code == api.CodeOverloaded && after >= noRoomDelay && o.session != nil && o.session.pool == c.long && !o.mayHaveApplied {
@@ -260,6 +260,9 @@ func (c *Core) handleError(o *op, m *locuspb.Error, current bool) {
 				o.brief, after = true, 0 // there may be room for it at once
 			}
 			c.retryLater(o, m, min(after, maxOverloadDelay))
+			if code == api.CodeOverloaded && o.tmpl.Bulk {
+				c.pauseBulk(o)
+			}
 		}
 	case api.CodeRetry, api.CodeDeadline, api.CodeAmbiguous, api.CodeNotDriver:
 		if current {

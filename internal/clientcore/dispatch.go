@@ -299,6 +299,8 @@ func (c *Core) send(o *op, s *store) {
 	c.out.Sends = append(c.out.Sends, Send{Store: s.id, Request: o.message(max(c.token, o.token), timeout), op: o})
 	if o.session != nil {
 		o.repeated = true
+		o.sentFloor = o.session.floor
+		delete(o.session.paused, o.number)
 		o.route.addSession(o.session, 1)
 	}
 }

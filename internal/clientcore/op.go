@@ -57,8 +57,9 @@ type Done struct {
 	// Timestamp answers Fresh and FreshKeys.
 	Timestamp hlc.Timestamp
 	Err       error
-	// Overloaded: a store refused an attempt because it had no room for it.
-	Overloaded bool
+	// Range and Store got the last attempt. They are set with Response.
+	Range ids.RangeID
+	Store ids.StoreID
 }
 
 // kind says how an operation is routed and retried.
@@ -112,6 +113,7 @@ type op struct {
 	identity     *Identity
 	session      *session
 	number       uint64
+	sentFloor    uint64 // the session's floor in the last attempt
 	firstAttempt hlc.Timestamp
 	repeated     bool // a request with this number was sent before
 	brief        bool // a range had no room for it as a long command, so it gets less time (briefCommand)
@@ -129,7 +131,6 @@ type op struct {
 	pinned         bool // a stale read that a replica refused, so that it has to go to the leaseholder
 	refused        bool // the last attempt certainly did nothing
 	answered       bool // the last attempt was answered with the command's outcome
-	overloaded     bool // some attempt was refused because of overload
 	mayHaveApplied bool // some attempt before the last may have taken effect, or may still do so
 	redirect       uint8
 	backoffs       uint8

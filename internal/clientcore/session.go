@@ -55,6 +55,10 @@ type session struct {
 	of ids.RangeID
 	// lateCopies: a copy of some command may still be on its way to a range (see Core.Release).
 	lateCopies bool
+	// paused has the bulk writes that back off after an overload, by number. resumedAt is the floor at which some of them
+	// were last resumed (see bulk.go).
+	paused    map[uint64]*op
+	resumedAt uint64
 }
 
 // take returns the next number; false if the window is full.
