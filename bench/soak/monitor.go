@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -32,6 +30,7 @@ type monitor struct {
 	sample     Sample    // the one under way
 	since      time.Time // when it began
 	records    uint64    // writes of the phase that were acknowledged by then
+	device     int64     // bytes written to the device by then
 	duringLoad []request
 }
 
@@ -117,6 +116,7 @@ func (m *monitor) emit(phase string) {
 		s.WrittenBytes += n.gained.written / nodeCount
 		s.Elections.add(n.gained.Elections)
 	}
+	s.DeviceBytes = max(0, deviceWritten(m.nodes[0].Dir())-m.device) / nodeCount
 	s.Elections.Splits = m.nodes[0].gained.Splits // every node applies each split
 	if phase == phaseLoad {
 		m.duringLoad = append(m.duringLoad, requests...)
@@ -130,7 +130,7 @@ func (m *monitor) emit(phase string) {
 }
 
 func (m *monitor) reset() {
-	m.sample = Sample{}
+	m.sample, m.device = Sample{}, deviceWritten(m.nodes[0].Dir())
 	for i := range m.nodes {
 		m.nodes[i].gained.written, m.nodes[i].gained.Elections = 0, Elections{}
 	}
@@ -154,22 +154,4 @@ func (n *observedNode) read(ctx context.Context) {
 	gain := func(name string) int { return int(metrics[name] - n.metrics[name]) }
 	n.gained.add(Elections{Won: gain("locus_elections_total"), Splits: gain("locus_splits_total"), Transfers: gain(transfersMetric)})
 	n.metrics = metrics
-}
-
-// bytesWritten returns what a process has written to disk, without the pages that were deleted before they got there.
-func bytesWritten(pid int) (total int64, err error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err != nil {
-		return 0, err
-	}
-	signs := map[string]int64{"write_bytes": 1, "cancelled_write_bytes": -1}
-	for line := range strings.Lines(string(text)) {
-		name, value, _ := strings.Cut(line, ":")
-		n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
-		if err != nil {
-			return 0, err
-		}
-		total += signs[name] * n
-	}
-	return total, nil
 }

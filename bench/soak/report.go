@@ -44,6 +44,7 @@ type Sample struct {
 	EngineBytes  int64   `json:"engine_bytes"`
 	LogBytes     int64   `json:"log_bytes"`
 	WrittenBytes int64   `json:"written_bytes"`  // to disk during the interval; the mean of the nodes
+	DeviceBytes  int64   `json:"device_bytes"`   // a third of all writes to the nodes' block device; 0 if unknown
 	Memory       int64   `json:"rss_anon_bytes"` // the peak
 	OpenFiles    int     `json:"open_files"`
 	Ranges       int     `json:"ranges"`

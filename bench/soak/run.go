@@ -33,7 +33,7 @@ const (
 // Run starts the nodes and takes them through all phases. A wrong answer, a failed request or a crash of a node is an
 // error; a missed target is not. Once the phases have begun, Run returns a report of them even with an error.
 //
-// No process is left behind. Logs and goroutine dumps stay in Report.Dir if there was an error, a warning or a dump.
+// No process is left behind. Logs and goroutine dumps stay in Report.Dir if there was an error, a stall or a dump.
 func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		return nil, err
 	}
 	r, err := measure(ctx, o, c)
-	if r == nil || err == nil && !o.Keep && len(r.Dumps) == 0 && len(r.Warnings) == 0 {
+	if r == nil || err == nil && !o.Keep && len(r.Dumps) == 0 && r.StallWarnings == 0 {
 		return r, errors.Join(err, c.Remove())
 	}
 	r.Dir, err = c.Dir(), errors.Join(err, c.Close())

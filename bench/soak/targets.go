@@ -87,15 +87,21 @@ func (r *Report) steadinessTarget(o Options) Target {
 
 func (r *Report) amplificationTarget() Target {
 	const name = "bytes written to disk at most 8 times those loaded"
-	var written, loaded int64
+	var written, device, loaded int64
 	for _, s := range r.samplesOf(phaseLoad, 0) {
 		written += s.WrittenBytes
+		device += s.DeviceBytes
 		loaded += int64(s.Records) * recordBytes
 	}
 	if loaded == 0 || written <= 0 {
 		return Target{name, "no writes to a disk were counted", NotJudged}
 	}
-	return Target{name, fmt.Sprintf("%.1f times (%s a node)", float64(written)/float64(loaded), units.Bytes(written)), verdict(written <= 8*loaded)}
+	text := fmt.Sprintf("%.1f times (%s a node)", float64(written)/float64(loaded), units.Bytes(written))
+	if device > 0 {
+		text += fmt.Sprintf("; %.1f times at the device", float64(device)/float64(loaded))
+		written = min(written, device) // both can be too high: see written.go
+	}
+	return Target{name, text, verdict(written <= 8*loaded)}
 }
 
 // levelTarget compares the peaks of the disk use in the last two quarters of the expire phase. Peaks, because compactions

@@ -28,7 +28,7 @@ puts and gets a key every 20 ms.
 
 A time series goes to standard error, and a summary to standard output. A wrong answer, a failed request or a crash
 makes the command fail; a missed target does not. While a request of the second client has waited for a second, the
-nodes' goroutines are saved, five times at most. Logs and dumps are kept if there was a failure, a warning or a dump.
+nodes' goroutines are saved, five times at most. Logs and dumps are kept if there was a failure, a stall or a dump.
 
 The command needs Linux, and free disk space of 4.5 times what it writes plus 3 GiB.`,
 		Example: "  locus bench soak\n  locus bench soak --size 10GB --dir /mnt/scratch --output json\n  locus bench soak --ttl-duration 40m --ttl-rate 2000",
@@ -81,11 +81,11 @@ func (s *app) measureSoak(ctx context.Context, o soak.Options) error {
 	o.OnSample = func(x soak.Sample) {
 		if lines%30 == 0 {
 			fmt.Fprintf(s.err, soakColumns, "second", "phase", "records/s", "p50 ms", "p99 ms", "worst", "failed",
-				"engine", "log", "written", "memory", "files", "ranges", "no lease", "elections")
+				"engine", "log", "written", "device", "memory", "files", "ranges", "no lease", "elections")
 		}
 		lines++
 		fmt.Fprintf(s.err, soakColumns, int(x.At), x.Phase, int(x.Rate()), int(x.Second.P50), int(x.Second.P99), int(x.Second.Worst), x.Second.Failures,
-			output.Bytes(x.EngineBytes), output.Bytes(x.LogBytes), output.Bytes(max(0, x.WrittenBytes)), output.Bytes(x.Memory),
+			output.Bytes(x.EngineBytes), output.Bytes(x.LogBytes), output.Bytes(max(0, x.WrittenBytes)), output.Bytes(x.DeviceBytes), output.Bytes(x.Memory),
 			x.OpenFiles, x.Ranges, x.Leaderless, x.Elections.Won)
 	}
 	return cancelOnSignal(ctx, func(ctx context.Context) error {
@@ -100,7 +100,7 @@ func (s *app) measureSoak(ctx context.Context, o soak.Options) error {
 	})
 }
 
-const soakColumns = "%6v %-9v %9v %6v %6v %6v %6v %9v %9v %9v %9v %5v %6v %8v %9v\n"
+const soakColumns = "%6v %-9v %9v %6v %6v %6v %6v %9v %9v %9v %9v %9v %5v %6v %8v %9v\n"
 
 func (s *app) printSoak(r *soak.Report) error {
 	var b strings.Builder
