@@ -3,6 +3,7 @@ package main
 import (
 	"flag"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,25 +13,31 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var listReleased = flag.Bool("released", false, "write testdata/released.txt anew, from the commands as they are: only when they are released")
+var listReleased = flag.String("released", "", "the commit of a release: write testdata/commands-COMMIT.txt from the commands as they are")
 
-// TestReleasedCommands keeps scripts working: every command and flag of a release (testdata/released.txt) still exists,
-// with the same shorthand and type.
+// TestReleasedCommands keeps scripts working: every command and flag of each release (testdata/commands-*.txt) still
+// exists, with the same shorthand and type.
 func TestReleasedCommands(t *testing.T) {
-	const path = "testdata/released.txt"
 	var lines []string
 	for _, c := range commands(newRoot(&app{})) {
 		lines = append(lines, surface(c)...)
 	}
 	slices.Sort(lines)
-	if *listReleased {
-		require.NoError(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o644))
+	if *listReleased != "" {
+		require.NoError(t, os.WriteFile("testdata/commands-"+*listReleased+".txt", []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 	}
-	released, err := os.ReadFile(path)
+	paths, err := filepath.Glob("testdata/commands-*.txt")
 	require.NoError(t, err)
-	require.Greater(t, strings.Count(string(released), "\n"), 100)
-	for line := range strings.Lines(string(released)) {
-		require.Contains(t, lines, strings.TrimSpace(line))
+	require.GreaterOrEqual(t, len(paths), 2)
+	for _, path := range paths {
+		released, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Greater(t, strings.Count(string(released), "\n"), 100, path)
+		for line := range strings.Lines(string(released)) {
+			if line = strings.TrimSpace(line); !slices.Contains(lines, line) {
+				t.Errorf("%s: %q does not exist", path, line)
+			}
+		}
 	}
 }
 
