@@ -158,5 +158,9 @@ func (w *workload) restart(ctx context.Context) (err error) {
 		r.Healthy = append(r.Healthy, time.Since(begun).Seconds())
 	}
 	w.restarts = append(w.restarts, r)
-	return nil
+	return sleep(ctx, afterRestarts)
 }
+
+// afterRestarts belongs to the restart phase, so that the elections which follow a restart, and the first transfers of
+// leases to the restarted node, are not counted in the next phase. It is several election timeouts.
+const afterRestarts = 5 * time.Second

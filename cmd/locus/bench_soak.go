@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/bench/soak"
@@ -35,7 +34,7 @@ The command needs Linux, and free disk space of 4.5 times what it writes plus 3 
 		Args:    exactly(0),
 	}
 	f := c.Flags()
-	size := f.String("size", "100MB", "bytes of keys and values to load, such as 3GB")
+	f.Var((*sizeFlag)(&o.Bytes), "size", "bytes of keys and values to load, such as 3GB")
 	nodeFlags := f.String("node-flags", "", "further flags of each node, separated by spaces")
 	f.StringVar(&o.Parent, "dir", "", "where the temporary directory is made (default: the system's)")
 	f.StringVar(&o.Binary, "binary", "", "path of the program that the nodes run (default: this one)")
@@ -47,9 +46,6 @@ The command needs Linux, and free disk space of 4.5 times what it writes plus 3 
 	f.BoolVar(&o.Kill, "kill", false, "restart the nodes with SIGKILL instead of SIGTERM")
 	f.BoolVar(&o.Keep, "keep", false, "keep the nodes' data and logs")
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		if o.Bytes, err = parseSoakSize(*size); err != nil {
-			return wrongUse(fmt.Errorf("--size: %w", err))
-		}
 		o.NodeArgs = strings.Fields(*nodeFlags)
 		if o.MemoryTarget, err = memoryFlagIn(*nodeFlags); err != nil {
 			return wrongUse(fmt.Errorf("--memory in --node-flags: %w", err))
@@ -66,7 +62,9 @@ The command needs Linux, and free disk space of 4.5 times what it writes plus 3 
 func memoryFlagIn(flags string) (int64, error) {
 	words := strings.Fields(strings.ReplaceAll(flags, "=", " "))
 	if i := slices.Index(words, "--memory"); i >= 0 && i+1 < len(words) {
-		return parseSoakSize(words[i+1])
+		var size sizeFlag
+		err := size.Set(words[i+1])
+		return int64(size), err
 	}
 	return 0, nil
 }
@@ -127,9 +125,4 @@ func (s *app) printSoak(r *soak.Report) error {
 	}
 	_, err := s.out.Write([]byte(b.String()))
 	return err
-}
-
-func parseSoakSize(text string) (int64, error) {
-	n, err := humanize.ParseBytes(text)
-	return int64(n), err
 }
