@@ -81,6 +81,8 @@ type agendas struct {
 	bytes  atomic.Int64
 	mu     sync.Mutex
 	active btree.Map[ids.RangeID, *agenda]
+	// sweeper does for user records that expire what the agendas do for key records that are due.
+	sweeper sweeper
 }
 
 // begin is called when the replica has become the leaseholder.
@@ -354,6 +356,9 @@ func (a *agenda) rank() {
 
 // tickAgendas starts what has become due since the last tick.
 func (s *Store) tickAgendas() {
+	if s.ticks.Load()%housekeepingTicks == 0 {
+		s.agendas.sweeper.plan(s)
+	}
 	s.agendas.mu.Lock()
 	if s.agendas.active.Len() == 0 || !s.clock.Anchored() {
 		s.agendas.mu.Unlock()

@@ -36,8 +36,8 @@ type applier struct {
 		pending   []applyItem
 		scheduled bool
 	}
-	// raised: Options.RaiseFormat was called, so no older program opens this store any more.
-	raised bool
+	// raised is the highest version with which Options.RaiseFormat was called. No older program opens this store any more.
+	raised version.Number
 	// ingest is the snapshot that is being ingested. Other ingests, checkpoints and removals of replicas wait for its
 	// end, in waiting.
 	ingest  *ingest
@@ -56,19 +56,20 @@ type applyItem struct {
 
 // outcome is what an applied entry has changed. publish makes it visible.
 type outcome struct {
-	r         *Replica
-	entry     *entry.Batch // nil for an empty entry
-	accepted  bool
-	bytes     int
-	deletes   int
-	applied   appliedState
-	seq       ids.Seq
-	desc      *topology.Descriptor // nil if the entry did not change it
-	locks     *locks.Table         // after the entry
-	child     *childRange          // nil if the entry is not a split
-	conf      *raftpb.ConfChangeV2
-	responses []*raftpb.Message
-	committed time.Duration // that of the applyItem
+	r            *Replica
+	entry        *entry.Batch // nil for an empty entry
+	accepted     bool
+	bytes        int
+	deletes      int
+	deletedBytes uint64 // exact for a sweep, otherwise estimated
+	applied      appliedState
+	seq          ids.Seq
+	desc         *topology.Descriptor // nil if the entry did not change it
+	locks        *locks.Table         // after the entry
+	child        *childRange          // nil if the entry is not a split
+	conf         *raftpb.ConfChangeV2
+	responses    []*raftpb.Message
+	committed    time.Duration // that of the applyItem
 }
 
 func newApplier(s *Store, seq ids.Seq) *applier {
@@ -162,8 +163,7 @@ func (a *applier) step() {
 		a.seq++
 		o.seq = a.seq
 		if o.deletes > 0 {
-			size := o.applied.Bytes / max(1, o.applied.Records) // the average size of a record
-			a.s.reclaim.deleted(o.deletes, uint64(o.deletes)*size, o.seq, a.s.clock.Wall())
+			a.s.reclaim.deleted(o.deletes, o.deletedBytes, o.seq, a.s.clock.Wall())
 		}
 		if o.child != nil {
 			more, err := a.planChild(&o)
@@ -216,6 +216,7 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 	st := r.apply.state
 	invariant.Check(ids.Index(e.GetIndex()) == st.Index+1, "range %s: entry %d follows applied index %d", r.id, e.GetIndex(), st.Index)
 	st.Index, st.Term = ids.Index(e.GetIndex()), ids.Term(e.GetTerm())
+	st.Swept = false
 	data := e.GetData()
 	o := outcome{r: r, responses: it.responses, bytes: len(data), committed: it.committed}
 	if e.GetType() == raftpb.EntryConfChangeV2 {
@@ -232,7 +233,11 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 			return o, nil, fmt.Errorf("raftstore: range %s: entry at index %d: %w", r.id, e.GetIndex(), err)
 		}
 		if entry.HasRecords(data) {
-			if err := a.raiseFormat(); err != nil {
+			needs := version.Records
+			if be.Sweep != nil {
+				needs = version.Expiry
+			}
+			if err := a.raiseFormat(needs); err != nil {
 				return o, nil, err
 			}
 		}
@@ -258,12 +263,12 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 
 // raiseFormat makes older programs refuse the store, before it gets the first content that they can't read. Usually the
 // node has done that already, when the cluster prepared its version.
-func (a *applier) raiseFormat() error {
-	if a.raised {
+func (a *applier) raiseFormat(to version.Number) error {
+	if a.raised >= to {
 		return nil
 	}
-	a.raised = true
-	return a.s.opts.RaiseFormat(version.Records)
+	a.raised = to
+	return a.s.opts.RaiseFormat(to)
 }
 
 // effects returns the engine writes of an accepted entry, and updates the applied state and the outcome.
@@ -277,6 +282,7 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *appliedState, o *outc
 		w := &be.Local[i]
 		ops = append(ops, engine.Op{Key: localKey(r.id, w.Suffix...), Value: w.Value, Delete: w.Value == nil})
 	}
+	before := *st
 	buf := make([]byte, 0, o.bytes+len(be.Data)*(1+engine.MaxHeaderLen)) // for all keys and values
 	for i := range be.Data {
 		w, start := &be.Data[i], len(buf)
@@ -290,10 +296,18 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *appliedState, o *outc
 			start = len(buf)
 			buf = engine.AppendValue(buf, w.Value, be.Timestamp(w), w.Expires)
 			op.Value = slices.Clip(buf[start:])
+			st.Expiries.Add(w)
 			st.Records++
 			st.Bytes += uint64(len(w.Key) + len(w.Value))
 		}
 		ops = append(ops, op)
+	}
+	if sweep := be.Sweep; sweep != nil {
+		st.Expiries, st.Swept, st.Bytes = sweep.Left, true, before.Bytes-min(before.Bytes, sweep.Bytes)
+		o.deletedBytes = sweep.Bytes
+		a.s.agendas.sweeper.deleted.Add(uint64(o.deletes))
+	} else if o.deletes > 0 {
+		o.deletedBytes = uint64(o.deletes) * r.recordSize(&before)
 	}
 	for i := range be.Records {
 		w := &be.Records[i]

@@ -28,7 +28,9 @@ func sampleDescriptors() (left, right *topology.Descriptor) {
 var decoders = []codectest.Decoder{
 	{Name: "applied state", Samples: func() [][]byte {
 		a := appliedState{Index: 1, Term: 2, Count: 3, TS: 4, Closed: 5, Bytes: 6, Records: 1 << 60}
-		return [][]byte{a.encode(), (&appliedState{}).encode()}
+		swept := a
+		swept.Swept, swept.Expiries.First, swept.Expiries.Quarter, swept.Expiries.Written = true, 7, 8, 9
+		return [][]byte{a.encode(), swept.encode(), (&appliedState{}).encode()}
 	}, Recode: func(b []byte) ([]byte, error) {
 		a, err := decodeApplied(b)
 		if err != nil {

@@ -70,7 +70,7 @@ type batch struct {
 // empty says whether the batch needs no entry.
 func (b *batch) empty() bool {
 	e := b.entry
-	return e.Kind == entry.KindBatch && len(e.Data) == 0 && len(e.Local) == 0 && len(e.Records) == 0 && !b.closing
+	return e.Kind == entry.KindBatch && len(e.Data) == 0 && len(e.Local) == 0 && len(e.Records) == 0 && e.Sweep == nil && !b.closing
 }
 
 // command evaluates one command.
@@ -574,6 +574,9 @@ func (b *batch) deleteSpan(w *locuspb.WriteRequest, resp *locuspb.Response) (*lo
 	if err != nil {
 		b.failed = err
 		return nil, nil, err
+	}
+	if !more {
+		b.q.expiring.Load().Hurry() // the scan above has skipped the records that have expired
 	}
 	resp.GetWrite().More = more
 	return resp, writes, nil

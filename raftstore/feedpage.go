@@ -191,6 +191,9 @@ func (p *page) addEntries(entries []tail.Entry) (err error) {
 	var changes []tailChange
 	for i := range entries {
 		e := &entries[i]
+		if e.Sweep != nil {
+			continue // an expiry is not a change (rule C10)
+		}
 		for j := range e.Data {
 			if w, ts := &e.Data[j], e.Timestamp(&e.Data[j]); p.q.from < ts && ts <= p.to && p.span.Contains(w.Key) {
 				changes = append(changes, tailChange{w, ts, e})
@@ -400,6 +403,10 @@ func (p *page) addKey(k *keyVersions, v *versions) (more bool, err error) {
 		case p.full():
 			p.span.End, p.changes = k.key, p.changes[:kept]
 			return false, nil
+		case facts.swept:
+			// An expiry is not a change (rule C10). It counts for the page's size, which bounds the work and k.list.
+			p.bytes, last = p.bytes+changeOverhead, value.Timestamp
+			continue
 		}
 		c, err := p.add(k.key, value, r.Deleted, r.Version)
 		if err != nil {
@@ -415,6 +422,7 @@ func (p *page) addKey(k *keyVersions, v *versions) (more bool, err error) {
 type entryFacts struct {
 	ts     hlc.Timestamp
 	causes causeIndex
+	swept  bool // its deletes are those of expired records
 }
 
 // version returns the value of a version. A tombstone has no header: its timestamp is that of the applied state with the same
@@ -452,7 +460,9 @@ func (p *page) entryAt(seq ids.Seq, v *versions) (facts entryFacts, err error) {
 		err = fmt.Errorf("raftstore: range %s has data of sequence %d, which no entry of range %s has written", p.q.r.id, seq, source)
 	}
 	if err == nil {
-		facts.ts, err = appliedRecords{}.Timestamp(state)
+		var applied appliedState
+		applied, err = decodeApplied(state)
+		facts.ts, facts.swept = applied.TS, applied.Swept
 	}
 	if err == nil && p.q.op.Causes {
 		facts.causes, err = p.store.causesAt(source, seq)

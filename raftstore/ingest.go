@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/raftlog"
@@ -84,7 +85,10 @@ func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
 	g := a.ingest
 	var head *locuspb.SnapshotHead
 	if head, g.desc, g.applied, err = decodeSnapshotHead(chunk); err == nil && head.Format == snapshotRecords {
-		err = a.raiseFormat()
+		err = a.raiseFormat(version.Records)
+	}
+	if err == nil && g.applied.needsExpiry() {
+		err = a.raiseFormat(version.Expiry)
 	}
 	if err != nil {
 		a.s.fatal(err)

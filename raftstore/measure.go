@@ -12,7 +12,7 @@ import (
 )
 
 // The size of a range is counted while entries are applied, and only roughly: an entry does not know whether its keys
-// exist already, a split does not know how much it moved to the child, and no entry is written when a record expires.
+// exist already, a split does not know how much it moved to the child, and a record expires before it is deleted.
 // So before a decision is based on the size of a range, the range is measured: all of its records are read. From then
 // on the replica adds what it counts to the measured size. Ranges that are led here are also measured from time to
 // time, so that the displayed sizes stay accurate (recount.go).
@@ -72,7 +72,20 @@ func (s *replicaState) noteMeasured(m *locuspb.Measured) {
 // size returns the best known size of the range: the measured size, plus what was counted since.
 func (s *replicaState) size() (bytes, records uint64) {
 	m := &s.measured
-	return m.bytes + s.applied.Bytes - min(s.applied.Bytes, m.counted.Bytes), m.records + s.applied.Records - min(s.applied.Records, m.counted.Records)
+	bytes = m.bytes + s.applied.Bytes
+	return bytes - min(bytes, m.counted.Bytes), m.records + s.applied.Records - min(s.applied.Records, m.counted.Records)
+}
+
+// recordSize estimates the size of a record that an entry deletes from a state. An ordinary delete lowers the counted
+// records but leaves the value in the counted bytes, so their quotient grows while a range is emptied. A measurement is
+// preferred for that reason, and without one the quotient is kept until bytes are added. REQUIRES: the apply queue.
+func (r *Replica) recordSize(st *appliedState) uint64 {
+	if m := r.snapshot().measured; m.records > 0 {
+		r.apply.average, r.apply.averageAt = m.bytes/m.records, st.Bytes
+	} else if st.Bytes > r.apply.averageAt && st.Records > 0 {
+		r.apply.average, r.apply.averageAt = st.Bytes/st.Records, st.Bytes
+	}
+	return min(r.apply.average, keys.MaxValueLen)
 }
 
 // Counted returns the bytes and records that a replica has counted, without measurements. The result is the same on all

@@ -88,12 +88,23 @@ type appliedState struct {
 	// measure.go).
 	Bytes   uint64
 	Records uint64
+	// Expiries says when the stored records expire.
+	Expiries entry.Expiries
+	// Swept: the deletes of the entry at Index are those of expired records (rule C10).
+	Swept bool
 }
 
-const appliedFormat = 1
+// Formats of the applied state. The second is written only if the first can't express the state.
+const (
+	appliedFormat   = 1
+	appliedExpiries = 2
+)
+
+// needsExpiry reports whether only programs that support version.Expiry can read the state.
+func (a *appliedState) needsExpiry() bool { return a.Swept || a.Expiries != entry.Expiries{} }
 
 func (a *appliedState) encode() []byte {
-	out := make([]byte, 0, 64)
+	out := make([]byte, 0, 80)
 	out = append(out, appliedFormat)
 	out = binary.BigEndian.AppendUint64(out, uint64(a.TS))
 	out = binary.BigEndian.AppendUint64(out, uint64(a.Closed))
@@ -101,12 +112,24 @@ func (a *appliedState) encode() []byte {
 	out = binary.AppendUvarint(out, uint64(a.Term))
 	out = binary.AppendUvarint(out, a.Count)
 	out = binary.AppendUvarint(out, a.Bytes)
-	return binary.AppendUvarint(out, a.Records)
+	out = binary.AppendUvarint(out, a.Records)
+	if !a.needsExpiry() {
+		return out
+	}
+	out[0] = appliedExpiries
+	if out = a.Expiries.Append(out); a.Swept {
+		return append(out, 1)
+	}
+	return append(out, 0)
 }
 
 func decodeApplied(b []byte) (appliedState, error) {
 	d := entry.NewDecoder(b)
-	d.Format("applied state", appliedFormat)
+	format := byte(appliedFormat)
+	if len(b) > 0 && b[0] >= appliedExpiries {
+		format = appliedExpiries
+	}
+	d.Format("applied state", format)
 	var a appliedState
 	a.TS = hlc.Timestamp(d.Uint64())
 	a.Closed = hlc.Timestamp(d.Uint64())
@@ -115,6 +138,13 @@ func decodeApplied(b []byte) (appliedState, error) {
 	a.Count = d.Uvarint()
 	a.Bytes = d.Uvarint()
 	a.Records = d.Uvarint()
+	if format == appliedExpiries {
+		a.Expiries = d.Expiries()
+		swept := d.Byte()
+		if a.Swept = swept == 1; swept > 1 || !a.needsExpiry() {
+			d.Fail()
+		}
+	}
 	return a, d.End("applied state")
 }
 

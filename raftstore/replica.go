@@ -58,6 +58,8 @@ type Replica struct {
 		state appliedState
 		desc  *topology.Descriptor
 		locks *locks.Table
+		// average is the average size of a record as of the counted bytes in averageAt (see recordSize).
+		average, averageAt uint64
 	}
 	history *retention.History
 	// unread is the timestamp from which the triggers and window jobs of the range have yet to read changes; 0: none (unread.go).

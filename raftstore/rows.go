@@ -64,6 +64,9 @@ func (s *Store) applyRows(outcomes []outcome) {
 			continue
 		}
 		keep := o.r.rowCacheGen()
+		if o.entry.Sweep != nil {
+			keep = 0 // an expiry does not make a read of its key likely
+		}
 		for j := range o.entry.Data {
 			w := &o.entry.Data[j]
 			row := rowcache.Row{}

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/session"
+	"github.com/locuskv/locus/raftstore/internal/sweep"
 )
 
 // command is one unit of work that waits in a sequencer.
@@ -109,6 +110,9 @@ type sequencer struct {
 	}
 	// held is about how many bytes of tasks and messages the range has (see heldrecords.go).
 	held atomic.Int64
+	// expiring lists the keys that expire next, with the writes that are proposed (sweeper.go). It is nil while this
+	// replica is not the leaseholder.
+	expiring atomic.Pointer[sweep.Index]
 	// filled is the used part of the session table's limit, in thousandths. It is 0 while this replica is not the
 	// leaseholder.
 	filled atomic.Uint32
@@ -262,6 +266,7 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 	}
 	if q.sessions == nil || q.bounds != s.desc.Epoch.Bounds {
 		q.loadLocks(s)
+		q.loadExpiring(s)
 	}
 	// In an idle range the discard sequence may have passed the visible sequence. It must not pass the sequence that is
 	// being read.
@@ -412,6 +417,7 @@ func (q *sequencer) propose(b *batch) {
 	q.base, q.lastTS, q.closed = e.Base+1, e.TS, e.Closed
 	if len(e.Data) > 0 {
 		q.lastData = e.TS
+		q.expiring.Load().Wrote(e.Data)
 	}
 	q.mu.Lock()
 	q.mu.inflight = append(q.mu.inflight, f)
@@ -556,6 +562,9 @@ func (q *sequencer) giveUp(err error) {
 	q.mu.inflight = nil
 	q.mu.Unlock()
 	q.overlay, q.sessions, q.leaving = &overlay{}, nil, nil
+	if x := q.expiring.Swap(nil); x != nil {
+		x.Close()
+	}
 	for _, f := range pending {
 		for _, a := range f.answers {
 			if f.entry != nil && a.cmd.req != nil && a.cmd.req.Session == nil {

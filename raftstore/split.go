@@ -78,7 +78,7 @@ func (a *applier) planChild(o *outcome) ([]engine.Op, error) {
 	from := &o.applied
 	c.state = appliedState{
 		Index: initialIndex, Term: initialTerm, Count: from.Count, TS: o.entry.TS, Closed: o.entry.TS,
-		Bytes: from.Bytes / 2, Records: from.Records / 2,
+		Bytes: from.Bytes / 2, Records: from.Records / 2, Expiries: from.Expiries,
 	}
 	c.history = parent.history.Child(parent.id, c.desc.ID, o.seq)
 	sessions, err := session.Split(a.s.engine, localSpan(parent.id, suffixSession), o.seq-1, from.Count-1)

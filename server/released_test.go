@@ -16,6 +16,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	examples "github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/udf"
 )
@@ -25,10 +26,11 @@ import (
 // that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
-// format6 transactions that were under way.
+// format6 transactions that were under way. format7 has records that expire.
 func TestOpensReleased(t *testing.T) {
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
+		"format7/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -64,9 +66,12 @@ func TestOpensReleased(t *testing.T) {
 			if strings.HasPrefix(how, "format5") {
 				requireFormat5(ctx, t, db)
 			}
-			latest := strings.HasPrefix(how, "format6")
-			if latest {
+			if strings.HasPrefix(how, "format6") {
 				requireFormat6(ctx, t, db, n)
+			}
+			latest := strings.HasPrefix(how, "format7")
+			if latest {
+				requireFormat7(ctx, t, db, n)
 			}
 
 			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
@@ -81,6 +86,18 @@ func TestOpensReleased(t *testing.T) {
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}
+}
+
+// requireFormat7 checks that the record is deleted which expired after the node of cluster version 7 was killed.
+func requireFormat7(ctx context.Context, t *testing.T, db *client.DB, n *Node) {
+	cache := db.Keyspace("cache")
+	require.Empty(t, valuesOf(t, cache)) // the log is replayed by now
+	ranges, err := cache.Ranges(ctx)
+	require.NoError(t, err)
+	eventually(t, "the expired records are deleted", func() bool {
+		bytes, records := n.store.Counted(ids.RangeID(ranges[0].ID))
+		return bytes+records == 0
+	})
 }
 
 // requireFormat6 checks that the transactions end which the directory of cluster version 6 has. Each wrote one number to two keys in

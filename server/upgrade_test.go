@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/udf"
@@ -111,6 +112,9 @@ type processNode struct {
 }
 
 func (n *processNode) start(supports version.Number, killAt string) {
+	if n.p.Listen == anyPort {
+		n.p.Listen = testport.Reserve(n.t) // a port that the kernel chose could be taken while the node is down
+	}
 	n.t.Helper()
 	n.p.Supports, n.p.KillAt, n.p.Join = supports, killAt, nil
 	for _, other := range *n.cluster {
@@ -264,7 +268,7 @@ func TestNewClusterBeginsWithItsProgramsVersion(t *testing.T) {
 	db := openClient(t, []*Node{n})
 	s, err := db.Status(context.Background())
 	require.NoError(t, err)
-	require.Equal(t, client.Upgrade{Version: 6}, s.Upgrade)
+	require.Equal(t, client.Upgrade{Version: 7}, s.Upgrade)
 	stopNode(t, n)
 	o.supports = version.Records
 	var format *FormatError

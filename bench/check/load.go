@@ -110,7 +110,7 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 	if err != nil {
 		return err
 	}
-	l.register.versioned = version.Number(status.Upgrade.Version) >= version.Supported
+	l.register.versioned = version.Number(status.Upgrade.Version) >= version.Expiry
 	for i := range l.counters {
 		l.counters[i] = &counterLog{}
 	}

@@ -41,11 +41,13 @@ const (
 	Pipelines Number = 5
 	// Transactions adds transactions over several ranges: their locks, and the messages that end them.
 	Transactions Number = 6
+	// Expiry adds the entries that delete expired records, and format 2 of the applied state.
+	Expiry Number = 7
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Transactions
+const Supported = Expiry
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

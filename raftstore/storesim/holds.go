@@ -56,6 +56,7 @@ func (n *Node) sendHolds() {
 		list = append(list, raftstore.Hold{Timestamp: t, Deadline: hlc.Max})
 	}
 	from := n.Store.Retain(list)
+	n.Store.ConfirmHolds()
 	for _, h := range list {
 		by := n.c.holds.confirmed[h.Timestamp]
 		switch {

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // mutation is a deliberate bug that the simulation must find. The code under test contains no trace of it: the changed
@@ -36,6 +38,13 @@ type mutation struct {
 type edit struct{ file, old, new string }
 
 var mutations = []mutation{
+	{name: "a sweep trusts its candidates (C10)", byHand: ". TestC10ReplacedRecordIsKept", edits: []edit{
+		{"sweeper.go", "expires != 0 && expires <= b.entry.TS && ", ""},
+	}},
+	{name: "a put does not lower the range's first expiry (C10)", byHand: ". TestC10ScheduleIsReplicated", edits: []edit{
+		{"apply.go", "\t\t\tst.Expiries.Add(w)\n", ""},
+	}},
+	{name: "watchers that read the engine see sweeps (C10)", seeds: 10, edits: []edit{{"feedpage.go", "case facts.swept:", "case false:"}}},
 	{name: "writes of one key share a timestamp (A5)", seeds: 10, edits: []edit{
 		{"postpone.go", "\t\tb.sealed[i] = true\n", "\t\tb.sealed[i], ok = false, false\n"},
 	}},
@@ -393,7 +402,6 @@ var mutations = []mutation{
 }
 
 var (
-	mutate     = flag.Bool("sim.mutations", false, "build and run the simulation with each mutation")
 	mutateOnly = flag.String("sim.mutation", "", "only mutations whose name contains this text")
 )
 
@@ -414,9 +422,7 @@ func TestMutationsMatch(t *testing.T) {
 
 // TestMutationsAreFound builds and runs the simulation with each mutation. All of them take half an hour.
 func TestMutationsAreFound(t *testing.T) {
-	if !*mutate {
-		t.Skip("needs -sim.mutations")
-	}
+	testflag.SoakOnly(t, "builds and runs the simulation for each mutation")
 	for _, m := range mutations {
 		if !strings.Contains(m.name, *mutateOnly) {
 			continue

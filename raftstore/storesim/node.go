@@ -125,15 +125,17 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 	gate := &clusterversion.Gate{}
 	gate.Raise(clusterversion.Supported)
 	return raftstore.Open(raftstore.Options{
-		Ident: n.ident(), Engine: recordingEngine{n.eng, n.c.versions}, Log: l, Files: n.files, SnapshotDir: snapshotDir,
+		Ident: n.ident(), Engine: recordingEngine{n.eng, n.c.versions, &n.c.Stats}, Log: l, Files: n.files, SnapshotDir: snapshotDir,
 		Clock: n.hlc, Monotonic: n.clock.Monotonic, TickInterval: tickInterval,
 		Reads: n.c.reads, MaxClockDrift: leaseDrift, RowCacheBytes: n.c.rowCache, ScanCacheBytes: n.c.scanCache, CellBytes: n.c.cellBytes, GapRecords: n.c.gapRecords,
 		Executor: executor{n, proc}, Transport: &transport{n}, Evaluator: counter{}, Carry: n.post, Windows: windows{n.c}, Logger: n.c.logger,
 		Rand:    rand.New(rand.NewPCG(n.c.W.Rand.Uint64(), 1)),
 		OnFatal: func(err error) { n.failed(proc, err) },
 		// The bounds are small, so that a short run reaches them.
-		RetainedEntries: 20, CheckpointTicks: 40, MaxLagBytes: 64 << 10, MaxEntryCommands: 8, Retention: retention,
+		RetainedEntries: 20 * uint64(n.ID%2), LogBytes: 8 << 10,
+		CheckpointTicks: 40, MaxLagBytes: 64 << 10, MaxEntryCommands: 8, Retention: retention,
 		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes, Gate: gate,
+		ExpiryBytes: []int64{1, 300, 1 << 20}[n.c.W.Rand.IntN(3)],
 	})
 }
 

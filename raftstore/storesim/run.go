@@ -286,6 +286,9 @@ func (r *run) settle() error {
 		return fmt.Errorf("the cluster did not come to rest (done: visitors %v, jobs %v, posts %v, transactions %v, standing jobs %v, watchers %v, replicas %v, logs %v): %s",
 			r.visitorsGone(), r.jobs.idle, r.posts.idle(), c.bank.idle(), c.standing.idle(), r.watchersEnded(), r.replicated(), r.caughtUp(), r.describe())
 	}
+	if err := r.awaitSweeps(); err != nil {
+		return err
+	}
 	if err := r.checkTiling(); err != nil {
 		return err
 	}

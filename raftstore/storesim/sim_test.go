@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 var (
@@ -32,10 +34,7 @@ func TestSimulation(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1500))
 	ctx := context.Background()
 	if *seeds == 0 {
-		limit := 10 * time.Second
-		if testing.Short() {
-			limit = 5 * time.Second
-		}
+		limit := testflag.Size(5*time.Second, 10*time.Minute)
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()

@@ -42,6 +42,7 @@ type Stats struct {
 	HeldBeyond        uint64 `must:"happen"` // confirmations of a held timestamp that is older than the retention window
 	Replaced          uint64 `must:"happen"` // stores whose disk was lost
 	ToldReplaced      uint64 `must:"happen"` // writes that reported a replaced record
+	Swept             uint64 `must:"happen"` // expired records that replicas have deleted
 	Visitors          uint64 `must:"happen"` // short-lived clients (visitors.go)
 	Repeated          uint64 `must:"happen"` // commands that a restarted client repeated, and that got their first result
 	Jobs              uint64 `must:"happen"` // jobs that add 1 to every tally (jobs.go)

@@ -33,7 +33,8 @@ type versions map[string][]version
 // recordingEngine is an engine that adds the writes of entries to versions.
 type recordingEngine struct {
 	*engine.Memory
-	to versions
+	to    versions
+	stats *Stats
 }
 
 // Apply recognizes the batch of an entry by its last write, which is the range's applied state (docs/format.md).
@@ -47,12 +48,23 @@ func (e recordingEngine) Apply(batches []engine.Batch) error {
 			continue
 		}
 		for _, op := range b.Ops {
-			if op.Key[0] == 'd' {
+			if op.Key[0] == 'd' && state.Value[0] == 2 && state.Value[len(state.Value)-1] == 1 {
+				e.checkSwept(op, hlc.Timestamp(binary.BigEndian.Uint64(state.Value[1:])))
+			} else if op.Key[0] == 'd' {
 				e.to.add(op, cmp.Or(commitOf(op, b.Ops), hlc.Timestamp(binary.BigEndian.Uint64(state.Value[1:]))))
 			}
 		}
 	}
 	return e.Memory.Apply(batches)
+}
+
+// checkSwept checks that a write of a sweep deletes an expired record. It adds no version, so the checks of watchers,
+// triggers and reads fail if any of them notices the delete (rule C10).
+func (e recordingEngine) checkSwept(op engine.Op, ts hlc.Timestamp) {
+	if v := e.to.asOf(string(op.Key[1:]), ts); !op.Delete || v.deleted || v.aliveAt(ts) {
+		panic(fmt.Sprintf("C10: the sweep at %s writes %q, whose version is %+v", ts, op.Key[1:], v))
+	}
+	e.stats.Swept++
 }
 
 // commitOf returns the timestamp that a write has of its own; 0 if it is a delete that has that of its entry, whose writes are all.

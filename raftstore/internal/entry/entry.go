@@ -46,6 +46,8 @@ type Batch struct {
 	Records []RecordWrite
 	// Payload depends on Kind.
 	Payload []byte
+	// Sweep is set if the entry deletes expired records, or ends a scan for them.
+	Sweep *Sweep
 }
 
 // LocalWrite sets one of the range's own records, or deletes it if Value is nil. Suffix is the record's key without the

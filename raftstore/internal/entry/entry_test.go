@@ -31,6 +31,7 @@ func samples() []*Batch {
 			Data:    []DataWrite{{Key: []byte("k"), Value: []byte("v"), TS: 3}, {Key: []byte("d"), Delete: true, TS: 4}},
 			Records: []RecordWrite{{Key: []byte("tk1"), Value: []byte("v")}, {Key: []byte("gone")}},
 		},
+		{Kind: KindBatch, TS: 9, Data: []DataWrite{{Key: []byte("k"), Delete: true}}, Sweep: &Sweep{Bytes: 300, Left: Expiries{10, 11, 12}}},
 		{Kind: KindBatch, TS: 9, Records: []RecordWrite{{Key: []byte("p"), Value: []byte("v")}}},
 	}
 }
@@ -152,7 +153,7 @@ func TestUnknownContentIsRefused(t *testing.T) {
 		"format":             append(head(3, 1), 0),
 		"kind":               append(head(2, 4), 0),
 		"kind 0":             append(head(1, 0), 0, 0, 0),
-		"section":            append(head(2, 1), 1, 5, 1, 'x'),
+		"section":            append(head(2, 1), 1, 6, 1, 'x'),
 		"flag 4 in format 1": append(head(1, 1), 0, 1, 4, 1, 'k', 0, 0, 0, 0, 0, 0, 0, 1, 1, 'v', 0),
 		"flag 8 in format 2": append(head(2, 1), 1, 2, 6, 1, 8, 1, 'k', 1, 'v'),
 	} {

@@ -11,6 +11,7 @@ const (
 	sectionData        = 2
 	sectionRecords     = 3
 	sectionDescriptors = 4 // the payload
+	sectionSweep       = 5
 )
 
 // suffixSession begins the keys of sessions, the only records of a range that format 1 has.
@@ -29,7 +30,7 @@ func (e *UnknownEntryError) Error() string {
 
 // needsFormat2 reports whether format 1 can't express the entry.
 func (e *Batch) needsFormat2() bool {
-	if len(e.Records) > 0 {
+	if len(e.Records) > 0 || e.Sweep != nil {
 		return true
 	}
 	for i := range e.Local {
@@ -62,6 +63,9 @@ func appendSections(dst []byte, e *Batch) []byte {
 	}
 	if len(e.Payload) > 0 {
 		add(sectionDescriptors, e.Payload)
+	}
+	if s := e.Sweep; s != nil {
+		add(sectionSweep, s.Left.Append(binary.AppendUvarint(nil, s.Bytes)))
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(sections)))
 	for _, s := range sections {
@@ -100,6 +104,8 @@ func (d *Decoder) sections(e *Batch) {
 			e.Records = s.records()
 		case tag == sectionDescriptors:
 			e.Payload, s.b = s.b, nil
+		case tag == sectionSweep:
+			e.Sweep = &Sweep{Bytes: s.Uvarint(), Left: s.Expiries()}
 		default:
 			d.failWith(&UnknownEntryError{What: "section", Number: tag})
 			return

@@ -7,7 +7,8 @@
 # make.sh BINARY ../format4 adds the rules of a keyspace, and a store that has left. make.sh BINARY ../format5 has instead
 # the job of a query, which is paused after its first rows. make.sh BINARY ../format6 has instead transactions over two ranges,
 # among which the node is killed. Whether that leaves locks and undelivered writes is chance, and likely. TestOpensReleased fails
-# without a lock of a transaction that has not committed.
+# without a lock of a transaction that has not committed. make.sh BINARY ../format7 has instead a record that was deleted when it
+# expired, and one that expires after the node is killed.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -55,7 +56,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3456] ]]; then
+	if [[ ${2:-} == *format[34567] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -85,6 +86,14 @@ for how in stopped killed; do
 		done
 		for writer in {1..32}; do run shell -k pairs --timeout 2 <"$work/$writer" 2>/dev/null & done
 		until run get -k pairs b/32; do sleep 0.01; done
+	fi
+	if [[ ${2:-} == *format7 ]]; then
+		run keyspace create cache
+		run put -k cache swept x --ttl 1ms
+		sleep 35 # for the sweep, and for a checkpoint behind it
+		run put -k cache replayed x --ttl 1ms
+		sleep 3
+		run put -k cache pending x --ttl 5s
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
