@@ -127,8 +127,7 @@ func (s *Store) attempt(r *Replica, req *locuspb.Request) (*attempt, int, error)
 	a.resp, a.err = s.opts.Evaluator.Evaluate(req.GetCall(), tx)
 	tx.closed = true
 	if tx.failed != nil {
-		s.fatal(tx.failed)
-		return nil, 0, tx.failed
+		return nil, 0, s.failRead(tx.failed)
 	}
 	if tx.over != nil {
 		return nil, 0, tx.over

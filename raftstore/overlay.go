@@ -124,7 +124,7 @@ func (v *view) scan(span keys.Span, f func(record) bool) error {
 	defer it.Close()
 	ov := v.overlay.writes.Iter()
 	ovOK := ov.Seek(string(span.Start)) && span.Contains([]byte(ov.Key()))
-	for it.Valid() || ovOK {
+	for it.Valid() || ovOK && it.Err() == nil {
 		order := -1 // engine first
 		if !it.Valid() {
 			order = 1
