@@ -137,8 +137,7 @@ func (t *sweepTask) read(f func(*readView) error) bool {
 	}
 	v, err := t.r.acquireView(t.bounds, 0)
 	if err == nil {
-		err = f(v)
-		v.fatalIf(err)
+		err = t.r.store.failRead(f(v))
 		v.release()
 	}
 	if err != nil {
