@@ -15,7 +15,7 @@ import (
 )
 
 // A keyspace is created in steps. The ranges themselves show the effect of each, so any driver can continue from the
-// current state. The record lists the keys at which ranges must begin. In each plan, a range that has such keys inside
+// current state. The record lists the keys at which ranges must begin. In each round, a range that has such keys inside
 // is split at the one in their middle, so n ranges take log n rounds. When all ranges begin where they should and have
 // their voters, the record's Creating mark is removed.
 //
@@ -46,6 +46,7 @@ func (d *core) await(ks *locuspb.Keyspace, done func(*locuspb.Keyspace, error)) 
 		return
 	}
 	b.waiters = append(b.waiters, done)
+	d.askForHeartbeats()
 }
 
 // answer calls the callbacks of all who wait for the keyspace.

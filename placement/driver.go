@@ -50,6 +50,8 @@ type core struct {
 	plannedFor uint64
 	replan     bool
 	began      time.Duration // when the newest operator began; 0: there was none
+	// advancedFor is the cluster's version that advanceRequests last saw, or 0 if an operator was requested since.
+	advancedFor uint64
 
 	cat     catalog
 	cl      cluster

@@ -272,18 +272,27 @@ func (d *core) advance(now time.Duration) {
 	busy := d.replan || d.cl.version != d.plannedFor || len(d.running)+len(d.creations)+len(d.pending)+len(d.jobs) > 0
 	if since < d.o.PlanInterval || !busy && since < idlePlanInterval {
 		d.finishOperators(now)
+		if d.cl.version != d.advancedFor {
+			d.advanceRequests(now)
+		}
 		return
 	}
 	d.planned, d.plannedFor, d.replan = now, d.cl.version, false
 	d.plan(now)
 }
 
-// plan finishes operators and begins the next ones: those that users requested, then those of keyspaces that are being
-// created, then those of the allocator.
-func (d *core) plan(now time.Duration) {
-	d.finishOperators(now)
+// advanceRequests begins the operators that users requested, and then those of keyspaces that are being created.
+// Callers are waiting for these, so it runs after every change of the cluster, and not only once in a PlanInterval.
+func (d *core) advanceRequests(now time.Duration) {
+	d.advancedFor = d.cl.version
 	d.beginPending(now)
 	d.advanceCreations(now)
+}
+
+// plan finishes operators and begins the next ones: those that callers wait for, then those of the allocator.
+func (d *core) plan(now time.Duration) {
+	d.finishOperators(now)
+	d.advanceRequests(now)
 	for _, op := range Plan(d.view(now), d.o.Limits) {
 		if s := op.GetSplit(); s != nil {
 			id, ok := d.takeOne()

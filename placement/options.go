@@ -77,8 +77,8 @@ type Options struct {
 	// OnRefused, if set, is called with the reason when a range's leaseholder refuses an operator; if the reason
 	// repeats, it is called for the first refusal only. The callback must not change the operator.
 	OnRefused func(op *locuspb.Operator, reason error)
-	// OnAwaited, if set, is called when a caller begins to wait until all nodes have learned of a change. They learn of it
-	// by their next heartbeats, so the owner may ask them for these.
+	// OnAwaited, if set, is called when a caller begins to wait for a new keyspace, for an operator, or until all
+	// nodes have learned of a change. Each of these needs the nodes' next heartbeats, so the owner may ask for them.
 	OnAwaited func()
 	// OnNotice, if set, is called once for each event that an operator should know of. The callback must not change the
 	// stores.

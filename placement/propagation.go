@@ -28,6 +28,11 @@ func (p *propagation) await(d *core, done func(error)) {
 		return
 	}
 	p.waiters = append(p.waiters, done)
+	d.askForHeartbeats()
+}
+
+// askForHeartbeats tells the driver's owner that a caller is waiting for the next heartbeats.
+func (d *core) askForHeartbeats() {
 	if d.o.OnAwaited != nil {
 		d.effect(d.o.OnAwaited)
 	}

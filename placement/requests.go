@@ -163,6 +163,8 @@ func (d *core) addPending(w *pendingOperator) {
 	}
 	w.due = d.o.Now() + 2*d.o.OperatorTimeout
 	d.pending = append(d.pending, w)
+	d.advancedFor = 0
+	d.askForHeartbeats()
 }
 
 // beginPending begins the requested operators whose ranges are free. It runs before the allocator plans anything for
