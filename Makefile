@@ -1,15 +1,19 @@
 # Shortcuts for those who work on Locus. Users need none of them: go run ./cmd/locus demo, go test ./...
 
-.PHONY: help test race lint fuzz proto guests demo ci
+.PHONY: help test soak race lint fuzz proto guests demo ci
 
 help: ## print this
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 10
 
-test: ## all tests
+test: ## the default tests
 	go test ./...
 
-race: ## the core rooms under the race detector, with the costly invariant checks
-	go test -race -short ./raftstore/... ./client/... ./internal/... ./placement/... ./udf/...
+soak: ## also the long tests: full sizes, benchmarks and mutations; takes hours, and needs an idle machine
+	LOCUS_SOAK=1 go test -count=1 -p 1 -timeout 4h ./...
+	LOCUS_SOAK=1 .ci/race -count=1
+
+race: ## the core packages under the race detector, with the costly invariant checks
+	.ci/race
 
 lint: ## formatting, vet, staticcheck, import rules
 	@bad=$$(git ls-files '*.go' ':!:*.pb.go' | xargs gofmt -l); test -z "$$bad" || { echo "not formatted: $$bad"; exit 1; }

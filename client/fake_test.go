@@ -29,6 +29,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -115,7 +116,7 @@ func newFake(t *testing.T, nodes int) *fake {
 	for i := range nodes {
 		n := &fakeNode{f: f, store: ids.StoreID(i + 1)}
 		f.nodes = append(f.nodes, n)
-		n.addr = n.start("127.0.0.1:0")
+		n.addr = n.start(testport.Reserve(t))
 	}
 	t.Cleanup(func() {
 		for _, n := range f.nodes {

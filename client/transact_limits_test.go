@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // requireLimit requires the error of a limit that was exceeded by one.
@@ -35,13 +36,20 @@ func startForLargest(t *testing.T) *txNode {
 	return startTxNode(t)
 }
 
+// splitForMany returns where to split the keyspace of transactions with tens of thousands of keys. A busy machine can't lock
+// so many within a second, so only the last few are outside the anchor's range, except in a soak run.
+// TestLargestTransactionsOverTwoRanges in raftstore locks all of them, with a fake clock.
+func splitForMany(keys int) []string {
+	return testflag.Size([]string{fmt.Sprintf("%05d", keys-200), fmt.Sprintf("%05d", keys-100)}, []string{"00001", "10000"})
+}
+
 // keyHeader is what a key of a keyspace that is partitioned by range counts besides its bytes.
 const keyHeader = 4
 
 func TestTransactLimitOfWrites(t *testing.T) {
 	n := startForLargest(t)
-	ks := n.create("a", "00001", "00002")
-	write := func(names []string, size int) error {
+	ks, many := n.create("a", "00001", "00002"), n.create("many", splitForMany(28_000)...)
+	write := func(ks *client.Keyspace, names []string, size int) error {
 		return second(n.Transact(ctx, func(tx *client.Tx) error {
 			tx.Put(keyIn(ks, names[0]), make([]byte, keys.MaxValueLen)) // only the last write to a key counts
 			left := size - keys.WriteOverhead - len(names)*(keyHeader+len(names[0])+keys.WriteOverhead)
@@ -53,18 +61,21 @@ func TestTransactLimitOfWrites(t *testing.T) {
 			return nil
 		}))
 	}
-	for _, names := range [][]string{numbered(4, 5), numbered(500, keys.MaxKeyLen), numbered(28_000, 5)} {
-		requireLimit(t, write(names, client.MaxBatchBytes+1), client.MaxBatchBytes)
-		require.NoError(t, write(names, client.MaxBatchBytes), "%d keys", len(names))
+	fill := func(ks *client.Keyspace, names []string) {
+		requireLimit(t, write(ks, names, client.MaxBatchBytes+1), client.MaxBatchBytes)
+		require.NoError(t, write(ks, names, client.MaxBatchBytes), "%d keys", len(names))
 		require.NoError(t, second(ks.Get(ctx, []byte(names[len(names)-1]))))
 	}
+	fill(ks, numbered(4, 5))
+	fill(ks, numbered(500, keys.MaxKeyLen))
+	fill(many, numbered(28_000, 5))
 	requireLimit(t, second(putAll(n.DB, ks, strings.Repeat("v", keys.MaxValueLen+1), "k")), keys.MaxValueLen)
 	requireLimit(t, second(putAll(n.DB, ks, "", strings.Repeat("k", keys.MaxKeyLen+1))), keys.MaxKeyLen)
 }
 
 func TestTransactLimitOfReads(t *testing.T) {
 	n := startForLargest(t)
-	ks, out := n.create("a", "00100", "10000"), n.create("out")
+	ks := n.create("a", splitForMany(client.MaxTxReads)...)
 	names := numbered(client.MaxTxReads+1, 5)
 	must(putAll(n.DB, ks, "", names...))
 	get := func(names []string) func(*client.Tx) {
@@ -83,7 +94,7 @@ func TestTransactLimitOfReads(t *testing.T) {
 	commit := func(read func(*client.Tx)) error {
 		return second(n.Transact(ctx, func(tx *client.Tx) error {
 			read(tx)
-			tx.Delete(keyIn(out, "k"), client.IfAbsent())
+			tx.Delete(keyIn(ks, "!"), client.IfAbsent()) // the first range is the anchor
 			return nil
 		}))
 	}
@@ -92,6 +103,7 @@ func TestTransactLimitOfReads(t *testing.T) {
 	require.NoError(t, commit(scan(client.MaxTxReads-1))) // the scan itself counts, too
 	requireLimit(t, commit(scan(client.MaxTxReads)), client.MaxTxReads)
 
+	ks = n.create("long", "00000", "00100")
 	long := numbered(client.MaxTxReadBytes/keys.MaxKeyLen, keys.MaxKeyLen-keyHeader)
 	require.NoError(t, commit(get(long)))
 	long[0] += "x"

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/testport"
 )
 
 // TestKubernetes: the API server of Kubernetes accepts the manifests, in a namespace with the strictest rules for pods, and
@@ -19,7 +21,7 @@ func TestKubernetes(t *testing.T) {
 	need(t, "kubectl", "kube-apiserver", "etcd", "openssl")
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
-	etcd, peer, api := freeAddress(t), freeAddress(t), freeAddress(t)
+	etcd, peer, api := testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)
 	serve(t, file("etcd.log"), "etcd", "--data-dir", file("etcd"), "--listen-client-urls", "http://"+etcd, "--advertise-client-urls", "http://"+etcd,
 		"--listen-peer-urls", "http://"+peer, "--initial-advertise-peer-urls", "http://"+peer, "--initial-cluster", "default=http://"+peer)
 
@@ -43,15 +45,6 @@ func TestKubernetes(t *testing.T) {
 	out := run(t, nil, "kubectl", kubectl("apply", "--namespace", "locus", "--dry-run=server", "--validate=strict", "--filename", "kubernetes")...)
 	require.Equal(t, "service/locus created (server dry run)\npoddisruptionbudget.policy/locus created (server dry run)\n"+
 		"statefulset.apps/locus created (server dry run)\n", out)
-}
-
-// freeAddress returns an address on loopback that is free at the moment.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // serve runs a program until the test ends. If the test fails, it shows the end of what the program printed.

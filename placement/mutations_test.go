@@ -1,14 +1,12 @@
 package placement
 
 import (
-	"flag"
 	"strings"
 	"testing"
 
 	"github.com/locuskv/locus/internal/mutation"
+	"github.com/locuskv/locus/internal/testflag"
 )
-
-var mutate = flag.Bool("placement.mutations", false, "build the package with one fault at a time, and expect a test to fail")
 
 // mutations are faults, each with the test that must notice it. Tests of package simulate begin with its name.
 var mutations = []struct{ name, file, old, new, test string }{
@@ -49,7 +47,7 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"a node that was just stopped counts for a drain", "nodestatus.go", "n.silence(now) >= d.o.reportWait()", "false", "TestSafeToStop"},
 }
 
-// TestMutationsAreFound always checks that each mutation fits the source. With -placement.mutations it runs them.
+// TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.
 func TestMutationsAreFound(t *testing.T) {
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
@@ -57,7 +55,7 @@ func TestMutationsAreFound(t *testing.T) {
 			if name, ok := strings.CutPrefix(m.test, "simulate "); ok {
 				pkg, test = "./simulate", name
 			}
-			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: pkg, Test: test}.Check(t, *mutate)
+			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: pkg, Test: test}.Check(t, testflag.Soak())
 		})
 	}
 }

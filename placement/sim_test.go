@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math"
@@ -11,10 +12,11 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 var (
-	simSeeds = flag.Int("placement.seeds", 15, "number of seeds that each simulation runs")
+	simSeeds = flag.Int("placement.seeds", 0, "number of seeds that each simulation runs; 0: 4, or 15 with LOCUS_SOAK=1")
 	simSeed  = flag.Uint64("placement.seed", 1, "the first seed")
 )
 
@@ -23,7 +25,7 @@ var (
 //	go test ./placement -run NAME -placement.seeds 1 -placement.seed N
 func eachSeed(t *testing.T, lossy bool, story func(w *world)) {
 	t.Parallel()
-	for i := range *simSeeds {
+	for i := range cmp.Or(*simSeeds, testflag.Size(4, 15)) {
 		story(newWorld(t, *simSeed+uint64(i), lossy))
 	}
 }

@@ -15,7 +15,9 @@ import (
 // the same ids. A client of the first cluster neither reads nor writes there.
 func TestAddressOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	first := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "first")))
+	o := testOptions(t, filepath.Join(t.TempDir(), "first"))
+	reserveAddress(t, &o)
+	first := startNode(t, o)
 	db := openClient(t, []*Node{first})
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -24,8 +26,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 	require.NoError(t, err)
 
 	stopNode(t, first)
-	o := testOptions(t, filepath.Join(t.TempDir(), "second"))
-	o.Listen = first.Addr()
+	o.Data = filepath.Join(t.TempDir(), "second")
 	second := startNode(t, o)
 	there := openClient(t, []*Node{second}).Keyspace("default")
 	_, err = there.Put(ctx, []byte("k"), []byte("of the second"))

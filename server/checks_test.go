@@ -126,7 +126,7 @@ func (c *checkedCluster) damage(store client.StoreID, containing string) *Node {
 	stopNode(c.t, n)
 	loseKeys(c.t, n.o.Data, containing)
 	o := testOptions(c.t, n.o.Data)
-	o.Listen = n.Addr()
+	listenAt(&o, n.Addr())
 	c.change(&o)
 	n = startNode(c.t, o)
 	c.set(o.Data, n)

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/udf"
 )
@@ -84,6 +85,15 @@ func testOptions(t testing.TB, dir string, join ...string) Options {
 		TickInterval: 30 * time.Millisecond, HeartbeatInterval: 200 * time.Millisecond,
 		Logger: slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: level})),
 	}
+}
+
+// reserveAddress gives a node an address that stays free while the node is down.
+func reserveAddress(t testing.TB, o *Options) { listenAt(o, testport.Reserve(t)) }
+
+// listenAt makes a node listen at a reserved address. The kernel chooses its other ports, because the default ones, which
+// are derived from the address, may be in use.
+func listenAt(o *Options, address string) {
+	o.Listen, o.GossipListen, o.HTTPListen = address, testport.Any, testport.Any
 }
 
 type testWriter struct{ t testing.TB }

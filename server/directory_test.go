@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -116,14 +117,11 @@ func TestCopyOfARunningNode(t *testing.T) {
 
 func TestJoinNeverBegins(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	nobody := l.Addr().String()
-	require.NoError(t, l.Close())
+	nobody := testport.Reserve(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
-	_, err = Start(ctx, testOptions(t, dir, nobody))
+	_, err := Start(ctx, testOptions(t, dir, nobody))
 	require.ErrorContains(t, err, nobody)
 	d, err := openDirectory(dir, version.Supported)
 	require.NoError(t, err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/testport"
 )
 
 func fetch(t testing.TB, n *Node, path string) (int, string) {
@@ -38,6 +38,7 @@ func metricIn(t testing.TB, body, name string) (v float64) {
 
 // TestDriverMetrics: the driver's node tells what operators are alerted of, and the others say 0.
 func TestDriverMetrics(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	sum := func(name string) (v float64) {
 		for _, n := range c.nodes() {
@@ -131,15 +132,10 @@ func TestOtherNamesAreRefused(t *testing.T) {
 // A node that waits for its cluster says so to health checks, and serves the same port once it has joined.
 func TestANodeAnswersWhileItWaitsToJoin(t *testing.T) {
 	t.Parallel()
-	free := func() string {
-		address, err := child.FreeAddress("127.0.0.1")
-		require.NoError(t, err)
-		return address
-	}
 	first := testOptions(t, t.TempDir())
-	first.Listen = free()
-	o := testOptions(t, t.TempDir(), first.Listen, free())
-	o.HTTPListen = free()
+	reserveAddress(t, &first)
+	o := testOptions(t, t.TempDir(), first.Listen, testport.Reserve(t))
+	o.HTTPListen = testport.Reserve(t)
 	ask := func(path string) string {
 		resp, err := (&http.Client{Timeout: time.Second}).Get("http://" + o.HTTPListen + path)
 		if err != nil {

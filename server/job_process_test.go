@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/udf"
 )
@@ -35,7 +36,8 @@ func TestJobOutlivesEachNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("many starts of three processes")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 3*testTimeout)
+	const timeout = 3 * testTimeout
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	base := t.TempDir()
 	var nodes []*processNode
@@ -55,7 +57,8 @@ func TestJobOutlivesEachNode(t *testing.T) {
 	eventually(t, "three replicas", healthy)
 	require.NoError(t, db.CreateKeyspace(ctx, "counters", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("n/1000"), []byte("n/2000")}}))
 	ks := db.Keyspace("counters")
-	const counters = 3000
+	const counters = 6000
+	const rate = counters / uint64(timeout/time.Second) // the job can't end before the kills have
 	w := ks.BulkWriter(ctx, client.BulkOptions{})
 	for i := range counters {
 		require.NoError(t, w.Put(fmt.Appendf(nil, "n/%04d", i), []byte("0")))
@@ -64,10 +67,10 @@ func TestJobOutlivesEachNode(t *testing.T) {
 
 	var job *client.Job
 	eventually(t, "the job begins", func() bool {
-		job, err = client.NewFunc[int, int]("add").Apply(ctx, ks.All(), 1, client.JobID("add"), client.JobRate(50))
+		job, err = client.NewFunc[int, int]("add").Apply(ctx, ks.All(), 1, client.JobID("add"), client.JobRate(rate))
 		return err == nil
 	})
-	const kills = 9
+	kills := testflag.Size(3, 9)
 	for i := range kills {
 		s, err := job.Status(ctx)
 		require.NoError(t, err)

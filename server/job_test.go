@@ -43,10 +43,14 @@ func addWork(prefix string) *locuspb.JobWork {
 }
 
 func (c *jobTest) create(id string, w *locuspb.JobWork) (*locuspb.Job, error) {
+	return c.submit(&locuspb.CreateJobRequest{Id: id, Work: w})
+}
+
+func (c *jobTest) submit(req *locuspb.CreateJobRequest) (*locuspb.Job, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {
-		resp, err := c.locus(c.n).CreateJob(ctx, &locuspb.CreateJobRequest{Id: id, Work: w})
+		resp, err := c.locus(c.n).CreateJob(ctx, req)
 		err = api.FromStatus(err)
 		if api.CodeOf(err) == api.CodeUnavailable && ctx.Err() == nil { // the keyspace of jobs is being created
 			time.Sleep(10 * time.Millisecond)
@@ -89,6 +93,7 @@ func (c *jobTest) counter(i int) int {
 }
 
 func TestAJobVisitsEachKeyOnce(t *testing.T) {
+	t.Parallel()
 	c := newJobTest(t, 50)
 	require.NoError(t, c.split(c.n, defaultLayout, counterKey(20)))
 	job, err := c.create("add", addWork("n/"))
@@ -108,6 +113,7 @@ func TestAJobVisitsEachKeyOnce(t *testing.T) {
 }
 
 func TestAJobPausesAtAFailingKey(t *testing.T) {
+	t.Parallel()
 	c := newJobTest(t, 5)
 	require.NoError(t, c.put(defaultLayout, counterKey(3), `"text"`))
 	_, err := c.create("add", addWork("n/"))
@@ -131,17 +137,16 @@ func TestAJobPausesAtAFailingKey(t *testing.T) {
 }
 
 func TestAJobIsPausedAndCanceled(t *testing.T) {
+	t.Parallel()
 	c := newJobTest(t, 300)
-	_, err := c.create("add", addWork("n/"))
+	_, err := c.submit(&locuspb.CreateJobRequest{Id: "add", Work: addWork("n/"), Rate: 1})
 	require.NoError(t, err)
-	rate := uint64(50)
+	rate := uint64(10)
 	_, err = c.locus(c.n).ChangeJob(context.Background(), &locuspb.ChangeJobRequest{Id: "add", Rate: &rate})
 	require.NoError(t, err)
 	job, err := c.change("add", locuspb.JobState_JOB_STATE_PAUSED)
 	require.NoError(t, err)
-	if job.State == locuspb.JobState_JOB_STATE_SUCCEEDED {
-		t.Skip("the job was faster than the request")
-	}
+	require.Equal(t, locuspb.JobState_JOB_STATE_PAUSED, job.State)
 	visited := c.show("add").Visited
 	time.Sleep(200 * time.Millisecond)
 	require.Equal(t, visited, c.show("add").Visited, "a paused job goes on")
@@ -202,6 +207,7 @@ func TestJobsNeedVersion2(t *testing.T) {
 
 // TestJobsOfClients does with the client library what users do.
 func TestJobsOfClients(t *testing.T) {
+	t.Parallel()
 	o := testOptions(t, t.TempDir())
 	o.supports = version.Records
 	db := openClient(t, []*Node{startNode(t, o)})

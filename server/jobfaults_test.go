@@ -35,6 +35,7 @@ func awaitStatus(t *testing.T, job *client.Job, what string, ok func(client.JobS
 // On a full disk a job that writes waits, and says why. One that deletes goes on, also if it is the cluster's first job, for
 // which the keyspace of jobs has to be created.
 func TestJobsOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	var free atomic.Uint64
 	free.Store(5000)
 	o := testOptions(t, t.TempDir())
@@ -74,6 +75,7 @@ func TestJobsOnAFullDisk(t *testing.T) {
 
 // A job whose keyspace is dropped fails, whatever it does, and even if another keyspace gets the name.
 func TestTheKeyspaceOfAJobIsDropped(t *testing.T) {
+	t.Parallel()
 	db := openClient(t, []*Node{newJobTest(t, 0).n})
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -130,6 +132,7 @@ func TestJ3AJobThatIsCanceledAfterADrop(t *testing.T) {
 
 // While a member does not support version 2, a node that does begins no job and no task.
 func TestNoJobBesideAnOldNode(t *testing.T) {
+	t.Parallel()
 	o := testOptions(t, t.TempDir())
 	o.supports = version.First
 	o = testOptions(t, t.TempDir(), startNode(t, o).Addr())
@@ -148,6 +151,7 @@ func TestNoJobBesideAnOldNode(t *testing.T) {
 
 // Rule J3: while the ranges of a job are split on three nodes, its counts never fall, and never have a key twice.
 func TestJ3CountsDuringSplits(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("three nodes")
 	}

@@ -34,12 +34,12 @@ func TestAJobPausesWhenItsFunctionIsRemoved(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	records := make(map[string]string)
-	for i := range 200 {
+	for i := range 500 {
 		records[counterKey(i)] = ""
 	}
 	ks := jobKeyspaceOf(t, db, "sales", client.KeyspaceOptions{}, records)
 	registerOrder(t, db)
-	job, err := orderFunc.Apply(ctx, ks.Prefix([]byte("n/")), "tea", client.JobRate(10))
+	job, err := orderFunc.Apply(ctx, ks.Prefix([]byte("n/")), "tea", client.JobRate(4))
 	require.NoError(t, err)
 	eventually(t, "the job has begun", func() bool {
 		s, err := job.Status(ctx)

@@ -57,6 +57,7 @@ func succeeded(t *testing.T) func(*client.Job, error) client.JobStatus {
 var countFunc = client.NewFunc[int, int]("count")
 
 func TestJobsWithACondition(t *testing.T) {
+	t.Parallel()
 	db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
 	for name, o := range map[string]client.KeyspaceOptions{"ordered": {SplitAt: [][]byte{[]byte("f")}}, "hashed": {Partition: client.PartitionHash, SplitInto: 3}} {
 		spared := map[string]string{"eu/new": `{"status":"new"}`, "eu/number": `{"status":7}`, "eu/none": `{}`, "n/1": "1", "n/2": "2", "us/new": `{"status":"new"}`}
@@ -86,6 +87,7 @@ func TestJobsWithACondition(t *testing.T) {
 
 // A record that is too large for the patterns of a condition is neither deleted nor passed over: the job pauses at it.
 func TestAJobPausesAtARecordThatItCannotJudge(t *testing.T) {
+	t.Parallel()
 	db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
 	ks := jobKeyspaceOf(t, db, "texts", client.KeyspaceOptions{}, map[string]string{"a": "a", "b": strings.Repeat("b", 400<<10), "c": "c"})
 	job, err := db.DeleteSpan(ctx, ks.All(), client.Where(`not (value matches '[a-z]{1,100}!')`))
@@ -101,6 +103,7 @@ func TestAJobPausesAtARecordThatItCannotJudge(t *testing.T) {
 }
 
 func TestAJobGoesByGroup(t *testing.T) {
+	t.Parallel()
 	db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
 	rule := client.GroupRule{Delimiter: '/', Depth: 1}
 	for name, o := range map[string]client.KeyspaceOptions{"ordered": {Group: rule}, "hashed": {Group: rule, Partition: client.PartitionHash, SplitInto: 3}} {
@@ -117,6 +120,7 @@ func TestAJobGoesByGroup(t *testing.T) {
 
 // The errors that a job may skip are those of its whole span, not of each range.
 func TestAJobSkipsErrors(t *testing.T) {
+	t.Parallel()
 	db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
 	records, o := make(map[string]string), client.KeyspaceOptions{}
 	for i := range 240 {
@@ -226,6 +230,7 @@ func TestJobsThatWereNotSentHaveAKnownOutcome(t *testing.T) {
 //
 // *Breaks:* the node drops the condition, and deletes all records.
 func TestR3NoJobRunsWithoutItsOptions(t *testing.T) {
+	t.Parallel()
 	c := newJobTest(t, 3)
 	unknown := protowire.AppendString(protowire.AppendTag(nil, 99, protowire.BytesType), "spare all")
 	for name, change := range map[string]func(*locuspb.JobWork){

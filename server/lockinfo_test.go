@@ -56,7 +56,8 @@ func TestStuckTransactionIsShown(t *testing.T) {
 	first, second := append(slices.Clone(from.Start), 'a'), append(slices.Clone(to.Start), 'a')
 	restart := func(n *Node) *Node {
 		o := testOptions(t, n.o.Data, n.o.Join...)
-		o.Listen, o.Functions = n.Addr(), functions
+		o.Functions = functions
+		listenAt(&o, n.Addr())
 		return startNode(t, o)
 	}
 	shown := func(id client.RangeID) (l *client.RangeLocks) {

@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/testflag"
 )
 
-// Most tests here wait for clusters (elections, leases, retention windows), so four of them together use one core.
+// Most tests here wait for clusters (elections, leases, retention windows), so several of them share a core.
 func TestMain(m *testing.M) {
 	if process := os.Getenv(processVariable); process != "" {
 		if err := runProcess(process); err != nil {
@@ -17,6 +17,6 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	testflag.Parallel(4)
+	testflag.Parallel(6)
 	os.Exit(m.Run())
 }

@@ -236,7 +236,7 @@ func TestPipelinesOnOneNode(t *testing.T) {
 	})
 
 	t.Run("a next coordinator needs no source once the rows are made", func(t *testing.T) {
-		job, err := db.QueryInto(ctx, numbered(t, db, "gone", 300).All(), client.Query{}, target, "gone/{key}", client.JobRate(10))
+		job, err := db.QueryInto(ctx, numbered(t, db, "gone", 300).All(), client.Query{}, target, "gone/{key}", client.JobRate(2))
 		require.NoError(t, err)
 		awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
 		require.NoError(t, db.DropKeyspace(ctx, "gone"))
@@ -284,7 +284,7 @@ func TestH6RowsAreWrittenOnce(t *testing.T) {
 	numbers := numbered(t, db, "numbers", records)
 	target := jobKeyspaceOf(t, db, "target", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("0300"), []byte("0600")}}, nil)
 	q := client.Query{GroupBy: []string{"n % 1000 as k"}, Aggregates: []string{"sum(n) as s"}}
-	job, err := db.QueryInto(ctx, numbers.All(), q, target, "{k:04}", client.JobRate(100))
+	job, err := db.QueryInto(ctx, numbers.All(), q, target, "{k:04}", client.JobRate(8))
 	require.NoError(t, err)
 	awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
 	require.NoError(t, job.Pause(ctx))

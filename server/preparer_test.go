@@ -350,6 +350,7 @@ func isReady(n *Node) bool {
 
 // TestReadyWithoutACall: a function that is registered at one node is compiled on every node.
 func TestReadyWithoutACall(t *testing.T) {
+	t.Parallel()
 	c, db := threeNodes(t)
 	for _, n := range c.nodes() {
 		eventually(t, "it has heard of the functions", n.functions.lease.current)

@@ -114,6 +114,7 @@ func TestCopyOfALoneNode(t *testing.T) {
 	t.Parallel()
 	base := t.TempDir()
 	o := testOptions(t, filepath.Join(base, "n"))
+	reserveAddress(t, &o)
 	n := startNode(t, o)
 	eventually(t, "the directory knows the address", func() bool {
 		_, formerAddress := n.dir.readPeers()
@@ -121,7 +122,6 @@ func TestCopyOfALoneNode(t *testing.T) {
 	})
 	stopNode(t, n)
 	require.NoError(t, os.CopyFS(filepath.Join(base, "copy"), os.DirFS(o.Data)))
-	o.Listen = n.Addr()
 	n = startNode(t, o)
 	var copied *CopyError
 	require.ErrorAs(t, tryStart(t, testOptions(t, filepath.Join(base, "copy"))), &copied)

@@ -202,6 +202,7 @@ func TestAStreamBoundsItsWaits(t *testing.T) {
 
 // A chain of messages that has no end leaves a dead task, which is in the metrics until it is discarded.
 func TestDeadTasksAreInTheMetrics(t *testing.T) {
+	t.Parallel()
 	functions, err := udf.NewRegistry(udf.ReadWrite("echo", func(_ context.Context, tx udf.Tx, _ int) (int, error) {
 		return 0, udf.Send(tx, "default", tx.Call().Key, "echo", 0)
 	}))

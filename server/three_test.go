@@ -41,6 +41,7 @@ func (c *testCluster) grow(by int, change ...func(*Options)) {
 		}
 		dir := filepath.Join(c.base, fmt.Sprint("n", len(join)+1))
 		o := testOptions(c.t, dir, join...)
+		reserveAddress(c.t, &o)
 		for _, f := range change {
 			f(&o)
 		}

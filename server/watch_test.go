@@ -6,11 +6,13 @@ import (
 	"iter"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -243,10 +245,34 @@ func TestWatchOnOneNode(t *testing.T) {
 		ks := small.Keyspace("many")
 		mustPut(t, ks, "~", "")
 		all, goroutines := make([]*client.Watcher, watchers), runtime.NumGoroutine()
+		var starting errgroup.Group
+		starting.SetLimit(32)
 		for i := range all {
-			all[i], err = ks.Watch(ctx, ks.Prefix(fmt.Appendf(nil, "k%05d", i)))
-			require.NoError(t, err)
+			starting.Go(func() (err error) {
+				all[i], err = ks.Watch(ctx, ks.Prefix(fmt.Appendf(nil, "k%05d", i)))
+				return err
+			})
 		}
+		require.NoError(t, starting.Wait())
+		// Each watcher needs a reader: a request is parked for message.MaxWait at most, and only a reader repeats it.
+		type result struct {
+			watcher int
+			at      client.Timestamp
+			err     error
+		}
+		results := make(chan result, watchers)
+		var readers sync.WaitGroup
+		t.Cleanup(readers.Wait)
+		for i, w := range all {
+			defer w.Close()
+			readers.Go(func() {
+				for c, err := range w.Changes() {
+					results <- result{i, c.Timestamp, err}
+					break
+				}
+			})
+		}
+		goroutines += watchers
 		eventually(t, "all are parked", func() bool { return n.store.Watchers() >= watchers })
 		require.Less(t, runtime.NumGoroutine(), goroutines+watchers/10)
 		for i := 0; i < watchers; i += 200 {
@@ -255,11 +281,7 @@ func TestWatchOnOneNode(t *testing.T) {
 			item, err := ks.Get(ctx, []byte(key))
 			require.NoError(t, err)
 			require.Equal(t, at, item.Timestamp)
-			for c, err := range all[i].Changes() {
-				require.NoError(t, err)
-				require.Equal(t, at, c.Timestamp)
-				break
-			}
+			require.Equal(t, result{watcher: i, at: at}, <-results)
 		}
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/server"
 )
 
@@ -162,11 +163,19 @@ func TestSinks(t *testing.T) {
 			t.Parallel()
 			require.NoError(t, db.CreateKeyspace(t.Context(), name, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}}))
 			s := &story{T: t, db: db, ks: db.Keyspace(name), name: name, last: map[string]string{}, applied: map[string][]string{}}
-			s.http = httptest.NewServer(s)
+			s.listen(testport.Reserve(t))
 			t.Cleanup(func() { s.http.Close() })
 			f(s)
 		})
 	}
+}
+
+// listen starts the receiver.
+func (s *story) listen(address string) {
+	listener, err := net.Listen("tcp", address)
+	require.NoError(s, err)
+	s.http = &httptest.Server{Listener: listener, Config: &http.Server{Handler: s}}
+	s.http.Start()
 }
 
 // A receiver fails in every way, and gets each change once if it ignores what is not newer.
@@ -212,10 +221,7 @@ func receiverFails(s *story) {
 	require.Len(s, s.noted(), 2, "one note for all failures, and one for the first recovery")
 	stop() // the position must not be behind the batch that was refused
 	s.waitsFor("no process runs this sink")
-	listener, err := net.Listen("tcp", s.http.Listener.Addr().String())
-	require.NoError(s, err)
-	s.http = &httptest.Server{Listener: listener, Config: &http.Server{Handler: s}}
-	s.http.Start()
+	s.listen(s.http.Listener.Addr().String())
 	s.start(Options{Batch: 3})
 	recovers()
 	s.waitsFor("")

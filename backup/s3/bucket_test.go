@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/backup/s3/s3test"
+	"github.com/locuskv/locus/internal/testport"
 )
 
 // open returns a folder of a bucket on a server of the test. It makes the bucket.
@@ -140,14 +140,12 @@ func TestNames(t *testing.T) {
 
 // TestServerThatIsGone: the error names the server, and neither file nor key.
 func TestServerThatIsGone(t *testing.T) {
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, gone.Close())
-	t.Setenv("AWS_ENDPOINT_URL_S3", "http://"+gone.Addr().String())
+	gone := testport.Reserve(t)
+	t.Setenv("AWS_ENDPOINT_URL_S3", "http://"+gone)
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "password")
 	b, err := Open("s3://backups")
 	require.NoError(t, err)
 	_, err = b.List(t.Context(), "")
-	require.EqualError(t, err, "the server "+gone.Addr().String()+" does not answer: dial tcp "+gone.Addr().String()+": connect: connection refused")
+	require.EqualError(t, err, "the server "+gone+" does not answer: dial tcp "+gone+": connect: connection refused")
 }

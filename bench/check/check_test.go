@@ -13,12 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
-var (
-	mutants = flag.Bool("check.mutants", false, "run the check against binaries that are broken on purpose: it has to find them")
-	length  = flag.Duration("check.time", 3*time.Minute, "TestMutants: how long each run may take to find it")
-)
+var length = flag.Duration("check.time", 3*time.Minute, "TestMutants: how long each run may take to find it")
 
 func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 
@@ -95,9 +93,7 @@ func TestMutantsMatch(t *testing.T) {
 
 // TestMutants runs "locus check" with binaries that have a bug. It must find each one: exit status 1 and a history.
 func TestMutants(t *testing.T) {
-	if !*mutants {
-		t.Skip("it takes minutes; run it with -check.mutants")
-	}
+	testflag.SoakOnly(t, "builds and runs a binary for each mutation")
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
 			binary := clustertest.Binary(t, "-overlay", clustertest.Overlay(t, m.file, "", m.breaks...))

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/examples/flights"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
@@ -20,11 +21,9 @@ func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 // TestCluster imports the file into a cluster of three processes with the usual commands, runs the function as
 // WebAssembly over several ranges, and requires the result of the independent program.
 func TestCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	path := *file
 	if path == "" {
+		testflag.SoakOnly(t, "imports 100,000 flights into three processes, as TestTour does")
 		path = sampleFile(t)
 	}
 	want := independent(t, path)

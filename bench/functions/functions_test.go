@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/examples/flights/delays"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/udf/guestcache"
 )
 
@@ -221,13 +222,15 @@ func TestSumBatches(t *testing.T) {
 	require.Equal(t, sumOf(0, 2000), got)
 }
 
-// TestRun measures every row with little data on real processes, and checks that no process and no file is left.
+// TestRun measures two rows, or in a soak run all, with little data on real processes. It checks that no process and no
+// file is left.
 func TestRun(t *testing.T) {
 	if testing.Short() || runtime.GOOS != "linux" {
-		t.Skip("starts processes, for half a minute")
+		t.Skip("starts processes")
 	}
 	o := Quickly()
 	o.Binary, o.Parent, o.CompiledDir = clustertest.Binary(t), t.TempDir(), guestcache.Dir()
+	o.Rows = testflag.Size([]string{"json", "write-call"}, nil)
 	r, err := Run(t.Context(), o)
 	require.NoError(t, err)
 	require.NotEmpty(t, r.Version)
@@ -250,7 +253,7 @@ func TestRun(t *testing.T) {
 			require.Equal(t, a.AtMost && a.Got <= a.Want || !a.AtMost && a.Got >= a.Want, a.Met, a.What)
 		}
 	}
-	require.Equal(t, Names(), names)
+	require.Equal(t, testflag.Size(o.Rows, Names()), names)
 	text, err := json.Marshal(r)
 	require.NoError(t, err)
 	var again Report

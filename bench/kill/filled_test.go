@@ -24,6 +24,7 @@ import (
 // has no room, and Badger writes through mappings. Without blocks that were reserved before, the process would end with
 // the stacks of all its goroutines.
 func TestFilledByOthers(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes; not with -short")
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
@@ -22,9 +21,8 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
-
-var functionMutants = flag.Bool("kill.mutants", false, "TestFunctionMutants: nodes that are wrong on purpose, minutes long")
 
 // TestFunctions runs a range function and a map function, written in Go and compiled to WebAssembly, over many ranges
 // again and again. Meanwhile nodes are killed and restarted (the leaders of ranges, and the gateways of runs), ranges
@@ -71,7 +69,7 @@ const chainBase = 0x9E3779B97F4A7C15
 
 func newStory(t *testing.T, c *cluster.Cluster) *story {
 	s := &story{t: t, cluster: c, rand: newRand(t), records: 24_000, kills: 3, rounds: 1, began: time.Now()}
-	if *full {
+	if testflag.Soak() {
 		s.records, s.kills = 200_000, 20
 	}
 	if *kills > 0 {
@@ -382,9 +380,7 @@ func TestFunctionMutantsMatch(t *testing.T) {
 
 // TestFunctionMutants: TestFunctions finds nodes that process parts twice, leave parts out, or forget finished parts.
 func TestFunctionMutants(t *testing.T) {
-	if !*functionMutants {
-		t.Skip("it takes minutes; run it with -kill.mutants")
-	}
+	testflag.SoakOnly(t, "builds and runs a binary for each mutation")
 	for name, m := range functionMutations {
 		t.Run(name, func(t *testing.T) {
 			binary := clustertest.Binary(t, "-overlay", clustertest.Overlay(t, m.file, "", m.wrong))

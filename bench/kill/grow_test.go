@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestGrow restarts nodes in an orderly way under load, adds an empty node, which gets replicas, and kills it. The full
@@ -62,7 +63,7 @@ func (g *growth) run(ctx context.Context) error {
 	if err := g.killAndStart(ctx, fourth); err != nil {
 		return fmt.Errorf("killing the node that joined: %w", err)
 	}
-	if !*full {
+	if !testflag.Soak() {
 		return nil
 	}
 	if err := g.replace(ctx, g.cluster.Nodes()[1]); err != nil {

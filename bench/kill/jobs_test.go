@@ -10,8 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestJobsAndMessages adds 1 to many counters by a job, and then sends a call from each of as many keys to one counter in
@@ -21,10 +23,7 @@ func TestJobsAndMessages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes; not with -short")
 	}
-	counters, lasts := 5_000, 8*time.Second
-	if *full {
-		counters, lasts = 200_000, 2*time.Minute
-	}
+	counters := testflag.Size(5_000, 200_000)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	c, rng := newCluster(t), newRand(t)
@@ -46,7 +45,7 @@ func TestJobsAndMessages(t *testing.T) {
 	}
 	require.NoError(t, w.Close())
 
-	slow := client.JobRate(uint64(counters) / uint64(lasts/time.Second))
+	slow := outlastKills(counters)
 	finish := func(job *client.Job, err error) {
 		t.Helper()
 		require.NoError(t, err)
@@ -74,29 +73,40 @@ func TestJobsAndMessages(t *testing.T) {
 	require.Equal(t, last, string(item.Value))
 }
 
-// finishAmongKills waits for the success of a job. Meanwhile it kills each node and the first one again, or with -full one after
-// another until the job has ended.
+// outlastKills limits a job over so many keys to a rate at which it takes three minutes. finishAmongKills lifts the limit.
+func outlastKills(keys int) client.JobOption { return client.JobRate(uint64(keys) / 180) }
+
+// finishAmongKills kills each node in turn while a job is running, and waits for the job to succeed. A soak run goes on
+// killing until then. Other runs lift the job's rate limit, and kill one more node while the job runs at full speed.
 func finishAmongKills(ctx context.Context, t *testing.T, c *cluster.Cluster, rng *rand.Rand, job *client.Job) client.JobStatus {
 	t.Helper()
-	ended := make(chan error, 1)
-	go func() { ended <- job.Wait(ctx) }()
-	for kills := 0; ; {
-		select {
-		case err := <-ended:
-			require.NoError(t, err)
-			require.GreaterOrEqual(t, kills, 3, "the job ended before all nodes were killed")
-			t.Logf("job %s: %d kills", job.ID(), kills)
-			status, err := job.Status(ctx)
-			require.NoError(t, err)
-			return status
-		case <-time.After(time.Duration(rng.IntN(1000)) * time.Millisecond):
-		}
-		if kills == 4 && !*full {
-			continue
-		}
-		n := c.Nodes()[kills%3]
+	status := func() client.JobStatus {
+		s, err := job.Status(ctx)
+		require.NoError(t, err)
+		return s
+	}
+	kills := 0
+	killWithin := func(d time.Duration) {
+		time.Sleep(time.Duration(rng.Int64N(int64(d))))
+		n := c.Nodes()[kills%len(c.Nodes())]
 		require.NoError(t, n.Kill())
 		require.NoError(t, n.Start(ctx))
 		kills++
 	}
+	for range c.Nodes() {
+		killWithin(time.Second)
+	}
+	require.Equal(t, client.JobRunning, status().State, "the job ended before all nodes were killed")
+	if testflag.Soak() {
+		for status().State == client.JobRunning {
+			killWithin(time.Second)
+		}
+	} else {
+		require.NoError(t, check.Poll(ctx, time.Minute, func() (bool, error) { return status().Visited > 0, nil }))
+		require.NoError(t, job.SetRate(ctx, 0))
+		killWithin(20 * time.Millisecond)
+	}
+	require.NoError(t, job.Wait(ctx))
+	t.Logf("job %s: %d kills", job.ID(), kills)
+	return status()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // size is the amount of work in TestKill.
@@ -20,7 +21,7 @@ type size struct {
 
 func sizes() size {
 	s := size{writes: 2000, kills: 3, Pace: check.DefaultPace()}
-	if *full {
+	if testflag.Soak() {
 		s = size{writes: 50_000, kills: 20, Pace: check.Pace{
 			Between: 3 * time.Second, Down: 4 * time.Second, Paused: 5 * time.Second, MovesEvery: 2 * time.Second, Patience: time.Minute,
 		}}

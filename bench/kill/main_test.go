@@ -14,10 +14,10 @@ import (
 	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 var (
-	full   = flag.Bool("kill.full", false, "the full size: many writes and kills, minutes long")
 	seed   = flag.Uint64("kill.seed", 0, "seed of the choices of faults; 0: a new one")
 	keep   = flag.Bool("kill.keep", false, "keep logs and data")
 	race   = flag.Bool("kill.race", false, "run nodes built with the race detector")
@@ -27,7 +27,10 @@ var (
 	writes = flag.Int("kill.writes", 0, "how many acknowledged writes of unique keys at least; 0: as the size says")
 )
 
-func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
+func TestMain(m *testing.M) {
+	testflag.Parallel(testflag.Size(3, 2)) // at their default sizes the tests mostly wait for elections
+	os.Exit(clustertest.Main(m))
+}
 
 // newCluster creates a cluster as the flags say.
 func newCluster(t *testing.T) *cluster.Cluster {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestQueryInto joins and groups records and writes the groups into a keyspace, while one node after another is killed. Every row
@@ -18,10 +19,7 @@ func TestQueryInto(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes; not with -short")
 	}
-	groups, lasts := 5_000, 5*time.Second
-	if *full {
-		groups, lasts = 300_000, time.Minute
-	}
+	groups := testflag.Size(5_000, 300_000)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	c, rng := newCluster(t), newRand(t)
@@ -48,7 +46,7 @@ func TestQueryInto(t *testing.T) {
 	job, err := db.QueryInto(ctx, sales.All(), client.Query{
 		GroupBy: []string{"item"}, Aggregates: []string{"sum(s.price * item) as total"},
 		Joins: []client.Join{{Span: shops.All(), As: "s", On: "shop == s.key"}},
-	}, totals, "{item}", client.JobRate(uint64(groups)/uint64(lasts/time.Second)))
+	}, totals, "{item}", outlastKills(groups))
 	require.NoError(t, err)
 	require.EqualValues(t, groups, finishAmongKills(ctx, t, c, rng, job).Visited)
 

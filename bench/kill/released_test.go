@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -55,7 +56,7 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 		require.NoError(t, n.Start(ctx))
 		require.NoError(t, l.AwaitHealthy(ctx, 3))
 	}
-	if *full {
+	if testflag.Soak() {
 		for range 20 {
 			n := c.Nodes()[rng.IntN(3)]
 			exchange(n, !old[n])

@@ -3,8 +3,8 @@
 // must be there afterwards. A second test measures how the cluster follows a hot spot.
 //
 //	go test ./bench/operate -v                                                 a small version, without the hot spot
-//	go test ./bench/operate -run TestOperations -operate.full -timeout 30m -v  more ranges, data and clients
-//	go test ./bench/operate -run TestHotSpot -operate.full -timeout 30m -v     about six minutes
+//	LOCUS_SOAK=1 go test ./bench/operate -run TestOperations -timeout 30m -v   more ranges, data and clients
+//	LOCUS_SOAK=1 go test ./bench/operate -run TestHotSpot -timeout 30m -v      about six minutes
 //
 // Start reading at TestOperations.
 package operate

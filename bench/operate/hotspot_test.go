@@ -18,6 +18,7 @@ import (
 
 	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 var (
@@ -40,9 +41,7 @@ const (
 // machine for each node, the node that leads most of the requests would limit the throughput. The model leaves out the work
 // of followers, and assumes that the ranges would be split as they are at this machine's rate of requests.
 func TestHotSpot(t *testing.T) {
-	if !*full {
-		t.Skip("minutes long; only with -operate.full")
-	}
+	testflag.SoakOnly(t, "takes about six minutes")
 	s := newSite(t, nodes, 10)
 	s.fill(100)
 	h := &hotLoad{site: s}

@@ -17,7 +17,6 @@ import (
 )
 
 var (
-	full  = flag.Bool("operate.full", false, "the full size, minutes long")
 	keep  = flag.Bool("operate.keep", false, "keep logs and data")
 	level = flag.String("operate.log-level", "warn", "the nodes' --log-level")
 )

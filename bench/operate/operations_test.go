@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestOperations adds a fifth node, restarts all in turn, drains one, and decommissions a live and a killed one. No request
@@ -25,7 +26,7 @@ import (
 // replicas may be the only one that can be read as far back as the beginning, and its removal would wait (rule C9).
 func TestOperations(t *testing.T) {
 	ranges, workers, pause, ballast := 8, 4, 5*time.Millisecond, 0
-	if *full {
+	if testflag.Soak() {
 		ranges, workers, pause, ballast = 50, 32, 0, 10<<10
 	}
 	s := newSite(t, nodes-1, ranges)

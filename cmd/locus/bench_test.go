@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/bench/functions"
 	loadgen "github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/sidebyside"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 func TestBench(t *testing.T) {
@@ -234,7 +235,8 @@ func TestBenchPeers(t *testing.T) {
 // TestBenchPeersInterrupted: a signal in any phase ends the comparison, and no process and no file is left.
 func TestBenchPeersInterrupted(t *testing.T) {
 	t.Parallel()
-	for _, at := range []string{"starting three nodes", "loading 500 keys into locus (3 ranges)", "round 1 of " + endless + ": counter"} {
+	phases := []string{"starting three nodes", "loading 500 keys into locus (3 ranges)", "round 1 of " + endless + ": counter"}
+	for _, at := range testflag.Size(phases[2:], phases) {
 		t.Run(at, func(t *testing.T) {
 			p, out, errs, tmp := startPeers(t, "--rounds", endless)
 			r := bufio.NewReader(errs)

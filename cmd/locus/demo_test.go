@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // alive says whether a process runs. A zombie does not count: processes that the demo leaves behind become children of
@@ -104,7 +106,7 @@ func TestDemo(t *testing.T) {
 // TestDemoInterrupted sends the demo a signal in several phases. It must end with status 130 and leave nothing behind.
 func TestDemoInterrupted(t *testing.T) {
 	t.Parallel()
-	for _, at := range []string{"started in", "4. Functions", "killed node"} {
+	for _, at := range testflag.Size([]string{"started in"}, []string{"started in", "4. Functions", "killed node"}) {
 		t.Run(at, func(t *testing.T) {
 			p, tmp := startDemo(t)
 			r := bufio.NewReader(p.out)

@@ -12,14 +12,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/udf/local"
 )
 
 // TestFunctionLogs follows the log of a function while it is called, across a crash of the node, until Ctrl-C.
 func TestFunctionLogs(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	node, b := spawnNode(t, "--data", dir)
+	args := []string{"--data", t.TempDir(), "--listen", testport.Reserve(t), "--gossip-listen", testport.Any, "--http-listen", testport.Any}
+	node, b := spawnNode(t, args...)
 	env := map[string]string{"LOCUS_ADDR": b.Address}
 	require.Zero(t, cli(t, env, "fn", "register", "panic", "../../udf/wasm/testdata/everything.wasm").code)
 	cli(t, env, "fn", "logs", "panic").is(t, "")
@@ -54,7 +55,7 @@ func TestFunctionLogs(t *testing.T) {
 	call()
 	require.NoError(t, node.Process.Kill())
 	node.ends(t)
-	spawnNode(t, "--data", dir, "--listen", b.Address)
+	spawnNode(t, args...)
 	call()
 	require.NoError(t, follower.Process.Signal(os.Interrupt))
 	require.NoError(t, follower.Wait(), follower.err.String())

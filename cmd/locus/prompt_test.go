@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/server"
 )
 
@@ -262,12 +263,13 @@ func TestShellOutlivesItsNode(t *testing.T) {
 	t.Parallel()
 	start := func(o server.Options) *server.Node {
 		o.Insecure, o.Logger, o.Data = true, slog.New(slog.DiscardHandler), cmp.Or(o.Data, t.TempDir())
+		o.GossipListen, o.HTTPListen = testport.Any, testport.Any
 		n, err := server.Start(t.Context(), o)
 		require.NoError(t, err)
 		return n
 	}
 	data := t.TempDir()
-	n := start(server.Options{Data: data, Listen: "127.0.0.1:0"})
+	n := start(server.Options{Data: data, Listen: testport.Reserve(t)})
 	addr := n.Addr()
 	require.NoError(t, n.Stop(t.Context()))
 

@@ -10,10 +10,10 @@ import (
 // TestSim: the same seeds give the same summary, which is the last line, except for the time that it took.
 func TestSim(t *testing.T) {
 	t.Parallel()
-	line := strings.Fields("sim --seeds 3 --first-seed 4 --steps 60")
+	line := strings.Fields("sim --seeds 2 --first-seed 4 --steps 60")
 	a := cli(t, nil, line...)
 	require.Zero(t, a.code, a.err)
-	require.Regexp(t, `^3 seeds from 4: .* simulated, steps \d+, operations 180, elections .*; in .*s, [0-9.]+ seeds a second\n$`, a.out)
+	require.Regexp(t, `^2 seeds from 4: .* simulated, steps \d+, operations 120, elections .*; in .*s, [0-9.]+ seeds a second\n$`, a.out)
 	summary := func(out string) string {
 		sum, _, _ := strings.Cut(out, "; in ")
 		return sum

@@ -138,7 +138,7 @@ var components = []component{
 		because: "a backup reads the cluster as every program can, with its user's rights",
 	},
 	{
-		path: "backup/s3", knows: nil,
+		path: "backup/s3", knows: nil, tests: []string{"internal/testport"},
 		because: "a bucket keeps files and does not know what is in them",
 	},
 	{
@@ -191,7 +191,7 @@ var components = []component{
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},
 	{
-		path: "deploy", knows: nil, tests: []string{"client", "server", "udf"},
+		path: "deploy", knows: nil, tests: []string{"client", "internal/testport", "server", "udf"},
 		because: "deploy has files for other programs; its tests compare them with a node",
 	},
 	{

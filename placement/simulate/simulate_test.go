@@ -12,12 +12,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/placement"
 )
 
 var seeds = flag.Uint64("simulate.seeds", 1000, "number of random clusters")
 
 const rangeBytes = 64 << 20
+
+// mostStores is the size of the largest cluster that the tests simulate.
+func mostStores() int {
+	if testing.Short() {
+		return 9
+	}
+	return testflag.Size(99, 1000)
+}
 
 // even returns a cluster in three zones whose ranges have a voter in each, on a store that is drawn from those with the
 // fewest, after the planner has balanced the leases.
@@ -89,7 +98,7 @@ func excess(stores []StoreResult, byZone bool, of func(Share) float64) (most flo
 func replicas(s Share) float64 { return float64(s.Replicas) }
 func weight(s Share) float64   { return float64(s.Leases) + float64(s.Work)/float64(10*time.Millisecond) }
 
-// TestTable plays the planner on 3 to 1,000 stores, and with -v prints the table of docs/testing.md. The least that must be
+// TestTable plays the planner on 3 to 1,000 stores, and with LOCUS_SOAK=1 and -v prints the table of docs/testing.md. The least that must be
 // copied is what the stores have gained in the end.
 func TestTable(t *testing.T) {
 	events := []struct {
@@ -112,7 +121,7 @@ func TestTable(t *testing.T) {
 		}},
 	}
 	for _, size := range []struct{ stores, ranges int }{{3, 300}, {9, 900}, {99, 3000}, {1000, 10_000}} {
-		if testing.Short() && size.stores > 9 {
+		if size.stores > mostStores() {
 			continue
 		}
 		base := even(t, rand.New(rand.NewPCG(1, 1)), size.stores, size.ranges)
@@ -142,7 +151,7 @@ func TestTable(t *testing.T) {
 // for a minute at a time, and as much again from second to second.
 func TestL11NoiseMovesNothing(t *testing.T) {
 	for _, size := range []struct{ stores, ranges int }{{3, 30}, {9, 180}, {99, 1000}, {1000, 10_000}} {
-		if testing.Short() && size.stores > 9 {
+		if size.stores > mostStores() {
 			continue
 		}
 		rng := rand.New(rand.NewPCG(2, 2))

@@ -1,15 +1,13 @@
 package pipeline
 
 import (
-	"flag"
 	"testing"
 
 	"github.com/locuskv/locus/internal/mutation"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
-var mutate = flag.Bool("pipeline.mutations", false, "build the package with one fault at a time, and expect a test to fail")
-
-// TestMutationsAreFound always checks that each mutation fits the source. With -pipeline.mutations it runs them.
+// TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.
 func TestMutationsAreFound(t *testing.T) {
 	for _, m := range []struct{ name, file, old, new, test string }{
 		{"H1 both outputs are read", "stage.go", ".Overlaps(input) })", ".Overlaps(input) && false })", "TestH1"},
@@ -30,7 +28,7 @@ func TestMutationsAreFound(t *testing.T) {
 			if m.test == "TestH4Disk" {
 				pkg = "../shuffle"
 			}
-			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: pkg, Test: m.test}.Check(t, *mutate)
+			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: pkg, Test: m.test}.Check(t, testflag.Soak())
 		})
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+
+	"github.com/locuskv/locus/internal/child"
 )
 
 // nodes is the number of nodes of the demo: the fewest that lose no data and stay available when one is killed.
@@ -53,9 +55,13 @@ func (c *cluster) start(ctx context.Context) error {
 // startNode starts a node: on free ports the first time, and on the same ports later.
 func (c *cluster) startNode(ctx context.Context, i int) error {
 	p := c.procs[i]
-	listen, gossip, http := "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	if p.ready.Address != "" {
-		listen, gossip, http = p.ready.Address, p.ready.Gossip, p.ready.HTTP
+	listen, gossip, http := p.ready.Address, p.ready.Gossip, p.ready.HTTP
+	if listen == "" {
+		free, err := child.FreeAddresses(3) // ports that the kernel chooses could be taken while the node is down
+		if err != nil {
+			return err
+		}
+		listen, gossip, http = free[0], free[1], free[2]
 	}
 	p.args = []string{
 		"start", "--insecure", "--output", "json", "--data", filepath.Join(c.dir, fmt.Sprintf("node%d", i+1)),
