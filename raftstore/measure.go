@@ -73,7 +73,11 @@ func (s *replicaState) noteMeasured(m *locuspb.Measured) {
 func (s *replicaState) size() (bytes, records uint64) {
 	m := &s.measured
 	bytes = m.bytes + s.applied.Bytes
-	return bytes - min(bytes, m.counted.Bytes), m.records + s.applied.Records - min(s.applied.Records, m.counted.Records)
+	if bytes <= m.counted.Bytes {
+		return 0, 0
+	}
+	// Records fall only with the next measurement: a sweep also deletes those that the last one left out as expired.
+	return bytes - m.counted.Bytes, m.records + s.applied.Records - min(s.applied.Records, m.counted.Records)
 }
 
 // recordSize estimates the size of a record that an entry deletes from a state. An ordinary delete lowers the counted
