@@ -12,6 +12,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/y"
 
+	"github.com/locuskv/locus/raftstore/engine/internal/lsm"
 	"github.com/locuskv/locus/raftstore/engine/internal/mismatch"
 	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
@@ -90,7 +91,7 @@ func tablesNear(db *badger.DB, key []byte) []uint64 {
 // only watch for mismatches: it also verifies each input once, through the page cache that the compaction reads.
 type compactionGuard struct {
 	damage *damageState
-	db     atomic.Pointer[badger.DB] // nil until Badger is open
+	tree   atomic.Pointer[lsm.Tree] // nil until Badger is open
 
 	mu struct {
 		sync.Mutex
@@ -114,8 +115,8 @@ func (g *compactionGuard) check() error {
 	var watch mismatch.Watch // the goroutine was started for this compaction
 	if !watch.Quiet() && watch.Met() {
 		var suspects []uint64
-		if db := g.db.Load(); db != nil {
-			suspects = compactionInputs(db)
+		if tree := g.tree.Load(); tree != nil {
+			suspects = tree.InputIDs()
 		}
 		return g.damage.locate("a compaction met a block that does not match its checksum", suspects)
 	}
@@ -127,15 +128,15 @@ func (g *compactionGuard) check() error {
 // every table counts as an input.
 func (g *compactionGuard) verifyInputs() (err error) {
 	var inputs []uint64
-	db := g.db.Load()
-	if db != nil {
-		inputs = compactionInputs(db)
+	tree := g.tree.Load()
+	if tree != nil {
+		inputs = tree.InputIDs()
 	} else if inputs, err = liveTables(g.damage.dir); err != nil {
 		return err
 	}
 	verified := make(map[uint64]bool, len(inputs))
 	for _, id := range inputs {
-		if db != g.db.Load() {
+		if tree != g.tree.Load() {
 			return g.verifyInputs()
 		}
 		if !g.mu.verified[id] {

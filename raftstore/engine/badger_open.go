@@ -96,21 +96,19 @@ func (b *Badger) open(o BadgerOptions) error {
 	if b.db, err = badger.OpenManaged(badgerOptions(o, b.log)); err != nil {
 		return explainRefusal(o.Dir, err)
 	}
-	guard.db.Store(b.db)
-	if err := b.tables.attach(b.db); err != nil {
-		b.tables.detach()
-		return errors.Join(err, b.db.Close())
+	if err = b.tables.attach(b.db); err == nil {
+		guard.tree.Store(b.tables.pacer.tree)
+		err = b.check(o)
 	}
-	if err := b.check(o); err != nil {
-		b.tables.detach()
-		return errors.Join(err, b.db.Close())
+	if err == nil {
+		b.logs, err = openMemLogs(o, b.log, b.tables)
 	}
-	if b.logs, err = openMemLogs(o, b.log, b.tables); err != nil {
+	if err != nil {
 		b.tables.detach()
 		return errors.Join(err, b.db.Close())
 	}
 	b.log.onRotate = func() {
-		b.synced.written(b.logs.active, memTableSeq(b.db))
+		b.synced.written(b.logs.active, b.tables.pacer.tree.MemTableVersion())
 		b.logs.onRotate()
 	}
 	b.maxSeq.Store(b.db.MaxVersion())

@@ -51,7 +51,9 @@
 //   - The MANIFEST keeps a change whose sync failed, although the tables that it names were deleted. The next open
 //     removes the change (badger_manifest.go).
 //   - Flatten runs for as long as new tables are written, and has no way to be cancelled. Reclaim ends it from within
-//     one of its log calls.
+//     one of its log calls. Rewrite uses it for level 0 only (badger_rewrite.go).
+//   - Compactions run at full speed, their memory has no bound, and writes go from full speed to none when they fall
+//     behind. Therefore they are paced, and their debt is reported as Pressure (badger_pacer.go, internal/lsm).
 //   - A block whose checksum is wrong reads as the end of its table, without an error. Therefore reads and compactions
 //     are guarded (badger_guard.go), and a scrub verifies what nobody reads (badger_scrub.go). The first damage stops
 //     the engine for good (badger_damage.go). Known gap: a read does not notice damage to a table's index, nor all
@@ -76,7 +78,7 @@
 // Start with engine.go, then Apply and Sync in badger.go, then undo.go. value.go and scan.go know the format of user
 // records.
 //
-// Locks: Memory has one mutex. Badger.discarding, Badger.flattening and compactionGuard.mu are taken before Badger's own
-// locks, and compactionGuard.mu before damageState.locating. All other locks here may be taken while Badger holds its
-// own, so Badger is never called under them.
+// Locks: Memory has one mutex. Badger.discarding, Badger.flattening, Badger.writing, tableWatcher.turn and the locks of
+// compactionGuard and damageState are taken before that of lsm.Tree and before Badger's own locks. All other locks here may
+// be taken while Badger holds its own, so Badger is never called under them.
 package engine

@@ -2,6 +2,7 @@ package lsm
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4/table"
 )
@@ -15,7 +16,7 @@ type Inputs struct {
 
 // Inputs returns the inputs of all running compactions together.
 func (t *Tree) Inputs() (in Inputs) {
-	ids := t.inputIDs()
+	ids := t.inputs()
 	for _, l := range t.levels {
 		l.each(func(tb *table.Table) {
 			if _, ok := ids[tb.ID()]; ok {
@@ -27,7 +28,10 @@ func (t *Tree) Inputs() (in Inputs) {
 	return in
 }
 
-func (t *Tree) inputIDs() map[uint64]struct{} {
+// InputIDs returns the ids of the tables that running compactions read, ascending.
+func (t *Tree) InputIDs() []uint64 { return slices.Sorted(maps.Keys(t.inputs())) }
+
+func (t *Tree) inputs() map[uint64]struct{} {
 	t.compactingMu.RLock()
 	defer t.compactingMu.RUnlock()
 	return maps.Clone(*t.compacting)

@@ -29,7 +29,7 @@ const scanLinger = time.Second
 func (t *Tree) Advise(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	inputs := t.inputIDs()
+	inputs := t.inputs()
 	for _, l := range t.levels {
 		l.each(func(tb *table.Table) {
 			a := t.mu.advice[tb.ID()]

@@ -1,8 +1,8 @@
 // Package lsm observes and steers the LSM tree of an open Badger database, where Badger has no option for it.
 //
-// It finds a few unexported fields by reflection: the tables of each level, the tables that are being compacted, and the
-// pool of buffers for building tables. Attach checks the name and type of each, so a release of Badger that changes them
-// fails to open instead of misbehaving. The fields are accessed under Badger's own locks.
+// It finds a few unexported fields by reflection: the tables of each level, the tables that are being compacted, the pool
+// of buffers for building tables, and the active memtable. Attach checks the name and type of each, so a release of Badger
+// that changes them fails to open instead of misbehaving. The fields are accessed under Badger's own locks.
 //
 // Nothing here changes what a read returns or what a compaction writes. It only influences which compactions Badger
 // chooses, how much memory it keeps, and how the kernel reads its files.
@@ -65,7 +65,13 @@ func Attach(db *badger.DB) (t *Tree, err error) {
 		t.levels = append(t.levels, level{field[sync.RWMutex](l, "RWMutex"), field[[]*table.Table](l, "tables"), field[int64](l, "totalSize")})
 	}
 	t.mu.padding, t.mu.advice = make([]int64, len(t.levels)), map[uint64]advice{}
+	t.MemTableVersion() // checks the field
 	return t, nil
+}
+
+// MemTableVersion returns the highest version in the active memtable. REQUIRES: no other goroutine writes.
+func (t *Tree) MemTableVersion() uint64 {
+	return *field[uint64](reflect.ValueOf(t.db).Elem().FieldByName("mt").Elem(), "maxVersion")
 }
 
 // field returns the address of a struct's field. It panics unless the field has type T.
