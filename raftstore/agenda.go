@@ -23,10 +23,9 @@ import (
 // none is forgotten.
 
 const (
-	// maxAgendaRecords and maxAgendaBytes bound what is kept in memory: the records of one range, and the bytes of all
+	// maxAgendaRecords and Options.WaitingBytes bound what is kept in memory: the records of one range, and the bytes of all
 	// ranges of a store.
 	maxAgendaRecords = 10_000
-	maxAgendaBytes   = 64 << 20
 	// minAgendaRecords is what a range keeps even if the store's bytes are used up, so that each range goes on.
 	minAgendaRecords = 16
 	// maxStarted bounds the records of a range that are acted on at a time.
@@ -135,7 +134,7 @@ func (a *agenda) addLocked(key string, d dueRecord) {
 	a.mu.waiting.Set(place, d)
 	a.mu.dueAt[key] = d.due
 	a.count(int64(len(key)) + dueOverhead)
-	for n := a.mu.waiting.Len(); n > maxAgendaRecords || n > minAgendaRecords && a.r.store.agendas.bytes.Load() > maxAgendaBytes; n-- {
+	for n := a.mu.waiting.Len(); n > maxAgendaRecords || n > minAgendaRecords && a.r.store.agendas.bytes.Load() > a.r.store.opts.WaitingBytes; n-- {
 		last, dropped, _ := a.mu.waiting.PopMax()
 		delete(a.mu.dueAt, dropped.engineKey())
 		a.count(-int64(len(last)-8) - dueOverhead)

@@ -114,7 +114,7 @@ func TestAgendaIsBounded(t *testing.T) {
 	c := newTestCluster(t, 1)
 	l := newAgendaLog(c)
 	n := c.node(1)
-	n.agendas.bytes.Add(maxAgendaBytes) // other ranges have used up the store's bytes
+	n.agendas.bytes.Add(n.opts.WaitingBytes) // other ranges have used up the store's bytes
 	const tasks = 5 * minAgendaRecords
 	for i := range tasks {
 		c.setRecords(testRange, c.dueTask("k", fmt.Sprintf("%02d", i), 10*time.Second+time.Duration(tasks-i)*time.Millisecond))
@@ -139,7 +139,7 @@ func TestAgendaIsBounded(t *testing.T) {
 	if len(slices.Compact(started)) != tasks || len(started) != tasks {
 		t.Errorf("%d tasks were started, %d of them different", len(started), len(slices.Compact(started)))
 	}
-	if a.mu.bytes != 0 || n.agendas.bytes.Load() != maxAgendaBytes || n.agendas.active.Len() != 0 {
+	if a.mu.bytes != 0 || n.agendas.bytes.Load() != n.opts.WaitingBytes || n.agendas.active.Len() != 0 {
 		t.Errorf("an empty agenda counts %d bytes, and %d agendas are active", a.mu.bytes, n.agendas.active.Len())
 	}
 }

@@ -19,9 +19,8 @@ import (
 // so waking too often does no harm.
 
 const (
-	// maxParkedFeedBytes bounds the requests for changes that are parked in a store, each counted with parkedOverhead.
-	maxParkedFeedBytes = 64 << 20
-	parkedOverhead     = 512
+	// parkedOverhead is what each parked request counts towards Options.WaitingBytes beside its own size.
+	parkedOverhead = 512
 	// A request for which there is no room is refused with unparkedPause, so that its client asks about once a second. If its
 	// position is older than unparkedAge, it gets an empty page instead: a position that never moves becomes too old.
 	unparkedPause = time.Second
@@ -139,7 +138,7 @@ func (q *feedRequest) wait(f *rangeFeed, empty *page) {
 		}))
 		return
 	}
-	if s.feeds.parkedBytes.Load() >= maxParkedFeedBytes {
+	if s.feeds.parkedBytes.Load() >= s.opts.WaitingBytes {
 		if empty.to.Sub(hlc.Timestamp(q.op.From)) > unparkedAge {
 			q.answer(empty)
 			return

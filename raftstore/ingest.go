@@ -140,13 +140,10 @@ func (g *ingest) wipeStep() {
 		g.loadStep()
 		return
 	}
-	keys, rest, err := keysIn(g.a.s.engine, g.wipe[0], g.a.seq, wipeBatch)
+	rest, err := g.a.wipeSome(g.wipe[0])
 	if err != nil {
 		g.a.s.fatal(err)
 		return
-	}
-	for _, k := range keys {
-		g.put(engine.Op{Key: k, Delete: true})
 	}
 	if g.wipe[0] = rest; rest.Empty() {
 		g.wipe = g.wipe[1:]

@@ -35,6 +35,7 @@ type Metrics struct {
 	ScanCache            scancache.Stats
 	Gaps                 gapcache.Stats
 	Elections            uint64
+	ExpiredRecords       uint64 // deleted by replicas of this store
 	LeaseTransfers       uint64 // to replicas of this store
 	Quiesced             uint64
 	OptimisticRuns       uint64
@@ -143,8 +144,8 @@ func (s *Store) Collect() Metrics {
 		CommittedEntries: m.commits.Load(), AppliedEntries: m.applied.Load(), AppliedBytes: m.bytes.Load(), RefusedEntries: m.refused.Load(),
 		EngineCommits: m.commitsToEngine.Load(), EngineWrites: m.writesToEngine.Load(),
 		AcknowledgedCommands: m.acks.Load(), Reads: m.reads.Load(), ReadRounds: m.rounds.Load(), LeaseReads: m.leased.Load(), RowCache: s.rows.Stats(), ScanCache: s.scans.Stats(), Gaps: s.gaps.Stats(),
-		LeaseTransfers: m.transfers.Load(),
-		Elections:      m.elections.Load(), Quiesced: m.quiescences.Load(), OptimisticRuns: m.runs.Load(), OptimisticReruns: m.reruns.Load(), Splits: m.splits.Load(), SnapshotsSent: m.sent.Load(),
+		LeaseTransfers: m.transfers.Load(), ExpiredRecords: s.agendas.sweeper.deleted.Load(),
+		Elections: m.elections.Load(), Quiesced: m.quiescences.Load(), OptimisticRuns: m.runs.Load(), OptimisticReruns: m.reruns.Load(), Splits: m.splits.Load(), SnapshotsSent: m.sent.Load(),
 		SnapshotsApplied: m.restored.Load(), Checkpoints: m.checkpoints.Load(), ReplicasRemoved: m.removals.Load(),
 		UndoneSequences: m.undo.Load(), Changes: m.changesRead.Load(), SessionRefusals: m.crowded.Load(),
 		Transactions: m.transactions.Load(), TransactionsRepeated: m.transactionsRepeated.Load(), LockWaits: m.lockWaits.Load(), LocksAbandoned: m.locksAbandoned.Load(),

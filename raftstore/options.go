@@ -143,6 +143,9 @@ type Options struct {
 	// ExpiryBytes bounds the memory in which the store's leaseholders list the keys that expire next. Expired records
 	// that are not listed are found later, by a scan. Default 32 MiB.
 	ExpiryBytes int64
+	// WaitingBytes bounds the memory for the due times of tasks and messages, and as much again that of parked requests for
+	// changes. Default 64 MiB.
+	WaitingBytes int64
 	// CellBytes is about how many bytes of records a function's result is remembered for. Default 1 MiB.
 	CellBytes int
 	// GapRecords is the number of consecutive deleted or expired records that a reader steps over before it looks for a
@@ -166,15 +169,15 @@ type Options struct {
 	// DiskNearlyFull says whether the disk is nearly full. Then logs keep no entries for followers that are away. Default:
 	// it never is.
 	DiskNearlyFull func() bool
-	// ReclaimKeys is the number of keys that must have been deleted before the store makes the engine free their space,
-	// after the retention window has passed. Fewer are enough if they made up much of the store, or were large. Default
-	// 100,000. If it is negative, the store never does this.
+	// ReclaimKeys is the least number of deleted keys for which the store makes the engine rewrite its files, after the
+	// retention window has passed. A record counts once more for each 64 bytes. The records must also make up a quarter of
+	// the engine, unless the disk is nearly full. Default 100,000. If it is negative, the store never does this.
 	ReclaimKeys int64
 	// Retention is how far back a timestamp can be read. Default 10 minutes.
 	Retention time.Duration
 	// UnreadKept bounds how long changes are kept for a trigger or a window job that does not read them (rule Y4). Default 1 hour.
 	UnreadKept time.Duration
-	// Flow configures how the store slows its writers.
+	// Flow bounds the queues of all ranges together.
 	Flow FlowOptions
 }
 
@@ -210,6 +213,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.RowCacheBytes, 256<<20)
 	setDefault(&o.ScanCacheBytes, 256<<20)
 	setDefault(&o.TailBytes, 4<<20)
+	setDefault(&o.WaitingBytes, 64<<20)
 	setDefault(&o.ExpiryBytes, 32<<20)
 	setDefault(&o.CellBytes, 1<<20)
 	setDefault(&o.CheckpointBytes, 16<<20)

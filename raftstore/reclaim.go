@@ -41,9 +41,6 @@ const (
 	deletedKeyBytes = 64
 )
 
-// recordGarbage is the kind of the store record with the garbage.Ledger.
-const recordGarbage = 9
-
 // reclaimer decides when the engine rewrites its files.
 type reclaimer struct {
 	garbage.Ledger

@@ -45,6 +45,8 @@ const (
 	recordClusterVersion = 4
 	// Keys with many deleted records behind them: gapHints. NB: 5 is reserved for lost stores.
 	recordGaps = 6
+	// recordGarbage counts the deleted bytes whose space is not freed yet: garbage.Ledger.
+	recordGarbage = 9
 )
 
 // dataKey returns the engine key of a global key.

@@ -417,7 +417,7 @@ func TestParkedFeedsAreBounded(t *testing.T) {
 	c := newTestCluster(t, 1)
 	n := c.node(1)
 	op := parking(changesOf("a", "z", c.ok(testRange, put("x", "1")).ts()))
-	op.Where = strings.Repeat(" ", maxParkedFeedBytes/8)
+	op.Where = strings.Repeat(" ", int(c.node(1).opts.WaitingBytes/8))
 	for range 8 {
 		n.readChanges(testRange, op)
 	}

@@ -91,6 +91,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.
 		RowCacheBytes: plan.RowCache, MaxQueuedBytes: int(min(32<<20, plan.Commands/4)), TailBytes: plan.Tails / 16,
+		WaitingBytes: plan.Waiting, ExpiryBytes: plan.Expiries,
 		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
 		Gate: &n.gate, RaiseFormat: n.dir.raise,
 		Evaluator: &evaluator{

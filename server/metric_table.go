@@ -145,6 +145,7 @@ var metricTable = []struct {
 	{"locus_writes_overloaded_total", "Writes that were refused because too many were waiting in the store. Clients retry them.", counter, func(s *sample) float64 { return float64(s.flow.Refused) }},
 	{"locus_backlog_dropped_total", "Raft messages that were dropped because too many entries were waiting in the store.", counter, func(s *sample) float64 { return float64(s.flow.Dropped) }},
 	{"locus_memory_budget_bytes", "The memory budget of the node (--memory).", gauge, func(s *sample) float64 { return float64(s.memory) }},
+	{"locus_expired_records_total", "Expired records that replicas here have deleted.", counter, func(s *sample) float64 { return float64(s.store.ExpiredRecords) }},
 	{"locus_scrub_bytes_total", "Bytes of tables whose checksums the scrub has verified.", counter, func(s *sample) float64 { return float64(s.scrub.Bytes) }},
 	{"locus_scrub_last_pass_timestamp_seconds", "When the scrub last finished a pass over all tables; 0 if it never has.", gauge, func(s *sample) float64 { return unixSeconds(s.scrub.LastPass) }},
 	{"locus_engine_tables", "Table files of the engine. Each takes a file descriptor and a memory mapping.", gauge, func(s *sample) float64 { return float64(s.tree.Tables) }},

@@ -169,7 +169,7 @@ type Options struct {
 	// of the machine's memory; at least 768 MiB. See also HeapLimit.
 	Memory int64
 	// MemTableBytes sizes the engine's memtables: 15% of it is the largest entry, which has to hold a range's
-	// session table twice when it splits. Default 64 MiB.
+	// session table twice when it splits. Nodes add up to 4 MiB, so that they flush at different times. Default 64 MiB.
 	MemTableBytes int64
 	// ScanCacheBytes bounds the cache of the records that functions have scanned, which are read from it when
 	// functions run again. Default: a share of Memory; a negative value disables the cache.

@@ -35,33 +35,36 @@ func (n *Node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
 
 // engineOptions returns the options of the node's engine.
 func (n *Node) engineOptions(reserve *vfs.Reserve) engine.BadgerOptions {
+	plan, stagger := n.o.memoryPlan(), staggerOf(n.address)
 	return engine.BadgerOptions{
 		Dir:           n.dir.file(engineDir),
-		MemTableBytes: n.o.MemTableBytes,
-		MemTables:     n.o.memoryPlan().QueuedMemTables,
-		Tuning:        engineTuning(n.capacity(), n.o.memoryPlan().Table, n.address),
+		MemTableBytes: min(mostMemTable, n.o.MemTableBytes+int64(stagger)<<20),
+		MemTables:     plan.QueuedMemTables,
+		Tuning:        engineTuning(n.capacity(), plan.Table, stagger),
 		Reserve:       reserve,
 		Logger:        n.log,
 	}
 }
 
-// engineTuning chooses the shape of the LSM tree for a disk. Tables are as large as it takes to fill the disk with 16,000
-// of them, if there is the memory for that.
-//
-// Replicas receive the same bytes, so equal stores would all compact at the same moment, and a quorum would hide nothing.
-// The size of their compactions therefore depends on the node's address, and differs for consecutive hosts or ports.
-func engineTuning(capacity uint64, largestTable int64, address string) engine.Tuning {
-	const smallDisk, tables = 32 << 30, 16_000
-	stagger := 0
+// staggerOf returns a number from 0 to 4 that differs for consecutive hosts or ports. Replicas receive the same bytes, so
+// equal stores would all flush and compact at the same moment, and a quorum would hide nothing.
+func staggerOf(address string) (stagger int) {
 	for _, c := range address {
 		stagger += int(c)
 	}
+	return stagger % 5
+}
+
+// engineTuning chooses the shape of the LSM tree for a disk. Tables are as large as it takes to fill the disk with 16,000
+// of them, if there is the memory for that.
+func engineTuning(capacity uint64, largestTable int64, stagger int) engine.Tuning {
+	const smallDisk, tables = 32 << 30, 16_000
 	t := engine.Tuning{CompactionRate: 64 << 20}
 	if capacity < smallDisk { // a compaction must fit into the space that stays free
 		t.Level0Tables = 3 + stagger%3
 		return t
 	}
-	t.Level0Tables, t.BaseMemTables, t.TableBytes = 9+stagger%5, 16, min(8<<20, largestTable)
+	t.Level0Tables, t.BaseMemTables, t.TableBytes = 9+stagger, 16, min(8<<20, largestTable)
 	for t.TableBytes < largestTable && uint64(t.TableBytes)*tables < capacity {
 		t.TableBytes *= 2
 	}

@@ -96,6 +96,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The changed certificate files of {{ $labels.instance }} can't be used; a restart would cut the node off"
+      - alert: LocusStoreStalls
+        expr: increase(locus_stall_seconds_total[10m]) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} was stalled in stage {{ $labels.stage }} for more than 10 s within 10 minutes"
+      - alert: LocusWritesSlowed
+        expr: locus_write_pressure > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The compactions of {{ $labels.instance }} do not keep up, so all writes are slowed"
       - alert: LocusReplicaDamaged
         # The counter shows damage that was repaired between two scrapes: the disk or the memory is still to be looked at.
         expr: sum without (instance) (locus_replicas_damaged) > 0 or sum without (instance, result) (increase(locus_range_checks_total{result="damaged"}[1h])) > 0

@@ -276,3 +276,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
             exp_annotations: {summary: "The replicas of a range have not been compared for 4d 0h 0m 0s: locus range check"}
+
+  - name: stalls and write pressure
+    interval: 1m
+    input_series:
+      - {series: 'locus_stall_seconds_total{instance="a", stage="log"}', values: 0x10 30x20}
+      - {series: 'locus_stall_seconds_total{instance="b", stage="log"}', values: 0x10 2x20}
+      - {series: 'locus_write_pressure{instance="a"}', values: 0.7x10}
+      - {series: 'locus_write_pressure{instance="b"}', values: 0.3x10}
+    alert_rule_test:
+      - alertname: LocusStoreStalls
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, stage: log}
+            exp_annotations: {summary: "a was stalled in stage log for more than 10 s within 10 minutes"}
+      - {alertname: LocusStoreStalls, eval_time: 25m}
+      - {alertname: LocusWritesSlowed, eval_time: 4m}
+      - alertname: LocusWritesSlowed
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "The compactions of a do not keep up, so all writes are slowed"}
