@@ -22,8 +22,8 @@ const (
 	// The space that is left must hold compactions, which write before they delete, checkpoints, the log until it is
 	// truncated, incoming snapshots, and what the leaseholders on other stores accept until they learn of the limit.
 	//
-	// The largest compaction rewrites some 900 MiB: five memtables, and a level of eight. Everything else is bounded too,
-	// so a large disk needs no more than mostFree.
+	// A compaction of level 0 usually rewrites up to 2 GB, and the limit rises if it needs more. Everything else is bounded
+	// too, so a large disk needs no more than mostFree.
 	leastFree        = 1 << 30
 	leastFreePercent = 5
 	mostFree         = 4 << 30

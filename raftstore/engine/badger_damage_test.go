@@ -384,6 +384,10 @@ func TestOpenNamesTheDamagedLogOfAFullMemtable(t *testing.T) {
 		require.Equal(t, len(batches), len(contents(t, reopened, 60)))
 		require.NoError(t, reopened.Close())
 	}
+	emptied := copyDir(t, dir)
+	require.NoError(t, os.WriteFile(filepath.Join(emptied, "MANIFEST"), unflushed, 0o600))
+	require.NoError(t, os.Truncate(filepath.Join(emptied, "00001.mem"), 0))
+	requireRefused(t, smallBadger(emptied), filepath.Join(emptied, "00001.mem"))
 	pin.Close()
 	require.NoError(t, e.Close())
 }

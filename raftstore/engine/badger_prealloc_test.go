@@ -140,6 +140,9 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	case <-time.After(2 * time.Second):
 	}
 	require.Equal(t, before, lastTable(t, o.Dir), "no table was written")
+	complete, err := e.Rewrite()
+	require.NoError(t, err)
+	require.False(t, complete, "a rewrite does not queue behind it")
 	require.NoError(t, os.Remove(other))
 	require.NoError(t, <-done)
 	require.Greater(t, lastTable(t, o.Dir), before)

@@ -34,7 +34,7 @@ const (
 	markerSeq ids.Seq = 1
 )
 
-// errRewriteEnded reports that EndReclaim was called.
+// errRewriteEnded reports that EndReclaim was called, or that a compaction lacks disk space.
 var errRewriteEnded = errors.New("the rewrite was ended")
 
 // Rewrite implements Rewriter. It writes fences, flushes them, and has Badger's own compactors move one level after
@@ -108,6 +108,9 @@ func (b *Badger) writeMarkers(ops []Op) (memtable int, err error) {
 
 // compactLevel0 compacts the tables that are in level 0 now, however few they are.
 func (b *Badger) compactLevel0() error {
+	if b.rewriteEnded() {
+		return errRewriteEnded // Flatten would stop the other compactor, and wait for the one that lacks room
+	}
 	tree := b.tables.pacer.tree
 	old := tree.TableIDs(0)
 	tree.Pad(b.lastLevel(), 1) // Flatten does nothing unless two levels have data
@@ -136,13 +139,15 @@ func (b *Badger) drain(level int) error {
 	})
 }
 
-// poll waits for a condition, unless the engine fails or EndReclaim is called.
+func (b *Badger) rewriteEnded() bool { return b.reclaimEnded() || b.tables.room.waiting.Load() > 0 }
+
+// poll waits for a condition, unless the engine fails or the rewrite has to end.
 func (b *Badger) poll(done func() (bool, error)) error {
 	for ; ; time.Sleep(20 * time.Millisecond) {
 		if err := b.log.failure(); err != nil {
 			return err
 		}
-		if b.reclaimEnded() {
+		if b.rewriteEnded() {
 			return errRewriteEnded
 		}
 		if ok, err := done(); ok || err != nil {

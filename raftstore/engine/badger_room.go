@@ -3,6 +3,7 @@ package engine
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,6 +14,8 @@ import (
 // How much of its inputs is left over is estimated from the records that the compaction has dropped before its first
 // table. If many were deleted, it needs little room, and frees much.
 type compactionRoom struct {
+	waiting atomic.Int32 // compactions that lack room
+
 	mu    sync.Mutex
 	begun map[int]*beginning // by the number of Badger's compactor, which runs one compaction at a time
 }
@@ -22,7 +25,7 @@ type beginning struct{ once sync.Once }
 
 // await waits until there is room for the compaction that writes its next table. It gives up when the engine can't go on
 // without the compaction: then it begins, and each of its tables waits on its own.
-func (c *compactionRoom) await(t *tableWatcher, compactor int, bytes int64) {
+func (c *compactionRoom) await(t *tableWatcher, compactor int, kept float64) {
 	c.mu.Lock()
 	if c.begun == nil {
 		c.begun = map[int]*beginning{}
@@ -35,13 +38,16 @@ func (c *compactionRoom) await(t *tableWatcher, compactor int, bytes int64) {
 	c.mu.Unlock()
 	b.once.Do(func() {
 		for warned := false; ; time.Sleep(100 * time.Millisecond) {
-			err := t.disk.EnsureFree(bytes, math.MaxInt64) // without releasing the reserve
+			bytes := int64(kept * float64(t.pacer.tree.Inputs().Bytes)) // it falls when another compaction ends
+			err := t.disk.EnsureFree(bytes, math.MaxInt64)              // without releasing the reserve
 			if err == nil || t.pressed() != nil {
 				return
 			}
 			if !warned {
 				t.log.to.Warn("a compaction does not begin before the disk has room for all of its tables", "error", err)
 				warned = true
+				c.waiting.Add(1)
+				defer c.waiting.Add(-1)
 			}
 		}
 	})
@@ -57,8 +63,10 @@ func (c *compactionRoom) end(compactor int) {
 // CompactionRoom is how much disk space the engine needs for the next compaction of its first level. With less free
 // space that compaction would not begin, and later nothing could be written any more.
 func (b *Badger) CompactionRoom() int64 {
-	room := int64(b.db.Opts().NumLevelZeroTables) * b.db.Opts().MemTableSize
-	for _, l := range b.tables.pacer.tree.Levels() {
+	levels, memTable := b.tables.pacer.tree.Levels(), b.db.Opts().MemTableSize
+	// Level 0 is compacted as a whole, however far it has grown, and more memtables are on their way there.
+	room := levels[0].Size + int64(b.tables.tuning.Level0Tables)*memTable
+	for _, l := range levels {
 		if l.IsBaseLevel {
 			room += l.Size
 		}

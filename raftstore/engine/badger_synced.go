@@ -49,7 +49,14 @@ func openSyncedLogs(dir string, flushed uint64) (*syncedLogs, error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, m := range marks {
+		for i, m := range marks {
+			if i > 0 && int(m.Log) == id && m.Nonce == c.Nonce {
+				// The log before this one is gone or empty, although it was never flushed.
+				if p := marks[i-1]; flushed < p.Seq && p.Seq < m.Seq && !slices.Contains(logs, int(p.Log)) {
+					return nil, &DamageError{File: memLogName(dir, int(p.Log)),
+						Reason: fmt.Sprintf("the log was synced up to sequence %d, but is missing or empty", p.Seq)}
+				}
+			}
 			if int(m.Log) == id && m.Seq > flushed && m.Lost(c) {
 				return nil, &DamageError{File: memLogName(dir, id), Offset: c.End,
 					Reason: fmt.Sprintf("the log was synced up to sequence %d, but can be read only up to %d", m.Seq, c.Seq)}

@@ -136,9 +136,8 @@ func (t *tableWatcher) onTable(compactor int, records, skipped uint64) {
 	}
 	p, size := t.paced(), t.tuning.TableBytes
 	if p != nil {
-		in := p.tree.Inputs()
-		size = min(size, int64(in.RecordBytes*float64(records)))
-		t.room.await(t, compactor, int64(float64(in.Bytes)*float64(records)/float64(records+skipped)))
+		size = min(size, int64(p.tree.Inputs().RecordBytes*float64(records)))
+		t.room.await(t, compactor, float64(records)/float64(records+skipped))
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
