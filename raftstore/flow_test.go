@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -143,4 +144,15 @@ func TestQueuesAreBoundedForTheStore(t *testing.T) {
 	want[*api.OverloadedError](t, "a command above the limit", lead.send(testRange, put("x", value)).err())
 	c.settle()
 	require.Zero(t, lead.flow.commandBytes.Load())
+}
+
+// TestSweepsAreNotSlowed: one slow follower does not slow puts with a TTL, so it must not slow their deletion.
+func TestSweepsAreNotSlowed(t *testing.T) {
+	c := newTestCluster(t, 3, func(o *Options) { o.Engine = pressured{o.Engine, new(float64(o.StoreID / 3))} })
+	c.beginSweeps()
+	for i := range 10 {
+		c.putManyFor(fmt.Sprint(i, "-"), 1000, time.Second)
+	}
+	c.tick(25)
+	require.Zero(t, len(c.node(1).storedKeys()))
 }

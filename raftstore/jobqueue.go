@@ -36,6 +36,11 @@ func (q *jobQueue) clear() (steps []*command) {
 // there are no more than jobs. A step is a bulk write for admission control. What it writes is not known yet, so it pays
 // for the range's earlier steps.
 func (q *sequencer) submitStep(c *command) {
+	act := c.act
+	c.act = func(b *batch) (*locuspb.Response, error) {
+		defer func() { q.steps.unpaid.Add(int64(b.bytes)) }()
+		return act(b)
+	}
 	f, unpaid := &q.r.store.flow, int(q.steps.unpaid.Swap(0))
 	if d := q.r.snapshot().desc; d != nil && f.Limiting() {
 		f.Admit(d, flow.Write{Class: flow.Bulk, Bytes: unpaid, Patient: true, Start: func() { q.queueStep(c) }})
@@ -44,6 +49,7 @@ func (q *sequencer) submitStep(c *command) {
 	q.queueStep(c)
 }
 
+// queueStep is submitStep without admission control.
 func (q *sequencer) queueStep(c *command) {
 	q.queue.Post(func() {
 		if q.term == 0 {
@@ -73,12 +79,7 @@ func (q *sequencer) dueStep() *command {
 
 // evaluateStep evaluates a step of a job as a batch of its own.
 func (q *sequencer) evaluateStep(c *command, v *view, desc *topology.Descriptor) {
-	began, act := q.timer.Elapsed(), c.act
-	c.act = func(b *batch) (*locuspb.Response, error) {
-		c.act = act
-		defer func() { q.steps.unpaid.Add(int64(b.bytes)) }()
-		return act(b)
-	}
+	began := q.timer.Elapsed()
 	q.evaluate([]*command{c}, v, desc)
 	now := q.timer.Elapsed()
 	took := now - began

@@ -34,8 +34,10 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 	}
 	held := b.q.locks.Find(q.Id)
 	if held == nil {
-		if slices.ContainsFunc(q.Writes, b.awaited) { // otherwise a series of transactions would starve postponed writes
-			return nil, b.later(q.Writes...)
+		// It lets one turn of postponed writes go first, so that a series of transactions does not starve them. Behind a long
+		// backlog it would miss its coordinator's deadline at every attempt.
+		if slices.ContainsFunc(q.Writes, b.awaited) {
+			return nil, b.later()
 		}
 		if ok, err := b.mayLock(l, q.Sole); !ok {
 			return resp, err

@@ -144,3 +144,21 @@ func TestA5PostponedCommandsAreAnswered(t *testing.T) {
 		require.Equal(t, 1, p.calls)
 	}
 }
+
+// A request for a lock does not wait for the whole backlog of a busy key, or it would always miss its deadline.
+func TestA5ALockPassesTheBacklog(t *testing.T) {
+	b := newBank(t)
+	n := b.leaseholder(participant)
+	var puts []*pending
+	for range 200 {
+		puts = append(puts, n.send(participant, put("p", "v")))
+	}
+	n.exec.run()
+	m := b.lock(1, "p")
+	require.True(t, puts[1].answered())
+	require.False(t, puts[100].answered())
+	b.unlock(m, "")
+	for _, p := range puts {
+		require.NoError(t, p.err())
+	}
+}

@@ -108,9 +108,10 @@ func (t *sweepTask) end(more bool) {
 	t.w.start(t.s)
 }
 
-// submit evaluates f as a batch of its own, and goes on with next when that is applied.
+// submit evaluates f as a batch of its own, and goes on with next when that is applied. Sweeps bypass admission
+// control, or they would fall behind the regular writes whose records they delete.
 func (t *sweepTask) submit(f func(*batch), next func()) {
-	t.r.seq.submitStep(&command{
+	t.r.seq.queueStep(&command{
 		share: sweepShare,
 		act: func(b *batch) (*locuspb.Response, error) {
 			if b.q.expiring.Load() != t.index || b.desc.Epoch.Bounds != t.bounds {
