@@ -11,7 +11,6 @@ import (
 
 // A leaseholder whose only log or apply worker hangs, as in an fsync or in the engine, loses its lease and says why.
 func TestAStalledNodeIsReplacedAndReported(t *testing.T) {
-	t.Parallel()
 	c, ctx := startChecked(t, 3, -1), t.Context()
 	for i, stage := range []string{"log", "apply"} {
 		t.Run(stage, func(t *testing.T) {

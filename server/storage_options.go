@@ -19,7 +19,8 @@ func (o Options) HeapLimit() int64 {
 	o = o.withDefaults()
 	plan := o.memoryPlan()
 	// The limit is soft, and the engine allocates a memtable at a time.
-	return o.Memory - max(o.Memory/10, 128<<20) + max(0, o.ShuffleMemory-plan.Shuffle) + max(0, o.ScanCacheBytes-plan.ScanCache)
+	limit := max(o.Memory-max(o.Memory/10, 128<<20), plan.Engine(o.MemTableBytes)+128<<20)
+	return limit + max(0, o.ShuffleMemory-plan.Shuffle) + max(0, o.ScanCacheBytes-plan.ScanCache)
 }
 
 // raftLogOptions returns the options of the node's Raft log.

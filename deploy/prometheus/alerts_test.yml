@@ -284,7 +284,15 @@ tests:
       - {series: 'locus_stall_seconds_total{instance="b", stage="log"}', values: 0x10 2x20}
       - {series: 'locus_write_pressure{instance="a"}', values: 0.7x10}
       - {series: 'locus_write_pressure{instance="b"}', values: 0.3x10}
+      - {series: 'locus_engine_tables{instance="a"}', values: 700 900}
+      - {series: 'process_max_fds{instance="a"}', values: 1024 1024}
     alert_rule_test:
+      - {alertname: LocusManyTables, eval_time: 0m}
+      - alertname: LocusManyTables
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a is close to its limit of open files or memory mappings"}
       - alertname: LocusStoreStalls
         eval_time: 12m
         exp_alerts:

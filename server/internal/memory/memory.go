@@ -58,7 +58,7 @@ func Divide(budget, memTable int64) Plan {
 	}
 	// The parts take 47 of 64 shares of what the engine leaves. The others are for the state of ranges, for connections,
 	// and for garbage that is not collected yet. A part's minimum is what its largest request needs.
-	share := max(0, budget-p.engine(memTable)) / 64
+	share := max(0, budget-p.Engine(memTable)) / 64
 	part := func(shares, least, most int64) int64 { return min(max(shares*share, least*mib), most*mib) }
 	const unbounded = 1 << 30
 	p.RowCache, p.ScanCache, p.LogCache = part(9, 8, unbounded), part(9, 8, unbounded), part(2, 8, 64)
@@ -69,8 +69,8 @@ func Divide(budget, memTable int64) Plan {
 	return p
 }
 
-// engine is the most that the engine takes: its memtables with their overhead, the buffer of a flush, and the buffers of
+// Engine returns the most that the engine takes: its memtables with their overhead, the buffer of a flush, and the buffers of
 // twelve tables that compactions are building or writing.
-func (p Plan) engine(memTable int64) int64 {
+func (p Plan) Engine(memTable int64) int64 {
 	return int64(p.QueuedMemTables+2)*memTable*13/10 + 2*memTable + 12*2*p.Table
 }

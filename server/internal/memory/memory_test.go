@@ -20,7 +20,7 @@ func TestDefault(t *testing.T) {
 func TestPartsFit(t *testing.T) {
 	for budget := int64(Least); budget <= 64*gib; budget += 64 * mib {
 		p := Divide(budget, 64*mib)
-		sum := p.engine(64*mib) + p.RowCache + p.ScanCache + p.LogCache + p.Expiries + p.Commands + p.Backlog + 2*p.PeerQueue
+		sum := p.Engine(64*mib) + p.RowCache + p.ScanCache + p.LogCache + p.Expiries + p.Commands + p.Backlog + 2*p.PeerQueue
 		if budget >= 2*gib {
 			sum += p.Shuffle + p.Instances + p.Partials + p.Tails + 2*p.Waiting + 2*p.Frontend
 		}
