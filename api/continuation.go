@@ -7,7 +7,7 @@ import (
 )
 
 // ContinuationTimestamp returns the timestamp of a run, which its continuation token contains in plain text; false if
-// token is not a continuation token. Only nodes can read the rest of a token (docs/format.md).
+// token is not a continuation token. Only nodes can read the rest of a token (docs/internals/format.md).
 func ContinuationTimestamp(token []byte) (hlc.Timestamp, bool) {
 	if len(token) < 17 || token[0] != 1 {
 		return 0, false

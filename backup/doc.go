@@ -21,7 +21,7 @@
 // It never reads the files of nodes: the data comes through the client, with its user's rights. It keeps no secrets in
 // names, errors or files.
 //
-// The rules with the letter O in docs/invariants.md tell what goes wrong without each of them.
+// The rules with the letter O in docs/internals/invariants tell what goes wrong without each of them.
 //
 // Start reading at Create and Restore, then manifest.
 package backup

@@ -47,7 +47,7 @@ func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOptio
 // QueryRows runs a query and yields its rows, with types as in QueryResult.Rows. Unlike DB.Query it takes any number of groups,
 // Joins and a Map function. With Select it yields a row for each record, with or without By and Top; without Select and
 // groups it counts, as DB.Query does. The nodes sort what does not fit into their memory
-// on their disks. All spans are read at one timestamp. docs/dataflow.md has examples and limits.
+// on their disks. All spans are read at one timestamp. docs/guide/dataflow.md has examples and limits.
 //
 // Groups and ordered rows come when all records have been read. Other rows come while the nodes read, which a slow loop slows
 // down. Leaving the loop stops the work.

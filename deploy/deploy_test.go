@@ -44,7 +44,7 @@ var alert = regexp.MustCompile(`- alert: (\w+)`)
 
 // TestAlerts: Prometheus takes the rules, and each fires when it should and not before.
 func TestAlerts(t *testing.T) {
-	cases, runbook := read(t, "prometheus/alerts_test.yml"), read(t, "../docs/runbook.md")
+	cases, runbook := read(t, "prometheus/alerts_test.yml"), read(t, "../docs/operations/runbook.md")
 	for _, m := range alert.FindAllStringSubmatch(read(t, "prometheus/alerts.yml"), -1) {
 		require.True(t, strings.Contains(cases, "alertname: "+m[1]+"\n"), "%s has no test", m[1])
 		require.True(t, strings.Contains(runbook, "`"+m[1]+"`"), "the runbook does not say what to do about %s", m[1])

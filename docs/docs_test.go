@@ -26,7 +26,7 @@ type page struct {
 
 func pages(t *testing.T) (list []page) {
 	t.Helper()
-	names, err := filepath.Glob("*.md")
+	names, err := filepath.Glob("*/*.md")
 	require.NoError(t, err)
 	for _, name := range append(names, "../README.md", "../CHANGELOG.md", "../deploy/README.md") {
 		text, err := os.ReadFile(name)

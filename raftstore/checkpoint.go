@@ -6,7 +6,7 @@ import (
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
-// A checkpoint is the state of the engine that recovery goes back to (docs/ARCHITECTURE.md, "What survives a crash"):
+// A checkpoint is the state of the engine that recovery goes back to (docs/internals/ARCHITECTURE.md, "What survives a crash"):
 //
 //  1. A step on the apply queue takes a cut: the engine's sequence S, and each range's applied index as of S.
 //  2. The engine's files are synced.

@@ -5,7 +5,7 @@
 //
 // A command that was answered without an error is in the log of a quorum, synced, and took effect exactly once; a
 // linearizable read sees every command that was answered before it began; a read at a timestamp sees exactly the
-// entries at or below it, on any replica. docs/invariants.md lists the invariants (I1 to I14) and rules (A1 to G)
+// entries at or below it, on any replica. docs/internals/invariants lists the invariants (I1 to I14) and rules (A1 to G)
 // that comments here refer to.
 //
 // # What it never does

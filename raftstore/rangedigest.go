@@ -23,7 +23,7 @@ import (
 // when it has time, and no write waits for it. Nothing goes through Raft, and a quiesced range stays so.
 //
 // The digest covers the number of accepted entries, and data, key records and sessions as the engine has them. It leaves
-// out Raft's index and term, because entries without a timestamp raise them. docs/format.md has the bytes.
+// out Raft's index and term, because entries without a timestamp raise them. docs/internals/format.md has the bytes.
 
 const (
 	// digestFormat changes with anything that changes the digest of a given state.

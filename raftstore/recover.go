@@ -31,7 +31,7 @@ func (e *CorruptStoreError) Error() string {
 	return fmt.Sprintf("raftstore: range %s: %s", e.Range, e.Reason)
 }
 
-// Open recovers a store, in the same way after a crash and after an orderly stop (docs/ARCHITECTURE.md, "What survives
+// Open recovers a store, in the same way after a crash and after an orderly stop (docs/internals/ARCHITECTURE.md, "What survives
 // a crash"). The engine goes back to the last checkpoint, and from there the groups replay their logs, as far as the
 // entries are known to be committed. Terms, votes and entries never go back. Nothing runs before Tick is called or a
 // message arrives.

@@ -87,7 +87,7 @@ func (f *inflight) complete() bool {
 
 // sequencer is the queue of a range's writes on its leaseholder. It evaluates commands one after another against the
 // engine and the overlay, which has the writes that are proposed and not yet applied. The writes of all commands that
-// were waiting become one batch entry (docs/ARCHITECTURE.md, "The path of a write").
+// were waiting become one batch entry (docs/internals/ARCHITECTURE.md, "The path of a write").
 //
 // Three components use it: callers that submit commands, the evaluation on its own queue, and the publication of
 // applied entries. The state that they share is guarded by mu. Everything else is accessed by the evaluation only.

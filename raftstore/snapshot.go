@@ -20,7 +20,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 
-// A snapshot is a stream of chunks (docs/format.md, "Snapshots"): a head, the records in key order, and an end with
+// A snapshot is a stream of chunks (docs/internals/format.md, "Snapshots"): a head, the records in key order, and an end with
 // their number. The first byte of a chunk is its kind.
 const (
 	chunkHead    = 1 // locuspb.SnapshotHead

@@ -20,7 +20,7 @@ import (
 const bootstrapListenTime = 3 * time.Second
 
 // listenForOldCluster runs on a node that is about to begin a cluster. It fails if a node of another cluster calls
-// while it listens (rule L7, docs/invariants.md). Otherwise clients, which know the address, would follow the new
+// while it listens (rule L7, docs/internals/invariants). Otherwise clients, which know the address, would follow the new
 // cluster, and what they write there would be missing in the old one. Meanwhile calls are answered with
 // *api.UnavailableError, after which clients and joining nodes try again.
 //

@@ -30,7 +30,7 @@ func flipInTable(t *testing.T, n *Node) string {
 }
 
 // A leaseholder with a flipped bit stops, whether a scan finds it or no request at all. The scan is complete, because the
-// others take over. The node does not start again, and is replaced as docs/runbook.md says.
+// others take over. The node does not start again, and is replaced as docs/operations/runbook.md says.
 func TestADamagedTableStopsItsNode(t *testing.T) {
 	t.Parallel()
 	for _, finder := range []string{"scan", "background"} {

@@ -26,7 +26,7 @@ const (
 	noDriverAfter = 5 * time.Second
 )
 
-// storeProber calls the stores that are silent (rule L8, docs/invariants.md). One of them may have lost its data and
+// storeProber calls the stores that are silent (rule L8, docs/internals/invariants). One of them may have lost its data and
 // be about to begin a new cluster at an address that clients know (begin.go); the call tells it that its old cluster
 // exists. Raft alone does not suffice, because it calls a store only while a range has a replica there.
 //

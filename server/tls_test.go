@@ -100,7 +100,7 @@ func (a authority) below(t *testing.T, dir, name string) authority {
 	return authority{cert: cert, key: key, file: a.file}
 }
 
-// clientOnly makes a certificate one for clients, as docs/security.md recommends.
+// clientOnly makes a certificate one for clients, as docs/operations/security.md recommends.
 func clientOnly(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} }
 
 func nameless(c *x509.Certificate) { c.IPAddresses = nil }

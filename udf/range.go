@@ -17,7 +17,7 @@ type beginFold func(arg []byte) (Fold, error)
 // Fold is an accumulator of a range function that works on bytes instead of Go types. An Aggregate is wrapped into
 // one; RangeOf takes functions that implement it themselves.
 type Fold interface {
-	// Add adds the records of a packed batch (docs/abi.md has the format). It must neither change nor retain the
+	// Add adds the records of a packed batch (docs/reference/abi.md has the format). It must neither change nor retain the
 	// batch, and must return an error if the batch is damaged.
 	Add(ctx context.Context, packed []byte) error
 	// Merge adds an accumulator that Encode returned. The Fold owns the bytes.

@@ -369,7 +369,7 @@ func (x *Change) GetDepth() uint32 {
 	return 0
 }
 
-// Causes is the range-local record of an entry whose writes come from triggers, tasks or messages (docs/format.md).
+// Causes is the range-local record of an entry whose writes come from triggers, tasks or messages (docs/internals/format.md).
 type Causes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Causes        []*Cause               `protobuf:"bytes,1,rep,name=causes,proto3" json:"causes,omitempty"`

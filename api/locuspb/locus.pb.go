@@ -275,7 +275,7 @@ func (x *BatchResponse) GetResponses() []*Response {
 	return nil
 }
 
-// Session identifies a command, so that it takes effect exactly once (rules B1 and B2, docs/invariants.md).
+// Session identifies a command, so that it takes effect exactly once (rules B1 and B2, docs/internals/invariants).
 type Session struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Id     []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // 16 random bytes
@@ -2538,7 +2538,7 @@ type RunResponse struct {
 	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	Outputs       [][]byte               `protobuf:"bytes,8,rep,name=outputs,proto3" json:"outputs,omitempty"`            // stream: everything that the function emitted for `covered`
 	Covered       *Span                  `protobuf:"bytes,9,opt,name=covered,proto3" json:"covered,omitempty"`            // stream: the part of the span that this message completes; no other message covers it
-	Continuation  []byte                 `protobuf:"bytes,10,opt,name=continuation,proto3" json:"continuation,omitempty"` // position of the run, after everything in this message (docs/format.md)
+	Continuation  []byte                 `protobuf:"bytes,10,opt,name=continuation,proto3" json:"continuation,omitempty"` // position of the run, after everything in this message (docs/internals/format.md)
 	Rest          []*Span                `protobuf:"bytes,11,rep,name=rest,proto3" json:"rest,omitempty"`                 // stream, first response to a continuation: the parts that are left to do, in key order
 	Plan          *Plan                  `protobuf:"bytes,12,opt,name=plan,proto3" json:"plan,omitempty"`                 // explain: sent before the run begins
 	Account       []*RangeAccount        `protobuf:"bytes,13,rep,name=account,proto3" json:"account,omitempty"`           // explain, with done

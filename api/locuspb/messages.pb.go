@@ -22,7 +22,7 @@ const (
 )
 
 // Message is a call that a function has sent to another key. The range of the sender keeps it as the body of a key
-// record, without its id, until it is delivered (docs/format.md).
+// record, without its id, until it is delivered (docs/internals/format.md).
 type Message struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key that the function is called on
@@ -338,7 +338,7 @@ func (x *UnlockResponse) GetRangeEnd() []byte {
 }
 
 // WindowPart has the aggregates of some puts of one group in one window of time. A message brings it to the key of the
-// window's result. There all parts are merged into one, which is the body of a key record (docs/format.md).
+// window's result. There all parts are merged into one, which is the body of a key record (docs/internals/format.md).
 type WindowPart struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Job         []byte                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`

@@ -80,7 +80,7 @@ func (Stage) EnumDescriptor() ([]byte, []int) {
 	return file_locus_v1_pipeline_proto_rawDescGZIP(), []int{0}
 }
 
-// Pipeline is a query with more rows, more sources or another destination (docs/dataflow.md). It needs version 5 of the
+// Pipeline is a query with more rows, more sources or another destination (docs/guide/dataflow.md). It needs version 5 of the
 // cluster. A node refuses a pipeline with a field that it does not know (rule R3).
 type Pipeline struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`

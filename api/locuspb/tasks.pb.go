@@ -129,7 +129,7 @@ func (TaskRequest_Action) EnumDescriptor() ([]byte, []int) {
 }
 
 // Task is a call that a key's range runs later. The range keeps it as the body of a key record, without key, id and
-// due (docs/format.md).
+// due (docs/internals/format.md).
 type Task struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Function   string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`

@@ -5,5 +5,5 @@
 //
 //	go test ./bench/aims -run xxx -bench Queue -benchtime 5x
 //
-// Each iteration is one turn, and each figure is the median of the turns. docs/benchmarks.md has the aims and commands.
+// Each iteration is one turn, and each figure is the median of the turns. docs/internals/benchmarks.md has the aims and commands.
 package aims

@@ -135,7 +135,7 @@ func (b *bench) sum(ctx context.Context, row *Row, state string, most float64) e
 	return nil
 }
 
-// engineKey returns a key of a keyspace as it is stored in the engine (docs/format.md).
+// engineKey returns a key of a keyspace as it is stored in the engine (docs/internals/format.md).
 func engineKey(keyspace uint32, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{'d'}, keyspace), key...)
 }

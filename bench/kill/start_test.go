@@ -200,7 +200,7 @@ func logOf(files map[string]string) map[string]string {
 }
 
 // TestStartOnNewerFormat: data in the format of a newer release is refused and not changed. When the original version
-// number is restored, the node starts again. docs/format.md says where each version number is.
+// number is restored, the node starts again. docs/internals/format.md says where each version number is.
 func TestStartOnNewerFormat(t *testing.T) {
 	t.Parallel()
 	c, n := stoppedNode(t)

@@ -1,5 +1,5 @@
 // Package watch measures change feeds, triggers, tasks and messages on three real nodes, and the watches of etcd beside them. It
-// is the library behind "locus bench watch"; docs/benchmarks.md has the method.
+// is the library behind "locus bench watch"; docs/internals/benchmarks.md has the method.
 //
 // A round measures each row once, on one store after the other, so that changes of the machine's speed affect all alike. The
 // workloads that both stores have are in bench/load/feedload, and those of functions in functions.go. Start with Run.

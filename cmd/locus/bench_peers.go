@@ -28,7 +28,7 @@ temporary directory, and loads the same keys into both. Then it measures them al
 that changes of the machine's speed affect both. With the defaults this takes about 20 minutes.
 
 Each number is the median of the rounds; rates also have the lowest and the highest. The store that is not measured keeps
-running, idle. Each measurement begins when all nodes are quiet. See docs/benchmarks.md.
+running, idle. Each measurement begins when all nodes are quiet. See docs/internals/benchmarks.md.
 
 This binary does not contain etcd's server. A helper with the server is built from the source of Locus, if the working
 directory is in a checkout, or is given with --peers-bin. At the end, all processes and files are removed.`,

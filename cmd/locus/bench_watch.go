@@ -20,7 +20,7 @@ func (s *app) benchWatch() *cobra.Command {
 		Use: "watch", Short: "Measure watchers, triggers, tasks and messages on this machine, with etcd's watches beside them",
 		Long: `Measure watchers, triggers, tasks and messages on this machine, with etcd's watches beside them. The command starts three
 nodes of each on loopback with their data in one temporary directory, and measures the rows in turns, --rounds times.
-Each number is the median of the rounds. With the defaults this takes about 4 minutes. See docs/benchmarks.md.
+Each number is the median of the rounds. With the defaults this takes about 4 minutes. See docs/internals/benchmarks.md.
 
 An operation that fails, or a change that is not delivered, ends the command with an error. The helper for etcd is that of
 "locus bench peers". At the end, all processes and files are removed.`,

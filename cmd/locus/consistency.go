@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 )
 
-// consistencyFlag is --consistency: which writes a read may miss (docs/consistency.md).
+// consistencyFlag is --consistency: which writes a read may miss (docs/guide/consistency.md).
 type consistencyFlag struct{ text string }
 
 // The consistency levels, as users write them.

@@ -22,7 +22,7 @@ var written = regexp.MustCompile(`^(1|backup, format 1|continuation token, forma
 
 // TestDocumentedCommandsExist: every command and flag in the documentation exists.
 func TestDocumentedCommandsExist(t *testing.T) {
-	names, err := filepath.Glob("../../docs/*.md")
+	names, err := filepath.Glob("../../docs/*/*.md")
 	require.NoError(t, err)
 	found := 0
 	for _, name := range append(names, "../../README.md", "../../deploy/README.md") {

@@ -11,8 +11,8 @@ import (
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 
-func TestJobsPage(t *testing.T)     { playPage(t, "jobs.md") }
-func TestDataflowPage(t *testing.T) { playPage(t, "dataflow.md") }
+func TestJobsPage(t *testing.T)     { playPage(t, "guide/jobs.md") }
+func TestDataflowPage(t *testing.T) { playPage(t, "guide/dataflow.md") }
 
 // playPage runs the commands of a page in docs.
 func playPage(t *testing.T, name string) {

@@ -63,7 +63,7 @@ ordered first. Standard output has only the result; notes about it go to standar
 
 --join gives each record its partners in a small keyspace, whose fields are a.city and a.key. With --map the records are the outputs
 of a function. --into writes the rows into a keyspace, each exactly once, as a job that goes on if the command is interrupted. The nodes
-sort what does not fit into their memory on their disks. See docs/dataflow.md.`,
+sort what does not fit into their memory on their disks. See docs/guide/dataflow.md.`,
 		Example: "  locus query -k flights --key origin/date/seq --group origin --agg 'count(), mean(delay), p95(delay)' --top 10\n" +
 			"  locus query -k flights --where 'delay > 15 and destination in [\"JFK\", \"LAX\"]' --group destination --top 10 --by 'count()'\n" +
 			"  locus query -k flights --prefix LAS/ --agg 'count(), distinct(destination), max(delay)'\n" +

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 )
 
-// TestSecurityPage runs the commands of docs/security.md as they are printed, in one shell. They have a network of
+// TestSecurityPage runs the commands of docs/operations/security.md as they are printed, in one shell. They have a network of
 // their own, so the ports are those of the page.
 func TestSecurityPage(t *testing.T) {
 	t.Parallel()
@@ -22,7 +22,7 @@ func TestSecurityPage(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("needs curl")
 	}
-	page, err := os.ReadFile("../../docs/security.md")
+	page, err := os.ReadFile("../../docs/operations/security.md")
 	require.NoError(t, err)
 	network := clustertest.NewNetwork(t)
 	// The nodes of the page start while its next commands run, so all three are there only some time later.

@@ -16,7 +16,7 @@ import (
 	"github.com/locuskv/locus/server"
 )
 
-// TestTour runs the commands of README.md from "Five minutes" on, and then those of docs/functions.md, line by line, as
+// TestTour runs the commands of README.md from "Five minutes" on, and then those of docs/guide/functions.md, line by line, as
 // a user would who has just cloned this repository: with a shell, in a folder that contains examples/, against the
 // nodes that the README starts. The answers that the pages show must be the real ones. Only the ports of the nodes
 // differ, so that the test does not collide with other programs.
@@ -32,7 +32,7 @@ func TestTour(t *testing.T) {
 	require.NoError(t, err)
 	_, text, found := bytes.Cut(text, []byte("\n## Five minutes\n"))
 	require.True(t, found, `README.md has no heading "Five minutes"`)
-	functions, err := os.ReadFile("../../docs/functions.md")
+	functions, err := os.ReadFile("../../docs/guide/functions.md")
 	require.NoError(t, err)
 	steps, err := readTour(string(text) + string(functions))
 	require.NoError(t, err)

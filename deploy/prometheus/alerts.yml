@@ -1,4 +1,4 @@
-# Alerts for Locus. docs/runbook.md says what to do about each.
+# Alerts for Locus. docs/operations/runbook.md says what to do about each.
 # The expressions keep all labels but instance, so that one Prometheus can watch several clusters, by job or by a label.
 groups:
   - name: locus

@@ -9,7 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// A position is an encoded frontier (docs/format.md):
+// A position is an encoded frontier (docs/internals/format.md):
 //
 //	u8 format | in format 2: bytes cluster | bytes start | pieces | u32 CRC-32C of all before
 //	piece: u8 existing | u64 done | bytes end

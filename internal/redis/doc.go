@@ -4,7 +4,7 @@
 //	door ── Lookup, Prepare ── Operation ── Tx: records that were read before
 //	     └─ Request ─▶ locus.redis ── Run ── Tx: the group's transaction on the leaseholder
 //
-// What it guarantees: an answer is byte for byte that of Redis 7.0, unless docs/redis.md says otherwise. A command that
+// What it guarantees: an answer is byte for byte that of Redis 7.0, unless docs/reference/redis.md says otherwise. A command that
 // fails has written nothing.
 //
 // What it never does: read a clock, keep a value, or start a goroutine.

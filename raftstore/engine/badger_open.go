@@ -11,7 +11,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// FormatVersion is the version of the engine's format (docs/format.md). Badger's MANIFEST stores it as the
+// FormatVersion is the version of the engine's format (docs/internals/format.md). Badger's MANIFEST stores it as the
 // application's magic number; a directory with another version is refused.
 const FormatVersion = 1
 

@@ -57,7 +57,7 @@
 //   - A block whose checksum is wrong reads as the end of its table, without an error. Therefore reads and compactions
 //     are guarded (badger_guard.go), and a scrub verifies what nobody reads (badger_scrub.go). The first damage stops
 //     the engine for good (badger_damage.go). Known gap: a read does not notice damage to a table's index, nor all
-//     damage to the last ten bytes of a block. docs/checks.md says what finds those.
+//     damage to the last ten bytes of a block. docs/operations/replica-checks.md says what finds those.
 //   - Badger replays the log of a memtable up to its first damaged record and cuts the log there, without an error.
 //     Therefore Sync records how far each log is durable, and OpenBadger refuses a log that ends before that
 //     (badger_synced.go).

@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 )
 
-// The layout of files is described byte by byte in docs/format.md, "Raft log".
+// The layout of files is described byte by byte in docs/internals/format.md, "Raft log".
 
 const (
 	formatVersion     = 1

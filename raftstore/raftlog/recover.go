@@ -252,7 +252,7 @@ func (r *recovery) batch(s *segment, f *frame, off int64) error {
 	return nil
 }
 
-// tail handles what follows the last intact frame of the last segment (rule E6, docs/invariants.md). If any frame
+// tail handles what follows the last intact frame of the last segment (rule E6, docs/internals/invariants). If any frame
 // behind it says that the log was synced beyond off, the data at off was durable once and is corrupt. Otherwise it may
 // be left over from frames that a crash interrupted and that were never acknowledged. Then it is cut off: zeros are
 // written over it, durably, so that its bytes are never taken for frames later.

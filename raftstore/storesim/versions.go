@@ -37,7 +37,7 @@ type recordingEngine struct {
 	stats *Stats
 }
 
-// Apply recognizes the batch of an entry by its last write, which is the range's applied state (docs/format.md).
+// Apply recognizes the batch of an entry by its last write, which is the range's applied state (docs/internals/format.md).
 func (e recordingEngine) Apply(batches []engine.Batch) error {
 	for _, b := range batches {
 		if len(b.Ops) < 2 {

@@ -23,7 +23,7 @@ const (
 	maxFileBytes = 256 << 20
 )
 
-// Files saves reports in a directory, as JSON (docs/format.md). They have users' data, so only their owner can read them.
+// Files saves reports in a directory, as JSON (docs/internals/format.md). They have users' data, so only their owner can read them.
 type Files struct {
 	Dir string // created with the first report
 	// UserKey returns the name of the keyspace and the user's key for a global key; false if it is not known.

@@ -5,7 +5,7 @@
 //	the clock ------------> Schedule ------------------------------> Range.Fire: one entry with a task and its time
 //
 // What is in memory here may be lost at any time. Package raftstore makes each change and each due time take effect exactly
-// once: a step is refused unless it was made for the newest progress (rule Y1, docs/invariants.md). This package decides when
+// once: a step is refused unless it was made for the newest progress (rule Y1, docs/internals/invariants). This package decides when
 // steps are taken and what they contain. It knows neither nodes nor grants, which package server adds behind Range.
 //
 // Start reading at follower.go.

@@ -12,7 +12,7 @@
 //
 // Nodes take steps under a grant, which ends at the deadline in the record. So a job that is paused or canceled stands
 // still everywhere once its record says so: either all nodes have confirmed it, or the deadline has passed (rule R12,
-// docs/invariants.md). The progress in the ranges is removed only after the last deadline (R13), and counted before (J3).
+// docs/internals/invariants). The progress in the ranges is removed only after the last deadline (R13), and counted before (J3).
 //
 // The package never touches data, and does not know how a step works: package raftstore does (step.go).
 //

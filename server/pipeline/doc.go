@@ -1,5 +1,5 @@
 // Package pipeline runs queries with joins, map functions and any number of groups or rows, in stages across the nodes
-// (docs/dataflow.md).
+// (docs/guide/dataflow.md).
 //
 //	joined sources ─▶ tables, on each node
 //	                    │

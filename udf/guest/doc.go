@@ -107,5 +107,5 @@
 // variables live as long as the instance, which serves many calls: don't keep data in them.
 //
 // The package also compiles on other systems than wasip1, where package guesttest runs the functions in tests. Package
-// bare is the SDK without JSON, for guests that must be small. docs/abi.md describes guests in other languages.
+// bare is the SDK without JSON, for guests that must be small. docs/reference/abi.md describes guests in other languages.
 package guest

@@ -1,5 +1,5 @@
 // Package wasm runs WebAssembly functions on wazero. A node has one Runtime. Runtime.Compile checks a module and
-// returns a Function, which implements udf.Runnable like a native function. docs/abi.md specifies what a guest exports
+// returns a Function, which implements udf.Runnable like a native function. docs/reference/abi.md specifies what a guest exports
 // and imports.
 //
 //	Runtime --Compile--> Function --> pool --> instance --> guest's exports

@@ -501,7 +501,7 @@ func TestHostPanic(t *testing.T) {
 	require.Equal(t, "ok", string(out.Result))
 }
 
-// TestEcho runs the guest that docs/abi.md shows in text format.
+// TestEcho runs the guest that docs/reference/abi.md shows in text format.
 func TestEcho(t *testing.T) {
 	g := plainGuest().describe("locus 1\nfunction echo pure raw\n")
 	require.Len(t, g.manifest, 0x1f)

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// Authority is a certificate authority for a test's nodes and clients, whose certificates follow docs/security.md.
+// Authority is a certificate authority for a test's nodes and clients, whose certificates follow docs/operations/security.md.
 type Authority struct {
 	dir, file string
 	cert      *x509.Certificate

@@ -6,7 +6,7 @@ import (
 	"math/bits"
 )
 
-// The layout of packed batches, docs/abi.md.
+// The layout of packed batches, docs/reference/abi.md.
 const (
 	headerLen   = 16
 	expiresLen  = 8
@@ -15,7 +15,7 @@ const (
 
 // AddBatch counts every record of a packed batch. It finds the delay of values as Value writes them with
 // a handful of loads and three branches, because a guest compiled from Go jumps through a table at each branch
-// back, and pays for it in time and fuel (docs/abi.md); records of any other shape take the path of Add.
+// back, and pays for it in time and fuel (docs/reference/abi.md); records of any other shape take the path of Add.
 func (a *Accumulator) AddBatch(batch []byte) error {
 	if a.last == nil {
 		a.lastWord = noWord

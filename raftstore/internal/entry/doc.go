@@ -1,4 +1,4 @@
-// Package entry has the content of a range's Raft entries and its encoding (docs/format.md, "Batch entries").
+// Package entry has the content of a range's Raft entries and its encoding (docs/internals/format.md, "Batch entries").
 //
 // It guarantees that a Batch, once encoded, decodes to the same again on every replica, that bytes in another format,
 // too few bytes and bytes left over are refused, and that a damaged length never makes it allocate more than the input

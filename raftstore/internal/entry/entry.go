@@ -9,7 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Formats of the batch entry's encoding (docs/format.md, "Batch entries"). An entry gets format 1 whenever it can be
+// Formats of the batch entry's encoding (docs/internals/format.md, "Batch entries"). An entry gets format 1 whenever it can be
 // written in it, whatever the cluster's version is (rule R6).
 const (
 	format1 = 1

@@ -79,7 +79,7 @@ func TestEntryRoundTrip(t *testing.T) {
 	}
 }
 
-// The encoding is in the logs of stores, so it must stay the same to the byte (docs/format.md, "Batch entries").
+// The encoding is in the logs of stores, so it must stay the same to the byte (docs/internals/format.md, "Batch entries").
 func TestEncoding(t *testing.T) {
 	got := Append(nil, &Batch{
 		Kind: KindSplit, Term: 7, Base: 300, Bounds: 3, TS: 0x0102, Closed: 1,

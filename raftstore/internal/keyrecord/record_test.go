@@ -54,7 +54,7 @@ func TestDecode(t *testing.T) { codectest.Test(t, decoder) }
 
 func FuzzKeyRecord(f *testing.F) { codectest.Fuzz(f, decoder) }
 
-// The encoding is in the engines of stores, so it must stay the same to the byte (docs/format.md, "Key records").
+// The encoding is in the engines of stores, so it must stay the same to the byte (docs/internals/format.md, "Key records").
 func TestEncoding(t *testing.T) {
 	r := samples()[0]
 	if got, want := r.EncodeKey(), []byte("tk\x00\x00\x00\x00\x00\x00\x00\xf8ticket"); !bytes.Equal(got, want) {

@@ -1,7 +1,7 @@
 // Package locks has the locks that transactions hold in a range, and the table in which commands and reads find them.
 //
 // A lock is what one LockRequest was granted: some keys exclusively, which the transaction may write, and some spans shared,
-// which it has only read. It is one key record (docs/format.md, "Locks"). A split divides the record, so the halves of a lock
+// which it has only read. It is one key record (docs/internals/format.md, "Locks"). A split divides the record, so the halves of a lock
 // may be in several ranges, under one id.
 //
 // The package knows what conflicts with what. It never decides who waits, and knows neither the engine nor Raft. Start with Lock

@@ -1,7 +1,7 @@
 // Package retention decides which old versions a store keeps, and finds the one that a read at a timestamp needs.
 //
 // The engine numbers its states by sequences; clients name them by timestamps. Holds says below which sequence the
-// engine may drop what only reads there can see (docs/invariants.md, rules C8 and C9). History finds the sequence at
+// engine may drop what only reads there can see (docs/internals/invariants, rules C8 and C9). History finds the sequence at
 // which a range has its state as of a timestamp, also across splits and recoveries (rule C6).
 //
 // It guarantees that the discard sequence never falls, and never passes an open reader, the last checkpoint, or a

@@ -1,5 +1,5 @@
 // Package session has a range's sessions: what each client has done there, so that a command which arrives twice takes
-// effect once (docs/invariants.md, rules B1 to B5).
+// effect once (docs/internals/invariants, rules B1 to B5).
 //
 // The range's records are authoritative, and equal on all replicas. Each is what one entry has added to one session, a
 // Delta. The Table is the union of the records in memory, for the sequencer of the leaseholder.

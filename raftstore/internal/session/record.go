@@ -86,7 +86,7 @@ func (d *Delta) Find(number uint64) *Result {
 	return nil
 }
 
-// format is the version of the encoding (docs/format.md, "Session record").
+// format is the version of the encoding (docs/internals/format.md, "Session record").
 const format = 1
 
 func (d *Delta) encode() []byte {

@@ -2,7 +2,7 @@
 // All watchers of the range share this one copy, so that only those who are behind read the engine.
 //
 // A tail knows every entry above its base. A waiter is added only if it has seen the newest entry, under the lock under
-// which entries are added. So no entry passes a waiter unnoticed (rule W5, docs/invariants.md).
+// which entries are added. So no entry passes a waiter unnoticed (rule W5, docs/internals/invariants).
 //
 // A Tail is safe for concurrent use. It calls nothing under its lock but the function that Take is given.
 package tail

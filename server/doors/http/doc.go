@@ -6,7 +6,7 @@
 //	        origin.go ───┘ ├─ lines.go      GET of many keys
 //	        (who may ask)  └─ functions.go  POST
 //
-// docs/http.md is the description for users.
+// docs/reference/http.md is the description for users.
 //
 // What it guarantees:
 //

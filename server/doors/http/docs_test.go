@@ -17,13 +17,13 @@ import (
 // timestamp matches what differs from run to run.
 var timestamp = regexp.MustCompile(`\d{13}\.\d{5}`)
 
-// TestDocumentation runs the commands of docs/http.md as they stand there, in one shell, and compares the answers. curl's
+// TestDocumentation runs the commands of docs/reference/http.md as they stand there, in one shell, and compares the answers. curl's
 // own configuration sends what is for port 27400 to the test's node.
 func TestDocumentation(t *testing.T) {
 	if out, err := exec.Command("curl", "--url-query", "a=b", "--version").CombinedOutput(); err != nil {
 		t.Skipf("needs curl 7.87: %v %s", err, out)
 	}
-	script, want, err := doctest.Script("../../../docs/http.md")
+	script, want, err := doctest.Script("../../../docs/reference/http.md")
 	require.NoError(t, err)
 	require.Greater(t, strings.Count(want, "$ "), 10)
 

@@ -13,9 +13,9 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-// TestKinds: programs rely on the codes, so docs/http.md has all of them.
+// TestKinds: programs rely on the codes, so docs/reference/http.md has all of them.
 func TestKinds(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/http.md")
+	page, err := os.ReadFile("../../../docs/reference/http.md")
 	require.NoError(t, err)
 	for code := range statuses {
 		require.Contains(t, string(page), "`"+code+"`")

@@ -7,7 +7,7 @@
 //	                          └─ session.go      HELLO, CLIENT, INFO: commands about the connection
 //	client ◀── writer ◀── answers, in the order of the commands
 //
-// docs/redis.md is the description for users.
+// docs/reference/redis.md is the description for users.
 //
 // What it guarantees:
 //

@@ -13,14 +13,14 @@ import (
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 
-// TestDocumentation runs the commands of docs/redis.md as they stand there, and compares the answers with those that
+// TestDocumentation runs the commands of docs/reference/redis.md as they stand there, and compares the answers with those that
 // redis-cli shows on a terminal.
 func TestDocumentation(t *testing.T) {
 	program, err := exec.LookPath("redis-cli")
 	if err != nil {
 		t.Skip("needs redis-cli, from the package redis-tools of Debian or redis-server of conda-forge")
 	}
-	script, want, err := doctest.Script("../../../docs/redis.md")
+	script, want, err := doctest.Script("../../../docs/reference/redis.md")
 	require.NoError(t, err)
 	require.Greater(t, strings.Count(want, "$ "), 7)
 	for _, key := range []string{"greeting", "visits", "session:42"} { // of an earlier run with -count

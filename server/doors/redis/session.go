@@ -299,7 +299,7 @@ func configCommand(_ *conn, args [][]byte, a *redis.Answer) error {
 	return nil
 }
 
-// info has what clients look at. Operators have metrics (docs/runbook.md).
+// info has what clients look at. Operators have metrics (docs/operations/runbook.md).
 func info(c *conn, args [][]byte, a *redis.Answer) error {
 	up := int64(math.Round(time.Since(c.d.began).Seconds()))
 	sections := []struct{ name, text string }{

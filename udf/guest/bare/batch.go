@@ -8,7 +8,7 @@ import (
 )
 
 // Batch is a packed batch of records, each: u16 key length, u16 flags, u32 value length, u64 timestamp, u64 expiry if
-// bit 0 of the flags is set, key, value. Numbers are little endian (docs/abi.md).
+// bit 0 of the flags is set, key, value. Numbers are little endian (docs/reference/abi.md).
 type Batch []byte
 
 var _ shape.Batch = Batch(nil)

@@ -26,7 +26,7 @@ type Change struct {
 	Truncated bool
 }
 
-// DecodeChange reads the argument of a trigger's function (docs/abi.md) without encoding/json. The change does not alias arg.
+// DecodeChange reads the argument of a trigger's function (docs/reference/abi.md) without encoding/json. The change does not alias arg.
 // The error has the code CodeBadArgument.
 func DecodeChange(arg []byte) (Change, error) {
 	var c Change

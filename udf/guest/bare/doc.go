@@ -21,5 +21,5 @@
 // A guest runs on one goroutine. It must not start goroutines that outlive a call, because they don't run between
 // calls. A panic ends the call with an error and discards the instance.
 //
-// Start reading at Handle and HandleRange. export_wasip1.go implements the ABI of docs/abi.md.
+// Start reading at Handle and HandleRange. export_wasip1.go implements the ABI of docs/reference/abi.md.
 package bare

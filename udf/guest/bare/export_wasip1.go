@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
-// This file has the functions that the host calls (docs/abi.md). Buffers that the host reads or writes are in package
+// This file has the functions that the host calls (docs/reference/abi.md). Buffers that the host reads or writes are in package
 // variables, so that the garbage collector does not free them before the host is done.
 var (
 	input  []byte // the buffer that the host asked for, and fills before an entry

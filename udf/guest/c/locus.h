@@ -1,9 +1,9 @@
 /*
- * locus.h: functions for Locus in C, without a C library. Version 1 of the ABI (docs/abi.md).
+ * locus.h: functions for Locus in C, without a C library. Version 1 of the ABI (docs/reference/abi.md).
  *
  * A guest includes this header in one file, declares its functions with LOCUS_MANIFEST, and defines
  * locus_call, or the five entries of range functions (examples/guests/c/fieldsum.c), or the two of map functions
- * (locus_range_init, locus_map: docs/abi.md). This is a complete guest that squares a number:
+ * (locus_range_init, locus_map: docs/reference/abi.md). This is a complete guest that squares a number:
  *
  *     #include "locus.h"
  *     LOCUS_MANIFEST("function square pure json\n")
@@ -100,7 +100,7 @@ LOCUS_IMPORT(scan_next)  int64_t locus_scan_next(int32_t scan, void *buf, uint32
 LOCUS_IMPORT(scan_close) void    locus_scan_close(int32_t scan);
 LOCUS_IMPORT(put)        int32_t locus_put(const void *key, uint32_t key_len, const void *value, uint32_t value_len, int64_t ttl_ms);
 LOCUS_IMPORT(delete)     int32_t locus_delete(const void *key, uint32_t key_len);
-/* Sends a call of function to a key of keyspace: docs/abi.md. */
+/* Sends a call of function to a key of keyspace: docs/reference/abi.md. */
 LOCUS_IMPORT(send)       int32_t locus_send(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len,
                                             const char *function, uint32_t function_len, int32_t codec, const void *arg, uint32_t arg_len);
 LOCUS_IMPORT(emit)       int32_t locus_emit(const void *output, uint32_t len); /* in locus_map */
@@ -320,7 +320,7 @@ static inline int locus_token_bytes(locus_token t, unsigned char **to, unsigned 
     return 1;
 }
 
-/* Reads the argument of a trigger's function (docs/abi.md). Key, value and previous value are decoded to buf, for which 3/4 of
+/* Reads the argument of a trigger's function (docs/reference/abi.md). Key, value and previous value are decoded to buf, for which 3/4 of
  * len is enough. Returns 0 if the text is not a change, or if they don't fit. */
 static inline int locus_json_change(const unsigned char *s, uint32_t len, void *buf, uint32_t cap, locus_change *c) {
     const unsigned char *end = s + len;

@@ -131,7 +131,7 @@ func (s *Store) Batches(span shape.Span) (batches [][]byte) {
 	return batches
 }
 
-// appendRecord adds a record to a packed batch, in the format of package packed (docs/abi.md).
+// appendRecord adds a record to a packed batch, in the format of package packed (docs/reference/abi.md).
 func appendRecord(b []byte, key, value string, expires bool) []byte {
 	flags := uint16(0)
 	if expires {

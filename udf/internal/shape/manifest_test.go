@@ -161,9 +161,9 @@ func FuzzParseManifest(f *testing.F) {
 	})
 }
 
-// TestManifestOfTheDocs parses the example in docs/abi.md.
+// TestManifestOfTheDocs parses the example in docs/reference/abi.md.
 func TestManifestOfTheDocs(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/abi.md")
+	page, err := os.ReadFile("../../../docs/reference/abi.md")
 	require.NoError(t, err)
 	_, rest, found := strings.Cut(string(page), "```\n"+ManifestHeader+"\n")
 	require.True(t, found)

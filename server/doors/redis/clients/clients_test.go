@@ -126,7 +126,7 @@ for protocol in 2, 3:
         assert False
     except redis.ResponseError as e:
         assert "hash to the same slot" in str(e)
-    # What docs/redis.md says about locks.
+    # What docs/reference/redis.md says about locks.
     lock = c.lock(f"{k}:lock", timeout=30)
     assert lock.acquire(blocking=False)
     try:

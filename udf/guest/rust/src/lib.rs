@@ -1,4 +1,4 @@
-//! Functions for Locus in Rust: version 1 of the ABI (docs/abi.md), without std, without an allocator, without
+//! Functions for Locus in Rust: version 1 of the ABI (docs/reference/abi.md), without std, without an allocator, without
 //! dependencies. A whole guest, which squares a number:
 //!
 //! ```ignore
@@ -678,7 +678,7 @@ pub struct Change<'a> {
 const NO_CHANGE: Error = bad_argument("the argument is not a change");
 
 impl<'a> Change<'a> {
-    /// Reads the argument (docs/abi.md). Key, value and previous value are decoded to buf, for which 3/4 of the argument's
+    /// Reads the argument (docs/reference/abi.md). Key, value and previous value are decoded to buf, for which 3/4 of the argument's
     /// length is enough.
     pub fn decode(arg: &[u8], mut buf: &'a mut [u8]) -> Result<Self> {
         let (mut tokens, mut c, mut key) = (Tokens(arg), Change::default(), None);
