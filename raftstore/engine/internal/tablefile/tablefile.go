@@ -15,7 +15,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"syscall"
 
 	"github.com/dgraph-io/badger/v4/fb"
 	"github.com/dgraph-io/badger/v4/y"
@@ -44,25 +43,7 @@ type Verifier struct {
 // Verify reads a whole table and checks its footer, its index and all blocks. A table that is truncated meanwhile is
 // reported as damaged.
 func (v *Verifier) Verify(path string) error {
-	r, err := v.open(path)
-	if err != nil {
-		return err
-	}
-	defer r.close()
-	f, err := readFooter(r)
-	if err != nil {
-		return err
-	}
-	raw, err := r.read(f.indexStart, f.indexLen)
-	if err != nil {
-		return err
-	}
-	if !matches(raw, f.checksum) {
-		return &DamageError{f.indexStart, "the index does not match its checksum"}
-	}
-	v.index = append(v.index[:0], raw...)
-	r.ahead = readAhead
-	_, err = verifyBlocks(r, f, v.index, func(int) int { return 0 })
+	_, err := v.verify(path, readAhead, func(int) int { return 0 })
 	return err
 }
 
@@ -72,11 +53,14 @@ type Info struct {
 	MaxVersion uint64
 }
 
-// VerifyTail checks the footer and the last block, and reads only a few pages. Badger reads both when it opens a table,
-// and panics if their lengths are wrong. The checksum of the index is left to Badger.
-//
-// REQUIRES: Badger does not have the table open, because the file is mapped.
+// VerifyTail checks the footer, the index and the last block. Badger reads those when it opens a table, and panics if their
+// lengths are wrong. It then finds them in the page cache; through its mapping it would read much around them too.
 func (v *Verifier) VerifyTail(path string) (Info, error) {
+	return v.verify(path, 0, func(blocks int) int { return blocks - 1 })
+}
+
+// verify checks the footer and the index, and then the blocks from first on, reading at least ahead bytes at a time.
+func (v *Verifier) verify(path string, ahead int64, first func(blocks int) int) (Info, error) {
 	r, err := v.open(path)
 	if err != nil {
 		return Info{}, err
@@ -86,12 +70,15 @@ func (v *Verifier) VerifyTail(path string) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	mapped, err := syscall.Mmap(int(r.file.Fd()), 0, int(r.size), syscall.PROT_READ, syscall.MAP_SHARED)
+	raw, err := r.read(f.indexStart, f.indexLen)
 	if err != nil {
-		return Info{}, fmt.Errorf("map %s: %w", path, err)
+		return Info{}, err
 	}
-	defer func() { _ = syscall.Munmap(mapped) }() // fails only for a wrong address
-	return verifyBlocks(r, f, mapped[f.indexStart:][:f.indexLen], func(blocks int) int { return blocks - 1 })
+	if !matches(raw, f.checksum) {
+		return Info{}, &DamageError{f.indexStart, "the index does not match its checksum"}
+	}
+	v.index, r.ahead = append(v.index[:0], raw...), ahead
+	return verifyBlocks(r, f, v.index, first)
 }
 
 // verifyBlocks checks the blocks that an index lists. first chooses the block to begin with, given their number.

@@ -58,7 +58,7 @@ func TestBytesRead(t *testing.T) {
 		info, err := v.VerifyTail(path)
 		require.NoError(t, err)
 		require.Equal(t, Info{Size: int64(len(content)), MaxVersion: 1000}, info)
-		require.LessOrEqual(t, read, 4*alignment)
+		require.LessOrEqual(t, read, len(v.index)+5*alignment)
 		require.NoError(t, v.Verify(path))
 		require.InEpsilon(t, len(content), read, 0.05)
 	}
