@@ -121,15 +121,30 @@ func TestBadgerOnAFullDisk(t *testing.T) {
 func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	disk := mountSmall(t, "tmpfs", 256<<20)
 	o := smallBadger(filepath.Join(disk, "engine"))
-	e, last := tabled(t, o)
+	e := openSmall(t, o.Dir)
+	last := writeKeys(t, e, 0, 0, 60_000)
+	_, err := e.Rewrite()
+	require.NoError(t, err)
+	// One table in level 0 overlaps all others, so there is a single compaction to do, and only Reclaim starts it.
+	last = writeKeys(t, e, writeKeys(t, e, last, 0, 500), 59_500, 60_000)
+	require.NoError(t, e.Close())
+	e = openSmall(t, o.Dir)
 	defer func() { require.NoError(t, e.Close()) }()
 	awaitFlushes(t, o.Dir)
+	tables, err := filepath.Glob(filepath.Join(o.Dir, "*.sst"))
+	require.NoError(t, err)
+	room := int64(256 << 10) // the new tables would just fit, but not the spare space that each one claims
+	for _, name := range tables {
+		info, err := os.Stat(name)
+		require.NoError(t, err)
+		room += info.Size()
+	}
 	other := filepath.Join(disk, "other")
 	free, err := vfs.Free(disk)
 	require.NoError(t, err)
 	f, err := os.Create(other)
 	require.NoError(t, err)
-	require.NoError(t, vfs.Allocate(f, free-6<<20)) // some tables fit, and not all
+	require.NoError(t, vfs.Allocate(f, free-room))
 	require.NoError(t, f.Close())
 
 	before, done := lastTable(t, o.Dir), make(chan error)
@@ -146,7 +161,7 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	require.NoError(t, os.Remove(other))
 	require.NoError(t, <-done)
 	require.Greater(t, lastTable(t, o.Dir), before)
-	require.Len(t, contents(t, e, last), 120_000)
+	require.Len(t, contents(t, e, last), 60_000)
 }
 
 // TestBadgerOpensOnAFullDisk: other processes have filled the disk while the engine was closed. The first files that

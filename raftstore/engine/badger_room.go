@@ -23,6 +23,9 @@ type compactionRoom struct {
 // beginning is a compaction's wait for room. Several parts of a compaction may wait at once.
 type beginning struct{ once sync.Once }
 
+// spareBytes is the space that a table claims beyond its estimated size.
+func spareBytes(table int64) int64 { return table/8 + fileSlack }
+
 // await waits until there is room for the compaction that writes its next table. It gives up when the engine can't go on
 // without the compaction: then it begins, and each of its tables waits on its own.
 func (c *compactionRoom) await(t *tableWatcher, compactor int, kept float64) {
@@ -37,9 +40,10 @@ func (c *compactionRoom) await(t *tableWatcher, compactor int, kept float64) {
 	}
 	c.mu.Unlock()
 	b.once.Do(func() {
+		spare := tablesInFlight * spareBytes(t.tuning.TableBytes)
 		for warned := false; ; time.Sleep(100 * time.Millisecond) {
 			bytes := int64(kept * float64(t.pacer.tree.Inputs().Bytes)) // it falls when another compaction ends
-			err := t.disk.EnsureFree(bytes, math.MaxInt64)              // without releasing the reserve
+			err := t.disk.EnsureFree(bytes+spare, math.MaxInt64)        // without releasing the reserve
 			if err == nil || t.pressed() != nil {
 				return
 			}

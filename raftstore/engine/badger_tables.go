@@ -145,7 +145,7 @@ func (t *tableWatcher) onTable(compactor int, records, skipped uint64) {
 	if p != nil {
 		p.await(size)
 	}
-	t.awaitSpace(size + size/8 + fileSlack)
+	t.awaitSpace(size + spareBytes(size))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.expected = append(t.mu.expected, &expectedTable{records: records, made: make(chan struct{})})
