@@ -89,6 +89,7 @@ func pipeManifest(t *testing.T, dir string) (manifest, from int, file *os.File) 
 // flush fails. The engine does not retry it, so Apply must return. Otherwise the store would hang for ever instead of
 // stopping.
 func TestBadgerApplyEndsWhenAFlushFails(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	e := openSmall(t, dir)
 	release := blockManifest(t, dir)
@@ -122,6 +123,7 @@ func TestBadgerApplyEndsWhenAFlushFails(t *testing.T) {
 // the new tables that the change names. Without repairManifest the store then does not open: "file does not exist for
 // table".
 func TestBadgerOpensAfterAFailedManifestSync(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it writes much, in one goroutine")
 	}

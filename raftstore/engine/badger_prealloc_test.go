@@ -78,6 +78,7 @@ func fillUp(t *testing.T, name string) {
 // space of the reserve. Then the engine stops with an error that says which disk is full. That the node can start again
 // is tested by TestFilledByOthers (bench/kill).
 func TestBadgerOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it writes much, in one goroutine")
 	}
@@ -119,6 +120,7 @@ func TestBadgerOnAFullDisk(t *testing.T) {
 // TestCompactionAwaitsRoomForAllTables: a compaction that ran out of space in the middle would keep its inputs and what
 // it has written, and the disk would stay full until the next start. So without room it writes nothing.
 func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
+	t.Parallel()
 	disk := mountSmall(t, "tmpfs", 256<<20)
 	o := smallBadger(filepath.Join(disk, "engine"))
 	e := openSmall(t, o.Dir)
@@ -167,6 +169,7 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 // TestBadgerOpensOnAFullDisk: other processes have filled the disk while the engine was closed. The first files that
 // the next open writes, and the MANIFEST, which it rewrites after a failure, must get their space from the reserve.
 func TestBadgerOpensOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	disk := mountSmall(t, "tmpfs", 256<<20)
 	reserve := vfs.NewReserve(filepath.Join(disk, "RESERVE"), 64<<20)
 	require.NoError(t, reserve.Refill(0))
@@ -188,6 +191,7 @@ func TestBadgerOpensOnAFullDisk(t *testing.T) {
 // TestBadgerClosesOnAFullDisk: Badger writes a last table when it closes. It gets its space from the reserve; without one the
 // engine does not close Badger, which would end the process with SIGBUS.
 func TestBadgerClosesOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	for kind, reserved := range map[string]int64{"tmpfs": 64 << 20, "ext4": 0} {
 		t.Run(kind, func(t *testing.T) {
 			disk := mountSmall(t, kind, 256<<20)
@@ -215,6 +219,7 @@ func TestBadgerClosesOnAFullDisk(t *testing.T) {
 // TestBadgerOnADiskWithoutASize: some file systems report no size, such as a tmpfs without a limit. They must not count
 // as full.
 func TestBadgerOnADiskWithoutASize(t *testing.T) {
+	t.Parallel()
 	disk := mountSmall(t, "tmpfs", 0)
 	e := openSmall(t, filepath.Join(disk, "engine"))
 	writeKeys(t, e, 0, 0, 1000)
@@ -225,6 +230,7 @@ func TestBadgerOnADiskWithoutASize(t *testing.T) {
 // TestBadgerLogsHaveTheirBlocks: the blocks of every memtable log are allocated before they are written to, also those
 // of the log that Badger creates when the previous one is full.
 func TestBadgerLogsHaveTheirBlocks(t *testing.T) {
+	t.Parallel()
 	const written, ahead = 100 << 10, 1 << 20 // bytes of a record, and the least that is allocated ahead of it
 	dir := t.TempDir()
 	e := openSmall(t, dir)
@@ -250,6 +256,7 @@ func TestBadgerLogsHaveTheirBlocks(t *testing.T) {
 // TestBadgerReclaimEnds: Badger's Flatten runs for as long as new tables are written, and can't be cancelled. Reclaim
 // must return at once when it is ended, and Close must wait for one step at most.
 func TestBadgerReclaimEnds(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(e *engine.Badger){
 		"told": func(e *engine.Badger) { e.EndReclaim() },
 		"load": func(*engine.Badger) {},
@@ -277,6 +284,7 @@ func TestBadgerReclaimEnds(t *testing.T) {
 // TestEachCallMakesRoomForTheFlush: the disk is filled when the next log exists already. Any call may begin the flush then,
 // so each has to make room first. Otherwise the reserve was released while the flush ran, at times too late: SIGBUS.
 func TestEachCallMakesRoomForTheFlush(t *testing.T) {
+	t.Parallel()
 	disk := mountSmall(t, "tmpfs", 128<<20)
 	o := smallBadger(filepath.Join(disk, "engine"))
 	o.Reserve = vfs.NewReserve(filepath.Join(disk, "RESERVE"), 32<<20)

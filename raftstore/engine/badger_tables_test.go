@@ -62,6 +62,7 @@ func tabled(t testing.TB, o engine.BadgerOptions) (*engine.Badger, ids.Seq) {
 // TestBadgerLosesNoTable: Badger 4.9.6 goes on when a compaction fails to create one of its tables, and deletes the
 // tables that held its records. Without tableWatcher 28,367 of 120,000 keys were lost in this test, without an error.
 func TestBadgerLosesNoTable(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	e, last := tabled(t, engine.WithTableTimeout(smallBadger(dir), time.Second))
 	next := lastTable(t, dir) + 1
@@ -84,6 +85,7 @@ func TestBadgerLosesNoTable(t *testing.T) {
 // when a release of Badger has no such fault: then tableWatcher need not delay compactions. The program is a process of
 // its own, because Badger sometimes panics on a goroutine instead.
 func TestBadgerAloneLosesRecords(t *testing.T) {
+	t.Parallel()
 	const child = "LOCUS_TEST_BADGER_ALONE"
 	if os.Getenv(child) == "" {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^"+t.Name()+"$")
@@ -135,6 +137,7 @@ func TestBadgerAloneLosesRecords(t *testing.T) {
 // claim for such a table were never released, its space would be missing until the next start, and after some
 // compactions the store would stop for lack of space on an empty disk.
 func TestALargeTableReleasesItsClaim(t *testing.T) {
+	t.Parallel()
 	e := openSmall(t, t.TempDir())
 	for seq := range ids.Seq(850) {
 		require.NoError(t, e.Apply([]engine.Batch{{Seq: seq + 1, Ops: []engine.Op{put("hot", string(make([]byte, 100<<10)))}}}))

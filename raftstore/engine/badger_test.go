@@ -80,6 +80,7 @@ func copyFiles(t testing.TB, from string) string {
 }
 
 func TestBadgerReopen(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	e := openSmall(t, dir)
 	apply(t, e, 1, put("a", "1"), put("b", "1"))
@@ -117,6 +118,7 @@ func churn(t testing.TB, e engine.Engine, rng *rand.Rand, from, to ids.Seq) {
 
 // A process that is killed between creating a log file and setting its length leaves a file that Badger would not open.
 func TestBadgerOpensBesideEmptyLogs(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	e := openSmall(t, dir)
 	apply(t, e, 1, put("a", "1"))
@@ -136,6 +138,7 @@ func TestBadgerOpensBesideEmptyLogs(t *testing.T) {
 // A killed process loses nothing that Apply returned for, and an undo restores the checkpoint. The same holds if the
 // process is killed again during the undo.
 func TestBadgerKillReopenUndo(t *testing.T) {
+	t.Parallel()
 	const cut, last = 150, 330
 	rng := rand.New(rand.NewSource(7))
 	dir := t.TempDir()
@@ -169,6 +172,7 @@ func TestBadgerKillReopenUndo(t *testing.T) {
 
 // Compaction drops versions below the discard sequence, and only those.
 func TestBadgerDiscardsInCompaction(t *testing.T) {
+	t.Parallel()
 	e := openSmall(t, t.TempDir())
 	defer func() { require.NoError(t, e.Close()) }()
 	rng := rand.New(rand.NewSource(3))
@@ -190,6 +194,7 @@ func TestBadgerDiscardsInCompaction(t *testing.T) {
 }
 
 func TestBadgerOpenErrors(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	_, err := engine.OpenBadger(smallBadger(file))
@@ -223,6 +228,7 @@ func TestBadgerOpenErrors(t *testing.T) {
 }
 
 func TestBadgerOptionsValidate(t *testing.T) {
+	t.Parallel()
 	for _, o := range []engine.BadgerOptions{
 		{}, {Dir: "x", MemTableBytes: 1 << 20}, {Dir: "x", MemTableBytes: 1 << 40}, {Dir: "x", MemTables: -1},
 		{Dir: "x", MinBatchBytes: -1},
@@ -236,6 +242,7 @@ func TestBadgerOptionsValidate(t *testing.T) {
 
 // The default configuration takes the largest entry that the store forms.
 func TestBadgerDefaultsFitTheLargestEntry(t *testing.T) {
+	t.Parallel()
 	e, err := engine.OpenBadger(engine.BadgerOptions{Dir: t.TempDir()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, e.Close()) }()
@@ -249,6 +256,7 @@ func TestBadgerDefaultsFitTheLargestEntry(t *testing.T) {
 
 // One flipped bit anywhere in one of the newest tables is found at open, and named.
 func TestBadgerFindsDamage(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	e := openSmall(t, dir)
 	churn(t, e, rand.New(rand.NewSource(1)), 1, 40)
@@ -272,6 +280,7 @@ func TestBadgerFindsDamage(t *testing.T) {
 
 // TestBadgerCloseEnds: Badger retries a failed flush for ever; Close must not wait for it.
 func TestBadgerCloseEnds(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "engine")
 	e := openSmall(t, dir)
 	require.NoError(t, e.Apply([]engine.Batch{{Seq: 1, Ops: []engine.Op{put("a", "1")}}}))
@@ -282,6 +291,7 @@ func TestBadgerCloseEnds(t *testing.T) {
 
 // TestBadgerReclaims: the space of deleted keys is free once their versions may be dropped.
 func TestBadgerReclaims(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it writes much, in one goroutine")
 	}

@@ -22,6 +22,7 @@ func openSmall(t testing.TB, dir string) *engine.Badger {
 }
 
 func TestMemoryConformance(t *testing.T) {
+	t.Parallel()
 	enginetest.Run(t, func(t *testing.T) engine.Engine {
 		e := engine.NewMemory(engine.Limits{MaxBatchBytes: 2 << 20, MaxBatchOps: 5000})
 		t.Cleanup(func() { require.NoError(t, e.Close()) })
@@ -30,6 +31,7 @@ func TestMemoryConformance(t *testing.T) {
 }
 
 func TestBadgerConformance(t *testing.T) {
+	t.Parallel()
 	enginetest.Run(t, func(t *testing.T) engine.Engine {
 		e := openSmall(t, t.TempDir())
 		t.Cleanup(func() { require.NoError(t, e.Close()) })
@@ -38,6 +40,7 @@ func TestBadgerConformance(t *testing.T) {
 }
 
 func TestMemoryModel(t *testing.T) {
+	t.Parallel()
 	e := engine.NewMemory(engine.Limits{})
 	enginetest.Model(t, e, func(t *testing.T, e engine.Engine) engine.Engine {
 		require.NoError(t, e.Close())
@@ -46,6 +49,7 @@ func TestMemoryModel(t *testing.T) {
 }
 
 func TestBadgerModel(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	reopen := func(t *testing.T, e engine.Engine) engine.Engine {
 		require.NoError(t, e.Close())

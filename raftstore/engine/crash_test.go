@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/engine/enginetest"
 )
@@ -179,11 +180,8 @@ func writeSparse(path string, content []byte, size int64) error {
 
 // TestMemoryCrashModel is the model test, with a loss of power at any step.
 func TestMemoryCrashModel(t *testing.T) {
-	seeds := int64(8)
-	if testing.Short() {
-		seeds = 3
-	}
-	for seed := range seeds {
+	t.Parallel()
+	for seed := range testflag.Size[int64](3, 8) {
 		e := engine.NewMemory(engine.Limits{MaxBatchBytes: 1 << 20, MaxBatchOps: 30})
 		enginetest.Model(t, e, func(t *testing.T, e engine.Engine) engine.Engine {
 			require.NoError(t, e.Close())
@@ -206,6 +204,7 @@ type randomUint64 struct{ *rand.Rand }
 // TestBadgerCrashModel is the model test on real files, with a loss of power at any step, also during undos (see
 // cutPower).
 func TestBadgerCrashModel(t *testing.T) {
+	t.Parallel()
 	power := &cutPower{t: t, rng: rand.New(rand.NewSource(5)), dir: t.TempDir()}
 	e := enginetest.Model(t, openSmall(t, power.dir), func(t *testing.T, e engine.Engine) engine.Engine {
 		require.NoError(t, e.Close())

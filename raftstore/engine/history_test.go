@@ -73,6 +73,7 @@ func (p *past) inside(seq ids.Seq) bool {
 }
 
 func TestSeqAtAgainstBruteForce(t *testing.T) {
+	t.Parallel()
 	found, floored, seeds := 0, 0, int64(1500)
 	if testing.Short() {
 		seeds = 300
@@ -135,6 +136,7 @@ func TestSeqAtAgainstBruteForce(t *testing.T) {
 }
 
 func TestSeqAtIsLogarithmic(t *testing.T) {
+	t.Parallel()
 	gets := 0
 	h := History{Get: func(seq ids.Seq) (hlc.Timestamp, ids.Seq, bool, error) {
 		gets++
@@ -160,6 +162,7 @@ func TestSeqAtIsLogarithmic(t *testing.T) {
 }
 
 func TestSampleNarrowsAndNeverMisses(t *testing.T) {
+	t.Parallel()
 	for _, n := range []int{0, 1, 63, 64, 65, 1000, 3 * 64 * maxSamples} {
 		var s Sample
 		for i := 1; i <= n; i++ {

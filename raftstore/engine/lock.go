@@ -52,7 +52,8 @@ func (l *dirLock) release() error {
 	if errors.Is(err, os.ErrNotExist) {
 		err = nil // the directory was refused before it was signed
 	}
-	return errors.Join(err, l.dir.Close())
+	// Closing is not enough: a child process shares the descriptor between fork and exec.
+	return errors.Join(err, unix.Flock(int(l.dir.Fd()), unix.LOCK_UN), l.dir.Close())
 }
 
 // holder describes the process that holds a lock, as far as can be known.

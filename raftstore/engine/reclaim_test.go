@@ -16,6 +16,7 @@ import (
 // the last one. In each case Reclaim removes all of them once the discard sequence has passed them and the fillers were
 // applied.
 func TestReclaimFreesWhatWasDeleted(t *testing.T) {
+	t.Parallel()
 	for name, early := range map[string]bool{"tombstones in the memtable": false, "tombstones in the last level": true} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -12,10 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/internal/vfs"
 )
 
-var seeds = flag.Uint64("raftlog.seeds", 60, "histories that TestModel tries")
+var seeds = flag.Uint64("raftlog.seeds", testflag.Size[uint64](15, 60), "histories that TestModel tries")
 
 func rng(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 7)) }
 
