@@ -1,4 +1,5 @@
-// Package docs tests the documentation: the length of lines, links, and the names of files, functions and tests.
+// Package docs tests the documentation: line lengths, links, the index, the names of files, functions and tests, and
+// the code in the Go client guide.
 package docs
 
 import (
@@ -24,11 +25,17 @@ type page struct {
 	name, text string
 }
 
+// pages returns every Markdown file under docs, and the pages of the manual that are outside it.
 func pages(t *testing.T) (list []page) {
 	t.Helper()
-	names, err := filepath.Glob("*/*.md")
-	require.NoError(t, err)
-	for _, name := range append(names, "../README.md", "../CHANGELOG.md", "../deploy/README.md") {
+	names := []string{"../README.md", "../CHANGELOG.md", "../CONTRIBUTING.md", "../deploy/README.md"}
+	require.NoError(t, filepath.WalkDir(".", func(name string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(name, ".md") {
+			names = append(names, name)
+		}
+		return err
+	}))
+	for _, name := range names {
 		text, err := os.ReadFile(name)
 		require.NoError(t, err)
 		list = append(list, page{name: path.Clean("docs/" + filepath.ToSlash(name)), text: string(text)})
@@ -81,6 +88,25 @@ func TestLinksResolve(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestPagesAreIndexed checks that a README.md links to each page.
+func TestPagesAreIndexed(t *testing.T) {
+	all := pages(t)
+	indexed := map[string]bool{"README.md": true}
+	for _, p := range all {
+		if path.Base(p.name) != "README.md" {
+			continue
+		}
+		for _, m := range link.FindAllStringSubmatch(p.text, -1) {
+			indexed[path.Join(path.Dir(p.name), m[1])] = true
+		}
+	}
+	for _, p := range all {
+		if !indexed[p.name] {
+			t.Errorf("%s is not listed in any README.md", p.name)
+		}
 	}
 }
 
