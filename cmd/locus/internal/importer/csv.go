@@ -109,7 +109,7 @@ func (t *table) checkHeaders() error {
 		}
 		if !slices.ContainsFunc(t.columns, func(c column) bool { return c.title != "" && o.isTitle([]byte(c.title)) }) {
 			return fmt.Errorf("line %d seems to be a record and no header, because %s has other names: --header %s names the columns of both",
-				t.dialect.header, o.file, t.exampleHeader())
+				t.dialect.header, o.file, exampleHeader(len(t.columns)))
 		}
 	}
 	return nil
@@ -121,11 +121,6 @@ func newTable(o Options) *table {
 		t.shared = &Columns{}
 	}
 	return t
-}
-
-// exampleHeader proposes a value for --header: one name for each column.
-func (t *table) exampleHeader() string {
-	return strings.Join(columnNames(t.dialect.separator, make([]string, len(t.columns))), ",")
 }
 
 // examine makes the first pass. findDialect sees only the beginning of the text. If a quote after a backslash occurs

@@ -110,7 +110,7 @@ type exportedReader struct {
 }
 
 func openExported(s Source) (recordReader, error) {
-	in, err := openJSON(s)
+	in, err := openJSON(s, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // Found describes a file as it was detected.
@@ -53,7 +55,7 @@ func (f Found) String() string {
 	}
 	parts := []string{strings.Join(words, ", ")}
 	if len(f.Columns) > 0 {
-		parts = append(parts, fmt.Sprintf("%s: %s", plural(len(f.Columns), "column"), f.columns()))
+		parts = append(parts, fmt.Sprintf("%s: %s", english.Plural(len(f.Columns), "column", ""), f.columns()))
 	}
 	if len(f.Remarks) > 0 {
 		parts = append(parts, strings.Join(f.Remarks, ", "))
@@ -166,17 +168,17 @@ func (t *table) found() Found {
 		rows = t.before
 	}
 	if rows.blank > 0 {
-		f.Remarks = append(f.Remarks, plural(int(rows.blank), "row")+" without a value skipped")
+		f.Remarks = append(f.Remarks, english.Plural(int(rows.blank), "row", "")+" without a value skipped")
 	}
 	if n := rows.repeated.n; n > 0 {
-		text := plural(int(n), "repeated header") + " skipped (" + rows.repeated.String() + ")"
+		text := english.Plural(int(n), "repeated header", "") + " skipped (" + rows.repeated.String() + ")"
 		if t.dialect.guessed {
-			text = fmt.Sprintf("%s like the header and imported (%s): --skip %d leaves them out", plural(int(n), "row"), rows.repeated, t.dialect.header-1)
+			text = fmt.Sprintf("%s like the header and imported (%s): --skip %d leaves them out", english.Plural(int(n), "row", ""), rows.repeated, t.dialect.header-1)
 		}
 		f.Remarks = append(f.Remarks, text)
 	}
 	if n := rows.remarks.n; n > 0 {
-		f.Remarks = append(f.Remarks, fmt.Sprintf("%s between the rows skipped (%s)", plural(int(n), "remark"), rows.remarks))
+		f.Remarks = append(f.Remarks, fmt.Sprintf("%s between the rows skipped (%s)", english.Plural(int(n), "remark", ""), rows.remarks))
 	}
 	if rows.hashed.line > 0 {
 		f.Remarks = append(f.Remarks, fmt.Sprintf("%s has all fields and is imported, though it begins like a remark", rows.hashed))
@@ -185,7 +187,7 @@ func (t *table) found() Found {
 		f.Remarks = append(f.Remarks, rows.footer.String())
 	}
 	if rows.short > 0 {
-		f.Remarks = append(f.Remarks, fmt.Sprintf("%s without the last fields, the first in line %d", plural(int(rows.short), "row"), rows.firstShort))
+		f.Remarks = append(f.Remarks, fmt.Sprintf("%s without the last fields, the first in line %d", english.Plural(int(rows.short), "row", ""), rows.firstShort))
 	}
 	if rows.total.n > 0 {
 		f.Remarks = append(f.Remarks, rows.total.describe(rows.records))

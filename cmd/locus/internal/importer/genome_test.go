@@ -17,18 +17,18 @@ const (
 // names the flags to type.
 func TestGenomeFiles(t *testing.T) {
 	contigs := strings.Repeat("##contig=<ID=GL000207.1,length=4262,assembly=b37>\n", 3000)
-	gtf := "--header seqname,source,feature,start,end,score,strand,frame,attribute names the columns"
-	first := `{"seqname":1,"source":"havana","feature":"gene","start":11869,"end":14409,"score":".","strand":"+","frame":".","attribute":"gene_id \"E1\"; gene_name \"D\";"}`
-	bed := `{"chrom":"chr7","chromStart":127471196,"chromEnd":127472363,"name":"Pos1","score":0,"strand":"+"}`
+	gtf := "--header column_1,column_2,column_3,column_4,column_5,column_6,column_7,column_8,column_9 names the columns"
+	first := `{"column_1":1,"column_2":"havana","column_3":"gene","column_4":11869,"column_5":14409,"column_6":".","column_7":"+","column_8":".","column_9":"gene_id \"E1\"; gene_name \"D\";"}`
+	bed := `{"column_1":"chr7","column_2":127471196,"column_3":127472363,"column_4":"Pos1","column_5":0,"column_6":"+"}`
 	vcf := `{"#CHROM":20,"POS":14370,"ID":"rs6","INFO":"NS=3;DP=14"}`
 	for name, c := range map[string]struct{ text, refusal, want string }{
 		"GTF":                    {gtfRows, gtf, first},
 		"GTF of Ensembl":         {"#!genome-build GRCh38.p14\n#!genome-version GRCh38\n" + gtfRows, gtf, first},
 		"GTF of GENCODE":         {"##description: human, version 44\n##provider: GENCODE\n" + gtfRows, gtf, first},
 		"GTF below many remarks": {strings.Repeat("#!x y\n", 20_000) + gtfRows, gtf, first},
-		"BED":                    {bedRows, "--header chrom,chromStart,chromEnd,name,score,strand names the columns", bed},
-		"BED with a track":       {"browser position chr7:127-129\ntrack name=\"a b\" visibility=2\n" + bedRows, "--skip 2 --header chrom,chromStart,chromEnd,name,score,strand names the columns", bed},
-		"BED with a remark":      {"# peaks\n" + bedRows, "--header chrom,chromStart,chromEnd,name,score,strand names the columns", bed},
+		"BED":                    {bedRows, "--header column_1,column_2,column_3,column_4,column_5,column_6 names the columns", bed},
+		"BED with a track":       {"browser position chr7:127-129\ntrack name=\"a b\" visibility=2\n" + bedRows, "--skip 2 --header column_1,column_2,column_3,column_4,column_5,column_6 names the columns", bed},
+		"BED with a remark":      {"# peaks\n" + bedRows, "--header column_1,column_2,column_3,column_4,column_5,column_6 names the columns", bed},
 		"VCF":                    {"##fileformat=VCFv4.3\n##INFO=<ID=NS,Number=1,Description=\"a, b\">\n" + vcfRows, "", vcf},
 		"VCF with many contigs":  {"##fileformat=VCFv4.3\n" + contigs[:40_000] + contigs[:50] + vcfRows, "", vcf},
 		"VCF with more of them":  {"##fileformat=VCFv4.3\n" + contigs + vcfRows, "", vcf},

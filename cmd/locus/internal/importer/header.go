@@ -103,16 +103,25 @@ func (v *view) checkHeader(at int) error {
 	if value == "" || v.isProven(at) {
 		return nil
 	}
-	const few = 12
-	names, line, skip := "NAME,... with a name for each column", v.rows[at].line, ""
-	if cells := v.rows[at].cells; len(cells) <= few {
-		names = strings.Join(columnNames(v.separator, cells), ",")
-	}
+	names, line, skip := exampleHeader(len(v.rows[at].cells)), v.rows[at].line, ""
 	if slices.ContainsFunc(v.rows[:at], func(r viewRow) bool { return !strings.HasPrefix(r.cells[0], "#") }) {
 		skip = fmt.Sprintf("--skip %d ", line-1)
 	}
 	return fmt.Errorf("line %d seems to be a record and no header (%q is a value): %s--header %s names the columns; --skip %d says that it is the header",
 		line, newSample([]byte(value), 0).text, skip, names, line-1)
+}
+
+// exampleHeader returns a value for --header that fits a table with the given number of columns.
+func exampleHeader(columns int) string {
+	const few = 12
+	if columns > few {
+		return "NAME,... with a name for each column"
+	}
+	names := make([]string, columns)
+	for i := range names {
+		names[i] = fmt.Sprint("column_", i+1)
+	}
+	return strings.Join(names, ",")
 }
 
 // areNames says whether a row can be a header: it has no value twice, and none is a number or a date.

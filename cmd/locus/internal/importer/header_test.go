@@ -160,7 +160,7 @@ func TestHeaderWithoutTheFirstName(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{`{"column_1":1,"a":2,"b":3}`, `{"column_1":2,"a":4,"b":5}`}, values)
 	_, _, err = readTable("a,b\nx,2,3\ny,4,5\n", Options{})
-	require.ErrorContains(t, err, "if the first column has no name, --skip 1 --header row,a,b names all")
+	require.ErrorContains(t, err, "if the first column has no name, --skip 1 --header column_1,column_2,column_3 names all")
 }
 
 // TestNotesAboutTheHeader: what the file does not tell, the import names.

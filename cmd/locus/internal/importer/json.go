@@ -56,10 +56,8 @@ const (
 	atEnd               // after the envelope, where nothing may follow
 )
 
-func openJSON(s Source) (recordReader, error) { return openJSONBelow(s, 0) }
-
-// openJSONBelow reads what is below some lines, which are skipped.
-func openJSONBelow(s Source, lines int64) (recordReader, error) {
+// openJSON reads what is below some lines, which are skipped.
+func openJSON(s Source, lines int64) (recordReader, error) {
 	in, err := s.Text()
 	if err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"unicode/utf8"
 )
 
 // syntaxError returns the position of the first byte that is not valid JSON. If the text is valid so far but
@@ -30,8 +29,8 @@ func (r *jsonReader) isBroken() bool {
 func (r *jsonReader) broken() error {
 	text := r.window.text()
 	at, err := syntaxError(text)
-	if cause := jsonCause(text, at); cause != "" {
-		err = errors.New(cause)
+	if isComment(text[at:]) {
+		err = errors.New(commentCause)
 	}
 	line, begin := r.window.line(at), r.window.line(0)
 	if line != begin {
@@ -71,50 +70,11 @@ func isComment(text []byte) bool {
 	return bytes.HasPrefix(text, []byte("//")) || bytes.HasPrefix(text, []byte("/*")) || bytes.HasPrefix(text, []byte("#"))
 }
 
-// jsonCause explains common mistakes, which people and programs make because JSON lacks something. It returns "" for
-// others.
-func jsonCause(text []byte, at int) string {
-	if at >= len(text) {
-		return ""
-	}
-	before := bytes.TrimRight(text[:at], " \t\r\n")
-	rest := text[at:]
-	for at > 0 && isLetter(text[at-1]) { // an N could begin null, so the error is reported at the second letter of NaN
-		at--
-	}
-	w := word(text[at:])
-	switch c := rest[0]; {
-	case isComment(rest):
-		return commentCause
-	case (c == '}' || c == ']') && bytes.HasSuffix(before, []byte(",")):
-		return fmt.Sprintf("there is a ',' before the '%c'", c)
-	case c == '\'':
-		return "texts and names are in double quotes, not in single ones"
-	case w == "NaN" || w == "Infinity" || w == "None" || w == "undefined" || w == "nan" || w == "inf" || w == "NULL":
-		return fmt.Sprintf("%s is no JSON value; null stands for none", w)
-	case w == "True" || w == "False" || w == "TRUE" || w == "FALSE":
-		return fmt.Sprintf("%s is no JSON value; true and false are written in lower case", w)
-	case isLetter(c) && (bytes.HasSuffix(before, []byte("{")) || bytes.HasSuffix(before, []byte(","))):
-		return fmt.Sprintf("the name %s needs double quotes", w)
-	case c == '\n' || c == '\r':
-		return "a text ends in the line that it begins in; a line end in it is written \\n"
-	case c == '\t':
-		return "a tab in a text is written \\t"
-	}
-	return ""
-}
-
-func isLetter(c byte) bool { return c|0x20 >= 'a' && c|0x20 <= 'z' || c == '_' }
-
 // word returns the beginning of a text up to a separator, for an error message.
 func word(text []byte) string {
 	const most = 30
 	if end := bytes.IndexAny(text[:min(len(text), most)], " \t\r\n,:}])"); end > 0 {
 		return string(text[:end])
 	}
-	text = text[:min(len(text), most)]
-	for len(text) > 0 && !utf8.Valid(text) {
-		text = text[:len(text)-1]
-	}
-	return string(text)
+	return string(bytes.ToValidUTF8(text[:min(len(text), most)], nil))
 }

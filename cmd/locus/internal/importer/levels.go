@@ -30,7 +30,7 @@ func (v *view) checkLevels(at int) error {
 		lines = fmt.Sprintf("%d rows, lines %d to %d", n, from, to)
 	}
 	return fmt.Errorf("the header seems to have %s: --skip %d --header %s names the columns; --skip %d takes line %d alone",
-		lines, to, v.joinedNames(first, last), from-1, from)
+		lines, to, exampleHeader(len(v.rows[last].cells)), from-1, from)
 }
 
 // levels returns the first and the last row of the header. They are the same if it has one row.
@@ -162,43 +162,6 @@ func (v *view) firstBelow(row, column int) string {
 	for _, r := range v.rows[row+1:] {
 		if column < len(r.cells) && strings.TrimSpace(r.cells[column]) != "" {
 			return r.cells[column]
-		}
-	}
-	return ""
-}
-
-// joinedNames proposes names for the columns of a header with several rows, as --header takes them: city,w_2020,w_2021.
-func (v *view) joinedNames(first, last int) string {
-	const few = 12
-	names := make([]string, len(v.rows[last].cells))
-	index := v.indexNames(last)
-	for i := range names {
-		var parts []string
-		for row := first; row <= last; row++ {
-			if i < index && row < last || i == 0 && index == 0 && row == last && v.rows[first].cells[0] == "" {
-				continue // it names a level, and no column
-			}
-			if name := v.groupName(row, i, row < last && i > 0); name != "" {
-				parts = append(parts, name)
-			}
-		}
-		if names[i] = strings.Join(parts, "_"); names[i] == "" {
-			names[i] = unusedName("column", i+1, map[string]bool{})
-		}
-	}
-	joined := strings.Join(names, ",")
-	if len(names) > few || strings.Count(joined, ",") >= len(names) || strings.Contains(joined, `"`) {
-		return "NAME,..."
-	}
-	return shellWord(joined)
-}
-
-// groupName returns the name of a column in one row. In merged cells it is that of the columns before it.
-func (v *view) groupName(row, column int, merged bool) string {
-	cells := v.rows[row].cells
-	for i := min(column, len(cells)-1); i >= 0; i-- {
-		if name := strings.TrimSpace(cells[i]); name != "" || !merged || i == 1 {
-			return name
 		}
 	}
 	return ""

@@ -11,21 +11,21 @@ import (
 // index. Read below a header of one row they would be records, and their years would count as values.
 func TestHeadersOfSeveralRows(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
-		"a pivot table":       {",w,w\nyear,2020,2021\ncity,,\nA,5,6\nB,7,8\n", "3 rows, lines 1 to 3: --skip 3 --header city,w_2020,w_2021 names the columns; --skip 0 takes line 1 alone"},
-		"one year":            {",w\nyear,2020\ncity,\nA,5\nB,7\n", "3 rows, lines 1 to 3: --skip 3 --header city,w_2020 "},
-		"months":              {",w,w\nmonth,1,2\ncity,,\nA,5,6\nB,7,8\n", "--skip 3 --header city,w_1,w_2 "},
-		"of texts":            {",w,w\nyear,2020,2021\ncity,,\nA,x,y\nB,z,x\n", "--skip 3 --header city,w_2020,w_2021 "},
-		"prices":              {"Price,Close,High\nTicker,AAPL,AAPL\nDate,,\n2024-01-02,1.5,2.5\n2024-01-03,3.5,4.5\n", "--skip 3 --header Date,Close_AAPL,High_AAPL "},
-		"several functions":   {",a,a\n,mean,max\ng,,\nx,1.5,2\ny,5.5,6\n", "--skip 3 --header g,a_mean,a_max "},
-		"no name of an index": {",a,a\n,mean,max\n0,1.5,2\n1,5.5,6\n", "two rows, lines 1 and 2: --skip 2 --header column_1,a_mean,a_max "},
-		"no name, but years":  {",w,w\nyear,2020,2021\nA,5,6\nB,7,8\n", "two rows, lines 1 and 2: --skip 2 --header column_1,w_2020,w_2021 "},
-		"two indices":         {",,w,w\nyear,,2020,2021\ncity,kind,,\nA,x,5,6\nB,y,7,8\n", "--skip 3 --header city,kind,w_2020,w_2021 "},
-		"words above words":   {",v,v\ncolor,blue,red\nshape,,\nround,a,b\nflat,c,d\n", "--skip 3 --header shape,v_blue,v_red "},
-		"two groups":          {",v,v,w,w\nshop,7,3,7,3\nitem,,,,\nA,5,6,7,8\nB,1,2,3,4\n", "--skip 3 --header item,v_7,v_3,w_7,w_3 "},
-		"three levels":        {",w,w\nyear,2020,2021\nmonth,1,1\ncity,,\nA,5,6\nB,7,8\n", "4 rows, lines 1 to 4: --skip 4 --header city,w_2020_1,w_2021_1 "},
-		"merged cells":        {"City,Sales,\n,2023,2024\nRome,10,20\nOslo,5,6\n", "two rows, lines 1 and 2: --skip 2 --header City,Sales_2023,Sales_2024 "},
-		"a name with a comma": {";a,b;a,b\nyear;2020;2021\ncity;;\nA;5;6\n", "--header NAME,... "},
-		"below a title":       {"# by me\n,w,w\nyear,2020,2021\ncity,,\nA,5,6\nB,7,8\n", "lines 2 to 4: --skip 4 --header city,w_2020,w_2021 names the columns; --skip 1 takes line 2 alone"},
+		"a pivot table":       {",w,w\nyear,2020,2021\ncity,,\nA,5,6\nB,7,8\n", "3 rows, lines 1 to 3: --skip 3 --header column_1,column_2,column_3 names the columns; --skip 0 takes line 1 alone"},
+		"one year":            {",w\nyear,2020\ncity,\nA,5\nB,7\n", "3 rows, lines 1 to 3: --skip 3 --header column_1,column_2 "},
+		"months":              {",w,w\nmonth,1,2\ncity,,\nA,5,6\nB,7,8\n", "--skip 3 --header column_1,column_2,column_3 "},
+		"of texts":            {",w,w\nyear,2020,2021\ncity,,\nA,x,y\nB,z,x\n", "--skip 3 --header column_1,column_2,column_3 "},
+		"prices":              {"Price,Close,High\nTicker,AAPL,AAPL\nDate,,\n2024-01-02,1.5,2.5\n2024-01-03,3.5,4.5\n", "--skip 3 --header column_1,column_2,column_3 "},
+		"several functions":   {",a,a\n,mean,max\ng,,\nx,1.5,2\ny,5.5,6\n", "--skip 3 --header column_1,column_2,column_3 "},
+		"no name of an index": {",a,a\n,mean,max\n0,1.5,2\n1,5.5,6\n", "two rows, lines 1 and 2: --skip 2 --header column_1,column_2,column_3 "},
+		"no name, but years":  {",w,w\nyear,2020,2021\nA,5,6\nB,7,8\n", "two rows, lines 1 and 2: --skip 2 --header column_1,column_2,column_3 "},
+		"two indices":         {",,w,w\nyear,,2020,2021\ncity,kind,,\nA,x,5,6\nB,y,7,8\n", "--skip 3 --header column_1,column_2,column_3,column_4 "},
+		"words above words":   {",v,v\ncolor,blue,red\nshape,,\nround,a,b\nflat,c,d\n", "--skip 3 --header column_1,column_2,column_3 "},
+		"two groups":          {",v,v,w,w\nshop,7,3,7,3\nitem,,,,\nA,5,6,7,8\nB,1,2,3,4\n", "--skip 3 --header column_1,column_2,column_3,column_4,column_5 "},
+		"three levels":        {",w,w\nyear,2020,2021\nmonth,1,1\ncity,,\nA,5,6\nB,7,8\n", "4 rows, lines 1 to 4: --skip 4 --header column_1,column_2,column_3 "},
+		"merged cells":        {"City,Sales,\n,2023,2024\nRome,10,20\nOslo,5,6\n", "two rows, lines 1 and 2: --skip 2 --header column_1,column_2,column_3 "},
+		"a name with a comma": {";a,b;a,b\nyear;2020;2021\ncity;;\nA;5;6\n", "--header column_1,column_2,column_3 "},
+		"below a title":       {"# by me\n,w,w\nyear,2020,2021\ncity,,\nA,5,6\nB,7,8\n", "lines 2 to 4: --skip 4 --header column_1,column_2,column_3 names the columns; --skip 1 takes line 2 alone"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, _, err := readTable(c.text, Options{})

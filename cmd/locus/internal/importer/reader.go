@@ -98,7 +98,7 @@ func (p *Plan) Open(s Source) (*Reader, error) {
 	}
 	switch p.format {
 	case JSON:
-		in, err = openJSONBelow(s, int64(p.options.HeaderLine)-1)
+		in, err = openJSON(s, int64(p.options.HeaderLine)-1)
 	case Lines:
 		in, err = openLines(s, p.options)
 	case Exported:

@@ -191,15 +191,8 @@ func (s *rowScanner) cut() (after int, lines int64, err error) {
 // lineEnds counts the LF, CR LF and CR of a text.
 func lineEnds(text []byte) int64 {
 	n := bytes.Count(text, []byte{'\n'})
-	for i := bytes.IndexByte(text, '\r'); i >= 0; {
-		if i+1 == len(text) || text[i+1] != '\n' {
-			n++
-		}
-		next := bytes.IndexByte(text[i+1:], '\r')
-		if next < 0 {
-			break
-		}
-		i += 1 + next
+	if returns := bytes.Count(text, []byte{'\r'}); returns > 0 {
+		n += returns - bytes.Count(text, []byte("\r\n"))
 	}
 	return int64(n)
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // nextRow reads the next row that is a record, with as many fields as the header.
@@ -216,7 +218,7 @@ func (t *table) checkRow() (skip bool, err error) {
 	case t.isShuffled():
 		cause := fmt.Sprintf("line %d has the names of the columns in another order than the header: %s", r.line, eitherTable(t.records, r.line-1))
 		if t.dialect.guessed {
-			cause += fmt.Sprintf("; if all lines are records, --header %s names the columns", t.exampleHeader())
+			cause += fmt.Sprintf("; if all lines are records, --header %s names the columns", exampleHeader(len(t.columns)))
 		}
 		return false, errors.New(cause)
 	}
@@ -234,24 +236,11 @@ func (t *table) checkRow() (skip bool, err error) {
 	if n > len(t.columns) {
 		cause := fmt.Sprintf("a %q within a field needs quotes around the field", t.dialect.separator)
 		if n == len(t.columns)+1 && t.records == 0 && t.dialect.header > 0 {
-			cause += fmt.Sprintf("; if the first column has no name, --skip %d --header row,%s names all", t.dialect.header, t.titles())
+			cause += fmt.Sprintf("; if the first column has no name, --skip %d --header %s names all", t.dialect.header, exampleHeader(n))
 		}
 		return false, t.misfit(n, cause)
 	}
 	return false, t.endEarly(n)
-}
-
-// titles lists the names of the columns as --header takes them, or says so if they are many.
-func (t *table) titles() string {
-	const few = 12
-	if len(t.columns) > few {
-		return "NAME,..."
-	}
-	names := make([]string, len(t.columns))
-	for i := range t.columns {
-		names[i] = t.columns[i].name
-	}
-	return shellWord(strings.Join(names, ","))
 }
 
 // eitherTable names the flags that read either of two tables in a file: the first has so many records, and the second
@@ -337,12 +326,5 @@ func (t *table) mismatch(fields int) string {
 	if t.dialect.header == 0 {
 		header = "--header names"
 	}
-	return fmt.Sprintf("line %d has %s, but %s %d", t.rows.line, plural(fields, "field"), header, len(t.columns))
-}
-
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	return fmt.Sprintf("line %d has %s, but %s %d", t.rows.line, english.Plural(fields, "field", ""), header, len(t.columns))
 }

@@ -2,10 +2,14 @@ package importer
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math/bits"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 )
@@ -190,15 +194,11 @@ func (p *profile) addMissing(text string) {
 // exceptMissing describes a column that has only numbers and a few texts for no value.
 func (p *profile) exceptMissing() string {
 	texts := slices.DeleteFunc(slices.Clone(p.missing[:]), func(s string) bool { return s == "" })
-	but := p.odd.String()
-	for i, text := range texts[1:] {
-		and := ", "
-		if i+2 == len(texts) {
-			and = " and "
-		}
-		but += fmt.Sprintf("%s%q", and, text)
+	but := []string{p.odd.String()}
+	for _, text := range texts[1:] {
+		but = append(but, strconv.Quote(text))
 	}
-	return fmt.Sprintf("all but %s are numbers: --null %s", but, shellWord(strings.Join(texts, ",")))
+	return fmt.Sprintf("all but %s are numbers: --null %s", english.WordSeries(but, "and"), shellWord(strings.Join(texts, ",")))
 }
 
 // twice says whether the column may contain one number in two notations, so that different texts would become equal.
@@ -236,7 +236,7 @@ func (c *column) findType(separator byte) {
 			c.why = fmt.Sprintf("%s is no number", p.odd)
 		}
 	case p.twice(have&commaDecimal != 0) || have&bareExponent != 0:
-		c.why = fmt.Sprintf("%s is a number in another notation; if all are numbers: --types %s", cmpSample(p.odd, p.last), shellWord(c.name+"=number"))
+		c.why = fmt.Sprintf("%s is a number in another notation; if all are numbers: --types %s", cmp.Or(p.odd, p.last), shellWord(c.name+"=number"))
 	case have&^plain == 0:
 		c.kind, c.asWritten = Number, true
 	case have&commaDecimal != 0 && have&(pointDecimal|commaThousands) == 0:
@@ -268,13 +268,6 @@ func shellWord(text string) string {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
-func cmpSample(a, b sample) sample {
-	if a.line != 0 {
-		return a
-	}
-	return b
 }
 
 // findTypes determines the types of all columns. 1.234 stays text if it may mean 1234: if other columns have decimal

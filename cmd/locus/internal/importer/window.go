@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // window is the part of a text that is in memory: one record, and what has been read after it.
@@ -81,7 +83,7 @@ func (w *window) skip(lines int64, end byte) error {
 
 // errBeyond returns the error about a file with fewer lines than the user wants to skip.
 func errBeyond(skip, lines int64) error {
-	return fmt.Errorf("--skip %d: the file has %s", skip, plural(int(lines), "line"))
+	return fmt.Errorf("--skip %d: the file has %d %s", skip, lines, english.PluralWord(int(lines), "line", ""))
 }
 
 // dosEnd is written at the end of a text by programs of the time of DOS, sometimes repeatedly.

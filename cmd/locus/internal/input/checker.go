@@ -102,7 +102,17 @@ func (c *checker) explain() error {
 	e := &EncodingError{Line: ends + 1, Offset: c.offset + int64(c.checked), Encoding: c.encoding.name}
 	if c.encoding == &plain {
 		e.Bytes = bytes.Clone(c.buf[c.checked : c.checked+1])
-		e.Likely, e.Sample, e.Readings = likely(c.buf[:c.read], c.checked)
+		e.Word = wordAt(c.buf[:c.read], c.checked)
 	}
 	return e
+}
+
+// wordAt returns a copy of the word that contains text[at], or of its part near that byte if it is long.
+func wordAt(text []byte, at int) []byte {
+	const reach, separators = 12, "\r\n\t ,;\""
+	from, to := max(at-reach, bytes.LastIndexAny(text[:at], separators)+1), min(at+reach, len(text))
+	if n := bytes.IndexAny(text[at:to], separators); n >= 0 {
+		to = at + n
+	}
+	return bytes.Clone(text[from:to])
 }

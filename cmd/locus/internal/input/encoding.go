@@ -8,12 +8,12 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+	xencoding "golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode/utf32"
 	"golang.org/x/text/transform"
-
-	xencoding "golang.org/x/text/encoding"
 )
 
 // encoding is a character encoding.
@@ -164,36 +164,29 @@ type EncodingError struct {
 	Bytes []byte
 	// Encoding is the encoding that the text was read with.
 	Encoding string
-	// Likely is the encoding that the text may have, and Sample is a part of the text read with it. Both may be empty.
-	Likely, Sample string
-	// Readings lists several encodings, the likeliest first, if the text has too few letters to tell them apart.
-	Readings []Reading
+	// Word is the word around the invalid bytes, if the text was read as UTF-8.
+	Word []byte
 }
 
-// Reading is a word of a text as it reads in an encoding.
-type Reading struct{ Encoding, Word string }
+// commonEncodings are the encodings in which an EncodingError shows the invalid word. Most of them accept any bytes, so
+// only the user can tell which one is right.
+var commonEncodings = []string{"windows-1252", "windows-1250", "windows-1251", "cp850", "shift_jis", "gbk", "big5", "euc-kr"}
 
 func (e *EncodingError) Error() string {
 	s := fmt.Sprintf("line %d is not %s", e.Line, e.Encoding)
 	if len(e.Bytes) > 0 {
 		s += fmt.Sprintf(" (byte 0x%X)", e.Bytes)
 	}
-	switch {
-	case e.Likely != "":
-		s += fmt.Sprintf("; with --encoding %s it reads %q", e.Likely, e.Sample)
-	case len(e.Readings) > 0:
-		s += ", and too few letters tell what it is: "
-		for i, r := range e.Readings {
-			if i == 0 {
-				s += fmt.Sprintf("%q with --encoding %s", r.Word, r.Encoding)
-			} else {
-				s += fmt.Sprintf(", %q with %s", r.Word, r.Encoding)
-			}
-		}
-	case e.Encoding == plain.name:
-		s += "; correct the line if the others are, or name the file's encoding with --encoding, for example windows-1252"
-	default:
-		s += "; --encoding names another one"
+	if e.Encoding != plain.name {
+		return s + "; --encoding names another one"
 	}
-	return s
+	var readings []string
+	for _, name := range commonEncodings {
+		candidate, _ := named(name) // these names are known
+		word, _ := io.ReadAll(candidate.decode(bytes.NewReader(e.Word)))
+		if !bytes.Contains(word, []byte(replacement)) {
+			readings = append(readings, fmt.Sprintf("%s (%q)", name, word))
+		}
+	}
+	return s + "; correct the line if the rest of the file is UTF-8, or set --encoding, for example to " + english.WordSeries(readings, "or")
 }

@@ -214,9 +214,8 @@ func TestNotUTF8(t *testing.T) {
 			require.Equal(t, text[:at], got)
 			require.EqualValues(t, strings.Count(text[:at], "\n")+1, e.Line)
 			require.EqualValues(t, at, e.Offset)
-			require.Equal(t, encoding, e.Likely, "%s", err)
-			line, _, _ := strings.Cut(text[strings.LastIndex(text[:at], "\n")+1:], "\n")
-			require.Contains(t, line, e.Sample)
+			before := text[strings.LastIndexAny(text[:at], "\n,\"")+1 : at]
+			require.ErrorContains(t, err, encoding+` ("`+before+string([]rune(text[at:])[0]))
 		})
 		openBoth(t, content, Options{Encoding: encoding}, func(t *testing.T, f *File) {
 			got, err := readAll(f.Text)
@@ -232,11 +231,11 @@ func TestWrongEncoding(t *testing.T) {
 		"Western as Japanese":  {"a\nb\ncaf\xe9\n", "sjis", "line 3 is not shift_jis; --encoding names another one"},
 		"half a pair":          {in16("\ufeffab\n", true) + "\x00\xd8x\x00", "", "line 2 is not UTF-16"},
 		"half a character":     {in16("\ufeffab\n", true) + "x", "", "line 2 is not UTF-16"},
-		"CR line ends":         {"a\rb\rcaf\xe9\r", "", "line 3 is not UTF-8 (byte 0xE9); with --encoding windows-1252 it reads \"café\""},
-		"Czech":                {in(t, "windows-1250", "jméno;město\nJiří;Plzeň\n"), "", "with --encoding windows-1250 it reads \"jméno;město\""},
-		"Polish":               {in(t, "windows-1250", "imię;miasto\nŁukasz;Łódź\n"), "", "with --encoding windows-1250 it reads \"imię;miasto\""},
-		"French":               {in(t, "windows-1252", "prénom;ville\nHélène;Nîmes\nZoë;Besançon\n"), "", "with --encoding windows-1252 it reads \"prénom;ville\""},
-		"several languages":    {in(t, "windows-1252", "name;city\nJosé;São Paulo\nSøren;Århus\nJürgen;Köln\n"), "", "with --encoding windows-1252 it reads \"José;São Paulo\""},
+		"CR line ends":         {"a\rb\rcaf\xe9\r", "", "line 3 is not UTF-8 (byte 0xE9); correct the line if the rest of the file is UTF-8, or set --encoding, for example to windows-1252 (\"café\"), "},
+		"Czech":                {in(t, "windows-1250", "jméno;město\nJiří;Plzeň\n"), "", `windows-1250 ("jméno")`},
+		"Polish":               {in(t, "windows-1250", "imię;miasto\nŁukasz;Łódź\n"), "", `windows-1250 ("imię")`},
+		"French":               {in(t, "windows-1252", "prénom;ville\nHélène;Nîmes\nZoë;Besançon\n"), "", `windows-1252 ("prénom")`},
+		"several languages":    {in(t, "windows-1252", "name;city\nJosé;São Paulo\nSøren;Århus\nJürgen;Köln\n"), "", `windows-1252 ("José")`},
 		"a character cut off":  {"a\nb\xc3", "", "line 2 is not UTF-8"},
 		"UTF-8 called Chinese": {"a\n\xff\xff\n", "gbk", "line 2 is not gbk"},
 	} {
