@@ -24,11 +24,7 @@ type pendingWrite struct {
 }
 
 func (n *inode) resize(size int64) {
-	old := int64(len(n.data))
-	n.data = slices.Grow(n.data[:min(old, size)], int(max(0, size-old)))[:size]
-	if size > old {
-		clear(n.data[old:])
-	}
+	n.data = resized(n.data, size)
 	n.sizes = append(n.sizes, size)
 }
 

@@ -81,8 +81,14 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		f.Close()
 		return nil, &os.PathError{Op: "lock", Path: name, Err: err}
 	}
-	return f, nil
+	return osLock{f}, nil
 }
+
+type osLock struct{ f *os.File }
+
+// Close releases the lock explicitly. Closing the file is not enough, because a child process shares the descriptor,
+// and with it the lock, between its fork and its exec.
+func (l osLock) Close() error { return errors.Join(unlockFile(l.f), l.f.Close()) }
 
 type osFile struct{ *os.File }
 

@@ -13,3 +13,5 @@ func Allocate(*os.File, int64) error { return nil }
 
 // lockFile does nothing here: only Linux is supported for production.
 func lockFile(*os.File) error { return nil }
+
+func unlockFile(*os.File) error { return nil }
