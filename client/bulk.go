@@ -458,8 +458,7 @@ func (w *BulkWriter) submit(writes []*bulkWrite) {
 	}
 	var again []*bulkWrite
 	for i, err := range errs {
-		var full *OverloadedError
-		if errors.As(err, &full) {
+		if errors.As(err, new(*OverloadedError)) {
 			again = append(again, writes[i])
 		} else if err != nil {
 			w.finished(writes[i], clientcore.Done{Err: err})
@@ -472,10 +471,8 @@ func (w *BulkWriter) submit(writes []*bulkWrite) {
 
 func (w *BulkWriter) submitLater(again []*bulkWrite) {
 	ok := w.ks.db.spawn(func(ctx context.Context) {
-		t := time.NewTimer(bulkRetry)
-		defer t.Stop()
 		select {
-		case <-t.C:
+		case <-time.After(bulkRetry):
 			w.submit(again)
 		case <-w.ctx.Done():
 			w.finishAll(again, contextError(w.ctx))

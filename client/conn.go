@@ -23,7 +23,6 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/tlsfiles"
 )
 
@@ -248,12 +247,9 @@ func (c *conns) retain(addrs map[string]bool) {
 
 func (c *conns) close() {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.mu.closed = true
-	for addr, cc := range c.mu.byAddr {
-		delete(c.mu.byAddr, addr)
-		_ = cc.Close()
-	}
+	c.mu.Unlock()
+	c.retain(nil)
 }
 
 // waitReady waits until the connection is established. If it returns an error, nothing was sent. If the caller has given
@@ -379,5 +375,3 @@ func cause(ctx context.Context, cc *grpc.ClientConn) (text string, security bool
 	}
 	return text + " (the node closed the connection: does it want TLS, or another certificate?)", true
 }
-
-func service(cc *grpc.ClientConn) locuspb.LocusClient { return locuspb.NewLocusClient(cc) }

@@ -1,8 +1,6 @@
 package client
 
-import (
-	"github.com/locuskv/locus/api"
-)
+import "github.com/locuskv/locus/api"
 
 // Continuation is the position of a run of a range function, or of a stream of a map function: which parts of the
 // span are done, and the result so far. Another process can go on from there with the option Continue. It is
@@ -16,23 +14,17 @@ func (c Continuation) Timestamp() Timestamp {
 	return Timestamp(at)
 }
 
-type onContinuation func(Continuation)
-
-func (f onContinuation) applyRun(o *runOptions) { o.onContinuation = f }
-
 // OnContinuation calls f with the run's continuation whenever there is a new one, about once a second. For a stream
 // this is after each page, when all outputs of the page were yielded. Store the last one to go on with Continue in
 // another process; within a process runs recover from failures by themselves. f runs on the goroutine of Run, or of
 // the loop over Stream.
-func OnContinuation(f func(Continuation)) RunOption { return onContinuation(f) }
-
-type continueFrom Continuation
-
-func (c continueFrom) applyRun(o *runOptions) { o.from = Continuation(c) }
+func OnContinuation(f func(Continuation)) RunOption {
+	return runOptionFunc(func(o *runOptions) { o.onContinuation = f })
+}
 
 // Continue goes on with a run from a continuation, at the run's timestamp and with its version of the function. The
 // function, the argument, the span, the method (Run or Stream) and KeyOrder must be the same as in the earlier
 // process. Together the processes visit each key of the span exactly once. But the outputs of one page can be yielded
 // twice, if the earlier process ended before it got the continuation that follows them. If the continuation can't be
 // used, the error is *ContinuationError. A nil Continuation starts a new run.
-func Continue(c Continuation) RunOption { return continueFrom(c) }
+func Continue(c Continuation) RunOption { return runOptionFunc(func(o *runOptions) { o.from = c }) }

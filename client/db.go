@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -54,9 +55,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	if o.Timeout == 0 {
-		o.Timeout = defaultTimeout
-	}
+	o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	db := &DB{
 		o: o, conns: newConns(o.credentials(), o.Dial), peers: make(map[ids.StoreID]*peer),
 		scanHoldAfter: scanHoldAfter, dropHeardAfter: dropHeardAfter, watchHoldEvery: watchHoldEvery,
@@ -165,11 +164,7 @@ func (db *DB) spawn(f func(context.Context)) bool {
 	if db.life.closed {
 		return false
 	}
-	db.life.tasks.Add(1)
-	go func() {
-		defer db.life.tasks.Done()
-		f(db.life.ctx)
-	}()
+	db.life.tasks.Go(func() { f(db.life.ctx) })
 	return true
 }
 
@@ -203,11 +198,8 @@ func (db *DB) flush() {
 // fetchRoutes implements transport. It asks one node after another. After Close it does nothing.
 func (db *DB) fetchRoutes(span keys.Span, limit uint64) {
 	db.spawn(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, db.o.Timeout)
-		defer cancel()
-		m, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RoutesResponse, error) {
-			return c.Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{Start: span.Start, End: span.End}, Limit: limit})
-		})
+		req := &locuspb.RoutesRequest{Span: &locuspb.Span{Start: span.Start, End: span.End}, Limit: limit}
+		m, err := call(ctx, db, true, rpc(service.Routes, req))
 		if err != nil {
 			db.driver.routesFailed(err)
 			return
@@ -224,7 +216,7 @@ func (db *DB) learn(m *locuspb.RoutesResponse) {
 		for _, n := range m.Nodes {
 			store := ids.StoreID(n.GetStoreId())
 			if p := db.peers[store]; n.GetAddress() != "" && (p == nil || p.addr != n.Address) {
-				db.peers[store] = &peer{store: store, addr: n.Address, db: db}
+				db.peers[store] = &peer{addr: n.Address, db: db}
 			}
 		}
 		db.driver.mu.Unlock()

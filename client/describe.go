@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/profile"
@@ -98,8 +100,7 @@ func (k *Keyspace) Describe(ctx context.Context) (*Description, error) {
 	d.Delimiter = delimiterOf(s.seen)
 	p, err := s.describe(ctx, places, d.Delimiter)
 	if err != nil {
-		var unknown *FunctionNotFoundError
-		if errors.As(err, &unknown) {
+		if errors.As(err, new(*FunctionNotFoundError)) {
 			return nil, fmt.Errorf("a node is of an earlier version, which can't describe keyspaces; it works when all nodes are upgraded: %w", err)
 		}
 		return nil, err
@@ -108,9 +109,7 @@ func (k *Keyspace) Describe(ctx context.Context) (*Description, error) {
 	if d.Complete || d.Records < p.Records { // nodes that have just started may not have counted their records yet
 		d.Records, d.Bytes = p.Records, p.KeyBytes+p.ValueBytes
 	}
-	for _, f := range p.Fields {
-		d.Fields = append(d.Fields, describeField(f))
-	}
+	d.Fields = convert(p.Fields, describeField)
 	return d, nil
 }
 
@@ -291,17 +290,12 @@ func between(a, b []byte, j, n int) []byte {
 
 // each calls f for 0 to n-1, sampleAtOnce at a time, and returns the first error.
 func (s *sampler) each(n int, f func(i int) error) error {
-	errs, slots := make([]error, n), make(chan struct{}, sampleAtOnce)
-	var wait sync.WaitGroup
+	var group errgroup.Group
+	group.SetLimit(sampleAtOnce)
 	for i := range n {
-		slots <- struct{}{}
-		wait.Go(func() {
-			errs[i] = f(i)
-			<-slots
-		})
+		group.Go(func() error { return f(i) })
 	}
-	wait.Wait()
-	return cmp.Or(errs...)
+	return group.Wait()
 }
 
 var describeFunction = NewRangeFunc[api.Describe, *profile.Profile](api.FunctionDescribe)
@@ -347,10 +341,7 @@ func describeField(f *profile.Field) FieldDescription {
 		d.Types = append(d.Types, TypeCount{string(kind), n})
 	}
 	slices.SortFunc(d.Types, func(a, b TypeCount) int {
-		if a.Records != b.Records {
-			return int(b.Records) - int(a.Records)
-		}
-		return bytes.Compare([]byte(a.Type), []byte(b.Type))
+		return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Type, b.Type))
 	})
 	for i := range f.Examples {
 		d.Examples = append(d.Examples, describedValue(&f.Examples[i]))

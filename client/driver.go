@@ -188,11 +188,9 @@ func (d *driver) close() {
 		core.Close(now, ErrClosed)
 		core.Release(now)
 	})
-	t := time.NewTimer(d.releaseTime)
-	defer t.Stop()
 	select {
 	case <-idle:
-	case <-t.C:
+	case <-time.After(d.releaseTime):
 	}
 }
 

@@ -61,27 +61,20 @@ type RangeAccount struct {
 	Remembered uint64
 }
 
-type explainOption struct {
-	plan    func(Plan)
-	account func([]RangeAccount)
-}
-
-func (e explainOption) applyRun(o *runOptions) {
-	o.explain = true
-	if e.plan != nil {
-		o.plan = e.plan
-	}
-	if e.account != nil {
-		o.account = e.account
-	}
-}
-
 // Explain calls plan with the planned work before the run begins, and account with the cost of each range at its end,
 // in the order in which the ranges were first asked. Either function may be nil. Both run on the goroutine of Run, or
 // of the loop over Stream. The account is kept by the node that coordinates the run: if another node took over, the
 // work before that is missing.
 func Explain(plan func(Plan), account func([]RangeAccount)) RunOption {
-	return explainOption{plan, account}
+	return runOptionFunc(func(o *runOptions) {
+		o.explain = true
+		if plan != nil {
+			o.plan = plan
+		}
+		if account != nil {
+			o.account = account
+		}
+	})
 }
 
 func planOf(m *locuspb.Plan) Plan {

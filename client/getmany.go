@@ -66,19 +66,24 @@ func (g *getter) run(ctx context.Context, l *keys.Layout) error {
 		consistency = snapshotAt(Timestamp(fresh.Timestamp))
 	}
 	g.items = make([]Item, 0, len(g.keys))
-	ops := make([]clientcore.Op, len(global))
-	for i, key := range global {
-		ops[i] = clientcore.Op{Token: tokenOf(ctx), Request: &locuspb.Request{
-			Consistency: consistency, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
-		}}
-	}
-	return g.failed(db.doMany(ctx, ops, func(d *clientcore.Done) {
+	return g.failed(db.doMany(ctx, gets(ctx, global, consistency), func(d *clientcore.Done) {
 		item := Item{Key: bytes.Clone(g.keys[len(g.items)])}
 		if x := d.Response.GetGet(); x.GetFound() {
 			item.Value, item.Timestamp, item.Expires = nonNil(x.Value), Timestamp(x.Timestamp), Timestamp(x.Expires)
 		}
 		g.items = append(g.items, item)
 	}))
+}
+
+// gets returns the operations that read some global keys.
+func gets(ctx context.Context, global [][]byte, c *locuspb.Consistency) []clientcore.Op {
+	ops := make([]clientcore.Op, len(global))
+	for i, key := range global {
+		ops[i] = clientcore.Op{Token: tokenOf(ctx), Request: &locuspb.Request{
+			Consistency: c, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
+		}}
+	}
+	return ops
 }
 
 // doMany runs any number of operations, getsAtOnce at a time, and calls f with their results in order. It ends at the first error.

@@ -68,9 +68,7 @@ func (db *DB) hold(ctx context.Context, at Timestamp, span keys.Span, d time.Dur
 	id := uuid.New()
 	h := hold{db: db, id: id[:], made: time.Now()}
 	req := &locuspb.HoldRequest{Id: h.id, Timestamp: uint64(at), DurationMs: d.Milliseconds(), Owner: owner}
-	resp, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.HoldResponse, error) {
-		return c.Hold(ctx, req)
-	})
+	resp, err := call(ctx, db, true, rpc(service.Hold, req))
 	h.renewable = resp.GetRenewableUntil() != 0
 	if err != nil {
 		db.releaseLater(h) // it may have been made in spite of the error
@@ -86,9 +84,7 @@ func (h hold) release(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTime)
 	defer cancel()
-	_, err := call(ctx, h.db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ReleaseResponse, error) {
-		return c.Release(ctx, &locuspb.ReleaseRequest{Id: h.id})
-	})
+	_, err := call(ctx, h.db, true, rpc(service.Release, &locuspb.ReleaseRequest{Id: h.id}))
 	return err
 }
 
@@ -119,12 +115,8 @@ func isClosed(c <-chan struct{}) bool {
 // renew prolongs a snapshot's hold on the timestamp at to the time d from now. If the hold has ended, it is made again
 // if that is still possible.
 func (h *hold) renew(ctx context.Context, at Timestamp, d time.Duration) error {
-	ctx, cancel := h.db.limited(ctx)
-	defer cancel()
 	req := &locuspb.HoldRequest{Id: h.id, Timestamp: uint64(at), DurationMs: d.Milliseconds(), Owner: snapshotOwner}
-	resp, err := call(ctx, h.db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.HoldResponse, error) {
-		return c.Hold(ctx, req)
-	})
+	resp, err := call(ctx, h.db, true, rpc(service.Hold, req))
 	if err == nil {
 		h.renewable = resp.RenewableUntil != 0
 		return nil
@@ -193,11 +185,7 @@ func (db *DB) renew(ctx context.Context, at Timestamp) {
 		return // the scan has just ended
 	}
 	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < scanHoldMax; {
-		limited, cancel := db.limited(ctx)
-		_, _ = call(limited, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.HoldResponse, error) {
-			return c.Hold(ctx, req)
-		})
-		cancel()
+		_, _ = call(ctx, db, true, rpc(service.Hold, req))
 		select {
 		case <-again.C:
 		case <-ctx.Done():

@@ -28,6 +28,10 @@ type Job struct {
 // JobOption is an option of Func.Apply, DB.DeleteSpan, DB.ExpireSpan and DB.QueryInto.
 type JobOption interface{ applyJob(*jobOptions) }
 
+type jobOptionFunc func(*jobOptions)
+
+func (f jobOptionFunc) applyJob(o *jobOptions) { f(o) }
+
 type jobOptions struct {
 	id        string
 	named     bool // JobID was given
@@ -52,38 +56,26 @@ func (o *jobOptions) addTo(w *locuspb.JobWork) error {
 	return nil
 }
 
-type jobID string
-
-func (o jobID) applyJob(j *jobOptions) { j.id, j.named = string(o), true }
-
 // JobID names a job. If a job with this id exists, and its definition is the same, it is returned and no other begins. So
 // a program that may run twice begins the job once. Ids have up to 100 letters, digits, '-', '_', '.' and ':'. Without the
 // option the id is random.
-func JobID(id string) JobOption { return jobID(id) }
-
-type jobRate uint64
-
-func (r jobRate) applyJob(j *jobOptions) { j.rate = uint64(r) }
+func JobID(id string) JobOption {
+	return jobOptionFunc(func(o *jobOptions) { o.id, o.named = id, true })
+}
 
 // JobRate limits a job to about as many keys per second from its beginning on, as Job.SetRate does later.
-func JobRate(keysPerSecond uint64) JobOption { return jobRate(keysPerSecond) }
-
-type byGroup struct{}
-
-func (byGroup) applyJob(j *jobOptions) { j.byGroup = true }
+func JobRate(keysPerSecond uint64) JobOption {
+	return jobOptionFunc(func(o *jobOptions) { o.rate = keysPerSecond })
+}
 
 // ByGroup lets Func.Apply call the function once for each group that has a record, with the group's prefix as its key. The
 // function may write the whole group. The job's counts and rate are then of groups. Its span must not divide a group.
-func ByGroup() JobOption { return byGroup{} }
-
-type maxErrors int
-
-func (n maxErrors) applyJob(j *jobOptions) { j.maxErrors = int(n) }
+func ByGroup() JobOption { return jobOptionFunc(func(o *jobOptions) { o.byGroup = true }) }
 
 // MaxErrors lets Func.Apply skip about n keys on which the function fails, and pause only at the next one. Nothing remains
 // of these calls. The job may skip a tenth more, and one more for each node, because nodes work at the same time.
 // JobStatus has the exact number, and the first 100 keys.
-func MaxErrors(n int) JobOption { return maxErrors(n) }
+func MaxErrors(n int) JobOption { return jobOptionFunc(func(o *jobOptions) { o.maxErrors = n }) }
 
 // JobState is the state of a job.
 type JobState string
@@ -193,13 +185,7 @@ func (e *JobError) Unwrap() error { return e.Cause }
 // Jobs need a cluster at version 2: until "locus upgrade finish" has ended, the error is an *InvalidArgumentError.
 func (f Func[In, Out]) Apply(ctx context.Context, span Span, in In, opts ...JobOption) (*Job, error) {
 	argument, err := encode(f.o.codec, in)
-	if err == nil {
-		err = checkFunction(f.name)
-	}
-	if err == nil {
-		err = checkArgument(f.name, argument)
-	}
-	if err != nil {
+	if err = cmp.Or(err, checkFunction(f.name), checkArgument(f.name, argument)); err != nil {
 		return nil, err
 	}
 	return beginJob(ctx, span, &locuspb.JobWork{Function: f.name, Version: f.o.version, Argument: argument, Codec: uint32(wireCodecs[f.o.codec])}, opts)
@@ -235,11 +221,7 @@ func beginJob(ctx context.Context, span Span, work *locuspb.JobWork, opts []JobO
 
 // jobOptionsOf collects options, and makes up an id if they have none.
 func jobOptionsOf(opts []JobOption) (o jobOptions, err error) {
-	for _, f := range opts {
-		if f != nil {
-			f.applyJob(&o)
-		}
-	}
+	o = *applyAll(opts, JobOption.applyJob)
 	if o.named && o.id == "" {
 		return o, &InvalidArgumentError{Reason: "the id of the job is empty"}
 	}
@@ -272,7 +254,7 @@ func createJob(ctx context.Context, ks *Keyspace, id string, work *locuspb.JobWo
 		}
 		work.Span = api.SpanToProto(global)
 		sent := false
-		_, err = jobCall(ctx, db, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.CreateJobResponse, error) {
+		_, err = callNew(ctx, db, "jobs", func(ctx context.Context, c service) (*locuspb.CreateJobResponse, error) {
 			sent = sent || ctx.Err() == nil
 			return c.CreateJob(ctx, &locuspb.CreateJobRequest{Id: id, Work: work, Rate: rate, Clock: max(uint64(db.Token()), uint64(tokenOf(ctx)))})
 		})
@@ -290,11 +272,6 @@ func ambiguousIfEnded(ctx context.Context, sent bool, err error) error {
 	return err
 }
 
-// jobCall is call for requests about jobs.
-func jobCall[T any](ctx context.Context, db *DB, f func(context.Context, locuspb.LocusClient) (T, error)) (T, error) {
-	return callNew(ctx, db, "jobs", f)
-}
-
 // Job returns a handle to the job with this id.
 func (db *DB) Job(id string) *Job { return &Job{db, id} }
 
@@ -309,11 +286,7 @@ func (db *DB) JobStates(ctx context.Context) ([]JobStatus, error) {
 }
 
 func (db *DB) jobs(ctx context.Context, req *locuspb.ListJobsRequest) ([]JobStatus, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	resp, err := jobCall(ctx, db, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ListJobsResponse, error) {
-		return c.ListJobs(ctx, req)
-	})
+	resp, err := callNew(ctx, db, "jobs", rpc(service.ListJobs, req))
 	if err != nil {
 		return nil, public(err, nil)
 	}
@@ -432,7 +405,7 @@ func (j *Job) change(ctx context.Context, req *locuspb.ChangeJobRequest) error {
 	req.Id = j.id
 	sent := false
 	for {
-		resp, err := jobCall(ctx, j.db, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ChangeJobResponse, error) {
+		resp, err := callNew(ctx, j.db, "jobs", func(ctx context.Context, c service) (*locuspb.ChangeJobResponse, error) {
 			sent = sent || ctx.Err() == nil
 			return c.ChangeJob(ctx, req)
 		})

@@ -2,12 +2,16 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
@@ -93,9 +97,7 @@ func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions
 	}
 	ctx, cancel := db.limitedTo(ctx, creation*db.o.Timeout)
 	defer cancel()
-	_, err := call(ctx, db, false, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.CreateKeyspaceResponse, error) {
-		return c.CreateKeyspace(ctx, req)
-	})
+	_, err := call(ctx, db, false, rpc(service.CreateKeyspace, req))
 	return public(err, nil)
 }
 
@@ -131,17 +133,13 @@ func (db *DB) DropKeyspace(ctx context.Context, name string) error {
 	if i := slices.IndexFunc(all, func(k KeyspaceInfo) bool { return k.Name == name }); i >= 0 {
 		*req.Id = all[i].ID
 	}
-	_, err = call(ctx, db, false, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.DropKeyspaceResponse, error) {
-		return c.DropKeyspace(ctx, req)
-	})
+	_, err = call(ctx, db, false, rpc(service.DropKeyspace, req))
 	db.Keyspace(name).layout.Store(nil)
 	return public(err, nil)
 }
 
 // Keyspaces lists the keyspaces, sorted by name.
 func (db *DB) Keyspaces(ctx context.Context) ([]KeyspaceInfo, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
 	m, err := db.listKeyspaces(ctx)
 	if err != nil {
 		return nil, public(err, nil)
@@ -156,9 +154,7 @@ func (db *DB) Keyspaces(ctx context.Context) ([]KeyspaceInfo, error) {
 }
 
 func (db *DB) listKeyspaces(ctx context.Context) (*locuspb.ListKeyspacesResponse, error) {
-	return call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ListKeyspacesResponse, error) {
-		return c.ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
-	})
+	return call(ctx, db, true, rpc(service.ListKeyspaces, &locuspb.ListKeyspacesRequest{}))
 }
 
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
@@ -239,10 +235,8 @@ func (k *Keyspace) lookup(ctx context.Context, gone []ids.KeyspaceID) (*locuspb.
 	if err := checkName(k.name); err != nil {
 		return nil, &badNameError{name: k.name, why: err}
 	}
-	ctx, cancel := k.db.limited(ctx)
-	defer cancel()
 	began := time.Now()
-	m, err := call(ctx, k.db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.LookupKeyspaceResponse, error) {
+	m, err := call(ctx, k.db, true, func(ctx context.Context, c service) (*locuspb.LookupKeyspaceResponse, error) {
 		m, err := c.LookupKeyspace(ctx, &locuspb.LookupKeyspaceRequest{Name: k.name})
 		if slices.Contains(gone, ids.KeyspaceID(m.GetKeyspace().GetId())) && time.Since(began) < k.db.dropHeardAfter {
 			err = &UnavailableError{Reason: "the node has not heard yet that the keyspace was dropped"}
@@ -263,9 +257,8 @@ func (k *Keyspace) lookup(ctx context.Context, gone []ids.KeyspaceID) (*locuspb.
 // invalidateLayout removes the layout from the cache after an error that a dropped keyspace would cause, so that the
 // next operation looks the name up again.
 func (k *Keyspace) invalidateLayout(err error) {
-	var missing *KeyspaceNotFoundError
-	var unavailable *UnavailableError
-	if errors.As(err, &missing) || errors.As(err, &unavailable) || errors.Is(err, context.DeadlineExceeded) {
+	if errors.As(err, new(*KeyspaceNotFoundError)) || errors.As(err, new(*UnavailableError)) ||
+		errors.Is(err, context.DeadlineExceeded) {
 		k.layout.Store(nil)
 	}
 }
@@ -357,7 +350,7 @@ func (s Span) inGroup(l *keys.Layout) (keys.Span, error) {
 	}
 	group := l.Group.Of(name)
 	out := keys.PrefixSpan(l.Encode(name))
-	inside := wholeGroup(l.Group, group)
+	inside := l.Group.OneGroup(name)
 	if s.prefix == nil {
 		end := keys.PrefixEnd(group)
 		inside = inside && s.end != nil && (bytes.HasPrefix(s.end, group) || bytes.Equal(s.end, end))
@@ -369,14 +362,6 @@ func (s Span) inGroup(l *keys.Layout) (keys.Span, error) {
 		}
 	}
 	return out, nil
-}
-
-// wholeGroup says whether prefix is the complete prefix of a group.
-func wholeGroup(rule keys.GroupRule, prefix []byte) bool {
-	if rule.Depth > 0 {
-		return bytes.Count(prefix, []byte{rule.Delimiter}) == rule.Depth
-	}
-	return rule.Length > 0 && len(prefix) == rule.Length
 }
 
 // checkName returns an error for a name that no keyspace can have.
@@ -408,12 +393,7 @@ func checkBound(key []byte) error {
 }
 
 // checkRecord returns an error for a key or value that no record can have.
-func checkRecord(key, value []byte) error {
-	if err := checkKey(key); err != nil {
-		return err
-	}
-	return checkValue(value)
-}
+func checkRecord(key, value []byte) error { return cmp.Or(checkKey(key), checkValue(value)) }
 
 func checkValue(value []byte) error {
 	if len(value) > keys.MaxValueLen {
@@ -422,14 +402,49 @@ func checkValue(value []byte) error {
 	return nil
 }
 
-// limited applies Options.Timeout to a context without a deadline.
-func (db *DB) limited(ctx context.Context) (context.Context, context.CancelFunc) {
-	return db.limitedTo(ctx, db.o.Timeout)
+// RenameOptions are the options of DB.RenameKeyspace.
+type RenameOptions struct {
+	// Replace is the id of the keyspace that has the new name, as KeyspaceInfo.ID. RenameKeyspace drops it in the same
+	// step, so the name is never without a keyspace. This works for "default" too. 0: no keyspace may have the name.
+	Replace uint32
 }
 
-func (db *DB) limitedTo(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
+// RenameKeyspace gives a restored keyspace its name. from begins with "restored-": other keyspaces can't be renamed,
+// because programs that use a keyspace would go on to use it under its new name. For the same reason nothing may write
+// to from any more.
+//
+// While a restore fills a keyspace, its name begins with "restoring-". Such a keyspace may lack records. So it can only be
+// renamed to the name that begins with "restored-" instead, and only the restore should do that, when it is complete.
+//
+// When it returns, every node that is in contact with the placement driver knows the new name, and none of them serves
+// a keyspace that was replaced; DropKeyspace says what happens on other nodes. Programs that use the replaced keyspace
+// go on with the one that has its name. A failed call can be repeated: it succeeds if an earlier one has renamed the
+// keyspace.
+//
+// If the new name belongs to a keyspace with another id than Replace, the error is *KeyspaceExistsError, and nothing is
+// changed. If from does not exist, it is *KeyspaceNotFoundError, and if the placement driver runs on a node of a
+// release that can't rename, *InvalidArgumentError. Without a deadline of ctx it takes up to six times Options.Timeout.
+func (db *DB) RenameKeyspace(ctx context.Context, from, to string, o RenameOptions) error {
+	for _, name := range []string{from, to} {
+		if err := checkName(name); err != nil {
+			return &badNameError{name: name, why: err}
+		}
 	}
-	return context.WithTimeout(ctx, d)
+	ctx, cancel := db.limitedTo(ctx, creation*db.o.Timeout)
+	defer cancel()
+	req := &locuspb.RenameKeyspaceRequest{From: from, To: to, Replace: o.Replace}
+	untried := len(db.nodes.order())
+	_, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RenameKeyspaceResponse, error) {
+		resp, err := c.RenameKeyspace(ctx, req)
+		if status.Code(err) == codes.Unimplemented {
+			if untried--; untried > 0 {
+				return nil, &UnavailableError{Reason: "the node is of an earlier release, which can't rename keyspaces"}
+			}
+			err = &InvalidArgumentError{Reason: "the cluster is of an earlier release, which can't rename keyspaces: upgrade it, and repeat the request"}
+		}
+		return resp, err
+	})
+	db.Keyspace(from).layout.Store(nil)
+	db.Keyspace(to).layout.Store(nil)
+	return public(err, nil)
 }

@@ -68,9 +68,7 @@ func transactionParts(list []*locuspb.TransactionPart) (out []TransactionPart) {
 			Transaction: hex.EncodeToString(m.GetAttempt()), Age: time.Duration(m.GetAgeMs()) * time.Millisecond, Anchor: key(m.GetAnchor()),
 			AnchorRange: RangeID(m.GetAnchorRange()), Range: RangeID(m.GetParticipantRange()), KeyCount: m.GetKeyCount(),
 		}
-		for _, k := range m.GetKeys() {
-			p.Keys = append(p.Keys, key(k))
-		}
+		p.Keys = convert(m.GetKeys(), key)
 		out = append(out, p)
 	}
 	return out
@@ -80,12 +78,5 @@ func oldTransactions(m *locuspb.OldTransactions) *OldTransactions {
 	if m == nil {
 		return nil
 	}
-	out := &OldTransactions{More: m.More}
-	for _, id := range m.Attempts {
-		out.IDs = append(out.IDs, hex.EncodeToString(id))
-	}
-	for _, id := range m.Ranges {
-		out.Ranges = append(out.Ranges, RangeID(id))
-	}
-	return out
+	return &OldTransactions{IDs: convert(m.Attempts, hex.EncodeToString), Ranges: idsOf[RangeID](m.Ranges), More: m.More}
 }

@@ -2,174 +2,133 @@ package client
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/retry"
 )
 
-// nodePoll is the time between two requests for the status of a node that is being waited for.
-const nodePoll = 100 * time.Millisecond
-
-// NodeStatus says what is on a node, whether it can be stopped, and how far its decommission is.
-type NodeStatus struct {
-	NodeInfo // State is "left" once it has been decommissioned; Replicas and Leases are those that ranges have there
-	// Bytes is the approximate size of the keys and values in its replicas.
-	Bytes uint64
-	// KeptLeases are those of its leases that no other node can take at present.
-	KeptLeases uint64
-
-	// SafeToStop says that every range with a voter on the node has a majority of caught-up voters without it. Voters that
-	// are damaged, or on a node that drains, don't count.
-	SafeToStop bool
-	// Unsafe names up to ten of the UnsafeRanges of which that is not true.
-	Unsafe       []Obstacle
-	UnsafeRanges uint64
-
-	// ReplicasBefore is the number of replicas at the beginning of the decommission. This field and those below are zero
-	// without one.
-	ReplicasBefore uint64
-	BytesPerSecond uint64
-	Remaining      time.Duration // at the rate so far; 0: not known, or a range waits for more than its turn
-	// Waits names up to ten of the WaitingRanges that take no step at present. Those that only wait for their turn are last.
-	Waits         []Obstacle
-	WaitingRanges uint64
+// NodeInfo describes one node.
+type NodeInfo struct {
+	Store          StoreID
+	ID             string // UUID of the node; it never changes
+	Address        string // host:port of the gRPC server
+	HTTPAddress    string
+	GossipAddress  string
+	Version        string
+	State          string // up, suspect, dead, left
+	Zone           string // empty: none
+	Draining       bool   // it hands over its leases and takes none; see DB.DrainNode
+	Leaving        bool   // it is being decommissioned
+	WithoutJoin    bool   // it is not on loopback, and with an empty directory it would begin another cluster
+	Replicas       uint64
+	Leases         uint64
+	CapacityBytes  uint64
+	AvailableBytes uint64
+	UsedBytes      uint64
+	NearlyFull     bool // AvailableBytes is below the node's minimum: ranges with a replica there refuse puts
+	// ClockOff: the node's wall clock differs too much from that of the others. It leads no range until that is
+	// corrected.
+	ClockOff    bool
+	ClockOffset time.Duration // how far its wall clock is ahead of the median of the stores it is in contact with
+	// TimestampsAhead is how far its timestamps are ahead of its wall clock; 0 unless that is more than a second.
+	TimestampsAhead time.Duration
+	// SinceHeartbeat is the time since the placement driver last got a heartbeat of the node. Time without a driver
+	// does not count.
+	SinceHeartbeat time.Duration
+	// Unheard: the current placement driver has not had a heartbeat of the node yet, so the time since the last one
+	// may be longer than SinceHeartbeat.
+	Unheard     bool
+	Checks      *NodeChecks      // nil if the node is of a release that does not compare replicas
+	Certificate *CertificateInfo // nil without TLS, and if the node is of a release that does not tell
+	LocalView   *LocalView       // nil: the placement driver answered
+	// OldTransactions are those that do not end, in the ranges that it leads; nil: there are none.
+	OldTransactions *OldTransactions
+	// Flow is nil if the node keeps up with its writes and had no recent stall.
+	Flow *NodeFlow
 }
 
-// Obstacle says why something is not so for a range.
-type Obstacle struct {
-	Range  RangeID // 0: it is not about one range
-	Reason string
-}
-
-// NodeStatus returns the status of the node with a store. It needs a placement driver.
-func (db *DB) NodeStatus(ctx context.Context, store StoreID) (NodeStatus, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := callNew(ctx, db, "status of nodes", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.NodeStatusResponse, error) {
-		return c.NodeStatus(ctx, &locuspb.NodeStatusRequest{StoreId: uint64(store)})
-	})
+// Nodes lists the nodes of the cluster, without those that have left it. Without a placement driver the result is what one
+// node knows; see NodeInfo.LocalView.
+func (db *DB) Nodes(ctx context.Context) ([]NodeInfo, error) {
+	m, err := call(ctx, db, true, rpc(service.ListNodes, &locuspb.ListNodesRequest{}))
 	if err != nil {
-		return NodeStatus{}, public(err, nil)
+		return nil, public(err, nil)
 	}
-	s := NodeStatus{
-		NodeInfo: nodeInfo(m.Node), Bytes: m.Bytes, KeptLeases: m.KeptLeases,
-		SafeToStop: m.SafeToStop, Unsafe: obstacles(m.Unsafe), UnsafeRanges: m.UnsafeRanges,
-		ReplicasBefore: m.ReplicasBefore, BytesPerSecond: m.BytesPerSecond, Remaining: time.Duration(m.RemainingMs) * time.Millisecond,
-		Waits: obstacles(m.Waits), WaitingRanges: m.WaitingRanges,
+	var out []NodeInfo
+	for _, n := range m.Nodes {
+		if n == nil {
+			continue
+		}
+		info := nodeInfo(n)
+		info.LocalView = localView(m.LocalView)
+		out = append(out, info)
 	}
-	s.Replicas, s.Leases = m.Replicas, m.Leases
-	return s, nil
+	return out, nil
 }
 
-func obstacles(list []*locuspb.Obstacle) (out []Obstacle) {
-	for _, o := range list {
-		out = append(out, Obstacle{RangeID(o.GetRangeId()), o.GetReason()})
+func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
+	if n == nil {
+		return NodeInfo{}
+	}
+	return NodeInfo{
+		Store: StoreID(n.StoreId), ID: n.NodeId, Address: n.Address, HTTPAddress: n.HttpAddress,
+		GossipAddress: n.GossipAddress, Version: n.Version, State: n.State, Replicas: n.Replicas, Leases: n.Leases,
+		Zone: n.Zone, Draining: n.Draining, Leaving: n.Leaving, WithoutJoin: n.WithoutJoin,
+		CapacityBytes: n.CapacityBytes, AvailableBytes: n.AvailableBytes, UsedBytes: n.UsedBytes,
+		NearlyFull:      n.NearlyFull,
+		ClockOff:        n.ClockOff && !n.Draining, // a node that drains says both, for drivers of earlier releases
+		ClockOffset:     time.Duration(n.ClockOffsetUs) * time.Microsecond,
+		TimestampsAhead: time.Duration(n.TimestampsAheadMs) * time.Millisecond,
+		SinceHeartbeat:  time.Duration(n.SinceHeartbeatMs) * time.Millisecond,
+		Unheard:         n.Unheard, Certificate: certificateInfo(n.Certificate), Checks: nodeChecks(n.Checks),
+		OldTransactions: oldTransactions(n.OldTransactions),
+		Flow:            nodeFlow(n),
+	}
+}
+
+// CertificateInfo says when the certificate of a node ends, and the authority that signed it. Certificates should be
+// replaced 30 days before their end, or when a third of a shorter life is left: then ExpiresSoon is set.
+type CertificateInfo struct {
+	Expires              time.Time
+	ExpiresSoon          bool
+	AuthorityExpires     time.Time // zero if the node does not know the authority
+	AuthorityExpiresSoon bool
+}
+
+func certificateInfo(c *locuspb.CertificateInfo) *CertificateInfo {
+	if c == nil {
+		return nil
+	}
+	out := &CertificateInfo{Expires: time.Unix(c.Expires, 0), ExpiresSoon: c.ExpiresSoon, AuthorityExpiresSoon: c.AuthorityExpiresSoon}
+	if c.AuthorityExpires != 0 {
+		out.AuthorityExpires = time.Unix(c.AuthorityExpires, 0)
 	}
 	return out
 }
 
-// DrainNode makes a node hand over its leases, and take no new ones until it is restarted or recommissioned. It returns
-// when the node leads only what no other can; NodeStatus then says whether it is safe to stop. If ctx or Options.Timeout
-// ends first, the drain goes on.
-func (db *DB) DrainNode(ctx context.Context, store StoreID) error {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	if err := db.drain(ctx, &locuspb.DrainNodeRequest{StoreId: uint64(store)}); err != nil {
-		return err
-	}
-	began := time.Now()
-	return db.awaitNode(ctx, store, func(s NodeStatus) (bool, error) {
-		if s.State != "up" || !s.Draining && time.Since(began) > drainHeard {
-			return false, &UnavailableError{Reason: fmt.Sprintf("store %d does not drain: its node was stopped or recommissioned meanwhile", store)}
-		}
-		return s.Draining && s.Leases == s.KeptLeases, nil
-	})
+// NodeFlow describes a node that does not keep up with its work, or recently did not.
+type NodeFlow struct {
+	// Pressure is between 0 and 1. Above 0 the node slows bulk writes and jobs, and above 0.5 all writes.
+	Pressure float64
+	// Stalls has the latest stall of each stage that had one in the last ten minutes.
+	Stalls []Stall
 }
 
-// drainHeard is the time within which a placement driver hears that a node drains, or suspects the node.
-const drainHeard = 10 * time.Second
-
-func (db *DB) drain(ctx context.Context, req *locuspb.DrainNodeRequest) error {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	_, err := callNew(ctx, db, "drains", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.DrainNodeResponse, error) {
-		return c.DrainNode(ctx, req)
-	})
-	return public(err, nil)
+// Stall is a time of a second or more in which a stage of a node made no progress.
+type Stall struct {
+	Stage    string // log, apply, read, evaluate, raft or process
+	Duration time.Duration
+	Ongoing  bool
+	Ago      time.Duration // since it ended
 }
 
-// DecommissionNode moves all leases and replicas off a node, which may be dead, and returns when it has left the cluster
-// for good. Its process then ends. Options.Timeout does not bound the wait. It may take ten minutes even with little data,
-// because a range keeps its last replica that can be read so far back. If ctx ends first, the error says what a range waits for,
-// the decommission goes on, and another call waits for the same one.
-//
-// If the other nodes are too few for a keyspace, the error is an *InvalidArgumentError that says what to do. The cluster must
-// be at version 4; see FinishUpgrade.
-func (db *DB) DecommissionNode(ctx context.Context, store StoreID) error {
-	if err := db.BeginDecommission(ctx, store); err != nil {
-		return err
+func nodeFlow(n *locuspb.NodeInfo) *NodeFlow {
+	if n.Pressure == 0 && len(n.Stalls) == 0 {
+		return nil
 	}
-	var last NodeStatus
-	err := db.awaitNode(ctx, store, func(s NodeStatus) (bool, error) {
-		if last = s; s.State != "left" && !s.Leaving {
-			return false, &InvalidArgumentError{Reason: fmt.Sprintf("store %d was recommissioned meanwhile", store)}
-		}
-		return s.State == "left", nil
-	})
-	if err != nil && ctx.Err() != nil && len(last.Waits) > 0 {
-		return fmt.Errorf("%w; the decommission waits, because %s", err, last.Waits[0].Reason)
+	out := &NodeFlow{Pressure: n.Pressure}
+	for _, s := range n.Stalls {
+		out.Stalls = append(out.Stalls, Stall{s.Stage, time.Duration(s.DurationMs) * time.Millisecond, s.Ongoing, time.Duration(s.AgoMs) * time.Millisecond})
 	}
-	return err
-}
-
-// BeginDecommission is DecommissionNode without the wait. NodeStatus tells how far it is.
-func (db *DB) BeginDecommission(ctx context.Context, store StoreID) error {
-	return db.decommission(ctx, &locuspb.DecommissionNodeRequest{StoreId: uint64(store)})
-}
-
-func (db *DB) decommission(ctx context.Context, req *locuspb.DecommissionNodeRequest) error {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	_, err := callNew(ctx, db, "decommissions", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.DecommissionNodeResponse, error) {
-		return c.DecommissionNode(ctx, req)
-	})
-	return public(err, nil)
-}
-
-// RecommissionNode ends the drain or the decommission of a node that has not left yet, so that it gets leases and replicas
-// again. It does nothing to a node in neither state.
-func (db *DB) RecommissionNode(ctx context.Context, store StoreID) error {
-	if err := db.decommission(ctx, &locuspb.DecommissionNodeRequest{StoreId: uint64(store), Undo: true}); err != nil {
-		return err
-	}
-	s, err := db.NodeStatus(ctx, store)
-	if err != nil || s.State != "up" { // a node forgets its drain when it stops
-		return err
-	}
-	if err := db.drain(ctx, &locuspb.DrainNodeRequest{StoreId: uint64(store), Undo: true}); err != nil {
-		return err
-	}
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	return db.awaitNode(ctx, store, func(s NodeStatus) (bool, error) { return !s.Draining || s.State != "up", nil })
-}
-
-// awaitNode asks for a node's status until done accepts it or fails, or ctx ends. It outlasts times without a driver.
-func (db *DB) awaitNode(ctx context.Context, store StoreID, done func(NodeStatus) (bool, error)) error {
-	for {
-		s, err := db.NodeStatus(ctx, store)
-		if err == nil {
-			if ok, err := done(s); ok || err != nil {
-				return err
-			}
-		} else if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
-			return err
-		}
-		if retry.Sleep(ctx, nodePoll) != nil {
-			return public(contextError(ctx), nil)
-		}
-	}
+	return out
 }

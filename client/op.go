@@ -59,17 +59,10 @@ func (db *DB) run(ctx context.Context, ks *Keyspace, req *locuspb.Request, id *R
 // undecided reports whether an error tells about the latest attempt alone. If the command has a request id, an earlier
 // attempt, perhaps of another process, may have taken effect.
 func undecided(err error) bool {
-	var (
-		late       *DeadlineError
-		gone       *UnavailableError
-		overloaded *OverloadedError
-		full       *DiskFullError
-		absent     *FunctionNotFoundError
-		known      *AmbiguousError
-	)
-	if errors.As(err, &known) {
+	if errors.As(err, new(*AmbiguousError)) {
 		return false // it says so itself
 	}
-	return errors.As(err, &late) || errors.As(err, &gone) || errors.As(err, &overloaded) || errors.As(err, &full) || errors.As(err, &absent) ||
+	return errors.As(err, new(*DeadlineError)) || errors.As(err, new(*UnavailableError)) || errors.As(err, new(*OverloadedError)) ||
+		errors.As(err, new(*DiskFullError)) || errors.As(err, new(*FunctionNotFoundError)) ||
 		errors.Is(err, ErrClosed) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }

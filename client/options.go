@@ -135,3 +135,14 @@ var policies = map[BalancePolicy]clientcore.Policy{
 	Random:           clientcore.Random,
 	RoundRobin:       clientcore.RoundRobin,
 }
+
+// applyAll applies options to the zero value of their settings. It ignores nil options.
+func applyAll[Option, Settings any](opts []Option, apply func(Option, *Settings)) *Settings {
+	s := new(Settings)
+	for _, o := range opts {
+		if any(o) != nil {
+			apply(o, s)
+		}
+	}
+	return s
+}

@@ -197,7 +197,7 @@ func (s *rowStream) run(ctx context.Context, def *locuspb.Pipeline) error {
 	}
 	defer func() { s.hold.end() }()
 	req := &locuspb.QueryRowsRequest{Pipeline: def, Timestamp: uint64(s.o.at), Token: max(uint64(s.db.Token()), uint64(tokenOf(ctx))), KeyOrder: s.o.keyOrder}
-	open := func(ctx context.Context, c locuspb.LocusClient) (grpc.ServerStreamingClient[locuspb.QueryRowsResponse], error) {
+	open := func(ctx context.Context, c service) (grpc.ServerStreamingClient[locuspb.QueryRowsResponse], error) {
 		return c.QueryRows(ctx, req)
 	}
 	var bad error

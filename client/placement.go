@@ -54,11 +54,7 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 	if err := keys.CheckZone(req.LeaseZone); err != nil && req.LeaseZone != "" {
 		return &InvalidArgumentError{Reason: err.Error()}
 	}
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	_, err := callNew(ctx, db, "rules of keyspaces", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.AlterKeyspaceResponse, error) {
-		return c.AlterKeyspace(ctx, req)
-	})
+	_, err := callNew(ctx, db, "rules of keyspaces", rpc(service.AlterKeyspace, req))
 	return public(err, nil)
 }
 
@@ -76,11 +72,8 @@ type RangeExplanation struct {
 // ExplainRange runs the placement driver's planner for a range, and returns what it does and why. PlacementLog has what was
 // done before.
 func (db *DB) ExplainRange(ctx context.Context, id RangeID) (RangeExplanation, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := callNew(ctx, db, "explanations of ranges", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ExplainRangeResponse, error) {
-		return c.ExplainRange(ctx, &locuspb.ExplainRangeRequest{RangeId: uint64(id)})
-	})
+	req := &locuspb.ExplainRangeRequest{RangeId: uint64(id)}
+	m, err := callNew(ctx, db, "explanations of ranges", rpc(service.ExplainRange, req))
 	var route api.Route
 	if err == nil {
 		route, err = api.RouteFromProto(m.Route)
@@ -93,9 +86,7 @@ func (db *DB) ExplainRange(ctx context.Context, id RangeID) (RangeExplanation, e
 		Range:  rangeInfo(route, route.Descriptor.Span, map[ids.KeyspaceID]string{keyspace: m.Keyspace}),
 		Wanted: m.Wanted, Next: m.Next, Waits: m.Waits, Locks: rangeLocks(m.Locks),
 	}
-	for _, n := range m.Nodes {
-		e.Nodes = append(e.Nodes, nodeInfo(n))
-	}
+	e.Nodes = convert(m.Nodes, nodeInfo)
 	return e, nil
 }
 
@@ -121,11 +112,8 @@ func (db *DB) PlacementLog(ctx context.Context, o PlacementLogOptions) (steps []
 	if o.Limit < 0 {
 		return nil, nil, &InvalidArgumentError{Reason: "the limit is negative"}
 	}
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := callNew(ctx, db, "log of placement", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.PlacementLogResponse, error) {
-		return c.PlacementLog(ctx, &locuspb.PlacementLogRequest{RangeId: uint64(o.Range), Limit: uint64(o.Limit)})
-	})
+	req := &locuspb.PlacementLogRequest{RangeId: uint64(o.Range), Limit: uint64(o.Limit)}
+	m, err := callNew(ctx, db, "log of placement", rpc(service.PlacementLog, req))
 	if err != nil {
 		return nil, nil, public(err, nil)
 	}
@@ -135,5 +123,5 @@ func (db *DB) PlacementLog(ctx context.Context, o PlacementLogOptions) (steps []
 			Step: op.GetStep(), Reason: op.GetReason(), Refused: op.GetRefused(),
 		})
 	}
-	return steps, storeIDs(m.Silent), nil
+	return steps, idsOf[StoreID](m.Silent), nil
 }

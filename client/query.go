@@ -191,9 +191,7 @@ func queryResult(r api.QueryResult, ts Timestamp) (*QueryResult, error) {
 // failsWithNotes says whether a query may succeed if it is repeated without Query.Notes. A gateway of an earlier
 // version can't merge results with notes, and a continuation from an earlier client belongs to a query without them.
 func failsWithNotes(err error) bool {
-	var merge *FunctionError
-	var from *ContinuationError
-	return errors.As(err, &merge) || errors.As(err, &from)
+	return errors.As(err, new(*FunctionError)) || errors.As(err, new(*ContinuationError))
 }
 
 var selectFunction = NewRangeFunc[api.Query, []json.RawMessage](api.FunctionSelect)

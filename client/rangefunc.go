@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,10 @@ func NewRangeFunc[In, Out any](name string, opts ...FuncOption) RangeFunc[In, Ou
 // OnProgress, KeyOrder, OnContinuation, Continue, Explain or OnSummary.
 type RunOption interface{ applyRun(*runOptions) }
 
+type runOptionFunc func(*runOptions)
+
+func (f runOptionFunc) applyRun(o *runOptions) { f(o) }
+
 type runOptions struct {
 	at             Timestamp
 	progress       func(Progress)
@@ -56,23 +61,17 @@ type Progress struct {
 	Fuel                    uint64 // instructions that the function has used
 }
 
-type progressOption func(Progress)
-
-func (f progressOption) applyRun(o *runOptions) { o.progress = f }
-
 // OnProgress calls f from time to time with the progress of the run; for a stream, with that of the outputs yielded
 // so far. f runs on the goroutine of Run, or of the loop over Stream. After a failure of a node, the counts may be
 // lower than in the call before.
-func OnProgress(f func(Progress)) RunOption { return progressOption(f) }
-
-type keyOrder struct{}
-
-func (keyOrder) applyRun(o *runOptions) { o.keyOrder = true }
+func OnProgress(f func(Progress)) RunOption {
+	return runOptionFunc(func(o *runOptions) { o.progress = f })
+}
 
 // KeyOrder makes Stream yield outputs in the order of the keys that they come from, instead of as soon as they are
 // available. In a hash-partitioned keyspace this is the order of a scan, by bucket. Ranges whose turn has not come
 // produce one page of outputs and wait, so the stream is about as fast as one range at a time.
-func KeyOrder() RunOption { return keyOrder{} }
+func KeyOrder() RunOption { return runOptionFunc(func(o *runOptions) { o.keyOrder = true }) }
 
 // Run runs the function over a span and returns its result. By default it sees every write to the span that was
 // acknowledged before Run began; with AtTimestamp it sees the data as of that timestamp. The function changes
@@ -146,15 +145,7 @@ type runResult struct {
 // runStallTimeout is how long a run is continued on other nodes without any progress.
 const runStallTimeout = 30 * time.Second
 
-func runOptionsOf(opts []RunOption) runOptions {
-	var o runOptions
-	for _, f := range opts {
-		if f != nil {
-			f.applyRun(&o)
-		}
-	}
-	return o
-}
+func runOptionsOf(opts []RunOption) runOptions { return *applyAll(opts, RunOption.applyRun) }
 
 // runRange runs a range function to its end.
 func runRange(ctx context.Context, db *DB, req *locuspb.RunRequest, span keys.Span, opts []RunOption) (r runResult, err error) {
@@ -172,10 +163,7 @@ func runRange(ctx context.Context, db *DB, req *locuspb.RunRequest, span keys.Sp
 // runWithFailover runs a function over a span. It uses one node after another as the gateway until the run is done.
 // It passes each response to take, and stops when take returns false.
 func runWithFailover(ctx context.Context, db *DB, req *locuspb.RunRequest, span keys.Span, o runOptions, take func(*locuspb.RunResponse) bool) error {
-	if err := checkFunction(req.Function); err != nil {
-		return err
-	}
-	if err := checkArgument(req.Function, req.Argument); err != nil {
+	if err := cmp.Or(checkFunction(req.Function), checkArgument(req.Function, req.Argument)); err != nil {
 		return err
 	}
 	if span.Empty() {
@@ -201,7 +189,7 @@ func runWithFailover(ctx context.Context, db *DB, req *locuspb.RunRequest, span 
 	req.Explain = o.explain
 	req.Newest = req.Newest && o.onContinuation == nil // a continuation contains the timestamp
 	take = withCallbacks(req, o, take)
-	open := func(ctx context.Context, c locuspb.LocusClient) (grpc.ServerStreamingClient[locuspb.RunResponse], error) {
+	open := func(ctx context.Context, c service) (grpc.ServerStreamingClient[locuspb.RunResponse], error) {
 		return c.Run(ctx, req)
 	}
 	var best furthest
@@ -300,7 +288,7 @@ type runResponse[M any] interface {
 // streamFrom lets one node coordinate a run, until the run is done or take returns false. It reads the next response only after
 // take has returned, so a slow consumer slows down the nodes.
 func streamFrom[M any, R runResponse[M]](
-	ctx context.Context, db *DB, addr string, open func(context.Context, locuspb.LocusClient) (grpc.ServerStreamingClient[M], error), take func(R) bool,
+	ctx context.Context, db *DB, addr string, open func(context.Context, service) (grpc.ServerStreamingClient[M], error), take func(R) bool,
 ) error {
 	cc, err := db.conns.get(addr)
 	if err != nil {
@@ -313,7 +301,7 @@ func streamFrom[M any, R runResponse[M]](
 	defer watch.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s, err := open(ctx, service(cc))
+	s, err := open(ctx, locuspb.NewLocusClient(cc))
 	if err != nil {
 		return api.FromStatus(err)
 	}

@@ -5,10 +5,76 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 )
+
+// systemName is the value of RangeInfo.Keyspace for the range of the system keyspace. No other keyspace can have this
+// name.
+const systemName = "(system)"
+
+// RangeInfo describes one range.
+type RangeInfo struct {
+	ID       RangeID
+	Keyspace string // "(system)": the cluster's own metadata; empty: no named keyspace
+	// Start and End are keys of the keyspace; in a hash-partitioned one they are preceded by the two bytes of the
+	// bucket. nil: the start or end of the keyspace.
+	Start, End  []byte
+	Replicas    []ReplicaInfo
+	Leaseholder StoreID // 0: there is none, or it is not known
+	Term        uint64
+	ConfEpoch   uint64 // rises with each change of replicas
+	BoundsEpoch uint64 // rises with each split
+	Bytes       uint64 // approximate size of keys and values
+	// Records does not count deleted and expired ones. It is exact to within 5% some seconds after the last write, or
+	// later if the store has just started.
+	Records uint64
+	// Requests is the approximate number of requests per second to the leaseholder, averaged over some seconds. Below
+	// 100 it is rough. 0: none, or the leaseholder did not answer, or is of an older release.
+	Requests uint64
+	// Work is the CPU time that the range needs on its leaseholder in a second, averaged over about 30 s. It is measured anew
+	// when the lease moves or the range is split, and is too low for the first 10 s. 0: as for Requests.
+	Work time.Duration
+	// HotGroup is the key, or the common prefix of the keys, of a group that causes more than half of Work, so that no split
+	// can help. nil: there is none, or the range has less than 10 ms of work.
+	HotGroup  []byte
+	LocalView *LocalView // nil: the placement driver answered
+}
+
+// ReplicaInfo describes one replica of a range.
+type ReplicaInfo struct {
+	Store StoreID
+	ID    uint64
+	Role  string // voter, learner, voter-incoming, voter-outgoing
+}
+
+// Ranges lists all ranges in key order, including that of the system. Without a placement driver the result is what
+// one node knows; see RangeInfo.LocalView.
+func (db *DB) Ranges(ctx context.Context) ([]RangeInfo, error) {
+	ctx, cancel := db.limited(ctx)
+	defer cancel()
+	m, err := db.rangesOf(ctx, keys.Span{})
+	if err != nil {
+		return nil, public(err, nil)
+	}
+	var out []RangeInfo
+	for _, r := range m.routes {
+		out = append(out, m.info(r, r.Descriptor.Span))
+	}
+	return out, nil
+}
+
+// TransferRange makes the replica on the given store the leaseholder of a range.
+func (db *DB) TransferRange(ctx context.Context, id RangeID, to StoreID) error {
+	req := &locuspb.TransferRangeRequest{RangeId: uint64(id), ToStore: uint64(to)}
+	_, err := call(ctx, db, true, rpc(service.TransferRange, req))
+	return public(err, nil)
+}
 
 // Ranges lists the ranges of the keyspace in key order. Together they are the whole keyspace, and none overlaps
 // another: RangeSpan returns the keys of each. If the node that answers has not heard of both parts of a split yet,
@@ -101,4 +167,99 @@ func partition(whole keys.Span, known []api.Route) (routes []api.Route, parts []
 		}
 	}
 	return routes, parts
+}
+
+// rangeMap is what the cluster knows of the ranges in a span.
+type rangeMap struct {
+	routes  []api.Route // in key order
+	names   map[ids.KeyspaceID]string
+	layouts map[ids.KeyspaceID]keys.Layout
+	silent  map[StoreID]bool // stores that don't answer
+	view    *LocalView
+}
+
+func (db *DB) rangesOf(ctx context.Context, span keys.Span) (*rangeMap, error) {
+	req := &locuspb.ListKeyspacesRequest{LocalViewWillDo: true, Own: true}
+	spaces, err := call(ctx, db, true, rpc(service.ListKeyspaces, req))
+	if err != nil {
+		return nil, err
+	}
+	out := &rangeMap{
+		names: make(map[ids.KeyspaceID]string), layouts: make(map[ids.KeyspaceID]keys.Layout), silent: make(map[StoreID]bool),
+		view: localView(spaces.LocalView),
+	}
+	for _, s := range spaces.Keyspaces {
+		if s.GetDropped() {
+			continue
+		}
+		out.names[ids.KeyspaceID(s.GetId())] = s.GetName()
+		out.layouts[ids.KeyspaceID(s.GetId())] = message.Layout(s)
+	}
+	m, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RoutesResponse, error) {
+		m, err := c.Routes(ctx, &locuspb.RoutesRequest{
+			Span:  &locuspb.Span{Start: span.Start, End: span.End},
+			Sizes: true,
+		})
+		if err == nil && len(m.Routes) == 0 && span.Start != nil { // each keyspace has a range
+			err = &UnavailableError{Reason: "the node does not know the ranges of the keyspace yet"}
+		}
+		return m, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	db.learn(m)
+	for _, n := range m.Nodes {
+		out.silent[StoreID(n.GetStoreId())] = n.GetState() == "suspect" || n.GetState() == "dead"
+	}
+	out.routes = api.RoutesFromProto(m.Routes)
+	return out, nil
+}
+
+// info describes the range of a route, with the bounds of span.
+func (m *rangeMap) info(r api.Route, span keys.Span) RangeInfo {
+	info := rangeInfo(r, span, m.names)
+	if m.silent[info.Leaseholder] {
+		info.Leaseholder = 0 // the last leaseholder does not answer, and no successor is known
+	}
+	if id, ok := keys.KeyspaceOf([]byte(r.HotGroup)); ok {
+		if l, known := m.layouts[id]; known {
+			info.HotGroup, _ = l.Decode([]byte(r.HotGroup)) // nil if it is no key of the keyspace
+		}
+	}
+	info.LocalView = m.view
+	return info
+}
+
+func rangeInfo(r api.Route, span keys.Span, names map[ids.KeyspaceID]string) RangeInfo {
+	d := r.Descriptor
+	info := RangeInfo{
+		ID: RangeID(d.ID), Leaseholder: StoreID(r.Leaseholder), Term: uint64(r.Term),
+		ConfEpoch: d.Epoch.Conf, BoundsEpoch: d.Epoch.Bounds, Bytes: r.Bytes, Records: r.Records, Requests: r.Requests, Work: r.Work,
+	}
+	id, ok := keys.KeyspaceOf(span.Start)
+	if len(span.Start) == 0 { // the very first range begins before the first key of keyspace 0
+		id, ok = 0, true
+	}
+	if ok {
+		info.Keyspace = names[id]
+		if id == 0 {
+			info.Keyspace = systemName
+		}
+		all := keys.KeyspaceSpan(id)
+		info.Start = userBound(span.Start, all)
+		info.End = userBound(span.End, all)
+	}
+	for _, x := range d.Replicas {
+		info.Replicas = append(info.Replicas, ReplicaInfo{StoreID(x.Store), uint64(x.ID), x.Role.String()})
+	}
+	return info
+}
+
+// userBound removes the keyspace from the boundary of a range; nil for the boundaries of the keyspace itself.
+func userBound(global []byte, all keys.Span) []byte {
+	if !all.Contains(global) || len(global) <= len(all.Start) {
+		return nil
+	}
+	return global[len(all.Start):]
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -82,12 +83,8 @@ func (s *mapStream[Out]) run(ctx context.Context, db *DB, req *locuspb.RunReques
 	s.rest, s.continued = []keys.Span{span}, len(o.from) > 0
 	var bad error
 	err := runWithFailover(ctx, db, req, span, o, func(m *locuspb.RunResponse) bool {
-		if req.Timestamp == 0 {
-			req.Timestamp = m.Timestamp
-		}
-		if req.Version == 0 {
-			req.Version = m.Version
-		}
+		req.Timestamp = cmp.Or(req.Timestamp, m.Timestamp)
+		req.Version = cmp.Or(req.Version, m.Version)
 		var more bool
 		more, bad = s.take(ctx, db, m)
 		return more

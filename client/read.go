@@ -78,15 +78,7 @@ func PageBytes(n int) ReadOption {
 	return readOptionFunc(func(o *readOptions) { o.pageBytes = uint64(max(n, 0)) })
 }
 
-func readOptionsOf(opts []ReadOption) readOptions {
-	var o readOptions
-	for _, f := range opts {
-		if f != nil {
-			f.applyRead(&o)
-		}
-	}
-	return o
-}
+func readOptionsOf(opts []ReadOption) readOptions { return *applyAll(opts, ReadOption.applyRead) }
 
 // Get reads one key. If the key does not exist or has expired, the error is ErrNotFound. The value of a record that
 // exists is never nil.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -29,10 +30,20 @@ const attemptTimeout = 3 * time.Second
 // pause. Two nodes that name each other would otherwise keep it in a loop.
 const maxDriverRedirects = 3
 
-// call makes a unary call on any node that answers, and tries the nodes in turn until the context ends. repeatable
-// says that the call may be made again when it is not known whether it was executed. If it is not repeatable, such a
-// failure is an *AmbiguousError.
-func call[R any](ctx context.Context, db *DB, repeatable bool, f func(context.Context, locuspb.LocusClient) (R, error)) (R, error) {
+// service is the gRPC service of one node.
+type service = locuspb.LocusClient
+
+// rpc binds a request to a unary method, such as service.Status, so that call can send it to any node.
+func rpc[Q, R any](method func(service, context.Context, Q, ...grpc.CallOption) (R, error), req Q) func(context.Context, service) (R, error) {
+	return func(ctx context.Context, c service) (R, error) { return method(c, ctx, req) }
+}
+
+// call makes a unary call on any node that answers. It tries the nodes in turn until the context ends, or for
+// Options.Timeout if the context has no deadline. repeatable says that the call may be made again when it is not known
+// whether it was executed. If it is not repeatable, such a failure is an *AmbiguousError.
+func call[R any](ctx context.Context, db *DB, repeatable bool, f func(context.Context, service) (R, error)) (R, error) {
+	ctx, cancel := db.limited(ctx)
+	defer cancel()
 	var zero R
 	last, asked := error(&UnavailableError{Reason: "no node was asked"}), false
 	var first string // the address that a node named as the placement driver's
@@ -73,8 +84,7 @@ func call[R any](ctx context.Context, db *DB, repeatable bool, f func(context.Co
 			if ctx.Err() != nil {
 				return zero, endError(ctx, last)
 			}
-			var driver *api.NotDriverError
-			if errors.As(err, &driver) && driver.Address != "" && driver.Address != addr {
+			if driver, ok := errors.AsType[*api.NotDriverError](err); ok && driver.Address != "" && driver.Address != addr {
 				first = driver.Address
 				break
 			}
@@ -100,7 +110,7 @@ const securityWait = 3 * time.Second
 
 // callOne makes a unary call on one node.
 func callOne[R any](
-	ctx context.Context, db *DB, addr string, repeatable bool, f func(context.Context, locuspb.LocusClient) (R, error),
+	ctx context.Context, db *DB, addr string, repeatable bool, f func(context.Context, service) (R, error),
 ) (R, error) {
 	var zero R
 	cc, err := db.conns.get(addr)
@@ -116,7 +126,7 @@ func callOne[R any](
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	r, err := f(ctx, service(cc))
+	r, err := f(ctx, locuspb.NewLocusClient(cc))
 	if err == nil {
 		return r, nil
 	}
@@ -132,16 +142,13 @@ func callOne[R any](
 
 // unknownOutcome says whether a call that failed with err may have been executed.
 func unknownOutcome(err error) bool {
-	var deadline *api.DeadlineError
-	var retry *api.RetryError
 	_, transport := status.FromError(err)
-	return errors.As(err, &deadline) || errors.As(err, &retry) || transport
+	return errors.As(err, new(*api.DeadlineError)) || errors.As(err, new(*api.RetryError)) || transport
 }
 
 // retryable says whether another node, or the same one later, may succeed where this one failed.
 func retryable(err error) bool {
-	var ambiguous *api.AmbiguousError
-	if errors.As(err, &ambiguous) {
+	if errors.As(err, new(*api.AmbiguousError)) {
 		return false
 	}
 	if message.Retryable(err) {
@@ -172,9 +179,36 @@ func endError(ctx context.Context, last error) error {
 	if why == context.DeadlineExceeded {
 		why = &DeadlineError{Reason: "no node did it by the context's deadline or, without one, within Options.Timeout"}
 	}
-	var end *api.DeadlineError
-	if errors.As(last, &end) && end.Reason == ctx.Err().Error() {
+	if end, ok := errors.AsType[*api.DeadlineError](last); ok && end.Reason == ctx.Err().Error() {
 		return why // the last error only says that the context ended
 	}
 	return fmt.Errorf("%w; the last error was: %w", why, last)
+}
+
+// callNew is call for requests that nodes of earlier releases don't know. It tries every node, and says so if none knows
+// the request. What names the things that such a release does not have.
+func callNew[T any](ctx context.Context, db *DB, what string, f func(context.Context, service) (T, error)) (T, error) {
+	untried := len(db.nodes.order())
+	return call(ctx, db, true, func(ctx context.Context, c service) (T, error) {
+		resp, err := f(ctx, c)
+		if status.Code(err) == codes.Unimplemented {
+			if untried--; untried > 0 {
+				return resp, &UnavailableError{Reason: "the node is of an earlier release, which has no " + what}
+			}
+			err = &InvalidArgumentError{Reason: "the cluster is of an earlier release, which has no " + what + ": upgrade all nodes first"}
+		}
+		return resp, err
+	})
+}
+
+// limited applies Options.Timeout to a context without a deadline.
+func (db *DB) limited(ctx context.Context) (context.Context, context.CancelFunc) {
+	return db.limitedTo(ctx, db.o.Timeout)
+}
+
+func (db *DB) limitedTo(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, d)
 }

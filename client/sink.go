@@ -109,12 +109,8 @@ func (k *Keyspace) OpenSink(ctx context.Context, name string, span Span, o SinkO
 // keyspace was dropped. If another job has taken its name since, the error is a *JobNotFoundError.
 // After any other error the call can be repeated.
 func (s *Sink) Claim(ctx context.Context) (Position, SinkStatus, error) {
-	ctx, cancel := s.ks.db.limited(ctx)
-	defer cancel()
 	req, asked := &locuspb.ClaimSinkRequest{Id: s.id, Created: s.created, Process: s.process, LeaseMs: s.lease.Milliseconds()}, time.Now()
-	resp, err := callNew(ctx, s.ks.db, "sinks", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ClaimSinkResponse, error) {
-		return c.ClaimSink(ctx, req)
-	})
+	resp, err := callNew(ctx, s.ks.db, "sinks", rpc(service.ClaimSink, req))
 	if err != nil {
 		return nil, SinkStatus{}, public(err, s.ks)
 	}
@@ -144,9 +140,7 @@ func (s *Sink) Report(ctx context.Context, r SinkReport) (SinkStatus, error) {
 		req.Failure = api.ToProto(&api.TimestampUnavailableError{Timestamp: hlc.Timestamp(e.Timestamp), Oldest: hlc.Timestamp(e.Oldest), Reason: e.Reason})
 	}
 	asked := time.Now()
-	resp, err := callNew(ctx, s.ks.db, "sinks", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ReportSinkResponse, error) {
-		return c.ReportSink(ctx, req)
-	})
+	resp, err := callNew(ctx, s.ks.db, "sinks", rpc(service.ReportSink, req))
 	if err != nil {
 		return SinkStatus{}, public(err, s.ks)
 	}

@@ -6,9 +6,38 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
+
+// Split is the result of splitting a range.
+type Split struct {
+	Left, Right RangeID
+	// Key is the start of the right range, in the format of RangeInfo.Start.
+	Key []byte
+}
+
+// Split splits the range that contains key. The right part begins at key or, if groups have several keys, at the
+// start of its group.
+func (k *Keyspace) Split(ctx context.Context, key []byte) (Split, error) {
+	if err := checkKey(key); err != nil {
+		return Split{}, err
+	}
+	l, err := k.resolve(ctx)
+	if err != nil {
+		return Split{}, public(err, k)
+	}
+	m, err := call(ctx, k.db, false, rpc(service.SplitRange, &locuspb.SplitRangeRequest{Key: l.Encode(key)}))
+	if err != nil {
+		return Split{}, public(err, k)
+	}
+	s := Split{Left: RangeID(m.Left), Right: RangeID(m.Right)}
+	if id, ok := keys.KeyspaceOf(m.Key); ok {
+		s.Key = userBound(m.Key, keys.KeyspaceSpan(id))
+	}
+	return s, nil
+}
 
 // SplitRange splits a range in the middle of its records, between two groups. To find the middle it reads the keys of
 // the range, without values. If the range has no two groups, or belongs to no keyspace, the error is

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/ids"
 )
 
 // Bounds of a frame. They limit how long the requests behind it have to wait.
@@ -53,7 +52,6 @@ type link struct {
 
 // peer is a node with its streams.
 type peer struct {
-	store ids.StoreID
 	addr  string
 	db    *DB
 	links [feedStream + 1]*link // guarded by the driver's lock
@@ -164,7 +162,7 @@ func (l *link) serve(ctx context.Context, cancel context.CancelFunc) error {
 	// Opening the stream waits for the connection until its context ends. The stream needs the same context
 	// afterwards, so it can't have a deadline: a timer cancels it instead.
 	giveUp := time.AfterFunc(dialTimeout, cancel)
-	s, err := service(cc).Batch(ctx)
+	s, err := locuspb.NewLocusClient(cc).Batch(ctx)
 	if err != nil {
 		return err
 	}

@@ -14,18 +14,15 @@ import (
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // ErrNoTask is the error for a ticket whose task does not exist any more: it was canceled or discarded, its keyspace was
 // dropped, or it has ended more than an hour ago.
 var ErrNoTask = errors.New("locus: there is no such task: it was canceled or discarded, or ended more than an hour ago")
 
-type delay time.Duration
-
-func (d delay) applyCall(o *callOptions) { o.delay = time.Duration(d) }
-
 // Delay lets a task wait before it runs, up to 100 years. It is an option of Func.Later.
-func Delay(d time.Duration) CallOption { return delay(d) }
+func Delay(d time.Duration) CallOption { return callOptionFunc(func(o *callOptions) { o.delay = d }) }
 
 // Ticket names a task: a call that the cluster runs later. It does no I/O by itself.
 type Ticket[Out any] struct {
@@ -213,9 +210,7 @@ func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 		default:
 			failure = api.FromProto(found[0].Error)
 		}
-		select {
-		case <-time.After(pause - time.Since(asked)):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pause-time.Since(asked)) != nil {
 			return nil, explained(contextError(ctx))
 		}
 	}

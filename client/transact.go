@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // Limits of a transaction. What it writes counts as in a Batch, up to MaxBatchBytes.
@@ -198,14 +199,10 @@ func (t *transaction) pause(ctx context.Context) error {
 	if _, limited := ctx.Deadline(); !limited && time.Since(t.since) > t.db.o.Timeout {
 		return &DeadlineError{Reason: fmt.Sprintf("Options.Timeout of %s has passed", t.db.o.Timeout)}
 	}
-	timer := time.NewTimer(rand.N(min(first<<min(t.conflict.Tries, 10), longest)))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if retry.Sleep(ctx, rand.N(min(first<<min(t.conflict.Tries, 10), longest))) != nil {
 		return contextError(ctx)
 	}
+	return nil
 }
 
 // isTimeUp says whether err tells of the end of ctx, and of nothing that may have happened. A request notices the deadline before

@@ -155,17 +155,11 @@ func (tx *Tx) fetch(global [][]byte) error {
 
 // getAll gets global keys at a timestamp; with 0 linearizably.
 func (tx *Tx) getAll(global [][]byte, at Timestamp) (answers []*locuspb.Response, err error) {
-	ops := make([]clientcore.Op, len(global))
 	var c *locuspb.Consistency
 	if at != 0 {
 		c = snapshotAt(at)
 	}
-	for i, key := range global {
-		ops[i] = clientcore.Op{Token: tokenOf(tx.ctx), Request: &locuspb.Request{
-			Consistency: c, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
-		}}
-	}
-	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { answers = append(answers, d.Response) })
+	err = tx.db.doMany(tx.ctx, gets(tx.ctx, global, c), func(d *clientcore.Done) { answers = append(answers, d.Response) })
 	return answers, tx.public(err)
 }
 

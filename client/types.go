@@ -91,11 +91,7 @@ func (k *Keyspace) Key(key []byte) Key { return Key{k, bytes.Clone(key)} }
 // put and delete exactly these keys, atomically, and finds them in its Info. It can't scan. Unlike the function of DB.Transact it
 // runs on locked keys, so it has no conflicts. The range of the first key runs it, and needs no lock: name the busiest key first.
 func (k *Keyspace) Keys(keys ...[]byte) Keys {
-	out := Keys{ks: k}
-	for _, key := range keys {
-		out.keys = append(out.keys, bytes.Clone(key))
-	}
-	return out
+	return Keys{k, convert(keys, bytes.Clone)}
 }
 
 // Group returns the group that key belongs to. The prefix of the group works as well as a whole key.
@@ -148,4 +144,17 @@ func cursor(key []byte) []byte {
 		return nil
 	}
 	return bytes.Clone(key)
+}
+
+// idsOf converts the ids of a message.
+func idsOf[ID StoreID | RangeID](raw []uint64) []ID {
+	return convert(raw, func(id uint64) ID { return ID(id) })
+}
+
+// convert applies f to each element of a list. The result is nil if the list is empty.
+func convert[From, To any](list []From, f func(From) To) (out []To) {
+	for _, x := range list {
+		out = append(out, f(x))
+	}
+	return out
 }

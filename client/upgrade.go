@@ -3,9 +3,6 @@ package client
 import (
 	"context"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/locuskv/locus/api/locuspb"
 )
 
@@ -26,7 +23,7 @@ type Upgrade struct {
 
 func upgradeOf(m *locuspb.StatusResponse) Upgrade {
 	v := m.GetClusterVersion()
-	return Upgrade{Version: v.GetNumber(), Next: m.GetNextVersion(), Preparing: v.GetPreparing() != 0, Awaited: storeIDs(m.GetAwaited())}
+	return Upgrade{Version: v.GetNumber(), Next: m.GetNextVersion(), Preparing: v.GetPreparing() != 0, Awaited: idsOf[StoreID](m.GetAwaited())}
 }
 
 // FinishUpgrade begins to raise the cluster's version to the highest that its nodes support. It does not wait for the end:
@@ -35,26 +32,6 @@ func upgradeOf(m *locuspb.StatusResponse) Upgrade {
 //
 // If a node does not support the version, or is silent, the error is an *InvalidArgumentError that names it.
 func (db *DB) FinishUpgrade(ctx context.Context) error {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	_, err := callNew(ctx, db, "cluster versions", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.FinishUpgradeResponse, error) {
-		return c.FinishUpgrade(ctx, &locuspb.FinishUpgradeRequest{})
-	})
+	_, err := callNew(ctx, db, "cluster versions", rpc(service.FinishUpgrade, &locuspb.FinishUpgradeRequest{}))
 	return public(err, nil)
-}
-
-// callNew is call for requests that nodes of earlier releases don't know. It tries every node, and says so if none knows
-// the request. What names the things that such a release does not have.
-func callNew[T any](ctx context.Context, db *DB, what string, f func(context.Context, locuspb.LocusClient) (T, error)) (T, error) {
-	untried := len(db.nodes.order())
-	return call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (T, error) {
-		resp, err := f(ctx, c)
-		if status.Code(err) == codes.Unimplemented {
-			if untried--; untried > 0 {
-				return resp, &UnavailableError{Reason: "the node is of an earlier release, which has no " + what}
-			}
-			err = &InvalidArgumentError{Reason: "the cluster is of an earlier release, which has no " + what + ": upgrade all nodes first"}
-		}
-		return resp, err
-	})
 }

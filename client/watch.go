@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -414,10 +416,7 @@ func (w *Watcher) Close() {
 // end cancels the requests that are under way.
 func (w *Watcher) end() {
 	w.mu.Lock()
-	var ids []clientcore.OpID
-	for _, id := range w.mu.underWay {
-		ids = append(ids, id)
-	}
+	ids := slices.Collect(maps.Values(w.mu.underWay))
 	held := w.mu.held
 	w.mu.underWay, w.mu.held = nil, nil
 	w.mu.Unlock()

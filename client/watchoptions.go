@@ -54,11 +54,7 @@ func Resolved(d time.Duration) WatchOption {
 }
 
 func watchOptionsOf(opts []WatchOption) (o watchOptions, err error) {
-	for _, f := range opts {
-		if f != nil {
-			f.applyWatch(&o)
-		}
-	}
+	o = *applyAll(opts, WatchOption.applyWatch)
 	switch {
 	case o.from != nil && *o.from == 0:
 		err = &InvalidArgumentError{Reason: "a watch can't begin at the timestamp 0: the option Existing delivers the records that are there"}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -117,15 +118,13 @@ func (db *DB) NewRequestID(ctx context.Context) (RequestID, error) {
 		if ok {
 			return RequestID{id.Session, id.FirstAttempt}, nil
 		}
-		ctx, cancel := db.limited(ctx)
-		m, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RoutesResponse, error) {
+		m, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RoutesResponse, error) {
 			m, err := c.Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: 1})
 			if err == nil && m.Clock == 0 {
 				err = &UnavailableError{Reason: "the node has just started, and has not learned the cluster's time yet"}
 			}
 			return m, err
 		})
-		cancel()
 		if err != nil {
 			return RequestID{}, public(err, nil)
 		}
@@ -135,12 +134,7 @@ func (db *DB) NewRequestID(ctx context.Context) (RequestID, error) {
 
 // String formats the id as 48 hexadecimal digits, which ParseRequestID reads.
 func (r RequestID) String() string {
-	b := make([]byte, 0, 24)
-	b = append(b, r.session[:]...)
-	for shift := 56; shift >= 0; shift -= 8 {
-		b = append(b, byte(r.firstAttempt>>shift))
-	}
-	return hex.EncodeToString(b)
+	return fmt.Sprintf("%x%016x", r.session[:], uint64(r.firstAttempt))
 }
 
 // ParseRequestID reads an id that String has formatted.
@@ -149,11 +143,7 @@ func ParseRequestID(s string) (RequestID, error) {
 	if err != nil || len(b) != 24 {
 		return RequestID{}, &InvalidArgumentError{Reason: "a request id has 48 hexadecimal digits"}
 	}
-	var r RequestID
-	copy(r.session[:], b)
-	for _, x := range b[16:] {
-		r.firstAttempt = r.firstAttempt<<8 | hlc.Timestamp(x)
-	}
+	r := RequestID{clientcore.SessionID(b[:16]), hlc.Timestamp(binary.BigEndian.Uint64(b[16:]))}
 	if r.firstAttempt == 0 {
 		return RequestID{}, &InvalidArgumentError{Reason: "the request id names no time"}
 	}
@@ -280,15 +270,7 @@ func (k *Keyspace) send(ctx context.Context, l *keys.Layout, w *locuspb.WriteReq
 	return 0, err
 }
 
-func writeOptionsOf(opts []WriteOption) writeOptions {
-	var o writeOptions
-	for _, f := range opts {
-		if f != nil {
-			f.applyWrite(&o)
-		}
-	}
-	return o
-}
+func writeOptionsOf(opts []WriteOption) writeOptions { return *applyAll(opts, WriteOption.applyWrite) }
 
 // expiring says whether the options let a record expire.
 func (o *writeOptions) expiring() bool { return o.ttl != 0 || !o.expires.IsZero() }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"time"
 
@@ -61,17 +62,9 @@ func (db *DB) RegisterFunction(ctx context.Context, name string, module []byte, 
 	if len(module) > api.MaxArgument { // the nodes check smaller ones against their own limit
 		return FunctionInfo{}, &LimitError{What: fmt.Sprintf("size of the module of function %q", name), Limit: api.MaxModule, Got: int64(len(module))}
 	}
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	req := &locuspb.RegisterFunctionRequest{Name: name, Module: module}
-	for _, o := range opts {
-		if o != nil {
-			o.applyRegister(req)
-		}
-	}
-	m, err := call(ctx, db, false, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RegisterFunctionResponse, error) {
-		return c.RegisterFunction(ctx, req)
-	})
+	req := applyAll(opts, RegisterOption.applyRegister)
+	req.Name, req.Module = name, module
+	m, err := call(ctx, db, false, rpc(service.RegisterFunction, req))
 	if err != nil {
 		return FunctionInfo{}, public(err, nil)
 	}
@@ -104,11 +97,8 @@ func (db *DB) RollbackFunction(ctx context.Context, name string) (now FunctionIn
 }
 
 func (db *DB) activate(ctx context.Context, name string, version uint32) (now FunctionInfo, before uint32, err error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := call(ctx, db, false, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ActivateFunctionResponse, error) {
-		return c.ActivateFunction(ctx, &locuspb.ActivateFunctionRequest{Name: name, Version: version})
-	})
+	req := &locuspb.ActivateFunctionRequest{Name: name, Version: version}
+	m, err := call(ctx, db, false, rpc(service.ActivateFunction, req))
 	if err != nil {
 		return FunctionInfo{}, 0, public(err, nil)
 	}
@@ -136,53 +126,34 @@ func (db *DB) RemoveFunctionVersion(ctx context.Context, name string, version ui
 }
 
 func (db *DB) remove(ctx context.Context, name string, version uint32) ([]FunctionInfo, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := call(ctx, db, false, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RemoveFunctionResponse, error) {
-		return c.RemoveFunction(ctx, &locuspb.RemoveFunctionRequest{Name: name, Version: version})
-	})
+	m, err := call(ctx, db, false, rpc(service.RemoveFunction, &locuspb.RemoveFunctionRequest{Name: name, Version: version}))
 	if err != nil {
 		return nil, public(err, nil)
 	}
-	return functionInfos(m.Removed), nil
+	return convert(m.Removed, functionInfo), nil
 }
 
 // Functions lists the functions of the cluster: all versions of the registered ones, and the native ones of the node
 // that answers.
 func (db *DB) Functions(ctx context.Context) ([]FunctionInfo, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ListFunctionsResponse, error) {
-		return c.ListFunctions(ctx, &locuspb.ListFunctionsRequest{})
-	})
+	m, err := call(ctx, db, true, rpc(service.ListFunctions, &locuspb.ListFunctionsRequest{}))
 	if err != nil {
 		return nil, public(err, nil)
 	}
-	return functionInfos(m.Functions), nil
+	return convert(m.Functions, functionInfo), nil
 }
 
 // DescribeFunction returns all versions of a function, and which nodes are ready to run them.
 func (db *DB) DescribeFunction(ctx context.Context, name string) (FunctionDetails, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.DescribeFunctionResponse, error) {
-		return c.DescribeFunction(ctx, &locuspb.DescribeFunctionRequest{Name: name})
-	})
+	m, err := call(ctx, db, true, rpc(service.DescribeFunction, &locuspb.DescribeFunctionRequest{Name: name}))
 	if err != nil {
 		return FunctionDetails{}, public(err, nil)
 	}
-	d := FunctionDetails{Versions: functionInfos(m.Versions)}
+	d := FunctionDetails{Versions: convert(m.Versions, functionInfo)}
 	for _, n := range m.Nodes {
 		d.Nodes = append(d.Nodes, FunctionNode{StoreID(n.GetStoreId()), n.GetNative(), n.GetCompiled(), n.GetSilent()})
 	}
 	return d, nil
-}
-
-func functionInfos(list []*locuspb.FunctionInfo) (out []FunctionInfo) {
-	for _, f := range list {
-		out = append(out, functionInfo(f))
-	}
-	return out
 }
 
 func functionInfo(f *locuspb.FunctionInfo) FunctionInfo {
@@ -196,68 +167,15 @@ func functionInfo(f *locuspb.FunctionInfo) FunctionInfo {
 	return i
 }
 
-// FunctionStats are the counters of one version of a function, added up over all nodes. Each node counts from its
-// start.
-type FunctionStats struct {
-	Name    string // "(other)": functions that a node counts together, because it has run more than 200 versions
-	Version uint32 // 0: native
-	// Range is only set with ByRange. 0: work on no range (calls without a key, merging of results), or on ranges
-	// that a node counts together because there are more than 1,024.
-	Range RangeID
-	Calls uint64 // executions; with Optimistic each attempt counts. For range functions: runs
-	Parts uint64 // for range functions: parts of runs, each on one range
-	// Errors counts failed calls and runs, and with ByRange failed parts, by kind: function (returned by the
-	// function), trap, fuel, limit, permission, group, argument, deadline, other. Calls that were refused before the
-	// function ran are not included.
-	Errors                       map[string]uint64
-	Fuel                         uint64
-	Time                         time.Duration // execution time, including reads
-	RecordsRead, BytesRead       uint64
-	RecordsWritten, BytesWritten uint64 // puts and deletes of calls that succeeded
-}
-
-// FunctionReport is the result of DB.FunctionStats.
-type FunctionReport struct {
-	Functions []FunctionStats // sorted by name, version and range
-	Silent    []StoreID       // nodes that did not answer, whose counts are missing
-}
-
-// StatsOption is an option of DB.FunctionStats.
-type StatsOption interface {
-	applyStats(*locuspb.FunctionStatsRequest)
-}
-
-type byRange struct{}
-
-func (byRange) applyStats(r *locuspb.FunctionStatsRequest) { r.ByRange = true }
-
-// ByRange makes FunctionStats return separate counters for each range.
-func ByRange() StatsOption { return byRange{} }
-
-// FunctionStats returns the counters of a function or, with an empty name, of all functions, added up over all nodes.
-// Each node counts from its start.
-func (db *DB) FunctionStats(ctx context.Context, name string, opts ...StatsOption) (FunctionReport, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	req := &locuspb.FunctionStatsRequest{Name: name}
-	for _, o := range opts {
-		if o != nil {
-			o.applyStats(req)
-		}
+// FunctionModule returns the WebAssembly module of a version of a function. hash is its FunctionInfo.Hash.
+func (db *DB) FunctionModule(ctx context.Context, hash string) ([]byte, error) {
+	sum, err := hex.DecodeString(hash)
+	if err != nil || len(sum) == 0 {
+		return nil, &InvalidArgumentError{Reason: "a module is named by the SHA-256 of its bytes, in hexadecimal"}
 	}
-	m, err := call(ctx, db, true, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.FunctionStatsResponse, error) {
-		return c.FunctionStats(ctx, req)
-	})
+	m, err := call(ctx, db, true, rpc(service.FetchModule, &locuspb.FetchModuleRequest{Hash: sum}))
 	if err != nil {
-		return FunctionReport{}, public(err, nil)
+		return nil, public(err, nil)
 	}
-	r := FunctionReport{Silent: storeIDs(m.Silent)}
-	for _, f := range m.Functions {
-		r.Functions = append(r.Functions, FunctionStats{
-			Name: f.GetName(), Version: f.GetVersion(), Range: RangeID(f.GetRangeId()), Calls: f.GetCalls(), Parts: f.GetParts(), Errors: f.GetErrors(),
-			Fuel: f.GetFuel(), Time: time.Duration(f.GetNanoseconds()), RecordsRead: f.GetRecordsRead(), BytesRead: f.GetBytesRead(),
-			RecordsWritten: f.GetRecordsWritten(), BytesWritten: f.GetBytesWritten(),
-		})
-	}
-	return r, nil
+	return m.GetModule(), nil
 }

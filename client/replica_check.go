@@ -60,7 +60,7 @@ func (db *DB) CheckRange(ctx context.Context, id RangeID) (RangeCheck, error) {
 	ctx, cancel := db.limitedTo(ctx, max(db.o.Timeout, checkTimeout))
 	defer cancel()
 	// A check takes longer than the context of one attempt allows.
-	m, err := callNew(ctx, db, "checks of replicas", func(_ context.Context, c locuspb.LocusClient) (*locuspb.CheckRangeResponse, error) {
+	m, err := callNew(ctx, db, "checks of replicas", func(_ context.Context, c service) (*locuspb.CheckRangeResponse, error) {
 		return c.CheckRange(ctx, &locuspb.CheckRangeRequest{RangeId: uint64(id)})
 	})
 	if err != nil {
@@ -88,15 +88,12 @@ func (db *DB) CheckRange(ctx context.Context, id RangeID) (RangeCheck, error) {
 // It does not wait for the repair, and a new placement driver forgets the permission. Repeat the call until the replicas are
 // gone from the range.
 func (db *DB) RepairRange(ctx context.Context, id RangeID) ([]StoreID, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := callNew(ctx, db, "repair of replicas", func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RepairRangeResponse, error) {
-		return c.RepairRange(ctx, &locuspb.RepairRangeRequest{RangeId: uint64(id)})
-	})
+	req := &locuspb.RepairRangeRequest{RangeId: uint64(id)}
+	m, err := callNew(ctx, db, "repair of replicas", rpc(service.RepairRange, req))
 	if err != nil {
 		return nil, public(err, nil)
 	}
-	return storeIDs(m.Stores), nil
+	return idsOf[StoreID](m.Stores), nil
 }
 
 // Damage is a replica that differs from a majority of its range's voters.
@@ -108,11 +105,8 @@ type Damage struct {
 	Repairing bool
 }
 
-func damageOf(list []*locuspb.Damage) (out []Damage) {
-	for _, d := range list {
-		out = append(out, Damage{RangeID(d.GetRangeId()), StoreID(d.GetStoreId()), d.GetRepairing()})
-	}
-	return out
+func damageOf(d *locuspb.Damage) Damage {
+	return Damage{RangeID(d.GetRangeId()), StoreID(d.GetStoreId()), d.GetRepairing()}
 }
 
 // NodeChecks is what a node knows from the checks of replicas.
@@ -134,8 +128,6 @@ func nodeChecks(m *locuspb.Checks) *NodeChecks {
 	for _, d := range m.Damaged {
 		out.Damaged = append(out.Damaged, RangeID(d.GetRangeId()))
 	}
-	for _, id := range m.Unclear {
-		out.Unclear = append(out.Unclear, RangeID(id))
-	}
+	out.Unclear = idsOf[RangeID](m.Unclear)
 	return out
 }

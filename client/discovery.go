@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // compareTime bounds how long Open waits for other nodes that may belong to a larger cluster.
@@ -20,7 +21,7 @@ const compareTime = time.Second
 const firstRoutes = 16
 
 // askRoutes asks a node for its cluster, its nodes and the first routes.
-func askRoutes(ctx context.Context, c locuspb.LocusClient) (*locuspb.RoutesResponse, error) {
+func askRoutes(ctx context.Context, c service) (*locuspb.RoutesResponse, error) {
 	return c.Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: firstRoutes})
 }
 
@@ -67,10 +68,8 @@ func (db *DB) findNamed(ctx context.Context) (*locuspb.RoutesResponse, error) {
 		if others == len(db.o.Addrs) {
 			return nil, last
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, roundPause) != nil {
 			return nil, endError(ctx, last)
-		case <-time.After(roundPause):
 		}
 	}
 }
@@ -97,10 +96,7 @@ func (db *DB) largest(ctx context.Context, first *locuspb.RoutesResponse) (*locu
 	answers := make(chan answer, len(db.o.Addrs))
 	for _, addr := range db.o.Addrs {
 		go func() {
-			m, err := callOne(ctx, db, addr, true, askRoutes)
-			if err != nil {
-				m = nil
-			}
+			m, _ := callOne(ctx, db, addr, true, askRoutes) // nil if the node does not answer
 			answers <- answer{addr, m}
 		}()
 	}

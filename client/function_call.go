@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -27,12 +28,7 @@ func (k Key) target() (*DB, *Keyspace, []byte) {
 	return k.ks.db, k.ks, k.key
 }
 
-func (g Group) target() (*DB, *Keyspace, []byte) {
-	if g.ks == nil {
-		return nil, nil, nil
-	}
-	return g.ks.db, g.ks, g.key
-}
+func (g Group) target() (*DB, *Keyspace, []byte) { return Key(g).target() }
 
 func (k Keys) target() (*DB, *Keyspace, []byte) {
 	if len(k.keys) == 0 {
@@ -89,15 +85,7 @@ func (v versionOption) applyFunc(o *funcOptions) { o.version = uint32(v) }
 // applyFunc makes a Codec a FuncOption.
 func (c Codec) applyFunc(o *funcOptions) { o.codec = c }
 
-func funcOptionsOf(opts []FuncOption) funcOptions {
-	var o funcOptions
-	for _, f := range opts {
-		if f != nil {
-			f.applyFunc(&o)
-		}
-	}
-	return o
-}
+func funcOptionsOf(opts []FuncOption) funcOptions { return *applyAll(opts, FuncOption.applyFunc) }
 
 // Func is a handle to a registered function, with the types of its argument and result. Making one does no I/O, so it
 // can be a package variable.
@@ -115,33 +103,22 @@ func NewFunc[In, Out any](name string, opts ...FuncOption) Func[In, Out] {
 // CallOption is an option of Func.Call and Func.Do: DryRun, Optimistic or WithRequestID. Func.Later also takes Delay.
 type CallOption interface{ applyCall(*callOptions) }
 
+type callOptionFunc func(*callOptions)
+
+func (f callOptionFunc) applyCall(o *callOptions) { f(o) }
+
 type callOptions struct {
 	dryRun, optimistic bool
 	id                 *RequestID
 	delay              time.Duration
 }
 
-func callOptionsOf(opts []CallOption) (o callOptions) {
-	for _, f := range opts {
-		if f != nil {
-			f.applyCall(&o)
-		}
-	}
-	return o
-}
-
-type dryRun struct{}
-
-func (dryRun) applyCall(o *callOptions) { o.dryRun = true }
+func callOptionsOf(opts []CallOption) callOptions { return *applyAll(opts, CallOption.applyCall) }
 
 // DryRun runs the function on the current data without writing anything. Func.Do returns what it would write in
 // Result.Writes. A dry run with a RequestID does not use up the id, and the function draws the same random numbers as
 // the real call with that id will.
-func DryRun() CallOption { return dryRun{} }
-
-type optimistic struct{}
-
-func (optimistic) applyCall(o *callOptions) { o.optimistic = true }
+func DryRun() CallOption { return callOptionFunc(func(o *callOptions) { o.dryRun = true }) }
 
 // Optimistic runs the function on a snapshot of its key or group, concurrently with other writes to the range.
 // Without it, all writes to the range wait for the call. If something that the function read has changed by the time
@@ -150,7 +127,7 @@ func (optimistic) applyCall(o *callOptions) { o.optimistic = true }
 //
 // Use it for calls that take long, up to 10 s each, on keys with few writes. A call may read up to 20,000 records. It
 // is atomic and takes effect exactly once, like any call. The time that the function sees is that of its snapshot.
-func Optimistic() CallOption { return optimistic{} }
+func Optimistic() CallOption { return callOptionFunc(func(o *callOptions) { o.optimistic = true }) }
 
 func (o RequestIDOption) applyCall(c *callOptions) { c.id = &o.id }
 
@@ -249,13 +226,7 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 		return nil, nil, &InvalidArgumentError{Reason: "Delay is an option of Func.Later"}
 	}
 	req.DryRun, req.Optimistic = o.dryRun, o.optimistic
-	if err := checkFunction(req.Function); err != nil {
-		return nil, nil, err
-	}
-	if err := checkArgument(req.Function, req.Argument); err != nil {
-		return nil, nil, err
-	}
-	if err := o.id.check(); err != nil {
+	if err := cmp.Or(checkFunction(req.Function), checkArgument(req.Function, req.Argument), o.id.check()); err != nil {
 		return nil, nil, err
 	}
 	if noTarget(t) {

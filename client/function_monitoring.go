@@ -1,0 +1,134 @@
+package client
+
+import (
+	"context"
+	"encoding/hex"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/locuskv/locus/api/locuspb"
+)
+
+// LoggedCall has what one function call, or one part of a range function's run, has logged.
+type LoggedCall struct {
+	Node    StoreID
+	Time    time.Time // when the call ended, by the node's clock
+	Version uint32    // version of the function; 0: native
+	Range   RangeID   // the range that the call ran on; 0: none
+	// Keyspace and Key are what the function was called on, and ID identifies the call: 48 hexadecimal digits, the
+	// last 16 of which are its number in the session. For a call with a RequestID the first 32 digits are those of
+	// the id. All three are empty for a call that touched no key.
+	Keyspace string
+	Key      []byte
+	ID       string
+	Lines    []string
+	Error    string // the error that the call failed with; empty: it succeeded
+	// Missing is the number of calls between the node's previous one and this one whose logs it has deleted already.
+	Missing uint64
+}
+
+// FunctionLog is a part of a function's log, collected from all nodes.
+type FunctionLog struct {
+	Calls  []LoggedCall // sorted by Time
+	More   bool         // more calls are available now
+	Silent []StoreID    // nodes that did not answer, whose calls are missing
+
+	next []*locuspb.LogPosition
+}
+
+// FunctionLog returns what the latest calls of a function have logged, and the errors that calls failed with, on all
+// nodes. A node keeps 256 KiB per function, in memory only, so a restart deletes its log. Calls that failed have half of
+// that for themselves, so they stay longer than the successes of a function that logs many. after is the result of an
+// earlier call, to continue from there; nil begins with the oldest calls. To follow a log, call it repeatedly:
+//
+//	var log *client.FunctionLog
+//	for err == nil {
+//		if log, err = db.FunctionLog(ctx, "transfer", log); err == nil {
+//			show(log.Calls)
+//			time.Sleep(time.Second)
+//		}
+//	}
+func (db *DB) FunctionLog(ctx context.Context, name string, after *FunctionLog) (*FunctionLog, error) {
+	req := &locuspb.FunctionLogRequest{Name: name}
+	if after != nil {
+		req.After = after.next
+	}
+	m, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.FunctionLogResponse, error) {
+		m, err := c.FunctionLog(ctx, req)
+		if status.Code(err) == codes.Unimplemented {
+			err = &InvalidArgumentError{Reason: "the node that was asked is of an older version, which does not keep the logs of functions"}
+		}
+		return m, err
+	})
+	if err != nil {
+		return nil, public(err, nil)
+	}
+	log := &FunctionLog{More: m.More, Silent: idsOf[StoreID](m.Silent), next: m.Next}
+	for _, c := range m.Calls {
+		log.Calls = append(log.Calls, LoggedCall{
+			Node: StoreID(c.StoreId), Time: time.UnixMilli(c.UnixMillis), Version: c.Version, Range: RangeID(c.RangeId),
+			Keyspace: c.Keyspace, Key: c.Key, ID: hex.EncodeToString(c.CallId), Lines: c.Lines, Error: c.Error, Missing: c.Missing,
+		})
+	}
+	return log, nil
+}
+
+// FunctionStats are the counters of one version of a function, added up over all nodes. Each node counts from its
+// start.
+type FunctionStats struct {
+	Name    string // "(other)": functions that a node counts together, because it has run more than 200 versions
+	Version uint32 // 0: native
+	// Range is only set with ByRange. 0: work on no range (calls without a key, merging of results), or on ranges
+	// that a node counts together because there are more than 1,024.
+	Range RangeID
+	Calls uint64 // executions; with Optimistic each attempt counts. For range functions: runs
+	Parts uint64 // for range functions: parts of runs, each on one range
+	// Errors counts failed calls and runs, and with ByRange failed parts, by kind: function (returned by the
+	// function), trap, fuel, limit, permission, group, argument, deadline, other. Calls that were refused before the
+	// function ran are not included.
+	Errors                       map[string]uint64
+	Fuel                         uint64
+	Time                         time.Duration // execution time, including reads
+	RecordsRead, BytesRead       uint64
+	RecordsWritten, BytesWritten uint64 // puts and deletes of calls that succeeded
+}
+
+// FunctionReport is the result of DB.FunctionStats.
+type FunctionReport struct {
+	Functions []FunctionStats // sorted by name, version and range
+	Silent    []StoreID       // nodes that did not answer, whose counts are missing
+}
+
+// StatsOption is an option of DB.FunctionStats.
+type StatsOption interface {
+	applyStats(*locuspb.FunctionStatsRequest)
+}
+
+type byRange struct{}
+
+func (byRange) applyStats(r *locuspb.FunctionStatsRequest) { r.ByRange = true }
+
+// ByRange makes FunctionStats return separate counters for each range.
+func ByRange() StatsOption { return byRange{} }
+
+// FunctionStats returns the counters of a function or, with an empty name, of all functions, added up over all nodes.
+// Each node counts from its start.
+func (db *DB) FunctionStats(ctx context.Context, name string, opts ...StatsOption) (FunctionReport, error) {
+	req := applyAll(opts, StatsOption.applyStats)
+	req.Name = name
+	m, err := call(ctx, db, true, rpc(service.FunctionStats, req))
+	if err != nil {
+		return FunctionReport{}, public(err, nil)
+	}
+	r := FunctionReport{Silent: idsOf[StoreID](m.Silent)}
+	for _, f := range m.Functions {
+		r.Functions = append(r.Functions, FunctionStats{
+			Name: f.GetName(), Version: f.GetVersion(), Range: RangeID(f.GetRangeId()), Calls: f.GetCalls(), Parts: f.GetParts(), Errors: f.GetErrors(),
+			Fuel: f.GetFuel(), Time: time.Duration(f.GetNanoseconds()), RecordsRead: f.GetRecordsRead(), BytesRead: f.GetBytesRead(),
+			RecordsWritten: f.GetRecordsWritten(), BytesWritten: f.GetBytesWritten(),
+		})
+	}
+	return r, nil
+}
