@@ -51,8 +51,7 @@ func DescriptorToProto(d *topology.Descriptor) *locuspb.RangeDescriptor {
 }
 
 // DescriptorFromProto converts a message into a range descriptor. It returns an error for a missing message, a range
-// id of 0, or an unknown role. It does not check whether such a range is possible; (*topology.Descriptor).Validate
-// does.
+// id of 0, or an unknown role. It does not check whether such a range is possible.
 func DescriptorFromProto(m *locuspb.RangeDescriptor) (*topology.Descriptor, error) {
 	if m == nil {
 		return nil, &InvalidArgumentError{Reason: "range descriptor is missing"}

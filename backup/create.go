@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -202,38 +203,28 @@ func (c *creator) divide(ctx context.Context) error {
 // run reads all parts and completes the backup.
 func (c *creator) run(ctx context.Context) (*manifest, error) {
 	working, stop := context.WithCancelCause(ctx)
-	watched := make(chan struct{})
-	go func() {
-		defer close(watched)
-		c.watch(working, stop)
-	}()
+	var watcher sync.WaitGroup
+	watcher.Go(func() { c.watch(working, stop) })
 	m, err := c.save(working)
 	if cause := context.Cause(working); err != nil && cause != nil {
 		err = cause // the reason why the work was stopped, not what that caused
 	}
 	stop(nil)
-	<-watched
+	watcher.Wait()
 	return m, err
 }
 
 func (c *creator) save(ctx context.Context) (*manifest, error) {
-	next := make(chan int)
-	group, working := errgroup.WithContext(ctx)
-	group.Go(func() error {
-		defer close(next)
-		for i := range c.plan.Parts {
-			if c.files[i] != nil {
-				c.advance(int64(c.plan.Parts[i].Bytes))
-				continue
-			}
-			select {
-			case next <- i:
-			case <-working.Done():
-				return nil
-			}
+	next := make(chan int, len(c.plan.Parts))
+	for i, p := range c.plan.Parts {
+		if c.files[i] != nil {
+			c.advance(int64(p.Bytes))
+		} else {
+			next <- i
 		}
-		return nil
-	})
+	}
+	close(next)
+	group, working := errgroup.WithContext(ctx)
 	for range atOnce {
 		group.Go(func() error {
 			w := &partWriter{creator: c, records: make([]byte, 0, fullFile)} // its buffers serve one part after another

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -161,10 +162,7 @@ func (f *filler) write(ctx context.Context, progress *counter) (err error) {
 			return nil
 		})
 	}
-	err = group.Wait()
-	if closed := w.Close(); err == nil {
-		err = closed
-	}
+	err = cmp.Or(group.Wait(), w.Close())
 	f.result.Records, f.result.Bytes, f.result.Expired = f.records.Load(), f.bytes.Load(), f.expired.Load()
 	return err
 }

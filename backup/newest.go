@@ -38,21 +38,6 @@ func (s *restorer) find(ctx context.Context, id string) (err error) {
 // newestWith returns the newest complete backup that has some keyspaces. ofAll: it must have been made of all that there were.
 func (r *Repository) newestWith(ctx context.Context, places []place, keyspaces []string, ofAll bool) (place, *manifest, error) {
 	missing := &NotFoundError{Repository: r.name, Wanted: keyspaces}
-	p, m, err := r.newest(ctx, places, func(_ place, m *manifest) bool {
-		if missing.Newest == nil {
-			missing.Newest = m.info().Keyspaces
-		}
-		_, lacks := m.lacks(keyspaces)
-		return !lacks && (!ofAll || len(m.Selected) == 0)
-	})
-	if err == nil && m == nil {
-		err = missing
-	}
-	return p, m, err
-}
-
-// newest returns the first of several places that has a complete backup that suits; the manifest is nil if none does.
-func (r *Repository) newest(ctx context.Context, places []place, suits func(place, *manifest) bool) (place, *manifest, error) {
 	for _, p := range places {
 		names, err := r.files.List(ctx, p.folder())
 		if err != nil {
@@ -65,11 +50,14 @@ func (r *Repository) newest(ctx context.Context, places []place, suits func(plac
 		if err != nil {
 			return p, nil, fmt.Errorf("the newest backup can't be read; name an older one by its id: %w", err)
 		}
-		if suits(p, m) {
+		if _, lacks := m.lacks(keyspaces); !lacks && (!ofAll || len(m.Selected) == 0) {
 			return p, m, nil
 		}
+		if missing.Newest == nil {
+			missing.Newest = m.info().Keyspaces
+		}
 	}
-	return place{}, nil, nil
+	return place{}, nil, missing
 }
 
 // lacks returns the first of some keyspaces that the backup does not have.

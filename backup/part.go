@@ -118,11 +118,7 @@ func (w *partWriter) flush(ctx context.Context) error {
 		name := w.place.file(f.Name)
 		w.packed = w.repo.codec.encodePaced(w.packed[:0], dataFile, name, w.before, w.pausing(ctx))
 		f.stored = describe(w.packed)
-		err := w.repo.files.Put(ctx, name, w.packed)
-		if err != nil {
-			err = w.repo.wrong(name, err)
-		}
-		w.writing <- written{f, err}
+		w.writing <- written{f, w.repo.wrong(name, w.repo.files.Put(ctx, name, w.packed))}
 	}()
 	return nil
 }

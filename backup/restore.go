@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,10 +112,7 @@ func (s *restorer) choose(ctx context.Context) error {
 		if !wanted || k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" && s.manifest.isEmpty(k.ID) {
 			continue
 		}
-		t := &target{keyspace: k, name: k.Name}
-		if as != "" {
-			t.name = as
-		}
+		t := &target{keyspace: k, name: cmp.Or(as, k.Name)}
 		if err := keys.CheckName(t.name); err != nil {
 			return err
 		}

@@ -56,13 +56,9 @@ var errTooOld = fmt.Errorf("its data is older than %.0f hours: make a new one", 
 
 // resumable says whether a backup that has failed with an error can be resumed.
 func resumable(err error) bool {
-	var (
-		full    *StoreFullError
-		changed *KeyspaceChangedError
-		gone    *client.TimestampUnavailableError
-		late    *client.LimitError // the timestamp was held for as long as the cluster allows
-	)
-	return !errors.As(err, &full) && !errors.As(err, &changed) && !errors.As(err, &gone) && !errors.As(err, &late) && !errors.Is(err, errDeleted) && !errors.Is(err, errTooOld)
+	return !errors.As(err, new(*StoreFullError)) && !errors.As(err, new(*KeyspaceChangedError)) &&
+		!errors.As(err, new(*client.TimestampUnavailableError)) && !errors.Is(err, errDeleted) && !errors.Is(err, errTooOld) &&
+		!errors.As(err, new(*client.LimitError)) // the timestamp was held for as long as the cluster allows
 }
 
 // StoreFullError says that the disks of some stores are nearly full. A backup would fill them further, because it keeps

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
@@ -85,7 +86,7 @@ func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 	}
 	if ks.LeaseZone != "" && len(ks.Zones) > 0 && !slices.Contains(ks.Zones, ks.LeaseZone) {
 		return invalid("keyspace %s would be led from zone %s, and have replicas only in %s: alter --lease-zone or --zones too",
-			ks.Name, ks.LeaseZone, list(ks.Zones))
+			ks.Name, ks.LeaseZone, english.WordSeries(ks.Zones, "and"))
 	}
 	replicas, hosts := d.replicasOf(ks), len(inZones(nodes, ks.Zones))
 	switch looser := replicas <= d.replicasOf(old) && hosts >= len(inZones(nodes, old.Zones)); {
@@ -93,9 +94,9 @@ func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 		return nil
 	case len(ks.Zones) > 0:
 		return invalid("keyspace %s would have %d replicas, and its zones have %s: add nodes, or give more zones or fewer replicas",
-			ks.Name, replicas, count(hosts, "node"))
+			ks.Name, replicas, english.Plural(hosts, "node", ""))
 	}
-	return invalid("keyspace %s would have %d replicas, and the cluster has %s: add nodes first", ks.Name, replicas, count(hosts, "node"))
+	return invalid("keyspace %s would have %d replicas, and the cluster has %s: add nodes first", ks.Name, replicas, english.Plural(hosts, "node", ""))
 }
 
 // checkZone returns an error unless every node has a zone, and some node has this one.
@@ -108,7 +109,7 @@ func checkZone(nodes []*node, zone string) error {
 		zones = append(zones, n.info.Zone)
 	}
 	if slices.Sort(zones); !slices.Contains(zones, zone) {
-		return invalid("no node is in zone %q: the zones are %s", zone, list(slices.Compact(zones)))
+		return invalid("no node is in zone %q: the zones are %s", zone, english.WordSeries(slices.Compact(zones), "and"))
 	}
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
@@ -90,7 +92,7 @@ func (r *plannedRange) waitsForHistory(step string) {
 }
 
 func (p *planner) wantedText(r *plannedRange) string {
-	text := count(r.wanted, "replica")
+	text := english.Plural(r.wanted, "replica", "")
 	zones := 0
 	for _, z := range p.zones[1:] {
 		if len(z.stores) > 0 {
@@ -101,9 +103,9 @@ func (p *planner) wantedText(r *plannedRange) string {
 	case len(r.Zones) == 1:
 		text += " in zone " + r.Zones[0]
 	case len(r.Zones) > 1:
-		text += " in zones " + list(r.Zones)
+		text += " in zones " + english.WordSeries(r.Zones, "and")
 	case min(zones, r.wanted) > 1:
-		text += " in " + count(min(zones, r.wanted), "zone")
+		text += " in " + english.Plural(min(zones, r.wanted), "zone", "")
 	}
 	if r.LeaseZone != "" {
 		text += ", led from zone " + r.LeaseZone
@@ -115,7 +117,7 @@ func (p *planner) wantedText(r *plannedRange) string {
 func (p *planner) fault(r *plannedRange) string {
 	var faults []string
 	if len(r.voters) != r.wanted {
-		faults = append(faults, "it has "+count(len(r.voters), "voter"))
+		faults = append(faults, "it has "+english.Plural(len(r.voters), "voter", ""))
 	}
 	for _, m := range r.voters {
 		switch {
@@ -155,23 +157,7 @@ func (p *planner) zoneFault(r *plannedRange) string {
 			sharing = append(sharing, m.Store.String())
 		}
 	}
-	return fmt.Sprintf("%s share zone %s", list(sharing), p.stores[from].Zone)
-}
-
-// count returns a number with a noun in the singular or the plural.
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// list joins words as in "a, b and c".
-func list(words []string) string {
-	if len(words) < 2 {
-		return strings.Join(words, "")
-	}
-	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+	return fmt.Sprintf("%s share zone %s", english.WordSeries(sharing, "and"), p.stores[from].Zone)
 }
 
 // ExplainRange says where a range's replicas should be, and what the driver does about it.

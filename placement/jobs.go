@@ -95,9 +95,7 @@ func (d *core) written(err error) {
 // nothingWritten says whether an error means that the write certainly did not happen. After any other error the records
 // may be ahead of the state in memory, and the cheapest way to read them again is a new driver term.
 func nothingWritten(err error) bool {
-	var overloaded *api.OverloadedError
-	var unavailable *api.UnavailableError
-	return errors.As(err, &overloaded) || errors.As(err, &unavailable)
+	return errors.As(err, new(*api.OverloadedError)) || errors.As(err, new(*api.UnavailableError))
 }
 
 func (d *core) finish(j job, err error) {

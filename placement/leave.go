@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
@@ -108,10 +109,10 @@ func (d *core) mayLeave(id ids.StoreID) error {
 			return invalid("no node would be left in the zones of keyspace %s: add one, or alter its --zones", ks.Name)
 		case hosts < min(replicas, 3):
 			return invalid("keyspace %s has %d replicas and %s would be left%s: add a node, or alter it to --replicas 1 if it need not survive a failure",
-				ks.Name, replicas, count(hosts, "node"), where)
+				ks.Name, replicas, english.Plural(hosts, "node", ""), where)
 		case hosts < replicas:
 			return invalid("keyspace %s has %d replicas and %s would be left%s: add a node, or alter it to --replicas %d",
-				ks.Name, replicas, count(hosts, "node"), where, hosts-1+hosts%2)
+				ks.Name, replicas, english.Plural(hosts, "node", ""), where, hosts-1+hosts%2)
 		case ks.LeaseZone != "" && len(inZones(staying, []string{ks.LeaseZone})) == 0 && d.cl.nodes[id].info.Zone == ks.LeaseZone:
 			return invalid("no node would be left in zone %s, which leads keyspace %s: add one, or alter its --lease-zone", ks.LeaseZone, ks.Name)
 		}
@@ -187,7 +188,7 @@ func (d *core) keepsEmpty(n *node) string {
 	case n.state == Suspect:
 		return "it has not reported lately"
 	case n.state == Up && len(n.holding) > 0:
-		return fmt.Sprintf("it has yet to delete %s", count(len(n.holding), "replica"))
+		return fmt.Sprintf("it has yet to delete %s", english.Plural(len(n.holding), "replica", ""))
 	case slices.ContainsFunc(n.holding, unsettled): // it may return
 		return "a range may still need its vote"
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -119,7 +120,7 @@ func (p *planner) losesMajority(r *RangeView, without ids.StoreID) string {
 	if r.Leader == 0 {
 		return "it has no leaseholder"
 	}
-	why := "it has only " + count(len(r.Desc.Voters()), "voter")
+	why := "it has only " + english.Plural(len(r.Desc.Voters()), "voter", "")
 	counts := func(rep topology.Replica) bool {
 		m := p.member(r, rep)
 		switch {

@@ -198,8 +198,7 @@ func (n *native) protect(ctx context.Context, f func() ([]byte, error)) (b []byt
 // this package stay what they are. Any other error becomes an *api.FunctionError with the text of the error as it was
 // wrapped. The returned error runs none of the function's code when it is used later.
 func (n *native) failure(ctx context.Context, err error) error {
-	var own *shape.Error
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[*shape.Error](err); ok {
 		return &api.FunctionError{Function: n.name, Code: int64(own.Code), Message: err.Error()}
 	}
 	if typed := typedError(err); typed != nil {
@@ -221,17 +220,13 @@ func typedError(err error) error {
 	var internal *api.InternalError
 	switch {
 	case errors.As(err, &function):
-		e := *function
-		return &e
+		return new(*function)
 	case errors.As(err, &argument):
-		e := *argument
-		return &e
+		return new(*argument)
 	case errors.As(err, &limit):
-		e := *limit
-		return &e
+		return new(*limit)
 	case errors.As(err, &internal):
-		e := *internal
-		return &e
+		return new(*internal)
 	}
 	return nil
 }

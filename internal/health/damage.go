@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/locuskv/locus/client"
 )
 
@@ -59,10 +61,10 @@ func Unclear(nodes []client.NodeInfo) (out []client.RangeID) {
 // damageText says what the checks of replicas have found that does not end by itself.
 func damageText(s client.Status, nodes []client.NodeInfo) (out []string) {
 	if n := len(slices.DeleteFunc(Damaged(s, nodes), func(d client.Damage) bool { return d.Repairing })); n > 0 {
-		out = append(out, counted(n, "damaged replica waits", "damaged replicas wait")+" for repair")
+		out = append(out, english.Plural(n, "damaged replica waits", "damaged replicas wait")+" for repair")
 	}
 	if n := len(Unclear(nodes)); n > 0 {
-		out = append(out, "the replicas of "+counted(n, "range differ", "ranges differ")+" without a majority")
+		out = append(out, "the replicas of "+english.Plural(n, "range differ", "ranges differ")+" without a majority")
 	}
 	return out
 }
@@ -73,14 +75,7 @@ func repairText(s client.Status) []string {
 	if n == 0 {
 		return nil
 	}
-	return []string{counted(n, "damaged replica is", "damaged replicas are") + " being replaced"}
-}
-
-func counted(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
+	return []string{english.Plural(n, "damaged replica is", "damaged replicas are") + " being replaced"}
 }
 
 // damage warns of damaged replicas, by store, and of ranges whose replicas differ.
@@ -103,10 +98,7 @@ func damage(s client.Status, nodes []client.NodeInfo) []Warning {
 	if unclear := Unclear(nodes); len(unclear) > 0 {
 		lines = append(lines, fmt.Sprintf(`unclear in %s: the replicas differ, no majority agrees, and all of them serve; "locus range check RANGE" lists the records`, someRanges(unclear)))
 	}
-	if len(lines) == 0 {
-		return nil
-	}
-	return []Warning{{"damage", lines}}
+	return warning("damage", lines)
 }
 
 func someRanges(list []client.RangeID) string {

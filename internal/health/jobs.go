@@ -38,8 +38,5 @@ func Jobs(jobs []client.JobStatus) []Warning {
 	add(stuck, `paused by an error: %s; "locus job show ID" says why`)
 	add(unread, "paused: %s; changes that are not read within an hour are lost")
 	add(failed, `failed within the last 7 days: %s; "locus job show ID" says why`)
-	if len(lines) == 0 {
-		return nil
-	}
-	return []Warning{{"jobs", lines}}
+	return warning("jobs", lines)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // placement tells of nodes that are silent, drain or leave, of flags that nodes lack, and of ranges in the wrong zones.
-func placement(s client.Status, nodes []client.NodeInfo) (out []Warning) {
+func placement(s client.Status, nodes []client.NodeInfo) []Warning {
 	var life, zones []string
 	var zoneless []client.StoreID
 	for _, n := range nodes {
@@ -31,13 +31,7 @@ func placement(s client.Status, nodes []client.NodeInfo) (out []Warning) {
 		zones = append(zones, fmt.Sprintf(`%d of %d ranges are not in the zones where they should be; "locus range explain" says what they wait for`,
 			s.Misplaced, s.Ranges))
 	}
-	if len(life) > 0 {
-		out = append(out, Warning{"stores", life})
-	}
-	if len(zones) > 0 {
-		out = append(out, Warning{"zones", zones})
-	}
-	return out
+	return append(warning("stores", life), warning("zones", zones)...)
 }
 
 // lifeOf says what an operator can do about a node that is not simply up; empty if it is.

@@ -8,7 +8,7 @@ import (
 )
 
 // stalls warns of nodes that are stalled or were recently, and of those that slow their writers.
-func stalls(nodes []client.NodeInfo) (out []Warning) {
+func stalls(nodes []client.NodeInfo) []Warning {
 	var stalled, slowed []string
 	for _, n := range nodes {
 		if n.Flow == nil || n.State != "up" {
@@ -26,11 +26,5 @@ func stalls(nodes []client.NodeInfo) (out []Warning) {
 			slowed = append(slowed, fmt.Sprintf("s%d does not keep up and has a write pressure of %.2f: bulk writes and jobs are slowed, and above 0.5 all writes", n.Store, p))
 		}
 	}
-	if len(stalled) > 0 {
-		out = append(out, Warning{"stalls", stalled})
-	}
-	if len(slowed) > 0 {
-		out = append(out, Warning{"writes", slowed})
-	}
-	return out
+	return append(warning("stalls", stalled), warning("writes", slowed)...)
 }

@@ -3,7 +3,8 @@ package health
 import (
 	"fmt"
 	"slices"
-	"strings"
+
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/locuskv/locus/client"
 )
@@ -36,8 +37,5 @@ func addresses(list []client.StoreID, nodes []client.NodeInfo) string {
 		}
 		out = append(out, text)
 	}
-	if len(out) == 1 {
-		return out[0] + " is"
-	}
-	return strings.Join(out[:len(out)-1], ", ") + " and " + out[len(out)-1] + " are"
+	return english.WordSeries(out, "and") + english.PluralWord(len(out), " is", " are")
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/units"
 )
@@ -25,10 +27,7 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 	if lost := lostMajorities(ranges, nodes); lost != "" {
 		out = append(out, Warning{"majority", []string{lost}})
 	}
-	out = slices.Concat(out, damage(s, nodes), stalls(nodes), oldTransactions(nodes))
-	if disks := disks(s); len(disks) > 0 {
-		out = append(out, Warning{"disks", disks})
-	}
+	out = slices.Concat(out, damage(s, nodes), stalls(nodes), oldTransactions(nodes), warning("disks", disks(s)))
 	if len(s.ClockOff) > 0 {
 		out = append(out, Warning{"clocks", []string{fmt.Sprintf("off on%s: they lead no range until the time is right there", names(s.ClockOff, " s%d"))}})
 	}
@@ -36,9 +35,7 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 		out = append(out, Warning{"clocks", []string{fmt.Sprintf("timestamps are %s ahead of them, because most were ahead before: "+
 			"for so long no record expires, and no task or schedule is due", ahead.Round(time.Second))}})
 	}
-	if ending := endingCertificates(nodes); len(ending) > 0 {
-		out = append(out, Warning{"certs", ending})
-	}
+	out = append(out, warning("certs", endingCertificates(nodes))...)
 	if len(s.CrowdedRanges) > 0 {
 		out = append(out, Warning{"sessions", []string{
 			fmt.Sprintf("of range%s take half of their room or more: imports are slow there, writes with request ids may be refused, and nothing is written when it is full", names(s.CrowdedRanges, " %d")),
@@ -54,6 +51,14 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 		out = append(out, Warning{"upgrade", []string{todo}})
 	}
 	return out
+}
+
+// warning returns a warning with the given lines, or none if there are no lines.
+func warning(about string, lines []string) []Warning {
+	if len(lines) == 0 {
+		return nil
+	}
+	return []Warning{{about, lines}}
 }
 
 func names[ID ~uint64](ids []ID, format string) (out string) {
@@ -139,11 +144,7 @@ func lostMajorities(ranges []client.RangeInfo, nodes []client.NodeInfo) string {
 		}
 		back = append(back, fmt.Sprintf("s%d (%s%s)", id, cmp.Or(address[id], "address not known"), with[id]))
 	}
-	what := "ranges"
-	if lost == 1 {
-		what = "range"
-	}
-	return fmt.Sprintf("lost by %d %s: start %s again", lost, what, strings.Join(back, " or "))
+	return fmt.Sprintf("lost by %d %s: start %s again", lost, english.PluralWord(lost, "range", ""), strings.Join(back, " or "))
 }
 
 // Up returns the stores of the nodes that are up.

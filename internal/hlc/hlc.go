@@ -1,6 +1,7 @@
 package hlc
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -125,9 +126,7 @@ type Clock struct {
 // NewClock makes a clock over a wall clock (time.Now in production). A maxOffset of 0 means
 // DefaultMaxOffset.
 func NewClock(wall func() time.Time, maxOffset time.Duration) *Clock {
-	if maxOffset == 0 {
-		maxOffset = DefaultMaxOffset
-	}
+	maxOffset = cmp.Or(maxOffset, DefaultMaxOffset)
 	return &Clock{wall: wall, maxOffset: maxOffset}
 }
 

@@ -106,7 +106,7 @@ func (l Layout) splitGlobal(global []byte) (group []byte, shared bool) {
 func (l Layout) SplitKey(global []byte) []byte { return l.GroupOf(global) }
 
 // Span is the global span of all user keys in [start, end) of a range-partitioned keyspace; nil bounds
-// are the keyspace's own. A hash keyspace has no ordered user span: use All, GroupSpan or Prefix.
+// are the keyspace's own. A hash keyspace has no ordered user span: use All or GroupSpan.
 func (l Layout) Span(start, end []byte) Span {
 	s := l.All()
 	if start != nil {
@@ -116,15 +116,6 @@ func (l Layout) Span(start, end []byte) Span {
 		s.End = l.Encode(end)
 	}
 	return s
-}
-
-// Prefix is the global span of all user keys that begin with prefix. In a hash keyspace they lie together only if they
-// are of one group. Otherwise Prefix returns false, and the caller has to scan All and filter.
-func (l Layout) Prefix(prefix []byte) (Span, bool) {
-	if l.Partition == PartitionHash && !l.Group.OneGroup(prefix) {
-		return Span{}, false
-	}
-	return PrefixSpan(l.Encode(prefix)), true
 }
 
 // All is the span of the whole keyspace.

@@ -77,26 +77,6 @@ func TestLayoutSpan(t *testing.T) {
 	require.Equal(t, Span{l.All().Start, l.Encode([]byte("b"))}, l.Span(nil, []byte("b")))
 }
 
-func TestLayoutPrefix(t *testing.T) {
-	rule := GroupRule{Delimiter: '/', Depth: 1}
-	ordered := Layout{ID: 1, Group: rule}
-	s, ok := ordered.Prefix([]byte("A"))
-	require.True(t, ok)
-	require.Equal(t, Span{[]byte("\x00\x00\x00\x01A"), []byte("\x00\x00\x00\x01B")}, s)
-
-	hashed := Layout{ID: 1, Partition: PartitionHash, Group: rule}
-	_, ok = hashed.Prefix([]byte("A"))
-	require.False(t, ok, "keys that begin with A lie in many buckets")
-	s, ok = hashed.Prefix([]byte("A/1"))
-	require.True(t, ok)
-	require.True(t, s.Contains(hashed.Encode([]byte("A/123"))))
-	require.False(t, s.Contains(hashed.Encode([]byte("A/2"))))
-	require.True(t, hashed.GroupSpan([]byte("A/9")).ContainsSpan(s))
-
-	_, ok = Layout{ID: 1, Partition: PartitionHash}.Prefix(nil)
-	require.False(t, ok)
-}
-
 func TestLimits(t *testing.T) {
 	for _, l := range []Layout{{ID: 1}, {ID: 1, Partition: PartitionHash}} {
 		require.NoError(t, l.CheckUserKey([]byte("k")))

@@ -9,7 +9,7 @@
 // one (Voter and VoterOutgoing) and the incoming one (Voter and VoterIncoming). See section 4.3 of the dissertation on
 // Raft (Ongaro, 2014). Learners are in neither.
 //
-// Validate checks a descriptor by itself. CheckTiling checks that several descriptors cover a span without gap or
+// CheckTiling checks that several descriptors cover a span without gap or
 // overlap, which is invariant I3.
 //
 // The package makes no decisions. placement decides what should change, and raftstore what may change.

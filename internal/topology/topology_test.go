@@ -126,31 +126,6 @@ func TestStrings(t *testing.T) {
 	require.False(t, Role(5).Valid())
 }
 
-func TestValidate(t *testing.T) {
-	require.NoError(t, example().Validate())
-	require.NoError(t, (&Descriptor{ID: 1}).Validate(), "members not known, all keys")
-	for _, tc := range []struct {
-		name string
-		edit func(*Descriptor)
-		want string
-	}{
-		{"no id", func(d *Descriptor) { d.ID = 0 }, "no range id"},
-		{"empty span", func(d *Descriptor) { d.Span.End = d.Span.Start }, "empty span"},
-		{"reversed span", func(d *Descriptor) { d.Span = span("b", "a") }, "empty span"},
-		{"no store", func(d *Descriptor) { d.Replicas[0].Store = 0 }, "without a store or an id"},
-		{"no replica id", func(d *Descriptor) { d.Replicas[0].ID = 0 }, "without a store or an id"},
-		{"no role", func(d *Descriptor) { d.Replicas[0].Role = 0 }, "unknown role"},
-		{"id to be used again", func(d *Descriptor) { d.NextReplica = 5 }, "I11"},
-		{"one store twice", func(d *Descriptor) { d.Replicas[1].Store = 1 }, "two replicas on store s1"},
-		{"one id twice", func(d *Descriptor) { d.Replicas[1].ID = 1 }, "twice (I11)"},
-		{"learners only", func(d *Descriptor) { d.Replicas = d.Replicas[4:] }, "no voter"},
-	} {
-		d := example()
-		tc.edit(d)
-		require.ErrorContains(t, d.Validate(), tc.want, tc.name)
-	}
-}
-
 func TestCheckTiling(t *testing.T) {
 	tile := func(bounds ...string) (out []*Descriptor) {
 		for i := 0; i+1 < len(bounds); i += 2 {

@@ -76,9 +76,7 @@ func Run(ctx context.Context, module []byte, o Options) (*Report, error) {
 	if unnamed {
 		o.Function = "function"
 	}
-	if o.Parts == 0 {
-		o.Parts = 3
-	}
+	o.Parts = cmp.Or(o.Parts, 3)
 	if o.Now.IsZero() {
 		o.Now = time.Now()
 	}

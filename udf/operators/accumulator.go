@@ -59,14 +59,11 @@ func (a *accumulator) Add(_ context.Context, batch []byte) error {
 		a.notes.observe(batch)
 	}
 	if a.runs != nil {
-		if err := a.addRuns(batch); err != nil {
-			var damage *packed.FormatError
-			if errors.As(err, &damage) {
-				return udf.DamagedBatch(api.FunctionQuery, err)
-			}
-			return err
+		err := a.addRuns(batch)
+		if errors.As(err, new(*packed.FormatError)) {
+			return udf.DamagedBatch(api.FunctionQuery, err)
 		}
-		return nil
+		return err
 	}
 	r := packed.NewReader(batch)
 	if a.plan.where == nil && len(a.plan.groups) == 0 && len(a.plan.arguments) == 0 {
@@ -250,9 +247,6 @@ func (a *accumulator) Merge(encoded []byte) error {
 	}
 	return a.checkSize()
 }
-
-// Encode returns the accumulator in the form that Merge takes.
-func (a *accumulator) Encode() ([]byte, error) { return a.encode() }
 
 // Result returns the answer of the query as JSON (api.QueryResult).
 func (a *accumulator) Result() ([]byte, error) { return a.plan.result(a) }

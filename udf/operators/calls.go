@@ -122,7 +122,7 @@ func toFloat(r *record, v value) value {
 	if v.kind != kindText {
 		return number(v.float())
 	}
-	text := strings.TrimSpace(r.string(v))
+	text := strings.TrimSpace(stringOf(v.text))
 	f, err := strconv.ParseFloat(text, 64)
 	if strings.ContainsAny(text, "_xX") { // 12_34 and 0x1p4 are numbers in programs only
 		return r.mismatch(v, noNumber)
@@ -132,8 +132,5 @@ func toFloat(r *record, v value) value {
 	}
 	return r.mismatch(v, noNumber)
 }
-
-// string returns a text without copying it. It is valid as long as the record.
-func (r *record) string(v value) string { return stringOf(v.text) }
 
 func stringOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

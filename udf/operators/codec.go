@@ -25,7 +25,8 @@ const (
 	encodingNotes   = 2
 )
 
-func (a *accumulator) encode() ([]byte, error) {
+// Encode returns the accumulator in the form that Merge takes.
+func (a *accumulator) Encode() ([]byte, error) {
 	dst := []byte{encodingVersion}
 	if a.notes != nil {
 		dst[0] = encodingNotes

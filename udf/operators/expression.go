@@ -98,8 +98,7 @@ func compileAs(source string, s *schema, named bool, inspect func(*compiler, ast
 		root = tree.Node
 	}
 	if root == nil {
-		var at *file.Error
-		if errors.As(err, &at) {
+		if at, ok := errors.AsType[*file.Error](err); ok {
 			hint := k.nameHint(at.From)
 			if whole := nameOfWords(source); named && whole != "" {
 				hint = whole
@@ -316,18 +315,10 @@ func (k *compiler) node(n ast.Node) (eval, types) {
 	switch n := n.(type) {
 	case *ast.NilNode:
 		return k.constant(null)
-	case *ast.BoolNode:
-		return k.constant(boolean(n.Value))
-	case *ast.IntegerNode:
-		return k.constant(integer(int64(n.Value)))
-	case *ast.FloatNode:
-		return k.constant(number(n.Value))
-	case *ast.ConstantNode:
+	case *ast.BoolNode, *ast.IntegerNode, *ast.FloatNode, *ast.ConstantNode, *ast.StringNode:
 		if v, ok := literal(n); ok {
 			return k.constant(v)
 		}
-	case *ast.StringNode:
-		return k.constant(textOf([]byte(n.Value)))
 	case *ast.IdentifierNode:
 		return k.identifier(n)
 	case *ast.MemberNode:

@@ -12,11 +12,7 @@ import (
 // jsonField compiles a field of a JSON object. path has the names of the field and of the objects around it,
 // outermost first, and positions in arrays.
 func jsonField(path []string) eval {
-	parts := make([]string, len(path))
-	for i, p := range path {
-		parts[i] = gjson.Escape(p)
-	}
-	dotted := strings.Join(parts, ".")
+	dotted := gjsonPath(path)
 	quoted := quote(path[0])
 	if len(path) > 1 || quoted == nil {
 		return func(r *record) value { return lookup(r, dotted) }
@@ -35,6 +31,15 @@ func jsonField(path []string) eval {
 		}
 		return lookup(r, dotted)
 	}
+}
+
+// gjsonPath writes a path in the syntax of gjson.
+func gjsonPath(path []string) string {
+	parts := make([]string, len(path))
+	for i, p := range path {
+		parts[i] = gjson.Escape(p)
+	}
+	return strings.Join(parts, ".")
 }
 
 // topLevelField is a fast way to find a field of the outermost object by its quoted name, without parsing the fields

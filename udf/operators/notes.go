@@ -2,6 +2,7 @@ package operators
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -151,11 +152,7 @@ func (f *namedField) mayBeIn(batch []byte) bool {
 }
 
 func (f *namedField) isIn(batch []byte) bool {
-	parts := make([]string, len(f.path))
-	for i, name := range f.path {
-		parts[i] = gjson.Escape(name)
-	}
-	path := strings.Join(parts, ".")
+	path := gjsonPath(f.path)
 	for r := packed.NewReader(batch); r.Next(); {
 		if object := bytes.TrimLeft(r.Value(), " \t\r\n"); len(object) > 0 && object[0] == '{' && gjson.GetBytes(object, path).Exists() {
 			return true
@@ -372,10 +369,7 @@ func (r *record) reason(expression string) string {
 	if s.is != "" {
 		return s.is + example + r.place()
 	}
-	operand := s.operand
-	if operand == "" {
-		operand = expression
-	}
+	operand := cmp.Or(s.operand, expression)
 	cure := ""
 	switch {
 	case v.kind == kindText && s.number && toFloat(&record{}, v).kind != kindNull:

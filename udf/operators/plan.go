@@ -381,8 +381,7 @@ func (c *planCache) get(arg []byte) (*plan, error) {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the query of function %q has no field %q: it takes %s", c.function, name, strings.Join(queryFields, ", "))}
 	}
 	p, err := c.compile(q)
-	var limit *api.LimitError
-	if errors.As(err, &limit) {
+	if limit, ok := errors.AsType[*api.LimitError](err); ok {
 		return nil, limit
 	}
 	if err != nil {
@@ -390,10 +389,7 @@ func (c *planCache) get(arg []byte) (*plan, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.mu.list) >= maxPlans {
-		maps.DeleteFunc(c.mu.list, func(string, *plan) bool { return true })
-	}
-	if c.mu.list == nil {
+	if c.mu.list == nil || len(c.mu.list) >= maxPlans {
 		c.mu.list = make(map[string]*plan)
 	}
 	c.mu.list[string(arg)] = p

@@ -238,7 +238,7 @@ func (s *Scan) Finish() (summary []byte, err error) {
 		}
 	}
 	s.a.forgetGroups()
-	counts, err := s.a.encode()
+	counts, err := s.a.Encode()
 	return append([]byte{asByte(s.expiring && s.p.key != nil && s.joined == nil && !s.p.grouped)}, counts...), err
 }
 

@@ -133,7 +133,7 @@ func (p Part) Add(key, value []byte) int {
 }
 
 // Encode returns the part's accumulator.
-func (p Part) Encode() ([]byte, error) { return p.a.encode() }
+func (p Part) Encode() ([]byte, error) { return p.a.Encode() }
 
 // WindowTotals merges the accumulators of parts, and makes results of them. It is safe for concurrent use.
 type WindowTotals struct{ plans *planCache }
@@ -167,7 +167,7 @@ func (t WindowTotals) Merge(aggregates []string, x, y []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.encode()
+	return a.Encode()
 }
 
 // Members returns the aggregates as the members of a JSON object, each followed by a comma.

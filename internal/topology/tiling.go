@@ -4,41 +4,8 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
-
-// Validate returns why a descriptor is impossible, or nil. A descriptor without replicas is possible: a node has one
-// for a range whose replicas it does not know.
-func (d *Descriptor) Validate() error {
-	if d.ID == 0 {
-		return fmt.Errorf("topology: descriptor %s has no range id", d)
-	}
-	if d.Span.Empty() {
-		return fmt.Errorf("topology: descriptor %s has an empty span", d)
-	}
-	stores := map[ids.StoreID]bool{}
-	replicas := map[ids.ReplicaID]bool{}
-	for _, r := range d.Replicas {
-		switch {
-		case r.Store == 0 || r.ID == 0:
-			return fmt.Errorf("topology: descriptor %s has a replica without a store or an id", d)
-		case !r.Role.Valid():
-			return fmt.Errorf("topology: descriptor %s has a replica of unknown role %d", d, r.Role)
-		case r.ID >= d.NextReplica:
-			return fmt.Errorf("topology: descriptor %s would give replica id %d again: the next is %d (I11)", d, r.ID, d.NextReplica)
-		case stores[r.Store]:
-			return fmt.Errorf("topology: descriptor %s has two replicas on store %s", d, r.Store)
-		case replicas[r.ID]:
-			return fmt.Errorf("topology: descriptor %s has replica id %d twice (I11)", d, r.ID)
-		}
-		stores[r.Store], replicas[r.ID] = true, true
-	}
-	if len(d.Replicas) > 0 && len(d.Voters()) == 0 {
-		return fmt.Errorf("topology: descriptor %s has no voter", d)
-	}
-	return nil
-}
 
 // TilingError is the first span that descriptors do not cover, or cover twice.
 type TilingError struct {
