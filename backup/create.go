@@ -25,13 +25,13 @@ type CreateOptions struct {
 	// Exclude are the names of keyspaces that a backup of all leaves out. Such a keyspace may be dropped and created again
 	// while the backup is made, and need not exist.
 	Exclude []string
-	// Resume is the id of an incomplete backup to go on with, whose process has died or failed. That works for about an
-	// hour after it did. The keyspaces are those of that backup.
+	// Resume is the id of an incomplete backup to continue, up to about an hour after its process died or failed. The
+	// backup keeps its original list of keyspaces.
 	Resume string
 	// Init makes the repository, for its first backup. Otherwise a repository that does not exist is a *NoRepositoryError,
 	// because its disk may not be mounted. With Init a repository that exists is an error.
 	Init bool
-	// BytesPerSecond bounds how fast keys and values are read, so that others' requests wait less. Default: no limit.
+	// BytesPerSecond bounds how fast keys and values are read, to protect other traffic. Default: no limit.
 	BytesPerSecond int64
 	// Progress, if not nil, is called while records are read. It counts bytes of keys and values; the total is an
 	// estimate.
@@ -94,7 +94,7 @@ func (c *creator) release() { _ = c.snapshot.Close() }
 // IncompleteError says that a backup has begun and is not complete.
 type IncompleteError struct {
 	ID        string
-	Resumable bool // CreateOptions.Resume can go on with it, for about an hour
+	Resumable bool // CreateOptions.Resume can continue it, for about an hour
 	Cause     error
 }
 

@@ -81,11 +81,13 @@ func (r *Repository) empty(ctx context.Context, folder string) error {
 // data, so one of this age is not running any more.
 const abandoned = 48 * time.Hour
 
-// Keep deletes old backups, and returns their ids. Of the complete backups of own's cluster that were made of the same
-// keyspaces, the n newest stay. So do own and all that are newer: another process may have just made them, and may be about
-// to delete own. Keep also deletes incomplete backups of that cluster that are 48 h older than own.
+// Keep deletes old backups, and returns their ids. own is the backup that the caller has just made. Keep retains the n
+// newest complete backups of the same cluster and keyspaces. It also retains own and all newer ones, because another
+// process may have just made them and be about to delete own. It deletes the cluster's incomplete backups that are 48 h
+// older than own.
 //
-// Backups that can't be read stay, because they may be of other keyspaces. If there are any, the error is *UnreadableError.
+// Backups that can't be read are kept, because they may cover other keyspaces. If there are any, the error is
+// *UnreadableError.
 //
 // If own is not complete, or was deleted, nothing is deleted and the error is *NotFoundError.
 func (r *Repository) Keep(ctx context.Context, own Info, n int) (deleted []string, err error) {

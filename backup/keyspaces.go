@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// The names of keyspaces that are being restored begin with these. They are in no backup.
+// Name prefixes of keyspaces that are being restored. Backups skip such keyspaces.
 const (
 	Unfinished = keys.RestoringPrefix // a restore is filling the keyspace, or was interrupted
 	Unnamed    = keys.RestoredPrefix  // the keyspace is complete, and DB.RenameKeyspace gives it its real name
@@ -121,7 +121,7 @@ func (c *creator) dropped(ctx context.Context) (gone []uint32, err error) {
 // KeyspaceChangedError says that a keyspace was dropped or restored while it was backed up. Make the backup again.
 type KeyspaceChangedError struct {
 	Name  string
-	Again bool // the name has another keyspace than before
+	Again bool // the name refers to a different keyspace than before
 }
 
 func (e *KeyspaceChangedError) Error() string {

@@ -2,8 +2,7 @@ package backup
 
 import "sync/atomic"
 
-// Progress is a function that is told how many bytes of a total are done. It is called by several goroutines, first with
-// 0.
+// Progress reports how many bytes of a total are done. It is called concurrently, and first with done set to 0.
 type Progress func(done, total int64)
 
 // counter counts what several goroutines have done, and reports it.

@@ -99,7 +99,7 @@ type Info struct {
 	Timestamp client.Timestamp // of the data; 0 if Problem is set
 	Complete  bool             // an incomplete backup can't be restored
 	Selected  []string         // the keyspaces that CreateOptions chose; empty: all
-	Excluded  []string         // those that it left out of all
+	Excluded  []string         // the keyspaces that CreateOptions excluded
 	Keyspaces []string
 	Functions int
 	Records   int64

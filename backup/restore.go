@@ -16,11 +16,11 @@ import (
 type RestoreOptions struct {
 	// Keyspaces are the names, in the backup, of the keyspaces to restore. Empty: all, and the functions too.
 	Keyspaces []string
-	// As has new names for keyspaces, by their names in the backup.
+	// As maps the names of keyspaces in the backup to new names.
 	As map[string]string
-	// Replace drops the keyspaces that have the names when the restored ones take them. Otherwise a name that is taken is
-	// an error, before anything is written. The cluster's keyspace "default" is replaced without this as long as it has no
-	// records. Don't write to it while the restore runs.
+	// Replace drops existing keyspaces of the same names when the restore completes. Otherwise a name that is taken is
+	// an error, before anything is written. The cluster's keyspace "default" is replaced without this as long as it has
+	// no records. Don't write to it while the restore runs.
 	Replace bool
 	// Progress, if not nil, is called while records are written. It counts bytes of keys and values. Checked is called in
 	// the same way while they are read back.
@@ -43,15 +43,15 @@ type RestoredKeyspace struct {
 	Expired int64 // records that had expired since the backup. They are left out
 }
 
-// Restore writes the keyspaces of a backup to a cluster: that which was backed up, or another one. An empty id stands for
-// the newest complete backup that has the keyspaces, of this cluster or else of the only one in the repository.
+// Restore writes the keyspaces of a backup to the original cluster or another one. An empty id selects the newest
+// complete backup with the keyspaces, made from this cluster or else from the repository's only cluster.
 //
 // Each keyspace is filled under a name that begins with Unfinished. When all of them are complete, and were read back and
 // compared, they get names that begin with Unnamed, and then their own, one after another. If Restore fails before that,
 // it drops them. If the process dies, they stay: drop those that are Unfinished with DB.DropKeyspace.
 //
 // An empty keyspace "default" in the backup is left out unless the options name it, because each cluster has one.
-// Functions are registered if the cluster has none of their name.
+// Functions are registered unless the cluster has one of the same name.
 func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (Restored, error) {
 	s := &restorer{db: db, repo: r, o: o}
 	if err := s.find(ctx, id); err != nil {
@@ -217,10 +217,10 @@ func (s *restorer) rename(ctx context.Context) (failed error) {
 	return failed
 }
 
-// UnnamedError says that a keyspace was restored whole, but did not get its name. DB.RenameKeyspace finishes the restore.
+// UnnamedError says that a keyspace was restored but could not be renamed. DB.RenameKeyspace finishes the restore.
 type UnnamedError struct {
 	Keyspace string // its present name, which begins with Unnamed
-	Name     string // the one that it was to get
+	Name     string // the intended name
 	Cause    error
 }
 

@@ -16,7 +16,7 @@ import (
 
 // VerifyOptions configure Repository.Verify.
 type VerifyOptions struct {
-	// Keyspaces must be in the backup. All of it is read nevertheless.
+	// Keyspaces must be in the backup. The whole backup is verified in any case.
 	Keyspaces []string
 	Progress  Progress // counts the bytes of the files; nil: not wanted
 }
@@ -87,9 +87,8 @@ func (r *Repository) complete(ctx context.Context, id string, keyspaces ...strin
 	return p, m, err
 }
 
-// Verify reads a whole backup, and checks that it has each file with the content that was written, and each record in
-// its place. It needs no cluster. Without an id it is the newest complete backup that has o.Keyspaces. An error about a file
-// is a *FileError.
+// Verify reads a whole backup, and checks the checksums of its files and the order of its records. It needs no cluster.
+// An empty id selects the newest complete backup that has o.Keyspaces. An error about a file is a *FileError.
 func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (Info, error) {
 	p, m, err := r.complete(ctx, id, o.Keyspaces...)
 	if err == nil {

@@ -16,8 +16,8 @@ type Codec uint8
 
 // The codecs.
 const (
-	// JSON is encoding/json, for any type. It is the default. JSON carries only texts that are UTF-8: an argument with
-	// another one is refused with *InvalidArgumentError, and a result with *ResultError. Keep such bytes in a []byte, which
+	// JSON is encoding/json, for any type. It is the default. JSON carries only UTF-8 strings: an argument with invalid
+	// UTF-8 is refused with *InvalidArgumentError, and a result with *ResultError. Keep such bytes in a []byte, which
 	// JSON carries as base64, or use Raw.
 	JSON Codec = iota
 	// Proto is protobuf, for pointers to generated messages.

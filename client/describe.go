@@ -41,8 +41,8 @@ type FieldDescription struct {
 	Name    string      // as expressions of a Query write it
 	Records uint64      // number of records in the sample that have the field, including null
 	Types   []TypeCount // sorted by frequency, the most frequent first
-	// Least and Greatest have types as in QueryResult.Rows. Numbers sort before texts, and long texts are cut. nil:
-	// there is no such value.
+	// Least and Greatest have types as in QueryResult.Rows. Numbers sort before strings, and long strings are
+	// truncated. nil: there is no such value.
 	Least, Greatest any
 	// Examples are up to five values. Short objects and lists are json.RawMessage, long ones a string with the
 	// beginning of their JSON.

@@ -56,8 +56,8 @@ type RangeAccount struct {
 	// Requests is the number of requests that did a part of the work, and Failed the number of those that had to be
 	// repeated.
 	Requests, Failed uint64
-	// Remembered is how many of the records did not have to be read, because the store had remembered what the function
-	// makes of them.
+	// Remembered is how many of the records did not have to be read, because the store had cached the function's
+	// partial result.
 	Remembered uint64
 }
 

@@ -25,8 +25,8 @@ const getsAtOnce = 1024
 // of the ranges concerned, and one for the keys. Requests to the same node are sent together, up to 512 in a message. A
 // range has to write to its log before it can be read at a new timestamp. So GetMany with two keys takes longer than
 // two calls of Get, but those may see different moments. A single key takes one round, like Get. More than 1,024 keys
-// are requested 1,024 at a time. All items are in memory at once, so use several calls if values are large. Without a
-// deadline of ctx each round may take Options.Timeout.
+// are requested 1,024 at a time. All items are in memory at once, so use several calls if values are large. If ctx has
+// no deadline, each round may take Options.Timeout.
 func (k *Keyspace) GetMany(ctx context.Context, wanted [][]byte, opts ...ReadOption) ([]Item, error) {
 	for _, key := range wanted {
 		if err := checkKey(key); err != nil {

@@ -29,7 +29,7 @@ type HoldOption struct{ d time.Duration }
 // The hold of a snapshot can be renewed, see Snapshot.Renew; that of a run can't.
 //
 // A watch with this option keeps its positions usable for d instead of the retention window, also after its process has
-// ended. Once a minute it holds a newer one of the positions that Watcher.Position has returned, and releases the one before.
+// ended. Once a minute it moves the hold to a newer position that Watcher.Position has returned.
 //
 // Get, GetMany and Scan ignore this option. A scan that takes long holds its timestamp by itself.
 func Hold(d time.Duration) HoldOption { return HoldOption{d} }

@@ -18,8 +18,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Job is a handle to work that the cluster does on every key of a span, each exactly once, or to a trigger, a schedule,
-// a window job or a sink. The job goes on without the process that began it. Making a handle does no I/O.
+// Job is a handle to a background job: an operation that visits every key of a span exactly once, a trigger, a
+// schedule, a window job or a sink. The job outlives the process that started it. Making a handle does no I/O.
 type Job struct {
 	db *DB
 	id string
@@ -56,24 +56,25 @@ func (o *jobOptions) addTo(w *locuspb.JobWork) error {
 	return nil
 }
 
-// JobID names a job. If a job with this id exists, and its definition is the same, it is returned and no other begins. So
-// a program that may run twice begins the job once. Ids have up to 100 letters, digits, '-', '_', '.' and ':'. Without the
-// option the id is random.
+// JobID names a job. If a job with the same id and definition exists, it is returned instead of a new one, which makes
+// starting a job idempotent. Ids have up to 100 letters, digits, '-', '_', '.' and ':'. Without the option the id is
+// random.
 func JobID(id string) JobOption {
 	return jobOptionFunc(func(o *jobOptions) { o.id, o.named = id, true })
 }
 
-// JobRate limits a job to about as many keys per second from its beginning on, as Job.SetRate does later.
+// JobRate limits a job to approximately the given rate. Job.SetRate changes the limit later.
 func JobRate(keysPerSecond uint64) JobOption {
 	return jobOptionFunc(func(o *jobOptions) { o.rate = keysPerSecond })
 }
 
-// ByGroup lets Func.Apply call the function once for each group that has a record, with the group's prefix as its key. The
-// function may write the whole group. The job's counts and rate are then of groups. Its span must not divide a group.
+// ByGroup lets Func.Apply call the function once for each group that has a record, with the group's prefix as its key.
+// The function may write the whole group. The job's counts and rate then refer to groups. Its span must not divide a
+// group.
 func ByGroup() JobOption { return jobOptionFunc(func(o *jobOptions) { o.byGroup = true }) }
 
-// MaxErrors lets Func.Apply skip about n keys on which the function fails, and pause only at the next one. Nothing remains
-// of these calls. The job may skip a tenth more, and one more for each node, because nodes work at the same time.
+// MaxErrors lets Func.Apply skip about n keys on which the function fails, and pause only at the next one. Failed calls
+// have no effect. The job may skip a tenth more, and one more for each node, because nodes work at the same time.
 // JobStatus has the exact number, and the first 100 keys.
 func MaxErrors(n int) JobOption { return jobOptionFunc(func(o *jobOptions) { o.maxErrors = n }) }
 
@@ -94,7 +95,7 @@ var jobStates = map[locuspb.JobState]JobState{
 	locuspb.JobState_JOB_STATE_SUCCEEDED: JobSucceeded, locuspb.JobState_JOB_STATE_FAILED: JobFailed, locuspb.JobState_JOB_STATE_CANCELED: JobCanceled,
 }
 
-// JobStatus says what a job does and how far it is.
+// JobStatus describes a job and its progress.
 type JobStatus struct {
 	ID       string
 	Kind     JobKind
@@ -120,16 +121,16 @@ type JobStatus struct {
 	// SkippedKeys are the first 100 keys that were skipped, in the order of a scan. DB.Jobs leaves them out.
 	SkippedKeys []SkippedKey
 
-	// Start and End bound the job's keys; nil: the keyspace does. Start is the key of a schedule.
+	// Start and End bound the job's keys; nil means unbounded. For a schedule, Start is its key.
 	Start, End []byte
 	Argument   []byte   // of the function, encoded
 	Into       string   // the keyspace of the results of a window job or a query; empty if it was dropped
-	Options    []string // those of a trigger or a window job that are set, for people to read
+	Options    []string // human-readable options of a trigger or a window job
 
-	// The counts of a trigger are of changes: those that it has handled, those for which its function wrote or sent something,
-	// and those that became dead tasks. The counts of a window job are of puts: those that its condition selects, those that
-	// count in a window, those without a valid time or with a group above 1 KiB, and Late. SkippedKeys has the
-	// first few of each range. A schedule has Visited, its runs, and Skipped, those that have failed so far.
+	// Late counts the puts that arrived too late for their window. For a window job, Visited, Changed and Skipped count
+	// puts: selected, aggregated, and dropped for an invalid time or a group over 1 KiB (SkippedKeys has a few per
+	// range). For a trigger they count changes: handled, causing a write or send, and turned into dead tasks. For a
+	// schedule, Visited counts runs and Skipped failed runs.
 	Late uint64
 	// Lag is about the age of the oldest change that is not handled yet; 0: there is none. All changes up to Frontier are
 	// handled. For a schedule that is the time of its last run.
@@ -138,8 +139,8 @@ type JobStatus struct {
 	// Cron is the expression of a schedule, and Next when it is due, if it runs.
 	Cron string
 	Next time.Time
-	// Query is the result of a query without its rows, once these are made; DB.Jobs leaves it out. Total is their exact number
-	// then, and Visited that of those which are written.
+	// Query summarizes a query job once its rows are computed; DB.Jobs omits it. Total is then the exact number of
+	// rows, and Visited the number written.
 	Query *QueryResult
 }
 
@@ -173,14 +174,15 @@ func (e *JobError) Error() string {
 
 func (e *JobError) Unwrap() error { return e.Cause }
 
-// Apply begins a job that calls the function on every key of a span, with the same argument. Each key is visited exactly
-// once, also if nodes fail, and each call takes effect together with the record that it was made. The function may read
-// the group of its key, and write only the key itself, unless it goes ByGroup. Keys that are added behind the job are not
-// visited.
+// Apply begins a job that calls the function on every key of a span, with the same argument. Each key is visited
+// exactly once, even if nodes fail: each call commits atomically with the job's progress. The function may read its
+// key's group, but without ByGroup it may write only the key. Keys that are added where the job has already passed are
+// not visited.
 //
-// If the function fails, the job pauses, and Job.Status names the key. Job.Resume goes on there, also with another version
-// of the function. Options are JobID, JobRate, Where, ByGroup and MaxErrors. If another job has the id, the error is
-// *JobExistsError. After an *AmbiguousError the job may have begun: ask the returned Job, or repeat the call with its JobID.
+// If the function fails, the job pauses, and Job.Status names the key. Job.Resume continues there, optionally with
+// another version of the function. Options are JobID, JobRate, Where, ByGroup and MaxErrors. If another job has the id,
+// the error is *JobExistsError. After an *AmbiguousError the job may have begun: ask the returned Job, or repeat the
+// call with its JobID.
 //
 // Jobs need a cluster at version 2: until "locus upgrade finish" has ended, the error is an *InvalidArgumentError.
 func (f Func[In, Out]) Apply(ctx context.Context, span Span, in In, opts ...JobOption) (*Job, error) {
@@ -191,19 +193,17 @@ func (f Func[In, Out]) Apply(ctx context.Context, span Span, in In, opts ...JobO
 	return beginJob(ctx, span, &locuspb.JobWork{Function: f.name, Version: f.o.version, Argument: argument, Codec: uint32(wireCodecs[f.o.codec])}, opts)
 }
 
-// DeleteSpan begins a job that deletes all records that a span has when DeleteSpan is called. It spares what is written
-// after DeleteSpan has returned. What is written meanwhile may be deleted or not. What other jobs change, also by
-// ExpireSpan, counts as written. Options are JobID, JobRate and Where.
-// Errors are those of Func.Apply.
+// DeleteSpan begins a job that deletes all records that exist in a span at the time of the call. Records written after
+// it returns are kept, and concurrent writes may or may not be. Changes by other jobs, including ExpireSpan, count as
+// writes. Options are JobID, JobRate and Where. Errors are those of Func.Apply.
 func (db *DB) DeleteSpan(ctx context.Context, span Span, opts ...JobOption) (*Job, error) {
 	return beginJob(ctx, span, &locuspb.JobWork{Delete: true}, opts)
 }
 
-// ExpireSpan begins a job that lets all records that a span has when ExpireSpan is called expire after a time to live, which
-// replaces the one that they have. It spares what is written after ExpireSpan has returned. Options and errors are those of
-// DeleteSpan.
+// ExpireSpan begins a job that sets or replaces the time to live of all records that exist in a span at the time of the
+// call. Records written after it returns are not affected. Options and errors are those of DeleteSpan.
 //
-// Each record is put again. So watchers and triggers get it once more, and window jobs count it once more.
+// Each record is rewritten, so watchers, triggers and window jobs see it again.
 func (db *DB) ExpireSpan(ctx context.Context, span Span, ttl time.Duration, opts ...JobOption) (*Job, error) {
 	if ttl < time.Millisecond {
 		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("the time to live %s is less than a millisecond", ttl)}
@@ -280,7 +280,7 @@ func (db *DB) Jobs(ctx context.Context) ([]JobStatus, error) {
 	return db.jobs(ctx, &locuspb.ListJobsRequest{Progress: true})
 }
 
-// JobStates is like Jobs, but leaves out the counts and lags of jobs that have not ended, for which Jobs asks all their ranges.
+// JobStates is like Jobs, but cheaper: it omits the counts and lags of unfinished jobs.
 func (db *DB) JobStates(ctx context.Context) ([]JobStatus, error) {
 	return db.jobs(ctx, &locuspb.ListJobsRequest{})
 }
@@ -338,7 +338,7 @@ func (notOwnKeyError) Unwrap() error { return ErrNotOneGroup }
 // ID returns the job's id.
 func (j *Job) ID() string { return j.id }
 
-// Status returns how far the job is. The error for an unknown id is *JobNotFoundError.
+// Status returns the job's state and progress. The error for an unknown id is *JobNotFoundError.
 func (j *Job) Status(ctx context.Context) (JobStatus, error) {
 	return j.status(ctx, &locuspb.ListJobsRequest{Id: j.id, Progress: true})
 }
@@ -354,8 +354,8 @@ func (j *Job) status(ctx context.Context, req *locuspb.ListJobsRequest) (JobStat
 	return list[0], nil
 }
 
-// Wait waits until the job has succeeded. If it fails, is canceled, or pauses because of an error, Wait returns a *JobError.
-// A job that a user has paused is waited for.
+// Wait waits until the job has succeeded. If it fails, is canceled, or pauses because of an error, Wait returns a
+// *JobError. It keeps waiting if a user pauses the job.
 func (j *Job) Wait(ctx context.Context) error {
 	for {
 		s, err := j.status(ctx, &locuspb.ListJobsRequest{Id: j.id, Wait: true})
@@ -376,7 +376,7 @@ func (j *Job) Pause(ctx context.Context) error {
 	return j.change(ctx, &locuspb.ChangeJobRequest{Wanted: locuspb.JobState_JOB_STATE_PAUSED})
 }
 
-// Resume lets a paused job go on where it stopped. The option Version names another version of its function, which runs
+// Resume continues a paused job where it stopped. The option Version names another version of its function, which runs
 // from there on. FromNow and FromExisting are for a job that has lost changes.
 func (j *Job) Resume(ctx context.Context, opts ...FuncOption) error {
 	o := funcOptionsOf(opts)
@@ -385,12 +385,12 @@ func (j *Job) Resume(ctx context.Context, opts ...FuncOption) error {
 	})
 }
 
-// Cancel ends the job. When it returns, no node works on it. What the job has done stays.
+// Cancel ends the job. When it returns, no node works on it. Its changes are not rolled back.
 func (j *Job) Cancel(ctx context.Context) error {
 	return j.change(ctx, &locuspb.ChangeJobRequest{Wanted: locuspb.JobState_JOB_STATE_CANCELED})
 }
 
-// SetRate limits the job to about as many keys per second; 0: no limit.
+// SetRate limits the job to approximately the given rate. 0 removes the limit.
 func (j *Job) SetRate(ctx context.Context, keysPerSecond uint64) error {
 	return j.change(ctx, &locuspb.ChangeJobRequest{Rate: proto.Uint64(keysPerSecond)})
 }

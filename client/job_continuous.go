@@ -30,12 +30,12 @@ type Trigger struct {
 	Where string
 	// Previous sets udf.Change.Previous.
 	Previous bool
-	// Existing runs the function first for each record that is there.
+	// Existing runs the function first for each existing record.
 	Existing bool
 	// Recursive runs the function for its own writes, too. A chain of more than 16 calls ends in a dead task.
 	Recursive bool
-	// Optimistic runs the function beside the range's other commands, as the option of that name does for a call. It is for
-	// functions that take long. Each change then has an entry of its own, and runs again while others write what it has read.
+	// Optimistic runs a slow function concurrently with the range's other commands, like the option Optimistic. Each
+	// change then gets its own Raft entry, and is retried if the data that the function read has changed.
 	Optimistic bool
 }
 
@@ -66,7 +66,7 @@ type Schedule struct {
 	Run     string // the name of a read-write function
 	Version uint32 // as in Trigger
 	Key     Key
-	// Argument is that of each call, encoded by Codec; JSON by default.
+	// Argument is passed to each call, encoded by Codec; JSON by default.
 	Argument any
 	Codec    Codec
 }
@@ -85,8 +85,8 @@ func (db *DB) CreateSchedule(ctx context.Context, name string, s Schedule) (*Job
 	return createJob(ctx, s.Key.ks, name, w, 0, func(l *keys.Layout) (keys.Span, error) { return keys.KeySpan(l.Encode(s.Key.key)), nil })
 }
 
-// Window groups the puts of a span by time, and writes the aggregates of each group and window into another keyspace. Each put
-// counts exactly once, also one that replaces a record. Deletes don't count.
+// Window groups the puts of a span by time, and writes the aggregates of each group and window into another keyspace.
+// Each put counts exactly once, even if it replaces a record. Deletes don't count.
 //
 // A result is put about a second after the end of its window, as a JSON object with the groups, window_start, window_end and the
 // aggregates. Its key is the group's values and the window's start, in UTC: "shop-7/2026-01-02T15:00:00Z".
@@ -97,15 +97,15 @@ type Window struct {
 	// Size is the length of a window, in whole seconds. Windows begin at its multiples since 1970, or at those of Slide if that
 	// is set. Then they overlap, and a put counts in up to 60 of them.
 	Size, Slide time.Duration
-	// Time is the field that has a put's time: a text such as "2026-01-02T15:04:05Z", or a Unix time of the years 1990 to
-	// 2199 in seconds, milliseconds, microseconds or nanoseconds. Empty: the time is that of the put's commit. A put without a valid time is left
-	// out, and counted in JobStatus.Skipped.
+	// Time is the field that has a put's time: a string such as "2026-01-02T15:04:05Z", or a Unix time of the years
+	// 1990 to 2199 in seconds, milliseconds, microseconds or nanoseconds. Empty: the time is that of the put's commit.
+	// A put without a valid time is left out, and counted in JobStatus.Skipped.
 	Time string
-	// Lateness is for windows with Time. A put that is committed up to so long after the end of its window corrects the result.
-	// A later one is left out, and counted in JobStatus.Late. 0: an hour.
+	// Lateness is for windows with Time. A put that is committed at most this long after the end of its window corrects
+	// the result. A later one is left out, and counted in JobStatus.Late. 0: an hour.
 	Lateness time.Duration
 	Into     *Keyspace
-	// Existing counts the records that are there, each as a put at the time at which it was written.
+	// Existing also counts the existing records, each as a put at the time of its write.
 	Existing bool
 }
 
@@ -151,9 +151,9 @@ func checkTexts(texts ...string) error {
 	return nil
 }
 
-// FromNow is an option of Job.Resume for a trigger or a window job that has paused with a *TimestampUnavailableError, because
-// changes which it has not read are not kept any more. In the ranges where that is so, it goes on without them. Elsewhere it goes
-// on where it stopped. For any other job the option is an *InvalidArgumentError.
+// FromNow is an option of Job.Resume for a trigger or a window job that has paused with a *TimestampUnavailableError,
+// because unread changes have been garbage collected. The job skips the lost changes in the affected ranges, and
+// continues normally in the others. For any other job the option is an *InvalidArgumentError.
 func FromNow() FuncOption { return restartOption{} }
 
 // FromExisting is FromNow for a trigger that first runs for all records of those ranges.

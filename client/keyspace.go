@@ -79,7 +79,7 @@ func (k KeyspaceInfo) Zones() []string {
 }
 
 // CreateKeyspace creates a keyspace. It returns when the keyspace's ranges have all replicas that the number of nodes
-// allows. If the name is taken, the error is *KeyspaceExistsError. Without a deadline of ctx it takes up to six times
+// allows. If the name is taken, the error is *KeyspaceExistsError. If ctx has no deadline, it takes up to six times
 // Options.Timeout.
 func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions) error {
 	req := &locuspb.CreateKeyspaceRequest{
@@ -106,12 +106,12 @@ func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions
 const creation = 6
 
 // DropKeyspace deletes a keyspace with all its data. When it returns, no node that is in contact with the placement
-// driver serves the keyspace any more, and the name can be used again. The data is deleted in the background. If
-// there is no such keyspace, the error is *KeyspaceNotFoundError. Without a deadline of ctx it takes up to six times
+// driver serves the keyspace any more, and the name can be used again. The data is deleted in the background. If there
+// is no such keyspace, the error is *KeyspaceNotFoundError. If ctx has no deadline, it takes up to six times
 // Options.Timeout.
 //
-// After an *AmbiguousError the keyspace may have been dropped. Look with Keyspaces which one has the name before you
-// repeat the call: it drops the keyspace that has the name when the call begins.
+// After an *AmbiguousError the keyspace may have been dropped. Check with Keyspaces before you retry, because the call
+// drops whichever keyspace has the name at that time.
 //
 // DropKeyspace does not wait for a node that the driver has not heard from for 5 s. While such a node is partitioned
 // from the driver and still leads ranges, other clients that have used the keyspace before can read it there, and
@@ -413,7 +413,7 @@ type RenameOptions struct {
 // because programs that use a keyspace would go on to use it under its new name. For the same reason nothing may write
 // to from any more.
 //
-// While a restore fills a keyspace, its name begins with "restoring-". Such a keyspace may lack records. So it can only be
+// While a restore fills a keyspace, its name begins with "restoring-". Such a keyspace is incomplete, so it can only be
 // renamed to the name that begins with "restored-" instead, and only the restore should do that, when it is complete.
 //
 // When it returns, every node that is in contact with the placement driver knows the new name, and none of them serves
@@ -423,7 +423,7 @@ type RenameOptions struct {
 //
 // If the new name belongs to a keyspace with another id than Replace, the error is *KeyspaceExistsError, and nothing is
 // changed. If from does not exist, it is *KeyspaceNotFoundError, and if the placement driver runs on a node of a
-// release that can't rename, *InvalidArgumentError. Without a deadline of ctx it takes up to six times Options.Timeout.
+// release that can't rename, *InvalidArgumentError. If ctx has no deadline, it takes up to six times Options.Timeout.
 func (db *DB) RenameKeyspace(ctx context.Context, from, to string, o RenameOptions) error {
 	for _, name := range []string{from, to} {
 		if err := checkName(name); err != nil {

@@ -7,23 +7,23 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 )
 
-// RangeLocks has what unfinished transactions have left in a range. Both kinds of parts last for milliseconds while all ranges of
-// their transaction work.
+// RangeLocks lists the locks and undelivered writes of unfinished transactions in a range. Both last only milliseconds
+// while all ranges of the transaction are available.
 type RangeLocks struct {
-	// Store has answered. Unless it is the leaseholder, its replica may lag.
+	// Store is the store that responded. Unless it is the leaseholder, its replica may lag.
 	Store StoreID
 	// Locks are the oldest 20 of LockCount locks in the range, the oldest first.
 	Locks     []TransactionPart
 	LockCount uint64
-	// Undelivered are the oldest 20 of UndeliveredCount parts that the range has committed as their anchor, and that their own
-	// ranges have not confirmed. One without keys only ends a shared lock.
+	// Undelivered are the oldest 20 of UndeliveredCount parts that the range has committed as their anchor, and that
+	// their own ranges have not confirmed. A part without keys only releases a shared lock.
 	Undelivered      []TransactionPart
 	UndeliveredCount uint64
 }
 
 // TransactionPart is the part of a transaction in one range other than its anchor's.
 type TransactionPart struct {
-	Transaction string        // an id that all its parts have
+	Transaction string        // the id of the transaction
 	Age         time.Duration // since the lock was granted, or since the commit
 	// Anchor is the first key that the transaction writes. Its range decides whether the transaction commits.
 	Anchor             TransactionKey

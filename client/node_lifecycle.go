@@ -13,7 +13,7 @@ import (
 // nodePoll is the time between two requests for the status of a node that is being waited for.
 const nodePoll = 100 * time.Millisecond
 
-// NodeStatus says what is on a node, whether it can be stopped, and how far its decommission is.
+// NodeStatus says what is on a node, whether it can be stopped, and the progress of its decommission.
 type NodeStatus struct {
 	NodeInfo // State is "left" once it has been decommissioned; Replicas and Leases are those that ranges have there
 	// Bytes is the approximate size of the keys and values in its replicas.
@@ -24,7 +24,7 @@ type NodeStatus struct {
 	// SafeToStop says that every range with a voter on the node has a majority of caught-up voters without it. Voters that
 	// are damaged, or on a node that drains, don't count.
 	SafeToStop bool
-	// Unsafe names up to ten of the UnsafeRanges of which that is not true.
+	// UnsafeRanges counts the ranges that would lose their majority, and Unsafe lists up to ten of them.
 	Unsafe       []Obstacle
 	UnsafeRanges uint64
 
@@ -32,13 +32,13 @@ type NodeStatus struct {
 	// without one.
 	ReplicasBefore uint64
 	BytesPerSecond uint64
-	Remaining      time.Duration // at the rate so far; 0: not known, or a range waits for more than its turn
-	// Waits names up to ten of the WaitingRanges that take no step at present. Those that only wait for their turn are last.
+	Remaining      time.Duration // at the rate so far; 0: not known, or a range is blocked
+	// WaitingRanges counts the ranges that are not moving. Waits lists up to ten, blocked ones before queued ones.
 	Waits         []Obstacle
 	WaitingRanges uint64
 }
 
-// Obstacle says why something is not so for a range.
+// Obstacle explains what prevents a node from being stopped or decommissioned.
 type Obstacle struct {
 	Range  RangeID // 0: it is not about one range
 	Reason string
@@ -66,8 +66,8 @@ func obstacle(o *locuspb.Obstacle) Obstacle {
 }
 
 // DrainNode makes a node hand over its leases, and take no new ones until it is restarted or recommissioned. It returns
-// when the node leads only what no other can; NodeStatus then says whether it is safe to stop. If ctx or Options.Timeout
-// ends first, the drain goes on.
+// when the node has only leases that no other node can take; NodeStatus then says whether it is safe to stop. If ctx or
+// Options.Timeout ends first, the drain goes on.
 func (db *DB) DrainNode(ctx context.Context, store StoreID) error {
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
@@ -91,10 +91,10 @@ func (db *DB) drain(ctx context.Context, req *locuspb.DrainNodeRequest) error {
 	return public(err, nil)
 }
 
-// DecommissionNode moves all leases and replicas off a node, which may be dead, and returns when it has left the cluster
-// for good. Its process then ends. Options.Timeout does not bound the wait. It may take ten minutes even with little data,
-// because a range keeps its last replica that can be read so far back. If ctx ends first, the error says what a range waits for,
-// the decommission goes on, and another call waits for the same one.
+// DecommissionNode moves all leases and replicas off a node, which may be dead, and returns when it has left the
+// cluster permanently. Its process then exits. Options.Timeout does not bound the wait. It may take ten minutes even
+// with little data, because a range keeps the last replica that has its recent history. If ctx ends first, the error
+// says what a range waits for, the decommission goes on, and another call waits for the same one.
 //
 // If the other nodes are too few for a keyspace, the error is an *InvalidArgumentError that says what to do. The cluster must
 // be at version 4; see FinishUpgrade.
@@ -115,7 +115,7 @@ func (db *DB) DecommissionNode(ctx context.Context, store StoreID) error {
 	return err
 }
 
-// BeginDecommission is DecommissionNode without the wait. NodeStatus tells how far it is.
+// BeginDecommission is DecommissionNode without the wait. NodeStatus reports the progress.
 func (db *DB) BeginDecommission(ctx context.Context, store StoreID) error {
 	return db.decommission(ctx, &locuspb.DecommissionNodeRequest{StoreId: uint64(store)})
 }

@@ -19,7 +19,7 @@ type NodeInfo struct {
 	Zone           string // empty: none
 	Draining       bool   // it hands over its leases and takes none; see DB.DrainNode
 	Leaving        bool   // it is being decommissioned
-	WithoutJoin    bool   // it is not on loopback, and with an empty directory it would begin another cluster
+	WithoutJoin    bool   // not on loopback and started without --join, so it would form a new cluster if wiped
 	Replicas       uint64
 	Leases         uint64
 	CapacityBytes  uint64
@@ -38,10 +38,10 @@ type NodeInfo struct {
 	// Unheard: the current placement driver has not had a heartbeat of the node yet, so the time since the last one
 	// may be longer than SinceHeartbeat.
 	Unheard     bool
-	Checks      *NodeChecks      // nil if the node is of a release that does not compare replicas
-	Certificate *CertificateInfo // nil without TLS, and if the node is of a release that does not tell
+	Checks      *NodeChecks      // nil if the node's release does not compare replicas
+	Certificate *CertificateInfo // nil without TLS, or if the node's release does not report it
 	LocalView   *LocalView       // nil: the placement driver answered
-	// OldTransactions are those that do not end, in the ranges that it leads; nil: there are none.
+	// OldTransactions lists stuck transactions in the ranges that the node leads. It is nil if there are none.
 	OldTransactions *OldTransactions
 	// Flow is nil if the node keeps up with its writes and had no recent stall.
 	Flow *NodeFlow
@@ -86,12 +86,12 @@ func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
 	}
 }
 
-// CertificateInfo says when the certificate of a node ends, and the authority that signed it. Certificates should be
-// replaced 30 days before their end, or when a third of a shorter life is left: then ExpiresSoon is set.
+// CertificateInfo holds the expiry times of a node's certificate and of its CA. ExpiresSoon is set 30 days before a
+// certificate expires, or in the last third of a shorter lifetime. The certificate should then be replaced.
 type CertificateInfo struct {
 	Expires              time.Time
 	ExpiresSoon          bool
-	AuthorityExpires     time.Time // zero if the node does not know the authority
+	AuthorityExpires     time.Time // zero if the node does not know the CA
 	AuthorityExpiresSoon bool
 }
 

@@ -32,8 +32,8 @@ type Options struct {
 	// TLS is used for all connections. It includes the client's certificate if the cluster requires one. nil means no
 	// TLS, for clusters that run with --insecure.
 	TLS *tls.Config
-	// TLSFiles are used for all connections in the place of TLS. The client takes files that change while it is open. It
-	// goes on with the old ones if the new ones don't fit each other.
+	// TLSFiles is an alternative to TLS. The client reloads the files when they change, and keeps the old certificates
+	// if the new files do not match each other.
 	TLSFiles TLSFiles
 	// files is what Validate has read.
 	files struct {

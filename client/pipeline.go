@@ -21,16 +21,16 @@ import (
 	"github.com/locuskv/locus/internal/message"
 )
 
-// Join gives each record of a query its partners: the records of another span for which a condition is true. A record counts once
-// with each of its partners. The span is sent to every node, so it has to be the smaller one: at most 32 MiB after Where.
+// Join pairs each record of a query with every matching record (partner) of another span. That span is broadcast to
+// every node, so it must be the smaller one: at most 32 MiB after Where.
 type Join struct {
 	Span Span
 	// As is the name by which the query's expressions call the partner: a.city, a.key, a["odd name"].
 	As string
-	// On is the condition. It has an equality with the partner on one side, and may have more, connected by "and":
-	// "destination == a.key". Null is equal to nothing, and a number to no text.
+	// On is the condition. It needs an equality with the partner on one side, such as "destination == a.key", and may
+	// add more with "and". Null equals nothing, and a number never equals a string.
 	On string
-	// Left keeps a record without a partner, whose fields are null then.
+	// Left makes it a left outer join: a record without a partner is kept, and the partner's fields are null.
 	Left bool
 	// Where selects the records of Span that can be partners. Key, Delimiter and Layout describe them, as those of a Query do.
 	Where, Key, Delimiter, Layout string
@@ -40,21 +40,22 @@ type summaryOption struct{ before, after func(*QueryResult) }
 
 func (s summaryOption) applyRun(o *runOptions) { o.summary = s }
 
-// OnSummary tells what DB.QueryRows knows besides the rows. before gets the columns and the timestamp, once, before the first row.
-// after gets all of a QueryResult but its rows, behind the last one. Either may be nil. They run on the goroutine of the loop.
+// OnSummary reports the metadata of DB.QueryRows. before gets the columns and timestamp before the first row, and after
+// gets the QueryResult, without rows, after the last. Either may be nil. Both run on the loop's goroutine.
 func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOption{before, after} }
 
-// QueryRows runs a query and yields its rows, with types as in QueryResult.Rows. Unlike DB.Query it takes any number of groups,
-// Joins and a Map function. With Select it yields a row for each record, with or without By and Top; without Select and
-// groups it counts, as DB.Query does. The nodes sort what does not fit into their memory
-// on their disks. All spans are read at one timestamp. docs/guide/dataflow.md has examples and limits.
+// QueryRows runs a query and yields its rows, with types as in QueryResult.Rows. Unlike DB.Query it takes any number of
+// groups, Joins and a Map function. With Select it yields a row for each record, with or without By and Top; without
+// Select and groups it counts, as DB.Query does. The nodes spill to disk when a sort exceeds their memory. All spans
+// are read at one timestamp. docs/guide/dataflow.md has examples and limits.
 //
-// Groups and ordered rows come when all records have been read. Other rows come while the nodes read, which a slow loop slows
-// down. Leaving the loop stops the work.
+// Groups and ordered rows come when all records have been read. Other rows are streamed, and a slow loop slows the
+// nodes down. Leaving the loop stops the work.
 //
-// Until the first row, QueryRows goes on by itself if a node fails. After it, the loss of a node that has rows is an
-// *UnavailableError. An error is the last thing that is yielded. Options are AtTimestamp, OnProgress (records and bytes), OnSummary and KeyOrder; the
-// timestamp is held for up to an hour without Hold. Other errors are those of DB.Query. It needs a cluster at version 5.
+// Until the first row, QueryRows recovers from node failures. After it, the loss of a node that has rows is an
+// *UnavailableError. An error is the last thing that is yielded. Options are AtTimestamp, OnProgress (records and
+// bytes), OnSummary and KeyOrder; the timestamp is held for up to an hour without Hold. Other errors are those of
+// DB.Query. It needs a cluster at version 5.
 func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
 		s := &rowStream{db: db, o: runOptionsOf(span.runOptions(opts)), yield: yield}
@@ -72,9 +73,9 @@ func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOpti
 // for QueryRows, and sees every write that was acknowledged before. A row becomes a JSON object with the names of its columns. A
 // query without Select, GroupBy and Aggregates writes each record with its value as it is. Rows never expire.
 //
-// key is the template of a row's key. Names in braces stand for columns: "city/{a.city}". Without groups they may be any
-// expression. {n:06} fills a number up with zeros. A record that has the key is replaced, and others stay. Two rows with one key
-// fail the job, and so does every other error of the query. What was written before stays, and JobStatus counts it.
+// key is the template of a row's key. Names in braces stand for columns: "city/{a.city}". Without groups they may be
+// any expression. {n:06} pads a number with zeros. An existing record with the same key is replaced. Two rows with one
+// key fail the job, and so does every other error of the query. What was written before stays, and JobStatus counts it.
 //
 // Options are JobID and JobRate. Errors are those of Func.Apply.
 func (db *DB) QueryInto(ctx context.Context, span Span, q Query, into *Keyspace, key string, opts ...JobOption) (*Job, error) {

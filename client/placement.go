@@ -58,14 +58,14 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 	return public(err, nil)
 }
 
-// RangeExplanation says why a range's replicas are where they are, and what happens next. The texts are for people.
+// RangeExplanation says why a range's replicas are where they are, and what happens next. Its strings are for display.
 type RangeExplanation struct {
 	Range  RangeInfo
 	Nodes  []NodeInfo // those with a replica
 	Wanted string     // where the replicas should be, and how they differ from that
 	Next   string     // the next step; empty: none is needed, or none can be planned
 	Waits  string     // why no step is taken at present; empty: it is, or none is needed
-	// Locks has what unfinished transactions have left in the range; nil: no replica has answered, or they are of an earlier release.
+	// Locks lists unfinished transactions. It is nil if no replica responded, or they run an earlier release.
 	Locks *RangeLocks
 }
 
@@ -103,7 +103,7 @@ type PlacementStep struct {
 // PlacementLogOptions select steps.
 type PlacementLogOptions struct {
 	Range RangeID // 0: all ranges
-	Limit int     // the newest so many; 0: 1,000
+	Limit int     // return only the newest steps; 0: 1,000
 }
 
 // PlacementLog returns what was moved, when and why, the oldest step first. Each node keeps its last 1,000 steps in memory,

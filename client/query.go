@@ -50,10 +50,10 @@ type Query struct {
 
 	// Joins give each record its partners in other spans. Like Map, they are for DB.QueryRows and DB.QueryInto.
 	Joins []Join
-	// Map names a map function. Its outputs are the values of the query's records, which have no keys. Of a JSON string the value
-	// is its text. A native function must be declared with udf.Deterministic. Empty: the records are those of the span.
+	// Map names a map function. Its outputs are the values of the query's records, which have no keys. A JSON string is
+	// unquoted. A native function must be declared with udf.Deterministic. Empty: the records are those of the span.
 	Map string
-	// MapArgument is passed as JSON, or as it is if it is a []byte, which a function of another codec needs. MapVersion pins a version; 0: the active one.
+	// MapArgument is sent as JSON, except that a []byte is sent as is. MapVersion 0 selects the active version.
 	MapArgument any
 	MapVersion  uint32
 }
@@ -69,7 +69,7 @@ func (q Query) wire() api.Query {
 type QueryResult struct {
 	Columns []Column // first those of GroupBy, then those of Aggregates
 	// Rows have one value per column: nil, bool, int64, *big.Int for larger integers, float64, string, []byte for a
-	// text that is not UTF-8, TopValues, or a json.RawMessage for sessions.
+	// string that is not UTF-8, TopValues, or a json.RawMessage for sessions.
 	Rows      [][]any
 	Records   uint64 // number of records that were read
 	Matched   uint64 // number of records that Where selects

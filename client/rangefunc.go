@@ -78,8 +78,8 @@ func KeyOrder() RunOption { return runOptionFunc(func(o *runOptions) { o.keyOrde
 // nothing.
 //
 // If the node that coordinates the run fails, another node continues from the last reported Continuation, at the same
-// timestamp and with the same version of the function. Finished work is not repeated. Without a deadline of ctx there
-// is no time limit, but Run fails if there is no progress for 30 s.
+// timestamp and with the same version of the function. Finished work is not repeated. If ctx has no deadline, there is
+// no time limit, but Run fails if there is no progress for 30 s.
 //
 // Errors are *SpanUnavailableError, *TimestampUnavailableError, *FunctionError, *FunctionNotFoundError, *FuelError,
 // *PermissionError, *ResultError, and that of ctx.

@@ -35,13 +35,13 @@ type RangeInfo struct {
 	// later if the store has just started.
 	Records uint64
 	// Requests is the approximate number of requests per second to the leaseholder, averaged over some seconds. Below
-	// 100 it is rough. 0: none, or the leaseholder did not answer, or is of an older release.
+	// 100 it is rough. 0: none, or the leaseholder did not answer, or runs an older release.
 	Requests uint64
-	// Work is the CPU time that the range needs on its leaseholder in a second, averaged over about 30 s. It is measured anew
+	// Work is the CPU time that the range needs on its leaseholder in a second, averaged over about 30 s. It is reset
 	// when the lease moves or the range is split, and is too low for the first 10 s. 0: as for Requests.
 	Work time.Duration
-	// HotGroup is the key, or the common prefix of the keys, of a group that causes more than half of Work, so that no split
-	// can help. nil: there is none, or the range has less than 10 ms of work.
+	// HotGroup is the key, or the common prefix of the keys, of a group that causes more than half of Work, so
+	// splitting can't help. nil: there is none, or the range has less than 10 ms of work.
 	HotGroup  []byte
 	LocalView *LocalView // nil: the placement driver answered
 }
@@ -108,8 +108,8 @@ func (k *Keyspace) Ranges(ctx context.Context) ([]RangeInfo, error) {
 // In a hash-partitioned keyspace, too, the span can be scanned, and narrowed with After and Before. There it has whole
 // buckets or parts of them, so its keys are not all those between two others.
 //
-// Of r only Keyspace, Start and End matter, so a program may store these and continue later. If the range is of
-// another keyspace, what uses the span fails with *InvalidArgumentError.
+// Only r.Keyspace, r.Start and r.End are used, so a program may store these and continue later. If the range belongs to
+// another keyspace, operations on the span fail with *InvalidArgumentError.
 func (k *Keyspace) RangeSpan(r RangeInfo) Span {
 	s := Span{ks: k, part: &part{start: bytes.Clone(r.Start), end: bytes.Clone(r.End)}}
 	if r.Keyspace != k.name {

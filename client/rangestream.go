@@ -22,8 +22,8 @@ import (
 // ranges split or move, or nodes fail.
 //
 // The nodes work only some megabytes ahead, so a slow loop slows them down. The timestamp has to stay readable until
-// the end, for 10 minutes by default; use Hold for longer streams. Leaving the loop, or the end of ctx, stops the
-// work on all nodes. Without a deadline of ctx there is no time limit.
+// the end, for 10 minutes by default; use Hold for longer streams. Leaving the loop, or the end of ctx, stops the work
+// on all nodes. If ctx has no deadline, there is no time limit.
 //
 // If an error occurs, it is the last thing that is yielded. The outputs before it are valid; the rest is missing.
 // Errors are those of Run, and *LimitError if the function emits more than 4 MiB for one batch of records.

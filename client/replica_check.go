@@ -15,7 +15,7 @@ const (
 	CheckEqual     CheckResult = "equal"     // all voters have the same data
 	CheckDamaged   CheckResult = "damaged"   // a majority of the voters agree, and others differ
 	CheckUnclear   CheckResult = "unclear"   // voters differ, and no majority agrees
-	CheckUnchecked CheckResult = "unchecked" // there is no verdict; this is not a pass
+	CheckUnchecked CheckResult = "unchecked" // the check was inconclusive; this is not a pass
 )
 
 var checkResults = map[locuspb.CheckResult]CheckResult{
@@ -27,35 +27,35 @@ var checkResults = map[locuspb.CheckResult]CheckResult{
 type RangeCheck struct {
 	Range     RangeID
 	Result    CheckResult
-	Reason    string    // why the range is unchecked, for people
+	Reason    string    // human-readable reason why the range is unchecked
 	Timestamp Timestamp // as of which the replicas were compared; 0: they were not
 	Replicas  []CheckedReplica
-	Store     StoreID // whose node has compared them; 0: none has
-	// File lists Differing records in which the replicas differ, on the node of Store. More says that further ones may. File
-	// is empty if an earlier check has found the damage, and written the file then.
+	Store     StoreID // the store that ran the comparison; 0: none
+	// File is a report on the node of Store that lists the differing records. Differing is their number, and More means
+	// that the list may be incomplete. File is empty if an earlier check already reported the damage.
 	File      string
 	Differing uint64
 	More      bool
 }
 
-// CheckedReplica is what one voter has answered in a check.
+// CheckedReplica is the result of a check on one voter.
 type CheckedReplica struct {
 	Store   StoreID
 	ID      uint64
 	Digest  uint64
-	Records uint64 // including expired ones, tasks, and what the range keeps of clients' sessions
+	Records uint64 // including expired ones, tasks, and client session state
 	Damaged bool
-	Failure string // why it has given no digest, or could not be told of its damage; empty: all went well
+	Failure string // why it returned no digest or could not be marked as damaged; empty on success
 }
 
 // checkTimeout is the least time that CheckRange allows itself. Nodes read slowly, so that requests hardly notice.
 const checkTimeout = 15 * time.Minute
 
-// CheckRange compares the replicas of a range now. The nodes also do that by themselves, once a day. No write waits for a
-// check. Each replica reads all its data with a tenth of a core, which takes some seconds for a range of the default size.
-// Without a deadline in ctx, the call ends after 15 minutes or Options.Timeout, whichever is longer.
+// CheckRange compares the replicas of a range now. Nodes also check automatically once a day. A check does not block
+// writes. Each replica reads all its data with a tenth of a core, which takes some seconds for a range of the default
+// size. Without a deadline in ctx, the call ends after 15 minutes or Options.Timeout, whichever is longer.
 //
-// A replica that is found damaged serves nothing from then on, and is replaced by itself or after RepairRange.
+// A replica that is found damaged stops serving requests and is replaced, automatically or after RepairRange.
 func (db *DB) CheckRange(ctx context.Context, id RangeID) (RangeCheck, error) {
 	ctx, cancel := db.limitedTo(ctx, max(db.o.Timeout, checkTimeout))
 	defer cancel()
@@ -81,9 +81,9 @@ func (db *DB) CheckRange(ctx context.Context, id RangeID) (RangeCheck, error) {
 	return out, nil
 }
 
-// RepairRange allows the cluster to replace the damaged replicas of a range, and returns their stores; none if the placement
-// driver knows of no such replica, as in the moment after a check. It is needed where the cluster does not repair by itself:
-// see Damage.
+// RepairRange allows the cluster to replace the damaged replicas of a range, and returns their stores. The list is
+// empty if the placement driver knows of no damage, which can happen right after a check. See Damage for when repair is
+// not automatic.
 //
 // It does not wait for the repair, and a new placement driver forgets the permission. Repeat the call until the replicas are
 // gone from the range.
@@ -100,8 +100,8 @@ func (db *DB) RepairRange(ctx context.Context, id RangeID) ([]StoreID, error) {
 type Damage struct {
 	Range RangeID
 	Store StoreID
-	// Repairing: the replica is being replaced. Otherwise it waits for DB.RepairRange. By itself the cluster repairs only one
-	// store in a day, and the same store once in a week, and only from version 4 on.
+	// Repairing means that the replica is being replaced; otherwise it waits for DB.RepairRange. Automatic repair needs
+	// cluster version 4, and covers one store a day and the same store once a week.
 	Repairing bool
 }
 
@@ -109,14 +109,14 @@ func damageOf(d *locuspb.Damage) Damage {
 	return Damage{RangeID(d.GetRangeId()), StoreID(d.GetStoreId()), d.GetRepairing()}
 }
 
-// NodeChecks is what a node knows from the checks of replicas.
+// NodeChecks summarizes the replica checks of one node.
 type NodeChecks struct {
 	Damaged []RangeID // ranges whose replica on this node is damaged
-	// The other fields are about the ranges that the node leads, by their last verdicts.
+	// The other fields describe the latest results for the ranges that the node leads.
 	Unclear   []RangeID // the first few hundred
 	Equal     uint64
-	Unchecked uint64 // without a verdict so far, or with a single voter
-	// Oldest is the longest time for which one of them has had no verdict, not counting those with a single voter.
+	Unchecked uint64 // not checked yet, or with a single voter
+	// Oldest is the longest time that a range has gone unchecked, not counting those with a single voter.
 	Oldest time.Duration
 }
 

@@ -21,7 +21,7 @@ const smallScan = 256
 // read separately, as of its own time. Further options are AtTimestamp, Limit, Reverse, KeysOnly and PageBytes.
 //
 // The caller owns the items. If an error occurs, it is the last thing that is yielded. The scan ends before the next
-// item when ctx ends. Without a deadline of ctx each page may take Options.Timeout.
+// item when ctx ends. If ctx has no deadline, each page may take Options.Timeout.
 //
 // The loop may be slow: a scan that lasts more than half a minute holds its timestamp (see Hold) until it ends, for
 // up to an hour. If the cluster grants no hold, the scan has to end within the retention window, 10 minutes by

@@ -48,7 +48,7 @@ type Sink struct {
 
 // SinkOptions are the options of Keyspace.OpenSink. Target and Where belong to the job's definition.
 type SinkOptions struct {
-	// Target says where the changes go, for people who list jobs. It must have no secret.
+	// Target says where the changes go, for job listings. It must not contain secrets.
 	Target string
 	// Where is the expression with which the sink watches. Empty: all records.
 	Where string
@@ -56,27 +56,27 @@ type SinkOptions struct {
 	Lease time.Duration
 }
 
-// SinkStatus tells a process what it is to do.
+// SinkStatus tells a process whether it may send changes.
 type SinkStatus struct {
-	// Owner says that this process runs the sink. No other one does before Until.
+	// Owner says that this process runs the sink. No other process takes over before Until.
 	Owner bool
 	Until time.Time
 	// Paused says that nothing is to be sent at the moment.
 	Paused bool
-	// Restart says that a user has allowed the sink to begin anew if its position is too old: with RestartExisting at the
-	// records that are there, otherwise at the present.
+	// Restart means that a user has allowed the sink to start over if its position is too old: from the existing
+	// records with RestartExisting, otherwise from the current time.
 	Restart, RestartExisting bool
 }
 
 // SinkReport is what the owner of a sink tells the cluster.
 type SinkReport struct {
-	// Position is behind the changes that the receiver has taken. It is shortened to 256 KiB. Empty: it stays.
+	// Position follows the last change that the receiver accepted. It is shortened to 256 KiB. Empty: unchanged.
 	Position Position
 	// Pending is the timestamp of the oldest change that is being sent; 0: there is none.
 	Pending Timestamp
-	// WaitsFor says why the receiver has not taken it. It appears in JobStatus.WaitsFor.
+	// WaitsFor says why the receiver has not accepted it. It appears in JobStatus.WaitsFor.
 	WaitsFor string
-	// Lost pauses the job, because the changes behind its position can't be read.
+	// Lost pauses the job, because the changes after its position can't be read.
 	Lost *TimestampUnavailableError
 	// Release lets another process take over at once.
 	Release bool

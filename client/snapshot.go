@@ -35,8 +35,8 @@ type Snapshot struct {
 // of the option AtTimestamp. The option Hold keeps it readable for longer; then call Close when it is not needed any
 // more. Other options have no effect, except that MaxStaleness and Eventual are an *InvalidArgumentError.
 //
-// With both AtTimestamp and Hold a program can continue the work of one that has died: the hold of that one has kept
-// the timestamp readable until its deadline.
+// With both AtTimestamp and Hold a program can continue the work of one that has died: the old hold keeps the timestamp
+// readable until it expires.
 //
 // A fresh timestamp needs an answer from the leaseholder of every range of every keyspace, so Snapshot can't succeed
 // while any of them has no leaseholder. AtTimestamp(Timestamp(db.Token())) needs no request: that snapshot has everything

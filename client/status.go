@@ -45,7 +45,7 @@ type Status struct {
 	DriverAddress  string    // address of the node that runs the placement driver
 	Keyspaces      uint64
 	WantedReplicas uint64
-	// Full has details of the stores in NearlyFull. It is empty if the node that answers is of an older release.
+	// Full has details of the stores in NearlyFull. It is empty if the responding node runs an older release.
 	Full []FullStore
 	// WithoutRoom are stores that are not nearly full, but have no room for a replica that some range lacks. Their
 	// MinFreeBytes is what they would need for it.
@@ -59,7 +59,7 @@ type Status struct {
 	// it is full. Results expire two seconds after the deadline of their command, and those of request ids after an
 	// hour.
 	CrowdedRanges []RangeID
-	Upgrade       Upgrade // at which version the cluster is, and what the next one needs
+	Upgrade       Upgrade // the cluster version and the progress of an upgrade
 	// Misplaced counts the ranges that are not in the zones that their keyspace names, or could be in more zones.
 	// DB.ExplainRange says what happens to one.
 	Misplaced uint64

@@ -31,8 +31,8 @@ type Ticket[Out any] struct {
 	codec Codec
 }
 
-// Later lets the cluster call the function on a key or a group after it has returned: at once, or after a Delay. The call
-// takes effect exactly once, whether this process goes on or not. Options are Delay, Optimistic and WithRequestID.
+// Later schedules a background call of the function on a key or a group, to run at once or after a Delay. The call
+// takes effect exactly once, even if this process exits. Options are Delay, Optimistic and WithRequestID.
 //
 // If the function fails, it runs again: up to 10 times, after a second, two, four and so on, up to 5 minutes. After the
 // last time the task is dead. Then Ticket.Wait returns the function's error, and the task stays until it is retried or

@@ -11,7 +11,7 @@ import (
 
 // TLSFiles name the PEM files of a client, as "locus cert" makes them.
 type TLSFiles struct {
-	// CA has the certificates of the authorities that sign those of nodes. Default: the system's authorities.
+	// CA contains the CA certificates that verify nodes. Default: the system's root CAs.
 	CA string
 	// Cert and Key are the client's certificate and its key.
 	Cert, Key string

@@ -17,31 +17,30 @@ import (
 	"github.com/locuskv/locus/internal/retry"
 )
 
-// Limits of a transaction. What it writes counts as in a Batch, up to MaxBatchBytes.
+// Limits of a transaction. Its writes are counted like those of a Batch, up to MaxBatchBytes.
 const (
-	// MaxTxReads bounds the keys that it gets, the records that it scans and its scans together, and MaxTxReadBytes their keys.
+	// MaxTxReads limits the sum of gets, scans and scanned records, and MaxTxReadBytes the size of their keys.
 	MaxTxReads     = api.MaxTransactionReads
 	MaxTxReadBytes = api.MaxTransactionReadBytes
-	// MaxTxRanges bounds the ranges of all that it reads and writes, if it writes.
+	// MaxTxRanges limits the number of ranges that a writing transaction reads or writes.
 	MaxTxRanges = api.MaxTransactionRanges
 )
 
-// Transact runs f as a transaction over any keys of any keyspaces. Its writes take effect together, exactly once, or not at all.
-// It returns their timestamp or, if f wrote nothing, one at which all that f has read was so; 0 if f read nothing either.
+// Transact runs f as a transaction over any keys of any keyspaces. Its writes commit atomically and exactly once. It
+// returns the commit timestamp, a timestamp at which all reads were valid if f only read, or 0 if f did neither.
 //
 // Transactions are strictly serializable, together with all other writes, calls and linearizable reads: each takes effect at one
 // moment between the call and the return. Snapshots, watches and range functions show all of a transaction or nothing.
 //
-// Nothing is locked while f runs. If something that f has read is written before the commit, f runs again after a short pause, so
-// it must have no effects besides those on tx, and must reset what it collects. A run that is going to be repeated may see one key
-// before another transaction and the next key after it. Its outcome is never used: if f returns an error, nothing is written, and
-// Transact returns that error only if all that f has read was so at one moment (for a failed read see Tx). The third run that exceeds a
-// limit is the last, whatever it has read. A panic of f is not caught. A function that only reads many busy keys may never get through;
-// a Snapshot always does.
+// Nothing is locked while f runs. If data that f read changes before the commit, f is retried, so it must have no side
+// effects outside tx and must reset what it collects. An attempt that will be retried may see inconsistent data, but
+// its outcome is discarded. If f returns an error, nothing is written, and Transact returns the error only if the reads
+// were consistent (for failed reads see Tx). Transact gives up after three attempts that exceed a limit, and does not
+// recover panics. A read-only transaction on many busy keys can starve; use a Snapshot instead.
 //
-// If ctx ends after such a conflict, the error is a *ConflictError. Without a deadline of ctx they may go on for Options.Timeout.
-// The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To be able to repeat it
-// safely, even after a restart of the program, let it put a key of your own with IfAbsent.
+// If ctx ends after such a conflict, the error is a *ConflictError. Without a deadline, retries stop after
+// Options.Timeout. The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To
+// be able to repeat it safely, even after a restart of the program, let it put a key of your own with IfAbsent.
 //
 // The range of the first key that f writes commits the transaction, and needs no lock for it. So write the busiest key first. For
 // keys that many transactions read and write, a function on Keyspace.Keys is better: it has no conflicts.
@@ -71,7 +70,7 @@ const maxRunsOverLimit = 3
 // errRunAgain ends a run of a transaction's function whose outcome does not count.
 var errRunAgain = errors.New("locus: the transaction has to run again")
 
-// ConflictError says that a transaction's time was up after others had written what it had read. Nothing was written.
+// ConflictError says that a transaction timed out while retrying after conflicts. Nothing was written.
 type ConflictError struct {
 	Keyspace string
 	Key      []byte // of the last conflict

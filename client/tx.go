@@ -16,8 +16,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit. Calls from
-// several goroutines take turns. It panics if it is used after the function has returned.
+// Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit.
+// Concurrent calls are serialized. It panics if it is used after the function has returned.
 //
 // If a write has wrong arguments, or a read fails other than for a missing record, the transaction fails with the first such error, even
 // if the function ignores it. The function may wrap that error; any other that it returns is only quoted in the message. All reads that
@@ -75,8 +75,9 @@ func (tx *Tx) checkOpen() {
 	}
 }
 
-// Get reads a key. If it has no record, the error is ErrNotFound, and the transaction commits only if it still has none. A key that
-// the transaction has written has no timestamp yet. It is found whatever its expiry is, which for a TTL is by this machine's clock.
+// Get reads a key. If it has no record, the error is ErrNotFound, and the transaction commits only if it still has
+// none. A key that the transaction has written has no timestamp yet. It is returned even if expired; a TTL uses the
+// local clock.
 func (tx *Tx) Get(key Key) (Item, error) {
 	items, err := tx.GetMany(key)
 	if err != nil {
@@ -211,9 +212,9 @@ func (tx *Tx) readFailed(err error) error {
 	return tx.unread
 }
 
-// Put writes a record when the transaction commits. It takes the options TTL, ExpiresAt, IfAbsent, IfValue and IfTimestamp. A
-// condition is about the record as it was before the transaction, so only the first write of a key can have one. If it does not
-// hold, Transact returns a *ConditionError. Transact also returns what is wrong with the arguments.
+// Put writes a record when the transaction commits. It takes the options TTL, ExpiresAt, IfAbsent, IfValue and
+// IfTimestamp. A condition is about the record as it was before the transaction, so only the first write of a key can
+// have one. If it does not hold, Transact returns a *ConditionError. Invalid arguments are also reported by Transact.
 func (tx *Tx) Put(key Key, value []byte, opts ...WriteOption) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()

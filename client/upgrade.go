@@ -6,8 +6,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 )
 
-// Upgrade tells of the cluster's version, which says what all nodes of the cluster understand. The nodes of a new release
-// can do what a later version needs, and leave it until DB.FinishUpgrade.
+// Upgrade describes the cluster version, which determines the features and formats that all nodes support. Nodes of a
+// newer release do not use newer features until DB.FinishUpgrade is called.
 type Upgrade struct {
 	// Version is the version that the cluster is at. 0: not known, because the placement driver runs on a node of a release
 	// without versions.
@@ -16,8 +16,8 @@ type Upgrade struct {
 	Next uint32
 	// Preparing says that the nodes prepare their data directories for Next. The cluster gets it when all are ready.
 	Preparing bool
-	// Awaited are the stores that Next waits for: while Preparing those that are not ready, before that those that do not
-	// support it.
+	// Awaited lists the stores that block the upgrade: those that do not support Next or, while Preparing is set, are
+	// not ready yet.
 	Awaited []StoreID
 }
 
@@ -26,11 +26,11 @@ func upgradeOf(m *locuspb.StatusResponse) Upgrade {
 	return Upgrade{Version: v.GetNumber(), Next: m.GetNextVersion(), Preparing: v.GetPreparing() != 0, Awaited: idsOf[StoreID](m.GetAwaited())}
 }
 
-// FinishUpgrade begins to raise the cluster's version to the highest that its nodes support. It does not wait for the end:
-// Status.Upgrade tells how far it is. From then on no node can go back to a release that does not support the version. If
-// there is no later version, or the cluster prepares for one already, nothing changes.
+// FinishUpgrade begins to raise the cluster's version to the highest that its nodes support. It does not wait;
+// Status.Upgrade reports the progress. From then on no node can go back to a release that does not support the version.
+// If there is no later version, or the cluster prepares for one already, nothing changes.
 //
-// If a node does not support the version, or is silent, the error is an *InvalidArgumentError that names it.
+// If a node does not support the version, or is unresponsive, the error is an *InvalidArgumentError that names it.
 func (db *DB) FinishUpgrade(ctx context.Context) error {
 	_, err := callNew(ctx, db, "cluster versions", rpc(service.FinishUpgrade, &locuspb.FinishUpgradeRequest{}))
 	return public(err, nil)

@@ -49,7 +49,7 @@ type Change struct {
 	// Previous is the value that was replaced or deleted; nil if there was none, or without the option Previous.
 	Previous  []byte
 	Timestamp Timestamp
-	Expires   Timestamp // of a Put; 0: never. That a record expires is no change.
+	Expires   Timestamp // of a Put; 0: never. Expiry itself produces no change.
 }
 
 // Watcher delivers the changes of a span. Keyspace.Watch makes it. One goroutine at a time may loop over Changes; the other
@@ -376,8 +376,8 @@ func (w *Watcher) change(m *locuspb.Change) Change {
 	return c
 }
 
-// Buffered reports whether the loop over Changes would get its next change without waiting. Whoever handles changes in
-// batches ends a batch when it is false.
+// Buffered reports whether the loop over Changes would get its next change without waiting. A caller that batches
+// changes should flush when it is false.
 func (w *Watcher) Buffered() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -385,9 +385,9 @@ func (w *Watcher) Buffered() bool {
 	return w.mu.feed.Buffered()
 }
 
-// Position returns the position behind the last change that Changes has yielded: a watch that resumes there delivers exactly
-// the changes that this one has not. Whoever saves it in one write with the effects of the changes has each exactly once. It
-// works after the watch has ended, too.
+// Position returns the position after the last change that Changes has yielded. A watch that resumes there delivers
+// exactly the remaining changes, so saving it atomically with their effects gives exactly-once processing. It also
+// works after the watch has ended.
 func (w *Watcher) Position() Position {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -24,8 +24,8 @@ type watchOptionFunc func(*watchOptions)
 
 func (f watchOptionFunc) applyWatch(o *watchOptions) { f(o) }
 
-// Resume goes on where an earlier watch of the same span was, in this process or another. An empty position stands for a
-// first start, and then From and Existing say where to begin. Otherwise they have no effect. So a program passes the same
+// Resume continues an earlier watch of the same span, in this process or another. An empty position stands for a first
+// start, and then From and Existing say where to begin. Otherwise they have no effect. So a program passes the same
 // options each time.
 //
 // A position works for the retention window, 10 minutes by default, or longer with Hold. After that the error is
@@ -46,9 +46,9 @@ func Previous() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.p
 // minResolved is the shortest interval of marks. Nodes end the time of a parked request with their next tick.
 const minResolved = 100 * time.Millisecond
 
-// Resolved delivers a change of the kind Mark about every d, at least 100 ms, also while nothing changes. Whoever watches
-// data that is rarely written saves the position at each mark, so that it does not become too old. Each mark costs every
-// idle range of the span one entry.
+// Resolved delivers a change of the kind Mark about every d, at least 100 ms, even if nothing changes. For rarely
+// written data, save the position at each mark so that it does not expire. Each mark costs one Raft entry on every idle
+// range of the span.
 func Resolved(d time.Duration) WatchOption {
 	return watchOptionFunc(func(o *watchOptions) { o.resolved = &d })
 }
@@ -70,8 +70,8 @@ func watchOptionsOf(opts []WatchOption) (o watchOptions, err error) {
 // 20 more and one key.
 type Position []byte
 
-// Timestamp returns the timestamp up to which the position is done in all of its span; 0 if it is not valid, or if existing
-// records are left.
+// Timestamp returns the timestamp up to which all changes of the span have been delivered; 0 if it is not valid, or if
+// existing records are left.
 func (p Position) Timestamp() Timestamp {
 	f, err := frontier.Decode(p)
 	if err != nil {
@@ -80,7 +80,7 @@ func (p Position) Timestamp() Timestamp {
 	return Timestamp(f.Resolved())
 }
 
-// Shorten returns a position of at most so many bytes, as far as that is possible. Neighbouring ranges then share the lower
+// Shorten returns a position of at most the given size, if possible. Neighbouring ranges then share the lower
 // timestamp, so a watch that resumes there delivers some changes again, and misses none.
 func (p Position) Shorten(bytes int) Position {
 	f, cluster, err := frontier.DecodeIn(p)

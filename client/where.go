@@ -9,8 +9,8 @@ type WhereOption struct{ expression string }
 // the expression is null, or meets a value of the wrong type, is not selected. An invalid or empty expression is an
 // *InvalidArgumentError. So is a second Where, and one with ByGroup.
 //
-// A job changes only the selected records, and judges each when it comes to it. A watch sees the selected records as if there
-// were no others: one that a put makes leave the selection arrives as a Delete.
+// A job changes only the selected records, and evaluates each when it reaches it. A watch sees only the selected
+// records: if a put makes a record stop matching, the watch delivers a Delete.
 func Where(expression string) WhereOption { return WhereOption{expression} }
 
 func (w WhereOption) applyJob(o *jobOptions)     { o.where = append(o.where, w.expression) }

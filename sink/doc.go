@@ -1,11 +1,11 @@
 // Package sink sends the changes of a span to a system outside the cluster.
 //
-// A sink is a job that a process does with the client library: nodes never call out. Run is that process's loop, and a
-// Receiver is the other system. Webhook is the Receiver for HTTP.
+// A sink is a job that runs in a client process: nodes never connect to other systems. Run is that process's loop, and
+// a Receiver is the other system. Webhook is the Receiver for HTTP.
 //
 //	cluster --- Watch ---> Run --- Send, repeated until it succeeds ---> Receiver
 //	   ^                    |
-//	   +------ Report ------+   once a second: the position behind what the receiver has taken
+//	   +------ Report ------+   once a second: the position after the last accepted change
 //
 // What it guarantees:
 //

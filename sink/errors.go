@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// RefusedError is an error of Receiver.Send that says how to go on.
+// RefusedError is an error of Receiver.Send that says how to retry.
 type RefusedError struct {
 	Reason string
-	// RetryAfter is the least pause before the next attempt. More than 10 minutes count as 10 minutes.
+	// RetryAfter is the minimum delay before the next attempt. More than 10 minutes count as 10 minutes.
 	RetryAfter time.Duration
 	// TooLarge says that the receiver may take fewer changes at a time.
 	TooLarge bool

@@ -31,16 +31,16 @@ type Options struct {
 	Where string
 	// Previous adds the value that a change has replaced.
 	Previous bool
-	// Existing begins a new sink with the records that are there. It has no effect on a sink that has begun.
+	// Existing starts a new sink with the existing records. It has no effect on a sink that has begun.
 	Existing bool
 	// Resolved is the interval of resolved marks, at least 100 ms. 0: the receiver gets none.
 	Resolved time.Duration
 	// Batch is the largest number of changes in one Send. A batch never waits to be filled. 0: DefaultBatch.
 	Batch int
-	// Takeover is how long this process may be silent before another takes over: 1 s to 10 min. A shorter time also stops
-	// the sending sooner while the cluster does not answer. 0: DefaultTakeover.
+	// Takeover is how long this process may be unresponsive before another takes over: 1 s to 10 min. A shorter time
+	// also stops the sending sooner while the cluster does not answer. 0: DefaultTakeover.
 	Takeover time.Duration
-	// Note is told in a sentence when the sink begins, stands by, waits or goes on. Calls don't overlap. nil: nobody is told.
+	// Note, if set, gets a log message when the sink starts, stands by, waits or resumes. Calls don't overlap.
 	Note func(text string)
 }
 

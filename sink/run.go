@@ -10,16 +10,17 @@ import (
 
 // Receiver is the system that a sink sends changes to.
 type Receiver interface {
-	// Target names the receiver for people. It is stored in the job, and must have no secret.
+	// Target returns the receiver's display name. It is stored in the job and must not contain secrets.
 	Target() string
-	// Send makes one attempt, of bounded duration, and returns nil once the receiver has all the changes for good. It must not
-	// keep the slice. After any error it is called again: see RefusedError. The error's text is stored in the job, and must
-	// have no secret.
+	// Send makes one attempt, of bounded duration, and returns nil once the receiver has stored all changes durably. It
+	// must not keep the slice. After any error it is called again: see RefusedError. The error's text is stored in the
+	// job, and must not contain secrets.
 	Send(ctx context.Context, changes []client.Change) error
 }
 
-// Run sends the changes of a span to a receiver. It creates the sink's job, or goes on with the one that exists. While another
-// process runs the sink, it stands by. It waits for the receiver and, once the job exists, for the cluster as long as it takes.
+// Run sends the changes of a span to a receiver. It creates the sink's job, or resumes the existing one. While another
+// process runs the sink, it stands by. It waits for the receiver and, once the job exists, for the cluster as long as
+// it takes.
 //
 // Run returns nil when ctx ends or a user cancels the job. Before that it saves its position and releases the sink, so that
 // another process takes over at once. The error is a *client.JobExistsError if a job with the name has another definition. It

@@ -35,8 +35,8 @@ type WebhookOptions struct {
 	Format Format
 }
 
-// Webhook is a Receiver that posts each batch as lines of JSON (application/x-ndjson). An answer with a status 2xx says that the
-// batch was taken. It follows no redirects, because they would take the data and the headers to another address. It uses the
+// Webhook is a Receiver that posts each batch as lines of JSON (application/x-ndjson). A 2xx response acknowledges the
+// batch. It follows no redirects, because they would take the data and the headers to another address. It uses the
 // proxy that HTTPS_PROXY or HTTP_PROXY names.
 type Webhook struct {
 	o      WebhookOptions
@@ -77,7 +77,7 @@ func (w *Webhook) Target() string { return w.target }
 // Close closes the connection to the receiver.
 func (w *Webhook) Close() { w.client.CloseIdleConnections() }
 
-// Send posts changes once. Its error has nothing of the answer but the status, because an answer may quote the request.
+// Send posts changes once. Its error includes only the response status, because the body may echo secrets.
 func (w *Webhook) Send(ctx context.Context, changes []client.Change) error {
 	var body []byte // not reused: the transport may still read it after an early answer
 	for _, c := range changes {

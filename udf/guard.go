@@ -189,12 +189,12 @@ func MaxWrites(bytes uint64) Option { return func(o *shape.Options) { o.Limits.W
 // the outcome.
 func Commutative() Option { return func(o *shape.Options) { o.Commutative = true } }
 
-// Deterministic declares that a range function makes equal accumulators of equal records and arguments: it reads no
-// clock, no random numbers, and nothing else that can change. The nodes then remember what it has made of each part of
-// the data, and the next run with the same argument reads only what has been written to since. WebAssembly functions
-// and built-in ones are always run in this way. Nothing is remembered of a function that logs, with an argument above
-// 64 KiB, or where an accumulator is larger than 4 KiB and than a sixteenth of the records that it was made of.
+// Deterministic declares that a range function always computes the same accumulator from the same records and argument:
+// it reads no clock, random numbers or other changing state. Nodes then cache its partial results, and the next run
+// with the same argument reads only data that has changed. WebAssembly and built-in functions always run this way.
+// Nothing is cached if the function logs, if its argument exceeds 64 KiB, or if an accumulator exceeds both 4 KiB and a
+// sixteenth of its input.
 //
-// A map function that is declared so makes equal outputs of each record, however the records are divided into batches. Only
-// such a function can be a stage of a pipeline (client.Query.Map), because lost outputs are made again.
+// A deterministic map function always emits the same outputs for a record, however records are batched. Only such a
+// function can be a pipeline stage (client.Query.Map), because lost outputs are recomputed.
 func Deterministic() Option { return func(o *shape.Options) { o.Deterministic = true } }

@@ -14,7 +14,7 @@ import (
 //	func transfer(ctx context.Context, tx udf.Tx, in order) (int, error) {
 //		udf.Logf(ctx, "balance %d, wanted %d", balance, in.Amount)
 //
-// A log holds 32 lines of up to 1 KiB. If more are written, it keeps the first 8 and the last 24. A text with line
+// A log holds 32 lines of up to 1 KiB. If more are written, it keeps the first 8 and the last 24. A message with line
 // breaks counts as several lines. If ctx belongs to no call, as in a unit test of the function, nothing is written.
 //
 // guest.Logf does the same, and also works in functions that are built into guests.

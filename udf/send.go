@@ -5,7 +5,7 @@ import (
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
-// Sender is an optional part of a StoreTx: a function can send calls to other keys by it:
+// Sender is an optional part of a StoreTx that lets a function send calls to other keys:
 //
 //	// Send sends a call to a key of a keyspace. It takes effect if the sending call does.
 //	Send(keyspace string, key []byte, function string, codec Codec, argument []byte) error
@@ -14,14 +14,14 @@ type Sender = shape.Sender
 var errNoSender = &api.InvalidArgumentError{Reason: "this transaction can't send calls to other keys"}
 
 // Send lets the cluster call a function on another key, in whatever keyspace and range. The call takes effect exactly
-// once, after that of the function that sends it, and only if that succeeds. Calls that are sent from one key to another
-// run in the order in which they were sent.
+// once, after the sending call and only if that succeeds. Calls that are sent from one key to another run in the order
+// in which they were sent.
 //
-// The sender does not wait, and gets no result. If the call fails, it is a task of its key from then on: it runs again, and
-// is dead after 10 attempts ("locus task"). Its own calls may send others, up to 16 after each other.
+// The sender does not wait, and gets no result. If the call fails, it becomes a task on its key, which is dead after 10
+// attempts ("locus task"). A sent call may send further calls, up to a depth of 16.
 //
-// tx is that of a read-write function. Without an Option, the argument is JSON; Raw and Proto say otherwise. Send needs a
-// cluster at version 2 ("locus upgrade finish").
+// tx must belong to a read-write function. Without an Option, the argument is JSON; Raw and Proto say otherwise. Send
+// needs a cluster at version 2 ("locus upgrade finish").
 func Send[In any](tx Tx, keyspace string, key []byte, function string, in In, options ...Option) error {
 	s, ok := tx.(Sender)
 	if !ok {

@@ -81,11 +81,11 @@ type (
 // the order in which they are merged, depend on how the data is split into ranges.
 //
 // Accumulators are sent between nodes as Range says. As JSON, unexported fields are not kept: they are zero when Merge
-// gets the accumulator. So keep in them only what Add needs while it works. NewRegistry refuses an accumulator that would
-// lose more, unless it has methods of its own that encode it: a struct without any exported field, and an exported field
-// that JSON leaves out, because of its tag `json:"-"`, of another field with its name, or of an embedded type such as
-// time.Time whose methods encode the whole struct. A text that is not UTF-8 fails the run: keep such bytes in a []byte, or
-// write them in hex.
+// gets the accumulator. So keep in them only what Add needs while it works. NewRegistry refuses an accumulator that
+// would lose more, unless it has methods of its own that encode it: a struct without any exported field, and an
+// exported field that JSON leaves out, because of its tag `json:"-"`, of another field with its name, or of an embedded
+// type such as time.Time whose methods encode the whole struct. A string that is not UTF-8 fails the run: keep such
+// bytes in a []byte, or write them in hex.
 type Aggregate[In, Acc, Out any] = shape.Aggregate[In, Acc, Out]
 
 // The kinds of functions.
@@ -106,8 +106,8 @@ const (
 
 // JSON encodes arguments and results as encoding/json does. It is the default codec.
 //
-// In JSON every text is UTF-8. A call fails if its argument, result or output has a text with other bytes, such as some
-// keys have, because JSON would replace them. Keep them in a []byte, which JSON carries as base64, or use Raw.
+// JSON strings must be UTF-8. A call fails if its argument, result or output has a string with other bytes, such as a
+// binary key, because JSON would corrupt it. Keep them in a []byte, which JSON carries as base64, or use Raw.
 //
 // A number in an any is a float64. Only an integer that a float64 would change, which is above 2^53, is a json.Number. The
 // same holds for accumulators.

@@ -30,7 +30,7 @@ type Options struct {
 	Argument []byte
 	// Records are the data, in any order. If several have the same key, the last one counts.
 	Records []Record
-	// Expires tells when records expire, by their keys. Those that have expired by Now don't exist.
+	// Expires maps keys to expiry times. Records that have expired by Now don't exist.
 	Expires map[string]time.Time
 	// Parts is the number of ranges that the records are divided into for a range function. Default 3. There
 	// are never more parts than records.

@@ -181,7 +181,7 @@ type Table struct {
 	kinds  []types  // for each equality, the classes of the values that the source has
 }
 
-// NewTable returns an empty table for a join, with room for so many rows, which have size bytes in outputs.
+// NewTable returns an empty table for a join, with capacity for the given number of rows and total size in bytes.
 func (p *Pipeline) NewTable(join int, rows, size uint64) *Table {
 	return &Table{rows: make([]byte, 0, size), starts: make([]uint32, 0, rows), kinds: make([]types, len(p.plan.joins[join].probes))}
 }

@@ -36,7 +36,7 @@ type Scan struct {
 const directShare = 16
 
 // NewScan returns a scan of the pipeline's records. It has a table for each join. When its groups take more than memory, it
-// emits them and begins anew.
+// emits them and starts over.
 func (p *Pipeline) NewScan(tables []*Table, memory int, emit Emit) *Scan {
 	s := &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(p.plan), tables: tables, probes: make([][]byte, len(tables)), memory: memory}
 	s.a.record.partners = make([]partner, len(tables))
@@ -361,7 +361,7 @@ func (r *rows) appendRecord(dst []byte) []byte {
 	return append(dst, '}')
 }
 
-// Unwrap returns the key and the value in the target of a row that a pipeline with a top has made for a keyspace.
+// Unwrap returns the target key and value of a row from a top-N pipeline that writes to a keyspace.
 func Unwrap(row []byte) (key, value []byte, err error) {
 	d := decoder{b: row}
 	if hasKey := d.byte() != 0; !hasKey {

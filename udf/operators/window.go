@@ -69,7 +69,7 @@ func (p *plan) checkWindowNames() error {
 
 // Placed says where a record belongs.
 type Placed struct {
-	// Path names the record's group in keys: each of its values, followed by a slash. A text and a number that are written alike
+	// Path names the record's group in keys: each of its values, followed by a slash. A string and a number that print alike
 	// have the same path.
 	Path []byte
 	// Group has the members of a JSON object that name the group, each followed by a comma.
