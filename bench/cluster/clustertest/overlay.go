@@ -1,11 +1,10 @@
 package clustertest
 
 import (
-	"encoding/json"
-	"os"
 	"path/filepath"
-	"strings"
 	"testing"
+
+	"github.com/locuskv/locus/internal/mutation"
 )
 
 // Break is a bug to introduce into a source file: it replaces Right by Wrong.
@@ -17,30 +16,9 @@ type Break struct{ Right, Wrong string }
 func Overlay(t testing.TB, file, more string, breaks ...Break) string {
 	t.Helper()
 	path := filepath.Join(moduleRoot(t), filepath.FromSlash(file))
-	source, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := string(source)
+	var edits []mutation.Edit
 	for _, b := range breaks {
-		if n := strings.Count(text, b.Right); n != 1 {
-			t.Fatalf("%s has %q %d times, not once: it has changed", file, b.Right, n)
-		}
-		text = strings.Replace(text, b.Right, b.Wrong, 1)
+		edits = append(edits, mutation.Edit{File: path, Old: b.Right, New: b.Wrong})
 	}
-	text += "\n" + more + "\n"
-	dir := t.TempDir()
-	broken := filepath.Join(dir, filepath.Base(file))
-	if err := os.WriteFile(broken, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {path: broken}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	name := filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(name, overlay, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return name
+	return mutation.Overlay(t, append(edits, mutation.Edit{File: path, New: more})...)
 }
