@@ -1,0 +1,132 @@
+package locustest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/guestcache"
+)
+
+// timeout limits a start and each request of Cluster.DB. It is long so that a busy machine does not fail a test.
+const timeout = 2 * time.Minute
+
+// Cluster is one or more nodes in this process. Parallel tests may share it, as long as none of them restarts a node.
+type Cluster struct {
+	// DB is a client that knows all nodes. Close closes it.
+	DB *client.DB
+	// Nodes lists the nodes in the order in which they joined.
+	Nodes []*Node
+
+	dir       string
+	keyspaces atomic.Uint64 // how many keyspaces Keyspace has created
+}
+
+// Node is a member of a Cluster. Its Stop method shuts it down, and Restart brings it back.
+type Node struct {
+	*server.Node
+	// Options are used by the next Restart.
+	Options server.Options
+}
+
+// Start starts a cluster and waits until every range has its replicas and a leaseholder. ctx limits only the start. The
+// caller must call Close. Start is meant for TestMain and for examples; tests use [New].
+func Start(ctx context.Context, options ...Option) (*Cluster, error) {
+	cfg := config{nodes: 1}
+	for _, option := range options {
+		option(&cfg)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	c := &Cluster{}
+	if err := c.start(ctx, cfg); err != nil {
+		return nil, errors.Join(fmt.Errorf("locustest: %w", err), c.Close())
+	}
+	return c, nil
+}
+
+func (c *Cluster) start(ctx context.Context, cfg config) error {
+	if cfg.nodes < 1 {
+		return fmt.Errorf("a cluster needs at least one node, not %d", cfg.nodes)
+	}
+	functions, err := udf.NewRegistry(cfg.functions...)
+	if err != nil {
+		return err
+	}
+	if c.dir, err = os.MkdirTemp("", "locustest-"); err != nil {
+		return err
+	}
+	for i := range cfg.nodes {
+		// With port 0, the kernel could give the ports of a stopped node to another socket.
+		addrs, err := child.FreeAddresses(3)
+		if err != nil {
+			return err
+		}
+		o := server.Options{
+			Data: filepath.Join(c.dir, fmt.Sprint(i)), CompiledDir: os.Getenv(guestcache.Variable), MinFreeBytes: 1,
+			Listen: addrs[0], GossipListen: addrs[1], HTTPListen: addrs[2], Join: c.Addrs(), Insecure: true,
+			TickInterval: 30 * time.Millisecond, HeartbeatInterval: 100 * time.Millisecond,
+			Functions: functions, Logger: slog.New(slog.DiscardHandler),
+		}
+		for _, change := range cfg.configure {
+			change(i, &o)
+		}
+		node, err := server.Start(ctx, o)
+		if err != nil {
+			return fmt.Errorf("start node %d: %w", i, err)
+		}
+		c.Nodes = append(c.Nodes, &Node{Node: node, Options: o})
+	}
+	if c.DB, err = client.Open(ctx, client.Options{Addrs: c.Addrs(), Timeout: timeout}); err != nil {
+		return err
+	}
+	return c.WaitHealthy(ctx)
+}
+
+// Addrs returns the gRPC addresses of all nodes, including stopped ones, for client.Options.
+func (c *Cluster) Addrs() []string {
+	var addrs []string
+	for _, n := range c.Nodes {
+		addrs = append(addrs, n.Addr())
+	}
+	return addrs
+}
+
+// WaitHealthy waits until all nodes are up, and every range has its replicas and a leaseholder.
+func (c *Cluster) WaitHealthy(ctx context.Context) error {
+	_, err := health.Await(ctx, health.WithHeartbeats(c.DB.Status, c.DB.Nodes), uint64(len(c.Nodes)))
+	return err
+}
+
+// Close closes the client, stops the nodes and removes their data.
+func (c *Cluster) Close() (err error) {
+	if c.DB != nil {
+		err = c.DB.Close()
+	}
+	for _, n := range c.Nodes {
+		err = errors.Join(err, n.Stop(context.Background()))
+	}
+	return errors.Join(err, os.RemoveAll(c.dir))
+}
+
+// Restart stops the node if it is running, and starts it again with the same data and addresses.
+func (n *Node) Restart(ctx context.Context) error {
+	if err := n.Stop(ctx); err != nil {
+		return err
+	}
+	node, err := server.Start(ctx, n.Options)
+	if err == nil {
+		n.Node = node
+	}
+	return err
+}

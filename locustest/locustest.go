@@ -1,0 +1,73 @@
+// Package locustest runs Locus inside a test process, as net/http/httptest does for HTTP servers.
+//
+//	db := locustest.New(t).DB                    // one node
+//	c := locustest.New(t, locustest.Nodes(3))    // a cluster that survives the loss of a node
+//
+// The nodes are real: they replicate with Raft, store their data in a temporary directory, and listen on loopback ports
+// without TLS. They differ from the defaults of package server only in that they tick and send heartbeats more often,
+// discard their log, and do not insist on free disk space.
+//
+// Tests that do not stop nodes can share a cluster: call [Start] in TestMain, and give each test its own keyspace with
+// [Cluster.Keyspace]. To kill processes or cut network links, use package bench/cluster instead.
+package locustest
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/udf"
+)
+
+// Option configures a cluster.
+type Option func(*config)
+
+type config struct {
+	nodes     int
+	functions []udf.Function
+	configure []func(node int, o *server.Options)
+}
+
+// Nodes sets the number of nodes. The default is 1.
+func Nodes(n int) Option { return func(c *config) { c.nodes = n } }
+
+// Functions registers native functions on every node.
+func Functions(functions ...udf.Function) Option {
+	return func(c *config) { c.functions = append(c.functions, functions...) }
+}
+
+// Configure calls change with the options of each node before its first start. Nodes are numbered from 0.
+func Configure(change func(node int, o *server.Options)) Option {
+	return func(c *config) { c.configure = append(c.configure, change) }
+}
+
+// New is [Start] for a test: it fails the test if the cluster does not start, and closes the cluster when the test ends.
+func New(t testing.TB, options ...Option) *Cluster {
+	t.Helper()
+	c, err := Start(t.Context(), options...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			t.Errorf("locustest: close the cluster: %v", err)
+		}
+	})
+	return c
+}
+
+// Keyspace creates an empty keyspace with a unique name, split into ranges at the given keys. The keyspace exists until
+// the cluster is closed.
+func (c *Cluster) Keyspace(t testing.TB, splitAt ...string) *client.Keyspace {
+	t.Helper()
+	var o client.KeyspaceOptions
+	for _, key := range splitAt {
+		o.SplitAt = append(o.SplitAt, []byte(key))
+	}
+	name := fmt.Sprint("test", c.keyspaces.Add(1))
+	if err := c.DB.CreateKeyspace(t.Context(), name, o); err != nil {
+		t.Fatalf("locustest: create a keyspace: %v", err)
+	}
+	return c.DB.Keyspace(name)
+}
