@@ -1,0 +1,175 @@
+package docs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/udf"
+)
+
+var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
+
+// TestClientGuideShowsTestedCode checks that every Go block of the client guide appears verbatim in this file.
+func TestClientGuideShowsTestedCode(t *testing.T) {
+	guide, err := os.ReadFile("guide/go-client.md")
+	require.NoError(t, err)
+	source, err := os.ReadFile("client_test.go")
+	require.NoError(t, err)
+	blocks := goBlock.FindAllStringSubmatch(string(guide), -1)
+	require.NotEmpty(t, blocks)
+	for _, m := range blocks {
+		if !strings.Contains(string(source), m[1]) {
+			t.Errorf("this block of guide/go-client.md is not in client_test.go:\n%s", m[1])
+		}
+	}
+}
+
+// TestClientGuide runs the code of the client guide against a node.
+func TestClientGuide(t *testing.T) {
+	ctx, db := t.Context(), startNode(t)
+	grouped := client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}}
+	require.NoError(t, db.CreateKeyspace(ctx, "shop", grouped))
+	ks, shop := db.Keyspace("default"), db.Keyspace("shop")
+
+	require.NoError(t, logIn(ctx, ks, "token", "ann"))
+	for token, want := range map[string]string{"token": "ann", "unknown": "anonymous"} {
+		user, err := currentUser(ctx, ks, token)
+		require.NoError(t, err)
+		require.Equal(t, want, user)
+	}
+
+	require.NoError(t, load(ctx, shop, map[string][]byte{"ann/cart": []byte("mug"), "ann/order/000001": []byte("tea")}))
+	require.NoError(t, checkOut(ctx, shop, "ann", 2, []byte("mug")))
+	require.ErrorAs(t, checkOut(ctx, shop, "ann", 2, []byte("again")), new(*client.ConditionError))
+	_, err := shop.Get(ctx, []byte("ann/cart"))
+	require.ErrorIs(t, err, client.ErrNotFound)
+	orders, err := latestOrders(ctx, shop, "ann")
+	require.NoError(t, err)
+	require.Equal(t, []string{"mug", "tea"}, orders)
+
+	from, to := shop.Key([]byte("ann/order/000001")), ks.Key([]byte("archived"))
+	require.NoError(t, move(ctx, db, from, to))
+	require.ErrorIs(t, move(ctx, db, from, to), client.ErrNotFound)
+	archived, err := ks.Get(ctx, []byte("archived"))
+	require.NoError(t, err)
+	require.Equal(t, "tea", string(archived.Value))
+
+	for before := range int64(2) {
+		visits, err := countVisit(ctx, ks, "/home")
+		require.NoError(t, err)
+		require.Equal(t, before+1, visits)
+	}
+}
+
+// The rest of this file is the code that the guide shows.
+
+func connect(ctx context.Context, addrs []string) (*client.DB, error) {
+	return client.Open(ctx, client.Options{
+		Addrs:   addrs,           // one or more nodes, such as "127.0.0.1:7400"
+		Timeout: 5 * time.Second, // for operations whose context has no deadline
+	})
+}
+
+func logIn(ctx context.Context, sessions *client.Keyspace, token, user string) error {
+	_, err := sessions.Put(ctx, []byte(token), []byte(user), client.TTL(30*time.Minute))
+	return err
+}
+
+func currentUser(ctx context.Context, sessions *client.Keyspace, token string) (string, error) {
+	item, err := sessions.Get(ctx, []byte(token))
+	if errors.Is(err, client.ErrNotFound) { // never written, deleted or expired
+		return "anonymous", nil
+	}
+	return string(item.Value), err
+}
+
+func claim(ctx context.Context, seats *client.Keyspace, seat, user string) (owner string, err error) {
+	_, err = seats.Put(ctx, []byte(seat), []byte(user), client.IfAbsent())
+	if taken, ok := errors.AsType[*client.ConditionError](err); ok {
+		return string(taken.Current.Value), nil
+	}
+	return user, err
+}
+
+func latestOrders(ctx context.Context, shop *client.Keyspace, user string) ([]string, error) {
+	var orders []string
+	span := shop.Prefix([]byte(user + "/order/"))
+	for item, err := range shop.Scan(ctx, span, client.Reverse(), client.Limit(10)) {
+		if err != nil {
+			return nil, err
+		}
+		orders = append(orders, string(item.Value))
+	}
+	return orders, nil
+}
+
+func checkOut(ctx context.Context, shop *client.Keyspace, user string, number int, order []byte) error {
+	var b client.Batch
+	b.Put(fmt.Appendf(nil, "%s/order/%06d", user, number), order, client.IfAbsent())
+	b.Delete([]byte(user + "/cart"))
+	_, err := shop.Apply(ctx, shop.Group([]byte(user+"/")), &b)
+	return err
+}
+
+func move(ctx context.Context, db *client.DB, from, to client.Key) error {
+	_, err := db.Transact(ctx, func(tx *client.Tx) error {
+		item, err := tx.Get(from)
+		if err != nil {
+			return err // nothing is written
+		}
+		tx.Delete(from)
+		tx.Put(to, item.Value)
+		return nil
+	})
+	return err
+}
+
+func load(ctx context.Context, ks *client.Keyspace, records map[string][]byte) error {
+	w := ks.BulkWriter(ctx, client.BulkOptions{})
+	for key, value := range records {
+		if w.Put([]byte(key), value) != nil {
+			break // Close returns the error
+		}
+	}
+	return w.Close()
+}
+
+var counter = client.NewFunc[int64, int64]("counter")
+
+func countVisit(ctx context.Context, ks *client.Keyspace, url string) (int64, error) {
+	return counter.Call(ctx, ks.Key([]byte(url)), 1)
+}
+
+func startNode(t *testing.T) *client.DB {
+	registry, err := udf.NewRegistry(functions.All()...) // your native functions; these are examples/functions
+	require.NoError(t, err)
+	node, err := server.Start(t.Context(), server.Options{
+		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Functions: registry,
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, node.Stop(context.Background())) })
+	db, err := connect(t.Context(), []string{node.Addr()})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db
+}
+
+func TestFirstClaimWins(t *testing.T) {
+	seats := startNode(t).Keyspace("default")
+	for _, user := range []string{"ann", "bob"} {
+		owner, err := claim(t.Context(), seats, "12A", user)
+		require.NoError(t, err)
+		require.Equal(t, "ann", owner)
+	}
+}
