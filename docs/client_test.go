@@ -14,8 +14,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
-	"github.com/locuskv/locus/server"
-	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/locustest"
 )
 
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
@@ -37,7 +36,10 @@ func TestClientGuideShowsTestedCode(t *testing.T) {
 
 // TestClientGuide runs the code of the client guide against a node.
 func TestClientGuide(t *testing.T) {
-	ctx, db := t.Context(), startNode(t)
+	ctx := t.Context()
+	db, err := connect(ctx, locustest.New(t, locustest.Functions(functions.All()...)).Addrs())
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	grouped := client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}}
 	require.NoError(t, db.CreateKeyspace(ctx, "shop", grouped))
 	ks, shop := db.Keyspace("default"), db.Keyspace("shop")
@@ -52,7 +54,7 @@ func TestClientGuide(t *testing.T) {
 	require.NoError(t, load(ctx, shop, map[string][]byte{"ann/cart": []byte("mug"), "ann/order/000001": []byte("tea")}))
 	require.NoError(t, checkOut(ctx, shop, "ann", 2, []byte("mug")))
 	require.ErrorAs(t, checkOut(ctx, shop, "ann", 2, []byte("again")), new(*client.ConditionError))
-	_, err := shop.Get(ctx, []byte("ann/cart"))
+	_, err = shop.Get(ctx, []byte("ann/cart"))
 	require.ErrorIs(t, err, client.ErrNotFound)
 	orders, err := latestOrders(ctx, shop, "ann")
 	require.NoError(t, err)
@@ -151,22 +153,8 @@ func countVisit(ctx context.Context, ks *client.Keyspace, url string) (int64, er
 	return counter.Call(ctx, ks.Key([]byte(url)), 1)
 }
 
-func startNode(t *testing.T) *client.DB {
-	registry, err := udf.NewRegistry(functions.All()...) // your native functions; these are examples/functions
-	require.NoError(t, err)
-	node, err := server.Start(t.Context(), server.Options{
-		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Functions: registry,
-	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, node.Stop(context.Background())) })
-	db, err := connect(t.Context(), []string{node.Addr()})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return db
-}
-
 func TestFirstClaimWins(t *testing.T) {
-	seats := startNode(t).Keyspace("default")
+	seats := locustest.New(t).Keyspace(t)
 	for _, user := range []string{"ann", "bob"} {
 		owner, err := claim(t.Context(), seats, "12A", user)
 		require.NoError(t, err)
