@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/internal/tail"
 )
 
@@ -62,7 +63,7 @@ type outcome struct {
 	bytes        int
 	deletes      int
 	deletedBytes uint64 // exact for a sweep, otherwise estimated
-	applied      appliedState
+	applied      storefmt.AppliedState
 	seq          ids.Seq
 	desc         *topology.Descriptor // nil if the entry did not change it
 	locks        *locks.Table         // after the entry
@@ -85,7 +86,7 @@ func (a *applier) entries(r *Replica, m *raftpb.Message) {
 		items[i] = applyItem{r: r, entry: e, committed: now}
 	}
 	items[len(items)-1].responses = m.GetResponses()
-	a.s.metrics.commit(len(items))
+	a.s.metrics.commits.Add(uint64(len(items)))
 	a.push(items...)
 }
 
@@ -256,7 +257,7 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 	if !o.accepted {
 		o.conf = nil
 	}
-	ops = append(ops, engine.Op{Key: localKey(r.id, suffixApplied), Value: st.encode()})
+	ops = append(ops, engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixApplied), Value: st.Encode()})
 	r.apply.state, o.applied = st, st
 	return o, ops, nil
 }
@@ -272,7 +273,7 @@ func (a *applier) raiseFormat(to version.Number) error {
 }
 
 // effects returns the engine writes of an accepted entry, and updates the applied state and the outcome.
-func (a *applier) effects(r *Replica, be *entry.Batch, st *appliedState, o *outcome) ([]engine.Op, error) {
+func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState, o *outcome) ([]engine.Op, error) {
 	invariant.Check(be.TS > st.TS && be.TS > st.Closed, "range %s: entry timestamp %s after %s, closed %s (I4, I5)", r.id, be.TS, st.TS, st.Closed)
 	invariant.Check(be.Closed >= st.Closed && be.Closed <= be.TS, "range %s: entry closes %s after %s", r.id, be.Closed, st.Closed)
 	a.s.clock.Advance(be.TS)
@@ -280,13 +281,13 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *appliedState, o *outc
 	ops := make([]engine.Op, 0, len(be.Local)+len(be.Data)+len(be.Records)+4)
 	for i := range be.Local {
 		w := &be.Local[i]
-		ops = append(ops, engine.Op{Key: localKey(r.id, w.Suffix...), Value: w.Value, Delete: w.Value == nil})
+		ops = append(ops, engine.Op{Key: storefmt.LocalKey(r.id, w.Suffix...), Value: w.Value, Delete: w.Value == nil})
 	}
 	before := *st
 	buf := make([]byte, 0, o.bytes+len(be.Data)*(1+engine.MaxHeaderLen)) // for all keys and values
 	for i := range be.Data {
 		w, start := &be.Data[i], len(buf)
-		buf = append(append(buf, prefixData), w.Key...)
+		buf = append(append(buf, storefmt.PrefixData), w.Key...)
 		op := engine.Op{Key: slices.Clip(buf[start:]), Delete: w.Delete}
 		if w.Delete {
 			o.deletes++
@@ -305,7 +306,7 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *appliedState, o *outc
 	if sweep := be.Sweep; sweep != nil {
 		st.Expiries, st.Swept, st.Bytes = sweep.Left, true, before.Bytes-min(before.Bytes, sweep.Bytes)
 		o.deletedBytes = sweep.Bytes
-		a.s.agendas.sweeper.deleted.Add(uint64(o.deletes))
+		a.s.dueQueues.sweeper.deleted.Add(uint64(o.deletes))
 	} else if o.deletes > 0 {
 		o.deletedBytes = uint64(o.deletes) * r.recordSize(&before)
 	}
@@ -317,17 +318,17 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *appliedState, o *outc
 		} else {
 			st.Bytes += size
 		}
-		ops = append(ops, engine.Op{Key: recordKey(w.Key), Value: w.Value, Delete: w.Value == nil})
+		ops = append(ops, engine.Op{Key: storefmt.RecordKey(w.Key), Value: w.Value, Delete: w.Value == nil})
 	}
 	if be.Kind == entry.KindBatch {
 		return ops, nil
 	}
-	left, right, err := decodeChange(be.Payload)
+	left, right, err := storefmt.DecodeChange(be.Payload)
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: range %s: descriptor change: %w", r.id, err)
 	}
 	r.apply.desc, o.desc = left, left
-	ops = append(ops, engine.Op{Key: localKey(r.id, suffixDescriptor), Value: encodeDescriptor(left)})
+	ops = append(ops, engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixDescriptor), Value: storefmt.EncodeDescriptor(left)})
 	if right != nil {
 		o.child = &childRange{desc: right, parentIndex: st.Index}
 	}
@@ -378,7 +379,7 @@ func (a *applier) publish(o *outcome, last bool) {
 	a.s.metrics.applying.Observe(a.s.opts.Stopwatch() - o.committed)
 	refused := o.entry != nil && !o.accepted
 	if o.accepted {
-		r.agenda.applied(o.entry.Records) // before the commands are answered, because those who act on records rely on it
+		r.dueQueue.applied(o.entry.Records) // before the commands are answered, because those who act on records rely on it
 		a.s.acknowledge(r.seq.onAccepted(o.entry.Term, o.entry.Base, o.committed))
 		r.wakeTaskWaiters(o.entry.Records)
 		a.s.wakeFeeds(woken)
@@ -419,7 +420,7 @@ func (r *Replica) applied(o *outcome, refused bool) {
 		r.sendDeferredCommits()
 	}
 	if o.child != nil && r.snapshot().leaseholder {
-		r.agenda.begin() // the child's tasks and messages must not count for the limit of this range (rule Q4)
+		r.dueQueue.begin() // the child's tasks and messages must not count for the limit of this range (rule Q4)
 	}
 	r.maybeBecomeLeaseholder()
 	r.seq.schedule()

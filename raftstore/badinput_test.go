@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
 func is[E error](err error) bool {
@@ -238,7 +239,7 @@ func TestBadRaftMessages(t *testing.T) {
 			f(m)
 		}
 		return &locuspb.RaftEnvelope{
-			RangeId: uint64(testRange), FromReplica: uint64(from), ToReplica: uint64(self), FromStore: uint64(lead.id), ToStore: uint64(follower.id), Message: mustMarshal(m),
+			RangeId: uint64(testRange), FromReplica: uint64(from), ToReplica: uint64(self), FromStore: uint64(lead.id), ToStore: uint64(follower.id), Message: storefmt.MustMarshal(m),
 		}
 	}
 	edit := func(e *locuspb.RaftEnvelope, f func(*locuspb.RaftEnvelope)) *locuspb.RaftEnvelope { f(e); return e }
@@ -284,7 +285,7 @@ func TestBadRaftMessages(t *testing.T) {
 		back.ToStore, back.FromStore = uint64(lead.id), uint64(follower.id)
 		if m, err := decodeMessage(e.Message); err == nil && e.ToReplica == uint64(self) && e.FromReplica == uint64(from) {
 			m.To, m.From = m.From, m.To
-			back.ToReplica, back.FromReplica, back.Message = m.GetTo(), m.GetFrom(), mustMarshal(m)
+			back.ToReplica, back.FromReplica, back.Message = m.GetTo(), m.GetFrom(), storefmt.MustMarshal(m)
 			lead.HandleRaft(follower.id, []*locuspb.RaftEnvelope{back})
 		}
 		c.settle()
@@ -319,7 +320,7 @@ func TestBadSnapshots(t *testing.T) {
 		}
 		f(h, m)
 		if h.Envelope != nil && h.Envelope.Message == nil {
-			h.Envelope.Message = mustMarshal(m)
+			h.Envelope.Message = storefmt.MustMarshal(m)
 		}
 		return h
 	}
@@ -345,13 +346,13 @@ func TestBadSnapshots(t *testing.T) {
 			t.Errorf("%s was accepted", name)
 		}
 	}
-	st := appliedState{Index: 99, Term: 9, TS: 5}
+	st := storefmt.AppliedState{Index: 99, Term: 9, TS: 5}
 	head := func(f func(*locuspb.SnapshotHead)) []byte {
 		h := &locuspb.SnapshotHead{
-			Format: snapshotFormat, Id: id, Descriptor_: api.DescriptorToProto(desc), Index: 99, Term: 9, AppliedState: st.encode(),
+			Format: snapshotFormat, Id: id, Descriptor_: api.DescriptorToProto(desc), Index: 99, Term: 9, AppliedState: st.Encode(),
 		}
 		f(h)
-		return append([]byte{chunkHead}, mustMarshal(h)...)
+		return append([]byte{chunkHead}, storefmt.MustMarshal(h)...)
 	}
 	good := head(func(*locuspb.SnapshotHead) {})
 	record := func(k []byte) []byte {
@@ -361,22 +362,22 @@ func TestBadSnapshots(t *testing.T) {
 	for name, chunks := range map[string][][]byte{
 		"nothing":             {},
 		"an empty chunk":      {{}},
-		"no head":             {record(dataKey(key("x")))},
+		"no head":             {record(storefmt.DataKey(key("x")))},
 		"a head of garbage":   {{chunkHead, 0xff}},
 		"another head":        {head(func(h *locuspb.SnapshotHead) { h.Id = make([]byte, 16) })},
 		"another format":      {head(func(h *locuspb.SnapshotHead) { h.Format = 9 })},
 		"another position":    {head(func(h *locuspb.SnapshotHead) { h.Index = 98 })},
 		"no state":            {head(func(h *locuspb.SnapshotHead) { h.AppliedState = nil })},
 		"two heads":           {good, good},
-		"no end":              {good, record(dataKey(key("x")))},
-		"a wrong count":       {good, record(dataKey(key("x"))), end(2)},
+		"no end":              {good, record(storefmt.DataKey(key("x")))},
+		"a wrong count":       {good, record(storefmt.DataKey(key("x"))), end(2)},
 		"a short end":         {good, {chunkEnd, 0}},
-		"more after the end":  {good, end(0), record(dataKey(key("x")))},
+		"more after the end":  {good, end(0), record(storefmt.DataKey(key("x")))},
 		"an unknown chunk":    {good, {99}},
 		"torn records":        {good, {chunkRecords, 9, 1}},
-		"a key outside":       {good, record(dataKey(keys.Layout{ID: 9}.Encode([]byte("x"))))},
+		"a key outside":       {good, record(storefmt.DataKey(keys.Layout{ID: 9}.Encode([]byte("x"))))},
 		"an empty key":        {good, record(nil)},
-		"another range's own": {good, record(localKey(1, suffixApplied))},
+		"another range's own": {good, record(storefmt.LocalKey(1, storefmt.SuffixApplied))},
 	} {
 		sink, err := n.BeginSnapshot(header(func(*locuspb.SnapshotHeader, *raftpb.Message) {}))
 		c.must(err)

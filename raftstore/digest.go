@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
 // Digest is for tests; live ranges are compared by DigestRange. It returns a SHA-256 over a replica's replicated state:
@@ -28,10 +29,10 @@ func (s *Store) Digest(id ids.RangeID) ([]byte, error) {
 	r.mu.RUnlock()
 	defer s.holds.Release(seq)
 	h := sha256.New()
-	h.Write(st.applied.encode())
-	h.Write(encodeDescriptor(st.desc))
+	h.Write(st.applied.Encode())
+	h.Write(storefmt.EncodeDescriptor(st.desc))
 	var size [8]byte
-	spans := append([]keys.Span{localSpan(id, suffixSession), dataSpan(st.desc.Span)}, recordSpans(st.desc.Span)...)
+	spans := append([]keys.Span{storefmt.LocalSpan(id, storefmt.SuffixSession), storefmt.DataSpan(st.desc.Span)}, storefmt.RecordSpans(st.desc.Span)...)
 	for _, span := range spans {
 		it := s.engine.NewIterator(engine.IterOptions{Span: span, Seq: seq})
 		for ; it.Valid(); it.Next() {

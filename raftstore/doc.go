@@ -29,31 +29,33 @@
 //	                |
 //	             readers (QueueRead, QueueReadCall): engine at the range's visible sequence
 //
-// Where to start reading:
+// # Files
 //
-//   - the path of a write: sequencer.go, driver.go, logwriter.go, apply.go
-//   - the content of a Raft entry: internal/entry
-//   - commands that arrive twice: internal/session
-//   - splits: split.go
-//   - snapshots: snapshot.go, ingest.go
-//   - checkpoints and recovery: checkpoint.go, recover.go
-//   - the removal of a replica: retire.go, destroy.go
-//   - stores whose wall clock is wrong: clocks.go
-//   - the comparison of replicas, and those that differ: rangedigest.go, digestqueue.go, damage.go
-//   - how long old versions are kept: retain.go, internal/retention
-//   - records that a leaseholder acts on when they are due: keyrecords.go, agenda.go
-//   - requests that wait for a task, and the number of dead tasks: taskwait.go, deadtasks.go
-//   - transactions: transact.go, commit.go, lock.go, unlock.go, internal/footprint, internal/locks
-//   - commands and reads that meet their locks: aside.go, asof.go, lockwait.go
-//   - change feeds: feed.go, feedpage.go, feedwait.go, internal/tail
-//   - triggers, schedules and windows: follow.go, trigger.go, causes.go, unread.go, schedule.go, window.go
+// To follow a write, read store_requests.go, eval_sequencer.go, eval_batch.go, raft_ready.go, raft_logwriter.go and
+// apply.go. The prefix of a file names its subsystem; the packages in parentheses are under internal/.
 //
-// # Locks
+//	store     request dispatch, recovery, checkpoints, clocks, admission control (storefmt, clockoffset, flow, stall)
+//	executor  worker pools and timers (workers)
+//	raft      the Ready loop, inbound messages, the log, quiescence, leadership transfer
+//	replica   a replica's state and size, splits, membership changes, removal
+//	snapshot  sending, receiving and ingesting snapshots
+//	eval      the sequencer, which turns commands into entries (entry, overlay, session, fairqueue, keyqueue)
+//	read      leases, ReadIndex, read-only calls, the three caches
+//	txn       the transaction coordinator, locks and lock waits (footprint, locks)
+//	job       jobs, tasks, messages, triggers, windows, schedules (keyrecord); they use a batch through evalContext
+//	feed      change feeds (tail)
+//	gc        expiry, retention of old versions, reclaiming disk space (sweep, retention, garbage)
+//	digest    replica comparison and damaged replicas
 //
-// Order: Store.mu, then Replica.mu, then a lock of internal/retention or internal/tail, or feeds.mu.
-// sequencer.mu, Replica.inbox, logWriter.mu,
-// taskWaiters.mu, digests.mu and applier.mu are leaf locks: whoever holds one may take the internal lock of an Executor's queue, and no
-// other.
-// lockWaiters.mu comes before Replica.mu.
-// Order: agendas.mu, then agenda.mu, and no other under them but that of hlc.Clock. Under clockWatch.mu only the lock of hlc.Clock may be taken.
+// # Lock order
+//
+// A lock on the left of an arrow is acquired before those on its right:
+//
+//	Store.mu, lockWaiters.mu, logKeeper.mu -> Replica.mu -> feeds.mu, the locks of internal/retention and internal/tail
+//	Store.mu, logKeeper.mu -> Replica.inbox
+//	dueQueues.mu -> dueQueue.mu
+//
+// The other mutexes are leaves: sequencer.mu, logWriter.mu, applier.mu, taskWaiters.mu, digests.mu, clockWatch.mu,
+// outbox.mu, outgoing.mu, alarms.mu, storeLiveness, quiescent and Store.randMu. The internal locks of an Executor's
+// queues, hlc.Clock, the log and the engine come after all of these.
 package raftstore

@@ -15,8 +15,8 @@ import (
 // therefore need no handover.
 //
 //	request --> the range has reached T? --> read a page --> empty, and there is time left? --> answer
-//	                 ^                       (feedpage.go)              |
-//	                 +----- a change, the time, a lost lead ---- parked (feedwait.go)
+//	                 ^                       (feed_page.go)              |
+//	                 +----- a change, the time, a lost lead ---- parked (feed_wait.go)
 
 // Feed has what a node adds to a request for changes. The zero value adds nothing.
 type Feed struct {

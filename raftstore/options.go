@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/session"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
@@ -228,7 +229,7 @@ func (o *Options) setDefaults() {
 		o.RaiseFormat = func(version.Number) error { return nil }
 	}
 	if o.RetriedChange == nil {
-		o.RetriedChange = func(c *locuspb.Change, _ bool) []byte { return mustMarshal(c) }
+		o.RetriedChange = func(c *locuspb.Change, _ bool) []byte { return storefmt.MustMarshal(c) }
 	}
 	if o.Gate == nil {
 		o.Gate = &version.Gate{}

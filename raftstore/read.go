@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
 // readView is a range at one sequence. It has everything that a read needs of the replica's state, taken in one
@@ -30,7 +31,7 @@ type readView struct {
 	// locks are those of the range at its visible sequence, and at all from locksSince on.
 	locks               *locks.Table
 	visible, locksSince ids.Seq
-	// late has the writes to the span completed that belong to the view and have later sequences, in key order (asof.go).
+	// late has the writes to the span completed that belong to the view and have later sequences, in key order (txn_asof.go).
 	late      []lateWrite
 	completed keys.Span
 }
@@ -73,7 +74,7 @@ func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestam
 	// The search reads the versions of the applied state above the discard sequence, which therefore must not advance
 	// meanwhile.
 	oldest := r.store.holds.AcquireOldest()
-	states := retention.States{Engine: r.store.engine, Records: appliedRecords{}, Undone: r.store.holds.Undone()}
+	states := retention.States{Engine: r.store.engine, Records: storefmt.AppliedRecords{}, Undone: r.store.holds.Undone()}
 	seq, ok, err := r.history.At(states, ts, oldest, s.visible)
 	r.store.holds.Release(oldest)
 	if err != nil {
@@ -268,7 +269,7 @@ func (r *Replica) answerRead(req *locuspb.Request, resp *locuspb.Response, expir
 			return
 		}
 	}
-	r.store.metrics.read()
+	r.store.metrics.reads.Add(1)
 	done(resp)
 }
 
@@ -287,7 +288,7 @@ func (v *readView) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestamp
 
 func (v *readView) record(key []byte) (engine.Value, bool, error) {
 	if len(v.late) > 0 {
-		if late := v.lateIn(keys.KeySpan(dataKey(key))); len(late) > 0 {
+		if late := v.lateIn(keys.KeySpan(storefmt.DataKey(key))); len(late) > 0 {
 			return v.viewOf(late[0].seq).record(key)
 		}
 	}
@@ -323,7 +324,7 @@ func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hl
 	}
 	out := &locuspb.ScanResponse{ReadTimestamp: uint64(v.at)}
 	res, err := packed(engine.ScanOptions{
-		Span: dataSpan(read), Reverse: op.Reverse, Limit: int64(min(op.Limit, math.MaxInt64)), MaxBytes: int64(maxBytes),
+		Span: storefmt.DataSpan(read), Reverse: op.Reverse, Limit: int64(min(op.Limit, math.MaxInt64)), MaxBytes: int64(maxBytes),
 		KeysOnly: op.KeysOnly, Strip: 1,
 		Yield: func(batch []byte) bool {
 			out.Batches = append(out.Batches, batch)

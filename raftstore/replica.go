@@ -16,10 +16,11 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
 // Replica is this store's copy of one range. Four components work on it, each on its own queue: the Raft side
-// (driver.go), the evaluation (sequencer.go), the store's apply queue (apply.go) and readers (read.go). The state that
+// (raft_ready.go), the evaluation (eval_sequencer.go), the store's apply queue (apply.go) and readers (read.go). The state that
 // they share is guarded by mu. A reader copies everything that it needs of that state in one critical section (rule
 // D1).
 type Replica struct {
@@ -45,24 +46,24 @@ type Replica struct {
 	raft raftState
 
 	seq      *sequencer
-	agenda   agenda
+	dueQueue dueQueue
 	dead     deadTasks
 	outgoing outgoing
 	outbox   outbox
-	// transactions runs the coordinators of the transactions whose anchor this range is (transact.go).
+	// transactions runs the coordinators of the transactions whose anchor this range is (txn_coordinator.go).
 	transactions Queue
 
 	// apply is accessed on the apply queue only. It is the state to which the next entry is applied. mu.state.applied
 	// follows once that state is visible to readers.
 	apply struct {
-		state appliedState
+		state storefmt.AppliedState
 		desc  *topology.Descriptor
 		locks *locks.Table
 		// average is the average size of a record as of the counted bytes in averageAt (see recordSize).
 		average, averageAt uint64
 	}
 	history *retention.History
-	// unread is the timestamp from which the triggers and window jobs of the range have yet to read changes; 0: none (unread.go).
+	// unread is the timestamp from which the triggers and window jobs of the range have yet to read changes; 0: none (job_retention.go).
 	unread atomic.Uint64
 
 	// leaseWanted: a read has used the lease since it was last renewed.
@@ -76,7 +77,7 @@ type replicaState struct {
 	desc *topology.Descriptor // nil until the replica is initialized
 	// reserved is the span of an uninitialized replica, as given by the message or snapshot that created it.
 	reserved keys.Span
-	applied  appliedState
+	applied  storefmt.AppliedState
 	measured measured
 	visible  ids.Seq // the effects of applied.Index and of all entries before it are visible at this sequence
 	// locks has the locks of transactions; nil if there are none. It is never changed, and has been the range's table from the
@@ -107,7 +108,7 @@ type replicaState struct {
 	change    replicaChange
 	// gone: the replica was removed for good, and its data is being wiped.
 	gone bool
-	// damaged: a check has found that the replica's state differs from that of a majority (damage.go).
+	// damaged: a check has found that the replica's state differs from that of a majority (digest_damage.go).
 	damaged bool
 	// peers has the stores of replicas that are not in the descriptor (see notePeer).
 	peers map[ids.ReplicaID]ids.StoreID
@@ -115,7 +116,7 @@ type replicaState struct {
 	progress  []ReplicaProgress
 	lastIndex ids.Index
 	// oldest has, for each follower that has reported it to this leader, the oldest timestamp at which the follower can
-	// be read (see replicahistory.go).
+	// be read (see replica_history.go).
 	oldest map[ids.ReplicaID]hlc.Timestamp
 }
 
@@ -125,7 +126,7 @@ func newReplica(s *Store, id ids.RangeID, self ids.ReplicaID) *Replica {
 	r.raft.heardAt = s.started
 	r.mu.state.gen = s.gens.Add(1)
 	r.seq = newSequencer(r)
-	r.agenda.r = r
+	r.dueQueue.r = r
 	return r
 }
 
@@ -288,7 +289,7 @@ type raftState struct {
 	// unheard counts the ticks since then.
 	heardAt time.Duration
 	unheard int
-	// quiesced: the replica does not tick (see quiesce.go). quiesceTicks counts the consecutive ticks for which a
+	// quiesced: the replica does not tick (see raft_quiesce.go). quiesceTicks counts the consecutive ticks for which a
 	// leader had nothing to do.
 	quiesced     bool
 	quiesceTicks int

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
 // A snapshot is a stream of chunks (docs/internals/format.md, "Snapshots"): a head, the records in key order, and an end with
@@ -42,7 +43,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type pinnedSnapshot struct {
 	id      [16]byte
 	desc    *topology.Descriptor
-	applied appliedState
+	applied storefmt.AppliedState
 	seq     ids.Seq
 	// sent: a message with this snapshot was passed to the transport, which releases it. A snapshot that was not sent
 	// is released after the step that requested it.
@@ -102,7 +103,7 @@ func (r *Replica) sendSnapshot(s *replicaState, to ids.StoreID, m *raftpb.Messag
 		return
 	}
 	p.sent = true
-	r.store.metrics.snapshotSent()
+	r.store.metrics.sent.Add(1)
 	header := &locuspb.SnapshotHeader{
 		ClusterId: r.store.opts.ClusterID, Envelope: r.envelope(s, m, to), Id: p.id[:], Descriptor_: api.DescriptorToProto(p.desc),
 	}
@@ -120,7 +121,7 @@ type snapshotReader struct {
 }
 
 func newSnapshotReader(s *Store, p *pinnedSnapshot) *snapshotReader {
-	return &snapshotReader{s: s, p: p, spans: []keys.Span{localSpan(p.desc.ID, suffixSession), dataSpan(p.desc.Span)}}
+	return &snapshotReader{s: s, p: p, spans: []keys.Span{storefmt.LocalSpan(p.desc.ID, storefmt.SuffixSession), storefmt.DataSpan(p.desc.Span)}}
 }
 
 // Next implements SnapshotReader.
@@ -135,9 +136,9 @@ func (sr *snapshotReader) Next() ([]byte, error) {
 		head := &locuspb.SnapshotHead{
 			Format: format, Id: sr.p.id[:], Descriptor_: api.DescriptorToProto(sr.p.desc),
 			Index: uint64(sr.p.applied.Index), Term: uint64(sr.p.applied.Term),
-			AppliedState: sr.p.applied.encode(), Oldest: uint64(sr.p.applied.TS),
+			AppliedState: sr.p.applied.Encode(), Oldest: uint64(sr.p.applied.TS),
 		}
-		return append([]byte{chunkHead}, mustMarshal(head)...), nil
+		return append([]byte{chunkHead}, storefmt.MustMarshal(head)...), nil
 	case 1:
 		chunk, err := sr.records()
 		if err != nil || len(chunk) > 1 {
@@ -151,7 +152,7 @@ func (sr *snapshotReader) Next() ([]byte, error) {
 
 // format returns the format that the snapshot needs. If the range has key records, they become a part of it.
 func (sr *snapshotReader) format() (uint32, error) {
-	spans := recordSpans(sr.p.desc.Span)
+	spans := storefmt.RecordSpans(sr.p.desc.Span)
 	found, err := sr.s.anyIn(spans, sr.p.seq)
 	if err != nil {
 		sr.s.fatal(err)
@@ -224,9 +225,9 @@ func eachRecord(chunk []byte, f func(key, value []byte) error) error {
 }
 
 // decodeSnapshotHead parses the first chunk.
-func decodeSnapshotHead(chunk []byte) (*locuspb.SnapshotHead, *topology.Descriptor, appliedState, error) {
-	fail := func(err error) (*locuspb.SnapshotHead, *topology.Descriptor, appliedState, error) {
-		return nil, nil, appliedState{}, fmt.Errorf("raftstore: snapshot head: %w", err)
+func decodeSnapshotHead(chunk []byte) (*locuspb.SnapshotHead, *topology.Descriptor, storefmt.AppliedState, error) {
+	fail := func(err error) (*locuspb.SnapshotHead, *topology.Descriptor, storefmt.AppliedState, error) {
+		return nil, nil, storefmt.AppliedState{}, fmt.Errorf("raftstore: snapshot head: %w", err)
 	}
 	if len(chunk) == 0 || chunk[0] != chunkHead {
 		return fail(errors.New("not a head"))
@@ -242,7 +243,7 @@ func decodeSnapshotHead(chunk []byte) (*locuspb.SnapshotHead, *topology.Descript
 	if err != nil {
 		return fail(err)
 	}
-	st, err := decodeApplied(head.AppliedState)
+	st, err := storefmt.DecodeApplied(head.AppliedState)
 	if err != nil {
 		return fail(err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/locuskv/locus/raftstore/gapcache"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/raftstore/rowcache"
 	"github.com/locuskv/locus/raftstore/scancache"
@@ -50,7 +51,7 @@ type Store struct {
 	restart     restart
 	recount     recounter
 	deadRounds  recounter // of counting dead tasks
-	agendas     agendas
+	dueQueues   dueQueues
 	waiters     taskWaiters
 	feeds       feeds
 	digests     digests
@@ -102,7 +103,7 @@ type Store struct {
 		tombstones map[ids.RangeID]ids.ReplicaID
 		// dormant has the children of splits that exist in the log and not in the engine: recovery took the engine back
 		// to before the split. Each opens when its parent applies the split again.
-		dormant map[ids.RangeID]groupMeta
+		dormant map[ids.RangeID]storefmt.GroupMeta
 	}
 
 	randMu sync.Mutex
@@ -283,7 +284,7 @@ func (s *Store) Tick() {
 	for _, r := range s.tickQuiesced() {
 		r.post(raftInput{tick: true})
 	}
-	s.tickAgendas()
+	s.tickDueQueues()
 	s.tickWaiters()
 	s.wakeLockWaiters(nil)
 	s.tickAlarms()
@@ -366,7 +367,7 @@ func (s *Store) Range(id ids.RangeID) (RangeInfo, bool) {
 // RememberedBytes returns the size of the records in a span for which results are remembered under a name. Some of
 // these results may not suit a reader.
 func (s *Store) RememberedBytes(span keys.Span, name string) uint64 {
-	return s.scans.Remembered(dataSpan(span), name)
+	return s.scans.Remembered(storefmt.DataSpan(span), name)
 }
 
 // Lookup returns information about the local replica whose span contains a global key.
@@ -405,4 +406,22 @@ func (s *Store) routesFor(req *locuspb.Request) []api.Route {
 		return nil
 	}
 	return s.routesIn(keys.Span{Start: key, End: keys.Next(key)})
+}
+
+// Halt stops the store for good because of a failure that it has not met itself, such as damage that the engine has found
+// in the background. The store answers no more requests. Options.OnFatal is called with err, unless the store has failed
+// before.
+func (s *Store) Halt(err error) { s.fatal(err) }
+
+// failRead stops the store if a read of the engine has failed, and returns the error for the client. A damaged file is
+// this store's alone, so the client retries at another replica. Any other error might stop that replica too.
+func (s *Store) failRead(err error) error {
+	if err == nil {
+		return nil
+	}
+	s.fatal(err)
+	if errors.Is(err, engine.ErrCorrupt) {
+		return &api.UnavailableError{Reason: err.Error()}
+	}
+	return err
 }

@@ -10,39 +10,6 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 )
 
-// Executor runs the steps of a store. Steps of one queue run one after another, in the order in which they were posted.
-// Different queues run concurrently in production, and interleave in a random order under the simulator.
-type Executor interface {
-	NewQueue(kind QueueKind) Queue
-	// Go runs one step on a pool, in no order with any other.
-	Go(kind QueueKind, step func())
-}
-
-// Queue is an unbounded list of steps. Whoever posts the steps must bound their number.
-type Queue interface {
-	Post(step func())
-	// Hand is Post for the last thing that a step does: if the queue has nothing else to do, the step may run before
-	// Hand returns. That saves waking another goroutine. REQUIRES: the caller holds no lock.
-	Hand(step func())
-}
-
-// QueueKind names a pool of workers.
-type QueueKind int
-
-// The pools. A step must never wait for another step of the same pool.
-const (
-	QueueRaft     QueueKind = iota // one queue per replica: the RawNode and the state around it
-	QueueEval                      // one queue per replica: the sequencer's evaluation
-	QueueRead                      // reads run independently of each other; one queue per replica for its transactions
-	QueueLog                       // one queue per store: append to the log and fsync
-	QueueApply                     // one queue per store: writes to the engine
-	QueueDisk                      // one queue per store: engine syncs of checkpoints, snapshot files
-	QueueCall                      // no queue: runs of optimistic calls, independent of each other
-	QueueReadCall                  // no queue: read-only calls, independent of each other
-
-	queueKinds int = iota
-)
-
 // Transport sends messages to other stores. Its methods never block and report no result. Messages that can't be
 // delivered are dropped.
 type Transport interface {
@@ -129,10 +96,10 @@ type RangeInfo struct {
 	// Crowded: sessions that have not ended use about half of the table or more. Commands that may be retried for more
 	// than two minutes may be refused soon. Set on the leaseholder only.
 	Crowded bool
-	// DeadTasks is the number of tasks that have failed too often, as of the last count (deadtasks.go). Set on the
+	// DeadTasks is the number of tasks that have failed too often, as of the last count (job_deadtasks.go). Set on the
 	// leaseholder only.
 	DeadTasks uint64
-	// Settled: replicas that were removed from Descriptor are not needed as voters any more (see retire.go).
+	// Settled: replicas that were removed from Descriptor are not needed as voters any more (see replica_retire.go).
 	Settled bool
 	// Damaged: a check has found that this replica differs from a majority of the voters. It serves nothing (rule O12).
 	Damaged bool

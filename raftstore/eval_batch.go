@@ -1,0 +1,740 @@
+package raftstore
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/footprint"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/session"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// closeLag is the distance between the timestamp of an ordinary entry and the timestamp that it closes. Reads that are
+// at least this stale need no coordination, and commands never wait for them.
+const closeLag = time.Second
+
+// batch is one evaluation: it evaluates some commands on one view, and their writes become one entry.
+type batch struct {
+	q       *sequencer
+	view    *view
+	desc    *topology.Descriptor
+	entry   *entry.Batch
+	answers []answer
+	// at is the position of each key in entry.Data: of several writes to one key only the last remains (rule A5).
+	at map[string]int
+	// sealed says, by position in entry.Data, which writes must not be replaced (eval_postpone.go).
+	sealed []bool
+	// queues: the current command waits behind the postponed commands of its keys. postponed: it has to wait.
+	queues, postponed bool
+	// causes has those of the writes that no client has made, by position in entry.Data.
+	causes map[int]cause
+	// recordsAt is the position of each key record in entry.Records.
+	recordsAt map[string]int
+	// recordWrites counts the writes of key records.
+	recordWrites int
+	// sent are the messages of the call that has just run, and posted counts those that the entry has.
+	sent   []*locuspb.Message
+	posted uint64
+	// deltas are the changes of sessions. order has their ids in the order of their first commands.
+	deltas  map[session.ID]*session.Delta
+	order   []session.ID
+	pending session.Pending // what the deltas add to the session table
+	pruned  bool            // pruneSessions was called
+	// closing: the batch needs an entry even if it writes nothing, because a timestamp has to be closed, or because a
+	// record's expiry was judged by the entry's timestamp, which therefore has to be in the log (rule C7).
+	closing bool
+	// stopped says what the command waits for that has just got ErrLocked. unlocked has the locks that the entry ends.
+	stopped  lockWait
+	unlocked []*locks.Lock
+	bytes    int   // the approximate size of the entry so far
+	failed   error // an error of the engine, which stops the store
+}
+
+// empty says whether the batch needs no entry.
+func (b *batch) empty() bool {
+	e := b.entry
+	return e.Kind == entry.KindBatch && len(e.Data) == 0 && len(e.Local) == 0 && len(e.Records) == 0 && e.Sweep == nil && !b.closing
+}
+
+// command evaluates one command.
+func (b *batch) command(c *command) {
+	if b.failed != nil {
+		return
+	}
+	if c.closeTo != 0 || c.closeNow {
+		b.close(c)
+		return
+	}
+	if c.act != nil {
+		b.act(c)
+		return
+	}
+	if err := b.checkRoute(c.req); err != nil {
+		c.fail(err)
+		return
+	}
+	sess := c.req.Session
+	if c.req.GetCall().GetDryRun() {
+		// A dry run uses its session and number only as the call's id. It neither looks for a result under the number
+		// nor records one, because the real call may have the same number, before or after.
+		sess = nil
+	}
+	if sess != nil && c.task == nil {
+		prior, err := b.q.sessions.Check(sess, b.entry.TS, &b.pending, b.isInternal(c.req))
+		if err != nil {
+			b.freeResults(sess, err)
+			c.fail(err)
+			return
+		}
+		if prior == nil {
+			prior = b.resultInBatch(sess)
+		}
+		if prior != nil {
+			b.answerRetry(c, prior)
+			return
+		}
+	}
+	if c.task != nil {
+		sess = nil // it has the task's id, for Tx.CallID
+		if rec := b.jobs().dueNow(&c.task.dueRecord); rec == nil || rec.Due > b.entry.TS {
+			b.addAnswer(c, &locuspb.Response{})
+			return
+		}
+	}
+	if c.attempt != nil {
+		ok, err := b.validate(c.attempt)
+		if err == ErrLocked {
+			b.block(c)
+			return
+		}
+		if err != nil {
+			b.failed = err
+			return
+		}
+		if !ok {
+			// The call runs again once this batch is answered. By then the writes that it conflicts with are applied,
+			// so that its next snapshot shows them, or they were given up together with this batch.
+			b.addAnswer(&command{done: func(*locuspb.Response) { c.attempt.rerun() }}, &locuspb.Response{})
+			return
+		}
+	}
+	recorded := b.recordWrites
+	b.sent = nil
+	resp, writes, err := b.run(c)
+	if err == ErrLocked {
+		b.block(c)
+		return
+	}
+	if err == nil && len(b.sent) > 0 && c.try == nil { // a commit looks before it writes its messages
+		err = b.q.r.roomFor(c.task != nil)
+	}
+	if c.task != nil && b.failed == nil {
+		err = b.jobs().endTask(c.task, resp, effects{writes, b.sent}, err)
+		resp, writes, b.sent = &locuspb.Response{}, nil, nil
+	}
+	switch {
+	case b.failed != nil:
+		return
+	case err != nil:
+		resp = &locuspb.Response{Error: api.ToProto(err)}
+		if sess.GetRetry() && !asksForRetry(err) && api.CodeOf(err) != api.CodeOverloaded {
+			b.recordResult(sess, session.Refused, refusalOf(c.req, resp.Error))
+		}
+	default:
+		resp.Timestamp, resp.Place = uint64(b.entry.TS), uint32(len(b.answers))
+		// The result of a retry is recorded even if it wrote nothing. An earlier attempt may still arrive, and must not
+		// write anything after the client was told that there was nothing to write.
+		b.post(b.sent, message.Call(c.req).GetKey(), 0)
+		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded {
+			b.add(writes)
+			if resp.GetWrite() != nil {
+				for i := range writes {
+					b.seal(writes[i].Key)
+				}
+			}
+			b.recordResult(sess, session.Applied, resultOf(resp))
+		}
+	}
+	b.addAnswer(c, resp)
+}
+
+// act evaluates a command of the store's own. An error is the answer: whatever the command has written by then stays, so
+// it has to decide before it writes.
+func (b *batch) act(c *command) {
+	resp, err := c.act(b)
+	if b.failed != nil {
+		return
+	}
+	if err == ErrLocked {
+		b.block(c)
+		return
+	}
+	if err != nil {
+		b.addAnswer(c, &locuspb.Response{Error: api.ToProto(err)})
+		return
+	}
+	resp.Timestamp = uint64(b.entry.TS)
+	b.addAnswer(c, resp)
+}
+
+// isInternal says whether a command comes from the cluster itself: it deletes a span, as for a dropped keyspace, or
+// writes to the system range, as the placement driver does. Such commands may exceed the limit of the session table
+// (rule B3), because without them nothing would make room when clients have filled it.
+func (b *batch) isInternal(req *locuspb.Request) bool {
+	return b.q.r.id == ids.SystemRange || req.GetWrite().GetDeleteSpan()
+}
+
+// asksForRetry says whether an error tells the client to send the command again. It must not be recorded as the
+// command's result, or the client would get it for ever.
+func asksForRetry(err error) bool { return api.CodeOf(err) == api.CodeRetry }
+
+// checkRoute refuses a command that was queued at another bounds epoch, or whose first key is in another range (rule
+// B5).
+func (b *batch) checkRoute(req *locuspb.Request) error {
+	if req.BoundsEpoch == b.desc.Epoch.Bounds && b.desc.Span.Contains(message.RoutingKey(req)) {
+		return nil
+	}
+	return &api.EpochMismatchError{Range: b.q.r.id, Routes: b.q.r.store.routesOf(b.desc)}
+}
+
+// full says whether the entry has reached its size limit and takes no further command.
+func (b *batch) full() bool { return b.bytes >= b.q.r.store.opts.MaxEntryBytes }
+
+// addAnswer adds the response that a command gets once the batch's entry is applied. Commands that only read wait for
+// that, too, because they may have seen writes in the overlay (rule A3).
+func (b *batch) addAnswer(c *command, resp *locuspb.Response) {
+	b.answers = append(b.answers, answer{cmd: c, resp: resp})
+}
+
+// close evaluates a command that closes a timestamp.
+func (b *batch) close(c *command) {
+	if c.closeTo >= b.entry.TS {
+		c.fail(&api.ClockOffsetError{Remote: c.closeTo, Local: b.entry.TS})
+		return
+	}
+	b.entry.Closed = max(b.entry.Closed, c.closeTo)
+	if c.closeNow {
+		b.entry.Closed = b.entry.TS
+	}
+	b.closing = true
+	b.addAnswer(c, &locuspb.Response{Timestamp: uint64(b.entry.TS)})
+}
+
+// resultInBatch returns the result of an earlier attempt of the same command in this batch; nil if there is none.
+func (b *batch) resultInBatch(p *locuspb.Session) *session.Result {
+	if d := b.deltas[session.ID(p.Id)]; d != nil {
+		return d.Find(p.Number)
+	}
+	return nil
+}
+
+// answerRetry answers a command that was applied or refused before with its first result. That result may still be in
+// the overlay, so the answer waits for this batch (rule B4).
+func (b *batch) answerRetry(c *command, prior *session.Result) {
+	resp := &locuspb.Response{Timestamp: uint64(prior.TS), Place: prior.Place}
+	var err error
+	switch {
+	case prior.Kind == session.Lost:
+		resp.Error = api.ToProto(api.ErrResultNotKept)
+	case prior.Kind == session.Refused:
+		resp.Error = &locuspb.Error{}
+		err = proto.Unmarshal(prior.Result, resp.Error)
+	case message.Call(c.req) != nil:
+		call := &locuspb.CallResponse{}
+		err = proto.Unmarshal(prior.Result, call)
+		resp.Result = &locuspb.Response_Call{Call: call}
+	case c.req.GetTask() != nil:
+		task := &locuspb.TaskResponse{}
+		err = proto.Unmarshal(prior.Result, task)
+		resp.Result = &locuspb.Response_Task{Task: task}
+	case isCallResult(prior.Result):
+		resp.Error = api.ToProto(&api.InvalidArgumentError{
+			Reason: "the request id belongs to a function call that was applied before; the write did nothing and needs a request id of its own",
+		})
+	default:
+		write := &locuspb.WriteResponse{}
+		err = proto.Unmarshal(prior.Result, write)
+		resp.Result = &locuspb.Response_Write{Write: write}
+	}
+	if err != nil {
+		b.failed = fmt.Errorf("raftstore: session result of range %s: %w", b.q.r.id, err)
+		return
+	}
+	b.addAnswer(c, resp)
+}
+
+// isCallResult says whether a recorded result is a CallResponse with a result: its first field is bytes, which no field
+// of a WriteResponse is. A client that was sent a CallResponse as a WriteResponse could not decode it. It would close
+// the connection, which fails all other requests on it, and send the command again.
+func isCallResult(kept []byte) bool {
+	number, kind, _ := protowire.ConsumeTag(kept)
+	return number == 1 && kind == protowire.BytesType
+}
+
+// freeResults makes room in a full session table. A command that was refused because the table is full still carries
+// its session's floor, below which the client waits for no result.
+func (b *batch) freeResults(p *locuspb.Session, refused error) {
+	var full *api.OverloadedError
+	if !errors.As(refused, &full) {
+		return
+	}
+	b.q.r.store.metrics.crowded.Add(1)
+	if d := b.deltas[session.ID(p.Id)]; d != nil && d.Floor >= p.Floor {
+		return
+	}
+	if b.q.sessions.Frees(session.ID(p.Id), p.Floor) {
+		d := b.delta(session.ID(p.Id))
+		d.Floor = max(d.Floor, p.Floor)
+		b.bytes += session.Overhead
+	}
+}
+
+// delta returns the batch's change of a session.
+func (b *batch) delta(id session.ID) *session.Delta {
+	d := b.deltas[id]
+	if d == nil {
+		if b.deltas == nil {
+			b.deltas = make(map[session.ID]*session.Delta)
+		}
+		d = &session.Delta{}
+		b.deltas[id] = d
+		b.order = append(b.order, id)
+		b.pending.Add(id, session.Overhead)
+	}
+	return d
+}
+
+// resultOf encodes the part of a response that a session keeps for retries.
+func resultOf(resp *locuspb.Response) []byte {
+	if call := resp.GetCall(); call != nil {
+		return storefmt.MustMarshal(call)
+	}
+	if t := resp.GetTask(); t != nil {
+		return storefmt.MustMarshal(t)
+	}
+	if w := resp.GetWrite(); w.SizeVT() > 0 { // a write that tells nothing of what it replaced has an empty result
+		return storefmt.MustMarshal(w)
+	}
+	return nil
+}
+
+// maxKeptResult is the size of the largest result that is kept for a retry (rule B3).
+const maxKeptResult = 4 << 10
+
+// recordResult adds a command's result to its session, for retries. A result above maxKeptResult is not kept (rule B3).
+func (b *batch) recordResult(p *locuspb.Session, kind session.ResultKind, result []byte) {
+	if p == nil {
+		return
+	}
+	d := b.delta(session.ID(p.Id))
+	d.Floor, d.TS = max(d.Floor, p.Floor), max(d.TS, hlc.Timestamp(p.FirstAttempt))
+	if len(result) > maxKeptResult {
+		result = nil
+		if kind == session.Applied {
+			kind = session.Lost
+		} else {
+			result = storefmt.MustMarshal(api.ToProto(&api.InternalError{Reason: "refused; the reason was too long to keep"}))
+		}
+	}
+	r := session.Result{Number: p.Number, Place: uint32(len(b.answers)), Kind: kind, Result: result, TS: b.entry.TS}
+	d.Add(r)
+	b.bytes += session.Overhead + len(result)
+	b.pending.Add(session.ID(p.Id), r.Size())
+}
+
+// droppedPerEntry and droppedPerCommand bound the session records that one entry deletes. A command adds at most one
+// session, so the table shrinks while more sessions have ended than begin.
+const (
+	droppedPerEntry   = 64
+	droppedPerCommand = 2
+)
+
+// pruneSessions makes room in the session table, with a bounded number of deletions per entry. It deletes sessions that
+// have ended, and what clients that have closed do not need any more.
+//
+// It usually runs at the end of a batch that writes anything. Once the table is half full it runs before the commands
+// are evaluated, and its deletions are reason enough for an entry. Otherwise, when all commands are refused because the
+// table is full, nothing would make room.
+func (b *batch) pruneSessions(commands int) {
+	t := b.q.sessions
+	b.pruned = true
+	most := droppedPerEntry + droppedPerCommand*commands
+	writes := t.Expire(b.entry.TS, most)
+	for _, r := range b.q.takeReleased(most - len(writes)) {
+		// A session that has ended, or never wrote to this range, is not in the table.
+		switch {
+		case r.ended:
+			writes = t.Drop(writes, r.id)
+		case t.Frees(r.id, r.floor):
+			d := b.delta(r.id)
+			d.Floor = max(d.Floor, r.floor)
+		}
+	}
+	b.entry.Local = append(b.entry.Local, writes...)
+}
+
+// finish adds the causes of its writes and the changes of sessions to the entry.
+func (b *batch) finish(commands int) {
+	b.recordCauses()
+	if !b.pruned && (len(b.entry.Data) > 0 || len(b.order) > 0) {
+		b.pruneSessions(commands)
+	}
+	for _, id := range b.order {
+		b.entry.Local = append(b.entry.Local, b.q.sessions.Record(id, b.entry.Base, b.deltas[id])...)
+	}
+}
+
+// add puts writes into the entry and the overlay.
+func (b *batch) add(writes []entry.DataWrite) {
+	if b.at == nil {
+		b.at = make(map[string]int)
+	}
+	for _, w := range writes {
+		key := string(w.Key)
+		if i, ok := b.at[key]; ok {
+			invariant.Check(!b.sealed[i], "a version whose timestamp was reported is replaced in its entry (A5)")
+			b.entry.Data[i] = w
+			delete(b.causes, i)
+		} else {
+			b.at[key] = len(b.entry.Data)
+			b.entry.Data, b.sealed = append(b.entry.Data, w), append(b.sealed, false)
+		}
+		b.view.overlay.Put(key, w, b.entry.Timestamp(&w), b.entry.Base)
+		b.bytes += w.Size()
+	}
+}
+
+// run evaluates a command on the view, and returns its response and its writes. It adds only key records and the writes of
+// messages to the batch, and nothing if it fails.
+func (b *batch) run(c *command) (*locuspb.Response, []entry.DataWrite, error) {
+	switch op := c.req.Op.(type) {
+	case *locuspb.Request_Write:
+		return b.write(op.Write, c.req.Session)
+	case *locuspb.Request_Call:
+		if c.attempt != nil {
+			return b.finishAttempt(c.attempt, op.Call.DryRun)
+		}
+		return b.call(c, op.Call)
+	case *locuspb.Request_Task:
+		resp, err := b.jobs().changeTask(op.Task, c.req.Session)
+		return resp, nil, err
+	case *locuspb.Request_Deliver:
+		resp, err := b.jobs().receive(op.Deliver)
+		return resp, nil, err
+	case *locuspb.Request_Settle:
+		resp, err := b.jobs().settleMessage(op.Settle)
+		return resp, nil, err
+	case *locuspb.Request_Transact:
+		return b.commit(c.try)
+	case *locuspb.Request_Lock:
+		resp, err := b.lock(op.Lock)
+		return resp, nil, err
+	case *locuspb.Request_Unlock:
+		return b.unlock(op.Unlock), nil, nil
+	}
+	return nil, nil, &api.InvalidArgumentError{Reason: "the request is not a command"}
+}
+
+func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Response, []entry.DataWrite, error) {
+	resp := &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}
+	if w.DeleteSpan {
+		return b.deleteSpan(w, resp)
+	}
+	if err := b.mayMutate(w); err != nil {
+		return nil, nil, err
+	}
+	if b.q.locks.Len() > 0 {
+		if err := b.mayAccess(claimOf(w)); err != nil {
+			return nil, nil, err
+		}
+	}
+	for _, cond := range w.Conditions {
+		if _, err := b.condition(cond); err != nil {
+			return nil, nil, err
+		}
+	}
+	writes := make([]entry.DataWrite, 0, len(w.Mutations))
+	for _, m := range w.Mutations {
+		if !b.desc.Span.Contains(m.Key) {
+			return nil, nil, api.ErrNotOneGroup
+		}
+		writes = append(writes, b.writeOf(m))
+	}
+	if w.TellReplaced && (!w.PresumedNew || b.shared(by)) {
+		replaced, err := b.replaced(w.Mutations)
+		if err != nil {
+			return nil, nil, err
+		}
+		resp.GetWrite().Replaced = proto.Uint64(uint64(replaced))
+	}
+	return resp, writes, nil
+}
+
+// claimOf returns the keys that a write needs.
+func claimOf(w *locuspb.WriteRequest) locks.Claim {
+	p := footprint.Part{Conditions: w.Conditions}
+	for _, m := range w.Mutations {
+		p.Writes = append(p.Writes, m.Key)
+	}
+	return p.Claim()
+}
+
+// writeOf returns what a mutation writes. A put of a record that has expired already is a delete.
+func (b *batch) writeOf(m *locuspb.Mutation) entry.DataWrite {
+	if m.Delete || m.ExpiresMs <= 0 {
+		return entry.DataWrite{Key: m.Key, Value: m.Value, Delete: m.Delete, Expires: b.expiry(m.TtlMs, m.Delete)}
+	}
+	if at := atMillis(m.ExpiresMs); at > b.entry.TS {
+		return entry.DataWrite{Key: m.Key, Value: m.Value, Expires: at}
+	}
+	return entry.DataWrite{Key: m.Key, Delete: true}
+}
+
+// expiry is the time at which a record with a time to live expires; 0: never. It counts from the entry's timestamp, not
+// from a clock (rule C7).
+func (b *batch) expiry(ttlMillis int64, deleted bool) hlc.Timestamp {
+	if ttlMillis <= 0 || deleted {
+		return 0
+	}
+	return b.entry.TS.AddMillis(ttlMillis)
+}
+
+// condition returns the record of a condition's key, and an error unless the condition holds.
+func (b *batch) condition(c *locuspb.Condition) (record, error) {
+	if !b.desc.Span.Contains(c.Key) {
+		return record{}, api.ErrNotOneGroup
+	}
+	rec, found, err := b.view.get(c.Key)
+	if err != nil {
+		return rec, b.fail(err)
+	}
+	ok := false
+	switch c.Kind {
+	case locuspb.Condition_ABSENT:
+		ok = !found
+	case locuspb.Condition_VALUE:
+		ok = found && bytes.Equal(rec.Value, c.Value)
+	case locuspb.Condition_TIMESTAMP:
+		ok = found && uint64(rec.TS) == c.Timestamp
+	}
+	if ok {
+		return rec, nil
+	}
+	if found {
+		b.seal(c.Key) // the error names the version
+	}
+	return rec, &api.ConditionError{Key: c.Key, Exists: found, Value: rec.Value, Timestamp: rec.TS, Expires: rec.Expires}
+}
+
+// deleteSpan deletes the first keys of a span, up to the request's limit. The response says whether there are more.
+func (b *batch) deleteSpan(w *locuspb.WriteRequest, resp *locuspb.Response) (*locuspb.Response, []entry.DataWrite, error) {
+	span := api.SpanFromProto(w.Span).Intersect(b.desc.Span)
+	limit := int(min(w.Limit, maxDeleteSpan))
+	if limit <= 0 || span.Empty() {
+		return nil, nil, &api.InvalidArgumentError{Reason: "deleting a span needs a limit and a span that overlaps the range"}
+	}
+	if err := b.mayScan(span); err != nil { // the end of the lock may bring a write
+		return nil, nil, err
+	}
+	var writes []entry.DataWrite
+	more, size := false, 0
+	err := b.view.scan(span, func(r record) bool {
+		if len(writes) == limit || size > b.q.r.store.opts.MaxEntryBytes {
+			more = true
+			return false
+		}
+		w := entry.DataWrite{Key: bytes.Clone(r.Key), Delete: true}
+		writes, size = append(writes, w), size+w.Size()
+		return true
+	})
+	if err == nil && b.mayAdd(writes) != nil {
+		return nil, nil, ErrLocked
+	}
+	if err == nil && !more {
+		more, err = b.dropRecords(span, limit-len(writes))
+	}
+	if err != nil {
+		return nil, nil, b.fail(err)
+	}
+	if !more {
+		b.q.expiring.Load().Hurry() // the scan above has skipped the records that have expired
+	}
+	resp.GetWrite().More = more
+	return resp, writes, nil
+}
+
+// maxDeleteSpan bounds the keys that one command may delete.
+const maxDeleteSpan = 4096
+
+// call runs a function on the sequencer.
+func (b *batch) call(c *command, call *locuspb.CallRequest) (*locuspb.Response, []entry.DataWrite, error) {
+	tx := b.newTx(c.req.Session)
+	result, err := b.evaluate(call, tx)
+	if err != nil {
+		return nil, nil, err
+	}
+	resp := &locuspb.Response{Result: &locuspb.Response_Call{Call: result}}
+	if call.DryRun {
+		var planned []optimisticWrite
+		for _, w := range tx.writes {
+			ttl := int64(0)
+			if w.Expires != 0 {
+				ttl = w.Expires.Sub(b.entry.TS).Milliseconds()
+			}
+			planned = append(planned, optimisticWrite{DataWrite: w, ttlMillis: ttl})
+		}
+		result.Writes = dryWrites(planned)
+		return resp, nil, nil
+	}
+	b.sent = tx.sent
+	return resp, tx.writes, nil
+}
+
+// dryWrites returns the writes that a dry run reports: the last one to each key, ordered by key. Their size has the
+// same bound as that of a real call's writes (Options.MaxCommandBytes).
+func dryWrites(planned []optimisticWrite) []*locuspb.Mutation {
+	last := make(map[string]*locuspb.Mutation, len(planned))
+	for _, w := range planned {
+		last[string(w.Key)] = &locuspb.Mutation{Key: w.Key, Value: w.Value, Delete: w.Delete, TtlMs: w.ttlMillis}
+	}
+	out := make([]*locuspb.Mutation, 0, len(last))
+	for _, key := range slices.Sorted(maps.Keys(last)) {
+		out = append(out, last[key])
+	}
+	return out
+}
+
+// checkedTx is the part that the two kinds of Tx have in common. It checks which keys a call accesses and how much it
+// writes.
+type checkedTx struct {
+	r       *Replica
+	desc    *topology.Descriptor
+	session *locuspb.Session
+	only    keys.Span // the only keys that the call may write; without a start there is no such limit
+	bytes   int       // written so far
+	limit   int       // of bytes
+	closed  bool
+	failed  error // an error of the engine
+	sent    []*locuspb.Message
+}
+
+var errClosedTx = &api.InvalidArgumentError{Reason: "the transaction of a call was used after the call had ended"}
+
+func (t *checkedTx) check(key []byte) error {
+	if t.closed {
+		return errClosedTx
+	}
+	if !t.desc.Span.Contains(key) {
+		return api.ErrNotOneGroup
+	}
+	return nil
+}
+
+func (t *checkedTx) checkSpan(span keys.Span) error {
+	if t.closed {
+		return errClosedTx
+	}
+	if !t.desc.Span.ContainsSpan(span) {
+		return api.ErrNotOneGroup
+	}
+	return nil
+}
+
+// admit checks a write: its key, its size, and the size of all writes of the call.
+func (t *checkedTx) admit(w entry.DataWrite) error {
+	if err := t.check(w.Key); err != nil {
+		return err
+	}
+	if t.only.Start != nil && !t.only.Contains(w.Key) {
+		return api.ErrNotOneGroup
+	}
+	return t.count(w)
+}
+
+// count checks the size of a write, and that of all writes of the call.
+func (t *checkedTx) count(w entry.DataWrite) error {
+	if err := checkRecord(w.Key, w.Value); err != nil {
+		return err
+	}
+	if t.bytes += w.Size(); t.bytes > t.limit {
+		return &api.LimitError{What: "bytes written by one call", Limit: int64(t.limit), Got: int64(t.bytes)}
+	}
+	return nil
+}
+
+// CallID returns the command's session and number, which are the same for every attempt.
+func (t *checkedTx) CallID() [24]byte { return callIDOf(t.session) }
+
+func callIDOf(s *locuspb.Session) (id [24]byte) {
+	if s != nil {
+		copy(id[:16], s.Id)
+		binary.BigEndian.PutUint64(id[16:], s.Number)
+	}
+	return id
+}
+
+// Range returns the range that evaluates the call.
+func (t *checkedTx) Range() ids.RangeID { return t.r.id }
+
+// change evaluates a descriptor change. It is the only command of its batch, and the overlay is empty (rule A2).
+func (b *batch) change(c *command) {
+	ch := c.change
+	if b.desc.Epoch != ch.epoch {
+		c.fail(&api.EpochMismatchError{Range: b.q.r.id, Routes: b.q.r.store.routesOf(b.desc)})
+		return
+	}
+	left, right, err := ch.build(b.desc)
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	if right != nil {
+		if b.maySplit() != nil {
+			b.block(c)
+			return
+		}
+		if err := b.cutRecords(right.Span.Start); err != nil {
+			c.fail(err)
+			return
+		}
+	}
+	b.entry.Payload = storefmt.EncodeChange(left, right)
+	if right != nil {
+		b.entry.Kind = entry.KindSplit
+		b.entry.Closed = b.entry.TS // all timestamps of the child are above it (rule C1)
+		b.q.r.freeze()
+	} else {
+		b.entry.Kind = entry.KindReplicas
+	}
+	b.addAnswer(c, &locuspb.Response{Timestamp: uint64(b.entry.TS)})
+}
+
+// checkRecord checks the sizes of a record's global key and its value. A global key may be 6 bytes longer than a user's
+// key: 4 for the keyspace id, and 2 for the bucket of a hash-partitioned keyspace.
+func checkRecord(key, value []byte) error {
+	if len(key) > keys.MaxKeyLen+6 {
+		return &api.LimitError{What: "key length", Limit: keys.MaxKeyLen, Got: int64(len(key))}
+	}
+	if len(value) > keys.MaxValueLen {
+		return &api.LimitError{What: "value length", Limit: keys.MaxValueLen, Got: int64(len(value))}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package raftstore
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// An entry with writes of triggers or messages says so in the range's record storefmt.SuffixCauses, which gets the entry's sequence
+// like the writes. So whoever reads a change can tell which trigger has made it, and how many calls led to it. Without that a
+// trigger that stamps each changed record would run for ever (rule Y6).
+
+// cause says why a key was written. The zero value is that of a client's command.
+type cause struct {
+	job   string // the trigger whose function has written the key
+	depth uint32 // the number of calls that led to it, by triggers and messages
+}
+
+// addCaused is add for the writes of a call that the range has begun by itself.
+func (b *batch) addCaused(writes []entry.DataWrite, c cause) {
+	b.add(writes)
+	// Only triggers read causes, so a cluster whose version has none keeps its entries without them.
+	if c == (cause{}) || len(writes) == 0 || b.q.r.store.opts.Gate.Version() < version.Events && c.job == "" {
+		return
+	}
+	if b.causes == nil {
+		b.causes = make(map[int]cause)
+	}
+	for _, w := range writes {
+		b.causes[b.at[string(w.Key)]] = c
+	}
+}
+
+// maxCausedKeys bounds the keys that the record of causes lists, so that it fits into a value. The others count as written by
+// clients. An entry has so many only with limits above the default.
+const maxCausedKeys = 50_000
+
+// recordCauses adds the record of causes to the entry, if it needs one.
+func (b *batch) recordCauses() {
+	if len(b.causes) == 0 {
+		return
+	}
+	record, listed := &locuspb.Causes{}, make(map[cause]*locuspb.Cause)
+	keys := 0
+	for i := range b.entry.Data {
+		c, ok := b.causes[i]
+		if !ok || keys == maxCausedKeys {
+			continue
+		}
+		if listed[c] == nil {
+			listed[c] = &locuspb.Cause{Job: []byte(c.job), Depth: c.depth}
+			record.Causes = append(record.Causes, listed[c])
+		}
+		listed[c].Keys, keys = append(listed[c].Keys, keyHash(b.entry.Data[i].Key)), keys+1
+	}
+	if len(listed) == 1 && len(b.causes) == len(b.entry.Data) {
+		record.Causes[0].Keys = nil
+	}
+	b.entry.Local = append(b.entry.Local, entry.LocalWrite{Suffix: []byte{storefmt.SuffixCauses}, Value: storefmt.MustMarshal(record)})
+}
+
+func keyHash(key []byte) uint64 {
+	sum := sha256.Sum256(key)
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// causeIndex finds the causes of the writes of one entry.
+type causeIndex struct {
+	all   *locuspb.Cause
+	byKey map[uint64]*locuspb.Cause
+}
+
+// causesIn returns an entry's record of causes; nil if it has none.
+func causesIn(e *entry.Batch) []byte {
+	for _, w := range e.Local {
+		if len(w.Suffix) == 1 && w.Suffix[0] == storefmt.SuffixCauses {
+			return w.Value
+		}
+	}
+	return nil
+}
+
+// causesAt reads the causes of the entry that a range has applied at a sequence.
+func (s *Store) causesAt(id ids.RangeID, seq ids.Seq) (causeIndex, error) {
+	record, version, _, err := s.engine.Get(storefmt.LocalKey(id, storefmt.SuffixCauses), seq)
+	if err != nil || version != seq {
+		return causeIndex{}, err
+	}
+	return decodeCauses(record)
+}
+
+func decodeCauses(record []byte) (x causeIndex, err error) {
+	if record == nil {
+		return x, nil
+	}
+	var m locuspb.Causes
+	if err := proto.Unmarshal(record, &m); err != nil {
+		return x, fmt.Errorf("raftstore: causes of an entry: %w", err)
+	}
+	x.byKey = make(map[uint64]*locuspb.Cause)
+	for _, c := range m.Causes {
+		if len(c.Keys) == 0 {
+			x.all = c
+		}
+		for _, k := range c.Keys {
+			x.byKey[k] = c
+		}
+	}
+	return x, nil
+}
+
+// explain adds its cause to a change, which may be nil.
+func (x causeIndex) explain(c *locuspb.Change) {
+	found := x.all
+	if c != nil && len(x.byKey) > 0 {
+		found = x.byKey[keyHash(c.Key)]
+	}
+	if c != nil && found != nil {
+		c.Job, c.Depth = found.Job, found.Depth
+	}
+}

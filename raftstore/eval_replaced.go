@@ -1,0 +1,54 @@
+package raftstore
+
+import (
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/raftstore/internal/session"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// A client that imports many records wants to know which of them replace existing ones (rule A8). If a write asks for
+// this, its response has the timestamp of the record that it replaced. The sequencer looks that up in the same view in
+// which it evaluates conditions. The timestamp is kept with the write's result, because a retry that looked again would
+// find the write itself.
+
+// replaced returns the timestamp of the newest living record under the keys of mutations before they are applied; 0 if
+// there is none.
+func (b *batch) replaced(mutations []*locuspb.Mutation) (hlc.Timestamp, error) {
+	var newest hlc.Timestamp
+	for _, m := range mutations {
+		ts, err := b.view.writtenAt(m.Key)
+		if err != nil {
+			return 0, b.fail(err)
+		}
+		newest = max(newest, ts)
+	}
+	return newest, nil
+}
+
+// shared reports whether a client other than that of the given session may have written to the range. While an import
+// of new records is the only writer, this spares it the lookups, each of which costs half as much as a write. Every
+// writer leaves a session. If a session is dropped, its client is remembered for as long as this replica remains the
+// leaseholder.
+func (b *batch) shared(by *locuspb.Session) bool {
+	if by == nil {
+		return true
+	}
+	own := session.ID(by.Id)
+	// The sessions of this batch are not in the table yet.
+	return b.q.sessions.Shared(own) || slices.ContainsFunc(b.order, func(id session.ID) bool { return id.Client() != own.Client() })
+}
+
+// refusalOf returns the error of a refused command as a session keeps it for retries. The error of a failed condition
+// contains the record that was found, which may be too large to keep. For a write that asks what it replaces, only the
+// fact that the record exists and its timestamp are kept then.
+func refusalOf(req *locuspb.Request, refused *locuspb.Error) []byte {
+	kept := storefmt.MustMarshal(refused)
+	if len(kept) > maxKeptResult && api.Code(refused.Code) == api.CodeConditionFailed && req.GetWrite().GetTellReplaced() {
+		kept = storefmt.MustMarshal(&locuspb.Error{Code: refused.Code, Exists: refused.Exists, Timestamp: refused.Timestamp})
+	}
+	return kept
+}

@@ -1,0 +1,587 @@
+package raftstore
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/fairqueue"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/overlay"
+	"github.com/locuskv/locus/raftstore/internal/session"
+	"github.com/locuskv/locus/raftstore/internal/sweep"
+)
+
+// command is one unit of work that waits in a sequencer.
+type command struct {
+	req *locuspb.Request // a write or a call; nil for the store's own commands
+	// closeTo asks for an entry that closes this timestamp (0: none).
+	closeTo hlc.Timestamp
+	// closeNow asks for an entry that closes its own timestamp.
+	closeNow bool
+	// change makes the command a descriptor change, which goes alone (rule A2).
+	change *descriptorChange
+	// act makes it a command of the store's own: it reads the batch's view and writes into the batch.
+	act func(*batch) (*locuspb.Response, error)
+	// share makes it a step of a job, which gets one in so many parts of the range's time (eval_jobqueue.go).
+	share int
+	// task is the task whose call req is; nil: it is the call of a client.
+	task *taskRun
+	// attempt is the outcome of a run of an optimistic call (rule A7); nil for all other commands.
+	attempt *attempt
+	// try is the attempt of a transaction that req commits; nil for all other commands.
+	try *try
+	// wait says why the command was last blocked; nil: it never was (txn_waitqueue.go).
+	wait    *lockWait
+	bytes   int
+	arrived time.Duration // Options.Stopwatch when it came, or 0: it is not timed
+	done    func(*locuspb.Response)
+}
+
+// descriptorChange is a split or a replica change, requested for a certain epoch.
+type descriptorChange struct {
+	epoch topology.Epoch
+	// build makes the new descriptor, and that of a split's child, from the current one, or it refuses.
+	build func(current *topology.Descriptor) (left, right *topology.Descriptor, err error)
+}
+
+// retryAfter is the pause that a client is asked to make after it was refused because of too much load.
+const retryAfter = 50 * time.Millisecond
+
+// fail completes a command with an error.
+func (c *command) fail(err error) { c.done(&locuspb.Response{Error: api.ToProto(err)}) }
+
+// answer is an evaluated command with the response that it gets once its entry is applied.
+type answer struct {
+	cmd  *command
+	resp *locuspb.Response
+}
+
+// inflight is one evaluated batch that is not answered yet. Batches are answered in the order of their evaluation.
+type inflight struct {
+	base     uint64 // the base of its entry, or of the next entry if the batch has none
+	entry    *entry.Batch
+	proposed time.Duration // Options.Stopwatch when its entry was proposed
+	answers  []answer
+	// postponed: it is a batch of postponed commands (eval_postpone.go). bytes is the approximate size of its entry.
+	postponed bool
+	bytes     int
+	// applied: the entry was accepted and its writes are visible. read, for a batch without an entry: a leadership
+	// check that was made after its evaluation has succeeded or failed (rule A3).
+	applied, read bool
+}
+
+func (f *inflight) complete() bool {
+	if f.entry != nil {
+		return f.applied
+	}
+	return f.read
+}
+
+// sequencer is the queue of a range's writes on its leaseholder. It evaluates commands one after another against the
+// engine and the overlay, which has the writes that are proposed and not yet applied. The writes of all commands that
+// were waiting become one batch entry (docs/internals/ARCHITECTURE.md, "The path of a write").
+//
+// Three components use it: callers that submit commands, the evaluation on its own queue, and the publication of
+// applied entries. The state that they share is guarded by mu. Everything else is accessed by the evaluation only.
+type sequencer struct {
+	r     *Replica
+	queue Queue // QueueEval
+	// stepping is step, as a value that is allocated once.
+	stepping func()
+
+	mu struct {
+		sync.Mutex
+		waiting   []*command
+		bytes     int
+		scheduled bool
+		inflight  []*inflight
+		// open: commands are accepted. It is false while this replica is not the leaseholder.
+		open bool
+		// released has the sessions of clients that have closed, until an entry deletes them (see eval_sessions.go).
+		released releases
+	}
+	// held is about how many bytes of tasks and messages the range has (see job_limits.go).
+	held atomic.Int64
+	// expiring lists the keys that expire next, with the writes that are proposed (gc_expiry.go). It is nil while this
+	// replica is not the leaseholder.
+	expiring atomic.Pointer[sweep.Index]
+	// filled is the used part of the session table's limit, in thousandths. It is 0 while this replica is not the
+	// leaseholder.
+	filled atomic.Uint32
+	// crowdedUntil is the timestamp until which the session table stays about half full or fuller if no further command
+	// comes; 0 if it is emptier.
+	crowdedUntil atomic.Uint64
+	surveyed     hlc.Timestamp // timestamp of the batch after which crowdedUntil was last computed
+
+	// The fields from here on are accessed by the evaluation only.
+
+	term ids.Term // term in which this replica is the leaseholder; 0 if it is not
+	// generation identifies an uninterrupted series of evaluations. The Raft side drops proposals of older generations.
+	generation uint64
+	// resumeAt is the index that must be applied before evaluation continues after a reset. By then the fate of all
+	// earlier proposals that reached the log is known.
+	resumeAt ids.Index
+	base     uint64
+	lastTS   hlc.Timestamp
+	closed   hlc.Timestamp
+	// lastData is a timestamp above which no entry has written data.
+	lastData hlc.Timestamp
+	overlay  *overlay.Overlay
+	sessions *session.Table
+	// locks has the range's locks, with those that are proposed. bounds is the epoch at which it was loaded.
+	locks  *locks.Table
+	bounds uint64
+	// blocked has the commands that wait for locks.
+	blocked lockWaitQueue
+	// postponed has the commands that wait for an entry in which their keys are not sealed.
+	postponed postponedQueue
+	// leaving has the applied batches whose writes are removed from the overlay before the next evaluation (rule A4).
+	leaving []*inflight
+	// slow has the waiting calls of functions that take long.
+	slow fairqueue.Queue[*command]
+	// steps has the waiting steps of jobs.
+	steps jobQueue
+	timer Timer
+	// alarm is the time at which the timer schedules the next round of slow calls, or the next step of a job.
+	alarm time.Duration
+}
+
+func newSequencer(r *Replica) *sequencer {
+	q := &sequencer{r: r, queue: r.store.exec.NewQueue(QueueEval), overlay: &overlay.Overlay{}, timer: r.store.timer()}
+	q.stepping = q.step
+	return q
+}
+
+// submit queues a command, or refuses it at once.
+func (q *sequencer) submit(c *command) {
+	limits := &q.r.store.opts
+	fenced := q.r.fenced(q.r.snapshot().desc)
+	q.mu.Lock()
+	switch {
+	case !q.mu.open || fenced:
+		q.mu.Unlock()
+		c.fail(q.r.notLeaseholder())
+		return
+	case len(q.mu.waiting) >= limits.MaxQueuedCommands || q.mu.bytes+c.bytes > limits.MaxQueuedBytes:
+		q.mu.Unlock()
+		c.fail(&api.OverloadedError{What: "range " + q.r.id.String(), RetryAfter: retryAfter})
+		return
+	}
+	q.mu.waiting = append(q.mu.waiting, c)
+	q.mu.bytes += c.bytes
+	q.scheduleLocked()
+	q.mu.Unlock()
+}
+
+func (q *sequencer) schedule() {
+	q.mu.Lock()
+	q.scheduleLocked()
+	q.mu.Unlock()
+}
+
+func (q *sequencer) scheduleLocked() {
+	if !q.mu.scheduled {
+		q.mu.scheduled = true
+		q.queue.Post(q.stepping)
+	}
+}
+
+// step evaluates one batch.
+func (q *sequencer) step() {
+	q.mu.Lock()
+	q.mu.scheduled = false
+	q.mu.Unlock()
+	if q.term == 0 {
+		return
+	}
+	for _, f := range q.leaving {
+		q.overlay.Drop(f.entry, f.base)
+	}
+	q.leaving = q.leaving[:0]
+	if q.sessions == nil {
+		q.r.thaw(q.resumeAt)
+	}
+	q.r.store.noticeStep()
+	v, desc, ok := q.begin()
+	if q.resumeBlocked(); !ok {
+		return
+	}
+	defer q.r.store.holds.Release(v.seq)
+	q.r.store.yield()
+	due := q.postponedDue()
+	if due {
+		defer q.schedule()
+	}
+	if q.postponed.served = due && !q.postponed.served; q.postponed.served || q.roundDue() {
+		q.evaluate(nil, v, desc)
+		q.schedule()
+		return
+	}
+	if c := q.dueStep(); c != nil {
+		q.evaluateStep(c, v, desc)
+		q.schedule()
+		return
+	}
+	cmds, more := q.take()
+	if len(cmds) == 0 {
+		q.awaitRound()
+		return
+	}
+	if cmds[0].change != nil {
+		// The change was taken because nothing is in flight. That may not have been so yet when the view was fixed, so
+		// the descriptor is read again (rule A2).
+		desc = q.r.snapshot().desc
+	}
+	q.evaluate(cmds, v, desc)
+	if more || q.delayed() {
+		q.schedule()
+	}
+}
+
+// begin fixes the view of an evaluation in one critical section: role, bounds and visible sequence (rule A4). It
+// acquires a hold on the sequence, which the caller must release.
+func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
+	r := q.r
+	published := ids.Seq(r.store.published.Load())
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	s := &r.mu.state
+	if s.term != q.term || !s.leaseholder || s.frozen || s.transferring || s.ingesting || s.gone || r.fenced(s.desc) || !r.store.clock.Anchored() {
+		return nil, nil, false
+	}
+	if s.applied.Index < q.resumeAt {
+		return nil, nil, false
+	}
+	if q.sessions == nil { // first evaluation as the leaseholder, or after a reset
+		q.base, q.lastTS, q.closed = s.applied.Count, max(s.applied.TS, s.applied.Closed), s.applied.Closed
+		q.lastData = s.applied.TS
+	}
+	if q.sessions == nil || q.bounds != s.desc.Epoch.Bounds {
+		q.loadLocks(s)
+		q.loadExpiring(s)
+	}
+	// In an idle range the discard sequence may have passed the visible sequence. It must not pass the sequence that is
+	// being read.
+	return &view{store: r.store, seq: r.store.holds.Acquire(s.visible), rows: s.rowsAt(published), overlay: q.overlay}, s.desc, true
+}
+
+// take removes the commands of the next batch from the queue: a descriptor change alone, other commands until the batch
+// is full. It takes nothing while enough entries are in flight.
+func (q *sequencer) take() (cmds []*command, more bool) {
+	limits := &q.r.store.opts
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.mu.waiting) == 0 || !q.hasRoomLocked() {
+		return nil, false
+	}
+	if len(q.mu.inflight) > 0 && (q.mu.waiting[0].change != nil || q.changingLocked() || !q.worthAnEntryLocked()) {
+		return nil, false
+	}
+	n, size := 0, 0
+	for n < len(q.mu.waiting) && n < limits.MaxEntryCommands {
+		c := q.mu.waiting[n]
+		if n > 0 && (c.change != nil || size+c.bytes > limits.MaxEntryBytes) {
+			break
+		}
+		n, size = n+1, size+c.bytes
+		if c.change != nil {
+			break
+		}
+	}
+	cmds = append(cmds, q.mu.waiting[:n]...)
+	clear(q.mu.waiting[:n])
+	q.mu.waiting = q.mu.waiting[n:]
+	q.mu.bytes -= size
+	return cmds, len(q.mu.waiting) > 0
+}
+
+// hasRoomLocked reports whether another batch may be in flight. Those of postponed commands don't count.
+func (q *sequencer) hasRoomLocked() bool {
+	n := 0
+	for _, f := range q.mu.inflight {
+		if !f.postponed {
+			n++
+		}
+	}
+	return n < q.r.store.opts.MaxInflightEntries
+}
+
+// changeFirstLocked reports whether a descriptor change is in flight or next in the queue.
+func (q *sequencer) changeFirstLocked() bool {
+	return q.changingLocked() || len(q.mu.waiting) > 0 && q.mu.waiting[0].change != nil
+}
+
+// changingLocked reports whether a descriptor change is in flight. Nothing is evaluated behind it until it is applied
+// (rule A2).
+func (q *sequencer) changingLocked() bool {
+	return slices.ContainsFunc(q.mu.inflight, func(f *inflight) bool { return f.entry != nil && f.entry.Kind != entry.KindBatch })
+}
+
+// worthAnEntryLocked reports whether the waiting commands justify another entry beside those in flight. They do if they
+// are as many as the commands in flight, or if their bytes fill an entry. So a few clients get an entry at once, while
+// many clients share two large entries in turn instead of spreading over as many small ones as may be in flight: each
+// entry costs every replica a message, a frame and a commit. When an entry in flight completes, the check is repeated.
+func (q *sequencer) worthAnEntryLocked() bool {
+	if q.mu.bytes >= q.r.store.opts.MaxEntryBytes {
+		return true
+	}
+	n := 0
+	for _, f := range q.mu.inflight {
+		if f.entry != nil && !f.postponed {
+			n += len(f.answers)
+		}
+	}
+	return len(q.mu.waiting) >= n
+}
+
+// putBack returns commands that did not fit into an entry to the head of the queue.
+func (q *sequencer) putBack(cmds []*command) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	// The sequencer is still open, because only steps of this queue close it.
+	invariant.Check(q.mu.open, "range %s: evaluated while not the leaseholder", q.r.id)
+	q.mu.waiting = append(append([]*command(nil), cmds...), q.mu.waiting...)
+	for _, c := range cmds {
+		q.mu.bytes += c.bytes
+	}
+	q.scheduleLocked()
+}
+
+// evaluate evaluates a batch of commands and proposes its writes. Without commands it evaluates postponed commands
+// if it is their turn, and otherwise a round of slow calls.
+func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor) {
+	s := q.r.store
+	if q.sessions == nil {
+		t, err := s.loadSessions(q.r.id, v.seq)
+		if err != nil {
+			s.fatal(err)
+			return
+		}
+		q.sessions = t
+	}
+	ts := max(s.clock.Now(), q.lastTS.Next())
+	v.at, v.logged = ts, q.lastTS
+	b := &batch{q: q, view: v, desc: desc, pending: q.sessions.Pending(), entry: &entry.Batch{
+		Kind: entry.KindBatch, Term: q.term, Base: q.base, Bounds: desc.Epoch.Bounds, TS: ts,
+		Closed: max(q.closed, ts.Add(-closeLag)),
+	}}
+	commands := len(cmds)
+	if commands > 0 && cmds[0].change != nil {
+		b.change(cmds[0])
+	} else {
+		if q.sessions.Crowded() {
+			b.pruneSessions(commands)
+		}
+		switch {
+		case commands > 0:
+			q.run(b, cmds)
+		case q.postponed.served:
+			commands = q.runPostponed(b)
+		default:
+			commands = q.round(b)
+		}
+		b.finish(commands)
+		b.removeUnlocked()
+		// A response may rely on an expiry that the log does not show yet. An entry with the later timestamp makes it
+		// final (rule C7).
+		b.closing = b.closing || v.expiredByClock
+	}
+	q.publish(ts)
+	s.metrics.evaluate(commands)
+	if b.failed != nil {
+		s.fatal(b.failed)
+		return
+	}
+	if b.empty() {
+		if len(b.answers) > 0 {
+			q.answerUnwritten(b)
+		}
+		return
+	}
+	q.propose(b)
+}
+
+// propose hands a batch's entry to the Raft side.
+func (q *sequencer) propose(b *batch) {
+	e := b.entry
+	invariant.Check(e.TS > q.lastTS && e.TS > q.closed, "range %s: entry timestamp %s not above %s and closed %s (I4, I5)", q.r.id, e.TS, q.lastTS, q.closed)
+	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers, postponed: q.postponed.served, bytes: b.bytes}
+	q.base, q.lastTS, q.closed = e.Base+1, e.TS, e.Closed
+	if len(e.Data) > 0 {
+		q.lastData = e.TS
+		q.expiring.Load().Wrote(e.Data)
+	}
+	q.mu.Lock()
+	q.mu.inflight = append(q.mu.inflight, f)
+	more := len(q.mu.waiting) > 0
+	q.mu.Unlock()
+	q.r.store.yield()
+	q.r.hand(raftInput{proposal: &proposal{generation: q.generation, entry: e, data: entry.Append(nil, e)}}, !more)
+}
+
+// answerUnwritten answers a batch that writes nothing. Its answers wait until everything that it may have seen in the
+// overlay is applied, and for a leadership check that begins now (rule A3).
+func (q *sequencer) answerUnwritten(b *batch) {
+	f := &inflight{base: q.base, answers: b.answers, postponed: q.postponed.served}
+	q.mu.Lock()
+	q.mu.inflight = append(q.mu.inflight, f)
+	q.mu.Unlock()
+	// The check needs no token: the evaluation has seen all that is committed and not yet applied, in the overlay.
+	q.r.confirmLeadership(0, func(err error) {
+		q.mu.Lock()
+		f.read = true
+		if err != nil && slices.Contains(q.mu.inflight, f) {
+			// The batch wrote nothing, so its commands can fail alone. If leadership was lost, everything in flight
+			// fails anyway; if the check was refused because too many readers wait, only this batch does.
+			for i := range f.answers {
+				f.answers[i].resp = &locuspb.Response{Error: api.ToProto(err)}
+			}
+		}
+		answers := q.popLocked()
+		q.mu.Unlock()
+		q.r.store.acknowledge(answers)
+	})
+}
+
+// popLocked removes all complete batches from the head of the queue and returns their answers, in order.
+func (q *sequencer) popLocked() []answer {
+	var out []answer
+	for len(q.mu.inflight) > 0 && q.mu.inflight[0].complete() {
+		out = append(out, q.mu.inflight[0].answers...)
+		q.mu.inflight[0] = nil
+		q.mu.inflight = q.mu.inflight[1:]
+	}
+	if len(out) > 0 && (len(q.mu.waiting) > 0 || q.delayed()) {
+		q.scheduleLocked()
+	}
+	return out
+}
+
+// onAccepted is called for each accepted entry of this range, in order, once its writes are visible. It may be called
+// for entries that this sequencer has given up on. committed is Options.Stopwatch when the entry was committed.
+func (q *sequencer) onAccepted(term ids.Term, base uint64, committed time.Duration) []answer {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, f := range q.mu.inflight {
+		if f.entry != nil && f.entry.Term == term && f.base == base {
+			f.applied = true
+			q.r.store.metrics.committing.Observe(committed - f.proposed)
+			q.queue.Post(func() { q.leaving = append(q.leaving, f) })
+			q.scheduleLocked()
+			break
+		}
+	}
+	return q.popLocked()
+}
+
+// start is called when this replica has become the leaseholder in a term. From then on the sequencer accepts commands
+// and evaluates them on the range's applied state.
+func (q *sequencer) start(term ids.Term) {
+	q.queue.Post(func() {
+		if term < q.term || q.r.snapshot().gone { // the final stop of a removed replica may have come first
+			return
+		}
+		q.giveUp(&api.RetryError{Reason: "new leader"})
+		q.term, q.resumeAt = term, 0
+		q.mu.Lock()
+		q.mu.open = true
+		q.scheduleLocked()
+		q.mu.Unlock()
+	})
+}
+
+// stop is called when this replica is not the leaseholder any more. All waiting commands fail with an error that names
+// the new leaseholder, if it is known.
+func (q *sequencer) stop(term ids.Term) {
+	q.queue.Post(func() {
+		if term < q.term {
+			return
+		}
+		q.term = 0
+		q.mu.Lock()
+		q.mu.open, q.mu.released = false, releases{}
+		q.mu.Unlock()
+		q.filled.Store(0)
+		q.crowdedUntil.Store(0)
+		q.giveUp(&api.RetryError{Reason: "leader changed"})
+		q.rejectWaiting()
+	})
+}
+
+// rejectAll rejects all waiting commands while this replica stays the leaseholder. It is used when the store's clock is
+// wrong, so that nothing is evaluated. Entries in flight proceed.
+func (q *sequencer) rejectAll() { q.queue.Post(q.rejectWaiting) }
+
+// rejectWaiting fails all commands that are not evaluated yet, with an error that says where to send them.
+func (q *sequencer) rejectWaiting() {
+	q.mu.Lock()
+	waiting := q.mu.waiting
+	q.mu.waiting, q.mu.bytes = nil, 0
+	q.mu.Unlock()
+	waiting = append(waiting, q.postponed.clear()...)
+	waiting = append(waiting, q.slow.Clear()...)
+	waiting = append(waiting, q.steps.clear()...)
+	waiting = append(waiting, q.blocked.take(func(*command) bool { return true })...)
+	if len(waiting) == 0 {
+		return
+	}
+	err := q.r.notLeaseholder()
+	for _, c := range waiting {
+		c.fail(err)
+	}
+}
+
+// reset is called after a proposal was dropped or refused. Everything that was evaluated on top of it is given up, and
+// evaluation continues on the applied state once everything up to index last is applied (rule A1).
+func (q *sequencer) reset(generation uint64, last ids.Index) {
+	q.queue.Post(func() {
+		if generation < q.generation {
+			return
+		}
+		q.generation = max(q.generation, generation) // the Raft side already drops the older ones
+		q.giveUp(&api.RetryError{Reason: "proposal dropped"})
+		q.resumeAt = last
+		q.schedule()
+	})
+}
+
+// giveUp fails all commands in flight and discards the state that was derived from them.
+func (q *sequencer) giveUp(err error) {
+	q.generation++
+	q.r.post(raftInput{generation: q.generation})
+	q.mu.Lock()
+	pending := q.mu.inflight
+	q.mu.inflight = nil
+	q.mu.Unlock()
+	q.overlay, q.sessions, q.leaving = &overlay.Overlay{}, nil, nil
+	if x := q.expiring.Swap(nil); x != nil {
+		x.Close()
+	}
+	for _, f := range pending {
+		for _, a := range f.answers {
+			if f.entry != nil && a.cmd.req != nil && a.cmd.req.Session == nil {
+				// The command has no session. Its entry may still be committed, and a second run would not be
+				// recognized as a duplicate.
+				a.cmd.fail(&api.AmbiguousError{Cause: err})
+				continue
+			}
+			a.cmd.fail(err)
+		}
+	}
+}
+
+// idle reports whether the sequencer accepts commands, and none is waiting or in flight.
+func (q *sequencer) idle() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.open && len(q.mu.waiting) == 0 && len(q.mu.inflight) == 0 && !q.delayed() && q.blocked.length.Load() == 0
+}

@@ -1,0 +1,277 @@
+package raftstore
+
+import (
+	"bytes"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+	"github.com/locuskv/locus/raftstore/internal/sweep"
+)
+
+// Leaseholders delete the records that have expired (rule C10). Package sweep decides when. A task reads its candidates
+// outside of the sequencer, so that the sequencer does not wait for the disk. The sequencer then checks each one again,
+// and deletes it in an entry that has no other writes.
+
+const (
+	// One step reads up to sweepRecords records, deleted ones included, or sweepBytes, and deletes up to sweepKeys.
+	sweepKeys    = 1024
+	sweepRecords = 16384
+	sweepBytes   = 4 << 20
+	// sweepShare: sweeps get one in so many parts of the time of a busy range's sequencer.
+	sweepShare = 3
+	// scanPause is the pause after a step of a scan, as a multiple of the time that it took. A step that takes longer than
+	// slowestScanStep has waited for a processor, which does not lengthen the pause.
+	scanPause       = 4
+	slowestScanStep = 25 * time.Millisecond
+)
+
+// sweeper runs the tasks that delete the expired records of a store.
+type sweeper struct {
+	budget sweep.Budget
+	tasks  sweep.Scheduler
+	// scans counts the scans that were begun, and deleted the expired records that this store's replicas have deleted.
+	scans, deleted atomic.Uint64
+}
+
+// plan finds the ranges that are due, and starts the first tasks.
+func (w *sweeper) plan(s *Store) {
+	now := s.clock.Wall()
+	var due []sweep.Range
+	for _, r := range s.allReplicas() {
+		if x := r.seq.expiring.Load(); x != nil {
+			st := r.snapshot()
+			size, _ := st.size()
+			if d := x.Due(size); min(d.Listed, d.Scan) <= now {
+				due = append(due, sweep.Range{ID: r.id, Due: d})
+			}
+		}
+	}
+	if s.opts.Gate.Version() >= version.Expiry && s.clock.Anchored() {
+		w.tasks.Plan(now, due)
+		w.start(s)
+	}
+}
+
+func (w *sweeper) start(s *Store) {
+	for t, ok := w.tasks.Next(); ok && !s.stopped(); t, ok = w.tasks.Next() {
+		s.exec.Go(QueueRead, (&sweepTask{Task: t, w: w, s: s}).begin)
+	}
+}
+
+// sweepTask is a task under way. It ends at the first error, and the next plan repeats it.
+type sweepTask struct {
+	sweep.Task
+	w      *sweeper
+	s      *Store
+	r      *Replica
+	index  *sweep.Index
+	bounds uint64
+	rest   keys.Span // the engine keys that a scan has yet to read
+}
+
+func (t *sweepTask) begin() {
+	if t.r = t.s.replica(t.Range); t.r != nil {
+		t.index = t.r.seq.expiring.Load()
+	}
+	if t.index == nil {
+		t.end(false)
+		return
+	}
+	st := t.r.snapshot()
+	t.bounds, t.rest = st.desc.Epoch.Bounds, storefmt.DataSpan(st.desc.Span)
+	size, _ := st.size()
+	switch {
+	case t.r.fenced(st.desc):
+		t.end(false)
+	case !t.Scan:
+		t.deleteListed()
+	case t.index.Due(size).Scan > t.s.clock.Wall(): // the plan was made before the last scan ended
+		t.end(false)
+	default:
+		t.w.scans.Add(1)
+		// The command is answered when all entries before it are visible (rule A3).
+		t.submit(func(b *batch) { t.index.BeginScan(b.entry.TS) }, t.scanStep)
+	}
+}
+
+func (t *sweepTask) end(more bool) {
+	t.w.tasks.Done(t.Task, more)
+	t.w.start(t.s)
+}
+
+// submit evaluates f as a batch of its own, and goes on with next when that is applied. Sweeps bypass admission
+// control, or they would fall behind the regular writes whose records they delete.
+func (t *sweepTask) submit(f func(*batch), next func()) {
+	t.r.seq.queueStep(&command{
+		share: sweepShare,
+		act: func(b *batch) (*locuspb.Response, error) {
+			if b.q.expiring.Load() != t.index || b.desc.Epoch.Bounds != t.bounds {
+				return nil, &api.RetryError{Reason: "the range has changed during a sweep"}
+			}
+			f(b)
+			return &locuspb.Response{}, nil
+		},
+		done: func(resp *locuspb.Response) {
+			if resp.Error != nil {
+				t.end(false)
+				return
+			}
+			t.s.exec.Go(QueueRead, next)
+		},
+	})
+}
+
+// read calls f with a view of the range. If either fails, it ends the task and returns false.
+func (t *sweepTask) read(f func(*readView) error) bool {
+	if t.s.stopped() || t.r.seq.expiring.Load() != t.index {
+		t.end(false)
+		return false
+	}
+	v, err := t.r.acquireView(t.bounds, 0)
+	if err == nil {
+		err = t.r.store.failRead(f(v))
+		v.release()
+	}
+	if err != nil {
+		t.end(false)
+	}
+	return err == nil
+}
+
+// candidates are the keys of one sweep.
+type candidates struct {
+	keys        [][]byte
+	read, entry int // bytes
+}
+
+func (c *candidates) add(key []byte) {
+	c.keys, c.entry = append(c.keys, key), c.entry+len(key)+keys.WriteOverhead
+}
+
+func (c *candidates) full(o *Options) bool {
+	return len(c.keys) >= sweepKeys || c.read >= sweepBytes || c.entry >= o.MaxEntryBytes
+}
+
+// deleteListed deletes the first listed keys that have expired.
+func (t *sweepTask) deleteListed() {
+	var c candidates
+	ok := t.read(func(v *readView) error {
+		for _, key := range t.index.Expired(t.s.clock.Wall(), sweepKeys, func(key []byte) bool { return isLocked(v.locks, key) }) {
+			value, _, _, err := t.s.engine.Get(storefmt.DataKey(key), v.seq)
+			c.read += len(value)
+			if c.add(key); err != nil || c.full(&t.s.opts) {
+				return err
+			}
+		}
+		return nil
+	})
+	switch {
+	case ok && len(c.keys) == 0:
+		t.end(false)
+	case ok:
+		slices.SortFunc(c.keys, bytes.Compare) // the engine reads and writes neighbours faster
+		t.submit(func(b *batch) { b.sweep(c.keys) }, func() { t.end(c.full(&t.s.opts)) })
+	}
+}
+
+// scanStep reads the next records of the range, and deletes those that have expired.
+func (t *sweepTask) scanStep() {
+	var c candidates
+	timer := t.s.timer()
+	began := timer.Elapsed()
+	if !t.read(func(v *readView) error { return t.scan(v, &c) }) {
+		return
+	}
+	now := timer.Elapsed()
+	resume := now + scanPause*min(now-began, slowestScanStep)
+	pause := func(next func()) {
+		t.s.after(max(0, resume-timer.Elapsed()), func() { t.s.exec.Go(QueueRead, next) })
+	}
+	switch {
+	case t.rest.Empty():
+		t.submit(func(b *batch) { b.endScan(c.keys) }, func() { pause(func() { t.end(false) }) })
+	case len(c.keys) > 0:
+		t.submit(func(b *batch) { b.sweep(c.keys) }, func() { pause(t.scanStep) })
+	default:
+		pause(t.scanStep)
+	}
+}
+
+func (t *sweepTask) scan(v *readView, c *candidates) error {
+	it := t.s.engine.NewIterator(engine.IterOptions{Span: t.rest, Seq: v.seq, Tombstones: true})
+	defer it.Close()
+	now := t.s.clock.Wall()
+	for n := 0; it.Valid(); it.Next() {
+		if n++; n > sweepRecords || c.full(&t.s.opts) {
+			t.rest.Start = bytes.Clone(it.Key())
+			return it.Err()
+		}
+		if it.Deleted() {
+			continue
+		}
+		value, err := engine.ParseValue(it.Value())
+		if err != nil {
+			return err
+		}
+		key := it.Key()[1:]
+		if c.read += len(value.Data); value.Expired(now) {
+			c.add(bytes.Clone(key))
+		} else {
+			t.index.Found(key, len(key)+len(value.Data), value.Expires)
+		}
+	}
+	t.rest.Start = t.rest.End
+	return it.Err()
+}
+
+func isLocked(table *locks.Table, key []byte) bool {
+	return table.Len() > 0 && len(table.Conflicts(&locks.Claim{Writes: [][]byte{key}})) > 0
+}
+
+// sweep deletes those candidates that have a stored record which has expired at the entry's timestamp, unless they are
+// locked. It returns their size. REQUIRES: the batch has no other command.
+func (b *batch) sweep(candidates [][]byte) (deleted uint64) {
+	index := b.q.expiring.Load()
+	for _, key := range candidates {
+		size, expires, err := b.view.stored(key)
+		if err != nil {
+			b.failed = err
+			return 0
+		}
+		if expires != 0 && expires <= b.entry.TS && !isLocked(b.q.locks, key) {
+			b.add([]entry.DataWrite{{Key: key, Delete: true}})
+			deleted, expires = deleted+uint64(len(key)+size), 0
+		}
+		index.Set(key, expires)
+	}
+	if deleted > 0 {
+		b.entry.Sweep = &entry.Sweep{Bytes: deleted, Left: index.State()}
+	}
+	return deleted
+}
+
+// endScan is sweep for the last step of a scan. Its entry records the result even if it deletes nothing.
+func (b *batch) endScan(candidates [][]byte) {
+	index, deleted := b.q.expiring.Load(), b.sweep(candidates)
+	index.EndScan()
+	b.entry.Sweep = &entry.Sweep{Bytes: deleted, Left: index.State()}
+}
+
+// loadExpiring gives the sequencer an index that fits the range's applied state. REQUIRES: no entry is in flight.
+func (q *sequencer) loadExpiring(st *replicaState) {
+	if x := q.expiring.Load(); x != nil {
+		x.Narrow(st.desc.Span)
+		return
+	}
+	s := q.r.store
+	q.expiring.Store(sweep.NewIndex(st.applied.Expiries, &s.dueQueues.sweeper.budget, s.opts.ExpiryBytes))
+}

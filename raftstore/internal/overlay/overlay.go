@@ -1,0 +1,82 @@
+// Package overlay buffers the writes that a range has proposed but not yet applied. The sequencer reads them on top of
+// the engine, so it can evaluate the next batch while earlier entries are being replicated.
+package overlay
+
+import (
+	"github.com/tidwall/btree"
+
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+)
+
+// Write is a pending write of user data.
+type Write struct {
+	entry.DataWrite
+	At   hlc.Timestamp // the timestamp of the new version
+	base uint64
+}
+
+// Record is a pending write of a key record.
+type Record struct {
+	Value []byte // nil for a deletion
+	base  uint64
+}
+
+// Overlay holds the newest pending write of each key, tagged with the base (the position in the range's history) of
+// its entry. The zero value is empty. It is not safe for concurrent use.
+//
+// Invariant: a write is never replaced by one of an earlier entry. Drop can therefore remove an applied entry's writes
+// without exposing a stale value in the engine.
+type Overlay struct {
+	writes  btree.Map[string, Write]
+	records btree.Map[string, Record]
+}
+
+// Clone returns a copy-on-write copy.
+func (o *Overlay) Clone() *Overlay {
+	out := &Overlay{writes: *o.writes.Copy()}
+	if o.records.Len() > 0 { // rare, and each copy slows a function call down
+		out.records = *o.records.Copy()
+	}
+	return out
+}
+
+// Put adds a write. key is w.Key as a string, which some callers have already allocated.
+func (o *Overlay) Put(key string, w entry.DataWrite, at hlc.Timestamp, base uint64) {
+	old, _ := o.writes.Set(key, Write{w, at, base})
+	invariant.Check(old.base <= base, "a pending write is replaced by one of an earlier entry")
+}
+
+// PutRecord adds a write of a key record.
+func (o *Overlay) PutRecord(key string, value []byte, base uint64) {
+	o.records.Set(key, Record{value, base})
+}
+
+// Get returns the pending write of a key.
+func (o *Overlay) Get(key string) (Write, bool) { return o.writes.Get(key) }
+
+// GetRecord returns the pending write of a key record.
+func (o *Overlay) GetRecord(key string) (Record, bool) { return o.records.Get(key) }
+
+// Writes iterates over the writes of user data in key order.
+func (o *Overlay) Writes() btree.MapIter[string, Write] { return o.writes.Iter() }
+
+// Records iterates over the writes of key records in key order.
+func (o *Overlay) Records() btree.MapIter[string, Record] { return o.records.Iter() }
+
+// Drop removes the writes of the entry with this base, except where a later entry has overwritten them.
+func (o *Overlay) Drop(e *entry.Batch, base uint64) {
+	for i := range e.Data {
+		k := string(e.Data[i].Key)
+		if w, ok := o.writes.Get(k); ok && w.base == base {
+			o.writes.Delete(k)
+		}
+	}
+	for i := range e.Records {
+		k := string(e.Records[i].Key)
+		if w, ok := o.records.Get(k); ok && w.base == base {
+			o.records.Delete(k)
+		}
+	}
+}

@@ -1,0 +1,418 @@
+package raftstore
+
+import (
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidwall/btree"
+
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+)
+
+// The due queue of a leaseholder says which key records it has to act on, and when: tasks to run, messages to deliver,
+// receipts to remove. It is in memory only. A leaseholder reads the records of its range when it begins to lead, and is
+// told of new ones as they are applied. It keeps the next ones by due time, and reads again when these are used up.
+//
+// What the due queue says is a hint. Whoever acts on a record reads it again in the sequencer, and does nothing if its
+// revision is another one by then (rule R8). So a record may be started twice, and one that is gone may be started, but
+// none is forgotten.
+
+const (
+	// maxDueRecords and Options.WaitingBytes bound what is kept in memory: the records of one range, and the bytes of all
+	// ranges of a store.
+	maxDueRecords = 10_000
+	// minDueRecords is what a range keeps even if the store's bytes are used up, so that each range goes on.
+	minDueRecords = 16
+	// maxStarted bounds the records of a range that are acted on at a time.
+	maxStarted = 64
+	// recordsPerScan is the number of records that one step reads.
+	recordsPerScan = 10_000
+	// dueOverhead is what a record takes in memory besides its key.
+	dueOverhead = 128
+)
+
+// dueRecord names a key record that the leaseholder has to act on.
+type dueRecord struct {
+	kind     keyrecord.Kind
+	key, id  []byte
+	revision uint64
+	due      hlc.Timestamp
+}
+
+func (d *dueRecord) engineKey() string { return string(keyrecord.EncodeKey(d.kind, d.key, d.id)) }
+
+// dueHandler acts on a record that is due. It must not wait. It calls done once, on any worker: again is when the
+// handler is to be called once more if the record is still the same; 0: never.
+type dueHandler func(r *Replica, d dueRecord, done func(again hlc.Timestamp))
+
+// dueQueue orders a range's pending key records by due time.
+//
+// Invariant: waiting and dueAt contain the same records, and all of them sort before beyond. Records evicted to save
+// memory are therefore the latest ones, and they are read again when waiting is empty.
+type dueQueue struct {
+	r *Replica
+	// next is the due time of the first record that waits; 0: none does.
+	next atomic.Uint64
+
+	mu struct {
+		sync.Mutex
+		// leads counts the times that this replica began to lead; open: it leads. What was begun under another count
+		// is given up.
+		leads uint64
+		open  bool
+		// waiting has the records by due time and key, and dueAt their due times by key.
+		waiting btree.Map[string, dueRecord]
+		dueAt   map[string]hlc.Timestamp
+		// started has the revisions of the records that are being acted on, by key.
+		started map[string]uint64
+		// beyond: records at or behind this place of waiting are not kept; empty: all are.
+		beyond          string
+		reading, unread bool // a read is under way; one is needed
+		unmeasured      bool // no read has ended yet
+		bytes           int64
+	}
+}
+
+// dueQueues tracks the due queues of a store that have pending work.
+type dueQueues struct {
+	bytes  atomic.Int64
+	mu     sync.Mutex
+	active btree.Map[ids.RangeID, *dueQueue]
+	// sweeper does for user records that expire what the due queues do for key records that are due.
+	sweeper sweeper
+}
+
+// begin is called when the replica has become the leaseholder.
+func (a *dueQueue) begin() {
+	a.r.outbox.reset(true)
+	a.mu.Lock()
+	a.clearLocked()
+	a.mu.open, a.mu.unread, a.mu.unmeasured = true, true, true
+	a.mu.Unlock()
+	a.r.seq.held.Store(0)
+	a.r.dead.mayHaveChanged()
+	a.read()
+}
+
+// end is called when the replica is not the leaseholder any more.
+func (a *dueQueue) end() {
+	a.r.outbox.reset(false)
+	a.mu.Lock()
+	a.clearLocked()
+	a.mu.Unlock()
+	a.reschedule()
+}
+
+func (a *dueQueue) clearLocked() {
+	a.r.store.dueQueues.bytes.Add(-a.mu.bytes)
+	a.mu.leads++
+	a.mu.open, a.mu.reading, a.mu.unread, a.mu.bytes, a.mu.beyond = false, false, false, 0, ""
+	a.mu.waiting.Clear()
+	a.mu.dueAt, a.mu.started = make(map[string]hlc.Timestamp), make(map[string]uint64)
+}
+
+// placeOf returns a record's place in waiting.
+func placeOf(due hlc.Timestamp, key string) string {
+	return string(binary.BigEndian.AppendUint64(nil, uint64(due))) + key
+}
+
+// addLocked adds a record, or changes its due time. REQUIRES: the record is not older than one that was added before.
+func (a *dueQueue) addLocked(key string, d dueRecord) {
+	a.removeLocked(key)
+	if isDead(d.kind, d.due) {
+		a.r.dead.stale.Store(true)
+	}
+	if d.due == 0 || a.r.store.handlers[d.kind] == nil {
+		return
+	}
+	place := placeOf(d.due, key)
+	if a.mu.beyond != "" && place >= a.mu.beyond {
+		return
+	}
+	a.mu.waiting.Set(place, d)
+	a.mu.dueAt[key] = d.due
+	a.count(int64(len(key)) + dueOverhead)
+	for n := a.mu.waiting.Len(); n > maxDueRecords || n > minDueRecords && a.r.store.dueQueues.bytes.Load() > a.r.store.opts.WaitingBytes; n-- {
+		last, dropped, _ := a.mu.waiting.PopMax()
+		delete(a.mu.dueAt, dropped.engineKey())
+		a.count(-int64(len(last)-8) - dueOverhead)
+		a.mu.beyond = last
+	}
+	invariant.Check(a.mu.waiting.Len() == len(a.mu.dueAt), "the two indexes of a due queue differ")
+}
+
+func (a *dueQueue) removeLocked(key string) {
+	if due, ok := a.mu.dueAt[key]; ok {
+		a.mu.waiting.Delete(placeOf(due, key))
+		delete(a.mu.dueAt, key)
+		a.count(-int64(len(key)) - dueOverhead)
+	}
+}
+
+func (a *dueQueue) count(bytes int64) {
+	a.mu.bytes += bytes
+	a.r.store.dueQueues.bytes.Add(bytes)
+}
+
+// applied tells the due queue of the key records of an entry whose effects are visible.
+func (a *dueQueue) applied(writes []entry.RecordWrite) {
+	if len(writes) == 0 {
+		return
+	}
+	a.mu.Lock()
+	if !a.mu.open {
+		a.mu.Unlock()
+		return
+	}
+	for _, w := range writes {
+		if keyrecord.Kind(w.Key[0]) == keyrecord.Task {
+			a.r.dead.mayHaveChanged()
+		}
+		if w.Value == nil {
+			a.removeLocked(string(w.Key))
+			continue
+		}
+		rec, err := keyrecord.Decode(w.Key, w.Value)
+		if err != nil {
+			a.mu.Unlock()
+			a.r.store.fatal(err)
+			return
+		}
+		a.addLocked(string(w.Key), dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision, due: rec.Due})
+	}
+	a.mu.Unlock()
+	a.start()
+}
+
+// read reads the key records of the range, unless that is under way or not needed.
+func (a *dueQueue) read() {
+	a.mu.Lock()
+	if !a.mu.open || a.mu.reading || !a.mu.unread {
+		a.mu.Unlock()
+		return
+	}
+	a.mu.reading, a.mu.unread, a.mu.beyond = true, false, ""
+	leads := a.mu.leads
+	a.mu.Unlock()
+	a.r.store.exec.Go(QueueRead, func() {
+		v, err := a.r.acquireView(a.r.snapshot().desc.Epoch.Bounds, 0)
+		if err != nil { // the range is just being split, for example: the next tick tries again
+			a.readEnded(leads, true)
+			return
+		}
+		a.readOn(v, leads, 0, v.desc.Span.Start)
+	})
+}
+
+// readOn reads the next records, of one kind after another, and continues in another step.
+func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
+	s := a.r.store
+	for ; kind < len(keyrecord.Kinds) && s.handlers[keyrecord.Kinds[kind]] == nil; kind++ {
+		from = v.desc.Span.Start
+	}
+	if kind == len(keyrecord.Kinds) || s.stopped() {
+		v.release()
+		a.readEnded(leads, false)
+		return
+	}
+	var found []dueRecord
+	var next []byte
+	held := int64(0)
+	at := s.storedView(v.seq)
+	err := at.records(keyrecord.Kinds[kind], keys.Span{Start: from, End: v.desc.Span.End}, func(r *keyrecord.Record) bool {
+		if len(found) >= recordsPerScan && string(r.Key) != string(found[len(found)-1].key) {
+			next = r.Key
+			return false
+		}
+		found = append(found, dueRecord{kind: r.Kind, key: r.Key, id: r.ID, revision: r.Revision, due: r.Due})
+		if holds(r.Kind) {
+			held += int64(r.Stored)
+		}
+		return true
+	})
+	if err != nil {
+		v.release()
+		s.fatal(err)
+		return
+	}
+	if !a.found(leads, found, held) {
+		v.release()
+		return
+	}
+	if next == nil {
+		kind, next = kind+1, v.desc.Span.Start
+	}
+	s.exec.Go(QueueRead, func() { a.readOn(v, leads, kind, next) })
+}
+
+// found adds records that were read. The due queue may have been told of newer revisions in the meantime.
+func (a *dueQueue) found(leads uint64, found []dueRecord, held int64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.mu.leads != leads {
+		return false
+	}
+	if a.mu.unmeasured {
+		a.r.seq.held.Add(held)
+	}
+	for _, d := range found {
+		key := d.engineKey()
+		if _, known := a.mu.dueAt[key]; !known && a.mu.started[key] < d.revision {
+			a.addLocked(key, d)
+		}
+	}
+	return true
+}
+
+func (a *dueQueue) readEnded(leads uint64, failed bool) {
+	a.mu.Lock()
+	if a.mu.leads != leads {
+		a.mu.Unlock()
+		return
+	}
+	a.mu.reading = false
+	a.mu.unread, a.mu.unmeasured = a.mu.unread || failed, a.mu.unmeasured && failed
+	a.mu.Unlock()
+	a.start()
+}
+
+// start hands the records that are due to their handlers, as many as may be acted on at a time.
+func (a *dueQueue) start() {
+	s := a.r.store
+	if !s.clock.Anchored() || s.stopped() {
+		a.reschedule()
+		return
+	}
+	var starting []dueRecord
+	now := s.clock.Now()
+	a.mu.Lock()
+	leads := a.mu.leads
+	for len(a.mu.started) < maxStarted {
+		_, d, ok := a.mu.waiting.Min()
+		if !ok || d.due > now {
+			break
+		}
+		key := d.engineKey()
+		a.removeLocked(key)
+		a.mu.started[key] = d.revision
+		starting = append(starting, d)
+	}
+	if a.mu.waiting.Len() == 0 && a.mu.beyond != "" {
+		a.mu.unread = true
+	}
+	a.mu.Unlock()
+	a.reschedule()
+	for _, d := range starting {
+		s.exec.Go(QueueRead, func() {
+			s.handlers[d.kind](a.r, d, func(again hlc.Timestamp) { a.ended(leads, d, again) })
+		})
+	}
+}
+
+// ended is called when a handler has acted on a record.
+func (a *dueQueue) ended(leads uint64, d dueRecord, again hlc.Timestamp) {
+	key := d.engineKey()
+	a.mu.Lock()
+	if a.mu.leads != leads {
+		a.mu.Unlock()
+		return
+	}
+	if a.mu.started[key] == d.revision {
+		delete(a.mu.started, key)
+	}
+	// NB: if the record has changed, the due queue was told of its newer revision before the handler ended. That one waits or is
+	// started. The old revision must not take its place, or the newer one could not be added again when its handler ends.
+	if _, known := a.mu.dueAt[key]; !known && again != 0 && a.mu.started[key] == 0 {
+		d.due = again
+		a.addLocked(key, d)
+	}
+	a.mu.Unlock()
+	a.start()
+}
+
+// reschedule tells the store when this due queue has to be looked at next.
+func (a *dueQueue) reschedule() {
+	s := a.r.store
+	s.dueQueues.mu.Lock()
+	defer s.dueQueues.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	next := hlc.Timestamp(0)
+	if _, d, ok := a.mu.waiting.Min(); ok && len(a.mu.started) < maxStarted {
+		next = d.due
+	}
+	if a.mu.unread {
+		next = 1
+	}
+	a.next.Store(uint64(next))
+	if next == 0 {
+		s.dueQueues.active.Delete(a.r.id)
+	} else {
+		s.dueQueues.active.Set(a.r.id, a)
+	}
+}
+
+// tickDueQueues starts what has become due since the last tick.
+func (s *Store) tickDueQueues() {
+	if s.ticks.Load()%housekeepingTicks == 0 {
+		s.dueQueues.sweeper.plan(s)
+	}
+	s.dueQueues.mu.Lock()
+	if s.dueQueues.active.Len() == 0 || !s.clock.Anchored() {
+		s.dueQueues.mu.Unlock()
+		return
+	}
+	now := uint64(s.clock.Now())
+	var due []*dueQueue
+	s.dueQueues.active.Scan(func(_ ids.RangeID, a *dueQueue) bool {
+		if a.next.Load() <= now {
+			due = append(due, a)
+		}
+		return true
+	})
+	s.dueQueues.mu.Unlock()
+	for _, a := range due {
+		a.read()
+		a.start()
+	}
+}
+
+// loadDue reads the current state of a due record for its handler. If there is nothing to act on, it calls done and
+// returns nil: either the record has changed, or the range cannot be read and the handler is retried after pause. A
+// change after this read is detected by dueNow.
+func (r *Replica) loadDue(d *dueRecord, pause time.Duration, done func(hlc.Timestamp)) (*keyrecord.Record, *topology.Descriptor) {
+	v, err := r.acquireView(r.snapshot().desc.Epoch.Bounds, 0)
+	if err != nil { // the range is being split, for example
+		done(r.store.clock.Now().Add(pause))
+		return nil, nil
+	}
+	rec, err := d.load(r.store.storedView(v.seq), v.desc.Span)
+	v.release()
+	if err != nil {
+		r.store.fatal(err)
+	}
+	if rec == nil {
+		done(0)
+	}
+	return rec, v.desc
+}
+
+// load returns the record, or nil if it has another revision or a split has moved it out of span (rule R8).
+func (d *dueRecord) load(v *view, span keys.Span) (*keyrecord.Record, error) {
+	if !span.Contains(d.key) {
+		return nil, nil
+	}
+	rec, err := v.record(d.kind, d.key, d.id)
+	if err != nil || rec == nil || rec.Revision != d.revision {
+		return nil, err
+	}
+	return rec, nil
+}

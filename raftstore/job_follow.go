@@ -1,0 +1,256 @@
+package raftstore
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+)
+
+// Triggers and window jobs follow the changes of a span. In each range their progress is a frontier. The leaseholder's node
+// reads pages above it, and takes steps. A step is one entry with the effects of some changes and the frontier behind them
+// (rule Y1), so each change takes effect exactly once, and those of a key in order:
+//
+//	progress: revision 7, done to 100  ->  one entry: effects of a at 101 and b at 103; progress: revision 8, done to 103
+
+// followShare is the share of a range's time that these steps get while other commands arrive: one in followShare. With less
+// they would fall behind the commands whose changes they handle.
+const followShare = 2
+
+// Follow is one step of a trigger or a window job in one range.
+type Follow struct {
+	// Job, Span and Deadline are as in Step.
+	Job      []byte
+	Span     keys.Span
+	Deadline hlc.Timestamp
+	// Revision is that of the progress that the last step returned. If there is another, the step only returns that (rule R8).
+	Revision uint64
+	// A job begins where it has no progress, or anew with Restart: at the step's own entry, and with Existing first with the
+	// records that are there (rule Y2).
+	Restart, Existing bool
+	// Done is the frontier up to which no change needs a call; only Parts remain to be sent. It is at or above the progress.
+	Done frontier.Frontier
+	// Parts are those of a window job, and Counts says of how many puts they were made.
+	Parts  []Part
+	Counts FollowCounts
+	// Calls are those of a trigger, for the changes behind Done; nil: there are none.
+	Calls *Calls
+}
+
+// FollowCounts are numbers of changes.
+type FollowCounts struct {
+	Visited uint64
+	Changed uint64 // of these, those that had an effect
+	Failed  uint64 // those that became dead tasks, or have no place in a window
+	Late    uint64 // those that came after the lateness of their windows
+	// samples are the first of those that have failed.
+	samples []failedChange
+}
+
+type failedChange struct {
+	key []byte
+	err error
+}
+
+// maxSamples bounds the changes that have failed and whose keys and errors a range keeps for a job's status: the first ones.
+const maxSamples = 10
+
+// Fail counts a change that has failed.
+func (c *FollowCounts) Fail(key []byte, err error) {
+	if c.Failed++; c.Failed <= maxSamples {
+		c.samples = append(c.samples, failedChange{key, err})
+	}
+}
+
+// Followed is the outcome of a Follow.
+type Followed struct {
+	Progress
+	// Stale: the step has handled nothing, because it was made for other progress. The caller goes on from Progress.
+	Stale bool
+	// Taken is the number of the page's changes that are handled by now. Err is the error of the call for the next one.
+	Taken int
+	Err   error
+	// Burying is Calls.Bury for the next step.
+	Burying bool
+}
+
+// Follow takes one step of a trigger or a window job. It calls done as Step does.
+func (s *Store) Follow(id ids.RangeID, f *Follow, done func(Followed, error)) {
+	submit := func(f *Follow) {
+		submitJobStep(s, id, followShare, func(e jobEval) (Followed, error) { return e.follow(f) }, done)
+	}
+	if f.Calls == nil || !f.Calls.Call.Optimistic {
+		submit(f)
+		return
+	}
+	s.exec.Go(QueueCall, func() {
+		if f, err := s.attemptCall(id, *f); err != nil {
+			done(Followed{}, err)
+		} else {
+			submit(f)
+		}
+	})
+}
+
+// submitJobStep queues a step that act evaluates, and calls done with its result once it is applied.
+func submitJobStep[T any](s *Store, id ids.RangeID, share int, act func(jobEval) (T, error), done func(T, error)) {
+	r := s.replica(id)
+	if r == nil || s.stopped() {
+		var none T
+		done(none, &api.RangeNotFoundError{Range: id})
+		return
+	}
+	c := jobCommand(act, done)
+	c.share = share
+	r.seq.submitStep(c)
+}
+
+func (e jobEval) follow(f *Follow) (out Followed, err error) {
+	p, err := e.progressFor(f.Job, f.Span, f.Deadline)
+	if err != nil {
+		return out, err
+	}
+	stored := p.frontier()
+	switch {
+	case stored == nil || f.Restart && p.revision == f.Revision:
+		// The holder of a lock could commit later, and yet below this entry (rule Y2).
+		if err := e.mayScan(f.Span.Intersect(e.desc.Span)); err != nil {
+			return out, err
+		}
+		p.begin(e.ts, f.Existing, f.Restart)
+		e.saveProgress(p)
+		return Followed{Progress: p.public(), Stale: true}, nil
+	case p.revision != f.Revision || len(f.Done) == 0 || !f.Done.Span().Equal(stored.Span()): // a split keeps the revision
+		return Followed{Progress: p.public(), Stale: true}, nil
+	}
+	done, counts := f.Done, f.Counts
+	if err := checkFrontier(done); err != nil {
+		return out, err
+	}
+	if err := e.sendParts(f.Parts, stored.Resolved()); err != nil {
+		return out, err
+	}
+	if f.Calls != nil {
+		if out, counts = e.trigger(f.Job, f.Calls); e.failure() != nil {
+			return out, e.failure()
+		}
+		if out.Err == ErrLocked {
+			return out, ErrLocked
+		}
+		if out.Taken == f.Calls.Taken { // the first call has failed, so there is no need for an entry
+			out.Progress = p.public()
+			return out, nil
+		}
+		done = done.After(f.Calls.Page, out.Taken)
+	}
+	for _, s := range counts.samples[:min(len(counts.samples), maxSamples-int(min(p.public().Skipped, maxSamples)))] {
+		e.noteSkipped(f.Job, s.key, s.err)
+	}
+	p.advance(done, counts)
+	if f.Calls == nil && len(f.Parts) == 0 && e.advanceIdle(p) {
+		if err := e.advanceIdleJobs(f.Job); err != nil {
+			return out, err
+		}
+	}
+	e.saveProgress(p)
+	out.Progress = p.public()
+	return out, nil
+}
+
+// checkFrontier refuses a frontier whose record could be too large for the engine, which would stop the store. A step or a split
+// adds at most three pieces, for which the engine's limit has room.
+func checkFrontier(f frontier.Frontier) error {
+	const pieceOverhead = 80 // lengths, timestamp and counts
+	size := 0
+	for _, p := range f {
+		size += 2*len(p.Span.Start) + len(p.Span.End) + pieceOverhead
+	}
+	if size > keys.MaxValueLen {
+		return &api.LimitError{What: "size of a job's progress in one range (split the range)", Limit: keys.MaxValueLen, Got: int64(size)}
+	}
+	return nil
+}
+
+// advanceIdle raises a frontier to the entry's own timestamp, if the range has no change above it. It reports whether it did. A
+// frontier at the range's newest entry needs no history and no further entry, however old it gets (rule Y5). So the entry
+// closes its own timestamp: otherwise closeWhenIdle would add another. REQUIRES: the entry writes no data.
+func (e jobEval) advanceIdle(p *progress) bool {
+	f := p.frontier()
+	if f == nil || f.Resolved() == 0 || !e.closeIfUnchanged(f.Span(), f.Resolved()) {
+		return false
+	}
+	p.advance(f.Raise(f.Span(), e.ts), FollowCounts{})
+	return true
+}
+
+// advanceIdleJobs applies advanceIdle to the range's other jobs in the same entry. With separate entries, each job would
+// keep outdating the frontiers of the others.
+func (e jobEval) advanceIdleJobs(job []byte) error {
+	var others []*progress
+	var failed error
+	err := e.reader().records(keyrecord.Progress, e.desc.Span, func(r *keyrecord.Record) bool {
+		if len(r.Pieces) > 0 && !bytes.Equal(r.ID, job) {
+			p := &progress{job: r.ID}
+			failed, others = p.join(r), append(others, p)
+		}
+		return failed == nil
+	})
+	if err = cmp.Or(err, failed); err != nil {
+		return e.fail(err)
+	}
+	for _, p := range others {
+		if !e.full() && e.advanceIdle(p) {
+			e.saveProgress(p)
+		}
+	}
+	return nil
+}
+
+// frontier returns how far a job that reads changes has come; nil if it has not begun in all pieces, or is of another kind.
+func (p *progress) frontier() (f frontier.Frontier) {
+	for _, piece := range p.pieces {
+		if piece.Done == 0 {
+			return nil
+		}
+		span := piece.span.Clone()
+		if next := bytes.Clone(piece.Next); next != nil {
+			f = f.Append(frontier.Piece{Span: keys.Span{Start: span.Start, End: next}, Done: piece.Done})
+			span.Start = next
+		}
+		f = f.Append(frontier.Piece{Span: span, Done: piece.Done, Existing: piece.Next != nil})
+	}
+	return f
+}
+
+// begin begins at a timestamp in the pieces that have none, or in all.
+func (p *progress) begin(at hlc.Timestamp, existing, all bool) {
+	for i := range p.pieces {
+		if piece := &p.pieces[i]; piece.Done == 0 || all {
+			piece.Done, piece.Next = at, nil
+			if existing {
+				piece.Next = piece.span.Start
+			}
+		}
+	}
+}
+
+// advance replaces the pieces by those of a frontier, and adds to the counts. The first piece has all of them.
+func (p *progress) advance(f frontier.Frontier, more FollowCounts) {
+	var sum Progress
+	sum.count(p.pieces)
+	p.pieces = make([]progressPiece, len(f))
+	for i, piece := range f {
+		p.pieces[i].span, p.pieces[i].Done = piece.Span, piece.Done
+		if piece.Existing {
+			p.pieces[i].Next = piece.Span.Start
+		}
+	}
+	first := &p.pieces[0]
+	first.Visited, first.Changed = sum.Visited+more.Visited, sum.Changed+more.Changed
+	first.Failed, first.Late = sum.Skipped+more.Failed, sum.Late+more.Late
+}

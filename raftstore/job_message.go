@@ -1,0 +1,381 @@
+package raftstore
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// A function can send a call to a key of another group, in whatever range. The call takes effect exactly once, after
+// that of the sender ([ ] is one entry):
+//
+//	range of a: [effects, outbox 7] -- Deliver(7) --> range of b: [effects of the call, receipt 7]
+//	range of a: [outbox 7 removed]  <-- done -------- range of b
+//	range of a: "gone as of T" <-- Settle(7), later -- range of b, which then removes receipt 7
+//
+// Messages from one key to another are delivered in the order in which they were sent: several in one Deliver, and the
+// next ones when it is answered (rule Q2).
+
+const (
+	// lateAfter is how old a Deliver may be. A receipt stays for longer than any Deliver may still arrive (rule R10).
+	lateAfter = time.Minute
+	// settleAfter is when a range first asks what has become of a message that it has received.
+	settleAfter = time.Second
+	// maxDelivered and maxDeliveredBytes bound the messages of one Deliver, and deliverTime the time that a range spends
+	// on them in one entry.
+	maxDelivered      = 100
+	maxDeliveredBytes = 256 << 10
+	deliverTime       = 2 * time.Millisecond
+	// undeliveredPause is the pause after a Deliver or Settle that was not answered.
+	undeliveredPause = 500 * time.Millisecond
+	busyPause        = 50 * time.Millisecond
+	// maxDepth bounds chains of messages. A message beyond it becomes a dead task.
+	maxDepth = 16
+	// maxSent bounds the messages that one call sends.
+	maxSent = 1000
+)
+
+// Sender is an optional part of a Tx: a call can send messages by it, if the store can deliver them.
+type Sender interface {
+	// Send sends a call to the key that the message names. It takes effect if the sender's call does.
+	Send(m *locuspb.Message) error
+}
+
+// outgoing has the pairs of sender and receiver between which messages are being delivered, and the records of Replica.detach.
+type outgoing struct {
+	mu    sync.Mutex
+	pairs map[string]bool
+}
+
+func (o *outgoing) claim(pair string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.pairs[pair] {
+		return false
+	}
+	if o.pairs == nil {
+		o.pairs = make(map[string]bool)
+	}
+	o.pairs[pair] = true
+	return true
+}
+
+func (o *outgoing) free(pair string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.pairs, pair)
+}
+
+// collect adds a message to those that a call has sent so far.
+func (t *checkedTx) collect(m *locuspb.Message) error {
+	if t.closed {
+		return errClosedTx
+	}
+	if err := checkRecord(m.Key, nil); err != nil {
+		return err
+	}
+	size := proto.Size(m)
+	if err := checkHeld(size, m.Argument); err != nil {
+		return err
+	}
+	if len(t.sent) == maxSent {
+		return &api.LimitError{What: "messages sent by one call", Limit: maxSent, Got: maxSent + 1}
+	}
+	if t.bytes += size + keys.WriteOverhead; t.bytes > t.limit {
+		return &api.LimitError{What: "bytes written by one call", Limit: int64(t.limit), Got: int64(t.bytes)}
+	}
+	t.sent = append(t.sent, m)
+	return nil
+}
+
+func (t *evalTx) Send(m *locuspb.Message) error     { return t.collect(m) }
+func (t *snapshotTx) Send(m *locuspb.Message) error { return t.collect(m) }
+
+func decodeMessageRecord(rec *keyrecord.Record) (*locuspb.Message, error) {
+	m := &locuspb.Message{}
+	if err := m.UnmarshalVT(rec.Body); err != nil {
+		return nil, fmt.Errorf("raftstore: message %x: %w", rec.ID, err)
+	}
+	m.Id = rec.ID
+	return m, nil
+}
+
+// deliver is the dueHandler of messages. It delivers all messages from the record's key to the same receiver.
+func (s *Store) deliver(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	rec, _ := r.loadDue(&d, undeliveredPause, done)
+	if rec == nil {
+		return
+	}
+	m, err := decodeMessageRecord(rec)
+	if err != nil {
+		s.fatal(err)
+		return
+	}
+	if m.Unlock != nil {
+		s.deliverUnlock(r, d, m.Unlock, done)
+		return
+	}
+	pair := string(keyrecord.EncodeKey(keyrecord.Outbox, d.key, m.Key))
+	if !r.outgoing.claim(pair) { // the one who delivers comes to this message, too
+		done(s.clock.Now().Add(busyPause))
+		return
+	}
+	s.deliverNext(r, d.key, m.Key, func(ok bool) {
+		r.outgoing.free(pair)
+		done(s.againUnless(ok))
+	})
+}
+
+// againUnless returns when the dueHandler of a message or receipt is called again: never if it has succeeded.
+func (s *Store) againUnless(ok bool) hlc.Timestamp {
+	if ok {
+		return 0
+	}
+	return s.clock.Now().Add(undeliveredPause)
+}
+
+// deliverNext delivers the next messages from one key to another until there are none.
+func (s *Store) deliverNext(r *Replica, from, to []byte, ended func(ok bool)) {
+	req, err := r.undelivered(from, to)
+	if err != nil || len(req.Messages) == 0 {
+		ended(err == nil)
+		return
+	}
+	ids := make([][]byte, len(req.Messages))
+	for i, m := range req.Messages {
+		ids[i] = m.Id
+	}
+	s.opts.Carry(&locuspb.Request{Op: &locuspb.Request_Deliver{Deliver: req}}, func(resp *locuspb.Response) {
+		answer := resp.GetDeliver()
+		delivered := int(answer.GetDone())
+		switch {
+		case api.Code(resp.GetError().GetCode()) == api.CodeKeyspaceNotFound:
+			delivered = len(ids) // a call to a dropped keyspace has no effect
+		case resp.GetError() != nil || answer == nil:
+			ended(false)
+			return
+		}
+		// If the request was late, the range of the sender has been idle. An entry brings its timestamp up to date.
+		r.submitJob(func(e jobEval) error {
+			if answer.GetLate() {
+				e.forceEntry()
+			}
+			return e.delivered(from, ids[:min(delivered, len(ids))], answer.GetPartsLeft())
+		}, func(err error) {
+			if err != nil || delivered == 0 {
+				ended(false)
+				return
+			}
+			s.exec.Go(QueueRead, func() { s.deliverNext(r, from, to, ended) })
+		})
+	})
+}
+
+// undelivered returns the next messages from one key to another.
+func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) {
+	v, err := r.acquireView(r.snapshot().desc.Epoch.Bounds, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer v.release()
+	out := &locuspb.DeliverRequest{Key: to, From: from, Shown: uint64(v.at)}
+	if !v.desc.Span.Contains(from) {
+		return out, nil // a split has moved them
+	}
+	size := 0
+	var failed error
+	err = r.messages(v.seq, keys.KeySpan(from), func(rec *keyrecord.Record) bool {
+		m, err := decodeMessageRecord(rec)
+		if failed = err; err != nil {
+			return false
+		}
+		if bytes.Equal(m.Key, to) {
+			out.Messages, size = append(out.Messages, m), size+len(rec.Body)
+		}
+		return len(out.Messages) < maxDelivered && size < maxDeliveredBytes
+	})
+	if err = cmp.Or(err, failed); err != nil {
+		r.store.fatal(err)
+	}
+	return out, err
+}
+
+// delivered deletes messages that their receiver has, and sends the parts anew that it has left.
+func (e jobEval) delivered(from []byte, ids [][]byte, partsLeft []uint32) error {
+	for i, id := range ids {
+		rec := e.dueNow(&dueRecord{kind: keyrecord.Outbox, key: from, id: id, revision: 1})
+		if rec == nil {
+			continue
+		}
+		e.dropRecord(rec)
+		if i < len(partsLeft) && partsLeft[i] > 0 {
+			if err := e.postPartsLeft(rec, int(partsLeft[i])); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// receive evaluates a Deliver: it runs the calls that have not run here yet, in order, and writes their receipts. It ends
+// early if a call can't run at present.
+func (e jobEval) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
+	answer := &locuspb.DeliverResponse{}
+	resp := &locuspb.Response{Result: &locuspb.Response_Deliver{Deliver: answer}}
+	if e.ts > hlc.Timestamp(d.Shown).Add(lateAfter) {
+		answer.Late = true
+		return resp, nil
+	}
+	began := e.elapsed()
+	for _, m := range d.Messages {
+		if answer.Done > 0 && (e.full() || e.elapsed()-began > deliverTime) {
+			break
+		}
+		receipt, err := e.reader().record(keyrecord.Receipt, d.Key, m.Id)
+		if err != nil {
+			return nil, e.fail(err)
+		}
+		if receipt == nil {
+			if receipt, err = e.receiveOne(d, m); err != nil {
+				if answer.Done > 0 && e.failure() == nil {
+					break
+				}
+				return nil, err
+			}
+		}
+		answer.Done, answer.PartsLeft = answer.Done+1, append(answer.PartsLeft, partsLeft(receipt))
+	}
+	return resp, nil
+}
+
+// receiveOne lets a message take effect, and returns its receipt.
+func (e jobEval) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) (_ *keyrecord.Record, err error) {
+	left := 0
+	if len(m.Parts) > 0 {
+		left, err = e.mergeParts(d.Key, m.Parts)
+	} else {
+		err = e.runMessage(d.Key, m)
+	}
+	if err != nil {
+		return nil, err
+	}
+	receipt := &keyrecord.Record{Kind: keyrecord.Receipt, Key: d.Key, ID: m.Id, Due: e.ts.Add(settleAfter), Revision: 1, Body: d.From}
+	if left > 0 {
+		receipt.Pieces = []keyrecord.Piece{{Span: keys.KeySpan(d.Key), Data: binary.AppendUvarint(nil, uint64(left))}}
+	}
+	e.setRecord(receipt)
+	return receipt, nil
+}
+
+// partsLeft returns how many parts of a receipt's message were not merged. A repeated Deliver must get the same number, whatever
+// has become of the range since.
+func partsLeft(receipt *keyrecord.Record) uint32 {
+	if len(receipt.Pieces) == 0 {
+		return 0
+	}
+	left, _ := binary.Uvarint(receipt.Pieces[0].Data)
+	return uint32(left)
+}
+
+// runMessage runs the call of a message. It returns an error if the message has to be delivered again.
+func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
+	call := &locuspb.CallRequest{Function: m.Function, Version: m.Version, Key: key, Argument: m.Argument, Codec: locuspb.Codec(m.Codec)}
+	err := api.FromProto(m.Refused)
+	if m.Depth > maxDepth {
+		err = &api.LimitError{What: "length of a chain of messages", Limit: maxDepth, Got: int64(m.Depth)}
+	}
+	if err == nil {
+		var out effects
+		out, err = e.invoke(invocation{call: call, id: sessionOfTask(m.Id), own: true})
+		if e.failure() != nil {
+			return e.failure()
+		}
+		if err == nil {
+			e.emit(out, key, cause{depth: m.Depth})
+		}
+	}
+	missing := api.CodeOf(err) == api.CodeFunctionNotFound
+	switch {
+	case err == nil:
+	case Prevented(err) && !missing:
+		return err
+	default:
+		if full := e.r.roomFor(true); full != nil {
+			return full
+		}
+		e.adopt(key, m, err, missing)
+	}
+	return nil
+}
+
+// adopt makes a task of a message whose call has failed, so that its sender is done, and later messages don't wait for
+// it (rule Q3). A missing function is no attempt.
+func (e jobEval) adopt(key []byte, m *locuspb.Message, err error, missing bool) {
+	task := &locuspb.Task{
+		Function: m.Function, Argument: m.Argument, Codec: m.Codec, Depth: m.Depth, Created: uint64(e.ts), Attempts: 1, Error: shortError(err),
+	}
+	due := e.ts.Add(firstTaskPause)
+	if missing {
+		task.Attempts = 0
+	}
+	if m.Depth > maxDepth {
+		task.State, due = locuspb.Task_DEAD, 0
+	}
+	e.setRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: key, ID: m.Id, Due: due, Revision: 1, Body: storefmt.MustMarshal(task)})
+}
+
+// settle is the dueHandler of receipts. It asks the sender's range what has become of the message. Once that is gone as
+// of T, no Deliver that arrives in an entry above T + lateAfter is accepted, so the receipt is not needed there (rule R10).
+func (s *Store) settle(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	rec, _ := r.loadDue(&d, undeliveredPause, done)
+	if rec == nil {
+		return
+	}
+	written := func(err error) { done(s.againUnless(err == nil)) }
+	if rec.Revision > 1 { // the message is gone
+		r.submitJob(func(e jobEval) error { return e.forget(d) }, written)
+		return
+	}
+	req := &locuspb.SettleRequest{Key: rec.Body, Id: rec.ID}
+	s.opts.Carry(&locuspb.Request{Op: &locuspb.Request_Settle{Settle: req}}, func(resp *locuspb.Response) {
+		answer := resp.GetSettle()
+		if answer == nil || answer.Open {
+			done(s.againUnless(false))
+			return
+		}
+		r.submitJob(func(e jobEval) error {
+			if rec := e.dueNow(&d); rec != nil {
+				rec.Revision, rec.Due = rec.Revision+1, hlc.Timestamp(answer.Gone).Add(lateAfter)+1
+				e.setRecord(rec)
+			}
+			return nil
+		}, written)
+	})
+}
+
+// settleMessage answers a Settle. The answer waits until all that the evaluation has seen is applied (rule R9).
+func (e jobEval) settleMessage(q *locuspb.SettleRequest) (*locuspb.Response, error) {
+	rec, err := e.reader().record(keyrecord.Outbox, q.Key, q.Id)
+	if err != nil {
+		return nil, e.fail(err)
+	}
+	gone := e.reader().logged
+	if deadline := hlc.Timestamp(q.Deadline); rec == nil && gone <= deadline && deadline < e.ts {
+		// The clock does not decide: the next leader's may be behind, and it would accept the commit (rule T2).
+		gone = e.ts
+		e.forceEntry()
+	}
+	return &locuspb.Response{Result: &locuspb.Response_Settle{Settle: &locuspb.SettleResponse{Open: rec != nil, Gone: uint64(gone)}}}, nil
+}

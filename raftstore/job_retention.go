@@ -1,0 +1,142 @@
+package raftstore
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+	"github.com/locuskv/locus/raftstore/raftlog"
+)
+
+// Every replica keeps the versions that the triggers and window jobs of its range have yet to read (rule Y4). It knows their
+// frontiers from its own progress records, so this needs no other node, and works while the range has no quorum.
+
+// surveysPerWindow is how often the frontiers are read within the retention window. A change that the last survey has not seen
+// is so young that the window keeps it.
+const surveysPerWindow = 20
+
+// surveyFrontiersDue reads the frontiers if it is time for that, or if garbage collection waits for them after a restart.
+func (s *Store) surveyFrontiersDue() {
+	every := max(1, int32(s.opts.Retention/surveysPerWindow/s.opts.TickInterval/housekeepingTicks))
+	resume := s.restart.mayResume()
+	due := resume || s.ticks.Load()/housekeepingTicks%every == 0
+	if !due || !s.clock.Anchored() || !s.surveying.CompareAndSwap(false, true) {
+		return
+	}
+	s.restart.resumed = s.restart.resumed || resume
+	s.exec.Go(QueueRead, func() {
+		defer s.surveying.Store(false)
+		if s.stopped() {
+			return
+		}
+		oldest, err := s.oldestUnread()
+		if err != nil {
+			s.fatal(err)
+			return
+		}
+		s.holds.KeepUnread(oldest)
+		if resume && s.holds.Resume() {
+			s.checkpoint(raftlog.Batch{}, nil) // only a checkpoint raises the discard sequence
+		}
+	})
+}
+
+// oldestUnread returns the timestamp from which changes are to be kept for the jobs of this store's ranges; 0: none. It tells each
+// replica that of its own jobs.
+func (s *Store) oldestUnread() (oldest hlc.Timestamp, err error) {
+	frontiers, err := s.frontiers()
+	if err != nil {
+		return 0, err
+	}
+	for _, r := range s.allReplicas() {
+		own, err := r.oldestUnread(frontiers)
+		if err != nil {
+			return 0, err
+		}
+		r.unread.Store(uint64(own))
+		if own != 0 && (oldest == 0 || own < oldest) {
+			oldest = own
+		}
+	}
+	return oldest, nil
+}
+
+// oldestUnread returns the timestamp from which the range's jobs have yet to read changes; 0: none. frontiers are in key order.
+func (r *Replica) oldestUnread(frontiers []keyFrontier) (oldest hlc.Timestamp, err error) {
+	if len(frontiers) == 0 {
+		return 0, nil
+	}
+	desc, floor := r.snapshot().desc, r.store.clock.Wall().Add(-r.store.opts.UnreadKept)
+	if desc == nil {
+		return 0, nil
+	}
+	i, _ := slices.BinarySearchFunc(frontiers, desc.Span.Start, func(f keyFrontier, key []byte) int { return bytes.Compare(f.key, key) })
+	for ; i < len(frontiers) && desc.Span.Contains(frontiers[i].key); i++ {
+		from := max(frontiers[i].done, floor)
+		if oldest != 0 && from >= oldest {
+			continue
+		}
+		if keep, err := r.keepsFor(frontiers[i].done, floor); err != nil {
+			return 0, err
+		} else if keep {
+			oldest = from
+		}
+	}
+	return oldest, nil
+}
+
+// oldestWanted returns the oldest timestamp at which somebody may still read the range, even if this replica does not have its
+// history. The engine keeps versions for the jobs of all ranges, but only a range's own jobs count here: otherwise one paused
+// trigger would keep the replicas of every range on the store from moving (rule C9).
+func (r *Replica) oldestWanted() hlc.Timestamp {
+	start := r.store.oldestWanted()
+	if unread := hlc.Timestamp(r.unread.Load()); unread != 0 {
+		return min(start, unread)
+	}
+	return start
+}
+
+// keyFrontier is the lowest timestamp of the frontier in the progress record of a key.
+type keyFrontier struct {
+	key  []byte
+	done hlc.Timestamp
+}
+
+// frontiers reads the frontiers of all ranges, in key order.
+func (s *Store) frontiers() (out []keyFrontier, failed error) {
+	seq := s.holds.Acquire(s.engine.MaxSeq())
+	defer s.holds.Release(seq)
+	all := s.storedView(seq)
+	err := all.records(keyrecord.Progress, keys.Span{}, func(r *keyrecord.Record) bool {
+		var p progress
+		failed = p.join(r)
+		if f := p.frontier(); f != nil {
+			out = append(out, keyFrontier{r.Key, f.Oldest()})
+		}
+		return failed == nil
+	})
+	return out, cmp.Or(err, failed)
+}
+
+// keepsFor reports whether history is to be kept for a job with a frontier. It is not if the job is at rest, or has lost changes
+// already. A frontier below floor may be one that was at rest until a moment ago.
+func (r *Replica) keepsFor(done, floor hlc.Timestamp) (bool, error) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	s, holds := &r.mu.state, r.store.holds
+	switch {
+	case s.gone || s.ingesting || done >= s.applied.TS:
+		return false, nil
+	case done >= floor || r.history.Oldest() >= floor: // the other replicas may have the changes, and must stay (rule C9)
+		return true, nil
+	}
+	oldest := holds.AcquireOldest()
+	defer holds.Release(oldest)
+	_, readable, err := r.history.At(retention.States{Engine: r.store.engine, Records: storefmt.AppliedRecords{}, Undone: holds.Undone()}, done, oldest, s.visible)
+	return readable, err
+}

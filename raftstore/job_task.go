@@ -1,0 +1,358 @@
+package raftstore
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// A task is a call that runs later, once. It is a key record, whose body is a locuspb.Task. Each arrow is one entry:
+//
+//	waiting -- due --> run -- success --> done: kept with its result for a while, or deleted if nobody may ask for it
+//	   ^                +---- error ----> waiting, with a later due time; after maxTaskAttempts: dead
+//	   +---------------- retry -----------------------------------------------------------------+
+//
+// The entry that has the effects of a run also changes the task. Both are for one revision of the task, so the runs of
+// an old leaseholder and of a new one can't both be accepted (rule R8).
+
+const (
+	maxTaskAttempts = 10
+	// firstTaskPause is the pause after the first attempt that has failed. It doubles up to longestTaskPause.
+	firstTaskPause   = time.Second
+	longestTaskPause = 5 * time.Minute
+	taskResultKept   = time.Hour
+	maxTaskResult    = 64 << 10
+	// blockedTaskPause is the pause after a run that was prevented by something else than the function (rule Q1).
+	blockedTaskPause = time.Second
+	// retryPause replaces it after a RetryError. A node answers so while it looks for a keyspace that the function sends to, and
+	// trusts for a second that there is none. A call that came later would only make it look again, and would never fail.
+	retryPause = 200 * time.Millisecond
+	// maxTaskDelay keeps timestamps far from their end.
+	maxTaskDelay = 100 * 365 * 24 * time.Hour
+)
+
+// taskRun is a task that a command runs.
+type taskRun struct {
+	dueRecord
+	task *locuspb.Task
+}
+
+// runTask is the dueHandler of tasks.
+func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	rec, desc := r.loadDue(&d, blockedTaskPause, done)
+	if rec == nil {
+		return
+	}
+	task, err := decodeTask(rec)
+	if err != nil {
+		s.fatal(err)
+		return
+	}
+	if task.State != locuspb.Task_WAITING {
+		s.forgetWhenDue(r, d, done)
+		return
+	}
+	req := &locuspb.Request{
+		RangeId: uint64(r.id), BoundsEpoch: desc.Epoch.Bounds, Session: sessionOfTask(d.id), Op: &locuspb.Request_Call{Call: &locuspb.CallRequest{
+			Function: task.Function, Version: task.Version, Key: d.key, Argument: task.Argument, Codec: locuspb.Codec(task.Codec), Optimistic: task.Optimistic,
+		}},
+	}
+	if task.Change != nil {
+		req.GetCall().Argument = s.opts.RetriedChange(task.Change, task.Truncated)
+	}
+	s.admitCall(req, func(release func(), err error) {
+		if err != nil {
+			done(s.clock.Now().Add(blockedTaskPause))
+			return
+		}
+		run := &taskRun{dueRecord: d, task: task}
+		reply := func(resp *locuspb.Response) {
+			release()
+			done(s.againAfter(api.FromProto(resp.Error)))
+		}
+		if task.Optimistic {
+			s.callOptimistically(r, req, run, 0, reply)
+			return
+		}
+		r.seq.submit(&command{req: req, task: run, bytes: keys.CallBytes(d.key, req.GetCall().Argument), done: reply})
+	})
+}
+
+// admitCall prepares a call that the store begins by itself (Options.AdmitCall).
+func (s *Store) admitCall(req *locuspb.Request, done func(release func(), err error)) {
+	if s.opts.AdmitCall == nil {
+		done(func() {}, nil)
+		return
+	}
+	s.opts.AdmitCall(req, done)
+}
+
+func decodeTask(rec *keyrecord.Record) (*locuspb.Task, error) {
+	t := &locuspb.Task{}
+	if err := proto.Unmarshal(rec.Body, t); err != nil {
+		return nil, fmt.Errorf("raftstore: task %x: %w", rec.ID, err)
+	}
+	return t, nil
+}
+
+// taskIDLen is the length of a task's id: the session and the number of the command that created it, or what a message
+// or a job has chosen.
+const taskIDLen = 24
+
+// sessionOfTask makes a call's id from that of a task, so that each attempt has the same (Tx.CallID).
+func sessionOfTask(id []byte) *locuspb.Session {
+	if len(id) != taskIDLen {
+		return nil
+	}
+	return &locuspb.Session{Id: id[:16], Number: binary.BigEndian.Uint64(id[16:])}
+}
+
+// dueNow returns a record that a command was made for, if it is still the same and belongs to this range; otherwise nil
+// (rule R8).
+func (e jobEval) dueNow(d *dueRecord) *keyrecord.Record {
+	rec, err := d.load(e.reader(), e.desc.Span)
+	e.fail(err)
+	return rec
+}
+
+// forgetWhenDue is the dueHandler of records that only have to be deleted.
+func (s *Store) forgetWhenDue(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	r.submitJob(func(e jobEval) error { return e.forget(d) }, func(err error) { done(s.againAfter(err)) })
+}
+
+// againAfter returns when a dueHandler is called again after its command has returned err; 0: never.
+func (s *Store) againAfter(err error) hlc.Timestamp {
+	if err == nil {
+		return 0
+	}
+	return s.clock.Now().Add(PreventedPause(err))
+}
+
+// forget deletes a record whose time has ended.
+func (e jobEval) forget(d dueRecord) error {
+	if rec := e.dueNow(&d); rec != nil && rec.Due <= e.ts {
+		e.dropRecord(rec)
+	}
+	return e.failure()
+}
+
+// endTask ends the run of a task: with its effects, or with the error of its function. It returns an error if something
+// else has prevented the run, which then is no attempt (rule Q1).
+func (e jobEval) endTask(run *taskRun, resp *locuspb.Response, out effects, err error) error {
+	if Prevented(err) {
+		return err
+	}
+	rec := e.dueNow(&run.dueRecord)
+	if e.failure() != nil {
+		return e.failure()
+	}
+	task := proto.CloneOf(run.task)
+	result := resp.GetCall().GetResult()
+	if err == nil && task.KeepResult && len(result) > maxTaskResult {
+		err = &api.LimitError{What: "size of a task's result", Limit: maxTaskResult, Got: int64(len(result))}
+	}
+	rec.Revision++
+	switch {
+	case err != nil:
+		task.Attempts++
+		task.Error = shortError(err)
+		rec.Due = e.ts.Add(min(firstTaskPause<<(task.Attempts-1), longestTaskPause))
+		if task.Attempts >= maxTaskAttempts {
+			task.State, rec.Due = locuspb.Task_DEAD, 0
+		}
+	case task.KeepResult:
+		e.emit(out, run.key, cause{string(task.Job), task.Depth})
+		task.State, task.Result, task.Error = locuspb.Task_DONE, result, nil
+		task.Argument = nil
+		rec.Due = e.ts.Add(taskResultKept)
+	default:
+		e.emit(out, run.key, cause{string(task.Job), task.Depth})
+		e.dropRecord(rec)
+		return nil
+	}
+	rec.Body = storefmt.MustMarshal(task)
+	e.setRecord(rec)
+	return nil
+}
+
+// Prevented says whether an error is not that of the function: the run has not begun, or could not end, because of the
+// state of the cluster.
+func Prevented(err error) bool {
+	if err == nil {
+		return false
+	}
+	switch api.CodeOf(err) {
+	case api.CodeFunctionNotFound, api.CodeKeyspaceNotFound, api.CodeDiskFull, api.CodeClockOffset:
+		return true
+	}
+	return message.Retryable(err)
+}
+
+// PreventedPause returns how long to wait before a call that an error has prevented is made again.
+func PreventedPause(err error) time.Duration {
+	if asksForRetry(err) {
+		return retryPause
+	}
+	return blockedTaskPause
+}
+
+// shortError returns an error as a task keeps it.
+func shortError(err error) *locuspb.Error {
+	e := api.ToProto(err)
+	if proto.Size(e) > maxKeptResult {
+		e = api.ToProto(&api.InternalError{Reason: "the function failed; the reason was too long to keep"})
+	}
+	return e
+}
+
+// changeTask evaluates a command that creates or changes a task.
+func (e jobEval) changeTask(t *locuspb.TaskRequest, by *locuspb.Session) (*locuspb.Response, error) {
+	answer := &locuspb.TaskResponse{}
+	resp := &locuspb.Response{Result: &locuspb.Response_Task{Task: answer}}
+	if t.Action == locuspb.TaskRequest_LATER {
+		if err := e.r.roomFor(false); err != nil {
+			return nil, err
+		}
+		id := callIDOf(by)
+		task := proto.CloneOf(t.Task)
+		task.Created, task.State, task.Attempts = uint64(e.ts), locuspb.Task_WAITING, 0
+		task.Job, task.Change = nil, nil // a client can't make a task in the name of a job
+		e.setRecord(&keyrecord.Record{
+			Kind: keyrecord.Task, Key: t.Key, ID: id[:], Due: e.ts.AddMillis(t.DelayMs), Revision: 1, Body: storefmt.MustMarshal(task),
+		})
+		answer.Tasks = []*locuspb.Task{{Id: id[:]}}
+		return resp, nil
+	}
+	rec, err := e.reader().record(keyrecord.Task, t.Key, t.Id)
+	if err != nil || rec == nil {
+		return resp, e.fail(err)
+	}
+	task, err := decodeTask(rec)
+	if err != nil {
+		return nil, e.fail(err)
+	}
+	switch {
+	case t.Action == locuspb.TaskRequest_CANCEL && task.State == locuspb.Task_WAITING,
+		t.Action == locuspb.TaskRequest_DISCARD && task.State == locuspb.Task_DEAD:
+		e.dropRecord(rec)
+	case t.Action == locuspb.TaskRequest_RETRY && task.State == locuspb.Task_DEAD:
+		task.State, task.Attempts = locuspb.Task_WAITING, 0
+		rec.Due, rec.Revision, rec.Body = e.ts, rec.Revision+1, storefmt.MustMarshal(task)
+		e.setRecord(rec)
+	default:
+		return resp, nil
+	}
+	answer.Tasks = []*locuspb.Task{{Id: t.Id}}
+	return resp, nil
+}
+
+// checkTask checks a TaskRequest that changes something.
+func checkTask(t *locuspb.TaskRequest, by *locuspb.Session) error {
+	switch {
+	case by == nil:
+		return &api.InvalidArgumentError{Reason: "a command that changes a task needs a session"}
+	case t.Action == locuspb.TaskRequest_LATER && t.GetTask().GetFunction() == "":
+		return &api.InvalidArgumentError{Reason: "a task needs a function"}
+	case t.DelayMs < 0 || t.DelayMs > maxTaskDelay.Milliseconds():
+		return &api.InvalidArgumentError{Reason: "the delay of a task must not be negative or above 100 years"}
+	}
+	return checkHeld(proto.Size(t.Task), t.GetTask().GetArgument())
+}
+
+// readsTasks says whether a request only shows tasks.
+func readsTasks(t *locuspb.TaskRequest) bool {
+	return t.Action == locuspb.TaskRequest_GET || t.Action == locuspb.TaskRequest_LIST
+}
+
+const (
+	// maxListedTasks and maxListedBytes bound the answer to a LIST.
+	maxListedTasks = 1000
+	maxListedBytes = 1 << 20
+)
+
+// showTasks answers a GET or a LIST, linearizably.
+func (r *Replica) showTasks(req *locuspb.Request, reply func(*locuspb.Response)) {
+	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
+	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
+		if err != nil {
+			fail(err)
+			return
+		}
+		r.store.exec.Go(QueueRead, func() {
+			v, err := r.acquireView(req.BoundsEpoch, 0)
+			if err != nil {
+				fail(err)
+				return
+			}
+			defer v.release()
+			answer, err := v.tasks(req.GetTask())
+			if err != nil {
+				r.store.fatal(err)
+				fail(err)
+				return
+			}
+			reply(&locuspb.Response{Timestamp: uint64(v.at), Result: &locuspb.Response_Task{Task: answer}})
+		})
+	})
+}
+
+func (v *readView) tasks(t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) {
+	out := &locuspb.TaskResponse{}
+	records := v.r.store.storedView(v.seq)
+	if t.Action == locuspb.TaskRequest_GET {
+		rec, err := records.record(keyrecord.Task, t.Key, t.Id)
+		if err != nil || rec == nil {
+			return out, err
+		}
+		task, err := shownTask(rec)
+		out.Tasks = append(out.Tasks, task)
+		return out, err
+	}
+	span := api.SpanFromProto(t.Span).Intersect(v.desc.Span)
+	span.Start = t.Key
+	limit, size := int(min(max(t.Limit, 1), maxListedTasks)), 0
+	var failed error
+	err := records.records(keyrecord.Task, span, func(rec *keyrecord.Record) bool {
+		if string(rec.Key) == string(t.Key) && string(rec.ID) < string(t.Id) {
+			return true
+		}
+		if len(out.Tasks) == limit || size > maxListedBytes {
+			out.NextKey, out.NextId = rec.Key, rec.ID
+			return false
+		}
+		task, err := shownTask(rec)
+		if failed = err; err != nil {
+			return false
+		}
+		if !t.Dead || task.State == locuspb.Task_DEAD {
+			task.Argument, task.Change, task.Result = nil, nil, nil
+			out.Tasks, size = append(out.Tasks, task), size+proto.Size(task)
+		}
+		return true
+	})
+	if whole := api.SpanFromProto(t.Span); out.NextKey == nil && v.desc.Span.End != nil && whole.Contains(v.desc.Span.End) {
+		out.NextKey = v.desc.Span.End
+	}
+	return out, cmp.Or(failed, err)
+}
+
+// shownTask returns a task as answers have it.
+func shownTask(rec *keyrecord.Record) (*locuspb.Task, error) {
+	t, err := decodeTask(rec)
+	if err != nil {
+		return nil, err
+	}
+	t.Key, t.Id, t.Due = rec.Key, rec.ID, uint64(rec.Due)
+	return t, nil
+}

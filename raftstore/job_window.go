@@ -1,0 +1,243 @@
+package raftstore
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// A window job folds the puts of each range into parts: one for each group and window of time. A step sends them as messages
+// to the keys of the results, where each is merged exactly once into the window's key record (rule V1):
+//
+//	range of the puts: [frontier, parts] -- Deliver --> range of the result: [windows, receipt] ... [result, window removed]
+//
+// One message has the parts for many neighbouring keys, and goes to the first. The sender does not know where the receiver's
+// range ends, so the receipt and the answer say how many parts are left. The entry that removes the message sends those anew.
+//
+// The result is put when the job's watermark has passed the window's end: every put committed before has been merged by then.
+// Parts that come later correct it, until the watermark passes the time from which no put counts any more (rule V4).
+
+// Windows is what a store needs for the results of window jobs.
+type Windows interface {
+	// Merge adds a part to the state of its window. It never fails: an error becomes the state. It runs on the sequencer.
+	Merge(state, part *locuspb.WindowPart)
+	// Result returns the value that is put for a window, at most keys.MaxValueLen long. It runs on the sequencer.
+	Result(state *locuspb.WindowPart) []byte
+	// Watermark calls done once with a timestamp up to which all puts of a job have reached their windows, and tries for one
+	// that is at least wanted. It must not wait. ended: the job does not exist any more.
+	Watermark(job []byte, wanted hlc.Timestamp, done func(watermark hlc.Timestamp, ended bool))
+}
+
+// Part is what a step sends to one window. From is a key of the range, under which it may be kept until it is delivered.
+type Part struct {
+	From, To []byte
+	*locuspb.WindowPart
+}
+
+const (
+	// MaxWindowBytes bounds the accumulator of a part or a window, and MaxPartsBytes what the parts of one step take (Part.Size).
+	MaxWindowBytes = 256 << 10
+	MaxPartsBytes  = keys.MaxWriteBytes
+	// maxMessageParts and maxMessagePartsBytes bound the parts of one message, unless it has only one. The receiver merges them
+	// in one turn of its sequencer.
+	maxMessageParts      = 128
+	maxMessagePartsBytes = 64 << 10
+	// maxWaitingPartsBytes bounds the undelivered parts of a job in a range, but for those of one step. Puts are better left
+	// unread: they take no room, count as lag, and are folded into fewer parts when many are read at once.
+	maxWaitingPartsBytes = 2 * MaxPartsBytes
+	// correctionPause is the least time between two results of a window.
+	correctionPause = time.Second
+	// A window whose job is behind asks for the watermark again after a quarter of the time that it has waited, within these
+	// bounds.
+	leastWindowPause   = 100 * time.Millisecond
+	longestWindowPause = 2 * time.Second
+)
+
+// Size returns about how much the part adds to an entry.
+func (p *Part) Size() int { return len(p.From) + len(p.To) + p.SizeVT() + 2*keys.WriteOverhead }
+
+// sendParts sends the parts of a step. Their puts are above a timestamp.
+func (e jobEval) sendParts(parts []Part, after hlc.Timestamp) error {
+	if len(parts) == 0 {
+		return nil
+	}
+	size := 0
+	for i := range parts {
+		if size += parts[i].Size(); size > MaxPartsBytes || parts[i].Size() > keys.MaxValueLen || !e.desc.Span.Contains(parts[i].From) {
+			return &api.InternalError{Reason: "the parts of a window job are too large, or of another range"}
+		}
+	}
+	if err := e.r.roomFor(false); err != nil {
+		return err
+	}
+	if e.r.outbox.partsBytes(parts[0].Job) >= maxWaitingPartsBytes {
+		return &api.OverloadedError{What: "the delivery to the job's results", RetryAfter: retryAfter}
+	}
+	parts = slices.SortedStableFunc(slices.Values(parts), func(x, y Part) int { return bytes.Compare(x.To, y.To) })
+	for len(parts) > 0 {
+		from, size := parts[0].From, 0
+		var together []*locuspb.WindowPart
+		for _, p := range parts[:min(len(parts), maxMessageParts)] {
+			if size += p.Size(); size > maxMessagePartsBytes && len(together) > 0 {
+				break
+			}
+			p.After, p.Key = uint64(after), p.To
+			together = append(together, p.WindowPart)
+		}
+		e.postParts(from, together)
+		parts = parts[len(together):]
+	}
+	return nil
+}
+
+// postParts writes a message with parts, which are in the order of their keys.
+func (e jobEval) postParts(from []byte, parts []*locuspb.WindowPart) {
+	e.emit(effects{sent: []*locuspb.Message{{Key: parts[0].Key, Parts: parts}}}, from, cause{})
+}
+
+// postPartsLeft sends the last parts of a message anew. If they are most of it, they may be for many ranges. They then go in two
+// messages, so that they don't have to visit these one after another.
+func (e jobEval) postPartsLeft(rec *keyrecord.Record, left int) error {
+	m, err := decodeMessageRecord(rec)
+	if err == nil && left >= len(m.Parts) {
+		err = fmt.Errorf("raftstore: %d of the %d parts of message %x are said to be left", left, len(m.Parts), rec.ID)
+	}
+	if err != nil {
+		return e.fail(err)
+	}
+	merged, each := len(m.Parts)-left, left
+	if left > merged {
+		each = (left + 1) / 2
+	}
+	for parts := range slices.Chunk(m.Parts[merged:], each) {
+		e.postParts(rec.Key, parts)
+	}
+	return nil
+}
+
+func decodeWindow(rec *keyrecord.Record) (*locuspb.WindowPart, error) {
+	w := &locuspb.WindowPart{}
+	if err := w.UnmarshalVT(rec.Body); err != nil {
+		return nil, fmt.Errorf("raftstore: window of job %q: %w", rec.ID, err)
+	}
+	return w, nil
+}
+
+// atMillis returns the first timestamp of a Unix time, and at least 1: a record that is due at 0 is never due.
+func atMillis(ms int64) hlc.Timestamp { return max(1, hlc.Timestamp(0).AddMillis(ms)) }
+
+// mergeParts merges the parts of a message to a key into their windows, as far as these are in the range and the entry has room.
+// It merges at least the first, and returns how many are left.
+func (e jobEval) mergeParts(key []byte, parts []*locuspb.WindowPart) (left int, err error) {
+	if e.r.store.opts.Windows == nil {
+		return 0, &api.UnavailableError{Reason: "this store computes no windows"}
+	}
+	for i, part := range parts {
+		if i > 0 {
+			if key = part.Key; e.full() || !e.desc.Span.Contains(key) {
+				return len(parts) - i, nil
+			}
+		}
+		if err := e.mergePart(key, part); err != nil {
+			return 0, err
+		}
+	}
+	return 0, nil
+}
+
+func (e jobEval) mergePart(key []byte, part *locuspb.WindowPart) error {
+	state := part
+	rec, err := e.reader().record(keyrecord.Window, key, state.Job)
+	if rec != nil {
+		state, err = decodeWindow(rec)
+	}
+	switch {
+	case err != nil:
+		return e.fail(err)
+	case rec == nil:
+		state = proto.CloneOf(state)
+		state.After, state.Key = 0, nil
+		rec = &keyrecord.Record{Kind: keyrecord.Window, Key: key, ID: state.Job, Revision: 1, Due: atMillis(state.EndMs)}
+	default:
+		e.r.store.opts.Windows.Merge(state, part)
+	}
+	// NB: the revision rises only with the due time. If each merge raised it, parts that keep arriving would keep the result
+	// from being put.
+	if state.Shown && !state.Changed {
+		rec.Due, rec.Revision = min(rec.Due, e.ts.Add(correctionPause)), rec.Revision+1
+	}
+	state.Changed = true
+	rec.Body = storefmt.MustMarshal(state)
+	e.setRecord(rec)
+	return nil
+}
+
+// actOnWindow is the dueHandler of windows.
+func (s *Store) actOnWindow(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	rec, _ := r.loadDue(&d, undeliveredPause, done)
+	if rec == nil {
+		return
+	}
+	state, err := decodeWindow(rec)
+	if err != nil {
+		s.fatal(err)
+		return
+	}
+	wanted := atMillis(state.FinalMs)
+	if state.Changed {
+		wanted = atMillis(state.EndMs)
+	}
+	s.opts.Windows.Watermark(state.Job, wanted, func(watermark hlc.Timestamp, ended bool) {
+		now := s.clock.Now()
+		if watermark < wanted && !ended {
+			done(now.Add(min(max(now.Sub(wanted)/4, leastWindowPause), longestWindowPause)))
+			return
+		}
+		r.submitJob(func(e jobEval) error { return e.showWindow(d, watermark, ended) }, func(err error) {
+			if err != nil {
+				done(now.Add(undeliveredPause))
+				return
+			}
+			done(0)
+		})
+	})
+}
+
+// showWindow puts the result of a window whose end the watermark has passed, and removes the window if no part can come any
+// more. The window of a job that has ended is removed without a result, because parts may be missing.
+func (e jobEval) showWindow(d dueRecord, watermark hlc.Timestamp, ended bool) error {
+	rec := e.dueNow(&d)
+	if rec == nil {
+		return e.failure()
+	}
+	state, err := decodeWindow(rec)
+	if err != nil {
+		return e.fail(err)
+	}
+	if state.Changed && !ended {
+		if err := e.mayWrite(rec.Key); err != nil {
+			return err
+		}
+		result := entry.DataWrite{Key: rec.Key, Value: e.r.store.opts.Windows.Result(state)}
+		e.emit(effects{writes: []entry.DataWrite{result}}, rec.Key, cause{})
+	}
+	if ended || watermark >= atMillis(state.FinalMs) {
+		e.dropRecord(rec)
+		return nil
+	}
+	state.Shown, state.Changed = true, false
+	rec.Due, rec.Revision, rec.Body = atMillis(state.FinalMs), rec.Revision+1, storefmt.MustMarshal(state)
+	e.setRecord(rec)
+	return nil
+}

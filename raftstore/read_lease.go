@@ -1,0 +1,150 @@
+package raftstore
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+)
+
+// A leaseholder may answer reads without asking its followers as long as none of them can elect another leader (rule
+// D3, Invariant: I8). Leader and followers both ensure that, each by its own monotonic clock:
+//
+//   - A follower drops requests for votes and pre-votes, and does not campaign, until an election timeout has passed
+//     since it last handled a message of its leader. After a restart it waits for an election timeout as well, because
+//     it does not know when it last heard its leader.
+//   - The leader has a lease once a quorum has answered a ReadIndex request. The lease counts from the moment before
+//     the request was sent. It is shorter than the followers' election timeout by as much as the rates of clocks may
+//     differ.
+//
+// In a leadership transfer the followers vote without waiting. The message that starts the successor's campaign may
+// arrive at any later time, so once a transfer has begun, there is no lease for the rest of the term.
+
+// ReadMode says how a leaseholder makes sure that it still leads when it answers a read.
+type ReadMode uint8
+
+const (
+	// ReadLease reads under the lease while there is one, and asks a quorum otherwise. It assumes that the rates of
+	// monotonic clocks differ by no more than Options.MaxClockDrift, and that no machine's clock stops while others
+	// run.
+	ReadLease ReadMode = iota
+	// ReadIndex asks a quorum for each read, or once for several. It assumes nothing about clocks.
+	ReadIndex
+)
+
+func (m ReadMode) String() string {
+	if m == ReadIndex {
+		return "index"
+	}
+	return "lease"
+}
+
+// electionTimeout is the time for which followers elect no other leader after a message from theirs.
+func (o *Options) electionTimeout() time.Duration {
+	return time.Duration(o.ElectionTicks) * o.TickInterval
+}
+
+// leaseLength is the length of a lease by the leader's clock, from the moment before the request that renews it.
+func (o *Options) leaseLength() time.Duration {
+	return time.Duration(float64(o.electionTimeout())*(1-o.MaxClockDrift)) - o.LeaseMargin
+}
+
+// leased says whether this replica may answer reads without asking a quorum.
+func (s *replicaState) leased(now time.Duration) bool {
+	return s.leaseholder && !s.frozen && !s.ingesting && !s.gone && !s.leaseVoid && now < s.leaseUntil
+}
+
+// underLease says whether a linearizable read may be answered under the lease, once index is applied. token is the
+// highest timestamp that the client has seen. If the client may have seen a write that is committed but not yet applied
+// here, for example in a read from a follower, index is the commit index. Otherwise it is 0.
+func (r *Replica) underLease(token hlc.Timestamp) (index ids.Index, ok bool) {
+	if r.store.opts.Reads != ReadLease {
+		return 0, false
+	}
+	now := r.store.opts.Monotonic()
+	r.mu.RLock()
+	s := &r.mu.state
+	if ok = s.leased(now); ok && token > s.applied.TS && s.committed > s.applied.Index {
+		index = s.committed
+	}
+	r.mu.RUnlock()
+	if ok {
+		r.leaseUsed()
+	}
+	return index, ok
+}
+
+// leaseUsed records that a read has used the lease, so that renewLease renews it.
+func (r *Replica) leaseUsed() {
+	if !r.leaseWanted.Load() {
+		r.leaseWanted.Store(true)
+	}
+	r.store.metrics.leased.Add(1)
+}
+
+// grantLease extends the lease after a quorum has answered a ReadIndex request that was sent at the time asked or
+// later.
+func (r *Replica) grantLease(asked time.Duration) {
+	if r.store.opts.Reads != ReadLease {
+		return
+	}
+	until := asked + r.store.opts.leaseLength()
+	r.update(func(s *replicaState) {
+		if s.leaseholder && !s.leaseVoid {
+			s.leaseUntil = max(s.leaseUntil, until)
+		}
+	})
+}
+
+// renewLease begins a ReadIndex round that no reader waits for, if the lease was used since its last renewal and less
+// than half of it is left.
+func (r *Replica) renewLease() {
+	if r.store.opts.Reads != ReadLease || !r.leaseWanted.Load() {
+		return
+	}
+	s := r.snapshot()
+	if s.leaseholder && !s.leaseVoid && s.leaseUntil-r.store.opts.Monotonic() < r.store.opts.leaseLength()/2 {
+		r.leaseWanted.Store(false)
+		r.raft.reads.begin(r)
+	}
+}
+
+// noteLeaderHeard is called with each message that Raft has handled. Each message of the leader restarts the time for
+// which this replica is bound by the leader's lease.
+func (r *Replica) noteLeaderHeard(m *raftpb.Message) {
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+	default:
+		return
+	}
+	if st := r.raft.node.BasicStatus(); st.GetTerm() == m.GetTerm() && st.Lead == m.GetFrom() {
+		r.raft.heardAt = r.store.opts.Monotonic()
+		r.raft.unheard = 0
+	}
+}
+
+// boundByLease says whether the leader may still have a lease, so that this replica must neither vote nor campaign.
+func (r *Replica) boundByLease() bool {
+	return r.store.opts.Monotonic() < r.raft.heardAt+r.store.opts.electionTimeout()
+}
+
+// asksForVote says whether a message requests a vote that a replica must not give while it is bound by a lease. Votes
+// in a leadership transfer are exempt.
+func asksForVote(m *raftpb.Message) bool {
+	t := m.GetType()
+	return (t == raftpb.MsgVote || t == raftpb.MsgPreVote) && string(m.GetContext()) != campaignTransfer
+}
+
+// campaignTransfer is the context of vote requests in a leadership transfer. The Raft library does not export it.
+const campaignTransfer = "CampaignTransfer"
+
+// mayTick says whether Raft's clock may advance. Once a follower has not heard its leader for an election timeout, each
+// tick may make it campaign. So its clock stops there while the replica is fenced or bound by a lease. It may still be
+// bound after that many ticks, because ticks that have waited in a queue come faster than time passes.
+func (r *Replica) mayTick() bool {
+	r.raft.unheard++
+	return r.raft.unheard < r.store.opts.ElectionTicks || r.raft.node.BasicStatus().RaftState == raft.StateLeader || !(r.boundByLease() || r.fenced(r.snapshot().desc))
+}

@@ -1,0 +1,159 @@
+package raftstore
+
+import (
+	"sync"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+	"github.com/locuskv/locus/raftstore/scancache"
+)
+
+// openView is a readView that outlives its request, for functions.
+type openView struct {
+	*readView
+	once *sync.Once
+}
+
+func (o openView) Timestamp() hlc.Timestamp { return o.at }
+
+// Close releases the view once, however often it is called. A second release would end the hold of another reader.
+func (o openView) Close() { o.once.Do(o.release) }
+
+func (o openView) Get(key []byte) ([]byte, bool, error) {
+	if !o.desc.Span.Contains(key) {
+		return nil, false, api.ErrNotOneGroup
+	}
+	rec, found, err := o.record(key)
+	if err != nil || !found || rec.Expired(o.at) {
+		return nil, false, err
+	}
+	return rec.Data, true, nil
+}
+
+// Batch is a batch of records that a view passes to a callback.
+type Batch struct {
+	// Packed has the records. It is valid during the call only and must not be modified.
+	Packed  []byte
+	Records int // number of records in Packed
+	// Expires is a timestamp before which none of the records expires; 0 if none ever does.
+	Expires hlc.Timestamp
+	// Cached: the records come from the scan cache, which is some hundred times as fast as the engine.
+	Cached bool
+}
+
+// batch returns the records of the block.
+func (b *block) batch() Batch {
+	return Batch{Packed: b.Batch, Records: b.Records, Expires: b.Expires, Cached: b.cached}
+}
+
+func (o openView) Scan(span keys.Span, strip int, f func(Batch) bool) error {
+	if err := o.covers(span); err != nil {
+		return err
+	}
+	return o.blocks(storefmt.DataSpan(span), 1+strip, func(b block) bool { return len(b.Batch) == 0 || f(b.batch()) })
+}
+
+func (o openView) covers(span keys.Span) error {
+	if !o.desc.Span.ContainsSpan(span) {
+		return &api.EpochMismatchError{Range: o.r.id, Routes: o.r.store.routesOf(o.desc)}
+	}
+	return nil
+}
+
+// Result is what a function has made of the records of a piece.
+type Result = scancache.Result
+
+// Cells reads a span of a view in pieces of about 1 MiB, and remembers what a function has made of them. Later readers
+// find these results as long as nobody writes to the piece.
+//
+//	for cells.Next() {
+//		if known, ok := cells.Known(); ok {
+//			... // use known.Value
+//			continue
+//		}
+//		err := cells.Scan(...)
+//		cells.Keep(...)
+//	}
+//
+// It is not safe for concurrent use. The caller must close it.
+type Cells struct {
+	view  *readView
+	strip int
+	rest  keys.Span // of engine keys, behind the current piece
+	cells *scancache.Cells
+	piece scancache.Piece
+	// What was read of the piece:
+	end    []byte
+	bounds scancache.Bounds
+	read   Result
+}
+
+// Cells begins to read a span. Results are found and kept under a name: equal names must stand for functions that make
+// equal results of equal records. With an empty name nothing is remembered, and the span is one piece. The keys in
+// batches lack their first strip bytes.
+func (o openView) Cells(span keys.Span, strip int, name string) (*Cells, error) {
+	if err := o.covers(span); err != nil {
+		return nil, err
+	}
+	c := &Cells{view: o.readView, strip: 1 + strip, rest: storefmt.DataSpan(span)}
+	c.cells = o.r.store.scans.BeginCells(c.rest, storefmt.DataSpan(o.desc.Span), name, o.seq, o.at)
+	o.r.store.yield()
+	return c, nil
+}
+
+// Close ends the reading.
+func (c *Cells) Close() { c.cells.End() }
+
+// Remembers reports whether results can be found and kept. If not, the span is one piece.
+func (c *Cells) Remembers() bool { return c.cells != nil }
+
+// Next moves to the next piece. It returns false at the end of the span.
+func (c *Cells) Next() bool {
+	if c.rest.Empty() {
+		return false
+	}
+	c.piece = c.cells.Next(c.rest)
+	c.piece.Known = c.piece.Known && len(c.view.lateIn(c.piece.Span)) == 0 // rule K6
+	c.end, c.rest.Start = c.piece.Span.End, c.piece.Span.End
+	c.bounds, c.read = scancache.Bounds{}, Result{}
+	return true
+}
+
+// Known returns what the function has made of the piece before, if that is remembered.
+func (c *Cells) Known() (Result, bool) { return c.piece.Result, c.piece.Known }
+
+// Scan calls f with the records of the piece. If f returns false, or if the piece is larger than a cell may be, it ends
+// there, and the next piece begins.
+func (c *Cells) Scan(f func(Batch) (more bool)) error {
+	return c.view.blocks(c.piece.Span, c.strip, func(b block) bool {
+		c.end, c.rest.Start = b.end, b.end
+		c.bounds.Narrow(b.Bounds) // also those of a block without records (rule K3)
+		c.read.Records += b.Records
+		c.read.Bytes += len(b.Batch)
+		return (len(b.Batch) == 0 || f(b.batch())) && (c.piece.MaxBytes == 0 || c.read.Bytes < c.piece.MaxBytes)
+	})
+}
+
+// TooSmall reports whether Keep would refuse what Scan has read so far only because it is too little.
+func (c *Cells) TooSmall() bool { return c.piece.TooSmall(c.read.Bytes) }
+
+// Keep remembers what the function has made of the records that Scan has read, if the cache has room and no write has
+// come in between. The caller must not change the value later.
+func (c *Cells) Keep(value []byte) {
+	if len(c.view.lateIn(keys.Span{Start: c.piece.Span.Start, End: c.end})) > 0 {
+		return // other readers at this sequence don't have these writes (rule K6)
+	}
+	c.view.r.store.yield()
+	c.read.Value = value
+	c.cells.Keep(&c.piece, c.end, c.bounds, c.read)
+}
+
+// Resume returns the key at which the next piece begins, or nil at the end of the span.
+func (c *Cells) Resume() []byte {
+	if c.rest.Empty() {
+		return nil
+	}
+	return c.rest.Start[1:]
+}

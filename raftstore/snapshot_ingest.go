@@ -1,0 +1,248 @@
+package raftstore
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+	"github.com/locuskv/locus/raftstore/raftlog"
+)
+
+// ingest replaces a range's data by that of a snapshot, in steps on the apply queue, between the entries of other
+// ranges:
+//
+//	set the ingest flag -> wipe old data -> write new data -> write the state and clear the flag -> checkpoint
+//
+// While the flag is set the replica serves nothing.
+//
+// Crash: the checkpoint, the reset of the group's log and its hard state are one frame of the log (rule E4), and no
+// other checkpoint is taken during an ingest. So until that frame is durable, a crash goes back to the old data and the
+// old log, as if the snapshot had never come.
+type ingest struct {
+	a       *applier
+	r       *Replica
+	task    *appendTask
+	in      *incomingSnapshot
+	desc    *topology.Descriptor
+	applied storefmt.AppliedState
+	wipe    []keys.Span // engine spans that are still to be wiped
+	file    *snapshotFile
+	batch   engine.Batch
+	size    int
+}
+
+// startIngest begins the ingest of the snapshot in a storage message, or queues it if another one is under way.
+func (r *Replica) startIngest(t *appendTask) {
+	id := string(t.snapshot.GetData())
+	in := r.raft.incoming[id]
+	delete(r.raft.incoming, id)
+	if in == nil {
+		r.store.fatal(fmt.Errorf("raftstore: range %s: Raft asks for a snapshot that was not received", r.id))
+		return
+	}
+	// While this is set, the replica accepts no other snapshot, and its reserved span does not change (see
+	// reserveSpan).
+	r.update(func(s *replicaState) { s.ingesting = true })
+	a := r.store.applier
+	a.run(func() { a.whenNoIngest(func() { a.beginIngest(r, t, in) }) })
+}
+
+// whenNoIngest calls f at once, or at the end of the ingest that is under way. REQUIRES: it runs on the apply queue.
+func (a *applier) whenNoIngest(f func()) {
+	if a.ingest != nil {
+		a.waiting = append(a.waiting, f)
+		return
+	}
+	f()
+}
+
+// beginIngest opens the snapshot's file, sets the ingest flag and queues the first step.
+func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
+	r.outbox.reset(false)
+	if r.snapshot().gone {
+		// The replica was removed meanwhile, and its data is being wiped. New data might be left behind.
+		a.s.removeFile(in.path)
+		return
+	}
+	chunk, err := func() ([]byte, error) {
+		f, err := a.s.openSnapshotFile(in.path)
+		if err != nil {
+			return nil, err
+		}
+		a.ingest = &ingest{a: a, r: r, task: t, in: in, file: f}
+		return f.next()
+	}()
+	if err != nil {
+		a.s.fatal(err)
+		return
+	}
+	g := a.ingest
+	var head *locuspb.SnapshotHead
+	if head, g.desc, g.applied, err = decodeSnapshotHead(chunk); err == nil && head.Format == snapshotRecords {
+		err = a.raiseFormat(version.Records)
+	}
+	if err == nil && g.applied.NeedsExpiry() {
+		err = a.raiseFormat(version.Expiry)
+	}
+	if err != nil {
+		a.s.fatal(err)
+		return
+	}
+	if old := r.apply.desc; old != nil {
+		g.wipe = append(append(g.wipe, storefmt.DataSpan(old.Span)), storefmt.RecordSpans(old.Span)...)
+	}
+	g.wipe = append(append(g.wipe, storefmt.DataSpan(g.desc.Span), storefmt.LocalSpan(r.id, storefmt.SuffixSession)), storefmt.RecordSpans(g.desc.Span)...)
+	flag := &locuspb.IngestFlag{SnapshotId: in.head.Id, Index: in.head.Index, Term: in.head.Term}
+	g.put(engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixIngest), Value: storefmt.MustMarshal(flag)})
+	g.next(g.wipeStep)
+}
+
+// next flushes what the last step wrote and queues the next one.
+func (g *ingest) next(step func()) {
+	if !g.flush() {
+		return
+	}
+	g.a.run(step)
+}
+
+func (g *ingest) put(op engine.Op) {
+	g.batch.Ops = append(g.batch.Ops, op)
+	g.size += len(op.Key) + len(op.Value)
+}
+
+// flush commits the batch to the engine at the next sequence. It returns false if the store has stopped.
+func (g *ingest) flush() bool {
+	if len(g.batch.Ops) == 0 {
+		return true
+	}
+	g.a.seq++
+	g.batch.Seq = g.a.seq
+	if err := g.a.s.commit(g.batch); err != nil {
+		g.a.s.fatal(err)
+		return false
+	}
+	g.batch, g.size = engine.Batch{}, 0
+	return true
+}
+
+// wipeBatch bounds the number of keys that one step deletes.
+const wipeBatch = 2000
+
+// wipeStep deletes up to wipeBatch keys of the old data.
+func (g *ingest) wipeStep() {
+	if len(g.wipe) == 0 {
+		g.loadStep()
+		return
+	}
+	rest, err := g.a.wipeSome(g.wipe[0])
+	if err != nil {
+		g.a.s.fatal(err)
+		return
+	}
+	if g.wipe[0] = rest; rest.Empty() {
+		g.wipe = g.wipe[1:]
+	}
+	g.next(g.wipeStep)
+}
+
+// keysIn returns up to limit keys of an engine span that exist at seq, and the rest of the span behind them. The next
+// call continues with the rest, so that it does not iterate over the keys that were deleted meanwhile.
+func keysIn(e engine.Engine, span keys.Span, seq ids.Seq, limit int) (found [][]byte, rest keys.Span, err error) {
+	it := e.NewIterator(engine.IterOptions{Span: span, Seq: seq})
+	defer it.Close()
+	for ; it.Valid(); it.Next() {
+		if len(found) == limit {
+			return found, keys.Span{Start: bytes.Clone(it.Key()), End: span.End}, nil
+		}
+		found = append(found, append([]byte(nil), it.Key()...))
+	}
+	return found, keys.Span{Start: span.End, End: span.End}, it.Err()
+}
+
+// loadStep writes one chunk of the snapshot, in batches that do not exceed the engine's limits.
+func (g *ingest) loadStep() {
+	chunk, err := g.file.next()
+	if err != nil {
+		g.a.s.fatal(err)
+		return
+	}
+	if chunk[0] == chunkEnd {
+		g.finish()
+		return
+	}
+	limits := g.a.s.engine.Limits()
+	err = eachRecord(chunk[1:], func(key, value []byte) error {
+		if int64(g.size+len(key)+len(value)) > limits.MaxBatchBytes/2 || int64(len(g.batch.Ops)) >= limits.MaxBatchOps/2 {
+			if !g.flush() {
+				return errStopped
+			}
+		}
+		g.put(engine.Op{Key: key, Value: value})
+		return nil
+	})
+	if err != nil {
+		g.a.s.fatal(err)
+		return
+	}
+	g.next(g.loadStep)
+}
+
+// finish writes the range's state, clears the ingest flag, and takes the checkpoint that makes the snapshot durable.
+func (g *ingest) finish() {
+	if !g.flush() {
+		return
+	}
+	a, r := g.a, g.r
+	seq := a.seq + 1
+	h := retention.NewHistory(r.id, seq-1, g.applied.TS)
+	g.put(engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixApplied), Value: g.applied.Encode()})
+	g.put(engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixDescriptor), Value: storefmt.EncodeDescriptor(g.desc)})
+	g.put(engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixLineage), Value: h.Encode()})
+	g.put(engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixIngest), Delete: true})
+	if !g.flush() {
+		return
+	}
+	if err := g.file.file.Close(); err != nil {
+		a.s.logger.Debug("a snapshot file could not be closed", "error", err)
+	}
+	a.s.clock.Advance(g.applied.TS)
+	held, err := a.s.loadLocks(g.desc.Span, seq)
+	if err != nil {
+		a.s.fatal(err)
+		return
+	}
+	r.apply.state, r.apply.desc, r.apply.locks = g.applied, g.desc, held
+	a.ingest = nil
+	w := g.task.write
+	w.Reset = &raftlog.Position{Index: g.applied.Index, Term: g.applied.Term}
+	meta := storefmt.GroupMeta{Replica: r.self}
+	w.Meta = meta.Encode()
+	a.s.checkpointNow(raftlog.Batch{Groups: []raftlog.Write{w}}, func() {
+		r.mu.Lock()
+		st := &r.mu.state
+		r.history = h
+		st.desc, st.applied, st.visible, st.ingesting = g.desc, g.applied, seq, false
+		st.gen, st.change = a.s.gens.Add(1), lastChangeOf(g.applied)
+		st.locks, st.locksSince = held, seq
+		st.reserved = keys.Span{}
+		st.damaged = false // nothing of the old data is left
+		r.mu.Unlock()
+		a.s.clocks.stale.Store(true)
+		a.s.metrics.restored.Add(1)
+		a.s.removeFile(g.in.path)
+		r.deliver(g.task.responses, false)
+		r.post(raftInput{run: r.ingestDone})
+	})
+	waiting := a.waiting
+	a.waiting = nil
+	for _, f := range waiting {
+		a.whenNoIngest(f)
+	}
+}

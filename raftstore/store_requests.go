@@ -1,0 +1,251 @@
+package raftstore
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+)
+
+// Do executes one data request. It calls done exactly once, on an arbitrary worker. arrived is a reading of
+// Options.Monotonic after the request had arrived here, or 0. Requests that arrive together share one, because reading
+// that clock is a system call.
+func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+	reply := func(resp *locuspb.Response) {
+		resp.Id = req.Id
+		done(resp)
+	}
+	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
+	r, err := s.replicaFor(req)
+	if err != nil {
+		fail(err)
+		return
+	}
+	switch op := req.Op.(type) {
+	case *locuspb.Request_Get, *locuspb.Request_Scan:
+		r.read(req, arrived, reply)
+	case *locuspb.Request_Call:
+		// Optimistic calls may take seconds, so they don't run as read-only calls. A retry goes to the sequencer, which
+		// knows the result of an earlier attempt: that may have run a version of the function that writes (rule B1).
+		if op.Call.ReadOnly && !op.Call.Optimistic && !req.Session.GetRetry() {
+			r.readCall(req, reply)
+		} else {
+			s.command(r, req, reply)
+		}
+	case *locuspb.Request_Write:
+		s.command(r, req, reply)
+	case *locuspb.Request_Task:
+		if message.Wait(req) > 0 {
+			r.awaitTask(req, reply)
+		} else if readsTasks(op.Task) {
+			r.showTasks(req, reply)
+		} else if err := checkTask(op.Task, req.Session); err != nil {
+			fail(err)
+		} else {
+			s.command(r, req, reply)
+		}
+	case *locuspb.Request_Deliver, *locuspb.Request_Settle, *locuspb.Request_Transact, *locuspb.Request_Lock:
+		s.command(r, req, reply)
+	case *locuspb.Request_Unlock:
+		s.clock.Advance(hlc.Timestamp(op.Unlock.Commit)) // the entry is above the writes that it makes (rule T8)
+		s.command(r, req, reply)
+	case *locuspb.Request_Advance:
+		reply(s.advanceClock(op.Advance))
+	case *locuspb.Request_ClockAt:
+		r.clockAt(req, reply)
+	default:
+		fail(&api.InvalidArgumentError{Reason: "the request has no operation"})
+	}
+}
+
+// replicaFor returns the replica that a request is for, after the clock has followed the request's token.
+func (s *Store) replicaFor(req *locuspb.Request) (*Replica, error) {
+	if s.stopped() {
+		return nil, errStopping
+	}
+	if err := s.observeToken(hlc.Timestamp(req.Token)); err != nil {
+		return nil, err
+	}
+	r := s.replica(ids.RangeID(req.RangeId))
+	if r == nil || r.snapshot().desc == nil {
+		return nil, &api.RangeNotFoundError{Range: ids.RangeID(req.RangeId), Routes: s.routesFor(req)}
+	}
+	return r, nil
+}
+
+// observeToken advances the clock to the timestamp that a client has seen. A timestamp too far ahead is refused (rule
+// C4).
+func (s *Store) observeToken(token hlc.Timestamp) error {
+	err := s.clock.Update(token)
+	if err == nil {
+		return nil // before off, which is an allocation
+	}
+	var off *hlc.OffsetError
+	if errors.As(err, &off) {
+		return &api.ClockOffsetError{Remote: off.Remote, Local: off.Wall, Max: off.Max}
+	}
+	return err
+}
+
+// command validates a write or a call and passes it to admission control.
+func (s *Store) command(r *Replica, req *locuspb.Request, reply func(*locuspb.Response)) {
+	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
+	st := r.snapshot()
+	if err := r.checkCommand(&st, req.BoundsEpoch); err != nil {
+		fail(err)
+		return
+	}
+	size, err := commandSize(req, s.opts.MaxCommandBytes)
+	if err != nil {
+		fail(err)
+		return
+	}
+	r.admit(st.desc, req, size, reply)
+}
+
+// startCommand starts a command that was admitted.
+func (r *Replica) startCommand(req *locuspb.Request, size int, reply func(*locuspb.Response)) {
+	s := r.store
+	if req.GetTransact() != nil {
+		r.transact(req, size, reply)
+		return
+	}
+	if req.GetCall().GetOptimistic() {
+		s.callOptimistically(r, req, nil, 0, reply)
+		return
+	}
+	r.seq.submit(&command{req: req, bytes: size, arrived: s.arrival(), done: reply})
+}
+
+// checkCommand returns an error if this replica can't take a command for a range with these bounds.
+func (r *Replica) checkCommand(s *replicaState, bounds uint64) error {
+	switch {
+	case s.gone || s.desc == nil:
+		return &api.RangeNotFoundError{Range: r.id}
+	case bounds != s.desc.Epoch.Bounds:
+		return &api.EpochMismatchError{Range: r.id, Routes: r.store.routesOf(s.desc)}
+	}
+	return nil
+}
+
+// commandSize estimates the size of a command's writes. It refuses commands and records over their limits before
+// anything is proposed (rule A6).
+func commandSize(req *locuspb.Request, limit int) (size int, err error) {
+	switch op := req.Op.(type) {
+	case *locuspb.Request_Write:
+		if op.Write.DeleteSpan {
+			size = (1 + int(min(op.Write.Limit, maxDeleteSpan))) * keys.WriteOverhead
+		} else if size, err = writeSize(op.Write.Mutations); err != nil {
+			return 0, err
+		}
+	case *locuspb.Request_Call:
+		size = keys.CallBytes(op.Call.Key, op.Call.Argument)
+	case *locuspb.Request_Task:
+		size = keys.CallBytes(op.Task.Key, op.Task.GetTask().GetArgument())
+	case *locuspb.Request_Deliver:
+		size = op.Deliver.SizeVT()
+	case *locuspb.Request_Transact:
+		return transactionSize(op.Transact, limit)
+	case *locuspb.Request_Lock:
+		return lockSize(op.Lock), nil // the coordinator has bounded it
+	case *locuspb.Request_Unlock:
+		return op.Unlock.SizeVT() + len(op.Unlock.Writes)*3*keys.WriteOverhead, nil // within the limit, because its commit was
+	default:
+		size = keys.WriteOverhead
+	}
+	return checkSize(size, limit)
+}
+
+// writeSize checks mutations, and estimates the size of their writes.
+func writeSize(mutations []*locuspb.Mutation) (int, error) {
+	if len(mutations) == 0 {
+		return 0, &api.InvalidArgumentError{Reason: "a write needs at least one mutation"}
+	}
+	size := keys.WriteOverhead
+	for _, m := range mutations {
+		if err := checkRecord(m.Key, m.Value); err != nil {
+			return 0, err
+		}
+		if m.TtlMs < 0 {
+			return 0, &api.InvalidArgumentError{Reason: "the time to live must not be negative"}
+		}
+		size += len(m.Key) + len(m.Value) + keys.WriteOverhead
+	}
+	return size, nil
+}
+
+func checkSize(size, limit int) (int, error) {
+	if size > limit {
+		return 0, &api.LimitError{What: "bytes of one command", Limit: int64(limit), Got: int64(size)}
+	}
+	return size, nil
+}
+
+// clockAt returns this store's clock, read after a leadership check (rule C2). A transaction that has locked keys of the span
+// may have committed above the clock, so it waits for those that it finds (rule T11).
+func (r *Replica) clockAt(req *locuspb.Request, reply func(*locuspb.Response)) {
+	answer := func(err error) {
+		st := r.snapshot()
+		if err == nil {
+			err = r.servable(&st, req.BoundsEpoch)
+		}
+		if err == nil && r.fenced(st.desc) {
+			err = r.notLeaseholder()
+		}
+		if err != nil {
+			reply(&locuspb.Response{Error: api.ToProto(err)})
+			return
+		}
+		now := uint64(r.store.clock.Now())
+		reply(&locuspb.Response{Timestamp: now, Result: &locuspb.Response_ClockAt{ClockAt: &locuspb.ClockResponse{Clock: now}}})
+	}
+	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
+		if held := r.snapshot().locks.ExclusiveIn(api.SpanFromProto(req.GetClockAt().GetSpan())); err == nil && len(held) > 0 {
+			r.awaitLocks(held, endedOrBehind, answer)
+			return
+		}
+		answer(err)
+	})
+}
+
+// OpenView opens a view of a range for a function that reads a span. With ts 0 it shows the newest data, linearizably; otherwise
+// the range as of ts. done gets the view, which the caller must close, or an error.
+func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts hlc.Timestamp, done func(View, error)) {
+	r := s.replica(id)
+	if r == nil || s.stopped() {
+		done(nil, &api.RangeNotFoundError{Range: id})
+		return
+	}
+	if err := s.observeToken(ts); err != nil {
+		done(nil, err)
+		return
+	}
+	q := &lockedRead{r: r, bounds: boundsEpoch, ts: ts}
+	q.look = func(v *readView) (keys.Span, error) { return span.Intersect(v.desc.Span), nil }
+	q.done = func(v *readView, err error) {
+		if err != nil {
+			done(nil, err)
+			return
+		}
+		done(openView{v, new(sync.Once)}, nil)
+	}
+	if ts == 0 {
+		r.confirmLeadership(s.clock.Last(), q.resume)
+		return
+	}
+	r.whenClosed(ts, q.resume)
+}
+
+// acknowledge completes commands whose entries are applied.
+func (s *Store) acknowledge(answers []answer) {
+	for _, a := range answers {
+		a.cmd.done(a.resp)
+	}
+	s.metrics.acks.Add(uint64(len(answers)))
+}

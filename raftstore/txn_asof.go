@@ -1,0 +1,237 @@
+package raftstore
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"slices"
+	"sort"
+
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// A transaction's write has the timestamp of its commit, but reaches its range in a later entry. So a view as of a timestamp may
+// have keys locked whose transactions have committed by then. It reads each of these where its lock has ended (rule T12):
+//
+//	entries:       [ b is locked ] at 990  . . .  [ b = 15 at 1000; no lock ] at 1004
+//	a read at 995: waits for the end of the lock, and reads b at the first sequence
+//	at 1002:       waits as well, and reads b at the second
+
+// lateWrite is a write that belongs to a view, although its entry has a later sequence.
+type lateWrite struct {
+	key []byte
+	seq ids.Seq
+}
+
+// lockedRead opens a view that shows everything which transactions have committed, in the span that look returns. With ts 0 the
+// view is linearizable, otherwise as of ts. look may read the view, and is called again if the view was not complete there. done
+// must release the view. It begins with read or resume, once leadership is confirmed or ts is closed.
+type lockedRead struct {
+	r      *Replica
+	bounds uint64
+	ts     hlc.Timestamp
+	look   func(*readView) (keys.Span, error)
+	done   func(*readView, error)
+	waited bool
+}
+
+func (q *lockedRead) read() {
+	r := q.r
+	if r.store.stopped() {
+		q.done(nil, errStopping)
+		return
+	}
+	v, err := r.acquireView(q.bounds, q.ts)
+	if err != nil {
+		q.done(nil, err)
+		return
+	}
+	var held []*locks.Lock
+	span, err := q.look(v)
+	if err == nil {
+		held, err = v.complete(span)
+	}
+	if err == nil && len(held) == 0 && len(v.late) > 0 {
+		_, err = q.look(v)
+	}
+	if err == nil && len(held) == 0 {
+		q.done(v, nil)
+		return
+	}
+	v.release()
+	switch {
+	case err != nil:
+		q.done(nil, err)
+	case q.ts != 0:
+		r.awaitLocks(held, ended, q.resume)
+	case !q.waited:
+		q.waited = true
+		r.awaitLocks(held, endedOrBehind, q.resume)
+	default:
+		// There may never be a moment without a lock. The clock is above the commits of the locks that the read met when it began,
+		// so its time will do (rule T10).
+		q.ts = r.store.clock.Now()
+		r.whenClosed(q.ts, q.resume)
+	}
+}
+
+func (q *lockedRead) resume(err error) {
+	if err != nil {
+		q.done(nil, err)
+		return
+	}
+	q.r.store.exec.Go(QueueRead, q.read)
+}
+
+// complete finds the late writes to a span. It returns the locks that have to end before it can.
+func (v *readView) complete(span keys.Span) (held []*locks.Lock, failed error) {
+	if v.seq >= v.locksSince {
+		return v.locks.ExclusiveIn(span), nil
+	}
+	var end ids.Seq // of the last lock, which often has the next key too
+	err := v.r.store.storedView(v.seq).records(keyrecord.Exclusive, span, func(rec *keyrecord.Record) bool {
+		granted := locks.HeldSince(rec)
+		if l := v.locks.Exclusive(rec.Key); l != nil && l.Granted == granted {
+			if len(held) == 0 || held[len(held)-1] != l {
+				held = append(held, l)
+			}
+		} else if granted != 0 && len(held) == 0 {
+			end, failed = v.addLate(rec.Key, granted, end)
+		}
+		return failed == nil
+	})
+	err = v.r.store.failRead(cmp.Or(err, failed))
+	v.completed = span
+	return held, err
+}
+
+// addLate adds the write with which the lock of a key has ended, if that belongs to the view. It returns the sequence of the end,
+// and tries guess first.
+func (v *readView) addLate(key []byte, granted hlc.Timestamp, guess ids.Seq) (end ids.Seq, failed error) {
+	s, undone := v.r.store, v.r.store.holds.Undone()
+	over := func(seq ids.Seq) bool {
+		rec, err := s.storedView(retention.ClampUndone(seq, undone)).record(keyrecord.Exclusive, key, nil)
+		failed = cmp.Or(failed, err)
+		return locks.HeldSince(rec) != granted
+	}
+	if end = guess; guess == 0 || !over(guess) || over(guess-1) {
+		end = v.seq + 1 + ids.Seq(sort.Search(int(v.visible-v.seq), func(i int) bool { return over(v.seq + 1 + ids.Seq(i)) }))
+	}
+	commit, err := s.commitIn(key, end)
+	if commit != 0 && commit <= v.at {
+		v.late = append(v.late, lateWrite{key, end})
+	}
+	return end, cmp.Or(failed, err)
+}
+
+// commitIn returns the timestamp of what the entry that has ended a key's lock has written to it; 0 if it has written nothing.
+func (s *Store) commitIn(key []byte, seq ids.Seq) (hlc.Timestamp, error) {
+	raw, version, found, err := s.engine.Get(storefmt.DataKey(key), seq)
+	switch {
+	case err != nil || version != seq:
+		return 0, err
+	case found:
+		value, err := engine.ParseValue(raw)
+		return value.Timestamp, err
+	}
+	return s.deletedAt(key, seq)
+}
+
+// deletedAt returns the timestamp of the transaction for which the entry with a sequence has deleted a key; 0 if the delete is the
+// entry's own.
+func (s *Store) deletedAt(key []byte, seq ids.Seq) (hlc.Timestamp, error) {
+	name := keyrecord.EncodeKey(keyrecord.Exclusive, key, nil)
+	value, version, found, err := s.engine.Get(storefmt.RecordKey(name), seq)
+	if err != nil || !found || version != seq {
+		return 0, err
+	}
+	rec, err := keyrecord.Decode(name, value)
+	if err != nil {
+		return 0, err
+	}
+	return locks.DeletedAt(rec), nil
+}
+
+// lateIn returns the view's late writes to a span of engine keys.
+func (v *readView) lateIn(span keys.Span) []lateWrite {
+	if len(v.late) == 0 {
+		return nil
+	}
+	from := sort.Search(len(v.late), func(i int) bool { return bytes.Compare(storefmt.DataKey(v.late[i].key), span.Start) >= 0 })
+	n := sort.Search(len(v.late)-from, func(i int) bool { return !span.Contains(storefmt.DataKey(v.late[from+i].key)) })
+	return v.late[from : from+n]
+}
+
+// viewOf returns a view without late writes that shows the range at a sequence. It shares the hold of v, and is not released.
+func (v *readView) viewOf(seq ids.Seq) *readView {
+	return &readView{r: v.r, desc: v.desc, seq: seq, at: v.at}
+}
+
+// pieces cuts a span of engine keys at the late writes. It yields each piece with a view that has none.
+func (v *readView) pieces(span keys.Span, reverse bool) iter.Seq2[keys.Span, *readView] {
+	type piece struct {
+		span keys.Span
+		seq  ids.Seq
+	}
+	var list []piece
+	for _, w := range v.lateIn(span) {
+		key := keys.KeySpan(storefmt.DataKey(w.key))
+		list = append(list, piece{keys.Span{Start: span.Start, End: key.Start}, v.seq}, piece{key, w.seq})
+		span.Start = key.End
+	}
+	if list = append(list, piece{span, v.seq}); reverse {
+		slices.Reverse(list)
+	}
+	return func(yield func(keys.Span, *readView) bool) {
+		for _, p := range list {
+			if !p.span.Empty() && !yield(p.span, v.viewOf(p.seq)) {
+				return
+			}
+		}
+	}
+}
+
+// packedPieces is packed for a view with late writes. It sets only those results that a scan request needs.
+func (v *readView) packedPieces(o engine.ScanOptions) (all engine.ScanResult, err error) {
+	limit, maxBytes := o.Limit, o.MaxBytes
+	o.Buffer = func() []byte { return []byte{} } // most pieces have one record
+	for span, piece := range v.pieces(o.Span, o.Reverse) {
+		if limit > 0 && all.Records == limit || all.Bytes >= maxBytes {
+			if all.Resume = span.Start; o.Reverse {
+				all.Resume = span.End
+			}
+			break
+		}
+		if o.Span, o.MaxBytes = span, maxBytes-all.Bytes; limit > 0 {
+			o.Limit = limit - all.Records
+		}
+		res, err := piece.packed(o)
+		all.Records, all.Bytes, all.Resume = all.Records+res.Records, all.Bytes+res.Bytes, res.Resume
+		if err != nil || res.Resume != nil {
+			return all, err
+		}
+	}
+	return all, nil
+}
+
+// blocksOfPieces is blocks for a view with late writes.
+func (v *readView) blocksOfPieces(span keys.Span, strip int, f func(block) (more bool)) error {
+	more := true
+	for span, piece := range v.pieces(span, false) {
+		err := piece.blocks(span, strip, func(b block) bool {
+			more = f(b)
+			return more
+		})
+		if err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}

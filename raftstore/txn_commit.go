@@ -1,0 +1,210 @@
+package raftstore
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/footprint"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// maxUnlockBytes bounds the undelivered writes of transactions in an anchor (rule T15).
+const maxUnlockBytes = 16 << 20
+
+// errTryAgain refuses the commit of one attempt. The coordinator drops its locks and begins another.
+var errTryAgain = &api.RetryError{Reason: "the transaction has to take its locks again"}
+
+// commit evaluates the commit of a transaction in its anchor. It returns the writes to this range, and adds a message for each
+// lock in another.
+func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
+	if err := b.mayCommit(a); err != nil {
+		a.outdated = err == errTryAgain
+		return nil, nil, err
+	}
+	if _, err := b.checkPart(&a.own); err != nil {
+		return nil, nil, err
+	}
+	resp, writes, err := b.writesOf(a)
+	if err == nil && len(b.sent) > 0 {
+		err = b.q.r.roomFor(false)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	anchor := message.RoutingKey(a.req)
+	for i, p := range a.parts {
+		m := p.unlock()
+		m.Granted, m.Commit = p.grant.Granted, uint64(b.entry.TS)
+		for _, w := range writes[i+1] {
+			m.Writes = append(m.Writes, &locuspb.UnlockWrite{Key: w.Key, Value: w.Value, Delete: w.Delete, Expires: uint64(w.Expires)})
+		}
+		b.setRecord(&keyrecord.Record{
+			Kind: keyrecord.Outbox, Key: anchor, ID: p.id, Due: b.entry.TS, Revision: 1, Body: storefmt.MustMarshal(&locuspb.Message{Unlock: m}),
+		})
+	}
+	if a.commit = b.entry.TS; len(a.parts) > 0 {
+		a.r.transactions.Post(a.advance)
+	}
+	b.q.r.store.metrics.transactions.Add(1)
+	return resp, writes[0], nil
+}
+
+// mayCommit returns an error unless an attempt's locks are good for a commit in this entry, and nobody holds its keys here.
+func (b *batch) mayCommit(a *try) error {
+	if a.refusal != nil {
+		return a.refusal
+	}
+	for _, p := range a.parts {
+		tooLate := b.entry.TS > hlc.Timestamp(p.grant.Granted).Add(locks.CommitWithin)  // rule T1
+		expired := p.grant.Expires != 0 && hlc.Timestamp(p.grant.Expires) <= b.entry.TS // rule T8
+		if tooLate || expired {
+			return errTryAgain
+		}
+	}
+	if len(a.parts) > 0 && b.q.r.outbox.partsBytes(unlocksJob) >= maxUnlockBytes {
+		return &api.OverloadedError{What: "the delivery of transactions from range " + b.q.r.id.String(), RetryAfter: retryAfter}
+	}
+	if slices.ContainsFunc(a.own.Writes, b.taken) {
+		if len(a.parts) > 0 {
+			return b.later() // it holds locks, so it does not queue behind the other writers of its keys
+		}
+		return b.later(a.own.Writes...)
+	}
+	if b.q.locks.Len() == 0 {
+		return nil
+	}
+	claim := a.own.Claim()
+	holders := b.holders(&claim)
+	if len(a.parts) > 0 && anyOlder(holders, a.age) { // a transaction without locks can wait for anybody
+		return errTryAgain
+	}
+	return b.waitFor(holders, &claim, a.age)
+}
+
+// writesOf returns the response of a transaction, and its writes: first those to the anchor, then those of each part.
+func (b *batch) writesOf(a *try) (*locuspb.Response, [][]entry.DataWrite, error) {
+	if call := a.req.GetTransact().Call; call != nil {
+		return b.callOnKeys(a, call)
+	}
+	convert := func(p *footprint.Part) (writes []entry.DataWrite) {
+		for _, m := range p.Mutations {
+			writes = append(writes, b.writeOf(m))
+		}
+		return writes
+	}
+	writes := [][]entry.DataWrite{convert(&a.own)}
+	for _, p := range a.parts {
+		writes = append(writes, convert(&p.Part))
+	}
+	return &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}, writes, nil
+}
+
+// checkPart returns an error unless what a part of a transaction has read is unchanged, and its conditions hold. expires is when
+// the first of these records expires; 0: none does.
+func (b *batch) checkPart(p *footprint.Part) (expires hlc.Timestamp, err error) {
+	saw := func(r record) {
+		if r.Expires != 0 && (expires == 0 || r.Expires < expires) {
+			expires = r.Expires
+		}
+	}
+	for reads := p.Reads; len(reads) > 0; {
+		n := 1
+		for n < len(reads) && bytes.Equal(reads[n-1].End, reads[n].Key) && len(reads[n].End) > 0 {
+			n++
+		}
+		changed, err := b.changed(reads[:n], saw)
+		if err != nil {
+			return 0, b.fail(err)
+		}
+		if changed != nil {
+			return 0, &api.ConflictError{Key: changed}
+		}
+		reads = reads[n:]
+	}
+	for _, c := range p.Conditions {
+		r, err := b.condition(c)
+		if err != nil {
+			return 0, err
+		}
+		saw(r)
+	}
+	return expires, nil
+}
+
+// changed returns a key whose record is not what adjoining reads have found; nil if there is none. It calls saw with each record.
+func (b *batch) changed(reads []*locuspb.Read, saw func(record)) (key []byte, err error) {
+	if first := reads[0]; len(first.End) == 0 {
+		r, _, err := b.view.get(first.Key)
+		if saw(r); r.TS != hlc.Timestamp(first.Timestamp) {
+			key = first.Key
+		}
+		return key, err
+	}
+	span := keys.Span{Start: reads[0].Key, End: reads[len(reads)-1].End}
+	records := slices.DeleteFunc(slices.Clone(reads), func(r *locuspb.Read) bool { return r.Timestamp == 0 })
+	err = b.view.scan(span, func(r record) bool {
+		switch {
+		case len(records) == 0 || bytes.Compare(r.Key, records[0].Key) < 0:
+			key = bytes.Clone(r.Key) // it was added
+		case !bytes.Equal(r.Key, records[0].Key) || r.TS != hlc.Timestamp(records[0].Timestamp):
+			key = records[0].Key
+		default:
+			saw(r)
+			records = records[1:]
+		}
+		return key == nil
+	})
+	if key == nil && len(records) > 0 {
+		key = records[0].Key
+	}
+	return key, err
+}
+
+// transactionSize estimates the bytes of a transaction's commit. It refuses one that is over its limits before anything is
+// locked (rule A6).
+func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
+	if call := t.Call; call != nil {
+		switch n := len(call.Keys); {
+		case n > api.MaxCallKeys:
+			return 0, &api.LimitError{What: "keys of one call", Limit: api.MaxCallKeys, Got: int64(n)}
+		case n == 0 || !bytes.Equal(call.Keys[0], call.Key) || len(t.Mutations)+len(t.Conditions)+len(t.Reads) > 0:
+			return 0, &api.InvalidArgumentError{Reason: "a transaction with a call needs the call's keys, and has nothing else"}
+		case call.DryRun || call.Optimistic:
+			return 0, &api.InvalidArgumentError{Reason: "a call on several keys can't be a dry run, nor optimistic"}
+		}
+		return checkSize(keys.CallBytes(call.Key, call.Argument), limit)
+	}
+	size, err := writeSize(t.Mutations)
+	if err == nil {
+		size, err = checkSize(size, limit)
+	}
+	if err != nil {
+		return 0, err
+	}
+	n, keyBytes, endBytes := len(t.Reads)+len(t.Conditions), 0, 0
+	for _, r := range t.Reads {
+		if len(r.End) > 0 && bytes.Compare(r.Key, r.End) >= 0 {
+			return 0, &api.InvalidArgumentError{Reason: "a span that the transaction has read ends before it begins"}
+		}
+		keyBytes, endBytes = keyBytes+len(r.Key), endBytes+len(r.End)
+	}
+	for _, c := range t.Conditions {
+		keyBytes += len(c.Key)
+	}
+	// A transaction may have a condition on each of its writes, besides its reads.
+	if most := api.MaxTransactionReads + len(t.Mutations); n > most {
+		return 0, &api.LimitError{What: "records read by one transaction", Limit: api.MaxTransactionReads, Got: int64(n)}
+	}
+	if most := api.MaxTransactionReadBytes + size; keyBytes > most || endBytes > 2*most {
+		return 0, &api.LimitError{What: "bytes of the keys read by one transaction", Limit: api.MaxTransactionReadBytes, Got: int64(keyBytes)}
+	}
+	return size + n*readWeight, nil
+}

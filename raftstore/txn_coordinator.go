@@ -1,0 +1,333 @@
+package raftstore
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/raftstore/internal/footprint"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+)
+
+// A transaction is committed by one entry of its anchor, the range of its first write. Its keys in other ranges are locked before,
+// and written afterwards by messages. The anchor's leaseholder coordinates this ([ ] is one entry):
+//
+//	anchor                                       participant
+//	LockRequest: b ----------------------------> [ b is locked ]                at 990   (txn_lock.go)
+//	[ a = 5; outbox: b = 15 ] at 1000                                                    (txn_commit.go)
+//	Advance to 1000 ---------------------------> yes; now the client is answered
+//	Unlock: b = 15 at 1000 --------------------> [ b = 15 at 1000; no lock ]    at 1004  (txn_unlock.go)
+//	[ outbox removed ]
+//
+// The coordinator keeps nothing that matters. If it is lost, the locks ask the anchor's log what has become of them (rule T2).
+
+const (
+	// maxTransactions bounds the transactions over several ranges that a store coordinates at a time.
+	maxTransactions = 4096
+	// The pause between two attempts doubles from firstAttemptPause to longestAttemptPause.
+	firstAttemptPause   = time.Millisecond
+	longestAttemptPause = 64 * time.Millisecond
+)
+
+// transaction is one request of a client, from its arrival to its answer. Everything but its commit runs on the replica's queue
+// of transactions.
+type transaction struct {
+	r     *Replica
+	req   *locuspb.Request
+	size  int
+	reply func(*locuspb.Response)
+	// since is when it arrived. All its attempts are so old, so that they get through in the end (rule T4).
+	since hlc.Timestamp
+	// until is when it is given up, on the store's monotonic clock.
+	until time.Duration
+	pause time.Duration
+	// ends has the ends of ranges that participants have told.
+	ends [][]byte
+}
+
+// try is one attempt of a transaction to get its locks and to commit. It submits its commit at most once (rule T2).
+type try struct {
+	*transaction
+	age   []byte
+	own   footprint.Part
+	parts []*part
+	// waiting counts the answers that are due: first those to LockRequests, then those to AdvanceRequests.
+	waiting int
+	// decided: the commit was submitted, or never will be. dropped: it did not commit, and its locks are being dropped.
+	decided, dropped bool
+	// refusal is what a participant has found, for the anchor to record (rule T7).
+	refusal error
+	// commit is the timestamp of the entry that commits this try; 0: there is none. The sequencer sets it.
+	commit hlc.Timestamp
+	// outdated: the sequencer has refused the commit with errTryAgain.
+	outdated bool
+	// behind: a store that granted a lock has not said that its clock is above the commit (rule T9).
+	behind bool
+	answer *locuspb.Response // to the commit
+}
+
+// part is a part of a transaction outside the anchor.
+type part struct {
+	footprint.Part
+	id    []byte
+	span  keys.Span
+	grant *locuspb.LockResponse // nil: it is not known to be locked
+}
+
+// transact executes a TransactRequest whose anchor is in this range.
+func (r *Replica) transact(req *locuspb.Request, size int, reply func(*locuspb.Response)) {
+	s := r.store
+	t := &transaction{r: r, req: req, size: size, reply: reply}
+	if own, others, err := t.divide(func([]byte) []byte { return nil }); err == nil && len(others) == 0 {
+		r.seq.submit(&command{req: req, try: &try{transaction: t, own: own}, bytes: size, arrived: s.arrival(), done: reply})
+		return
+	}
+	t.reply = func(resp *locuspb.Response) {
+		s.transactions.Add(-1)
+		reply(resp)
+	}
+	if s.transactions.Add(1) > maxTransactions {
+		t.fail(&api.OverloadedError{What: "transactions of this node", RetryAfter: retryAfter})
+		return
+	}
+	t.since, t.until, t.pause = s.clock.Now(), s.opts.Monotonic()+maxLockWait, firstAttemptPause
+	r.transactions.Post(t.begin)
+}
+
+func (t *transaction) fail(err error) { t.reply(&locuspb.Response{Error: api.ToProto(err)}) }
+
+// divide divides the keys by the range's present bounds. The sequencer refuses the commit if these have changed by then.
+func (t *transaction) divide(rangeEnd func(key []byte) []byte) (own footprint.Part, others []footprint.Part, err error) {
+	st := t.r.snapshot()
+	if err := t.r.checkCommand(&st, t.req.BoundsEpoch); err != nil {
+		return own, nil, err
+	}
+	if !st.desc.Span.Contains(message.RoutingKey(t.req)) {
+		return own, nil, &api.EpochMismatchError{Range: t.r.id, Routes: t.r.store.routesOf(st.desc)}
+	}
+	if !st.leaseholder {
+		return own, nil, t.r.notLeaseholder()
+	}
+	return footprint.Divide(t.req.GetTransact(), st.desc.Span, rangeEnd)
+}
+
+// rangeEnd returns the nearest end of a range behind a key that this store or a participant knows of.
+func (t *transaction) rangeEnd(key []byte) []byte {
+	rest := keys.Span{Start: key, End: t.r.store.opts.RangeEnd(key)}
+	for _, end := range t.ends {
+		if rest.Contains(end) && !bytes.Equal(end, key) {
+			rest.End = end
+		}
+	}
+	return rest.End
+}
+
+// begin begins an attempt, and asks for all its locks at once.
+func (t *transaction) begin() {
+	s := t.r.store
+	own, others, err := t.divide(t.rangeEnd)
+	switch {
+	case s.stopped():
+		err = errStopping
+	case err == nil:
+		err = s.opts.Gate.Refuse(version.Transactions)
+	}
+	if err != nil {
+		t.fail(err)
+		return
+	}
+	id := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, s.incarnation), s.tries.Add(1))
+	command := callIDOf(t.req.Session)
+	a := &try{transaction: t, age: slices.Concat(ageAt(t.since), command[:], id), own: own, waiting: len(others)}
+	for i, keys := range others {
+		claim := keys.Claim()
+		a.parts = append(a.parts, &part{Part: keys, id: binary.BigEndian.AppendUint16(slices.Clip(id), uint16(i)), span: claim.Span()})
+	}
+	for _, p := range a.parts {
+		a.ask(&locuspb.Request{Op: &locuspb.Request_Lock{Lock: &locuspb.LockRequest{
+			Key: p.span.Start, Id: p.id, Age: a.age, Anchor: message.RoutingKey(t.req), Clock: uint64(s.clock.Now()),
+			Sole: len(others) == 1, Fetch: t.req.GetTransact().Call != nil, Writes: p.Writes, Conditions: p.Conditions, Reads: p.Reads,
+		}}}, func(resp *locuspb.Response) { a.locked(p, resp) })
+	}
+	// After a second the first locks are too old for a commit, and others wait for them.
+	t.after(min(locks.CommitWithin, max(0, t.until-s.opts.Monotonic())), func() {
+		if !a.decided {
+			a.drop()
+			a.again()
+		}
+	})
+}
+
+// ageAt returns the age of a command that arrives at a timestamp.
+func ageAt(ts hlc.Timestamp) []byte { return binary.BigEndian.AppendUint64(nil, uint64(ts)) }
+
+// ask sends a request to another range, and calls f with the answer on the queue of transactions.
+func (t *transaction) ask(req *locuspb.Request, f func(*locuspb.Response)) {
+	t.r.store.opts.Carry(req, func(resp *locuspb.Response) { t.r.transactions.Post(func() { f(resp) }) })
+}
+
+// after calls f on the queue of transactions when d has passed.
+func (t *transaction) after(d time.Duration, f func()) {
+	t.r.store.after(d, func() { t.r.transactions.Post(f) })
+}
+
+// locked handles the answer to a LockRequest.
+func (a *try) locked(p *part, resp *locuspb.Response) {
+	err, grant := api.FromProto(resp.Error), resp.GetLock()
+	if a.decided {
+		if grant.GetGranted() != 0 { // the request may have come after the one that was to drop it
+			a.r.store.sendUnlock(p.unlock(), func(bool) {})
+		}
+		return
+	}
+	switch code := api.CodeOf(err); {
+	case grant.GetGranted() != 0:
+		p.grant = grant
+		if a.waiting--; a.waiting == 0 {
+			a.submit()
+		}
+	case code == api.CodeConflict || code == api.CodeConditionFailed:
+		a.drop(p)
+		a.refusal = err
+		a.submit()
+	case code == api.CodeKeyspaceNotFound || code == api.CodeDiskFull || code == api.CodeLimit || code == api.CodeInvalidArgument:
+		a.drop()
+		a.fail(err)
+	case err != nil:
+		a.drop()
+		a.again()
+	default:
+		if end := grant.GetRangeEnd(); len(end) > 0 {
+			a.ends, a.pause = append(a.ends, end), firstAttemptPause
+		}
+		a.drop(p)
+		a.again()
+	}
+}
+
+// unlock returns the message that ends the part's lock without a commit.
+func (p *part) unlock() *locuspb.Unlock {
+	return &locuspb.Unlock{Key: p.span.Start, End: p.span.End, Id: p.id}
+}
+
+// drop ends the locks of an attempt that will never commit, and its requests that wait for one. refused are parts that have
+// none. A lock that does not hear of it ends by itself, a second later.
+func (a *try) drop(refused ...*part) {
+	if a.dropped {
+		return
+	}
+	a.decided, a.dropped = true, true
+	for _, p := range a.parts {
+		if !slices.Contains(refused, p) {
+			a.r.store.sendUnlock(p.unlock(), func(bool) {})
+		}
+	}
+}
+
+// again begins another attempt after a pause, if there is time left.
+func (t *transaction) again() {
+	t.r.store.metrics.transactionsRepeated.Add(1)
+	if t.r.store.opts.Monotonic() >= t.until {
+		t.fail(&api.OverloadedError{What: "a range of the transaction, in which keys are locked or nobody answers,", RetryAfter: retryAfter})
+		return
+	}
+	t.after(t.pause, t.begin)
+	t.pause = min(2*t.pause, longestAttemptPause)
+}
+
+// submit queues the commit, or the refusal.
+func (a *try) submit() {
+	a.decided = true
+	for _, p := range a.parts {
+		a.r.store.clock.Advance(hlc.Timestamp(p.grant.GetGranted())) // the commit is above every lock (rule T8)
+	}
+	a.r.seq.submit(&command{req: a.req, try: a, bytes: a.size, done: func(resp *locuspb.Response) {
+		a.r.transactions.Post(func() { a.submitted(resp) })
+	}})
+}
+
+// advance moves the clocks of the stores that have granted exclusive locks above the commit. It begins while the commit is being
+// replicated. Without it a put that follows the transaction could get a lower timestamp (rule T9).
+func (a *try) advance() {
+	for _, p := range a.parts {
+		if len(p.Writes) == 0 {
+			continue
+		}
+		a.waiting++
+		req := &locuspb.AdvanceRequest{Key: p.span.Start, Timestamp: uint64(a.commit)}
+		a.ask(&locuspb.Request{Op: &locuspb.Request_Advance{Advance: req}}, func(resp *locuspb.Response) {
+			a.waiting--
+			a.behind = a.behind || resp.GetAdvance().GetStore() != p.grant.Store
+			a.acknowledge()
+		})
+	}
+}
+
+// submitted handles the answer of the sequencer.
+func (a *try) submitted(resp *locuspb.Response) {
+	switch {
+	case a.commit != 0 && resp.Error != nil:
+		a.reply(resp) // the entry may still be accepted, so the locks are left to the log (rule T2)
+	case a.commit != 0:
+		a.answer = resp
+		a.acknowledge()
+	case a.outdated:
+		a.drop()
+		a.again()
+	case resp.Timestamp != 0: // the session has the outcome of an earlier copy of the request
+		a.drop()
+		a.awaitUnlocked(resp)
+	default:
+		a.drop()
+		a.reply(resp)
+	}
+}
+
+// acknowledge answers the client once the commit is applied and all stores have answered.
+func (a *try) acknowledge() {
+	switch {
+	case a.answer == nil || a.waiting > 0:
+	case a.behind:
+		a.awaitUnlocked(a.answer)
+	default:
+		a.reply(a.answer)
+	}
+}
+
+// awaitUnlocked answers once all writes of the commit that resp tells of are delivered. Their entries are above it (rule T9).
+func (t *transaction) awaitUnlocked(resp *locuspb.Response) {
+	open, err := t.r.unlocksOf(t.req.BoundsEpoch, message.RoutingKey(t.req), hlc.Timestamp(resp.Timestamp))
+	switch {
+	case err == nil && !open:
+		t.reply(resp)
+	case err != nil || t.r.store.opts.Monotonic() >= t.until:
+		// NB: other errors would tell the client that nothing was done.
+		t.fail(&api.RetryError{Reason: "the transaction has committed, and not all of its ranges have heard of it yet"})
+	default:
+		t.after(t.pause, func() { t.awaitUnlocked(resp) })
+		t.pause = min(2*t.pause, longestAttemptPause)
+	}
+}
+
+// advanceClock answers an AdvanceRequest. It needs no lease: the coordinator only counts on the store that has granted its lock.
+func (s *Store) advanceClock(q *locuspb.AdvanceRequest) *locuspb.Response {
+	if err := s.observeToken(hlc.Timestamp(q.Timestamp)); err != nil {
+		return &locuspb.Response{Result: &locuspb.Response_Advance{Advance: &locuspb.AdvanceResponse{}}}
+	}
+	return &locuspb.Response{Result: &locuspb.Response_Advance{Advance: &locuspb.AdvanceResponse{Store: uint64(s.opts.StoreID)}}}
+}
+
+// rangeEnd is the default of Options.RangeEnd.
+func (s *Store) rangeEnd(key []byte) []byte {
+	if i, ok := s.Lookup(key); ok {
+		return i.Descriptor.Span.End
+	}
+	return nil
+}

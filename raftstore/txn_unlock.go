@@ -1,0 +1,152 @@
+package raftstore
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+)
+
+// A lock ends in one of three ways: by the message of its commit, by its coordinator's word that there will be none, or because
+// the anchor's log has passed its deadline without one. The lock is the receipt of the message: where it is gone, the writes
+// have been made (rule T3).
+
+// unlocksJob stands for the messages that end locks, where the index of the outbox counts the bytes of each job.
+var unlocksJob = []byte{0}
+
+// sendUnlock ends a lock, in all ranges that have a part of it. It calls done once, on any worker.
+func (s *Store) sendUnlock(m *locuspb.Unlock, done func(ok bool)) {
+	s.opts.Carry(&locuspb.Request{Op: &locuspb.Request_Unlock{Unlock: m}}, func(resp *locuspb.Response) {
+		end := resp.GetUnlock().GetRangeEnd()
+		if len(end) == 0 || bytes.Compare(m.End, end) <= 0 {
+			done(resp.GetUnlock() != nil)
+			return
+		}
+		rest := proto.CloneOf(m)
+		rest.Key = end
+		s.sendUnlock(rest, done)
+	})
+}
+
+// detach is for a dueHandler that has to ask another range. It gives up the record's place in the due queue at once: a range that
+// does not answer would take all places, and keep the keys of other ranges locked. The record stays due until it is gone. detach
+// returns nil if the last call for it has not ended yet; otherwise the caller ends this one with the result.
+func (r *Replica) detach(d dueRecord, done func(again hlc.Timestamp)) (end func()) {
+	key, now := d.engineKey(), r.store.clock.Now()
+	if !r.outgoing.claim(key) {
+		done(now.Add(undeliveredPause))
+		return nil
+	}
+	done(now.Add(busyPause))
+	return func() { r.outgoing.free(key) }
+}
+
+// deliverUnlock delivers a message of a commit, and removes it. It is called as a dueHandler is.
+func (s *Store) deliverUnlock(r *Replica, d dueRecord, m *locuspb.Unlock, done func(again hlc.Timestamp)) {
+	if err := r.fillOutbox(); err != nil { // the messages of earlier leaders count towards maxUnlockBytes
+		s.fatal(err)
+		return
+	}
+	end := r.detach(d, done)
+	if end == nil {
+		return
+	}
+	s.sendUnlock(m, func(ok bool) {
+		if !ok {
+			end()
+			return
+		}
+		s.forgetWhenDue(r, d, func(hlc.Timestamp) { end() })
+	})
+}
+
+// unlocksOf reports whether a message of the commit at a timestamp is still undelivered.
+func (r *Replica) unlocksOf(bounds uint64, anchor []byte, commit hlc.Timestamp) (open bool, failed error) {
+	v, err := r.acquireView(bounds, 0)
+	if err != nil {
+		return false, err
+	}
+	defer v.release()
+	err = r.messages(v.seq, keys.KeySpan(anchor), func(rec *keyrecord.Record) bool {
+		var m *locuspb.Message
+		m, failed = decodeMessageRecord(rec)
+		open = hlc.Timestamp(m.GetUnlock().GetCommit()) == commit
+		return !open && failed == nil
+	})
+	if err = cmp.Or(err, failed); err != nil {
+		r.store.fatal(err)
+	} else if open && !r.snapshot().leaseholder {
+		err = r.notLeaseholder()
+	}
+	return open, err
+}
+
+// unlock evaluates an Unlock.
+func (b *batch) unlock(m *locuspb.Unlock) *locuspb.Response {
+	l := b.q.locks.Find(m.Id)
+	switch {
+	case l == nil && m.Commit == 0:
+		b.q.refuseBlocked(m.Id)
+	case l != nil && (m.Commit == 0 || l.Granted == hlc.Timestamp(m.Granted)):
+		b.endLock(l, m)
+	}
+	return &locuspb.Response{Result: &locuspb.Response_Unlock{Unlock: &locuspb.UnlockResponse{RangeEnd: b.desc.Span.End}}}
+}
+
+// endLock ends a lock with this entry, and makes those writes of a message that are to its keys. The other commands of the batch
+// still meet the lock: a put in the same entry would replace the transaction's write before anybody could read it (rule T6).
+func (b *batch) endLock(l *locks.Lock, m *locuspb.Unlock) {
+	if slices.Contains(b.unlocked, l) {
+		return
+	}
+	b.unlocked = append(b.unlocked, l)
+	b.dropRecord(&keyrecord.Record{Kind: keyrecord.Lock, Key: l.Span().Start, ID: l.ID})
+	for _, key := range l.Writes {
+		b.dropRecord(locks.Held(key, l.Granted))
+	}
+	commit := hlc.Timestamp(m.GetCommit())
+	for _, w := range m.GetWrites() {
+		if !l.Writing(w.Key) {
+			continue // a split has given the key to another range
+		}
+		b.add([]entry.DataWrite{{Key: w.Key, Value: w.Value, Delete: w.Delete, Expires: hlc.Timestamp(w.Expires), TS: commit}})
+		if w.Delete {
+			b.setRecord(locks.Deleted(w.Key, commit, b.entry.TS))
+		}
+	}
+}
+
+// settleLock is the dueHandler of locks. Its transaction can't commit any more, so it asks the anchor whether it has (rule T2).
+func (s *Store) settleLock(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	l := r.snapshot().locks.Find(d.id)
+	if l == nil || uint64(l.Granted) != d.revision {
+		done(0)
+		return
+	}
+	end := r.detach(d, done)
+	if end == nil {
+		return
+	}
+	req := &locuspb.SettleRequest{Key: l.Anchor, Id: l.ID, Deadline: uint64(l.Deadline())}
+	s.opts.Carry(&locuspb.Request{Op: &locuspb.Request_Settle{Settle: req}}, func(resp *locuspb.Response) {
+		if answer := resp.GetSettle(); answer == nil || answer.Open || hlc.Timestamp(answer.Gone) <= l.Deadline() {
+			end()
+			return
+		}
+		r.seq.submit(&command{act: func(b *batch) (*locuspb.Response, error) {
+			if b.q.locks.Holds(l) {
+				b.endLock(b.q.locks.Find(l.ID), nil)
+				s.metrics.locksAbandoned.Add(1)
+			}
+			return &locuspb.Response{}, nil
+		}, done: func(*locuspb.Response) { end() }})
+	})
+}

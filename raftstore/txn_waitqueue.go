@@ -1,0 +1,235 @@
+package raftstore
+
+import (
+	"bytes"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+)
+
+// A command that meets a lock joins the lock wait queue, and the sequencer continues with the next (rule T5). The command returns to the head of
+// the queue when the lock has ended, and is evaluated again.
+//
+// A sequencer that begins with exclusive locks that others have granted does not know how far the clocks of their transactions
+// are. Until these locks have ended or are too old for a commit, they count as locks of all keys for whoever writes. They are
+// the range's barrier (rule T9).
+
+// maxLockWait bounds the time for which a command or a transaction waits for locks. A client gives an attempt three seconds, so it
+// still hears why it was refused.
+const maxLockWait = 2500 * time.Millisecond
+
+// ErrLocked stops a command at a key that a transaction has locked, or that can't be written again in the current entry.
+// An Evaluator gets it from the Tx. Whatever it makes of it, the call leaves nothing behind, and runs again when the key is free.
+var ErrLocked = &api.RetryError{Reason: "a transaction has locked a key"}
+
+// lockWait is why a command waits.
+type lockWait struct {
+	// holder is one of the locks that it waits for. With barrier, it waits for the end of that instead.
+	holder  *locks.Lock
+	barrier bool
+	// postponed: it waits for no lock, but for a later entry (eval_postpone.go).
+	postponed bool
+	// wants has all keys at which it was stopped so far. No younger transaction gets these (rule T4).
+	wants locks.Claim
+	age   []byte
+	since time.Duration // on the store's monotonic clock
+}
+
+// lockWaitQueue has the commands that wait for locks, in the order of their arrival. Only the evaluation uses it, except for length.
+type lockWaitQueue struct {
+	waiting []*command
+	length  atomic.Int32
+	bytes   int
+	barrier []*locks.Lock
+	// needsScan is set when a lock or the barrier is released. lastScan is when the queue was last searched for
+	// commands that can resume.
+	needsScan bool
+	lastScan  time.Duration
+}
+
+// take removes and returns the commands for which leaves returns true.
+func (a *lockWaitQueue) take(leaves func(*command) bool) (left []*command) {
+	a.waiting = slices.DeleteFunc(a.waiting, func(c *command) bool {
+		if !leaves(c) {
+			return false
+		}
+		left, a.bytes = append(left, c), a.bytes-c.bytes
+		return true
+	})
+	a.length.Store(int32(len(a.waiting)))
+	return left
+}
+
+// olderWants reports whether a command that is older than age waits for keys that conflict with a claim.
+func (a *lockWaitQueue) olderWants(claim *locks.Claim, age []byte) bool {
+	return slices.ContainsFunc(a.waiting, func(c *command) bool {
+		return bytes.Compare(c.wait.age, age) < 0 && c.wait.wants.Conflicts(claim)
+	})
+}
+
+// loadLocks gives the sequencer the locks of the range's applied state. REQUIRES: no entry is in flight.
+func (q *sequencer) loadLocks(s *replicaState) {
+	q.locks, q.bounds = s.locks.Within(keys.Span{}), s.desc.Epoch.Bounds
+	q.blocked.barrier, q.blocked.needsScan = q.locks.ExclusiveIn(keys.Span{}), true
+}
+
+// lowerBarrier removes the locks from the barrier that have ended, or whose commits are below now.
+func (q *sequencer) lowerBarrier(now hlc.Timestamp) {
+	a := &q.blocked
+	a.barrier = slices.DeleteFunc(a.barrier, func(l *locks.Lock) bool { return !q.locks.Holds(l) || now > l.Deadline() })
+	a.needsScan = a.needsScan || len(a.barrier) == 0
+}
+
+// holders returns the locks that a command with a claim has to wait for.
+func (b *batch) holders(claim *locks.Claim) []*locks.Lock {
+	holders := b.q.locks.Conflicts(claim)
+	if len(claim.Writes) > 0 {
+		holders = append(holders, b.q.blocked.barrier...)
+	}
+	return holders
+}
+
+// waitFor returns ErrLocked if there are holders, and notes what the command waits for. Without an age it has that of its arrival.
+func (b *batch) waitFor(holders []*locks.Lock, claim *locks.Claim, age []byte) error {
+	if len(holders) == 0 {
+		return nil
+	}
+	b.stopped = lockWait{holder: holders[0], barrier: slices.Contains(b.q.blocked.barrier, holders[0]), wants: *claim, age: age}
+	return ErrLocked
+}
+
+// mayWrite returns ErrLocked if a command has to wait before it writes a key.
+func (b *batch) mayWrite(key []byte) error {
+	if b.taken(key) {
+		return b.later(key)
+	}
+	if b.q.locks.Len() == 0 {
+		return nil
+	}
+	return b.mayAccess(locks.Claim{Writes: [][]byte{bytes.Clone(key)}})
+}
+
+// mayGet returns ErrLocked if a command has to wait before it reads a key.
+func (b *batch) mayGet(key []byte) error {
+	if b.q.locks.Exclusive(key) == nil {
+		return nil
+	}
+	return b.mayScan(keys.KeySpan(key))
+}
+
+// mayScan returns ErrLocked if a command has to wait before it reads a span.
+func (b *batch) mayScan(span keys.Span) error {
+	if b.q.locks.Len() == 0 {
+		return nil
+	}
+	holders := b.q.locks.ExclusiveIn(span)
+	if len(holders) == 0 {
+		return nil
+	}
+	if span = span.Clone(); span.End == nil {
+		span.End = holders[0].Span().End
+	}
+	return b.waitFor(holders, &locks.Claim{Reads: []keys.Span{span}}, nil)
+}
+
+// mayAccess returns ErrLocked if a command with a claim has to wait.
+func (b *batch) mayAccess(claim locks.Claim) error { return b.waitFor(b.holders(&claim), &claim, nil) }
+
+// maySplit returns ErrLocked while a transaction may still commit a write to the range. The child would not have its lock, so the
+// child's next leader could give a later put a lower timestamp (rule T9). The barrier keeps new locks away meanwhile.
+func (b *batch) maySplit() error {
+	b.q.blocked.barrier = b.q.locks.ExclusiveIn(keys.Span{})
+	b.q.lowerBarrier(b.entry.TS)
+	return b.waitFor(b.q.blocked.barrier, &locks.Claim{}, nil)
+}
+
+// block queues a command that was stopped by ErrLocked. Such commands may take a quarter of what the queue may.
+func (b *batch) block(c *command) {
+	a, limits, w := &b.q.blocked, &b.q.r.store.opts, b.stopped
+	if w.postponed {
+		b.postpone(c)
+		return
+	}
+	if len(a.waiting) >= limits.MaxQueuedCommands/4 || a.bytes+c.bytes > limits.MaxQueuedBytes/4 {
+		c.fail(b.q.r.lockedTooLong())
+		return
+	}
+	if c.wait != nil {
+		w.wants, w.age, w.since = w.wants.With(&c.wait.wants), c.wait.age, c.wait.since
+	} else if w.since = limits.Monotonic(); w.age == nil {
+		w.age = ageAt(b.entry.TS)
+	}
+	c.wait = &w
+	a.waiting, a.bytes = append(a.waiting, c), a.bytes+c.bytes
+	a.length.Add(1)
+	b.q.r.store.metrics.lockWaits.Add(1)
+}
+
+func (r *Replica) lockedTooLong() error {
+	return &api.OverloadedError{What: "range " + r.id.String() + ", in which a transaction has locked keys,", RetryAfter: retryAfter}
+}
+
+// resumeBlocked returns the commands to their queues that need not wait any more, and refuses those that have waited for too long.
+func (q *sequencer) resumeBlocked() {
+	a, s := &q.blocked, q.r.store
+	if len(a.barrier) > 0 {
+		q.lowerBarrier(s.clock.Now()) // the next entry is above this
+	}
+	if len(a.waiting) == 0 {
+		return
+	}
+	now := s.opts.Monotonic()
+	if !a.needsScan && now-a.lastScan < s.opts.TickInterval {
+		return
+	}
+	a.needsScan, a.lastScan = false, now
+	var resumed []*command
+	for _, c := range a.take(func(c *command) bool { return !q.mustWait(c.wait) || now-c.wait.since >= maxLockWait }) {
+		switch {
+		case now-c.wait.since >= maxLockWait:
+			c.fail(q.r.lockedTooLong())
+		case c.share > 0:
+			q.steps.waiting = append(q.steps.waiting, c)
+			q.steps.length.Add(1)
+		case c.change != nil: // before those who would take new locks
+			resumed = slices.Insert(resumed, 0, c)
+		default:
+			resumed = append(resumed, c)
+		}
+	}
+	if len(resumed) > 0 {
+		q.putBack(resumed)
+	}
+}
+
+func (q *sequencer) mustWait(w *lockWait) bool {
+	if w.barrier {
+		return len(q.blocked.barrier) > 0
+	}
+	return q.locks.Find(w.holder.ID) == w.holder // after a split the table has what is left of it
+}
+
+// refuseBlocked refuses the request for a lock that waits here, because its attempt has ended. Otherwise it would be granted, and
+// would keep its keys locked for a second (rule T2).
+func (q *sequencer) refuseBlocked(id []byte) {
+	for _, c := range q.blocked.take(func(c *command) bool { return bytes.Equal(c.req.GetLock().GetId(), id) }) {
+		c.done(&locuspb.Response{Result: &locuspb.Response_Lock{Lock: &locuspb.LockResponse{}}})
+	}
+}
+
+// removeUnlocked removes the locks from the table that the batch has ended.
+func (b *batch) removeUnlocked() {
+	for _, l := range b.unlocked {
+		b.q.locks.Remove(l.ID)
+	}
+	if len(b.unlocked) > 0 {
+		b.q.blocked.needsScan = true
+		b.q.schedule()
+	}
+}
