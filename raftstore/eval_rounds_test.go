@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // In these tests a call takes the time that is in its function's name, and everything else takes no time. A user sends
@@ -161,7 +162,7 @@ func TestLoopingCallsLeaveTimeToOthers(t *testing.T) {
 	for name, fresh := range map[string]bool{"clients that stay": false, "a client for each call": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newCrowd(t)
-			puts := c.join(4, put("a", "1"))
+			puts := c.join(testflag.Size(1, 4), put("a", "1"))
 			c.live(time.Second)
 			alone := done(puts)
 			loops := c.join(16, call("loop 20ms", "b", "l"))

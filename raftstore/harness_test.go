@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -41,7 +42,11 @@ type seededRandom struct {
 
 var raftRandom = &seededRandom{rng: rand.New(rand.NewPCG(1, 1))}
 
-func init() { crand.Reader = raftRandom }
+func TestMain(m *testing.M) {
+	crand.Reader = raftRandom
+	debug.SetGCPercent(300) // most tests allocate quickly on a small heap
+	m.Run()
+}
 
 // reset starts the sequence of random numbers again.
 func (c *seededRandom) reset() {
@@ -99,7 +104,11 @@ func (q *stepQueue) step() bool {
 		return false
 	}
 	f := q.steps[0]
-	q.steps = q.steps[1:]
+	if len(q.steps) == 1 {
+		q.steps = q.steps[:0] // keeps the array for the next step
+	} else {
+		q.steps = q.steps[1:]
+	}
 	f()
 	return true
 }
@@ -217,7 +226,7 @@ func (n *testNode) ident() Ident {
 }
 
 func (n *testNode) openLog() raftlog.Log {
-	l, err := raftlog.Open(raftlog.Options{FS: n.files, Dir: "/log", SegmentSize: 1 << 20, CacheBytes: 1 << 20})
+	l, err := raftlog.Open(raftlog.Options{FS: n.files, Dir: "/log", SegmentSize: 64 << 10, CacheBytes: 1 << 20})
 	n.c.must(err)
 	return l
 }

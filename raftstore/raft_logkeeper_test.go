@@ -103,7 +103,7 @@ func TestAppendsDoNotWaitForCompaction(t *testing.T) {
 	files := n.logs.files.(*stepQueue)
 	files.held = true
 	for range 4 {
-		c.putKilobytes(testRange, "k", 110)
+		c.putKilobytes(testRange, "k", 7) // a little more than one segment
 		c.tick(20)
 	}
 	require.Zero(t, removed)

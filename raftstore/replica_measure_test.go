@@ -76,8 +76,13 @@ func TestRecordsAreCountedRightly(t *testing.T) {
 	const records = 300
 	c := newTestCluster(t, 3)
 	for range 35 {
+		var puts []*pending
 		for i := range records {
-			c.ok(testRange, put(fmt.Sprintf("k%05d", i), "v"))
+			puts = append(puts, c.leaseholder(testRange).send(testRange, put(fmt.Sprintf("k%05d", i), "v")))
+		}
+		c.settle()
+		for _, p := range puts {
+			c.must(p.err())
 		}
 	}
 	for i := range records {

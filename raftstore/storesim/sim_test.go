@@ -1,6 +1,7 @@
 package storesim
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"log/slog"
@@ -16,7 +17,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("sim.seed", 1, "first seed")
-	seeds     = flag.Int("sim.seeds", 0, "number of seeds; 0: as many as fit in the time")
+	seeds     = flag.Int("sim.seeds", 0, "number of seeds; 0: one, or in a soak run as many as fit in ten minutes")
 	parallel  = flag.Int("sim.parallel", 2, "number of seeds that run at once")
 	verbose   = flag.Bool("sim.v", false, "print the store's log")
 )
@@ -29,21 +30,29 @@ func options() Options {
 	return o
 }
 
-// TestSimulation runs seeds. To run a failed one again: -sim.seed N -sim.seeds 1.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(600) // a run allocates quickly on a small heap
+	m.Run()
+}
+
+// TestSimulation runs seeds, and checks that they average 2,000 operations and five simulated minutes.
+// To run a failed one again: -sim.seed N -sim.seeds 1.
 func TestSimulation(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(1500))
-	ctx := context.Background()
-	if *seeds == 0 {
-		limit := testflag.Size(5*time.Second, 10*time.Minute)
+	t.Parallel()
+	ctx, count := t.Context(), cmp.Or(*seeds, testflag.Size(1, 0))
+	if count == 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit)
+		ctx, cancel = context.WithTimeout(ctx, 10*time.Minute)
 		defer cancel()
 	}
 	begin := time.Now()
-	c := Campaign{Options: options(), First: *firstSeed, Seeds: *seeds, Parallel: *parallel}
+	c := Campaign{Options: options(), First: *firstSeed, Seeds: count, Parallel: *parallel}
 	s, err := c.Run(ctx)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if s.Seeds == 0 || s.Stats.Operations/uint64(s.Seeds) < 2000 || s.Simulated/time.Duration(s.Seeds) < 5*time.Minute {
+		t.Fatalf("the seeds are too short: %s", s)
 	}
 	t.Logf("%s, in %s", s, time.Since(begin).Round(time.Millisecond))
 }
@@ -51,6 +60,7 @@ func TestSimulation(t *testing.T) {
 // TestSameSeedSameRun checks that a seed always gives the same run; otherwise a failed seed could not be reproduced.
 // The two runs are concurrent, to show that they do not disturb each other.
 func TestSameSeedSameRun(t *testing.T) {
+	t.Parallel()
 	o := Options{Seed: 3, Operations: 500, Chaos: time.Minute}
 	other := make(chan Result)
 	go func() {
@@ -67,21 +77,8 @@ func TestSameSeedSameRun(t *testing.T) {
 	}
 }
 
-// TestSeedsAreLong checks that a seed with default options runs 2,000 operations and simulates five minutes.
-func TestSeedsAreLong(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a whole seed")
-	}
-	res, err := Run(Options{Seed: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if res.Stats.Operations < 2000 || res.Time < 5*time.Minute {
-		t.Fatalf("%d operations in %s", res.Stats.Operations, res.Time)
-	}
-}
-
 func TestCampaign(t *testing.T) {
+	t.Parallel()
 	var told []int
 	c := Campaign{Options: Options{Operations: 100, Chaos: 10 * time.Second}, First: 5, Seeds: 3, Parallel: 2,
 		Played: func(s Summary) { told = append(told, s.Seeds) }}
