@@ -1,20 +1,30 @@
 // Package bench contains programs and tests that observe a cluster from outside: they start real nodes, inject faults,
 // and check what clients were told.
 //
-//	bench/cluster   starts, kills, pauses and stops real "locus start" processes, and cuts the links between them
-//	bench/check     load, faults and judgement: "locus check"
-//	bench/history   records what clients did and saw, and judges it: linearizable, in order, exact
-//	bench/kill      bench/check under kill -9 and loss of power, and tests of starting, stopping and growing
-//	bench/flights   the flights job, and windows over the flights, against independent programs
-//	bench/aims      queues, jobs, backups, sessions and doors against their aims: Go benchmarks on real nodes
-//	bench/functions functions near the data against pulling it: "locus bench functions"
-//	bench/idle      the resources that idle ranges use: "locus bench idle"
-//	bench/soak      a cluster whose data grows and ages: "locus bench soak"
-//	bench/watch     watchers, triggers, tasks and messages, with etcd's watches beside them: "locus bench watch"
-//	bench/load      the load generator of "locus bench", over Locus and others
-//	bench/peers     etcd as a server and under load: a module of its own, the helper of "locus bench peers"
-//	bench/power     a disk that loses what was not synced: a module of its own
-//	bench/versions  two versions of Locus in turns
+// The harness:
+//
+//	cluster    starts, kills, pauses and stops "locus start" processes, and cuts the links between them
+//	history    records what clients did and saw, and checks it for linearizability and serializability
+//	load       generates load for Locus and other stores: "locus bench run" and "locus bench peers"
+//	peers      runs etcd and its load generator (a separate module)
+//	power      is a file system that loses what was not synced (a separate module)
+//
+// Robustness:
+//
+//	check      injects faults under load and checks the guarantees: "locus check"
+//	kill       tests crashes, power loss, full disks and upgrades from each release
+//	operate    tests rolling restarts, draining and decommissioning under load
+//	flights    compares jobs and windows over real data with independent programs
+//	soak       observes a cluster whose data grows and ages: "locus bench soak"
+//
+// Performance:
+//
+//	aims       has Go benchmarks of queues, jobs, backups, sessions and the HTTP and Redis frontends
+//	cost       counts the work per operation: "locus bench cost"
+//	functions  compares running functions near the data with fetching the data: "locus bench functions"
+//	idle       measures the resources that idle ranges use: "locus bench idle"
+//	watch      measures watchers, triggers, tasks and messages: "locus bench watch"
+//	versions   compares the speed of two commits
 //
 // Nothing here depends on the inside of a node: a node is the binary that users run.
 package bench

@@ -54,12 +54,12 @@ type mutant struct {
 var endlessLease = clustertest.Break{Right: "!s.leaseVoid && now < s.leaseUntil", Wrong: "!s.leaseVoid && s.leaseUntil > 0"}
 
 var mutations = []mutant{
-	{"a lease that never ends", "raftstore/lease.go", []clustertest.Break{
+	{"a lease that never ends", "raftstore/read_lease.go", []clustertest.Break{
 		endlessLease,
 		{Right: "return r.store.opts.Monotonic() < r.raft.heardAt+r.store.opts.electionTimeout()", Wrong: "return false"},
 	}, "partition", 0},
-	{"a lease that never ends, bound followers", "raftstore/lease.go", []clustertest.Break{endlessLease}, "partition", 0},
-	{"retried commands run again", "raftstore/evaluate.go", []clustertest.Break{
+	{"a lease that never ends, bound followers", "raftstore/read_lease.go", []clustertest.Break{endlessLease}, "partition", 0},
+	{"retried commands run again", "raftstore/eval_batch.go", []clustertest.Break{
 		{Right: "if prior != nil {", Wrong: "if false {"},
 	}, "kill,partition", 0},
 	{"snapshots read the newest", "raftstore/read.go", []clustertest.Break{
@@ -68,10 +68,10 @@ var mutations = []mutant{
 	{"a fresh timestamp asks no leaseholder (C2)", "internal/clientcore/dispatch.go", []clustertest.Break{
 		{Right: "\t\tc.gather(o)\n", Wrong: "\t\tc.finish(o, Done{Timestamp: c.clock})\n"},
 	}, "transfer", briefly},
-	{"a fresh timestamp is what leaseholders have closed (C2)", "raftstore/requests.go", []clustertest.Break{
+	{"a fresh timestamp is what leaseholders have closed (C2)", "raftstore/store_requests.go", []clustertest.Break{
 		{Right: "now := uint64(r.store.clock.Now())\n\t\treply", Wrong: "now := uint64(st.applied.Closed)\n\t\treply"},
 	}, "transfer", briefly},
-	{"what an optimistic call has read may have changed (A7)", "raftstore/evaluate.go", []clustertest.Break{
+	{"what an optimistic call has read may have changed (A7)", "raftstore/eval_batch.go", []clustertest.Break{
 		{Right: "ok, err := b.validate(c.attempt)", Wrong: "ok, err := true, error(nil)"},
 	}, "transfer", briefly},
 	{"a transaction commits whatever it has read", "client/transact.go", []clustertest.Break{

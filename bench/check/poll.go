@@ -16,17 +16,13 @@ const pollEvery = 20 * time.Millisecond
 func Poll(ctx context.Context, within time.Duration, holds func() (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
 	for {
 		ok, err := holds()
 		if ok {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pollEvery) != nil {
 			return errors.Join(fmt.Errorf("waited %s: %w", within, context.Cause(ctx)), err)
-		case <-tick.C:
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,16 @@ type Options struct {
 	// Links puts proxies between the nodes (see Cluster.Links). It requires all addresses of 127.0.0.0/8 to be local,
 	// as on Linux.
 	Links bool
+	// Name appears in the name of the cluster's directory. Default: "cluster".
+	Name string
+	// Detached lets the nodes keep running if this process ends without calling Close.
+	Detached bool
+}
+
+// NoSplits returns args followed by the flags that turn automatic splits off, for measurements with a fixed number of ranges.
+func NoSplits(args ...string) []string {
+	const unlimited = "1000000000000"
+	return append(args, "--range-max-bytes", unlimited, "--range-max-requests", unlimited)
 }
 
 // Cluster is a set of nodes and the directory with all of their files. Its methods are safe for concurrent use.
@@ -45,7 +56,7 @@ type Cluster struct {
 
 // Make creates a cluster without nodes, in a new directory. The caller must call Close or Remove.
 func Make(o Options) (*Cluster, error) {
-	dir, err := os.MkdirTemp(o.In, "locus-cluster-")
+	dir, err := os.MkdirTemp(o.In, "locus-"+cmp.Or(o.Name, "cluster")+"-")
 	if err != nil {
 		return nil, fmt.Errorf("cluster: making a directory: %w", err)
 	}
@@ -191,6 +202,14 @@ func (c *Cluster) Crashes() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return append([]string(nil), c.mu.crashes...)
+}
+
+// Err returns the Crashes as an error, or nil if there were none.
+func (c *Cluster) Err() error {
+	if crashes := c.Crashes(); len(crashes) > 0 {
+		return fmt.Errorf("nodes crashed: %s", strings.Join(crashes, "; "))
+	}
+	return nil
 }
 
 func (c *Cluster) crashed(what string) {

@@ -1,7 +1,11 @@
 package cluster
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"os"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -29,4 +33,28 @@ func TestEnvironment(t *testing.T) {
 	for _, v := range environment() {
 		require.NotRegexp(t, "^LOCUS_(TLS|ADDR)", v)
 	}
+}
+
+func TestFailedLaunchReportsWhyAndLeavesNothing(t *testing.T) {
+	parent := t.TempDir()
+	for binary, want := range map[string]string{
+		"/nonexistent": "starting node1",
+		"false":        "node1 did not start",
+	} {
+		_, err := Launch(t.Context(), Options{Binary: binary, In: parent}, 3, time.Minute)
+		require.ErrorContains(t, err, want)
+		left, err := os.ReadDir(parent)
+		require.NoError(t, err)
+		require.Empty(t, left)
+	}
+}
+
+func TestMetricsAreParsed(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte("# HELP a b\na 1\nb{x=\"y\"} 2\nc 3.5e3\n\nd\n"))
+	}))
+	defer s.Close()
+	m, err := ReadMetrics(t.Context(), s.Listener.Addr().String())
+	require.NoError(t, err)
+	require.Equal(t, map[string]float64{"a": 1, "c": 3500}, m)
 }

@@ -80,12 +80,7 @@ type Block struct {
 func (n *Node) Name() string { return n.name }
 
 // Addr returns the gRPC address, which is the same after each start. Clients can always reach it.
-func (n *Node) Addr() string {
-	if n.advertise != "" {
-		return n.advertise
-	}
-	return n.listen
-}
+func (n *Node) Addr() string { return cmp.Or(n.advertise, n.listen) }
 
 // Dir returns the data directory.
 func (n *Node) Dir() string { return n.dir }
@@ -159,7 +154,10 @@ func (n *Node) launch() (*process, error) {
 	if err := n.noteStart(); err != nil {
 		return nil, err
 	}
-	started, err := child.Spec{Name: n.name, Path: cmp.Or(n.mu.binary, n.cluster.o.Binary), Args: n.Args(), Dir: n.cluster.dir, Log: n.log, Env: environment()}.Server()
+	started, err := child.Spec{
+		Name: n.name, Path: cmp.Or(n.mu.binary, n.cluster.o.Binary), Args: n.Args(), Dir: n.cluster.dir, Log: n.log,
+		Env: environment(), Outlives: n.cluster.o.Detached,
+	}.Server()
 	if err != nil {
 		return nil, err
 	}

@@ -11,17 +11,24 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/locuskv/locus/internal/child"
 )
 
 // Ready returns nil if the node reports that it is ready, and else an error that says what it lacks.
 func (n *Node) Ready(ctx context.Context) error {
-	_, err := n.get(ctx, "/readyz")
+	_, err := get(ctx, n.http, "/readyz")
 	return err
 }
 
 // Metrics returns the node's metrics without labels, by name.
 func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
-	text, err := n.get(ctx, "/metrics")
+	return ReadMetrics(ctx, n.http)
+}
+
+// ReadMetrics is Node.Metrics for any node, given the address of its HTTP server.
+func ReadMetrics(ctx context.Context, address string) (map[string]float64, error) {
+	text, err := get(ctx, address, "/metrics")
 	if err != nil {
 		return nil, err
 	}
@@ -40,12 +47,20 @@ func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 
 // Goroutines returns the stacks of all goroutines of the node, as text.
 func (n *Node) Goroutines(ctx context.Context) ([]byte, error) {
-	return n.get(ctx, "/debug/pprof/goroutine?debug=2")
+	return get(ctx, n.http, "/debug/pprof/goroutine?debug=2")
 }
 
-// get reads a page of the node's HTTP server.
-func (n *Node) get(ctx context.Context, path string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+path, nil)
+// CPUProfile profiles the node for some seconds, and returns the profile in the format of pprof.
+func (n *Node) CPUProfile(ctx context.Context, seconds int) ([]byte, error) {
+	return get(ctx, n.http, fmt.Sprint("/debug/pprof/profile?seconds=", seconds))
+}
+
+// maxPage bounds the size of a response. The largest are dumps of goroutines.
+const maxPage = 256 << 20
+
+// get reads a page of a node's HTTP server.
+func get(ctx context.Context, address, path string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -54,12 +69,12 @@ func (n *Node) get(ctx context.Context, path string) ([]byte, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
+	text, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxPage))
 	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("cluster: %s says %s: %s", n.name, resp.Status, bytes.TrimSpace(text))
+		return nil, fmt.Errorf("cluster: %s says %s: %s", address, resp.Status, bytes.TrimSpace(text))
 	}
 	return text, nil
 }
@@ -73,6 +88,16 @@ func (n *Node) Memory() (int64, bool) {
 	}
 	u, ok := p.Usage()
 	return u.Anon, ok
+}
+
+// PIDs returns the process ids of the nodes that are running.
+func (c *Cluster) PIDs() (pids []int) {
+	for _, n := range c.Nodes() {
+		if p := n.process(); p.running() {
+			pids = append(pids, p.PID())
+		}
+	}
+	return pids
 }
 
 // Message is a kind of line in a node's log: its level and text, with each number replaced by N. A line that does not
@@ -112,11 +137,4 @@ func (n *Node) Messages() (map[Message]int, error) {
 }
 
 // LastLines returns the last lines of the log.
-func (n *Node) LastLines(count int) string {
-	text, err := os.ReadFile(n.log)
-	if err != nil {
-		return "there is no log"
-	}
-	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	return strings.Join(lines[max(0, len(lines)-count):], "\n")
-}
+func (n *Node) LastLines(count int) string { return child.LastLines(n.log, count) }

@@ -14,14 +14,10 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/locusload"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
 )
 
 const (
-	nodes       = 3
-	startWithin = 90 * time.Second
-	// unlimited is the size and the request rate at which ranges are split: not during the measurement.
-	unlimited = "1000000000000"
+	nodes     = 3
 	valueSize = 128
 	// warmUp is the share of a column's operations that are done before it is counted.
 	warmUp = 20
@@ -82,44 +78,26 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 		o.Log = func(string) {}
 	}
 	o.Log("starting three nodes")
-	c, err := cluster.Make(cluster.Options{
-		Binary: o.Binary, In: o.Parent, Args: []string{"--range-max-bytes", unlimited, "--range-max-requests", unlimited},
-	})
+	c, err := cluster.Launch(ctx, cluster.Options{Binary: o.Binary, In: o.Parent, Args: cluster.NoSplits()}, nodes, time.Minute)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Remove()) }()
-	starting, cancel := context.WithTimeout(ctx, startWithin)
-	defer cancel()
-	if err := c.Start(starting, nodes); err != nil {
-		return nil, err
-	}
-	db, err := client.Open(starting, client.Options{Addrs: c.Addrs(), Timeout: time.Minute})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, db.Close()) }()
-	if _, err := health.Await(starting, db.Status, nodes); err != nil {
-		return nil, err
-	}
-	r = &Report{System: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Operations: o.Operations}
-	if list, err := db.Nodes(ctx); err == nil && len(list) > 0 {
-		r.Version = list[0].Version
-	}
+	r = &Report{Version: c.Version, System: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Operations: o.Operations}
 	for _, ranges := range []int{1, 12} {
 		o.Log(fmt.Sprintf("loading %d keys into a keyspace with %d ranges", o.Keys, ranges))
-		if err := locusload.Prepare(ctx, db, keyspaceWith(ranges), ranges, nil); err != nil {
+		if err := locusload.Prepare(ctx, c.DB, keyspaceWith(ranges), ranges, nil); err != nil {
 			return nil, err
 		}
 		data := load.Defaults()
 		data.Keys, data.ValueSize = o.Keys, valueSize
-		if err := locusload.Fill(ctx, db.Keyspace(keyspaceWith(ranges)), data, nil); err != nil {
+		if err := locusload.Fill(ctx, c.DB.Keyspace(keyspaceWith(ranges)), data, nil); err != nil {
 			return nil, err
 		}
 	}
 	for _, k := range columns {
 		o.Log(k.name)
-		counts, err := k.count(ctx, o, c.Nodes(), db)
+		counts, err := k.count(ctx, o, c.Nodes(), c.DB)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", k.name, err)
 		}

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
@@ -110,47 +108,23 @@ func addKernel(sum map[string]float64, pid int) error {
 	}
 	sum[cpuTime] += float64(usage.CPU.Microseconds())
 	dir := fmt.Sprintf("/proc/%d", pid)
-	calls, err := sumOf(filepath.Join(dir, "io"), "syscr:", "syscw:")
+	calls, err := child.Counters(filepath.Join(dir, "io"), "syscr", "syscw")
 	if err != nil {
 		return err
 	}
-	sum[systemCalls] += calls
+	sum[systemCalls] += float64(calls[0] + calls[1])
 	threads, err := filepath.Glob(filepath.Join(dir, "task", "*", "status"))
 	if err != nil {
 		return err
 	}
 	for _, t := range threads {
-		n, err := sumOf(t, "voluntary_ctxt_switches:", "nonvoluntary_ctxt_switches:")
+		n, err := child.Counters(t, "voluntary_ctxt_switches", "nonvoluntary_ctxt_switches")
 		if errors.Is(err, os.ErrNotExist) {
 			continue // the thread has ended
 		} else if err != nil {
 			return err
 		}
-		sum[contextSwitches] += n
+		sum[contextSwitches] += float64(n[0] + n[1])
 	}
 	return nil
-}
-
-// sumOf adds the numbers of some lines of a file in /proc.
-func sumOf(file string, names ...string) (sum float64, err error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return 0, err
-	}
-	found := 0
-	for line := range strings.Lines(string(text)) {
-		for _, name := range names {
-			if rest, ok := strings.CutPrefix(line, name); ok {
-				n, err := strconv.ParseFloat(strings.TrimSpace(rest), 64)
-				if err != nil {
-					return 0, fmt.Errorf("%s: %w", file, err)
-				}
-				sum, found = sum+n, found+1
-			}
-		}
-	}
-	if found != len(names) {
-		return 0, fmt.Errorf("%s has %d of the lines %s", file, found, strings.Join(names, " "))
-	}
-	return sum, nil
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/bench/functions/native"
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/examples/flights/delays"
@@ -248,7 +249,7 @@ func (b *bench) aggregate(ctx context.Context, row *Row, l *layout, state string
 		}
 		row.aim(state, w.nodeFunction.name+", times as fast as pulling", "x", times(pull.median(), w.median()), want, false)
 		if l == jsonLayout {
-			row.aim(state, w.nodeFunction.name+", times fewer bytes to the client", "x", times(median(pull.received), median(w.received)), 1000, false)
+			row.aim(state, w.nodeFunction.name+", times fewer bytes to the client", "x", times(load.Median(pull.received), load.Median(w.received)), 1000, false)
 		}
 	}
 	again := slices.IndexFunc(nodeFunctions, func(w functionContender) bool { return w.nodeFunction.name == operatorsName })

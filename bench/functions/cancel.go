@@ -8,7 +8,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // spin is the endless function of guests/spin.c.
@@ -38,7 +40,7 @@ func (b *bench) cancel(ctx context.Context, row *Row) error {
 	row.Contenders = append(row.Contenders,
 		Contender{Name: all, Unit: "ms", Series: seriesOf(stopped)},
 		Contender{Name: "the caller has its error", Unit: "ms", Series: seriesOf(returned)})
-	row.aim("", all, "ms", median(stopped), 100, true)
+	row.aim("", all, "ms", load.Median(stopped), 100, true)
 	row.Notes = append(row.Notes, "what the nodes' metrics are asked for counts: an upper bound")
 	return nil
 }
@@ -79,9 +81,8 @@ func (b *bench) cancelled(ctx context.Context) (stopped, returned float64, err e
 func (b *bench) awaitWork(ctx context.Context, wanted func(ranges int) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, workWithin)
 	defer cancel()
-	tick := time.NewTicker(pollWork)
-	defer tick.Stop()
 	for {
+		asked := time.Now()
 		n, err := b.nodes.workingRanges(ctx)
 		if err != nil {
 			return err
@@ -93,17 +94,15 @@ func (b *bench) awaitWork(ctx context.Context, wanted func(ranges int) bool) err
 		if ok {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pollWork-time.Since(asked)) != nil {
 			return fmt.Errorf("the nodes work on %v ranges: %w", n, ctx.Err())
-		case <-tick.C:
 		}
 	}
 }
 
 // workingRanges returns how many ranges each node works on. It asks all nodes concurrently.
 func (n *nodes) workingRanges(ctx context.Context) ([]int, error) {
-	list := n.cluster.Nodes()
+	list := n.Nodes()
 	out := make([]int, len(list))
 	group, ctx := errgroup.WithContext(ctx)
 	for i, node := range list {

@@ -7,10 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/bench/load"
@@ -105,23 +103,14 @@ func (o Options) open() (io.ReadCloser, error) {
 // splits returns split keys that divide the key space at origins into n parts with about the same number of flights, by
 // the bundled sample.
 func splits(n int) ([][]byte, error) {
-	weight, all := make(map[string]int), 0
+	weight := make(map[string]int64)
 	sample := flights.Sample()
 	defer sample.Close()
 	err := flights.Read(sample, func(r flights.Record) error {
 		weight[r.Origin]++
-		all++
 		return nil
 	})
-	var out [][]byte
-	seen := 0
-	for _, origin := range slices.Sorted(maps.Keys(weight)) {
-		if seen*n >= (len(out)+1)*all {
-			out = append(out, []byte(origin))
-		}
-		seen += weight[origin]
-	}
-	return out[:min(n-1, len(out))], err
+	return flights.SplitKeys(weight, n), err
 }
 
 // fill creates the keyspaces and writes the data that the rows need.

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 )
 
@@ -18,7 +20,7 @@ var smallCallers = []int{1, 16}
 // delay compares functions with pulling, from a client near the nodes and one far away: the flights as JSON, and sums
 // of few keys.
 func (b *bench) delay(ctx context.Context, row *Row) (err error) {
-	far, err := client.Open(ctx, client.Options{Addrs: b.nodes.cluster.Addrs(), Timeout: clientTimeout, Dial: dialDelayed})
+	far, err := client.Open(ctx, client.Options{Addrs: b.nodes.Addrs(), Timeout: clientTimeout, Dial: dialDelayed})
 	if err != nil {
 		return err
 	}
@@ -53,7 +55,7 @@ func roundTrip(ctx context.Context, db *client.DB) (float64, error) {
 		}
 		samples = append(samples, took)
 	}
-	return median(samples), nil
+	return load.Median(samples), nil
 }
 
 // place is the distance of the client. plans is the part of the key under which bench.plans keeps the fastest plans for
@@ -109,7 +111,7 @@ func (b *bench) smallSums(functions []sumFunction, place string, db *client.DB, 
 // duration, because there are many such contenders.
 func (b *bench) repeat(ctx context.Context, callers int, sum func(ctx context.Context, from, to int) error) (float64, error) {
 	begun := time.Now()
-	done := make([]int, callers)
+	var done atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
 	for i := range callers {
 		rng := rand.New(rand.NewPCG(uint64(i), 1))
@@ -119,15 +121,11 @@ func (b *bench) repeat(ctx context.Context, callers int, sum func(ctx context.Co
 				if err := sum(ctx, from, from+b.size.few); err != nil {
 					return err
 				}
-				done[i]++
+				done.Add(1)
 			}
 			return nil
 		})
 	}
 	err := group.Wait()
-	all := 0
-	for _, n := range done {
-		all += n
-	}
-	return float64(all) / time.Since(begun).Seconds(), err
+	return float64(done.Load()) / time.Since(begun).Seconds(), err
 }

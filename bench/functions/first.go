@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/functions/native"
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/flights"
 )
@@ -27,11 +28,11 @@ func (b *bench) firstCalls(ctx context.Context, row *Row) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, n.remove()) }()
+	defer func() { err = errors.Join(err, n.Remove()) }()
 	if b.report.Version == "" {
-		b.report.Version = n.version(ctx)
+		b.report.Version = n.Version
 	}
-	if err := fillFirst(ctx, n.db); err != nil {
+	if err := fillFirst(ctx, n.DB); err != nil {
 		return err
 	}
 	if err := n.registerFirst(ctx); err != nil {
@@ -44,7 +45,7 @@ func (b *bench) firstCalls(ctx context.Context, row *Row) (err error) {
 		return err
 	}
 	for _, f := range firstCallees() {
-		if _, err := n.db.RemoveFunction(ctx, f.function); err != nil {
+		if _, err := n.DB.RemoveFunction(ctx, f.function); err != nil {
 			return err
 		}
 	}
@@ -64,7 +65,7 @@ func firstCallees(o ...client.FuncOption) []nodeFunction {
 
 func (n *nodes) registerFirst(ctx context.Context, o ...client.RegisterOption) error {
 	for _, f := range firstCallees() {
-		if _, err := n.db.RegisterFunction(ctx, f.function, f.module, o...); err != nil {
+		if _, err := n.DB.RegisterFunction(ctx, f.function, f.module, o...); err != nil {
 			return err
 		}
 	}
@@ -84,12 +85,12 @@ func (b *bench) firstRounds(ctx context.Context, n *nodes, row *Row, state strin
 			return err
 		}
 		// A call of the native function over the same records comes first, so that the client has its routes.
-		if _, err := builtin(native.DelaysJSON).run(ctx, n.db.Keyspace(jsonKeyspace).All()); err != nil {
+		if _, err := builtin(native.DelaysJSON).run(ctx, n.DB.Keyspace(jsonKeyspace).All()); err != nil {
 			return err
 		}
 		for i := range callees {
 			f := callees[(i+round)%len(callees)]
-			took, err := twice(ctx, n.db, f)
+			took, err := twice(ctx, n.DB, f)
 			if err != nil {
 				return fmt.Errorf("%s: %w", f.name, err)
 			}
@@ -103,7 +104,7 @@ func (b *bench) firstRounds(ctx context.Context, n *nodes, row *Row, state strin
 		for j, which := range []string{"first", "second"} {
 			row.Contenders = append(row.Contenders, Contender{State: state, Name: f.name + ", " + which + " call", Unit: "ms", Series: seriesOf(samples[f.name][j])})
 		}
-		row.aim(state, f.name+", first call", "ms", median(samples[f.name][0]), 30, true)
+		row.aim(state, f.name+", first call", "ms", load.Median(samples[f.name][0]), 30, true)
 	}
 	return nil
 }
@@ -147,7 +148,7 @@ func (n *nodes) awaitReady(ctx context.Context) error {
 	defer cancel()
 	for _, f := range firstCallees() {
 		for {
-			d, err := n.db.DescribeFunction(ctx, f.function)
+			d, err := n.DB.DescribeFunction(ctx, f.function)
 			if err != nil {
 				return err
 			}

@@ -2,27 +2,21 @@ package functions
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net"
 	"os"
-	"runtime"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/bench/functions/native"
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/examples/flights/delays"
-	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/udf/guestcache"
 )
-
-func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 
 func TestOptions(t *testing.T) {
 	require.NoError(t, Defaults().Validate())
@@ -64,7 +58,7 @@ func TestInterleave(t *testing.T) {
 	row.aim("", "a", "ms", a.median(), 1.9, true)
 	require.Equal(t, []bool{true, true, false}, []bool{row.Aims[0].Met, row.Aims[1].Met, row.Aims[2].Met})
 	require.Zero(t, times(1, 0))
-	require.InEpsilon(t, 2.5, median([]float64{4, 1, 2, 3}), 1e-9)
+	require.InEpsilon(t, 2.5, load.Median([]float64{4, 1, 2, 3}), 1e-9)
 
 	failing := &contender{name: "c", turn: func(context.Context) (float64, error) { return 0, errors.New("no") }}
 	require.EqualError(t, interleave(t.Context(), &row, 1, failing), "c: no")
@@ -220,48 +214,6 @@ func TestSumBatches(t *testing.T) {
 		sumBatch(&got, b)
 	}
 	require.Equal(t, sumOf(0, 2000), got)
-}
-
-// TestRun measures two rows, or in a soak run all, with little data on real processes. It checks that no process and no
-// file is left.
-func TestRun(t *testing.T) {
-	if testing.Short() || runtime.GOOS != "linux" {
-		t.Skip("starts processes")
-	}
-	o := Quickly()
-	o.Binary, o.Parent, o.CompiledDir = clustertest.Binary(t), t.TempDir(), guestcache.Dir()
-	o.Rows = testflag.Size([]string{"json", "write-call"}, nil)
-	r, err := Run(t.Context(), o)
-	require.NoError(t, err)
-	require.NotEmpty(t, r.Version)
-	require.NotEmpty(t, r.Redis)
-	var names []string
-	for _, row := range r.Rows {
-		names = append(names, row.Name)
-		require.Empty(t, row.Failed)
-		require.NotEmpty(t, row.Contenders)
-		for _, c := range row.Contenders {
-			require.Len(t, c.Samples, o.Rounds, c.Name)
-			require.Positive(t, c.Median, c.Name)
-		}
-		if row.Name == "json" {
-			require.Len(t, row.Notes, 1)
-			require.Regexp(t, `^warm: the scan caches handed out [1-9]\d* blocks, and missed \d+$`, row.Notes[0])
-		}
-		for _, a := range row.Aims {
-			require.Positive(t, a.Got, a.What)
-			require.Equal(t, a.AtMost && a.Got <= a.Want || !a.AtMost && a.Got >= a.Want, a.Met, a.What)
-		}
-	}
-	require.Equal(t, testflag.Size(o.Rows, Names()), names)
-	text, err := json.Marshal(r)
-	require.NoError(t, err)
-	var again Report
-	require.NoError(t, json.Unmarshal(text, &again))
-	require.Equal(t, r.Rows, again.Rows)
-	left, err := os.ReadDir(o.Parent)
-	require.NoError(t, err)
-	require.Empty(t, left)
 }
 
 // TestLimit: rows for which the time was too short are reported as missing.

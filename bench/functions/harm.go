@@ -51,7 +51,7 @@ func (b *bench) harm(ctx context.Context, row *Row) error {
 				State: state, Name: k.name + ", 99th percentile", Unit: "ms", Series: seriesOf(k.samples[i]),
 			})
 		}
-		row.aim("", k.name+", 99th percentile, times as long as without", "x", times(median(k.samples[1]), median(k.samples[0])), 2, true)
+		row.aim("", k.name+", 99th percentile, times as long as without", "x", times(load.Median(k.samples[1]), load.Median(k.samples[0])), 2, true)
 	}
 	row.Notes = append(row.Notes, fmt.Sprintf("%d hostile calls: read-only and read-write; spin, recurse, take memory, return a wrong length", calls.Load()))
 	return nil
@@ -106,8 +106,8 @@ func (b *bench) onePerStore(ctx context.Context) ([][]byte, error) {
 			out = append(out, append(r.Start, 0)) // a key that the load does not use
 		}
 	}
-	if len(out) != b.nodes.count {
-		return nil, fmt.Errorf("only %d of %d stores lead ranges", len(out), b.nodes.count)
+	if len(out) != len(b.nodes.Nodes()) {
+		return nil, fmt.Errorf("only %d of %d stores lead ranges", len(out), len(b.nodes.Nodes()))
 	}
 	return out, nil
 }

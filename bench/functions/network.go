@@ -37,9 +37,7 @@ func delayCopy(from, to net.Conn) {
 		due  time.Time
 	}
 	inFlight := make(chan chunk, maxInFlight)
-	delivered := make(chan struct{})
 	go func() {
-		defer close(delivered)
 		for p := range inFlight {
 			time.Sleep(time.Until(p.due))
 			if _, err := to.Write(p.data); err != nil {
@@ -62,5 +60,4 @@ func delayCopy(from, to net.Conn) {
 		}
 	}
 	close(inFlight)
-	<-delivered
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/child"
 
 	"github.com/locuskv/locus/bench/load/children"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // redis is one Redis server without persistence, and the tools of its installation, which put the load on it. They are
@@ -83,8 +84,6 @@ func hasFunctions(version string) bool {
 func (r *redis) await(ctx context.Context, p *child.Process) error {
 	ctx, cancel := context.WithTimeout(ctx, redisWithin)
 	defer cancel()
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
 	for {
 		if out, err := r.command(ctx, "PING"); err == nil && out == "PONG" {
 			return nil
@@ -92,10 +91,8 @@ func (r *redis) await(ctx context.Context, p *child.Process) error {
 		if !p.Running() {
 			return fmt.Errorf("redis has ended: %s", p.LastLogLine())
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pollEvery) != nil {
 			return fmt.Errorf("redis does not answer: %w", ctx.Err())
-		case <-tick.C:
 		}
 	}
 }

@@ -3,6 +3,8 @@ package functions
 import (
 	"slices"
 	"time"
+
+	"github.com/locuskv/locus/bench/load"
 )
 
 // Report is the result of the benchmark, also in JSON.
@@ -55,23 +57,11 @@ type Series struct {
 }
 
 func seriesOf(samples []float64) Series {
-	s := Series{Samples: samples, Median: median(samples)}
+	s := Series{Samples: samples, Median: load.Median(samples)}
 	if len(samples) > 0 {
 		s.Min, s.Max = slices.Min(samples), slices.Max(samples)
 	}
 	return s
-}
-
-func median(samples []float64) float64 {
-	if len(samples) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(samples))
-	half := len(sorted) / 2
-	if len(sorted)%2 == 1 {
-		return sorted[half]
-	}
-	return (sorted[half-1] + sorted[half]) / 2
 }
 
 // Aim is a target value with the measured value.

@@ -5,15 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/child"
 )
 
 // bench is one run of the benchmark.
@@ -47,12 +46,12 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 	b := &bench{o: o, size: o.sizes(), group: g, plans: make(map[string]plan)}
 	b.report = &Report{
 		System: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Begun: time.Now(), Flights: o.Records, Rounds: o.Rounds,
-		Quick: o.Quick, LoadBefore: loadAverage(), Data: o.source(),
+		Quick: o.Quick, LoadBefore: child.LoadAverage(), Data: o.source(),
 	}
 	limited, cancel := context.WithTimeout(ctx, o.Limit)
 	defer cancel()
 	err = b.all(limited)
-	b.report.Seconds, b.report.LoadAfter = time.Since(b.report.Begun).Seconds(), loadAverage()
+	b.report.Seconds, b.report.LoadAfter = time.Since(b.report.Begun).Seconds(), child.LoadAverage()
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -125,7 +124,7 @@ func (b *bench) stage(ctx context.Context, name string, jobs []job, of func(spec
 func (b *bench) onNodes(ctx context.Context, jobs []job, needs need) (err error) {
 	defer func() {
 		if b.nodes != nil {
-			err = errors.Join(err, b.nodes.remove())
+			err = errors.Join(err, b.nodes.Remove())
 		}
 	}()
 	if !over(ctx) {
@@ -146,7 +145,7 @@ func (b *bench) begin(ctx context.Context, needs need) (err error) {
 	if b.nodes, err = startNodes(ctx, b.o, 3); err != nil {
 		return err
 	}
-	b.db, b.report.Version = b.nodes.db, b.nodes.version(ctx)
+	b.db, b.report.Version = b.nodes.DB, b.nodes.Version
 	return b.fill(ctx, needs)
 }
 
@@ -168,13 +167,3 @@ func (b *bench) coldStage(ctx context.Context, jobs []job, needs need) error {
 // over says whether the time of --limit has expired. Later failures are a consequence of that, and each stage notes the
 // rows that are missing.
 func over(ctx context.Context) bool { return errors.Is(ctx.Err(), context.DeadlineExceeded) }
-
-// loadAverage returns the machine's load average over one minute, or "" if the system does not report it.
-func loadAverage() string {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return ""
-	}
-	first, _, _ := strings.Cut(string(text), " ")
-	return first
-}

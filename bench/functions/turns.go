@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 )
 
@@ -42,7 +43,7 @@ func interleave(ctx context.Context, row *Row, rounds int, contenders ...*conten
 	}
 	for _, c := range contenders {
 		row.Contenders = append(row.Contenders, Contender{
-			State: c.state, Name: c.name, Unit: c.unit, Series: seriesOf(c.samples), Received: median(c.received),
+			State: c.state, Name: c.name, Unit: c.unit, Series: seriesOf(c.samples), Received: load.Median(c.received),
 		})
 	}
 	return nil
@@ -64,4 +65,4 @@ func (c *contender) measure(ctx context.Context) error {
 	return nil
 }
 
-func (c *contender) median() float64 { return median(c.samples) }
+func (c *contender) median() float64 { return load.Median(c.samples) }

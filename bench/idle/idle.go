@@ -5,18 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/child"
 	"github.com/locuskv/locus/internal/retry"
-
-	"github.com/locuskv/locus/bench/load/children"
-	"github.com/locuskv/locus/client"
 )
 
 // nodes is the number of nodes. Each range has a replica on each of them.
@@ -30,7 +29,6 @@ const (
 )
 
 const (
-	startWithin  = 90 * time.Second
 	createWithin = 10 * time.Minute
 	// settleWithin bounds the wait until the CPU use stops falling. After that it is measured anyway.
 	settleWithin = 5 * time.Minute
@@ -97,20 +95,11 @@ type Node struct {
 	Leases     uint64  `json:"leases"`
 }
 
-// readyMessage is what a node prints when it serves.
-type readyMessage struct {
-	Version string `json:"version"`
-	Address string `json:"address"`
-	HTTP    string `json:"http"`
-	Store   uint64 `json:"store"`
-}
+// idleCluster is the cluster that is measured.
+type idleCluster struct{ *cluster.Connected }
 
-// cluster is the running nodes and a client.
-type cluster struct {
-	procs []*child.Process
-	ready []readyMessage
-	db    *client.DB
-}
+// nodeName returns the name of a node in the report and of its profile.
+func nodeName(i int) string { return fmt.Sprint("locus", i+1) }
 
 // Run starts the nodes, creates the ranges, and measures. It leaves no process and no file behind, except for profiles.
 func Run(ctx context.Context, o Options) (r *Report, err error) {
@@ -120,26 +109,25 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 	if o.Log == nil {
 		o.Log = func(string) {}
 	}
-	g, err := children.NewGroup(o.Parent, "locus-idle-")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, g.Close()) }()
 	r = &Report{System: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Begun: time.Now()}
-	c, err := start(ctx, g, o.Binary)
+	var c idleCluster
+	c.Connected, err = cluster.Launch(ctx, cluster.Options{Binary: o.Binary, In: o.Parent, Name: "idle"}, nodes, createWithin)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.db.Close()) }()
-	r.Version = c.ready[0].Version
+	defer func() { err = errors.Join(err, c.Remove()) }()
+	r.Version = c.Version
 	o.Log(fmt.Sprintf("making %d ranges", o.Ranges))
-	if r.Creating, err = took(func() error { return c.create(ctx, o.Ranges) }); err != nil {
+	begun := time.Now()
+	if err := c.create(ctx, o.Ranges); err != nil {
 		return nil, err
 	}
+	r.Creating = time.Since(begun).Seconds()
 	o.Log(fmt.Sprintf("all replicated after %.1f s; waiting until the nodes are quiet", r.Creating))
-	if r.Settling, err = took(func() error { return c.settle(ctx, cmp.Or(o.SampleTime, sampleTime)) }); err != nil {
+	if err := c.settle(ctx, cmp.Or(o.SampleTime, sampleTime)); err != nil {
 		return nil, err
 	}
+	r.Settling = time.Since(begun).Seconds() - r.Creating
 	o.Log(fmt.Sprintf("measuring for %s", o.Duration))
 	if err := c.measure(ctx, o.Duration, r); err != nil {
 		return nil, err
@@ -153,96 +141,36 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 	return r, nil
 }
 
-func took(f func() error) (seconds float64, err error) {
-	begun := time.Now()
-	err = f()
-	return time.Since(begun).Seconds(), err
-}
-
-// start starts the nodes one after another, and opens a client.
-func start(ctx context.Context, g *children.Group, binary string) (*cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, startWithin)
-	defer cancel()
-	c := &cluster{}
-	var addrs []string
-	for i := range nodes {
-		name := fmt.Sprintf("locus%d", i+1)
-		args := []string{
-			"start", "--insecure", "--output", "json", "--data", filepath.Join(g.Dir(), name),
-			"--listen", "127.0.0.1:0", "--gossip-listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0",
-		}
-		if i > 0 {
-			args = append(args, "--join", strings.Join(addrs, ","))
-		}
-		var ready readyMessage
-		p, err := g.Start(ctx, children.Spec{Name: name, Path: binary, Args: args}, &ready)
-		if err != nil {
-			return nil, err
-		}
-		c.procs, c.ready, addrs = append(c.procs, p), append(c.ready, ready), append(addrs, ready.Address)
-	}
-	var err error
-	if c.db, err = client.Open(ctx, client.Options{Addrs: addrs, Timeout: createWithin}); err != nil {
-		return nil, err
-	}
-	if err := c.awaitReplicas(ctx, 1); err != nil {
-		return nil, errors.Join(err, c.db.Close())
-	}
-	return c, nil
-}
-
 // create creates the keyspace and waits until all ranges have their replicas.
-func (c *cluster) create(ctx context.Context, ranges int) error {
+func (c idleCluster) create(ctx context.Context, ranges int) error {
 	ctx, cancel := context.WithTimeout(ctx, createWithin)
 	defer cancel()
 	var at [][]byte
 	for i := 1; i < ranges; i++ {
 		at = append(at, fmt.Appendf(nil, "%08d", i))
 	}
-	if err := c.db.CreateKeyspace(ctx, keyspace, client.KeyspaceOptions{SplitAt: at}); err != nil {
+	if err := c.DB.CreateKeyspace(ctx, keyspace, client.KeyspaceOptions{SplitAt: at}); err != nil {
 		return fmt.Errorf("making %d ranges: %w", ranges, err)
 	}
-	return c.awaitReplicas(ctx, ranges)
-}
-
-// awaitReplicas waits until there are at least the given number of ranges, all with their replicas and a leaseholder.
-func (c *cluster) awaitReplicas(ctx context.Context, ranges int) error {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
 	for {
-		s, err := c.db.Status(ctx)
+		s, err := c.DB.Status(ctx)
 		if err == nil && s.LiveNodes >= nodes && s.Ranges >= uint64(ranges) && s.UnderReplicated == 0 && s.Unavailable == 0 {
 			return nil
 		}
-		if err := c.running(); err != nil {
-			return err
-		}
-		select {
-		case <-ctx.Done():
+		if c.Err() != nil || retry.Sleep(ctx, pollEvery) != nil {
 			return errors.Join(fmt.Errorf("%d of %d ranges, %d without all replicas, %d without a leaseholder: %w",
-				s.Ranges, ranges, s.UnderReplicated, s.Unavailable, ctx.Err()), err)
-		case <-tick.C:
+				s.Ranges, ranges, s.UnderReplicated, s.Unavailable, cmp.Or(c.Err(), ctx.Err())), err)
 		}
 	}
-}
-
-// running returns an error if a node has ended.
-func (c *cluster) running() error {
-	for _, p := range c.procs {
-		if !p.Running() {
-			return fmt.Errorf("%s has ended: %s", p.Name(), p.LastLogLine())
-		}
-	}
-	return nil
 }
 
 // usage returns the resource usage of each node.
-func (c *cluster) usage() ([]child.Usage, error) {
+func (c idleCluster) usage() ([]child.Usage, error) {
 	out := make([]child.Usage, 0, nodes)
-	for _, p := range c.procs {
-		u, ok := p.Usage()
+	for _, p := range c.Nodes() {
+		u, ok := child.UsageOf(p.Block().PID)
 		if !ok {
-			return nil, errors.Join(errors.New("the system does not report the CPU time and memory of processes"), c.running())
+			return nil, cmp.Or(c.Err(), errors.New("the system does not report the CPU time and memory of processes"))
 		}
 		out = append(out, u)
 	}
@@ -250,7 +178,7 @@ func (c *cluster) usage() ([]child.Usage, error) {
 }
 
 // during measures the CPU time that the nodes use in a period.
-func (c *cluster) during(ctx context.Context, d time.Duration) (cpu [nodes]time.Duration, took time.Duration, err error) {
+func (c idleCluster) during(ctx context.Context, d time.Duration) (cpu [nodes]time.Duration, took time.Duration, err error) {
 	before, err := c.usage()
 	if err != nil {
 		return cpu, 0, err
@@ -280,7 +208,7 @@ func sum(cpu [nodes]time.Duration) (all time.Duration) {
 // settle waits until two samples in a row satisfy two conditions. The CPU use is steady: it falls as long as ranges
 // quiesce one by one. And few leases move: many do while the placement driver balances them, and some always do,
 // because followers of quiescent ranges wake up now and then.
-func (c *cluster) settle(ctx context.Context, look time.Duration) error {
+func (c idleCluster) settle(ctx context.Context, look time.Duration) error {
 	least := time.Duration(1<<63 - 1)
 	var leases [nodes]uint64
 	calm := 0
@@ -289,7 +217,7 @@ func (c *cluster) settle(ctx context.Context, look time.Duration) error {
 		if err != nil {
 			return err
 		}
-		list, err := c.db.Nodes(ctx)
+		list, err := c.DB.Nodes(ctx)
 		if err != nil {
 			return err
 		}
@@ -309,13 +237,13 @@ func (c *cluster) settle(ctx context.Context, look time.Duration) error {
 }
 
 // measure fills in the measurements of the report.
-func (c *cluster) measure(ctx context.Context, d time.Duration, r *Report) error {
-	r.LoadBefore = loadAverage()
+func (c idleCluster) measure(ctx context.Context, d time.Duration, r *Report) error {
+	r.LoadBefore = child.LoadAverage()
 	cpu, took, err := c.during(ctx, d)
 	if err != nil {
 		return err
 	}
-	r.LoadAfter = loadAverage()
+	r.LoadAfter = child.LoadAverage()
 	r.Seconds = took.Seconds()
 	percent := func(d time.Duration) float64 { return 100 * d.Seconds() / took.Seconds() }
 	r.CPUPercent = percent(sum(cpu))
@@ -323,65 +251,35 @@ func (c *cluster) measure(ctx context.Context, d time.Duration, r *Report) error
 	if err != nil {
 		return err
 	}
-	list, err := c.db.Nodes(ctx)
+	list, err := c.DB.Nodes(ctx)
 	if err != nil {
 		return err
 	}
-	for i, p := range c.procs {
-		n := Node{Name: p.Name(), CPUPercent: percent(cpu[i]), RSSAnon: usage[i].Anon}
+	for i, p := range c.Nodes() {
+		n := Node{Name: nodeName(i), CPUPercent: percent(cpu[i]), RSSAnon: usage[i].Anon}
 		for _, info := range list {
-			if uint64(info.Store) == c.ready[i].Store {
+			if uint64(info.Store) == p.Block().Store {
 				n.Replicas, n.Leases = info.Replicas, info.Leases
 			}
 		}
 		r.Nodes = append(r.Nodes, n)
 	}
-	s, err := c.db.Status(ctx)
+	s, err := c.DB.Status(ctx)
 	r.Ranges = int(s.Ranges)
 	return err
 }
 
 // profile requests a CPU profile from all nodes at the same time.
-func (c *cluster) profile(ctx context.Context, d time.Duration, dir string) error {
-	errs := make(chan error, nodes)
-	for i, p := range c.procs {
-		url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", c.ready[i].HTTP, max(1, int(d.Seconds())))
-		go func() { errs <- download(ctx, url, filepath.Join(dir, p.Name()+".pprof")) }()
+func (c idleCluster) profile(ctx context.Context, d time.Duration, dir string) error {
+	var group errgroup.Group
+	for i, n := range c.Nodes() {
+		group.Go(func() error {
+			profile, err := n.CPUProfile(ctx, max(1, int(d.Seconds())))
+			if err != nil {
+				return err
+			}
+			return os.WriteFile(filepath.Join(dir, nodeName(i)+".pprof"), profile, 0o666)
+		})
 	}
-	var all []error
-	for range nodes {
-		all = append(all, <-errs)
-	}
-	return errors.Join(all...)
-}
-
-func download(ctx context.Context, url, to string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", url, resp.Status)
-	}
-	f, err := os.Create(to)
-	if err != nil {
-		return err
-	}
-	_, err = f.ReadFrom(resp.Body)
-	return errors.Join(err, f.Close())
-}
-
-// loadAverage returns the machine's load average over one minute, or "" if the system does not report it.
-func loadAverage() string {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return ""
-	}
-	first, _, _ := strings.Cut(string(text), " ")
-	return first
+	return group.Wait()
 }

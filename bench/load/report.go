@@ -164,3 +164,12 @@ func (t *tally) failedOf(k Kind) int64 {
 	}
 	return n
 }
+
+// Median returns the median of some measurements, or 0 if there are none.
+func Median[T ~int64 | ~float64](values []T) T {
+	if len(values) == 0 {
+		return 0
+	}
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}

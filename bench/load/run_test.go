@@ -289,3 +289,10 @@ func TestTransfersCrossTheMiddle(t *testing.T) {
 		require.ErrorContains(t, o.Validate(), "--keys 1")
 	})
 }
+
+func TestMedian(t *testing.T) {
+	require.EqualValues(t, 2, Median([]float64{3, 1, 2}))
+	require.InEpsilon(t, 2.5, Median([]float64{4, 1, 2, 3}), 1e-9)
+	require.EqualValues(t, 7, Median([]float64{7}))
+	require.Zero(t, Median([]float64{}))
+}

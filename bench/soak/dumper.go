@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 const (
@@ -33,7 +34,7 @@ func (d *dumper) run(ctx context.Context, slow <-chan struct{}) {
 		case <-slow:
 		}
 		d.dump(ctx)
-		if dumps++; sleep(ctx, dumpPause) != nil {
+		if dumps++; retry.Sleep(ctx, dumpPause) != nil {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 const (
@@ -52,7 +53,7 @@ func (p *probe) run(ctx context.Context) {
 	for n := int64(0); ; n++ {
 		next := time.Now().Add(probeEvery)
 		p.round(ctx, strconv.AppendInt(nil, n, 10))
-		if sleep(ctx, time.Until(next)) != nil {
+		if retry.Sleep(ctx, time.Until(next)) != nil {
 			return
 		}
 	}

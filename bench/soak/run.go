@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"runtime"
-	"strings"
 	"sync"
 	"time"
 
@@ -112,10 +111,7 @@ func measure(ctx context.Context, o Options, c *cluster.Cluster) (r *Report, err
 
 	failures, failure := p.failures()
 	r.Restarts, r.Dumps, r.FailedRequests = w.restarts, d.files, failures+w.failures
-	err = errors.Join(err, failure, r.readLogs(c.Nodes()))
-	if crashes := c.Crashes(); len(crashes) > 0 {
-		err = errors.Join(err, fmt.Errorf("soak: nodes crashed: %s", strings.Join(crashes, "; ")))
-	}
+	err = errors.Join(err, failure, r.readLogs(c.Nodes()), c.Err())
 	r.DuringLoad = latencyOf(m.duringLoad)
 	r.summarize(o, err)
 	return r, err
@@ -138,15 +134,4 @@ func awaitHealth(ctx context.Context, db *client.DB) error {
 	defer cancel()
 	_, err := health.Await(ctx, health.WithHeartbeats(db.Status, db.Nodes), nodeCount)
 	return err
-}
-
-// sleep waits for d, or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
-	}
-	return ctx.Err()
 }

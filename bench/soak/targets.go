@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/internal/units"
 )
 
@@ -81,7 +82,7 @@ func (r *Report) steadinessTarget(o Options) Target {
 	if len(rates) < 3 {
 		return Target{name, tooShort, NotJudged}
 	}
-	slowest, usual := slices.Min(rates), median(rates)
+	slowest, usual := slices.Min(rates), load.Median(rates)
 	return Target{name, fmt.Sprintf("%.0f records/s, median %.0f", slowest, usual), verdict(slowest > 0 && slowest >= usual/2)}
 }
 
@@ -143,7 +144,7 @@ func (r *Report) restartTarget() Target {
 	if len(r.Restarts) < 2 {
 		return Target{name, tooShort, NotJudged}
 	}
-	small, large := median(r.Restarts[0].Serving), median(r.Restarts[1].Serving)
+	small, large := load.Median(r.Restarts[0].Serving), load.Median(r.Restarts[1].Serving)
 	return Target{name, fmt.Sprintf("%.2f times (%.2f s, then %.2f s)", large/small, small, large), verdict(large <= 1.5*small)}
 }
 
@@ -155,5 +156,3 @@ func (r *Report) leaseTarget() Target {
 	}
 	return Target{name, fmt.Sprintf("%d (%d elections, %d splits, %d transfers)", e.Unexplained(), e.Won, e.Splits, e.Transfers), verdict(e.Unexplained() == 0)}
 }
-
-func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // The phases that the summary treats specially.
@@ -113,7 +114,7 @@ func (w *workload) expire(ctx context.Context) error {
 	err := w.bulk(ctx, expiringKeyspace, func(b *client.BulkWriter) (err error) {
 		for n, begun := int64(0), time.Now(); err == nil && time.Since(begun) < w.o.TTLDuration; {
 			if float64(n) > time.Since(begun).Seconds()*float64(w.o.TTLRate) {
-				err = sleep(ctx, 20*time.Millisecond)
+				err = retry.Sleep(ctx, 20*time.Millisecond)
 				continue
 			}
 			err = b.Put(w.records.key(n), w.records.value(n, 0), client.TTL(w.o.TTL))
@@ -129,7 +130,7 @@ func (w *workload) check(ctx context.Context) error {
 	if err := w.want.check(ctx, w.db, recordsKeyspace); err != nil {
 		return w.counted(ctx, err)
 	}
-	if err := sleep(ctx, time.Until(w.expired)); err != nil {
+	if err := retry.Sleep(ctx, time.Until(w.expired)); err != nil {
 		return err
 	}
 	return w.counted(ctx, totals{}.check(ctx, w.db, expiringKeyspace))
@@ -158,7 +159,7 @@ func (w *workload) restart(ctx context.Context) (err error) {
 		r.Healthy = append(r.Healthy, time.Since(begun).Seconds())
 	}
 	w.restarts = append(w.restarts, r)
-	return sleep(ctx, afterRestarts)
+	return retry.Sleep(ctx, afterRestarts)
 }
 
 // afterRestarts belongs to the restart phase, so that the elections which follow a restart, and the first transfers of

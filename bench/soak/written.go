@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/locuskv/locus/internal/child"
 )
 
 // Linux has two counters of written bytes, and both can be too high. That of a process counts a whole folio of the page
@@ -14,20 +16,11 @@ import (
 
 // bytesWritten returns what a process has written to disk, without the pages that were deleted before they got there.
 func bytesWritten(pid int) (total int64, err error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	n, err := child.Counters(fmt.Sprintf("/proc/%d/io", pid), "write_bytes", "cancelled_write_bytes")
 	if err != nil {
 		return 0, err
 	}
-	signs := map[string]int64{"write_bytes": 1, "cancelled_write_bytes": -1}
-	for line := range strings.Lines(string(text)) {
-		name, value, _ := strings.Cut(line, ":")
-		n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
-		if err != nil {
-			return 0, err
-		}
-		total += signs[name] * n
-	}
-	return total, nil
+	return n[0] - n[1], nil
 }
 
 // deviceWritten returns what was written to the block device of a directory; 0 if it has none that reports this.

@@ -23,6 +23,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
@@ -144,19 +145,17 @@ func compare(ctx context.Context, versions [2]*version, row string, d time.Durat
 	until := strconv.FormatInt(time.Now().Add(d).Unix(), 10)
 	var counts [2]map[int64]int64
 	var errs [2]error
-	done := make(chan struct{})
+	var wg sync.WaitGroup
 	for i, v := range versions {
-		go func() {
-			defer func() { done <- struct{}{} }()
+		wg.Go(func() {
 			var out []byte
 			out, errs[i] = v.generate(ctx, "--row", row, "--clients", strconv.Itoa(clientsOf[row]), "--parity", strconv.Itoa(i), "--until", until)
 			if errs[i] == nil {
 				errs[i] = json.Unmarshal(out, &counts[i])
 			}
-		}()
+		})
 	}
-	<-done
-	<-done
+	wg.Wait()
 	if err := errors.Join(errs[:]...); err != nil {
 		return result{}, err
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/feedload"
 )
 
@@ -123,7 +124,7 @@ func (s *Side) finish(base []feedload.Result) {
 			shares = append(shares, r.Rate/base[i].Rate)
 		}
 	}
-	s.Rate, s.RateMin, s.RateMax, s.Share = median(rates), slices.Min(rates), slices.Max(rates), median(shares)
+	s.Rate, s.RateMin, s.RateMax, s.Share = load.Median(rates), slices.Min(rates), slices.Max(rates), load.Median(shares)
 	s.FromAck, s.FromCall = medians(fromAck), medians(fromCall)
 }
 
@@ -132,14 +133,5 @@ func medians(all []feedload.Percentiles) feedload.Percentiles {
 	for _, p := range all {
 		p50, p99 = append(p50, p.P50), append(p99, p.P99)
 	}
-	return feedload.Percentiles{P50: median(p50), P99: median(p99)}
-}
-
-// median returns 0 for no values.
-func median[T float64 | time.Duration](values []T) T {
-	if len(values) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(values))
-	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+	return feedload.Percentiles{P50: load.Median(p50), P99: load.Median(p99)}
 }

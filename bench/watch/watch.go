@@ -65,8 +65,6 @@ func (o Options) Validate() error {
 
 const (
 	nodes = 3
-	// unlimited keeps ranges from being split, because their number is a parameter.
-	unlimited = "1000000000000"
 	// A turn begins when the nodes of both stores have used less than quiet CPUs for settleLook, or after settleWithin.
 	quiet        = 0.25
 	settleLook   = 200 * time.Millisecond
@@ -77,7 +75,7 @@ const (
 type measurement struct {
 	o         Options
 	group     *children.Group
-	cluster   *cluster.Cluster
+	cluster   *cluster.Connected
 	db        *client.DB
 	etcd      *sidebyside.Etcd // nil: it is left out
 	keyspaces int              // the number of keyspaces that were created
@@ -126,36 +124,20 @@ func (m *measurement) start(ctx context.Context, r *Report) (err error) {
 		}
 		r.Etcd = m.etcd.Version
 	}
-	m.cluster, err = cluster.Make(cluster.Options{
-		Binary: m.o.Binary, In: m.group.Dir(),
-		Args: []string{"--bench-functions", "--range-max-bytes", unlimited, "--range-max-requests", unlimited},
-	})
-	if err != nil {
-		return err
-	}
-	if err := m.cluster.Start(ctx, nodes); err != nil {
+	o := cluster.Options{Binary: m.o.Binary, In: m.group.Dir(), Args: cluster.NoSplits("--bench-functions")}
+	if m.cluster, err = cluster.Launch(ctx, o, nodes, feedload.Patience); err != nil {
 		return err
 	}
 	for _, n := range m.cluster.Nodes() {
 		m.o.Log(fmt.Sprintf("%s has its profiles at http://%s/debug/pprof", n.Name(), n.Block().HTTP))
 	}
-	if m.db, err = client.Open(ctx, client.Options{Addrs: m.cluster.Addrs(), Timeout: feedload.Patience}); err != nil {
-		return err
-	}
-	s, err := m.db.Status(ctx)
-	if err != nil {
-		return err
-	}
-	r.Locus = s.Version
+	m.db, r.Locus = m.cluster.DB, m.cluster.Version
 	return m.createWatched(ctx)
 }
 
 func (m *measurement) close() (err error) {
-	if m.db != nil {
-		err = m.db.Close()
-	}
 	if m.cluster != nil {
-		err = errors.Join(err, m.cluster.Close())
+		err = m.cluster.Remove()
 	}
 	return errors.Join(err, m.group.Close())
 }
@@ -205,9 +187,6 @@ func (m *measurement) cpu() (sum time.Duration) {
 	if m.etcd != nil {
 		sum = m.etcd.CPU()
 	}
-	for _, n := range m.cluster.Nodes() {
-		u, _ := child.UsageOf(n.Block().PID)
-		sum += u.CPU
-	}
-	return sum
+	u, _ := child.UsageOf(m.cluster.PIDs()...)
+	return sum + u.CPU
 }

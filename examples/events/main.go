@@ -13,14 +13,13 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -63,15 +62,9 @@ func main() {
 
 func run(out io.Writer, window time.Duration) {
 	ctx := context.Background()
-	dir := must(os.MkdirTemp("", "locus-events-"))
-	defer os.RemoveAll(dir)
-	functions := must(udf.NewRegistry(udf.ReadWrite("ordered", ordered), udf.ReadWrite("take", take)))
-	node := must(server.Start(ctx, server.Options{
-		Data: dir, Listen: "127.0.0.1:0", Insecure: true, Functions: functions, Logger: slog.New(slog.DiscardHandler),
-	}))
-	defer node.Stop(ctx)
-	db := must(client.Open(ctx, client.Options{Addrs: []string{node.Addr()}}))
-	defer db.Close()
+	node := must(locustest.Start(ctx, locustest.Functions(udf.ReadWrite("ordered", ordered), udf.ReadWrite("take", take))))
+	defer node.Close()
+	db := node.DB
 
 	keyspace := func(name string) *client.Keyspace {
 		return must(db.Keyspace(name), db.CreateKeyspace(ctx, name, client.KeyspaceOptions{}))

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -77,4 +78,23 @@ func Value(r Record) []byte {
 		panic(err) // strings and numbers always marshal
 	}
 	return b
+}
+
+// SplitKeys divides the key space into at most n parts of about equal weight. A key begins with an airport, and weight
+// counts the records of each airport. It returns the airports that begin a part, in ascending order. An airport is
+// never split, so if one outweighs a part, there are fewer parts than n.
+func SplitKeys(weight map[string]int64, n int) [][]byte {
+	var total, before int64
+	for _, w := range weight {
+		total += w
+	}
+	var out [][]byte
+	for i, airport := range slices.Sorted(maps.Keys(weight)) {
+		// The airport belongs to the part that contains its first record.
+		if i > 0 && before*int64(n)/total > int64(len(out)) {
+			out = append(out, []byte(airport))
+		}
+		before += weight[airport]
+	}
+	return out
 }

@@ -29,34 +29,42 @@ func (p *Process) Usage() (Usage, bool) {
 	return UsageOf(p.PID())
 }
 
-// UsageOf is Usage for any process, including this one.
-func UsageOf(pid int) (Usage, bool) {
-	status, err1 := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	stat, err2 := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err1 != nil || err2 != nil {
-		return Usage{}, false
+// UsageOf returns the total Usage of any processes, which may include this one.
+func UsageOf(pids ...int) (total Usage, ok bool) {
+	for _, pid := range pids {
+		kB, err1 := Counters(fmt.Sprintf("/proc/%d/status", pid), "RssAnon", "RssFile")
+		stat, err2 := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		cpu, ok := cpuTime(string(stat))
+		if err1 != nil || err2 != nil || !ok {
+			return Usage{}, false
+		}
+		total = total.Add(Usage{kB[0] << 10, kB[1] << 10, cpu})
 	}
-	anon, ok1 := kilobytes(string(status), "RssAnon:")
-	mapped, ok2 := kilobytes(string(status), "RssFile:")
-	cpu, ok3 := cpuTime(string(stat))
-	return Usage{anon, mapped, cpu}, ok1 && ok2 && ok3
+	return total, true
 }
 
-// kilobytes parses a line like "RssAnon:    1234 kB" and returns bytes.
-func kilobytes(status, name string) (int64, bool) {
-	for line := range strings.Lines(status) {
-		rest, ok := strings.CutPrefix(line, name)
-		if !ok {
-			continue
-		}
-		f := strings.Fields(rest)
-		if len(f) != 2 || f[1] != "kB" {
-			return 0, false
-		}
-		n, err := strconv.ParseInt(f[0], 10, 64)
-		return n << 10, err == nil
+// Counters returns the named numbers of a file in /proc whose lines look like "RssAnon:    1234 kB".
+func Counters(file string, names ...string) ([]int64, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
 	}
-	return 0, false
+	values := make([]int64, len(names))
+	for i, name := range names {
+		_, rest, _ := strings.Cut("\n"+string(text), "\n"+name+":")
+		line, _, _ := strings.Cut(rest, "\n")
+		if values[i], err = strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(line, "kB")), 10, 64); err != nil {
+			return nil, fmt.Errorf("read %s from %s: %w", name, file, err)
+		}
+	}
+	return values, nil
+}
+
+// LoadAverage returns the machine's load average over one minute, or "" if the system does not report it.
+func LoadAverage() string {
+	text, _ := os.ReadFile("/proc/loadavg")
+	first, _, _ := strings.Cut(string(text), " ")
+	return first
 }
 
 // tick is the unit of the times in /proc/PID/stat: USER_HZ is 100 on every Linux system that Go supports.

@@ -1,6 +1,8 @@
 package child
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -8,11 +10,18 @@ import (
 )
 
 func TestUsageIsParsed(t *testing.T) {
-	n, ok := kilobytes("Name:\tx\nRssAnon:\t    1234 kB\nRssFile:\t 5 kB\n", "RssAnon:")
-	require.True(t, ok)
-	require.EqualValues(t, 1234<<10, n)
-	_, ok = kilobytes("RssAnon:\t1 MB\n", "RssAnon:")
-	require.False(t, ok)
+	parse := func(text string) ([]int64, error) {
+		file := filepath.Join(t.TempDir(), "status")
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		return Counters(file, "RssAnon", "write_bytes")
+	}
+	values, err := parse("RssAnon:\t    1234 kB\ncancelled_write_bytes: 7\nwrite_bytes: 5\n")
+	require.NoError(t, err)
+	require.Equal(t, []int64{1234, 5}, values)
+	for _, bad := range []string{"", "Name:\tx\n", "RssAnon:\t1 MB\n", "RssAnon:\t x kB\n", "RssAnon:"} {
+		_, err := parse("write_bytes: 5\n" + bad)
+		require.ErrorContains(t, err, "RssAnon", "%q", bad)
+	}
 
 	cpu, ok := cpuTime("7 (a ) b) S 1 7 7 0 -1 4194560 1 0 0 0 150 25 0 0 20 0 8 0 100 1 1")
 	require.True(t, ok)

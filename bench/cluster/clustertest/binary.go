@@ -2,12 +2,14 @@ package clustertest
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -15,78 +17,78 @@ import (
 	"github.com/locuskv/locus/udf/guestcache"
 )
 
-// program is the package of the binary that users run.
-const program = "github.com/locuskv/locus/cmd/locus"
-
-// binaries has the binaries that this process has built, by their build flags.
-var binaries struct {
+// binaries tracks the executables that this process has built.
+var binaries = struct {
 	sync.Mutex
-	dir   string
-	built map[string]string
-}
+	built map[string]string // paths, by command and build flags
+	dirs  []string          // removed by Main
+}{built: map[string]string{}}
 
 // Binary returns the path of a locus binary. Each combination of "go build" flags is built once per test process. The
 // binary without flags is shared by all test processes, and rebuilt only if the sources have changed. Without a go tool
 // the test is skipped. REQUIRES: the TestMain of the test binary calls Main.
 func Binary(t testing.TB, flags ...string) string {
 	t.Helper()
-	goTool, err := exec.LookPath("go")
-	if err != nil {
-		t.Skip("the go tool is not in PATH, so the locus binary can't be built")
-	}
+	return built(t, "cmd/locus", flags...)
+}
+
+// built returns the executable of the command in a directory of the repository, and builds it on the first call.
+func built(t testing.TB, command string, flags ...string) string {
+	t.Helper()
 	binaries.Lock()
 	defer binaries.Unlock()
-	key := strings.Join(flags, " ")
+	key, name := fmt.Sprint(command, flags), filepath.Base(command)
 	if path := binaries.built[key]; path != "" {
 		return path
 	}
-	if binaries.dir == "" {
-		if binaries.dir, err = os.MkdirTemp("", "locus-bin-"); err != nil {
-			t.Fatalf("making a directory for the binary: %v", err)
-		}
-		binaries.built = make(map[string]string)
-	}
-	dir, err := os.MkdirTemp(binaries.dir, "")
-	if err != nil {
-		t.Fatalf("making a directory for the binary: %v", err)
-	}
-	path := filepath.Join(dir, "locus")
-	if len(flags) > 0 || !copyShared(t, goTool, path) {
-		build(t, goTool, path, flags...)
+	source := filepath.Join(moduleRoot(t), command)
+	dir, err := os.MkdirTemp("", "locus-bin-")
+	check(t, err)
+	binaries.dirs = append(binaries.dirs, dir)
+	path := filepath.Join(dir, name)
+	// The go tool does not link a cached executable again if it is up to date. Tests run a copy, because another checkout
+	// may replace it.
+	if len(flags) > 0 || withCached(name, func(cached string) {
+		build(t, source, cached)
+		content, err := os.ReadFile(cached)
+		check(t, err)
+		// A process that was forked during the write would keep the file open, and executing it would fail with ETXTBSY.
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+		check(t, os.WriteFile(path, content, 0o700))
+	}) != nil {
+		build(t, source, path, flags...)
 	}
 	binaries.built[key] = path
 	return path
 }
 
-func build(t testing.TB, goTool, path string, flags ...string) {
+// build compiles the command in a directory. It omits DWARF, which is slow to link and not needed for stack traces.
+func build(t testing.TB, dir, executable string, flags ...string) {
 	t.Helper()
-	args := append(append([]string{"build"}, flags...), "-o", path, program)
-	if out, err := exec.Command(goTool, args...).CombinedOutput(); err != nil {
+	args := append([]string{"build", "-C", dir, "-ldflags=-w", "-o", executable}, flags...)
+	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
 		t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 }
 
-// copyShared updates the binary in the user's cache directory and copies it, under a lock. If nothing has changed, the
-// go tool does not link it again, which would take 3 s of CPU. It returns false if there is no usable cache directory.
-func copyShared(t testing.TB, goTool, path string) bool {
-	t.Helper()
+// withCached calls use with the path of a file in the user's cache directory, while no other process uses that file.
+func withCached(name string, use func(path string)) error {
 	base, err := os.UserCacheDir()
 	if err != nil {
-		return false
+		return err
 	}
-	dir := filepath.Join(base, "locus-test-binary")
-	if os.MkdirAll(dir, 0o700) != nil {
-		return false
+	path := filepath.Join(base, "locus-test-binary", name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
 	}
-	lock, err := lockFile(filepath.Join(dir, "lock"))
+	lock, err := lockFile(filepath.Join(filepath.Dir(path), "lock"+strings.TrimPrefix(name, "locus")))
 	if err != nil {
-		return false
+		return err
 	}
 	defer lock.Close()
-	shared := filepath.Join(dir, filepath.Base(path))
-	build(t, goTool, shared)
-	b, err := os.ReadFile(shared)
-	return err == nil && os.WriteFile(path, b, 0o700) == nil
+	use(path)
+	return nil
 }
 
 // lockFile waits until no other process holds the lock.
@@ -117,8 +119,8 @@ func Main(m *testing.M) int {
 	status := m.Run()
 	binaries.Lock()
 	defer binaries.Unlock()
-	if binaries.dir != "" {
-		if err := os.RemoveAll(binaries.dir); err != nil && status == 0 {
+	for _, dir := range binaries.dirs {
+		if err := os.RemoveAll(dir); err != nil && status == 0 {
 			status = 1
 		}
 	}

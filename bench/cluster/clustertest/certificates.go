@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -30,9 +29,8 @@ func NewAuthority(t testing.TB) *Authority {
 		Subject: pkix.Name{CommonName: "locus ca"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	})
 	var err error
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
-		t.Fatal(err)
-	}
+	a.cert, err = x509.ParseCertificate(der)
+	check(t, err)
 	a.file = filepath.Join(a.dir, "ca.pem")
 	return a
 }
@@ -66,13 +64,7 @@ func (a *Authority) environment(name string) []string {
 func (a *Authority) sign(t testing.TB, name string, template *x509.Certificate) []byte {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template.SerialNumber, err = rand.Int(rand.Reader, big.NewInt(1<<62))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour)
 	parent, signer := a.cert, a.key
 	if parent == nil {
@@ -80,21 +72,11 @@ func (a *Authority) sign(t testing.TB, name string, template *x509.Certificate) 
 		parent, signer = template, key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, signer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range []struct {
-		end, kind string
-		der       []byte
-	}{{".pem", "CERTIFICATE", der}, {".key", "PRIVATE KEY", private}} {
-		text := pem.EncodeToMemory(&pem.Block{Type: f.kind, Bytes: f.der})
-		if err := os.WriteFile(filepath.Join(a.dir, name+f.end), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	check(t, err)
+	path := filepath.Join(a.dir, name)
+	check(t, os.WriteFile(path+".pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	check(t, os.WriteFile(path+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), 0o600))
 	return der
 }

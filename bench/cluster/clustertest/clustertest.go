@@ -18,9 +18,7 @@ func New(t testing.TB, o cluster.Options, keep bool) *cluster.Cluster {
 		o.Binary = Binary(t)
 	}
 	c, err := cluster.Make(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	t.Cleanup(func() { clean(t, c, keep) })
 	return c
 }
@@ -44,5 +42,12 @@ func clean(t testing.TB, c *cluster.Cluster, keep bool) {
 	}
 	if err := os.RemoveAll(c.Dir()); err != nil {
 		t.Errorf("removing the cluster's directory: %v", err)
+	}
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -37,17 +37,12 @@ func NewDisk(t testing.TB, args ...string) *Disk {
 	cmd.Stderr = os.Stderr
 	// NB: the process is not killed with the test, because the mount would stay. It ends when its input is closed.
 	var err error
-	if d.in, err = cmd.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
+	d.in, err = cmd.StdinPipe()
+	check(t, err)
 	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	d.lines = bufio.NewReader(out)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = d.in.Close()
 		if err := cmd.Wait(); err != nil {
@@ -66,20 +61,11 @@ func NewDisk(t testing.TB, args ...string) *Disk {
 // buildPower builds the command bench/power. It is a separate module, which "go build ./..." does not include.
 func buildPower(t testing.TB) string {
 	t.Helper()
-	root := moduleRoot(t)
-	to := filepath.Join(t.TempDir(), "power")
-	in := func(args ...string) ([]byte, error) {
-		cmd := exec.Command("go", args...)
-		cmd.Dir = filepath.Join(root, "bench", "power")
-		return cmd.CombinedOutput()
-	}
-	if out, err := in("mod", "download"); err != nil {
+	download := exec.Command("go", "-C", filepath.Join(moduleRoot(t), "bench", "power"), "mod", "download")
+	if out, err := download.CombinedOutput(); err != nil {
 		t.Skipf("the disk's FUSE library is not here and can't be fetched: %v\n%s", err, out)
 	}
-	if out, err := in("build", "-o", to, "."); err != nil {
-		t.Fatalf("building the disk: %v\n%s", err, out)
-	}
-	return to
+	return built(t, "bench/power")
 }
 
 // Dir returns the directory that the disk is mounted at.

@@ -4,34 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
-	"github.com/locuskv/locus/server"
-	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/locustest"
 )
 
 // open runs a node in this process until the test ends, and returns a client.
 func open(t *testing.T) *client.DB {
 	t.Helper()
-	registry, err := udf.NewRegistry(functions.All()...)
-	require.NoError(t, err)
-	n, err := server.Start(t.Context(), server.Options{
-		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Functions: registry, Logger: slog.New(slog.DiscardHandler),
-	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
-	db, err := client.Open(t.Context(), client.Options{Addrs: []string{n.Addr()}, Timeout: time.Minute})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return db
+	return locustest.New(t, locustest.Functions(functions.All()...)).DB
 }
 
 func TestWorkloads(t *testing.T) {
@@ -84,12 +72,6 @@ func TestKinds(t *testing.T) {
 	require.NoError(t, named(nil))
 }
 
-func TestMetricsAreParsed(t *testing.T) {
-	m, err := parseMetrics(strings.NewReader("# HELP a b\na 1\nb{x=\"y\"} 2\nc 3.5e3\n\nd\n"))
-	require.NoError(t, err)
-	require.Equal(t, map[string]float64{"a": 1, "c": 3500}, m)
-}
-
 func TestCacheRate(t *testing.T) {
 	rate, ok := Cache{Hits: 19, Misses: 11}.Since(Cache{Hits: 10, Misses: 10})
 	require.True(t, ok)
@@ -104,7 +86,7 @@ func TestMetricsOfANode(t *testing.T) {
 	db := open(t)
 	nodes, err := db.Nodes(t.Context())
 	require.NoError(t, err)
-	m, err := metricsOf(t.Context(), nodes[0].HTTPAddress)
+	m, err := cluster.ReadMetrics(t.Context(), nodes[0].HTTPAddress)
 	require.NoError(t, err)
 	require.Contains(t, m, "locus_ready")
 	_, has := m[hitsMetric]

@@ -1,14 +1,9 @@
 package locusload
 
 import (
-	"bufio"
 	"context"
-	"fmt"
-	"io"
-	"net/http"
-	"strconv"
-	"strings"
 
+	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
 )
 
@@ -42,7 +37,7 @@ func ReadCache(ctx context.Context, db *client.DB) (Cache, bool) {
 		if n.State != "up" {
 			continue
 		}
-		m, err := metricsOf(ctx, n.HTTPAddress)
+		m, err := cluster.ReadMetrics(ctx, n.HTTPAddress)
 		if err != nil {
 			return Cache{}, false
 		}
@@ -55,39 +50,4 @@ func ReadCache(ctx context.Context, db *client.DB) (Cache, bool) {
 		sum.Misses += misses
 	}
 	return sum, len(nodes) > 0
-}
-
-// maxPage bounds the size of a metrics page. It is far above what a node has.
-const maxPage = 8 << 20
-
-// metricsOf reads a node's metrics without labels.
-func metricsOf(ctx context.Context, address string) (map[string]float64, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("metrics of %s: %s", address, resp.Status)
-	}
-	return parseMetrics(io.LimitReader(resp.Body, maxPage))
-}
-
-func parseMetrics(r io.Reader) (map[string]float64, error) {
-	out := make(map[string]float64)
-	lines := bufio.NewScanner(r)
-	for lines.Scan() {
-		name, value, ok := strings.Cut(lines.Text(), " ")
-		if !ok || strings.HasPrefix(name, "#") || strings.Contains(name, "{") {
-			continue
-		}
-		if v, err := strconv.ParseFloat(value, 64); err == nil {
-			out[name] = v
-		}
-	}
-	return out, lines.Err()
 }

@@ -1,16 +1,14 @@
 package locusload
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/locustest"
 )
 
 // lead appends n ranges of a keyspace with voters on all three stores, led by one of them.
@@ -87,19 +85,8 @@ func TestPrepareSpreads(t *testing.T) {
 		t.Skip("three nodes")
 	}
 	t.Parallel()
-	var addrs []string
-	for range 3 {
-		n, err := server.Start(t.Context(), server.Options{
-			Data: t.TempDir(), Listen: "127.0.0.1:0", Join: addrs, Insecure: true, Logger: slog.New(slog.DiscardHandler), MinFreeBytes: 1,
-		})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
-		addrs = append(addrs, n.Addr())
-	}
-	db, err := client.Open(t.Context(), client.Options{Addrs: addrs, Timeout: time.Minute})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	for _, tc := range []struct{ ranges, apart int }{{60, 1}, {12, 1}} {
+	db := locustest.New(t, locustest.Nodes(3)).DB
+	for _, tc := range []struct{ ranges, apart int }{{testflag.Size(24, 60), 1}, {testflag.Size(6, 12), 1}} {
 		name := fmt.Sprint("bench", tc.ranges)
 		placed := 0
 		require.NoError(t, Prepare(t.Context(), db, name, tc.ranges, func(n int) { placed = n }))

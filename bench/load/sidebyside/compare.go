@@ -9,11 +9,12 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/retry"
-
+	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/children"
+	"github.com/locuskv/locus/bench/load/locusload"
+	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // Run makes a comparison. It returns an error if there is no result: ctx ended, a node did not start or ended early, or
@@ -28,6 +29,11 @@ func Run(ctx context.Context, o Options) (c *Comparison, err error) {
 	}
 	defer func() { err = errors.Join(err, g.Close()) }() // also after a panic
 	m := &measurement{o: o, group: g}
+	defer func() {
+		if m.cluster != nil {
+			err = errors.Join(err, m.cluster.Remove())
+		}
+	}()
 	return m.run(ctx)
 }
 
@@ -35,6 +41,8 @@ func Run(ctx context.Context, o Options) (c *Comparison, err error) {
 type measurement struct {
 	o           Options
 	group       *children.Group
+	cluster     *cluster.Connected
+	servers     *Etcd
 	locus, etcd *store
 	contestants []*contestant
 	turns       map[turn][]*turnResult
@@ -85,17 +93,19 @@ func (m *measurement) start(ctx context.Context) (err error) {
 		}
 	}
 	m.log("starting three nodes of each, data in %s", m.group.Dir())
-	if m.locus, err = startLocus(ctx, m.group, m.o.Locus); err != nil {
+	o := cluster.Options{Binary: m.o.Locus, In: m.group.Dir(), Args: cluster.NoSplits()}
+	if m.cluster, err = cluster.Launch(ctx, o, nodes, startWithin); err != nil {
 		return err
 	}
-	if m.etcd, err = startEtcd(ctx, m.group, helper); err != nil {
+	if m.servers, err = StartEtcd(ctx, m.group, helper); err != nil {
 		return err
 	}
+	m.locus, m.etcd = &store{"locus", m.cluster.PIDs(), m.cluster.Addrs()}, &store{"etcd", m.servers.pids, m.servers.Addrs}
 	for _, n := range m.o.Ranges {
 		m.contestants = append(m.contestants, &contestant{m.locus, m.o.Locus, n})
 	}
 	m.contestants = append(m.contestants, &contestant{m.etcd, helper, 0})
-	m.result.Locus.Version, m.result.Etcd.Version = m.locus.version, m.etcd.version
+	m.result.Locus.Version, m.result.Etcd.Version = m.cluster.Version, m.servers.Version
 	return m.idle(ctx)
 }
 
@@ -137,12 +147,9 @@ func (m *measurement) fill(ctx context.Context) error {
 		m.result.Loads = append(m.result.Loads, Load{Store: c.store.name, Ranges: c.ranges, Seconds: l.Seconds, Rate: l.Rate})
 	}
 	m.awaitQuiet(ctx)
-	if u, ok := m.locus.usage(); ok {
-		m.result.Locus.Loaded = u.Anon
-	}
-	if u, ok := m.etcd.usage(); ok {
-		m.result.Etcd.Loaded, m.result.Etcd.LoadedMapped = u.Anon, u.Mapped
-	}
+	locus, _ := m.locus.usage()
+	etcd, _ := m.etcd.usage()
+	m.result.Locus.Loaded, m.result.Etcd.Loaded, m.result.Etcd.LoadedMapped = locus.Anon, etcd.Anon, etcd.Mapped
 	return nil
 }
 
@@ -180,7 +187,7 @@ func (m *measurement) turn(ctx context.Context, row Row, c *contestant) (*turnRe
 	begun := time.Now()
 	out, err := m.group.Run(ctx, c.command("run", o.Args()), io.Discard)
 	took := time.Since(begun)
-	if err = errors.Join(err, m.locus.running(), m.etcd.running()); err != nil {
+	if err = errors.Join(err, m.cluster.Err(), m.servers.running()); err != nil {
 		return nil, err
 	}
 	after, ok3 := c.store.usage()
@@ -235,21 +242,18 @@ func cpus(before, after child.Usage, took time.Duration) float64 {
 // finish measures the memory after all rounds, and computes the rows.
 func (m *measurement) finish(ctx context.Context) error {
 	m.awaitQuiet(ctx)
-	if u, ok := m.locus.usage(); ok {
-		m.result.Locus.End = u.Anon
-	}
-	if u, ok := m.etcd.usage(); ok {
-		m.result.Etcd.End = u.Anon
-	}
+	locus, _ := m.locus.usage()
+	etcd, _ := m.etcd.usage()
+	m.result.Locus.End, m.result.Etcd.End = locus.Anon, etcd.Anon
 	for _, c := range m.contestants {
 		if c.ranges == 0 {
 			continue
 		}
-		leases, err := m.locus.leases(ctx, c.keyspace())
+		leases, err := locusload.Leases(ctx, m.cluster.DB, c.keyspace())
 		if err != nil {
 			return err
 		}
-		m.result.Leases = append(m.result.Leases, Leases{Ranges: c.ranges, ByStore: leases})
+		m.result.Leases = append(m.result.Leases, Leases{Ranges: c.ranges, ByStore: []int{leases[1], leases[2], leases[3]}})
 	}
 	m.result.Rows = m.rows()
 	return nil

@@ -118,14 +118,14 @@ func side(rounds []*turnResult) Side {
 		return out
 	}
 	s.Rates = of(func(p *turnResult) float64 { return p.report.All.Rate })
-	s.Rate, s.RateMin, s.RateMax = median(s.Rates), slices.Min(s.Rates), slices.Max(s.Rates)
-	s.P50 = load.Micros(median(of(func(p *turnResult) float64 { return float64(p.report.All.P50) })))
-	s.P99 = load.Micros(median(of(func(p *turnResult) float64 { return float64(p.report.All.P99) })))
-	s.P999 = load.Micros(median(of(func(p *turnResult) float64 { return float64(p.report.All.P999) })))
+	s.Rate, s.RateMin, s.RateMax = load.Median(s.Rates), slices.Min(s.Rates), slices.Max(s.Rates)
+	s.P50 = load.Micros(load.Median(of(func(p *turnResult) float64 { return float64(p.report.All.P50) })))
+	s.P99 = load.Micros(load.Median(of(func(p *turnResult) float64 { return float64(p.report.All.P99) })))
+	s.P999 = load.Micros(load.Median(of(func(p *turnResult) float64 { return float64(p.report.All.P999) })))
 	s.Max = load.Micros(slices.Max(of(func(p *turnResult) float64 { return float64(p.report.All.Max) })))
-	s.CPUs = median(of(func(p *turnResult) float64 { return p.servers }))
+	s.CPUs = load.Median(of(func(p *turnResult) float64 { return p.servers }))
 	s.Bystanders = slices.Max(of(func(p *turnResult) float64 { return p.bystanders }))
-	s.Attempts = median(of(func(p *turnResult) float64 { return p.report.AttemptsPerIncrement }))
+	s.Attempts = load.Median(of(func(p *turnResult) float64 { return p.report.AttemptsPerIncrement }))
 	s.RowCache = cacheRate(rounds)
 	for _, p := range rounds {
 		for _, f := range slices.Concat(p.report.Errors, p.report.WarmupErrors, inexact(p.report)) {
@@ -146,7 +146,7 @@ func cacheRate(rounds []*turnResult) *float64 {
 	if len(rates) == 0 {
 		return nil
 	}
-	m := median(rates)
+	m := load.Median(rates)
 	return &m
 }
 
@@ -167,12 +167,4 @@ func (s *Side) fail(f load.Failed) {
 		}
 	}
 	s.Failed = append(s.Failed, f)
-}
-
-// median returns the median of at least one number. For an even number of them, it is the mean of the two in the
-// middle.
-func median(of []float64) float64 {
-	sorted := slices.Sorted(slices.Values(of))
-	n := len(sorted)
-	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }

@@ -2,29 +2,78 @@ package sidebyside
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/locuskv/locus/bench/load/children"
+	"github.com/locuskv/locus/internal/child"
 )
 
-// Etcd is three servers of etcd, for comparisons other than that of Run. They end with their group.
+// startWithin bounds the start of the servers. It takes far less, even on a busy machine.
+const startWithin = 90 * time.Second
+
+// Etcd is three servers of etcd. They end with their group.
 type Etcd struct {
 	Version string
 	Addrs   []string
-	store   *store
+	pids    []int
+	procs   []*child.Process
 }
 
-// StartEtcd starts the servers from a built helper (BuildHelper), and waits until they serve.
+// StartEtcd starts the servers from a built helper (BuildHelper), and waits until they serve. They wait for each
+// other, so all are started at once.
 func StartEtcd(ctx context.Context, g *children.Group, helper string) (*Etcd, error) {
-	s, err := startEtcd(ctx, g, helper)
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	addrs, err := child.FreeAddresses(2 * nodes)
 	if err != nil {
 		return nil, err
 	}
-	return &Etcd{Version: s.version, Addrs: s.addrs, store: s}, nil
+	var members []string
+	for i := range nodes {
+		members = append(members, fmt.Sprintf("etcd%d=%s", i+1, addrs[nodes+i]))
+	}
+	var (
+		wg    sync.WaitGroup
+		procs [nodes]*child.Process
+		ready [nodes]struct{ Version, Address string }
+		errs  [nodes]error
+	)
+	for i := range nodes {
+		name := fmt.Sprintf("etcd%d", i+1)
+		spec := children.Spec{Name: name, Path: helper, Args: []string{
+			"serve", "--name", name, "--data", filepath.Join(g.Dir(), name),
+			"--listen", addrs[i], "--peer-listen", addrs[nodes+i], "--cluster", strings.Join(members, ","),
+		}}
+		wg.Go(func() { procs[i], errs[i] = g.Start(ctx, spec, &ready[i]) })
+	}
+	wg.Wait()
+	if err := errors.Join(errs[:]...); err != nil {
+		return nil, err
+	}
+	e := &Etcd{Version: ready[0].Version, procs: procs[:]}
+	for i, p := range procs {
+		e.Addrs, e.pids = append(e.Addrs, ready[i].Address), append(e.pids, p.PID())
+	}
+	return e, nil
+}
+
+// running returns an error if a server has ended.
+func (e *Etcd) running() error {
+	for _, p := range e.procs {
+		if !p.Running() {
+			return fmt.Errorf("%s has ended: %s", p.Name(), p.LastLogLine())
+		}
+	}
+	return nil
 }
 
 // CPU returns the CPU time that the servers have used; 0 if the system does not report it.
 func (e *Etcd) CPU() time.Duration {
-	u, _ := e.store.usage()
+	u, _ := child.UsageOf(e.pids...)
 	return u.CPU
 }

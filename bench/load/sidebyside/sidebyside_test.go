@@ -56,12 +56,6 @@ func TestRows(t *testing.T) {
 	require.Equal(t, "fsync", m.result.Locus.Durability)
 }
 
-func TestMedian(t *testing.T) {
-	require.EqualValues(t, 2, median([]float64{3, 1, 2}))
-	require.InEpsilon(t, 2.5, median([]float64{4, 1, 2, 3}), 1e-9)
-	require.EqualValues(t, 7, median([]float64{7}))
-}
-
 func TestOptions(t *testing.T) {
 	good := func() Options {
 		return Options{Rounds: 3, Duration: 1, Keys: 2, Ranges: []int{1, 12}, Rows: DefaultRows(256)}

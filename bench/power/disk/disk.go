@@ -386,24 +386,13 @@ func (d *Disk) Truncate(i *Inode, size int64) {
 }
 
 // Sync makes the content and size of an inode durable, and changes of names as the package comment says.
-func (d *Disk) Sync(i *Inode) syscall.Errno {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.failSyncs {
-		clear(i.dirty)
-		return syscall.EIO
-	}
-	d.syncs++
-	i.sync()
-	if i.Dir || d.names == ByFilesToo {
-		d.commit(i.named)
-	}
-	return 0
-}
+func (d *Disk) Sync(i *Inode) syscall.Errno { return d.sync(i, true) }
 
 // Datasync makes content and size durable, and changes of names as the package comment says. It implements fdatasync
 // and msync.
-func (d *Disk) Datasync(i *Inode) syscall.Errno {
+func (d *Disk) Datasync(i *Inode) syscall.Errno { return d.sync(i, false) }
+
+func (d *Disk) sync(i *Inode, metadata bool) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.failSyncs {
@@ -413,7 +402,7 @@ func (d *Disk) Datasync(i *Inode) syscall.Errno {
 	d.syncs++
 	i.sync()
 	switch {
-	case i.Dir:
+	case i.Dir, metadata && d.names == ByFilesToo:
 		d.commit(i.named)
 	case d.names == ByFilesToo:
 		d.commit(i.created)

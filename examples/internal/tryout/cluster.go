@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -73,8 +72,7 @@ func ServeIfNode() {
 	}
 	defer report()
 	node := Must(server.Start(context.Background(), server.Options{
-		Data: dir, Listen: "127.0.0.1:0", Join: strings.Fields(os.Getenv(joinVariable)), Insecure: true,
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
+		Data: dir, Listen: "127.0.0.1:0", Join: strings.Fields(os.Getenv(joinVariable)), Insecure: true, Logger: errorLog,
 	}))
 	fmt.Println(node.Addr())
 	_, _ = io.Copy(io.Discard, os.Stdin) // the pipe is closed however the example ends

@@ -13,9 +13,12 @@ import (
 	"syscall"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 )
+
+var errorLog = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 
 // Run starts a node with some functions on a free port of the loopback address, and calls example with a client of the node.
 // Afterwards it stops the node and removes its data. If the example has failed, Run prints why and exits with status 1.
@@ -24,17 +27,11 @@ func Run(example func(context.Context, *client.DB), functions ...udf.Function) {
 	defer report()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	dir := Must(os.MkdirTemp("", "locus-example-"))
-	defer os.RemoveAll(dir)
-
-	node := Must(server.Start(ctx, server.Options{
-		Data: dir, Listen: "127.0.0.1:0", Insecure: true, Functions: Must(udf.NewRegistry(functions...)),
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
-	}))
-	defer node.Stop(context.WithoutCancel(ctx))
-	db := Must(client.Open(ctx, client.Options{Addrs: []string{node.Addr()}}))
-	defer db.Close()
-	example(ctx, db)
+	c := Must(locustest.Start(ctx, locustest.Functions(functions...), locustest.Configure(func(_ int, o *server.Options) {
+		o.Logger, o.MinFreeBytes = errorLog, 0 // a file of the user's must not fill the disk
+	})))
+	defer c.Close()
+	example(ctx, c.DB)
 }
 
 // Keyspace creates a keyspace and returns its handle.

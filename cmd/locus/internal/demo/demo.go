@@ -1,19 +1,25 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/internal/health"
 )
+
+// nodes is the number of nodes of the demo: the fewest that lose no data and stay available when one is killed.
+const nodes = 3
 
 // Options configures a demo.
 type Options struct {
@@ -42,7 +48,7 @@ type demo struct {
 	out      io.Writer
 	progress *progress.Reporter
 	source   source
-	cluster  *cluster
+	cluster  *cluster.Cluster
 	db       *client.DB
 
 	spans    []span // spans of the ranges that the keyspace was created with
@@ -56,32 +62,34 @@ type demo struct {
 // Run runs the demo. Unless Options.Keep is set and it succeeds, it leaves no process and no file behind.
 func Run(ctx context.Context, o Options) (err error) {
 	begun := time.Now()
-	if o.Command == "" {
-		o.Command = "locus"
-	}
-	c, err := newCluster(o.Binary, o.Parent, o.CompiledDir, o.Keep)
+	o.Command = cmp.Or(o.Command, "locus")
+	c, err := cluster.Make(cluster.Options{Binary: o.Binary, In: o.Parent, Name: "demo", Detached: o.Keep})
 	if err != nil {
 		return err
 	}
+	c.SetArgs(
+		"--compiled-dir", cmp.Or(o.CompiledDir, filepath.Join(c.Dir(), "compiled")), // each function is compiled once
+		"--min-free-bytes", "268435456", // the demo is short, so it may use a disk that is too full for a server
+	)
 	d := &demo{
 		o: o, out: o.Out, progress: o.Progress, cluster: c, source: source{path: o.File, rows: o.Rows},
 	}
-	memory := watchMemory(c.running)
+	stopSampling := watchMemory(c.PIDs)
 	kept := false
 	// Deferred, so that a panic cleans up too.
 	defer func() {
-		memory.stop()
+		stopSampling()
 		if d.db != nil {
 			err = errors.Join(err, d.db.Close())
 		}
 		if !kept {
-			err = errors.Join(err, c.close())
+			err = errors.Join(err, c.Remove())
 		}
 	}()
 	if err := d.runSections(ctx); err != nil {
 		return err
 	}
-	if err := d.summary(begun, memory); err != nil {
+	if err := d.summary(begun, stopSampling()); err != nil {
 		return err
 	}
 	kept = o.Keep
@@ -119,24 +127,27 @@ func (d *demo) startNodes(ctx context.Context) error {
 	step := d.progress.Step("starting nodes", 0, progress.Things)
 	defer step.Done()
 	begun := time.Now()
-	if err := d.cluster.start(ctx); err != nil {
-		return err
+	t := output.NewTable("", ">pid", ">store", "clients", "http")
+	for i := range nodes { // one after another, so that stores are numbered like nodes
+		if err := d.cluster.Start(ctx, 1); err != nil {
+			return err
+		}
+		b := d.cluster.Nodes()[i].Block()
+		t.Row(nodeName(i), fmt.Sprint(b.PID), fmt.Sprint(b.Store), b.Address, b.HTTP)
 	}
 	step.Done()
-	t := output.NewTable("", ">pid", ">store", "clients", "http")
-	for _, p := range d.cluster.procs {
-		t.Row(p.name, fmt.Sprint(p.PID()), fmt.Sprint(p.ready.StoreID), p.ready.Address, p.ready.HTTP)
-	}
 	d.write(t)
-	d.say("started in %s; data in %s", output.Duration(time.Since(begun)), d.cluster.dir)
-	d.say("watch them in a browser: http://%s/", d.cluster.procs[0].ready.HTTP)
+	d.say("started in %s; data in %s", output.Duration(time.Since(begun)), d.cluster.Dir())
+	d.say("watch them in a browser: http://%s/", d.cluster.Nodes()[0].Block().HTTP)
 	return nil
 }
+
+func nodeName(i int) string { return fmt.Sprintf("node %d", i+1) }
 
 // connect opens a client and waits until every range has a replica on all nodes.
 func (d *demo) connect(ctx context.Context) error {
 	begun := time.Now()
-	db, err := client.Open(ctx, client.Options{Addrs: d.cluster.addresses(), Timeout: stepTimeout})
+	db, err := client.Open(ctx, client.Options{Addrs: d.cluster.Addrs(), Timeout: stepTimeout})
 	if err != nil {
 		return fmt.Errorf("connecting: %w", err)
 	}
@@ -164,13 +175,13 @@ func (d *demo) awaitHealthy(ctx context.Context, name string) (client.Status, er
 }
 
 // summary prints the resources that the demo used, and what to do next.
-func (d *demo) summary(begun time.Time, m *memory) error {
-	disk, err := d.cluster.diskUsage()
+func (d *demo) summary(begun time.Time, peak int64) error {
+	disk, err := diskUsage(d.cluster.Dir())
 	if err != nil {
 		return fmt.Errorf("looking at the disk: %w", err)
 	}
 	d.printf("\n")
-	if peak := m.peak(); peak > 0 {
+	if peak > 0 {
 		d.say("memory of the three nodes together: %s at most", output.Bytes(peak))
 	}
 	d.say("disk: %s for %d copies of everything, logs included", output.Bytes(disk), nodes)
@@ -187,13 +198,13 @@ func (d *demo) summary(begun time.Time, m *memory) error {
 // advice prints how to use and how to end a cluster that keeps running.
 func (d *demo) advice() {
 	var pids []string
-	for _, pid := range d.cluster.running() {
+	for _, pid := range d.cluster.PIDs() {
 		pids = append(pids, fmt.Sprint(pid))
 	}
-	d.say("The cluster stays: %s", strings.Join(d.cluster.addresses(), " "))
-	d.say("In a browser: http://%s/", d.cluster.procs[0].ready.HTTP)
+	d.say("The cluster stays: %s", strings.Join(d.cluster.Addrs(), " "))
+	d.say("In a browser: http://%s/", d.cluster.Nodes()[0].Block().HTTP)
 	d.say("What to try next:")
-	addr := d.cluster.addresses()[0]
+	addr := d.cluster.Addrs()[0]
 	for _, line := range []string{
 		"export LOCUS_ADDR=" + addr,
 		d.o.Command + " scan -k " + keyspace + " --prefix LAS/2001-01-01/ --limit 3",
@@ -202,7 +213,7 @@ func (d *demo) advice() {
 	} {
 		d.say("  %s", line)
 	}
-	d.say("To end it: kill %s; rm -r %s", strings.Join(pids, " "), d.cluster.dir)
+	d.say("To end it: kill %s; rm -r %s", strings.Join(pids, " "), d.cluster.Dir())
 }
 
 // say prints one indented line.

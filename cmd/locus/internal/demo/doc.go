@@ -15,5 +15,5 @@
 //
 // It never connects to a cluster that it did not start, and listens on loopback only.
 //
-// Start reading at Run, then cluster.go.
+// Start reading at Run. Package bench/cluster runs the nodes.
 package demo

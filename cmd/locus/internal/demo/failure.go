@@ -7,9 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // failure kills the node that leads most ranges while every range receives writes. It runs the job again, prints how
@@ -20,9 +22,9 @@ func (d *demo) failure(ctx context.Context) error {
 		return err
 	}
 	victim, leads := busiest(places)
-	node, err := d.cluster.byStore(uint64(victim))
-	if err != nil {
-		return err
+	node := slices.IndexFunc(d.cluster.Nodes(), func(n *cluster.Node) bool { return n.Block().Store == uint64(victim) })
+	if node < 0 {
+		return fmt.Errorf("no node of the demo has store %d", victim)
 	}
 	records, err := d.firstRecords(ctx, places)
 	if err != nil {
@@ -37,16 +39,15 @@ func (d *demo) failure(ctx context.Context) error {
 	if err := w.awaitAcks(ctx); err != nil {
 		return err
 	}
-	d.cluster.killNode(node)
+	if err := d.cluster.Nodes()[node].Kill(); err != nil {
+		return err
+	}
 	killed := time.Now()
-	d.say("killed %s (SIGKILL), which led %d of %d ranges", d.cluster.procs[node].name, leads, len(places))
+	d.say("killed %s (SIGKILL), which led %d of %d ranges", nodeName(node), leads, len(places))
 
 	again, err := d.run(ctx, "running it without that node")
 	if err != nil {
 		return fmt.Errorf("running the job after the kill: %w", err)
-	}
-	if err := d.check(again); err != nil {
-		return fmt.Errorf("after the kill: %w", err)
 	}
 	d.say("the job gives the same answer: it began at the kill and took %s", output.Duration(again.took))
 	if err := d.awaitWrites(ctx, w); err != nil {
@@ -139,11 +140,11 @@ func (d *demo) reportPause(w *prober, places []place, victim client.StoreID, sin
 // a replica that has its whole log, so this proves that the node has caught up. Then the job runs once more, partly on
 // this node.
 func (d *demo) restart(ctx context.Context, node int, before []place) error {
-	p := d.cluster.procs[node]
+	p := d.cluster.Nodes()[node]
 	step := d.progress.Step("starting it again", 0, progress.Things)
 	defer step.Done()
 	begun := time.Now()
-	if err := d.cluster.startNode(ctx, node); err != nil {
+	if err := p.Start(ctx); err != nil {
 		return err
 	}
 	ready := time.Since(begun)
@@ -151,16 +152,13 @@ func (d *demo) restart(ctx context.Context, node int, before []place) error {
 	if _, err := d.awaitHealthy(ctx, "waiting for all replicas"); err != nil {
 		return err
 	}
-	led, err := d.transferBack(ctx, client.StoreID(p.ready.StoreID), before)
+	led, err := d.transferBack(ctx, client.StoreID(p.Block().Store), before)
 	if err != nil {
 		return err
 	}
-	d.say("started %s again: recovered its data in %s; caught up, and leads its %d ranges again, after %s", p.name,
+	d.say("started %s again: recovered its data in %s; caught up, and leads its %d ranges again, after %s", nodeName(node),
 		output.Duration(ready), led, output.Duration(time.Since(begun)))
 	again, err := d.run(ctx, "running it on the node that returned")
-	if err == nil {
-		err = d.check(again)
-	}
 	if err != nil {
 		return fmt.Errorf("running the job after the node's return: %w", err)
 	}
@@ -193,8 +191,6 @@ func (d *demo) transferBack(ctx context.Context, to client.StoreID, before []pla
 // transfer transfers one lease and waits until the change is visible. It retries on failure, because the store may
 // still lack a part of the log.
 func (d *demo) transfer(ctx context.Context, id client.RangeID, to client.StoreID) error {
-	tick := time.NewTicker(transferEvery)
-	defer tick.Stop()
 	for {
 		err := d.db.TransferRange(ctx, id, to)
 		if err == nil {
@@ -204,10 +200,8 @@ func (d *demo) transfer(ctx context.Context, id client.RangeID, to client.StoreI
 				return nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, transferEvery) != nil {
 			return errors.Join(fmt.Errorf("range %d was not given back to store %d", id, to), err)
-		case <-tick.C:
 		}
 	}
 }

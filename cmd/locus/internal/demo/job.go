@@ -27,28 +27,28 @@ const (
 // delays is the job: a range function without an argument, whose result is a summary of every airport.
 var delays = client.NewRangeFunc[*struct{}, []flights.Airport](flights.FunctionName)
 
-// answer is a result, with the time and the traffic that it took.
+// answer is the time and the traffic that a result took.
 type answer struct {
-	airports []flights.Airport
 	took     time.Duration
 	received uint64 // bytes that this process received
 	sent     uint64
 }
 
-// measure runs f, and measures the time and the bytes on the client's connections.
+// measure runs f, checks its result, and measures the time and the bytes on the client's connections.
 func (d *demo) measure(f func() ([]flights.Airport, error)) (answer, error) {
 	before, begun := d.db.Stats(), time.Now()
 	airports, err := f()
 	took, after := time.Since(begun), d.db.Stats()
-	return answer{
-		airports: airports, took: took,
-		received: after.BytesReceived - before.BytesReceived, sent: after.BytesSent - before.BytesSent,
-	}, err
+	if err != nil {
+		return answer{}, err
+	}
+	a := answer{took: took, received: after.BytesReceived - before.BytesReceived, sent: after.BytesSent - before.BytesSent}
+	return a, d.check(airports)
 }
 
 // register registers the job's WebAssembly module from a file.
 func (d *demo) register(ctx context.Context) error {
-	path := filepath.Join(d.cluster.dir, flights.FunctionName+".wasm")
+	path := filepath.Join(d.cluster.Dir(), flights.FunctionName+".wasm")
 	if err := os.WriteFile(path, flights.Module, 0o600); err != nil {
 		return fmt.Errorf("writing the module: %w", err)
 	}
@@ -136,10 +136,6 @@ func (d *demo) compare(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("running %s: %w", flights.FunctionName, err)
 	}
-	d.truth = first.airports
-	if err := d.check(first); err != nil {
-		return err
-	}
 	d.table()
 	pushed, pulled, err := d.rounds(ctx)
 	if err != nil {
@@ -190,16 +186,10 @@ func (d *demo) partialBytes() (uint64, error) {
 func (d *demo) rounds(ctx context.Context) (pushed, pulled answer, err error) {
 	for i, page := range pages {
 		a, err := d.run(ctx, "running it again")
-		if err == nil {
-			err = d.check(a)
-		}
 		if err != nil {
 			return pushed, pulled, fmt.Errorf("running %s again: %w", flights.FunctionName, err)
 		}
 		b, err := d.pull(ctx, page)
-		if err == nil {
-			err = d.check(b)
-		}
 		if err != nil {
 			return pushed, pulled, fmt.Errorf("pulling every record: %w", err)
 		}
@@ -214,12 +204,15 @@ func (d *demo) rounds(ctx context.Context) (pushed, pulled answer, err error) {
 }
 
 // check compares an answer with the first one, exactly.
-func (d *demo) check(a answer) error {
-	if !reflect.DeepEqual(a.airports, d.truth) {
+func (d *demo) check(airports []flights.Airport) error {
+	if d.truth == nil {
+		d.truth = airports
+	}
+	if !reflect.DeepEqual(airports, d.truth) {
 		return errors.New("the answer differs from the function's: this must not happen, please report it")
 	}
 	var sum int64
-	for _, x := range a.airports {
+	for _, x := range airports {
 		sum += x.Flights
 	}
 	if sum != d.rows {

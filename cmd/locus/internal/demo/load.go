@@ -95,7 +95,7 @@ func (d *demo) makeKeyspace(ctx context.Context) error {
 		return err
 	}
 	d.expected = rows
-	splits := splitKeys(weight, ranges)
+	splits := flights.SplitKeys(weight, ranges)
 	d.spans = spans(splits)
 	begun := time.Now()
 	step := d.progress.Step(fmt.Sprintf("making keyspace %s", keyspace), 0, progress.Things)
@@ -146,4 +146,18 @@ func (d *demo) load(ctx context.Context) error {
 	step.Done()
 	d.say("loaded %s flights (%s) in %s: %s", output.Count(d.rows), output.Bytes(bytes), output.Duration(took), output.Rate(d.rows, took))
 	return nil
+}
+
+// span is a half-open interval of user keys. A nil bound is that of the keyspace.
+type span struct{ start, end []byte }
+
+// spans returns the parts between split keys.
+func spans(splits [][]byte) []span {
+	out := make([]span, 0, len(splits)+1)
+	var start []byte
+	for _, s := range splits {
+		out = append(out, span{start, s})
+		start = s
+	}
+	return append(out, span{start, nil})
 }
