@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -15,30 +14,24 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )
+
+func TestMain(m *testing.M) {
+	testflag.Parallel(8)
+	m.Run()
+}
 
 // startCluster runs nodes in this process until the test ends.
 func startCluster(t testing.TB, nodes int, change ...func(*server.Options)) *client.DB {
 	t.Helper()
-	var addrs []string
-	for range nodes {
-		o := server.Options{
-			Data: t.TempDir(), Listen: "127.0.0.1:0", Join: addrs, Insecure: true, Logger: slog.New(slog.DiscardHandler),
-			MinFreeBytes: 1, TickInterval: 30 * time.Millisecond, HeartbeatInterval: 200 * time.Millisecond,
-		}
+	return locustest.New(t, locustest.Nodes(nodes), locustest.Configure(func(_ int, o *server.Options) {
 		for _, f := range change {
-			f(&o)
+			f(o)
 		}
-		n, err := server.Start(t.Context(), o)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
-		addrs = append(addrs, n.Addr())
-	}
-	db, err := client.Open(t.Context(), client.Options{Addrs: addrs, Timeout: time.Minute})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return db
+	})).DB
 }
 
 // fill writes records to a keyspace.

@@ -133,7 +133,7 @@ func TestBulkWriterAcceptsNothingWhileItCloses(t *testing.T) {
 func TestBulkWriterTimeout(t *testing.T) {
 	f := newFake(t, 1)
 	db := f.open()
-	f.nodes[0].srv.Stop()
+	f.nodes[0].stop()
 	w := db.Keyspace("default").BulkWriter(ctx, BulkOptions{Timeout: 50 * time.Millisecond})
 	begun := time.Now()
 	require.ErrorIs(t, w.Put([]byte("k"), nil), context.DeadlineExceeded)

@@ -356,8 +356,8 @@ func TestRangeFunction(t *testing.T) {
 	require.ErrorAs(t, err, &missing)
 
 	// If the gateway fails, another node takes over the run.
-	f.nodes[0].srv.Stop()
-	f.nodes[1].srv.Stop()
+	f.nodes[0].stop()
+	f.nodes[1].stop()
 	n, err = count.Run(ctx, ks.All(), struct{}{})
 	require.NoError(t, err)
 	require.Equal(t, 10, n)
@@ -513,6 +513,7 @@ func TestAmbiguous(t *testing.T) {
 
 // TestErrorsOfTheCluster: callers recognize the errors of nodes with errors.Is and errors.As.
 func TestErrorsOfTheCluster(t *testing.T) {
+	t.Parallel()
 	f := newFake(t, 1)
 	db := f.open()
 	ks := db.Keyspace("default")
@@ -630,7 +631,7 @@ func TestNodesComeAndGo(t *testing.T) {
 		want := int64((i + 1) * writers * each / 8)
 		require.Eventually(t, func() bool { return done.Load() >= want || t.Failed() }, time.Minute, time.Millisecond)
 		n := f.nodes[i%3]
-		n.srv.Stop()
+		n.stop()
 		f.elect()
 		f.split(keys.Layout{ID: 1}.Encode(fmt.Appendf(nil, "w%d", i)))
 		require.Eventually(t, func() bool { return done.Load() > want || f.leads(n.store) }, time.Minute, time.Millisecond)
@@ -659,6 +660,7 @@ func (f *fake) leads(s ids.StoreID) bool {
 }
 
 func TestBulkWriter(t *testing.T) {
+	t.Parallel()
 	f := newFake(t, 3)
 	for _, k := range []string{"k2", "k5", "k7"} {
 		f.split(keys.Layout{ID: 1}.Encode([]byte(k)))

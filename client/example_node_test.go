@@ -6,8 +6,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"io"
-	"log/slog"
 	"os"
 	"sync"
 	"testing"
@@ -18,6 +16,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 )
@@ -26,35 +25,25 @@ import (
 // errors with must, to stay short.
 var node struct {
 	start sync.Once
-	node  *server.Node
-	db    *client.DB
-	dir   string
+	*locustest.Cluster
 }
+
+// frequentHeartbeats shortens the many operations that wait for the placement driver.
+var frequentHeartbeats = locustest.Configure(func(_ int, o *server.Options) { o.HeartbeatInterval = 20 * time.Millisecond })
 
 // startNode returns the address of the node, and a client that is connected to it.
 func startNode() (addr string, db *client.DB) {
 	node.start.Do(func() {
-		ctx := context.Background()
-		node.dir = must(os.MkdirTemp("", "locus-examples-"))
-		node.node = must(server.Start(ctx, server.Options{
-			Data: node.dir, Listen: "127.0.0.1:0", Insecure: true, Functions: must(udf.NewRegistry(exampleFunctions()...)),
-			TickInterval: 20 * time.Millisecond, HeartbeatInterval: 20 * time.Millisecond,
-			Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
-		}))
-		node.db = must(client.Open(ctx, client.Options{Addrs: []string{node.node.Addr()}}))
+		node.Cluster = must(locustest.Start(ctx, locustest.Functions(exampleFunctions()...), frequentHeartbeats))
 	})
-	return node.node.Addr(), node.db
+	return node.Addrs()[0], node.DB
 }
 
 func TestMain(m *testing.M) {
-	testflag.Parallel(4)
+	testflag.Parallel(8)
 	code := m.Run()
-	if node.db != nil {
-		done(node.db.Close())
-		done(node.node.Stop(context.Background()))
-	}
-	if node.dir != "" {
-		done(os.RemoveAll(node.dir))
+	if node.Cluster != nil {
+		done(node.Close())
 	}
 	os.Exit(code)
 }

@@ -3,35 +3,17 @@ package client_test
 import (
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
-	"os"
-	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )
 
 // startZones starts a cluster of its own, with a node in each zone. Store 1 is in the first.
 func startZones(zones ...string) (db *client.DB, stop func()) {
-	dir := must(os.MkdirTemp("", "locus-zones-"))
-	var nodes []*server.Node
-	var addrs []string
-	for _, zone := range zones {
-		n := must(server.Start(ctx, server.Options{
-			Data: dir + "/" + zone, Listen: "127.0.0.1:0", Insecure: true, Zone: zone, Join: addrs,
-			HeartbeatInterval: 20 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
-		}))
-		nodes, addrs = append(nodes, n), append(addrs, n.Addr())
-	}
-	db = must(client.Open(ctx, client.Options{Addrs: addrs}))
-	return db, func() {
-		done(db.Close())
-		for _, n := range nodes {
-			done(n.Stop(ctx))
-		}
-		done(os.RemoveAll(dir))
-	}
+	inZones := locustest.Configure(func(i int, o *server.Options) { o.Zone = zones[i] })
+	c := must(locustest.Start(ctx, locustest.Nodes(len(zones)), inZones, frequentHeartbeats))
+	return c.DB, func() { done(c.Close()) }
 }
 
 func ExampleDB_DrainNode() {

@@ -105,7 +105,7 @@ type fakeNode struct {
 	state string            // as the placement driver has it; "": up
 	old   bool              // of a release that can't rename keyspaces
 	lags  *locuspb.Keyspace // the answer to all lookups of a node that has not heard of a change; nil: it has heard of all
-	srv   *grpc.Server
+	stop  func()
 }
 
 func newFake(t *testing.T, nodes int) *fake {
@@ -120,7 +120,7 @@ func newFake(t *testing.T, nodes int) *fake {
 	}
 	t.Cleanup(func() {
 		for _, n := range f.nodes {
-			n.srv.Stop()
+			n.stop()
 		}
 	})
 	f.createKeyspace(&locuspb.Keyspace{Name: "system"})
@@ -132,9 +132,13 @@ func newFake(t *testing.T, nodes int) *fake {
 func (n *fakeNode) start(addr string) string {
 	lis, err := net.Listen("tcp", addr)
 	require.NoError(n.f.t, err)
-	n.srv = grpc.NewServer(grpc.MaxRecvMsgSize(32<<20), grpc.MaxSendMsgSize(32<<20))
-	locuspb.RegisterLocusServer(n.srv, n)
-	go func() { _ = n.srv.Serve(lis) }()
+	srv := grpc.NewServer(grpc.MaxRecvMsgSize(32<<20), grpc.MaxSendMsgSize(32<<20))
+	locuspb.RegisterLocusServer(srv, n)
+	go func() { _ = srv.Serve(lis) }()
+	n.stop = func() {
+		srv.Stop()
+		_ = lis.Close() // Stop does not know the listener if Serve has not begun yet
+	}
 	return lis.Addr().String()
 }
 

@@ -12,6 +12,7 @@ import (
 // TestRangeSpansOfANode: on a real node, scans of the ranges' spans and functions over them see every record once,
 // while the ranges are split.
 func TestRangeSpansOfANode(t *testing.T) {
+	t.Parallel()
 	const records = 500
 	count := client.NewRangeFunc[any, Count]("count")
 	for name, partition := range map[string]client.Partition{"spans-range": client.PartitionRange, "spans-hash": client.PartitionHash} {

@@ -68,7 +68,7 @@ func TestRepeatedWriteThatReachesNobody(t *testing.T) {
 			ks := db.Keyspace("default")
 			_, err = ks.Put(ctx, []byte("k"), nil, WithRequestID(id))
 			require.NoError(t, err)
-			f.nodes[0].srv.Stop()
+			f.nodes[0].stop()
 			again, cancel := repeat(db, ctx)
 			defer cancel()
 			_, err = ks.Put(again, []byte("k"), nil, WithRequestID(id))

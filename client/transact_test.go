@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
 	"sync"
 	"testing"
 	"time"
@@ -14,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -27,15 +26,8 @@ type txNode struct {
 
 func startTxNode(t *testing.T, functions ...udf.Function) *txNode {
 	t.Parallel()
-	n, err := server.Start(ctx, server.Options{
-		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Functions: must(udf.NewRegistry(functions...)), MinFreeBytes: 1,
-		TickInterval: 20 * time.Millisecond, HeartbeatInterval: 20 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
-	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Stop(ctx)) })
-	out := &txNode{t: t, addr: n.Addr()}
-	out.DB = out.open(time.Minute)
-	return out
+	c := locustest.New(t, locustest.Functions(functions...), frequentHeartbeats)
+	return &txNode{DB: c.DB, t: t, addr: c.Addrs()[0]}
 }
 
 // open returns another client of the node.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"log/slog"
 	"net/http"
 	"regexp"
 	"runtime"
@@ -14,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -48,20 +47,11 @@ func TestMetricsExist(t *testing.T) {
 func metricsOfNode(t *testing.T) string {
 	t.Helper()
 	square := udf.Pure("square", func(_ context.Context, n int) (int, error) { return n * n, nil })
-	functions, err := udf.NewRegistry(square)
-	require.NoError(t, err)
-	n, err := server.Start(t.Context(), server.Options{
-		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Functions: functions, Logger: slog.New(slog.DiscardHandler),
-	})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Stop(context.Background())) }()
-	db, err := client.Open(t.Context(), client.Options{Addrs: []string{n.Addr()}})
-	require.NoError(t, err)
-	defer db.Close()
-	_, err = client.NewFunc[string, int]("square").Call(t.Context(), db, "no number")
+	c := locustest.New(t, locustest.Functions(square))
+	_, err := client.NewFunc[string, int]("square").Call(t.Context(), c.DB, "no number")
 	require.Error(t, err)
 
-	resp, err := http.Get("http://" + n.HTTPAddr() + "/metrics")
+	resp, err := http.Get("http://" + c.Nodes[0].HTTPAddr() + "/metrics")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -20,7 +19,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/testport"
-	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/locustest"
 )
 
 const patience = 30 * time.Second
@@ -147,14 +146,7 @@ func (s *story) put(key, value string) {
 }
 
 func TestSinks(t *testing.T) {
-	n, err := server.Start(t.Context(), server.Options{
-		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Logger: slog.New(slog.DiscardHandler), MinFreeBytes: 1,
-	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
-	db, err := client.Open(t.Context(), client.Options{Addrs: []string{n.Addr()}})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	db := locustest.New(t).DB
 	for name, f := range map[string]func(*story){
 		"failures": receiverFails, "retry-after": receiverAsksForTime, "too-large": receiverTakesLittle, "hand-over": processesHandOver,
 		"pause": jobIsPaused, "drop": keyspaceIsDropped, "fence": replacedProcessSavesNothing,

@@ -21,16 +21,18 @@ import (
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/internal/health"
 	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/locustest"
 )
 
 var (
-	records = flag.Int("flights.records", 3000, "TestWindows: how many flights are written, chosen at random; 0: all")
+	records = flag.Int("flights.records", defaultRecords, "TestWindows: how many flights are written, chosen at random; 0: all")
 	block   = flag.Int("flights.block", 0, "TestWindows: shuffle only within blocks of so many flights of the file; 0: all are one block")
 	seed    = flag.Uint64("flights.seed", 0, "TestWindows: seed of the choice and order of the flights; 0: a new one")
 )
 
 const (
-	day = 24 * time.Hour
+	defaultRecords = 3000
+	day            = 24 * time.Hour
 	// lateness reaches back to the flights of 2001, so that none of them is too late.
 	lateness = 100 * 365 * day
 	// patience is how long a window job may make no progress.
@@ -68,18 +70,14 @@ var windowings = []windowing{
 	{"sliding", 3, "destination", "delay > 0", func(f flight) (string, bool) { return f.Destination, f.Delay > 0 }},
 }
 
-// TestWindows writes flights in random order into four ranges on three processes, so that nearly every put corrects a result.
+// TestWindows writes flights in random order into four ranges on three nodes, so that nearly every put corrects a result.
 // The results of window jobs must equal those of a plain loop over the flights, and those of queries.
 func TestWindows(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes; not with -short")
 	}
 	ctx, all := t.Context(), shuffled(t)
-	c := clustertest.New(t, cluster.Options{}, false)
-	require.NoError(t, c.Start(ctx, 3))
-	db, err := client.Open(ctx, client.Options{Addrs: c.Addrs(), Timeout: 5 * time.Minute})
-	require.NoError(t, err)
-	defer db.Close()
+	db := startCluster(t)
 	splits := client.KeyspaceOptions{SplitAt: [][]byte{[]byte("D"), []byte("L"), []byte("P")}}
 	require.NoError(t, db.CreateKeyspace(ctx, "flights", splits))
 	on := db.Keyspace("flights")
@@ -97,7 +95,7 @@ func TestWindows(t *testing.T) {
 	}
 	healthy, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	_, err = health.Await(healthy, db.Status, 3)
+	_, err := health.Await(healthy, db.Status, 3)
 	require.NoError(t, err)
 
 	begun := time.Now()
@@ -121,6 +119,17 @@ func TestWindows(t *testing.T) {
 		require.Zero(t, s.Late)
 		require.Zero(t, s.Skipped)
 	}
+}
+
+// startCluster starts three nodes. They are separate processes if the rates that TestWindows logs are of interest.
+func startCluster(t *testing.T) *client.DB {
+	if *records == defaultRecords {
+		return locustest.New(t, locustest.Nodes(3)).DB
+	}
+	c, err := cluster.Launch(t.Context(), cluster.Options{Binary: clustertest.Binary(t)}, 3, 5*time.Minute)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Remove()) })
+	return c.DB
 }
 
 // shuffled returns the flights that the flags ask for, in random order.

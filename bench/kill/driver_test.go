@@ -48,7 +48,7 @@ func TestDriverThatWasReplaced(t *testing.T) {
 	}
 	old := driverOf(ctx, t, c)
 	for _, n := range c.Nodes() {
-		version, err := pureAt(ctx, t, n)
+		version, err := pureAt(ctx, t, n, time.Minute)
 		require.NoError(t, err)
 		require.Equal(t, uint32(2), version)
 	}
@@ -69,13 +69,11 @@ func TestDriverThatWasReplaced(t *testing.T) {
 	_, _, err = there.RollbackFunction(ctx, "pure")
 	require.NoError(t, err)
 	for range 5 { // longer than a node's lease on the function map
-		short, stop := context.WithTimeout(ctx, time.Second)
-		version, err := pureAt(short, t, old)
-		stop()
+		version, err := pureAt(ctx, t, old, time.Second)
 		require.Error(t, err, "version %d ran", version)
 	}
 	c.Links().Heal()
-	version, err := pureAt(ctx, t, old)
+	version, err := pureAt(ctx, t, old, time.Minute)
 	require.NoError(t, err)
 	require.Equal(t, uint32(1), version)
 }
@@ -116,9 +114,12 @@ func driverOf(ctx context.Context, t *testing.T, c *cluster.Cluster) *cluster.No
 	return nil
 }
 
-// pureAt runs the function pure on one particular node, and returns the version that ran.
-func pureAt(ctx context.Context, t *testing.T, n *cluster.Node) (version uint32, err error) {
+// pureAt runs the function pure on one particular node, and returns the version that ran. The timeout begins
+// when the call has been sent, so that a slow connect does not use it up.
+func pureAt(ctx context.Context, t *testing.T, n *cluster.Node, timeout time.Duration) (version uint32, err error) {
 	t.Helper()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	conn, err := grpc.NewClient(n.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)
 	defer conn.Close()
@@ -127,6 +128,7 @@ func pureAt(ctx context.Context, t *testing.T, n *cluster.Node) (version uint32,
 	require.NoError(t, stream.Send(&locuspb.BatchRequest{Requests: []*locuspb.Request{{Id: 1, Op: &locuspb.Request_Call{
 		Call: &locuspb.CallRequest{Function: "pure", Codec: locuspb.Codec_RAW},
 	}}}}))
+	defer time.AfterFunc(timeout, cancel).Stop()
 	frame, err := stream.Recv()
 	if err != nil {
 		return 0, api.FromStatus(err)

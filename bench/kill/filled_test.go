@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestFilledByOthers: another program fills the disk of a node to the last byte. The node refuses puts and says why. It
@@ -24,6 +25,7 @@ import (
 // has no room, and Badger writes through mappings. Without blocks that were reserved before, the process would end with
 // the stacks of all its goroutines.
 func TestFilledByOthers(t *testing.T) {
+	testflag.SoakOnly(t, "fills an ext4 file system twice and restarts a node three times")
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes; not with -short")

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 const (
@@ -154,7 +155,8 @@ func (s *fullDisk) requireAll() {
 func TestDiskNearlyFull(t *testing.T) {
 	t.Parallel()
 	s := newFullDisk(t, 3, "--min-free-bytes", fmt.Sprint(minFree))
-	s.leave(minFree + roomLeft)
+	// Crossing the limit by puts alone takes some 200 MB, because the node first fills its preallocated files.
+	s.leave(testflag.Size[int64](minFree-roomLeft, minFree+roomLeft))
 	store := s.node.Block().Store
 
 	var full *client.DiskFullError
@@ -250,7 +252,7 @@ func (s *fullDisk) requireServes() {
 // why. No data is lost, not even if it is the only node.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
-	for _, nodes := range []int{1, 3} {
+	for _, nodes := range testflag.Size([]int{1}, []int{1, 3}) {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			s := newFullDisk(t, nodes, "--min-free-bytes", "1")
 			wait, err := s.node.ExpectEnd()
@@ -258,7 +260,7 @@ func TestDiskFull(t *testing.T) {
 			require.NoError(t, s.disk.SetCapacity(1<<20))
 			for s.node.Running() && s.ctx.Err() == nil {
 				ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
-				_, _ = s.ks.Delete(ctx, []byte("nothing"))
+				_, _ = s.ks.Delete(ctx, make([]byte, client.MaxKeyLen)) // a long key uses up preallocated space sooner
 				cancel()
 			}
 			s.requireStopped(wait, syscall.ENOSPC)

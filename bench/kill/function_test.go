@@ -373,6 +373,7 @@ var functionMutations = map[string]struct {
 
 // TestFunctionMutantsMatch checks that the source still has the lines that TestFunctionMutants, which takes minutes, breaks.
 func TestFunctionMutantsMatch(t *testing.T) {
+	withoutSync(t)
 	for _, m := range functionMutations {
 		clustertest.Overlay(t, m.file, "", m.wrong)
 	}

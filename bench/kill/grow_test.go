@@ -14,9 +14,10 @@ import (
 	"github.com/locuskv/locus/internal/testflag"
 )
 
-// TestGrow restarts nodes in an orderly way under load, adds an empty node, which gets replicas, and kills it. The full
-// version also leaves a node dead until its replicas are replaced, and restarts it.
+// TestGrow restarts nodes in an orderly way under load, adds an empty node, which gets replicas, and kills it. Then
+// it leaves a node dead until its replicas are replaced, and restarts it.
 func TestGrow(t *testing.T) {
+	testflag.SoakOnly(t, "waits until a dead node is replaced; TestOperations in bench/operate also restarts and adds nodes")
 	t.Parallel()
 	c := newCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -62,9 +63,6 @@ func (g *growth) run(ctx context.Context) error {
 	}
 	if err := g.killAndStart(ctx, fourth); err != nil {
 		return fmt.Errorf("killing the node that joined: %w", err)
-	}
-	if !testflag.Soak() {
-		return nil
 	}
 	if err := g.replace(ctx, g.cluster.Nodes()[1]); err != nil {
 		return fmt.Errorf("a node stays dead: %w", err)

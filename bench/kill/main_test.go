@@ -28,7 +28,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	testflag.Parallel(testflag.Size(3, 2)) // at their default sizes the tests mostly wait for elections
+	testflag.Parallel(testflag.Size(6, 2)) // at their default sizes the tests mostly wait for elections
 	os.Exit(clustertest.Main(m))
 }
 
@@ -57,10 +57,10 @@ func newRand(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(s, 0))
 }
 
-// startLoad starts clients, which end with the test.
+// startLoad starts clients, which end with the test. Only in a soak run do they use all the CPU time they can get.
 func startLoad(ctx context.Context, t *testing.T, c *cluster.Cluster, clients int) *check.Load {
 	t.Helper()
-	l, err := check.Start(ctx, c, clients, 0)
+	l, err := check.Start(ctx, c, clients, testflag.Size(40*time.Millisecond, 0))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, l.Close()) })
 	return l

@@ -62,7 +62,7 @@ func TestPowerLoss(t *testing.T) {
 // withoutSync returns an overlay for "go build" with which a store acknowledges writes that are not in a durable log.
 func withoutSync(t *testing.T) string {
 	const right = "if err := w.s.log.Sync(); err != nil {"
-	return clustertest.Overlay(t, "raftstore/logwriter.go", "var syncs int",
+	return clustertest.Overlay(t, "raftstore/raft_logwriter.go", "var syncs int",
 		clustertest.Break{Right: right, Wrong: "if syncs++; syncs%20 != 0 {\n\t\t} else " + right})
 }
 

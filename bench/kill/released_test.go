@@ -21,7 +21,10 @@ import (
 func TestReleasedAndBack(t *testing.T) {
 	t.Parallel()
 	for _, r := range clustertest.Releases() {
-		t.Run(r.Commit, func(t *testing.T) { releasedAndBack(t, r) })
+		t.Run(r.Commit, func(t *testing.T) {
+			t.Parallel()
+			releasedAndBack(t, r)
+		})
 	}
 }
 

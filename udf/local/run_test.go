@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/guestcache"
 	"github.com/locuskv/locus/udf/host"
 )
 
@@ -102,7 +103,7 @@ func TestReadWrite(t *testing.T) {
 // TestExpiry: records live as long as on a node, and counter keeps the expiry of the record that it changes.
 func TestExpiry(t *testing.T) {
 	now := time.Now()
-	o := Options{Function: "counter", Key: []byte("n"), Argument: []byte("1"), Now: now}
+	o := Options{Function: "counter", Key: []byte("n"), Argument: []byte("1"), Now: now, CompiledDir: guestcache.Dir()}
 	for _, c := range []struct {
 		left   time.Duration
 		result string

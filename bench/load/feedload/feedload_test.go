@@ -47,6 +47,9 @@ func (f *fake) Watch(ctx context.Context, s Selection) (Feed, error) {
 		next = len(f.changes())
 	}
 	return func(deliver func([]byte)) error {
+		if f.copies == 0 { // polling through minutes of virtual time would take seconds
+			<-ctx.Done()
+		}
 		for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
 			for _, c := range f.changes()[next:] {
 				time.Sleep(f.late - time.Since(c.at))

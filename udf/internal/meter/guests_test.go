@@ -9,6 +9,7 @@ import (
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
 
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/udf/guestcache"
 )
 
@@ -108,6 +109,9 @@ func TestGuests(t *testing.T) {
 			module := guestFile(t, g.path)
 			if testing.Short() && len(module) > 1<<20 {
 				t.Skip("short, and a guest in Go takes long to compile")
+			}
+			if len(module) > 1<<20 && !strings.HasSuffix(g.path, "counter.wasm") {
+				testflag.SoakOnly(t, "compiles Go's runtime three times, which counter.wasm covers")
 			}
 			metered, err := Rewrite(module)
 			require.NoError(t, err)
