@@ -153,10 +153,10 @@ func (s *fullDisk) requireAll() {
 // TestDiskNearlyFull fills the disk of one node of three. Puts are refused with an error that names the store, long
 // before anything fails. Reads, scans and deletes are still served, and puts are accepted when there is room again.
 func TestDiskNearlyFull(t *testing.T) {
+	testflag.SoakOnly(t, "writes 200 MB through FUSE; TestDiskFullCluster in server uses a simulated disk")
 	t.Parallel()
 	s := newFullDisk(t, 3, "--min-free-bytes", fmt.Sprint(minFree))
-	// Crossing the limit by puts alone takes some 200 MB, because the node first fills its preallocated files.
-	s.leave(testflag.Size[int64](minFree-roomLeft, minFree+roomLeft))
+	s.leave(minFree + roomLeft)
 	store := s.node.Block().Store
 
 	var full *client.DiskFullError
@@ -277,7 +277,7 @@ func TestDiskFull(t *testing.T) {
 // not take it for durable, because no later sync will write it.
 func TestSyncFails(t *testing.T) {
 	t.Parallel()
-	for _, nodes := range []int{1, 3} {
+	for _, nodes := range testflag.Size([]int{1}, []int{1, 3}) {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			s := newFullDisk(t, nodes)
 			wait, err := s.node.ExpectEnd()

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 var (
@@ -21,7 +22,10 @@ var (
 	level = flag.String("operate.log-level", "warn", "the nodes' --log-level")
 )
 
-func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
+func TestMain(m *testing.M) {
+	testflag.Parallel(testflag.Size(4, 1))
+	os.Exit(clustertest.Main(m))
+}
 
 const (
 	nodes    = 5

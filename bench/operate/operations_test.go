@@ -25,6 +25,7 @@ import (
 // The live node is one that has joined after the keyspace was created. In a range's first ten minutes any of its first
 // replicas may be the only one that can be read as far back as the beginning, and its removal would wait (rule C9).
 func TestOperations(t *testing.T) {
+	t.Parallel()
 	ranges, workers, pause, ballast := 8, 4, 5*time.Millisecond, 0
 	if testflag.Soak() {
 		ranges, workers, pause, ballast = 50, 32, 0, 10<<10

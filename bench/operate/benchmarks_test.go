@@ -1,4 +1,4 @@
-package bench
+package operate
 
 import (
 	"encoding/json"
@@ -18,11 +18,8 @@ import (
 	"github.com/locuskv/locus/udf/guestcache"
 )
 
-// These tests run each benchmark at a small size. They mostly wait, so they share a package and run in parallel.
-func TestMain(m *testing.M) {
-	testflag.Parallel(testflag.Size(3, 1))
-	os.Exit(clustertest.Main(m))
-}
+// These tests run each benchmark command at a small size. Like TestOperations they mostly wait for the placement driver,
+// so they run in parallel with it.
 
 // TestCost counts a few operations on three real processes. Three replicas apply and write each put.
 func TestCost(t *testing.T) {
