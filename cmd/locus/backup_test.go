@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
+	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
 	"github.com/locuskv/locus/internal/child"
 )
 
@@ -22,12 +24,12 @@ func TestBackupCommands(t *testing.T) {
 	env, repo := node(t), filepath.Join(t.TempDir(), "my backups")
 	key := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(key, []byte(strings.Repeat("0123456789abcdef", 4)), 0o600))
-	cli(t, env, "keyspace", "create", "orders")
-	cli(t, env, "put", "a", "1", "-k", "orders").is(t, "")
-	cli(t, env, "put", "b", "22").is(t, "")
-	create := func(args ...string) (made backupJSON) {
+	locus(t, env, "keyspace", "create", "orders")
+	locus(t, env, "put", "a", "1", "-k", "orders").is(t, "")
+	locus(t, env, "put", "b", "22").is(t, "")
+	create := func(args ...string) (made backupcmd.BackupJSON) {
 		t.Helper()
-		got := cli(t, env, append([]string{"backup", "create", repo, "-o", "json"}, args...)...)
+		got := locus(t, env, append([]string{"backup", "create", repo, "-o", "json"}, args...)...)
 		require.Zero(t, got.code, got.err)
 		require.NoError(t, json.Unmarshal([]byte(got.out), &made))
 		return made
@@ -46,27 +48,27 @@ func TestBackupCommands(t *testing.T) {
 	delete(env, "LOCUS_KEYSPACE")
 	require.Equal(t, []string{"default", "orders"}, create("-k", "orders", "-k", "default").Keyspaces)
 
-	got := cli(t, env, "backup", "create", repo, "--key-file", key)
+	got := locus(t, env, "backup", "create", repo, "--key-file", key)
 	require.Regexp(t, `^backup \S+ of default, orders is complete: 2 records \(5 B\) at timestamp \S+, \d+ B in `+repo+`, in .*/s\n$`, got.out)
 	sealed := strings.Fields(got.out)[1]
 
-	got = cli(t, nil, "backup", "list", repo)
+	got = locus(t, nil, "backup", "list", repo)
 	require.Equal(t, 5, strings.Count(got.out, "\n"), got.out)
 	require.Contains(t, got.out, sealed)
 	require.Contains(t, got.out, "unreadable")
 	require.Contains(t, got.err, "manifest: it is encrypted, and no key file was given\n")
-	got = cli(t, nil, "backup", "verify", repo, second.ID)
+	got = locus(t, nil, "backup", "verify", repo, second.ID)
 	require.Regexp(t, `^backup `+second.ID+` is whole: 2 records \(5 B\) in \d+ B, read in .*/s\n$`, got.out)
 	for _, line := range [][]string{{"verify", repo, second.ID[:20]}, {"create", repo, "--resume", second.ID[:20]}} {
-		require.Contains(t, cli(t, nil, append([]string{cobraComplete, "backup"}, line...)...).out, second.ID+"\n")
+		require.Contains(t, locus(t, nil, append([]string{cobraComplete, "backup"}, line...)...).out, second.ID+"\n")
 	}
-	cli(t, nil, "backup", "verify", repo, sealed).fails(t, "no key file was given")
-	require.Contains(t, cli(t, nil, "backup", "verify", repo, "--key-file", key).out, "backup "+sealed+" is whole", "the newest")
-	require.Zero(t, cli(t, nil, "backup", "verify", repo, sealed, "--key-file", key).code)
-	cli(t, nil, "backup", "delete", repo, sealed, second.ID).is(t, "")
-	cli(t, nil, "backup", "delete", repo, second.ID).fails(t, "has no backup "+second.ID)
-	var left []backupJSON
-	require.NoError(t, json.Unmarshal([]byte(cli(t, nil, "backup", "list", repo, "-o", "json").out), &left))
+	locus(t, nil, "backup", "verify", repo, sealed).fails(t, "no key file was given")
+	require.Contains(t, locus(t, nil, "backup", "verify", repo, "--key-file", key).out, "backup "+sealed+" is whole", "the newest")
+	require.Zero(t, locus(t, nil, "backup", "verify", repo, sealed, "--key-file", key).code)
+	locus(t, nil, "backup", "delete", repo, sealed, second.ID).is(t, "")
+	locus(t, nil, "backup", "delete", repo, second.ID).fails(t, "has no backup "+second.ID)
+	var left []backupcmd.BackupJSON
+	require.NoError(t, json.Unmarshal([]byte(locus(t, nil, "backup", "list", repo, "-o", "json").out), &left))
 	require.Len(t, left, 2)
 }
 
@@ -74,18 +76,18 @@ func TestBackupCommands(t *testing.T) {
 func TestVerifyChoosesAsRestoreDoes(t *testing.T) {
 	t.Parallel()
 	env, repo := node(t), t.TempDir()
-	cli(t, env, "keyspace", "create", "orders")
-	cli(t, env, "backup", "create", repo, "--init", "-k", "orders")
-	cli(t, env, "restore", repo).fails(t, "no complete backup of all keyspaces; the newest has orders only")
-	all := strings.Fields(cli(t, env, "backup", "create", repo).out)[1]
-	part := strings.Fields(cli(t, env, "backup", "create", repo, "-k", "orders").out)[1]
+	locus(t, env, "keyspace", "create", "orders")
+	locus(t, env, "backup", "create", repo, "--init", "-k", "orders")
+	locus(t, env, "restore", repo).fails(t, "no complete backup of all keyspaces; the newest has orders only")
+	all := strings.Fields(locus(t, env, "backup", "create", repo).out)[1]
+	part := strings.Fields(locus(t, env, "backup", "create", repo, "-k", "orders").out)[1]
 
-	got := cli(t, nil, "backup", "verify", repo)
+	got := locus(t, nil, "backup", "verify", repo)
 	require.Contains(t, got.out, part)
 	require.Contains(t, got.err, "has orders only")
-	require.Contains(t, cli(t, nil, "backup", "verify", repo, "-k", "default").out, all)
-	cli(t, nil, "backup", "verify", repo, part, "-k", "default").fails(t, `no keyspace "default"`)
-	cli(t, nil, "backup", "verify", repo, "-k", "users").fails(t, "no complete backup of users")
+	require.Contains(t, locus(t, nil, "backup", "verify", repo, "-k", "default").out, all)
+	locus(t, nil, "backup", "verify", repo, part, "-k", "default").fails(t, `no keyspace "default"`)
+	locus(t, nil, "backup", "verify", repo, "-k", "users").fails(t, "no complete backup of users")
 }
 
 // TestForgottenKeyFile: a repository that was made with a key file takes no backups without it, which anybody could read, nor
@@ -96,16 +98,16 @@ func TestForgottenKeyFile(t *testing.T) {
 	repo, key, other := filepath.Join(dir, "repo"), filepath.Join(dir, "key"), filepath.Join(dir, "other")
 	require.NoError(t, os.WriteFile(key, []byte(strings.Repeat("0123456789abcdef", 4)), 0o600))
 	require.NoError(t, os.WriteFile(other, []byte(strings.Repeat("fedcba9876543210", 4)), 0o600))
-	require.Zero(t, cli(t, env, "backup", "create", repo, "--init", "--key-file", key).code)
-	cli(t, env, "backup", "create", repo).fails(t, "its backups are encrypted: name the key file with --key-file")
-	cli(t, env, "backup", "create", repo, "--key-file", other).fails(t, "its backups are encrypted with another key file")
-	require.Zero(t, cli(t, env, "backup", "create", repo, "--key-file", key).code)
-	require.Equal(t, 3, strings.Count(cli(t, nil, "backup", "list", repo, "--key-file", key).out, "\n"))
+	require.Zero(t, locus(t, env, "backup", "create", repo, "--init", "--key-file", key).code)
+	locus(t, env, "backup", "create", repo).fails(t, "its backups are encrypted: name the key file with --key-file")
+	locus(t, env, "backup", "create", repo, "--key-file", other).fails(t, "its backups are encrypted with another key file")
+	require.Zero(t, locus(t, env, "backup", "create", repo, "--key-file", key).code)
+	require.Equal(t, 3, strings.Count(locus(t, nil, "backup", "list", repo, "--key-file", key).out, "\n"))
 
 	open := filepath.Join(dir, "open") // made without a key file
-	require.Zero(t, cli(t, env, "backup", "create", open, "--init").code)
-	sealed := strings.Fields(cli(t, env, "backup", "create", open, "--key-file", key).out)[1]
-	got := cli(t, env, "backup", "create", open, "--keep", "1")
+	require.Zero(t, locus(t, env, "backup", "create", open, "--init").code)
+	sealed := strings.Fields(locus(t, env, "backup", "create", open, "--key-file", key).out)[1]
+	got := locus(t, env, "backup", "create", open, "--keep", "1")
 	require.Zero(t, got.code)
 	require.Contains(t, got.err, "these backups can't be read, so they are neither counted nor deleted: "+sealed+"\n")
 	require.Contains(t, got.err, "deleted 1 older backup")
@@ -136,7 +138,7 @@ func TestWrongRepositories(t *testing.T) {
 		{"verify " + dir + " x", 1, "there is no repository in " + dir},
 		{"delete " + dir, 2, "locus backup delete REPO ID..."},
 	} {
-		got := cli(t, env, append([]string{"backup"}, strings.Fields(c.args)...)...)
+		got := locus(t, env, append([]string{"backup"}, strings.Fields(c.args)...)...)
 		got.fails(t, c.want)
 		require.Equal(t, c.code, got.code, c.args)
 	}
@@ -154,13 +156,13 @@ func TestKilledBackup(t *testing.T) {
 	for i := 100; i < 200; i++ {
 		splits = append(splits, fmt.Sprint(i))
 	}
-	cli(t, env, "keyspace", "create", "many", "--split-at", strings.Join(splits, ","))
+	locus(t, env, "keyspace", "create", "many", "--split-at", strings.Join(splits, ","))
 	var lines strings.Builder
 	for _, key := range splits {
 		fmt.Fprintf(&lines, "%s\t%s\n", key, key)
 	}
-	cliWith(t, lines.String(), env, "put", "-", "-k", "many")
-	var all []backupJSON
+	locusWith(t, lines.String(), env, "put", "-", "-k", "many")
+	var all []backupcmd.BackupJSON
 	killed := func(flags ...string) {
 		all = nil
 		create := exec.Command(os.Args[0], append([]string{"backup", "create", repo}, flags...)...)
@@ -172,13 +174,13 @@ func TestKilledBackup(t *testing.T) {
 		}, time.Minute, time.Microsecond)
 		require.NoError(t, create.Process.Kill())
 		require.Error(t, create.Wait())
-		require.NoError(t, json.Unmarshal([]byte(cli(t, nil, "backup", "list", repo, "-o", "json").out), &all))
+		require.NoError(t, json.Unmarshal([]byte(locus(t, nil, "backup", "list", repo, "-o", "json").out), &all))
 		require.Len(t, all, 1)
 		require.False(t, all[0].Complete)
 	}
 	holds := func() uint64 {
-		var status statusJSON
-		require.NoError(t, json.Unmarshal([]byte(cli(t, env, "status", "-o", "json").out), &status))
+		var status admincmd.StatusJSON
+		require.NoError(t, json.Unmarshal([]byte(locus(t, env, "status", "-o", "json").out), &status))
 		return status.Holds
 	}
 	for delay := range 15 { // a backup that is interrupted while it begins leaves nothing that can't be found
@@ -190,9 +192,9 @@ func TestKilledBackup(t *testing.T) {
 		require.NoError(t, create.Process.Signal(syscall.SIGTERM))
 		_ = create.Wait() // it may have been complete
 		if holds() > 0 {
-			require.NoError(t, json.Unmarshal([]byte(cli(t, nil, "backup", "list", early, "-o", "json").out), &all))
+			require.NoError(t, json.Unmarshal([]byte(locus(t, nil, "backup", "list", early, "-o", "json").out), &all))
 			require.Len(t, all, 1, "interrupted after %d ms", 20*delay)
-			require.Zero(t, cli(t, env, "backup", "delete", early, all[0].ID).code)
+			require.Zero(t, locus(t, env, "backup", "delete", early, all[0].ID).code)
 			require.Zero(t, holds())
 		}
 	}
@@ -200,15 +202,15 @@ func TestKilledBackup(t *testing.T) {
 	require.EqualValues(t, 1, holds())
 	nowhere, err := child.FreeAddress("127.0.0.1")
 	require.NoError(t, err)
-	cli(t, map[string]string{"LOCUS_ADDR": nowhere}, "backup", "delete", repo, all[0].ID).fails(t, "name a node of that cluster with --addr")
-	require.Zero(t, cli(t, env, "backup", "delete", repo, all[0].ID).code, "the backup is still there, and tells the hold")
+	locus(t, map[string]string{"LOCUS_ADDR": nowhere}, "backup", "delete", repo, all[0].ID).fails(t, "name a node of that cluster with --addr")
+	require.Zero(t, locus(t, env, "backup", "delete", repo, all[0].ID).code, "the backup is still there, and tells the hold")
 	require.Zero(t, holds())
 	killed()
-	cli(t, nil, "backup", "verify", repo, all[0].ID).fails(t, "it is incomplete")
-	var done backupJSON
-	got := cli(t, env, "backup", "create", repo, "--resume", all[0].ID, "-o", "json")
+	locus(t, nil, "backup", "verify", repo, all[0].ID).fails(t, "it is incomplete")
+	var done backupcmd.BackupJSON
+	got := locus(t, env, "backup", "create", repo, "--resume", all[0].ID, "-o", "json")
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done), got.err)
 	require.Equal(t, all[0].ID, done.ID)
 	require.EqualValues(t, 100, done.Records)
-	require.Zero(t, cli(t, nil, "backup", "verify", repo, all[0].ID).code)
+	require.Zero(t, locus(t, nil, "backup", "verify", repo, all[0].ID).code)
 }

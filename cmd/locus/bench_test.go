@@ -17,43 +17,45 @@ import (
 	"github.com/locuskv/locus/bench/functions"
 	loadgen "github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/sidebyside"
+	"github.com/locuskv/locus/cmd/locus/internal/benchcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/testflag"
 )
 
 func TestBench(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	a := cli(t, env, "bench", "load", "-k", "bench", "--ranges", "3", "--keys", "500")
+	a := locus(t, env, "bench", "load", "-k", "bench", "--ranges", "3", "--keys", "500")
 	require.Empty(t, a.err)
 	require.Regexp(t, `^loaded 500 keys with values of 128 B into bench in .*/s\n$`, a.out)
 
-	a = cli(t, env, "bench", "load", "-k", "bench", "--keys", "500", "-o", "json")
+	a = locus(t, env, "bench", "load", "-k", "bench", "--keys", "500", "-o", "json")
 	var l loadgen.Loaded
 	require.NoError(t, json.Unmarshal([]byte(a.out), &l), a.out)
 	require.Equal(t, 500, l.Keys)
 
 	run := []string{"bench", "run", "-k", "bench", "--keys", "500", "--clients", "4", "--duration", "100ms", "--warmup", "0s", "--workload"}
-	a = cli(t, env, append(run, "mix")...)
+	a = locus(t, env, append(run, "mix")...)
 	require.Empty(t, a.err)
 	require.Contains(t, a.out, "mix on locus: 4 clients, closed loop, 500 keys chosen uniform, values of 128 B; 100 ms measured after 0 µs\n"+
 		"durability: acknowledged after fsync")
 	require.Regexp(t, `(?m)^ +ops +ops/s +mean +p50 `, a.out)
 	require.Contains(t, a.out, "\nerrors: none\n")
 
-	a = cli(t, env, append(run, "counter", "-o", "json")...)
+	a = locus(t, env, append(run, "counter", "-o", "json")...)
 	var r loadgen.Report
 	require.NoError(t, json.Unmarshal([]byte(a.out), &r), a.out)
 	require.Equal(t, "locus", r.Target)
 	require.True(t, r.Counter.Exact)
 
 	t.Run("missing keys are told", func(t *testing.T) {
-		a := cli(t, env, append(run, "get", "--keys", "100000", "--duration", "1s")...) // the keyspace holds one of 200 keys
+		a := locus(t, env, append(run, "get", "--keys", "100000", "--duration", "1s")...) // the keyspace holds one of 200 keys
 		require.Zero(t, a.code)
 		require.Contains(t, a.out, "× get: not found, for example: a loaded key is not there")
 	})
 	t.Run("missing keyspace", func(t *testing.T) {
-		cli(t, env, "bench", "run", "-k", "nowhere", "--workload", "get").fails(t, "nowhere")
-		cli(t, env, "bench", "load", "-k", "nowhere", "--keys", "1").fails(t, "nowhere")
+		locus(t, env, "bench", "run", "-k", "nowhere", "--workload", "get").fails(t, "nowhere")
+		locus(t, env, "bench", "load", "-k", "nowhere", "--keys", "1").fails(t, "nowhere")
 	})
 }
 
@@ -85,7 +87,7 @@ func TestBenchWrongUse(t *testing.T) {
 			if !strings.Contains(line, "--addr") {
 				args = append(args, "--addr", "127.0.0.1:1")
 			}
-			a := cli(t, nil, args...)
+			a := locus(t, nil, args...)
 			require.NotZero(t, a.code)
 			require.Empty(t, a.out)
 			require.Contains(t, a.err, want)
@@ -100,14 +102,14 @@ func TestBenchFunctions(t *testing.T) {
 	}
 	t.Parallel()
 	dir := t.TempDir()
-	a := cli(t, nil, "bench", "functions", "--quick", "--rows", "cached,memory", "--dir", dir)
+	a := locus(t, nil, "bench", "functions", "--quick", "--rows", "cached,memory", "--dir", dir)
 	require.Zero(t, a.code, a.err)
 	require.Regexp(t, `(?m)^ +\d+s  cached, alone: `, a.err)
 	require.Contains(t, a.out, "\n--quick: these numbers mean nothing\n")
 	require.Regexp(t, `(?m)^ +guest in C, metered +[\d,]+ +[\d,]+ +[\d,]+ +records/s$`, a.out)
 	require.Regexp(t, `(?m)^ +guest in C +at most 300,000 bytes +-?[\d,]+ bytes +(met|missed)$`, a.out)
 
-	a = cli(t, nil, "bench", "functions", "--quick", "--records", "2000", "--rows", "cached", "--rounds", "2", "-o", "json", "--dir", dir)
+	a = locus(t, nil, "bench", "functions", "--quick", "--records", "2000", "--rows", "cached", "--rounds", "2", "-o", "json", "--dir", dir)
 	require.Zero(t, a.code, a.err)
 	var r functions.Report
 	require.NoError(t, json.Unmarshal([]byte(a.out), &r), a.out)
@@ -126,7 +128,7 @@ func TestBenchWithoutSource(t *testing.T) {
 		t.Skip("the go tool is not in PATH")
 	}
 	t.Chdir(t.TempDir())
-	cli(t, nil, "bench", "run", "--workload", "put", "--target", "etcd").fails(t, "run this in its folder, or give a built one with --peers-bin")
+	locus(t, nil, "bench", "run", "--workload", "put", "--target", "etcd").fails(t, "run this in its folder, or give a built one with --peers-bin")
 }
 
 // fakeEtcd is a helper that prints the reports of bench/peers without measuring anything, so that this module needs no
@@ -225,8 +227,8 @@ func TestBenchPeers(t *testing.T) {
 	require.Len(t, c.Loads, 3)
 
 	var text strings.Builder
-	s := &app{streams: streams{out: &text}}
-	require.NoError(t, s.printComparison(&c))
+	s := &cli.Env{Streams: cli.Streams{Out: &text}}
+	require.NoError(t, benchcmd.PrintComparison(s, &c))
 	require.Contains(t, text.String(), "etcd fake: fake fsync\n")
 	require.Contains(t, text.String(), "errors of etcd, puts, 4 clients: 14 × put: overloaded, for example: too much\n")
 	require.Equal(t, 1, strings.Count(text.String(), "errors of etcd, puts"), "rows that differ in the ranges share etcd's")

@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	watchbench "github.com/locuskv/locus/bench/watch"
+	"github.com/locuskv/locus/cmd/locus/internal/benchcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 // TestBenchWatch measures every row briefly. The tests of bench/peers run the workloads on etcd.
@@ -37,6 +39,6 @@ func TestBenchWatch(t *testing.T) {
 		}
 	}
 	var text strings.Builder
-	require.NoError(t, (&app{streams: streams{out: &text}}).printWatchReport(&r))
+	require.NoError(t, benchcmd.PrintWatchReport(&cli.Env{Streams: cli.Streams{Out: &text}}, &r))
 	require.Contains(t, text.String(), "acknowledgement to delivery")
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/benchcmd"
 )
 
 // TestCheck runs every fault against a cluster for a few seconds, and checks that no process and no file is left.
@@ -26,7 +28,7 @@ func TestCheck(t *testing.T) {
 	out, err := io.ReadAll(p.out)
 	require.NoError(t, err)
 	require.NoError(t, p.Wait(), "%s%s", out, p.err.String())
-	var s checkJSON
+	var s benchcmd.CheckJSON
 	require.NoError(t, json.Unmarshal(out, &s))
 	require.True(t, s.OK)
 	require.NotEmpty(t, s.Faults)

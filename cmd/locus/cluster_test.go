@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
 	"github.com/locuskv/locus/examples/flights"
 )
 
@@ -22,13 +24,13 @@ import (
 func TestKeysAndValues(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 
 	do("get greeting").fails(t, "key not found")
 	require.Equal(t, "key not found\n", do("get greeting").err)
 	do("put greeting hello").is(t, "")
 	do("get greeting").is(t, "hello\n")
-	cli(t, env, "put", "greeting", "hello\nworld").is(t, "")
+	locus(t, env, "put", "greeting", "hello\nworld").is(t, "")
 	do("get greeting").is(t, "hello\nworld\n")
 	do("delete greeting").is(t, "")
 	do("delete greeting").is(t, "")
@@ -69,18 +71,18 @@ func TestKeysAndValues(t *testing.T) {
 func TestTimeToLive(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "put", "session", "x", "--ttl", "1h").is(t, "")
+	locus(t, env, "put", "session", "x", "--ttl", "1h").is(t, "")
 	var item struct{ Expires time.Time }
-	require.NoError(t, json.Unmarshal([]byte(cli(t, env, "get", "session", "-o", "json").out), &item))
+	require.NoError(t, json.Unmarshal([]byte(locus(t, env, "get", "session", "-o", "json").out), &item))
 	require.WithinDuration(t, time.Now().Add(time.Hour), item.Expires, time.Minute)
-	cli(t, env, "put", "gone", "x", "--ttl", "1ms").is(t, "")
-	require.Eventually(t, func() bool { return cli(t, env, "get", "gone").err == "key not found\n" }, time.Minute, time.Millisecond)
+	locus(t, env, "put", "gone", "x", "--ttl", "1ms").is(t, "")
+	require.Eventually(t, func() bool { return locus(t, env, "get", "gone").err == "key not found\n" }, time.Minute, time.Millisecond)
 }
 
 func TestKeyspacesAndRanges(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 
 	a := do("keyspace create flights --split-at K,D")
 	require.Zero(t, a.code, a.err)
@@ -110,9 +112,9 @@ func TestKeyspacesAndRanges(t *testing.T) {
 
 	// The keyspace comes from the environment.
 	in := map[string]string{"LOCUS_ADDR": env["LOCUS_ADDR"], "LOCUS_KEYSPACE": "flights"}
-	cli(t, in, "put", "LAS", "x").is(t, "")
-	cli(t, env, "get", "LAS", "-k", "flights").is(t, "x\n")
-	cli(t, env, "get", "LAS").fails(t, "key not found")
+	locus(t, in, "put", "LAS", "x").is(t, "")
+	locus(t, env, "get", "LAS", "-k", "flights").is(t, "x\n")
+	locus(t, env, "get", "LAS").fails(t, "key not found")
 
 	split := do("range split -k flights --at S")
 	require.Zero(t, split.code, split.err)
@@ -145,17 +147,17 @@ func TestKeyspacesAndRanges(t *testing.T) {
 func TestStatusAndNodes(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	a := cli(t, env, "status", "--wait")
+	a := locus(t, env, "status", "--wait")
 	require.Zero(t, a.code, a.err)
 	require.Contains(t, a.out, "state      healthy\nnodes      1 live, 0 suspect, 0 dead\n")
 	var st struct {
 		Healthy    bool
 		Live_Nodes uint64
 	}
-	require.NoError(t, json.Unmarshal([]byte(cli(t, env, "status", "-o", "json").out), &st))
+	require.NoError(t, json.Unmarshal([]byte(locus(t, env, "status", "-o", "json").out), &st))
 	require.True(t, st.Healthy)
 	require.EqualValues(t, 1, st.Live_Nodes)
-	nodes := cli(t, env, "node", "list").out
+	nodes := locus(t, env, "node", "list").out
 	require.Contains(t, nodes, env["LOCUS_ADDR"])
 	require.Contains(t, nodes, "up")
 
@@ -165,19 +167,19 @@ func TestStatusAndNodes(t *testing.T) {
 	defer func() { require.NoError(t, db.Close()) }()
 	held, err := db.Snapshot(t.Context(), client.Hold(time.Minute))
 	require.NoError(t, err)
-	require.Contains(t, cli(t, env, "status").out, "\nholds      1, the oldest at "+held.Timestamp().String())
+	require.Contains(t, locus(t, env, "status").out, "\nholds      1, the oldest at "+held.Timestamp().String())
 	require.NoError(t, held.Close())
-	require.NotContains(t, cli(t, env, "status").out, "holds")
+	require.NotContains(t, locus(t, env, "status").out, "holds")
 }
 
 func TestFunctions(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 
 	do("fn call square 5").is(t, "25\n")
 	do("fn call square nine").fails(t, `argument "nine" is not JSON`)
-	cli(t, env, "fn", "call", "square", `"nine"`).fails(t, "square")
+	locus(t, env, "fn", "call", "square", `"nine"`).fails(t, "square")
 	do("fn call counter --key visits 1").is(t, "1\n")
 	do("fn call counter --key visits 10 --dry-run").is(t, "11\nput\tvisits\t11\n")
 	do("get visits").is(t, "1\n")
@@ -190,17 +192,17 @@ func TestFunctions(t *testing.T) {
 	require.Equal(t, []struct{ Key, Value string }{{"visits", "11"}}, dry.Writes)
 	do("fn call counter --key visits 10").is(t, "11\n")
 	do("get visits").is(t, "11\n")
-	cli(t, env, "fn", "run", "find", `"11"`, "--stream").is(t, "\"visits\"\n")
-	cli(t, env, "fn", "run", "find", `"11"`).fails(t, "its outputs are streamed")
+	locus(t, env, "fn", "run", "find", `"11"`, "--stream").is(t, "\"visits\"\n")
+	locus(t, env, "fn", "run", "find", `"11"`).fails(t, "its outputs are streamed")
 	do("fn call nothere 1").fails(t, `"nothere"`)
 
 	file := filepath.Join(t.TempDir(), "flights.wasm")
 	require.NoError(t, os.WriteFile(file, flights.Module, 0o600))
-	a := cli(t, env, "fn", "register", flights.FunctionName, file)
+	a := locus(t, env, "fn", "register", flights.FunctionName, file)
 	require.Zero(t, a.code, a.err)
 	require.Equal(t, "registered flights-delays version 1 (range, 2.3 MB)\n", a.out)
 	require.NoError(t, os.WriteFile(file, []byte("not wasm"), 0o600))
-	bad := cli(t, env, "fn", "register", "broken", file)
+	bad := locus(t, env, "fn", "register", "broken", file)
 	require.Equal(t, 1, bad.code)
 	require.Equal(t, 1, strings.Count(bad.err, "\n"), "one line: %q", bad.err)
 
@@ -215,25 +217,25 @@ func TestExplain(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	for i := range 20 {
-		require.Zero(t, cli(t, env, "put", fmt.Sprintf("k%02d", i), `{"delay":3}`).code)
+		require.Zero(t, locus(t, env, "put", fmt.Sprintf("k%02d", i), `{"delay":3}`).code)
 	}
-	a := cli(t, env, "fn", "run", "find", `"delay"`, "--stream", "--explain")
+	a := locus(t, env, "fn", "run", "find", `"delay"`, "--stream", "--explain")
 	require.Zero(t, a.code, a.err)
 	require.Equal(t, 20, strings.Count(a.out, "\n"), a.out)
 	require.Regexp(t, `(?s)^plan: 1 range at \d+\.\d+, about \d+ records and [\d,]+ fuel, by a sample of 20 records of 1 range\n  +range +leaseholder +records +size\n  +r\d+ +s1 +~\d+ +~\d+ k?B\n`+
 		`took:\n  +range +store +records .*\n +r\d+ +s1 +20 .* 1 +0\n +all +20 .* 1 +0\n$`, a.err)
-	a = cli(t, env, "fn", "run", "find", `"delay"`, "--stream", "--explain", "--prefix", "k0", "-o", "json")
+	a = locus(t, env, "fn", "run", "find", `"delay"`, "--stream", "--explain", "--prefix", "k0", "-o", "json")
 	require.Zero(t, a.code, a.err)
 	require.Equal(t, 10, strings.Count(a.out, "\n"), a.out)
 	lines := strings.Split(strings.TrimSpace(a.err), "\n")
 	require.Len(t, lines, 2, a.err)
-	var plan struct{ Plan planJSON }
+	var plan struct{ Plan fncmd.PlanJSON }
 	require.NoError(t, json.Unmarshal([]byte(lines[0]), &plan))
 	require.Len(t, plan.Plan.Ranges, 1)
 	require.True(t, plan.Plan.Ranges[0].Part)
 	require.EqualValues(t, 1, plan.Plan.Ranges[0].Leaseholder)
 	require.EqualValues(t, 10, plan.Plan.Sample.Records)
-	var took struct{ Took []tookJSON }
+	var took struct{ Took []fncmd.TookJSON }
 	require.NoError(t, json.Unmarshal([]byte(lines[1]), &took))
 	require.Len(t, took.Took, 1)
 	require.EqualValues(t, 10, took.Took[0].Records)
@@ -245,15 +247,15 @@ func TestExplain(t *testing.T) {
 func TestResume(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	require.Zero(t, cli(t, env, "keyspace", "create", "r", "--split-at", "c,e").code)
+	require.Zero(t, locus(t, env, "keyspace", "create", "r", "--split-at", "c,e").code)
 	for _, k := range []string{"a", "b", "c", "d", "e"} {
-		require.Zero(t, cli(t, env, "put", k, "some text", "-k", "r").code)
+		require.Zero(t, locus(t, env, "put", k, "some text", "-k", "r").code)
 	}
 	file := filepath.Join(t.TempDir(), "where")
 	again := func(w io.Writer) (int, string) {
 		var errs bytes.Buffer
 		code := run(t.Context(), []string{"fn", "run", "find", `"text"`, "--stream", "--key-order", "-k", "r", "--resume", file},
-			streams{in: strings.NewReader(""), out: w, err: &errs, getenv: func(k string) string { return env[k] }})
+			cli.Streams{In: strings.NewReader(""), Out: w, Err: &errs, Getenv: func(k string) string { return env[k] }})
 		return code, errs.String()
 	}
 	// The output fails at the fourth line: after the first page, in the middle of the second.
@@ -262,9 +264,9 @@ func TestResume(t *testing.T) {
 	require.Equal(t, 1, code, errs)
 	require.Equal(t, "\"a\"\n\"b\"\n\"c\"\n", first.String())
 	require.FileExists(t, file)
-	require.Zero(t, cli(t, env, "put", "f", "some text", "-k", "r").code)
+	require.Zero(t, locus(t, env, "put", "f", "some text", "-k", "r").code)
 
-	cli(t, env, "fn", "run", "find", `"other"`, "--stream", "--key-order", "-k", "r", "--resume", file).fails(t, "of another argument")
+	locus(t, env, "fn", "run", "find", `"other"`, "--stream", "--key-order", "-k", "r", "--resume", file).fails(t, "of another argument")
 	var rest bytes.Buffer
 	code, errs = again(&rest)
 	require.Zero(t, code, errs)
@@ -277,8 +279,8 @@ func TestResume(t *testing.T) {
 	require.NoFileExists(t, file)
 
 	require.NoError(t, os.WriteFile(file, []byte("junk"), 0o600))
-	cli(t, env, "fn", "run", "find", `"text"`, "--stream", "-k", "r", "--resume", file).fails(t, "is no file that --resume has written")
-	cli(t, env, "fn", "run", "find", "--key-order").fails(t, "--key-order goes with --stream")
+	locus(t, env, "fn", "run", "find", `"text"`, "--stream", "-k", "r", "--resume", file).fails(t, "is no file that --resume has written")
+	locus(t, env, "fn", "run", "find", "--key-order").fails(t, "--key-order goes with --stream")
 }
 
 // brokenPipe accepts three lines and fails then.
@@ -295,7 +297,7 @@ func (b *brokenPipe) Write(p []byte) (int, error) {
 func TestFunctionVersions(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 	module, err := os.ReadFile(filepath.Join("..", "..", "examples", "guests", "c", "fieldsum.wasm"))
 	require.NoError(t, err)
 	var files []string
@@ -319,9 +321,9 @@ node s1: version 1, 2, 3 compiled
 
 	do("fn stats sum").is(t, "name  version  calls  parts  errors  fuel  time  records read  bytes read  records written  bytes written\n")
 	do("put k {\"delay\":2}").is(t, "")
-	cli(t, env, "fn", "run", "sum@3", `"delay"`).is(t, `{"count":1,"sum":2}`+"\n")
-	cli(t, env, "fn", "run", "sum@3", `"delay"`, "--version", "2").fails(t, `"sum@3" and --version 2 name two versions`)
-	cli(t, env, "fn", "run", "sum@3", `7`).fails(t, "sum")
+	locus(t, env, "fn", "run", "sum@3", `"delay"`).is(t, `{"count":1,"sum":2}`+"\n")
+	locus(t, env, "fn", "run", "sum@3", `"delay"`, "--version", "2").fails(t, `"sum@3" and --version 2 name two versions`)
+	locus(t, env, "fn", "run", "sum@3", `7`).fails(t, "sum")
 	// On a slow machine a part of the run may be split, or its records may be read twice. So only calls and errors are
 	// exact.
 	require.Regexp(t, `(?m)^sum +3 +2 +[2-9] +1 function +[\d,]+ +\S+ \S+ +[1-9] +\d+ B +0 +0 B$`, do("fn stats sum").out)
@@ -374,7 +376,7 @@ node s1: version 1, 2, 3 compiled
 	require.Contains(t, do("fn describe square").out, "node s1: native\n")
 	do("fn remove sum").is(t, "")
 	do("fn describe sum").fails(t, `function "sum" not found`)
-	cli(t, env, "fn", "run", "sum", `"delay"`).fails(t, `function "sum" not found`)
+	locus(t, env, "fn", "run", "sum", `"delay"`).fails(t, `function "sum" not found`)
 	do("fn rollback square").fails(t, "native")
 }
 
@@ -395,28 +397,28 @@ func TestImport(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, z.Close())
 
-	require.Zero(t, cli(t, env, "keyspace", "create", "flights", "--split-at", "K").code)
-	a := cli(t, env, "import", write("f.csv.gz", zipped.String()), "-k", "flights", "--key", "origin/date:10/seq")
+	require.Zero(t, locus(t, env, "keyspace", "create", "flights", "--split-at", "K").code)
+	a := locus(t, env, "import", write("f.csv.gz", zipped.String()), "-k", "flights", "--key", "origin/date:10/seq")
 	require.Zero(t, a.code, a.err)
 	require.Regexp(t, `^imported 3 records \(\d+ B\) into flights in .+/s\n$`, a.out)
-	cli(t, env, "scan", "-k", "flights").is(t, ""+
+	locus(t, env, "scan", "-k", "flights").is(t, ""+
 		`ATL/2001-01-02/0000`+"\t"+`{"date":"2001-01-02T00:01","delay":-5,"distance":100,"origin":"ATL","destination":"PHL"}`+"\n"+
 		`LAS/2001-01-01/0000`+"\t"+`{"date":"2001-01-01T00:01","delay":10,"distance":100,"origin":"LAS","destination":"PHL"}`+"\n"+
 		`LAS/2001-01-01/0001`+"\t"+`{"date":"2001-01-01T00:02","delay":30,"distance":100,"origin":"LAS","destination":"PHL"}`+"\n")
 
-	require.Zero(t, cli(t, env, "fn", "register", flights.FunctionName, write("f.wasm", string(flights.Module))).code)
-	cli(t, env, "fn", "run", flights.FunctionName, "-k", "flights").is(t,
+	require.Zero(t, locus(t, env, "fn", "register", flights.FunctionName, write("f.wasm", string(flights.Module))).code)
+	locus(t, env, "fn", "run", flights.FunctionName, "-k", "flights").is(t,
 		`[{"origin":"ATL","flights":1,"mean_delay":-5,"delayed_share":0,"p95":-5},`+
 			`{"origin":"LAS","flights":2,"mean_delay":20,"delayed_share":0.5,"p95":30}]`+"\n")
-	cli(t, env, "fn", "run", flights.FunctionName, "-k", "flights", "--prefix", "ATL/").is(t,
+	locus(t, env, "fn", "run", flights.FunctionName, "-k", "flights", "--prefix", "ATL/").is(t,
 		`[{"origin":"ATL","flights":1,"mean_delay":-5,"delayed_share":0,"p95":-5}]`+"\n")
 
-	in := cliWith(t, "{\"id\":\"x\",\"n\":1}\n{\"id\":\"y\",\"n\":2}\n", env, "import", "-", "--key", "id", "-o", "json")
+	in := locusWith(t, "{\"id\":\"x\",\"n\":1}\n{\"id\":\"y\",\"n\":2}\n", env, "import", "-", "--key", "id", "-o", "json")
 	require.Zero(t, in.code, in.err)
 	require.Contains(t, in.out, `"records": 2`)
-	cli(t, env, "get", "y").is(t, `{"id":"y","n":2}`+"\n")
+	locus(t, env, "get", "y").is(t, `{"id":"y","n":2}`+"\n")
 
-	cliWith(t, "{\"id\":\"z\"}\n{}\n", env, "import", "-", "--key", "id").fails(t, `after 1 records: record 2: no field "id"`)
-	cliWith(t, "a\n1\n", env, "import", "-", "--key", "b").fails(t, `record 1: no field "b"`)
-	cli(t, env, "import", write("g.csv", "a\n1\n"), "--key", "a", "-k", "nothere").fails(t, `keyspace "nothere" does not exist`)
+	locusWith(t, "{\"id\":\"z\"}\n{}\n", env, "import", "-", "--key", "id").fails(t, `after 1 records: record 2: no field "id"`)
+	locusWith(t, "a\n1\n", env, "import", "-", "--key", "b").fails(t, `record 1: no field "b"`)
+	locus(t, env, "import", write("g.csv", "a\n1\n"), "--key", "a", "-k", "nothere").fails(t, `keyspace "nothere" does not exist`)
 }

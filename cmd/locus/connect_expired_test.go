@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 // TestExpiredClientCertificate: the command line reports an expired certificate itself, because nodes only close the
@@ -31,8 +32,8 @@ func TestExpiredClientCertificate(t *testing.T) {
 	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
 	require.NoError(t, os.WriteFile(file, both, 0o600))
 
-	var s app
-	s.tls.cert, s.tls.key = file, file
-	o := client.Options{Addrs: []string{"127.0.0.1:1"}, TLSFiles: s.clientTLS()}
+	var s cli.Env
+	s.TLS.Cert, s.TLS.Key = file, file
+	o := client.Options{Addrs: []string{"127.0.0.1:1"}, TLSFiles: s.ClientTLS()}
 	require.ErrorContains(t, o.Validate(), "alice.pem expired at ")
 }

@@ -168,8 +168,8 @@ func TestDemoKept(t *testing.T) {
 	addr := regexp.MustCompile(`export LOCUS_ADDR=(\S+)`).FindStringSubmatch(text)
 	require.NotNil(t, addr, text)
 	env := map[string]string{"LOCUS_ADDR": addr[1]}
-	cli(t, env, "get", "visits").is(t, "3200\n")
-	require.Contains(t, cli(t, env, "status", "--wait").out, "3 live")
+	locus(t, env, "get", "visits").is(t, "3200\n")
+	require.Contains(t, locus(t, env, "status", "--wait").out, "3 live")
 
 	for _, pid := range pids {
 		require.True(t, alive(pid))

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/querycmd"
 )
 
 func TestDescribe(t *testing.T) {
@@ -19,9 +21,9 @@ func TestDescribe(t *testing.T) {
 		"a:2": `{"shop":"y","unit-price":4.5}`,
 		"b:1": "text",
 	} {
-		require.Zero(t, cli(t, env, "put", key, value).code)
+		require.Zero(t, locus(t, env, "put", key, value).code)
 	}
-	a := cli(t, env, "keyspace", "describe", "default")
+	a := locus(t, env, "keyspace", "describe", "default")
 	require.Regexp(t, `^default: 3 records, 1\d\d B, in 1 range
 looked at all of them
 
@@ -39,11 +41,11 @@ paid                   33%  null
 parts of keys are between ':': locus query --delimiter ":"
 $`, a.out)
 	require.Empty(t, a.err)
-	require.Contains(t, cli(t, env, "keyspace", "describe", "default", "-o", "csv").out, "\"value[\"\"unit-price\"\"]\",2,\"integer 50%, number 50%\",3,4.5\n")
+	require.Contains(t, locus(t, env, "keyspace", "describe", "default", "-o", "csv").out, "\"value[\"\"unit-price\"\"]\",2,\"integer 50%, number 50%\",3,4.5\n")
 
-	require.Zero(t, cli(t, env, "keyspace", "create", "empty").code)
-	cli(t, env, "keyspace", "describe", "empty").is(t, "empty: 0 records, 0 B, in 1 range\n")
-	cli(t, env, "keyspace", "describe", "nowhere").fails(t, `keyspace "nowhere" does not exist`)
+	require.Zero(t, locus(t, env, "keyspace", "create", "empty").code)
+	locus(t, env, "keyspace", "describe", "empty").is(t, "empty: 0 records, 0 B, in 1 range\n")
+	locus(t, env, "keyspace", "describe", "nowhere").fails(t, `keyspace "nowhere" does not exist`)
 }
 
 // TestDescribeSample: a large keyspace is described by a sample that is spread over all ranges, with range and with
@@ -60,12 +62,12 @@ func TestDescribeSample(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "records.csv")
 	require.NoError(t, os.WriteFile(file, []byte(b.String()), 0o600))
 	for name, how := range map[string][]string{"ordered": {"--split-at", "005000,014000"}, "hashed": {"--partition", "hash", "--split-into", "3"}} {
-		require.Zero(t, cli(t, env, append([]string{"keyspace", "create", name}, how...)...).code)
-		a := cli(t, env, "import", file, "-k", name, "--key", "id")
+		require.Zero(t, locus(t, env, append([]string{"keyspace", "create", name}, how...)...).code)
+		a := locus(t, env, "import", file, "-k", name, "--key", "id")
 		require.Zero(t, a.code, a.err)
-		a = cli(t, env, "keyspace", "describe", name, "-o", "json")
+		a = locus(t, env, "keyspace", "describe", name, "-o", "json")
 		require.Zero(t, a.code, a.err)
-		var d descriptionJSON
+		var d querycmd.DescriptionJSON
 		require.NoError(t, json.Unmarshal([]byte(a.out), &d))
 		require.False(t, d.Complete)
 		require.Equal(t, 3, d.Ranges)
@@ -78,6 +80,6 @@ func TestDescribeSample(t *testing.T) {
 		require.Less(t, n.Least, 1_000.0, name)
 		require.Greater(t, n.Greatest, 14_000.0, name)
 		require.Regexp(t, `^`+name+`: about 1\d,\d{3} records, \S+ kB, in 3 ranges\nlooked at [\d,]+ of them, at \d+ places: what follows is of this sample\n`,
-			cli(t, env, "keyspace", "describe", name).out)
+			locus(t, env, "keyspace", "describe", name).out)
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 // spoken matches command lines of Locus in the documentation: in code blocks, and between backquotes.
@@ -43,7 +45,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 
 // unknownIn returns the first word of a command line that should be a command or flag and does not exist.
 func unknownIn(words []string) string {
-	root := newRoot(&app{streams: streams{in: strings.NewReader(""), out: io.Discard, err: io.Discard, getenv: func(string) string { return "" }}})
+	root := newRoot(&cli.Env{Streams: cli.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, Getenv: func(string) string { return "" }}})
 	root.InitDefaultCompletionCmd()
 	c := root
 	for len(words) > 0 && c.HasSubCommands() {

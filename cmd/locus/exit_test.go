@@ -2,8 +2,6 @@ package main
 
 import (
 	"bufio"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -16,18 +14,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
-
-func contextWithCancel(t *testing.T) (context.Context, context.CancelFunc) {
-	return context.WithCancel(t.Context())
-}
 
 // TestExitStatus: scripts rely on these numbers, which "locus --help" lists.
 func TestExitStatus(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "put", "a", "1").is(t, "")
+	locus(t, env, "put", "a", "1").is(t, "")
 	for line, want := range map[string]int{
 		"delete nothere":                         0,
 		"get a -k nothere":                       1,
@@ -48,27 +42,15 @@ func TestExitStatus(t *testing.T) {
 		"put a 2 --if-absent":                    4,
 		"get a --addr 127.0.0.1:1 --timeout .1s": 5,
 	} {
-		require.Equal(t, want, cli(t, env, strings.Fields(line)...).code, line)
+		require.Equal(t, want, locus(t, env, strings.Fields(line)...).code, line)
 	}
 	// An empty key, as from an unset variable, and one wrong key among several: no node is asked.
 	for _, args := range [][]string{{"put", "", "x"}, {"get", ""}, {"delete", "a", ""}, {"get", "--hex", "61", "xy"}, {"delete", "--hex", "61", "xy"}} {
-		require.Equal(t, statusUsage, cli(t, env, args...).code, args)
+		require.Equal(t, cli.StatusUsage, locus(t, env, args...).code, args)
 	}
-	cli(t, env, "get", "a").is(t, "1\n")
-	late := &timeoutError{cause: context.DeadlineExceeded}
-	for want, errs := range map[int][]error{
-		1:   {errors.New("x"), &client.KeyspaceNotFoundError{}},
-		5:   {late, fmt.Errorf("after 3 records: %w", &client.UnavailableError{}), &client.SpanUnavailableError{Cause: errors.New("x")}},
-		6:   {&client.AmbiguousError{Cause: &client.UnavailableError{}}, &timeoutError{cause: &client.AmbiguousError{Cause: context.DeadlineExceeded}}, client.ErrSessionExpired},
-		130: {errInterrupted, &interruption{syscall.SIGINT}},
-		143: {&interruption{syscall.SIGTERM}},
-	} {
-		for _, err := range errs {
-			require.Equal(t, want, exitStatus(err), "%v", err)
-		}
-	}
-	help := cli(t, nil, "--help").out
-	for _, n := range []int{0, statusFailed, statusUsage, statusNotFound, statusCondition, statusUnavailable, statusUnknown, 130} {
+	locus(t, env, "get", "a").is(t, "1\n")
+	help := locus(t, nil, "--help").out
+	for _, n := range []int{0, cli.StatusFailed, cli.StatusUsage, cli.StatusNotFound, cli.StatusCondition, cli.StatusUnavailable, cli.StatusUnknown, 130} {
 		require.Regexp(t, fmt.Sprintf(`(?m)^  %d +\w`, n), help)
 	}
 }
@@ -118,7 +100,7 @@ func TestInterrupted(t *testing.T) {
 			begun := time.Now()
 			require.NoError(t, cmd.Process.Signal(c.signal))
 			require.Error(t, cmd.Wait())
-			require.Less(t, time.Since(begun), defaultTimeout/2)
+			require.Less(t, time.Since(begun), cli.DefaultTimeout/2)
 			require.Equal(t, c.status, shellStatus(cmd.ProcessState))
 			require.True(t, cmd.ProcessState.Sys().(syscall.WaitStatus).Signaled(), "so that a loop of a shell ends too")
 			require.Equal(t, "interrupted\n", errs.String())
@@ -132,7 +114,7 @@ func TestClosedPipe(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	for i := range 40 {
-		cliWith(t, strings.Repeat("x", 100_000), env, "put", fmt.Sprint(i), "-").is(t, "")
+		locusWith(t, strings.Repeat("x", 100_000), env, "put", fmt.Sprint(i), "-").is(t, "")
 	}
 	for _, form := range []string{"text", "json", "csv"} {
 		cmd := exec.Command(os.Args[0], "scan", "-o", form)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/exporter"
+	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
 )
 
 // TestExportIsOfOneTimestamp: the file has what a scan finds at the timestamp that the command reports, though the
@@ -21,7 +22,7 @@ import (
 func TestExportIsOfOneTimestamp(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "keyspace", "create", "busy", "--split-at", "m")
+	locus(t, env, "keyspace", "create", "busy", "--split-at", "m")
 	writing, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	db, err := client.Open(t.Context(), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
@@ -44,13 +45,13 @@ func TestExportIsOfOneTimestamp(t *testing.T) {
 	}()
 	for i := range 10 {
 		file := filepath.Join(t.TempDir(), "f")
-		var sum exportedJSON
-		got := cli(t, env, "export", file, "-k", "busy", "-o", "json")
+		var sum importcmd.ExportedJSON
+		got := locus(t, env, "export", file, "-k", "busy", "-o", "json")
 		require.NoError(t, json.Unmarshal([]byte(got.out), &sum), got.err)
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		require.Equal(t, int(sum.Records), strings.Count(string(text), "\n"))
-		cli(t, env, "scan", "-k", "busy", "-o", "json", "--consistency", "snapshot="+sum.Timestamp).is(t, string(text))
+		locus(t, env, "scan", "-k", "busy", "-o", "json", "--consistency", "snapshot="+sum.Timestamp).is(t, string(text))
 		require.Positive(t, sum.Records, i)
 	}
 	stop()
@@ -62,14 +63,14 @@ func TestExportToStandardOutput(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	for _, key := range []string{"a/1", "a/2", "b"} {
-		cli(t, env, "put", key, "value of "+key).is(t, "")
+		locus(t, env, "put", key, "value of "+key).is(t, "")
 	}
-	got := cli(t, env, "export", "-", "--prefix", "a/")
-	require.Equal(t, cli(t, env, "scan", "--prefix", "a/", "-o", "json").out, got.out)
+	got := locus(t, env, "export", "-", "--prefix", "a/")
+	require.Equal(t, locus(t, env, "scan", "--prefix", "a/", "-o", "json").out, got.out)
 	require.Regexp(t, `^exported 2 records \(30 B\) of default at timestamp \d+\.\d{5} in [\d.]+ .?s: [\d,]+/s\n$`, got.err)
-	got = cli(t, env, "export", "-", "--start", "b", "-o", "json")
-	require.Equal(t, cli(t, env, "get", "b", "-o", "json").out, got.out)
-	var sum exportedJSON
+	got = locus(t, env, "export", "-", "--start", "b", "-o", "json")
+	require.Equal(t, locus(t, env, "get", "b", "-o", "json").out, got.out)
+	var sum importcmd.ExportedJSON
 	require.NoError(t, json.Unmarshal([]byte(got.err), &sum))
 	require.EqualValues(t, 1, sum.Records)
 }
@@ -78,7 +79,7 @@ func TestExportToStandardOutput(t *testing.T) {
 func TestInterruptedExport(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "put", "a", "1").is(t, "")
+	locus(t, env, "put", "a", "1").is(t, "")
 	db, err := client.Open(t.Context(), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
 	require.NoError(t, err)
 	defer db.Close()
@@ -107,7 +108,7 @@ func TestInterruptedExport(t *testing.T) {
 	require.ErrorContains(t, err, "the export is incomplete")
 	require.Equal(t, "{\"incomplete\":\"it was interrupted\"}\n", out.String())
 
-	cli(t, env, "export", name, "-k", "none").fails(t, `keyspace "none" does not exist`)
+	locus(t, env, "export", name, "-k", "none").fails(t, `keyspace "none" does not exist`)
 	left, err = os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, left)
@@ -118,7 +119,7 @@ func TestInterruptedExport(t *testing.T) {
 func TestExportThatFailsAtOnce(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	failed := cli(t, env, "export", "-", "-k", "misspelt")
+	failed := locus(t, env, "export", "-", "-k", "misspelt")
 	require.NotZero(t, failed.code)
-	require.NotZero(t, cliWith(t, failed.out, env, "import", "-").code)
+	require.NotZero(t, locusWith(t, failed.out, env, "import", "-").code)
 }

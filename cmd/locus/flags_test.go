@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 var listReleased = flag.String("released", "", "the commit of a release: write testdata/commands-COMMIT.txt from the commands as they are")
@@ -19,7 +21,7 @@ var listReleased = flag.String("released", "", "the commit of a release: write t
 // exists, with the same shorthand and type.
 func TestReleasedCommands(t *testing.T) {
 	var lines []string
-	for _, c := range commands(newRoot(&app{})) {
+	for _, c := range commands(newRoot(&cli.Env{})) {
 		lines = append(lines, surface(c)...)
 	}
 	slices.Sort(lines)

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
 )
 
 // TestFnTestKeepsCompiledModules: "fn test" keeps a compiled module in the user's cache, which it bounds, unless
@@ -24,7 +27,7 @@ func TestFnTestKeepsCompiledModules(t *testing.T) {
 	}
 	test := func(variable string) {
 		t.Helper()
-		a := cli(t, map[string]string{compiledDirVariable: variable}, "fn", "test", guestModules+"c/square.wasm", "5")
+		a := locus(t, map[string]string{cli.CompiledDirVariable: variable}, "fn", "test", guestModules+"c/square.wasm", "5")
 		require.Empty(t, a.err)
 		require.Equal(t, "result   25\n", withoutFuel(t, a.out))
 	}
@@ -39,7 +42,7 @@ func TestFnTestKeepsCompiledModules(t *testing.T) {
 	old := filepath.Join(dir, "wazero-0", "old")
 	require.NoError(t, os.MkdirAll(filepath.Dir(old), 0o700))
 	require.NoError(t, os.WriteFile(old, nil, 0o600))
-	require.NoError(t, os.Truncate(old, maxUserCompiledBytes))
+	require.NoError(t, os.Truncate(old, fncmd.MaxUserCompiledBytes))
 	require.NoError(t, os.Chtimes(old, time.Time{}, time.Unix(1, 0)))
 	test("")
 	require.Equal(t, kept, modules(dir))

@@ -1,67 +1,17 @@
 package main
 
 import (
-	"maps"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
-
-// TestFnTestTakesScans: the records that "scan" and "get" write as JSON are those that a function is tested on, byte
-// for byte. The "key" of a binary key is only its display form.
-func TestFnTestTakesScans(t *testing.T) {
-	t.Parallel()
-	env := node(t)
-	want := map[string]string{
-		"visits":         "37",
-		"AT&T <a>":       `{"name":"AT&T","path":"C:\\x86"}`,
-		"tab\tbehind":    "a\tb\n",
-		`tab\x09same`:    `a\x09b`,
-		"not\xffUTF-8":   "\xff\x00",
-		"\x00\x00\x00\a": "",
-		"00ff":           "\u2028\ufffd",
-		"null":           "null",
-	}
-	for key, value := range want {
-		cliWith(t, value, env, "put", key, "-").is(t, "")
-	}
-	read := func(scan ...string) (map[string]string, string) {
-		file := cli(t, env, scan...)
-		require.Zero(t, file.code, file.err)
-		var errs strings.Builder
-		s := &app{streams: streams{in: strings.NewReader(file.out), err: &errs}}
-		data, err := s.trialRecords(trial{data: "-"})
-		require.NoError(t, err, scan)
-		got := map[string]string{}
-		for _, r := range data.records {
-			got[string(r.Key)] = string(r.Value)
-		}
-		return got, errs.String()
-	}
-	for _, scan := range [][]string{{"scan", "-o", "json"}, {"scan", "-o", "json", "--hex"}, {"get", "-o", "json", "visits", "not\xffUTF-8"}} {
-		wanted := maps.Clone(want)
-		if scan[0] == "get" {
-			maps.DeleteFunc(wanted, func(key, _ string) bool { return key != scan[3] && key != scan[4] })
-		}
-		got, errs := read(scan...)
-		require.Equal(t, wanted, got, scan)
-		require.Empty(t, errs)
-	}
-
-	cli(t, env, "delete", "not\xffUTF-8").is(t, "") // CSV is UTF-8 as a whole
-	delete(want, "not\xffUTF-8")
-	got, errs := read("scan", "-o", "csv")
-	require.Equal(t, want, got)
-	require.Empty(t, errs)
-}
 
 // TestFnTestExpiry: records of "locus scan -o json" live as long as they would in the cluster.
 func TestFnTestExpiry(t *testing.T) {
 	t.Parallel()
 	test := func(expires string) answer {
 		data := dataFile(t, `{"key":"n","value":"1","timestamp":"1.1","expires":"`+expires+`"}`, `{"key":"o","value":"1","timestamp":"1.1"}`)
-		return cli(t, nil, "fn", "test", guestModules+"go/counter.wasm", "5", "--data", data, "--key", "n")
+		return locus(t, nil, "fn", "test", guestModules+"go/counter.wasm", "5", "--data", data, "--key", "n")
 	}
 	a := test("2100-01-01T00:00:00Z")
 	require.Contains(t, a.out, "result   6\n")

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 // TestRightCommandIsNamed: a function that is called as another kind, or in another codec, than it has, is refused with
@@ -13,7 +15,7 @@ func TestRightCommandIsNamed(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	for name, module := range map[string]string{"agg": "c/fieldsum", "sum": "c/fixedsum", "pick": "go/find", "move": "c/transfer", "add": "go/counter"} {
-		require.Zero(t, cli(t, env, "fn", "register", name, guestModules+module+".wasm").code)
+		require.Zero(t, locus(t, env, "fn", "register", name, guestModules+module+".wasm").code)
 	}
 	for line, want := range map[string]string{
 		`call agg`:                    `; use "locus fn run"`,
@@ -32,13 +34,13 @@ func TestRightCommandIsNamed(t *testing.T) {
 		`run add 1`:                   `; use "locus fn call --key"`,
 		`run move x --raw`:            `; use "locus fn call --key"`,
 	} {
-		a := cli(t, env, append([]string{"fn"}, strings.Fields(line)...)...)
+		a := locus(t, env, append([]string{"fn"}, strings.Fields(line)...)...)
 		a.fails(t, want)
 		require.True(t, strings.HasSuffix(a.err, want+"\n"), "%s: %s", line, a.err)
-		require.Equal(t, statusFailed, a.code)
+		require.Equal(t, cli.StatusFailed, a.code)
 	}
 	for _, line := range []string{"run agg 7", "run agg@2 --stream", `call add "x" --key a`} { // failures for other reasons
-		a := cli(t, env, append([]string{"fn"}, strings.Fields(line)...)...)
+		a := locus(t, env, append([]string{"fn"}, strings.Fields(line)...)...)
 		require.NotZero(t, a.code)
 		require.NotContains(t, a.err, ";")
 	}

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
 )
 
 const guestModules = "../../examples/guests/"
@@ -48,13 +51,13 @@ func TestFnTest(t *testing.T) {
 		{[]string{guestModules + "go/counter.wasm", "2", "--key", "n", "--data", dataFile(t, "[", `{"key":"n","value":40}`, "]")}, "result   42\nwrote    n = 42\n"},
 		{[]string{guestModules + "go/find.wasm", `"Müller"`, "--encoding", "ansi", "--data", dataFile(t, "key,value", "n,M\xfcller")}, "output   \"n\"\nrecords  1 (24 B)\n"},
 	} {
-		a := cli(t, nil, append([]string{"fn", "test"}, c.args...)...)
+		a := locus(t, nil, append([]string{"fn", "test"}, c.args...)...)
 		require.Zero(t, a.code, "%v: %s", c.args, a.err)
 		require.Equal(t, c.want, withoutFuel(t, a.out), c.args)
 		require.Empty(t, a.err)
 	}
 
-	a := cli(t, nil, "fn", "test", transfer, "a b 30", "--group", "accounts/", "--data", accounts, "--output", "json")
+	a := locus(t, nil, "fn", "test", transfer, "a b 30", "--group", "accounts/", "--data", accounts, "--output", "json")
 	require.Zero(t, a.code, a.err)
 	var got map[string]any
 	require.NoError(t, json.Unmarshal([]byte(a.out), &got))
@@ -92,7 +95,7 @@ func TestFnTestFails(t *testing.T) {
 		{[]string{square, "--data", dataFile(t, `{"key":"a","value":1}`, `{"key":`)}, `: record 2: not a JSON object`},
 		{[]string{square, "--data", dataFile(t, `{"key":"","value":1}`)}, "locus: keys: the key is empty"},
 	} {
-		a := cli(t, nil, append([]string{"fn", "test"}, c.args...)...)
+		a := locus(t, nil, append([]string{"fn", "test"}, c.args...)...)
 		require.Equal(t, 1, a.code, c.args)
 		require.Contains(t, a.err, c.want, c.args)
 		require.Equal(t, 1, strings.Count(a.err, "\n"), a.err)
@@ -103,8 +106,8 @@ func TestFnTestFails(t *testing.T) {
 // TestFnTestIgnoresTimeout: without an explicit --timeout, a run over a large file has no time limit.
 func TestFnTestIgnoresTimeout(t *testing.T) {
 	var out strings.Builder
-	s := &app{streams: streams{out: &out, getenv: os.Getenv}, timeout: 1}
-	c := s.functionTest()
+	s := &cli.Env{Streams: cli.Streams{Out: &out, Getenv: os.Getenv}, Timeout: 1}
+	c := fncmd.FunctionTest(s)
 	c.SetArgs([]string{guestModules + "c/square.wasm", "5"})
 	require.NoError(t, c.ExecuteContext(t.Context()))
 	require.Equal(t, "result   25\n", withoutFuel(t, out.String()))
@@ -112,14 +115,14 @@ func TestFnTestIgnoresTimeout(t *testing.T) {
 
 func TestFnNew(t *testing.T) {
 	t.Chdir(t.TempDir())
-	a := cli(t, nil, "fn", "new", "--lang", "rust", "adder")
+	a := locus(t, nil, "fn", "new", "--lang", "rust", "adder")
 	require.Zero(t, a.code, a.err)
 	require.Contains(t, a.out, "made adder: 7 files; see adder/README.md\n")
 	require.FileExists(t, "adder/locus/src/lib.rs")
-	a = cli(t, nil, "fn", "new", "--lang", "c", "adder")
+	a = locus(t, nil, "fn", "new", "--lang", "c", "adder")
 	require.Equal(t, 1, a.code)
 	require.Equal(t, "adder exists and is not empty\n", a.err)
-	a = cli(t, nil, "fn", "new", "--lang", "c", "other", "-o", "json")
+	a = locus(t, nil, "fn", "new", "--lang", "c", "other", "-o", "json")
 	require.Zero(t, a.code, a.err)
 	require.JSONEq(t, `{"folder":"other","files":["README.md","build.sh","data.jsonl","locus.h","other.c"]}`, a.out)
 }
@@ -127,7 +130,7 @@ func TestFnNew(t *testing.T) {
 func TestFnTestOnSeveralKeys(t *testing.T) {
 	t.Parallel()
 	accounts := dataFile(t, `{"key":"accounts/a","value":"100"}`, `{"key":"accounts/b","value":"5"}`)
-	a := cli(t, nil, "fn", "test", guestModules+"c/transfer.wasm", "--data", accounts, "--key", "accounts/a", "--key", "accounts/b", "30")
+	a := locus(t, nil, "fn", "test", guestModules+"c/transfer.wasm", "--data", accounts, "--key", "accounts/a", "--key", "accounts/b", "30")
 	require.Contains(t, a.out, "accounts/a = 70", a.err)
 	require.Contains(t, a.out, "accounts/b = 35")
 }

@@ -153,7 +153,7 @@ func TestImportCases(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			ks := fmt.Sprint("case", i)
-			require.Zero(t, cli(t, env, "keyspace", "create", ks).code)
+			require.Zero(t, locus(t, env, "keyspace", "create", ks).code)
 			args := []string{"import", "-k", ks}
 			for n, text := range c.files {
 				file := filepath.Join(t.TempDir(), fmt.Sprint(n))
@@ -164,12 +164,12 @@ func TestImportCases(t *testing.T) {
 			if one, rest, ok := strings.Cut(c.flags, "|"); ok && one == "--key" {
 				flags = []string{one, rest}
 			}
-			a := cli(t, env, append(args, flags...)...)
+			a := locus(t, env, append(args, flags...)...)
 			require.Equal(t, c.code, a.code, a.err)
 			require.Contains(t, a.out, c.out)
 			require.Contains(t, a.err, c.err)
 			for _, next := range c.then {
-				got := cli(t, env, append([]string{"-k", ks}, strings.Fields(next.command)...)...)
+				got := locus(t, env, append([]string{"-k", ks}, strings.Fields(next.command)...)...)
 				require.Equal(t, strings.Fields(next.want), strings.Fields(got.out), "%s: %s", next.command, got.err)
 			}
 		})

@@ -14,6 +14,8 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -38,8 +40,8 @@ func TestExportAndImport(t *testing.T) {
 	db, err := client.Open(t.Context(), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
 	require.NoError(t, err)
 	defer db.Close()
-	cli(t, env, "keyspace", "create", "from", "--partition", "hash", "--split-into", "3", "--group-delim", "/", "--group-depth", "1")
-	cli(t, env, "keyspace", "create", "to", "--split-at", "b,\x7f")
+	locus(t, env, "keyspace", "create", "from", "--partition", "hash", "--split-into", "3", "--group-delim", "/", "--group-depth", "1")
+	locus(t, env, "keyspace", "create", "to", "--split-at", "b,\x7f")
 	from, to := db.Keyspace("from"), db.Keyspace("to")
 
 	random := rand.New(rand.NewPCG(1, 2))
@@ -72,12 +74,12 @@ func TestExportAndImport(t *testing.T) {
 		if name == "-" {
 			file = name
 		}
-		exported := cli(t, env, "export", file, "-k", "from")
+		exported := locus(t, env, "export", file, "-k", "from")
 		require.Zero(t, exported.code, exported.err)
 		if name == "-" {
 			in = exported.out
 		}
-		imported := cliWith(t, in, env, "import", file, "-k", "to", "-o", "json")
+		imported := locusWith(t, in, env, "import", file, "-k", "to", "-o", "json")
 		require.Zero(t, imported.code, imported.err)
 		got := contentsOf(t, to)
 		require.Len(t, got, len(want))
@@ -85,8 +87,8 @@ func TestExportAndImport(t *testing.T) {
 			require.Equal(t, item.Expires.Time(), got[key].Expires.Time())
 			require.True(t, string(item.Value) == string(got[key].Value), "%q", key)
 		}
-		cli(t, env, "keyspace", "drop", "to").is(t, "")
-		cli(t, env, "keyspace", "create", "to", "--split-at", "b,\x7f")
+		locus(t, env, "keyspace", "drop", "to").is(t, "")
+		locus(t, env, "keyspace", "create", "to", "--split-at", "b,\x7f")
 	}
 }
 
@@ -96,23 +98,23 @@ func TestImportLeavesOutExpired(t *testing.T) {
 	env := node(t)
 	line := `{"key":"%s","value":"1","timestamp":"1.00000","expires":"%s"}` + "\n"
 	in := fmt.Sprintf(line, "old", "2020-01-01T00:00:00Z") + fmt.Sprintf(line, "new", time.Now().Add(time.Hour).Format(time.RFC3339)) + fmt.Sprintf(line, "new", "2020-01-01T00:00:00Z")
-	got := cliWith(t, in, env, "import", "-", "-o", "json")
+	got := locusWith(t, in, env, "import", "-", "-o", "json")
 	require.Equal(t, "2 records left out, because the time to live was over\n", got.err)
-	var sum importedJSON
+	var sum importcmd.ImportedJSON
 	require.NoError(t, json.Unmarshal([]byte(got.out), &sum))
 	require.EqualValues(t, 1, sum.Records)
 	require.EqualValues(t, 2, sum.Expired)
 	require.EqualValues(t, 4, sum.Bytes)
-	cli(t, env, "scan", "--keys-only").is(t, "new\n")
+	locus(t, env, "scan", "--keys-only").is(t, "new\n")
 }
 
 // TestExpiryBeyondTheYear9999: JSON has no form for such a time, and one record ended a whole scan.
 func TestExpiryBeyondTheYear9999(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	require.Zero(t, cliWith(t, `{"key":"k","value":"v","timestamp":"0.00000","expires":"9999-12-31T23:59:59-05:00"}`, env, "import", "-").code)
+	require.Zero(t, locusWith(t, `{"key":"k","value":"v","timestamp":"0.00000","expires":"9999-12-31T23:59:59-05:00"}`, env, "import", "-").code)
 	for _, command := range [][]string{{"get", "k"}, {"scan"}} {
-		require.Contains(t, cli(t, env, append(command, "-o", "json")...).out, `"expires":"9999-12-31T23:59:59.999Z"`)
+		require.Contains(t, locus(t, env, append(command, "-o", "json")...).out, `"expires":"9999-12-31T23:59:59.999Z"`)
 	}
 }
 
@@ -131,24 +133,24 @@ func TestImportOfExportedFiles(t *testing.T) {
 	cut := write("cut", `{"key":"c","value":"1","timestamp":"1.00000"}`+"\n"+`{"key":"d","val`)
 	csv := write("csv", "id,n\n1,2\n")
 
-	got := cli(t, env, "import", a, none, b)
+	got := locus(t, env, "import", a, none, b)
 	require.Zero(t, got.code, got.err)
 	require.Contains(t, got.err, "3 records under 2 keys")
-	cli(t, env, "scan").is(t, "a\t2\nb\t1\n")
-	require.Contains(t, cli(t, env, "import", a, "--no-replace").err, "1 record left out whose key was there before, first record 1, key a")
+	locus(t, env, "scan").is(t, "a\t2\nb\t1\n")
+	require.Contains(t, locus(t, env, "import", a, "--no-replace").err, "1 record left out whose key was there before, first record 1, key a")
 
-	got = cli(t, env, "import", cut)
-	require.Equal(t, statusFailed, got.code)
+	got = locus(t, env, "import", cut)
+	require.Equal(t, cli.StatusFailed, got.code)
 	require.Contains(t, got.err, "the file ends within the object that begins in line 2")
-	got = cli(t, env, "import", a, csv)
-	require.Equal(t, statusUsage, got.code)
+	got = locus(t, env, "import", a, csv)
+	require.Equal(t, cli.StatusUsage, got.code)
 	require.Contains(t, got.err, "import them one after the other")
-	require.Contains(t, cli(t, env, "import", a, "--format", "lines").err, "--key is required")
+	require.Contains(t, locus(t, env, "import", a, "--format", "lines").err, "--key is required")
 
 	// With --key the objects are values, as those of any other file.
-	got = cli(t, env, "import", a, "--key", "value/key")
+	got = locus(t, env, "import", a, "--key", "value/key")
 	require.Zero(t, got.code, got.err)
-	cli(t, env, "get", "1/a").is(t, `{"key":"a","value":"1","timestamp":"1.00000"}`+"\n")
+	locus(t, env, "get", "1/a").is(t, `{"key":"a","value":"1","timestamp":"1.00000"}`+"\n")
 }
 
 // TestExportFromReleasedNodes: data can be saved from nodes of the released version, and written back to them.
@@ -159,13 +161,13 @@ func TestExportFromReleasedNodes(t *testing.T) {
 	}
 	old := spawnIn(t, nil, clustertest.Released(t), nil, "start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", t.TempDir())
 	env := map[string]string{"LOCUS_ADDR": old.serves(t).Address}
-	cli(t, env, "keyspace", "create", "copy")
-	cli(t, env, "put", "a", "1").is(t, "")
-	cli(t, env, "put", "b", "2", "--ttl", "1h").is(t, "")
-	exported := cli(t, env, "export", "-")
+	locus(t, env, "keyspace", "create", "copy")
+	locus(t, env, "put", "a", "1").is(t, "")
+	locus(t, env, "put", "b", "2", "--ttl", "1h").is(t, "")
+	exported := locus(t, env, "export", "-")
 	require.Zero(t, exported.code, exported.err)
-	imported := cliWith(t, exported.out, env, "import", "-", "-k", "copy")
+	imported := locusWith(t, exported.out, env, "import", "-", "-k", "copy")
 	require.Zero(t, imported.code, imported.err)
-	cli(t, env, "scan", "-k", "copy").is(t, "a\t1\nb\t2\n")
-	require.Contains(t, cli(t, env, "get", "b", "-k", "copy", "-o", "json").out, `"expires"`)
+	locus(t, env, "scan", "-k", "copy").is(t, "a\t1\nb\t2\n")
+	require.Contains(t, locus(t, env, "get", "b", "-k", "copy", "-o", "json").out, `"expires"`)
 }

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"context"
-	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -31,27 +28,9 @@ func TestFailedImportReportsReplacedRecords(t *testing.T) {
 		if c.flag != "" {
 			args = append(args, c.flag)
 		}
-		a := cli(t, env, args...)
+		a := locus(t, env, args...)
 		require.Equal(t, c.want == "", a.code == 0, a.err)
 		require.Contains(t, a.err, c.want)
-	}
-}
-
-// TestInterruptionWhileAFileIsClosed: an interruption that comes while an import closes its file does not look for the
-// file any more.
-func TestInterruptionWhileAFileIsClosed(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "a.csv")
-	require.NoError(t, os.WriteFile(file, []byte("k,v\na,1\n"), 0o600))
-	s := &app{streams: streams{in: strings.NewReader(""), out: io.Discard, err: io.Discard, getenv: os.Getenv}}
-	for range 2000 {
-		l, err := s.newLoad([]string{file}, importOptions{key: "k"})
-		require.NoError(t, err)
-		l.progress = s.progress()
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		f := &examined{name: file, watch: watch{reporter: l.progress}}
-		require.NoError(t, f.examine(ctx, s, l))
-		f.close()
 	}
 }
 
@@ -61,6 +40,6 @@ func TestImportIntoNoKeyspace(t *testing.T) {
 	env := node(t)
 	file := filepath.Join(t.TempDir(), "a.csv")
 	require.NoError(t, os.WriteFile(file, []byte("k,v\na,1\n"), 0o600))
-	cli(t, env, "import", file, "--key", "k", "-k", "sales").fails(t, `keyspace "sales" does not exist; "locus keyspace create sales" creates it`)
-	require.NotContains(t, cli(t, env, "import", file, "--key", "k", "-k", "a b").err, "creates it")
+	locus(t, env, "import", file, "--key", "k", "-k", "sales").fails(t, `keyspace "sales" does not exist; "locus keyspace create sales" creates it`)
+	require.NotContains(t, locus(t, env, "import", file, "--key", "k", "-k", "a b").err, "creates it")
 }

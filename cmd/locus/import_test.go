@@ -13,6 +13,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
 )
 
 // TestImportAgain: importing a file again succeeds, and reports that it replaced the records.
@@ -20,9 +24,9 @@ func TestImportAgain(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	file := filepath.Join(t.TempDir(), "f.csv")
-	load := func(text string, flags ...string) (a answer, result importedJSON) {
+	load := func(text string, flags ...string) (a answer, result importcmd.ImportedJSON) {
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-		a = cli(t, env, append([]string{"import", file, "--key", "day/seq", "-o", "json"}, flags...)...)
+		a = locus(t, env, append([]string{"import", file, "--key", "day/seq", "-o", "json"}, flags...)...)
 		require.NoError(t, json.Unmarshal([]byte(a.out), &result), a.err)
 		return a, result
 	}
@@ -43,7 +47,7 @@ func TestImportAgain(t *testing.T) {
 	require.Contains(t, refused.err, "--no-replace: 2 records left out whose key was there before, first record 1, key mon/0000\n")
 	require.EqualValues(t, 1, result.Records)
 	require.EqualValues(t, 2, result.Refused)
-	cli(t, env, "scan", "--prefix", "mon/").is(t, "mon/0000\t{\"day\":\"mon\",\"n\":4}\nmon/0001\t{\"day\":\"mon\",\"n\":5}\nmon/0002\t{\"day\":\"mon\",\"n\":9}\n")
+	locus(t, env, "scan", "--prefix", "mon/").is(t, "mon/0000\t{\"day\":\"mon\",\"n\":4}\nmon/0001\t{\"day\":\"mon\",\"n\":5}\nmon/0002\t{\"day\":\"mon\",\"n\":9}\n")
 }
 
 // TestImportWithoutKey: without --key, the error proposes one that fits the file.
@@ -69,8 +73,8 @@ func TestImportWithoutKey(t *testing.T) {
 	} {
 		file := filepath.Join(t.TempDir(), "f")
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-		a := cli(t, nil, "import", file)
-		require.Equal(t, statusUsage, a.code)
+		a := locus(t, nil, "import", file)
+		require.Equal(t, cli.StatusUsage, a.code)
 		require.Contains(t, a.err, "--key is required")
 		require.Contains(t, a.err, want)
 	}
@@ -82,7 +86,7 @@ func TestImportWithoutKeyBelowManyLines(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "f")
 	for below, flags := range map[string][]string{"id,n\nx,1\n": {"--delimiter", ","}, "{\"id\":\"x\"}\n": {"--format", "json"}} {
 		require.NoError(t, os.WriteFile(file, []byte(strings.Repeat("a title\n", 20_000)+below), 0o600))
-		a := cli(t, nil, append([]string{"import", file, "--skip", "20000"}, flags...)...)
+		a := locus(t, nil, append([]string{"import", file, "--skip", "20000"}, flags...)...)
 		require.Contains(t, a.err, "has the fields id", below)
 	}
 }
@@ -96,19 +100,19 @@ func TestImportOfAStreamEndsAtOnce(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		errs, ended := &bytes.Buffer{}, make(chan int)
 		go func() {
-			ended <- run(ctx, []string{"import", "-", "--key", "id"}, streams{in: in, out: io.Discard, err: errs, getenv: func(k string) string { return env[k] }})
+			ended <- run(ctx, []string{"import", "-", "--key", "id"}, cli.Streams{In: in, Out: io.Discard, Err: errs, Getenv: func(k string) string { return env[k] }})
 		}()
 		for i := range records {
 			_, err := fmt.Fprintf(feed, "{\"id\":\"%d/%d\"}\n", records, i)
 			require.NoError(t, err)
 		}
 		require.Eventually(t, func() bool {
-			return strings.Count(cli(t, env, "scan", "--prefix", fmt.Sprint(records, "/")).out, "\n") == records
+			return strings.Count(locus(t, env, "scan", "--prefix", fmt.Sprint(records, "/")).out, "\n") == records
 		}, time.Minute, 10*time.Millisecond)
 		interrupt()
 		require.NotZero(t, <-ended)
 		if records > 0 { // otherwise the import may have ended before it read a record
-			require.Contains(t, errs.String(), fmt.Sprintf("stopped: %s written to default\n", quantity(int64(records), "record")))
+			require.Contains(t, errs.String(), fmt.Sprintf("stopped: %s written to default\n", output.Quantity(int64(records), "record")))
 		}
 		require.NoError(t, feed.Close())
 	}

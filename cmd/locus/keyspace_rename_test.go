@@ -11,7 +11,7 @@ import (
 func TestRenameKeyspace(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 	for _, name := range []string{"restored-1", "restored-2", "restored-3"} {
 		require.Zero(t, do("keyspace create "+name).code)
 		do("put k "+name+" -k "+name).is(t, "")

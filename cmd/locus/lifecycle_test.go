@@ -12,7 +12,7 @@ func TestAnotherKindIsReported(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	do := func(args ...string) answer {
-		a := cli(t, env, append([]string{"fn"}, args...)...)
+		a := locus(t, env, append([]string{"fn"}, args...)...)
 		require.Zero(t, a.code, a.err)
 		return a
 	}

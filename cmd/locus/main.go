@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"os"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 func main() {
-	exit(run(context.Background(), os.Args[1:], streams{in: os.Stdin, out: os.Stdout, err: os.Stderr, getenv: os.Getenv}))
+	cli.Exit(run(context.Background(), os.Args[1:], cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}))
 }

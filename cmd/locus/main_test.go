@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/server"
@@ -38,19 +39,19 @@ type answer struct {
 	code     int
 }
 
-// cli runs a command line in this process.
-func cli(t *testing.T, env map[string]string, args ...string) answer {
+// locus runs a command line in this process.
+func locus(t *testing.T, env map[string]string, args ...string) answer {
 	t.Helper()
-	return cliWith(t, "", env, args...)
+	return locusWith(t, "", env, args...)
 }
 
-// cliWith runs a command line with text on standard input.
-func cliWith(t *testing.T, in string, env map[string]string, args ...string) answer {
+// locusWith runs a command line with text on standard input.
+func locusWith(t *testing.T, in string, env map[string]string, args ...string) answer {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := run(t.Context(), args, streams{
-		in: strings.NewReader(in), out: &out, err: &errs, getenv: func(k string) string {
-			if v, ok := env[k]; ok || k != compiledDirVariable {
+	code := run(t.Context(), args, cli.Streams{
+		In: strings.NewReader(in), Out: &out, Err: &errs, Getenv: func(k string) string {
+			if v, ok := env[k]; ok || k != cli.CompiledDirVariable {
 				return v
 			}
 			return os.Getenv(k)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/server"
 )
 
@@ -29,7 +31,7 @@ func zonedNodes(t *testing.T, zones ...string) (nodes []*server.Node, env map[st
 		t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
 		nodes = append(nodes, n)
 		env = map[string]string{"LOCUS_ADDR": nodes[0].Addr()}
-		require.Zero(t, cli(t, env, "status", "--wait").code)
+		require.Zero(t, locus(t, env, "status", "--wait").code)
 	}
 	return nodes, env
 }
@@ -37,7 +39,7 @@ func zonedNodes(t *testing.T, zones ...string) (nodes []*server.Node, env map[st
 // prints runs a command line that must succeed, and checks its answer against a regular expression.
 func prints(t *testing.T, env map[string]string, pattern string, args ...string) {
 	t.Helper()
-	a := cli(t, env, args...)
+	a := locus(t, env, args...)
 	require.Zero(t, a.code, a.err)
 	require.Regexp(t, pattern, a.out)
 }
@@ -47,30 +49,30 @@ func TestLifeOfNodes(t *testing.T) {
 	t.Parallel()
 	nodes, env := zonedNodes(t, "a", "b", "c", "c")
 	prints(t, env, `ranges     4\n`, "keyspace", "create", "orders", "--split-at", "d,m,t")
-	cli(t, env, "put", "-k", "orders", "e", "1").is(t, "")
+	locus(t, env, "put", "-k", "orders", "e", "1").is(t, "")
 	prints(t, env, `version +zone\n +1 +up .* a\n`, "node", "list")
 
-	cli(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --zones or --lease-zone")
-	cli(t, env, "keyspace", "alter", "orders", "--replicas", "0").fails(t, "at least 1")
-	cli(t, env, "keyspace", "alter", "orders", "--replicas", "5").fails(t, "the cluster has 4 nodes")
-	cli(t, env, "keyspace", "alter", "orders", "--zones", "a,d").fails(t, `no node is in zone "d": the zones are a, b and c`)
+	locus(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --zones or --lease-zone")
+	locus(t, env, "keyspace", "alter", "orders", "--replicas", "0").fails(t, "at least 1")
+	locus(t, env, "keyspace", "alter", "orders", "--replicas", "5").fails(t, "the cluster has 4 nodes")
+	locus(t, env, "keyspace", "alter", "orders", "--zones", "a,d").fails(t, `no node is in zone "d": the zones are a, b and c`)
 	prints(t, env, `replicas   3 in a,b,c, led from b\n`, "keyspace", "alter", "orders", "--zones", "c, a,b", "--lease-zone", "b")
-	var ranges []rangeJSON
+	var ranges []admincmd.RangeJSON
 	require.Eventually(t, func() bool {
-		err := json.Unmarshal([]byte(cli(t, env, "range", "list", "-k", "orders", "-o", "json").out), &ranges)
-		return err == nil && !slices.ContainsFunc(ranges, func(r rangeJSON) bool { return r.Leaseholder != 2 }) &&
-			!strings.Contains(cli(t, env, "status").out, "zones") &&
-			strings.Contains(cli(t, env, "range", "explain", fmt.Sprint(ranges[1].ID)).out, "leads)") // once s2 has reported it
+		err := json.Unmarshal([]byte(locus(t, env, "range", "list", "-k", "orders", "-o", "json").out), &ranges)
+		return err == nil && !slices.ContainsFunc(ranges, func(r admincmd.RangeJSON) bool { return r.Leaseholder != 2 }) &&
+			!strings.Contains(locus(t, env, "status").out, "zones") &&
+			strings.Contains(locus(t, env, "range", "explain", fmt.Sprint(ranges[1].ID)).out, "leads)") // once s2 has reported it
 	}, time.Minute, 100*time.Millisecond)
 	id := fmt.Sprint(ranges[1].ID)
 	prints(t, env, `^range \d+ of orders, from d, to m: .*s2 \(zone b, leads\).*\nwanted   3 replicas in zones a, b and c, led from zone b`, "range", "explain", id)
 	prints(t, env, `move the lease to s2 +its leases belong in zone b`, "placement", "log")
-	cli(t, env, "range", "explain", "999").fails(t, "range r999 is not known")
-	cli(t, env, "range", "transfer", id, "1").fails(t, "not in zone b")
+	locus(t, env, "range", "explain", "999").fails(t, "range r999 is not known")
+	locus(t, env, "range", "transfer", id, "1").fails(t, "not in zone b")
 
 	prints(t, env, `^store 2 at \S+ is draining: .* 0 leases\nsafe to stop   yes\n$`, "node", "drain", "2")
 	prints(t, env, `stores +s2 \(\S+\) is draining`, "status")
-	require.NotContains(t, cli(t, env, "status").out, "clock")
+	require.NotContains(t, locus(t, env, "status").out, "clock")
 	prints(t, env, `safe to stop   no: range \d+ would have no majority, because s2 is draining too`, "node", "status", "1")
 	prints(t, env, `^store 2 at \S+ is up`, "node", "recommission", "s2")
 
@@ -78,32 +80,32 @@ func TestLifeOfNodes(t *testing.T) {
 	prints(t, env, `(?s)replicas would be copied.*wants 3 replicas in zones a, b and c, led from zone b, but .* is not in zone b`,
 		"placement", "simulate", "--stop-zone", "b", "--add", "1", "--save", saved)
 	prints(t, nil, `4 +c +leaving +\d+ +0 `, "placement", "simulate", "--view", saved, "--decommission", "4")
-	cli(t, env, "placement", "simulate", "--save", saved).fails(t, "exists")
-	cli(t, nil, "placement", "simulate", "--view", saved, "--stop-zone", "x").fails(t, `no store is in zone "x"`)
+	locus(t, env, "placement", "simulate", "--save", saved).fails(t, "exists")
+	locus(t, nil, "placement", "simulate", "--view", saved, "--stop-zone", "x").fails(t, `no store is in zone "x"`)
 	for text, want := range map[string]string{
 		`{"nodes": []}`: `unknown field "nodes"`, "": "empty, or cut off", "{}\n{}": "more follows its end in line 1",
 		"{\n,}": "line 2: invalid character", `{"stores": [{"id": "1"}]}`: "line 1: string does not fit stores.id",
 	} {
 		require.NoError(t, os.WriteFile(saved, []byte(text), 0o600))
-		cli(t, nil, "placement", "simulate", "--view", saved).fails(t, want)
+		locus(t, nil, "placement", "simulate", "--view", saved).fails(t, want)
 	}
 
-	cli(t, env, "node", "decommission", "2").fails(t, "no node would be left in zone b")
-	cli(t, env, "node", "decommission", "9").fails(t, "there is no store s9")
+	locus(t, env, "node", "decommission", "2").fails(t, "no node would be left in zone b")
+	locus(t, env, "node", "decommission", "9").fails(t, "there is no store s9")
 	prints(t, env, `^store 4 has left the cluster`, "node", "decommission", "4", "--timeout", "2m")
 	require.NoError(t, nodes[3].Wait())
 	require.True(t, nodes[3].Left())
-	require.NotContains(t, cli(t, env, "node", "list").out, nodes[3].Addr())
-	cli(t, env, "node", "recommission", "4").fails(t, "has left for good")
-	cli(t, env, "node", "decommission", "3").fails(t, "has 3 replicas and 2 nodes would be left")
+	require.NotContains(t, locus(t, env, "node", "list").out, nodes[3].Addr())
+	locus(t, env, "node", "recommission", "4").fails(t, "has left for good")
+	locus(t, env, "node", "decommission", "3").fails(t, "has 3 replicas and 2 nodes would be left")
 	prints(t, env, `state +healthy\nnodes +3 live, 0 suspect, 0 dead`, "status", "--wait")
-	cli(t, env, "get", "-k", "orders", "e").is(t, "1\n")
+	locus(t, env, "get", "-k", "orders", "e").is(t, "1\n")
 }
 
 // TestDrainOfTheOnlyNode: a script that goes by the exit status must not stop it.
 func TestDrainOfTheOnlyNode(t *testing.T) {
 	t.Parallel()
-	a := cli(t, node(t), "node", "drain", "1")
-	require.Equal(t, statusFailed, a.code)
+	a := locus(t, node(t), "node", "drain", "1")
+	require.Equal(t, cli.StatusFailed, a.code)
 	require.Contains(t, a.out, "3 leases; no other node can take 3 of them\nsafe to stop   no: range 1 would have no majority, because it has only 1 voter\n")
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -10,11 +9,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -28,24 +26,24 @@ func TestBytesInAndOut(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, content, 0o600))
 	same := func(key string) {
 		t.Helper()
-		got := cli(t, env, "get", key, "--raw")
+		got := locus(t, env, "get", key, "--raw")
 		require.Empty(t, got.err)
 		require.True(t, got.out == string(content), "%d bytes", len(got.out))
 	}
-	cli(t, env, "put", "k", "--file", file).is(t, "")
+	locus(t, env, "put", "k", "--file", file).is(t, "")
 	same("k")
-	cliWith(t, string(content), env, "put", "l", "-").is(t, "")
+	locusWith(t, string(content), env, "put", "l", "-").is(t, "")
 	same("l")
-	cliWith(t, "", env, "put", "none", "-").is(t, "")
-	cli(t, env, "get", "none", "--raw").is(t, "")
-	cli(t, env, "get", "none").is(t, "\n")
+	locusWith(t, "", env, "put", "none", "-").is(t, "")
+	locus(t, env, "get", "none", "--raw").is(t, "")
+	locus(t, env, "get", "none").is(t, "\n")
 
 	require.NoError(t, os.WriteFile(file, append(content, 'x'), 0o600))
-	cli(t, env, "put", "k", "--file", file).fails(t, "f has 524,289 bytes; a value has at most 524,288")
+	locus(t, env, "put", "k", "--file", file).fails(t, "f has 524,289 bytes; a value has at most 524,288")
 	in := &endlessInput{}
 	var errs strings.Builder
-	code := run(t.Context(), []string{"put", "k", "-"}, streams{in: in, out: io.Discard, err: &errs, getenv: func(k string) string { return env[k] }})
-	require.Equal(t, statusFailed, code)
+	code := run(t.Context(), []string{"put", "k", "-"}, cli.Streams{In: in, Out: io.Discard, Err: &errs, Getenv: func(k string) string { return env[k] }})
+	require.Equal(t, cli.StatusFailed, code)
 	require.Equal(t, "standard input has more than the 524,288 bytes that a value can have\n", errs.String())
 	require.Less(t, in.read, 2*keys.MaxValueLen)
 	same("k")
@@ -75,9 +73,9 @@ func TestTextInPipes(t *testing.T) {
 		"not\xffUTF-8": "\xff\x00",
 	}
 	for key, value := range want {
-		cliWith(t, value, env, "put", key, "-").is(t, "")
+		locusWith(t, value, env, "put", key, "-").is(t, "")
 	}
-	scan := cli(t, env, "scan")
+	scan := locus(t, env, "scan")
 	require.Empty(t, scan.err)
 	lines := strings.Split(strings.TrimSuffix(scan.out, "\n"), "\n")
 	require.Len(t, lines, len(want))
@@ -92,13 +90,13 @@ func TestTextInPipes(t *testing.T) {
 	require.Contains(t, lines, `tab\x09behind`+"\t"+`a\x09b`)
 	require.Contains(t, lines, `tab\x5cx09same`+"\t"+`a\x5cx09b`)
 	require.Contains(t, lines, `tab\tno`+"\t"+`C:\temp\new`)
-	require.Equal(t, strings.Join(first, "\n")+"\n", cli(t, env, "scan", "--keys-only").out)
+	require.Equal(t, strings.Join(first, "\n")+"\n", locus(t, env, "scan", "--keys-only").out)
 
-	cliWith(t, strings.Join(first, "\r\n"), env, "get", "-").is(t, scan.out)
+	locusWith(t, strings.Join(first, "\r\n"), env, "get", "-").is(t, scan.out)
 	got := map[string]string{}
 	for _, args := range [][]string{{"scan", "-o", "json"}, {"get", "-", "-o", "json"}} {
 		clear(got)
-		for line := range strings.Lines(cliWith(t, strings.Join(first, "\n"), env, args...).out) {
+		for line := range strings.Lines(locusWith(t, strings.Join(first, "\n"), env, args...).out) {
 			var r struct {
 				Key       string
 				KeyBase64 []byte `json:"key_base64"`
@@ -117,9 +115,9 @@ func TestTextInPipes(t *testing.T) {
 		}
 		require.Equal(t, want, got)
 	}
-	cliWith(t, scan.out, env, "delete", "-").fails(t, "line 1 of standard input: a tab, which a key is never written with")
-	cliWith(t, strings.Join(first, "\n"), env, "delete", "-").is(t, "")
-	cli(t, env, "scan").is(t, "")
+	locusWith(t, scan.out, env, "delete", "-").fails(t, "line 1 of standard input: a tab, which a key is never written with")
+	locusWith(t, strings.Join(first, "\n"), env, "delete", "-").is(t, "")
+	locus(t, env, "scan").is(t, "")
 }
 
 func ptr[T any](v T) *T { return &v }
@@ -128,43 +126,43 @@ func TestSeveralKeys(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	for _, k := range []string{"a", "b", "c"} {
-		cli(t, env, "put", k, "v"+k).is(t, "")
+		locus(t, env, "put", k, "v"+k).is(t, "")
 	}
-	cli(t, env, "get", "c", "a").is(t, "c\tvc\na\tva\n")
-	cli(t, env, "get", "c", "a", "--raw").is(t, "vcva")
-	cli(t, env, "get", "c", "a", "-o", "csv").is(t, "key,value\nc,vc\na,va\n")
-	require.Equal(t, answer{"a\tva\n", "key not found: x\nkey not found: y\n", statusNotFound}, cli(t, env, "get", "x", "a", "y"))
-	require.Equal(t, answer{"a\tva\n", "key not found: x\n", statusNotFound}, cliWith(t, "x\n\na\n", env, "get", "-"))
-	cliWith(t, "a\nb", env, "get", "-", "c").is(t, "a\tva\nb\tvb\nc\tvc\n")
-	cliWith(t, "61\n62\n", env, "get", "-", "--hex").is(t, "61\tva\n62\tvb\n")
-	cli(t, env, "delete", "a", "nothere", "b").is(t, "")
-	cli(t, env, "scan").is(t, "c\tvc\n")
+	locus(t, env, "get", "c", "a").is(t, "c\tvc\na\tva\n")
+	locus(t, env, "get", "c", "a", "--raw").is(t, "vcva")
+	locus(t, env, "get", "c", "a", "-o", "csv").is(t, "key,value\nc,vc\na,va\n")
+	require.Equal(t, answer{"a\tva\n", "key not found: x\nkey not found: y\n", cli.StatusNotFound}, locus(t, env, "get", "x", "a", "y"))
+	require.Equal(t, answer{"a\tva\n", "key not found: x\n", cli.StatusNotFound}, locusWith(t, "x\n\na\n", env, "get", "-"))
+	locusWith(t, "a\nb", env, "get", "-", "c").is(t, "a\tva\nb\tvb\nc\tvc\n")
+	locusWith(t, "61\n62\n", env, "get", "-", "--hex").is(t, "61\tva\n62\tvb\n")
+	locus(t, env, "delete", "a", "nothere", "b").is(t, "")
+	locus(t, env, "scan").is(t, "c\tvc\n")
 
-	require.Zero(t, cli(t, env, "keyspace", "create", "cut", "--split-at", "b,c").code)
+	require.Zero(t, locus(t, env, "keyspace", "create", "cut", "--split-at", "b,c").code)
 	for _, k := range []string{"a", "b", "c"} {
-		cli(t, env, "put", k, "v"+k, "-k", "cut").is(t, "")
+		locus(t, env, "put", k, "v"+k, "-k", "cut").is(t, "")
 	}
-	cli(t, env, "get", "c", "a", "b", "-k", "cut").is(t, "c\tvc\na\tva\nb\tvb\n")
+	locus(t, env, "get", "c", "a", "b", "-k", "cut").is(t, "c\tvc\na\tva\nb\tvb\n")
 
 	// More keys than one batch holds.
 	var keys, records strings.Builder
-	for i := range 2*keysAtOnce + 1 {
+	for i := range 2*cli.KeysAtOnce + 1 {
 		fmt.Fprintf(&keys, "n%04d\n", i)
 		fmt.Fprintf(&records, "n%04d\t\n", i)
 	}
-	require.Equal(t, 2*keysAtOnce+1, strings.Count(cliWith(t, keys.String(), env, "get", "-").err, "\n"))
+	require.Equal(t, 2*cli.KeysAtOnce+1, strings.Count(locusWith(t, keys.String(), env, "get", "-").err, "\n"))
 }
 
 // TestAskAndAnswer: a program that writes one key gets the answer before it writes the next one.
 func TestAskAndAnswer(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "put", "a", "1").is(t, "")
+	locus(t, env, "put", "a", "1").is(t, "")
 	in, ask := io.Pipe()
 	read, out := io.Pipe()
 	ended := make(chan int, 1)
 	go func() {
-		ended <- run(t.Context(), []string{"get", "-"}, streams{in: in, out: out, err: io.Discard, getenv: func(k string) string { return env[k] }})
+		ended <- run(t.Context(), []string{"get", "-"}, cli.Streams{In: in, Out: out, Err: io.Discard, Getenv: func(k string) string { return env[k] }})
 	}()
 	answer := make([]byte, 100)
 	for range 2 {
@@ -181,52 +179,52 @@ func TestAskAndAnswer(t *testing.T) {
 func TestNumbersBelowZero(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "put", "temperature", "-5").is(t, "")
-	cli(t, env, "get", "temperature").is(t, "-5\n")
-	cli(t, env, "-k", "default", "put", "temperature", "-.5e3", "--ttl", "60").is(t, "")
-	cli(t, env, "get", "temperature").is(t, "-.5e3\n")
-	cli(t, env, "put", "--", "-x", "-y").is(t, "")
-	cli(t, env, "get", "--", "-x").is(t, "-y\n")
-	cli(t, env, "fn", "call", "counter", "--key", "x", "-1").is(t, "-1\n")
-	cli(t, env, "fn", "call", "counter", "-1", "--key", "x").is(t, "-2\n")
-	cliWith(t, " -1\n", env, "fn", "call", "counter", "-", "--key", "y").is(t, "-1\n")
-	cliWith(t, "1 2", env, "fn", "call", "counter", "-", "--key", "y").fails(t, "standard input is not one JSON value")
-	cli(t, env, "put", "--if-value", "-2", "x", "-3").is(t, "")
-	cli(t, env, "get", "x", "--timeout", "5").is(t, "-3\n")
+	locus(t, env, "put", "temperature", "-5").is(t, "")
+	locus(t, env, "get", "temperature").is(t, "-5\n")
+	locus(t, env, "-k", "default", "put", "temperature", "-.5e3", "--ttl", "60").is(t, "")
+	locus(t, env, "get", "temperature").is(t, "-.5e3\n")
+	locus(t, env, "put", "--", "-x", "-y").is(t, "")
+	locus(t, env, "get", "--", "-x").is(t, "-y\n")
+	locus(t, env, "fn", "call", "counter", "--key", "x", "-1").is(t, "-1\n")
+	locus(t, env, "fn", "call", "counter", "-1", "--key", "x").is(t, "-2\n")
+	locusWith(t, " -1\n", env, "fn", "call", "counter", "-", "--key", "y").is(t, "-1\n")
+	locusWith(t, "1 2", env, "fn", "call", "counter", "-", "--key", "y").fails(t, "standard input is not one JSON value")
+	locus(t, env, "put", "--if-value", "-2", "x", "-3").is(t, "")
+	locus(t, env, "get", "x", "--timeout", "5").is(t, "-3\n")
 }
 
 // TestFunctionsKeepTheTimeToLive: a counter with a time to live keeps it when any function increments it, in any mode.
 func TestFunctionsKeepTheTimeToLive(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	require.Zero(t, cli(t, env, "fn", "register", "guest", "../../examples/guests/go/counter.wasm").code)
+	require.Zero(t, locus(t, env, "fn", "register", "guest", "../../examples/guests/go/counter.wasm").code)
 	expires := func(key string) string {
 		var item struct{ Expires string }
-		require.NoError(t, json.Unmarshal([]byte(cli(t, env, "get", key, "-o", "json").out), &item))
+		require.NoError(t, json.Unmarshal([]byte(locus(t, env, "get", key, "-o", "json").out), &item))
 		return item.Expires
 	}
-	cli(t, env, "put", "t", "1", "--ttl", "1h").is(t, "")
+	locus(t, env, "put", "t", "1", "--ttl", "1h").is(t, "")
 	at := expires("t")
 	require.NotEmpty(t, at)
 	for i, line := range []string{"fn call counter --key t 1", "fn call counter --key t 1 --optimistic", "fn call guest --key t 1"} {
-		cli(t, env, strings.Fields(line)...).is(t, fmt.Sprintln(i+2))
+		locus(t, env, strings.Fields(line)...).is(t, fmt.Sprintln(i+2))
 		require.Equal(t, at, expires("t"), line)
 	}
-	dry := cli(t, env, "fn", "call", "counter", "--key", "t", "1", "--dry-run", "--optimistic")
+	dry := locus(t, env, "fn", "call", "counter", "--key", "t", "1", "--dry-run", "--optimistic")
 	require.Regexp(t, `^5\nput\tt\t5\texpires in (1h0m0s|59m\d+s)\n$`, dry.out)
-	cli(t, env, "fn", "call", "counter", "--key", "new", "1").is(t, "1\n")
+	locus(t, env, "fn", "call", "counter", "--key", "new", "1").is(t, "1\n")
 	require.Empty(t, expires("new"))
 }
 
 func TestConditions(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 	refused := func(line, why string) {
 		t.Helper()
 		a := do(line)
 		a.fails(t, why)
-		require.Equal(t, statusCondition, a.code)
+		require.Equal(t, cli.StatusCondition, a.code)
 	}
 	refused("put a 0 --if-exists", `the key "a" does not exist`)
 	refused("put a 0 --if-value x", `the key "a" does not exist; its value must be "x"`)
@@ -254,16 +252,16 @@ func TestJobsAreTakenOnce(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	for range 10 {
-		cli(t, env, "put", "job", "x").is(t, "")
+		locus(t, env, "put", "job", "x").is(t, "")
 		codes := make(chan int)
 		for range 4 {
-			go func() { codes <- cli(t, env, "delete", "job", "--if-exists").code }()
+			go func() { codes <- locus(t, env, "delete", "job", "--if-exists").code }()
 		}
 		got := map[int]int{}
 		for range 4 {
 			got[<-codes]++
 		}
-		require.Equal(t, map[int]int{0: 1, statusCondition: 3}, got)
+		require.Equal(t, map[int]int{0: 1, cli.StatusCondition: 3}, got)
 	}
 }
 
@@ -271,42 +269,24 @@ func TestJobsAreTakenOnce(t *testing.T) {
 func TestPages(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cliWith(t, "a\t1\nb/1\t2\nb/2\t3\nb/3\t4\nc\t5\n", env, "put", "-").is(t, "")
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	locusWith(t, "a\t1\nb/1\t2\nb/2\t3\nb/3\t4\nc\t5\n", env, "put", "-").is(t, "")
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 	do("scan --prefix b/ --after b/1 --limit 1").is(t, "b/2\t3\n")
 	do("scan --prefix b/ --after b/2 --reverse").is(t, "b/1\t2\n")
 	do("scan --after b/21 --keys-only").is(t, "b/3\nc\n")
 	do("scan --after c").is(t, "")
 	do("scan --after 622f33 --hex").is(t, "63\t5\n")
-	require.Equal(t, 5, strings.Count(cli(t, env, "scan", "--after", "").out, "\n"), "the first page goes on behind no key")
+	require.Equal(t, 5, strings.Count(locus(t, env, "scan", "--after", "").out, "\n"), "the first page goes on behind no key")
 	require.Regexp(t, `^{"key":"c","timestamp":"[0-9.]+"}\n$`, do("scan --after b/3 --keys-only -o json").out)
 }
 
 func TestDidYouMean(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	require.Zero(t, cli(t, env, "keyspace", "create", "flights").code)
-	cli(t, env, "scan", "-k", "flihgts").fails(t, `keyspace "flihgts" does not exist; did you mean "flights"?`)
-	cli(t, env, "fn", "call", "conter", "--key", "a", "1").fails(t, `did you mean "counter"?`)
-	require.NotContains(t, cli(t, env, "scan", "-k", "orders").err, "did you mean")
-}
-
-// TestDurations: a bare number means seconds, and texts that are no durations are refused.
-func TestDurations(t *testing.T) {
-	for text, want := range map[string]string{"5": "5s", "0": "0s", ".5": "500ms", "-1": "-1s", "2m": "2m0s", "250ms": "250ms", "7d": "168h0m0s", "1.5d30m": "36h30m0s", "d": "", "1dd": "", "infd": "", "inf": "", "5 min": "", "": ""} {
-		var d time.Duration
-		f := pflag.NewFlagSet("", pflag.ContinueOnError)
-		f.DurationVar(&d, "d", 0, "")
-		takeSecondsIn(f)
-		if err := f.Set("d", text); want == "" {
-			require.Error(t, err, text)
-		} else {
-			require.NoError(t, err, text)
-			require.Equal(t, want, d.String())
-		}
-	}
-	_, err := (&consistencyFlag{text: "stale=2"}).parse()
-	require.NoError(t, err)
+	require.Zero(t, locus(t, env, "keyspace", "create", "flights").code)
+	locus(t, env, "scan", "-k", "flihgts").fails(t, `keyspace "flihgts" does not exist; did you mean "flights"?`)
+	locus(t, env, "fn", "call", "conter", "--key", "a", "1").fails(t, `did you mean "counter"?`)
+	require.NotContains(t, locus(t, env, "scan", "-k", "orders").err, "did you mean")
 }
 
 // TestCompletion requests completions as the scripts of shells do. The answer is one completion a line, and then a
@@ -314,9 +294,9 @@ func TestDurations(t *testing.T) {
 func TestCompletion(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	require.Zero(t, cli(t, env, "keyspace", "create", "flights-2.0").code)
+	require.Zero(t, locus(t, env, "keyspace", "create", "flights-2.0").code)
 	for _, key := range []string{"user/1", "user/a b:c=$x", "user/\n", "visits"} {
-		cli(t, env, "put", key, "1").is(t, "")
+		locus(t, env, "put", key, "1").is(t, "")
 	}
 	const alone, files, extension = ":4\n", ":0\n", ":8\n"
 	for line, want := range map[string]string{
@@ -338,37 +318,15 @@ func TestCompletion(t *testing.T) {
 		"keyspace show --addr 127.0.0.1:1 ": alone,
 		"scan --limit ":                     alone,
 	} {
-		a := cli(t, env, append([]string{cobraComplete}, strings.Split(line, " ")...)...)
+		a := locus(t, env, append([]string{cobraComplete}, strings.Split(line, " ")...)...)
 		require.Zero(t, a.code, line)
 		require.Equal(t, want, a.out, line)
 	}
 	for _, shell := range []string{"bash", "zsh", "fish"} {
-		require.Greater(t, len(cli(t, nil, "completion", shell).out), 1000)
+		require.Greater(t, len(locus(t, nil, "completion", shell).out), 1000)
 	}
-	require.Contains(t, cli(t, nil, "--help").out, "source <(locus completion bash)")
+	require.Contains(t, locus(t, nil, "--help").out, "source <(locus completion bash)")
 }
 
 // cobraComplete is cobra's hidden command that the scripts call. "__complete" would add descriptions.
 const cobraComplete = "__completeNoDesc"
-
-func TestInputEndsWithItsCommand(t *testing.T) {
-	in, w := io.Pipe()
-	defer w.Close()
-	ctx, cancel := contextWithCancel(t)
-	r := (&app{streams: streams{in: in}}).input(ctx)
-	go func() { _, _ = w.Write([]byte("abc")) }()
-	b := make([]byte, 2)
-	n, err := r.Read(b)
-	require.NoError(t, err)
-	require.Equal(t, "ab", string(b[:n]))
-	cancel()
-	n, err = r.Read(b)
-	require.NoError(t, err)
-	require.Equal(t, "c", string(b[:n]), "what has been read is there")
-	_, err = r.Read(b)
-	require.ErrorIs(t, err, errInterrupted)
-
-	whole, err := io.ReadAll((&app{streams: streams{in: bytes.NewReader(make([]byte, 200_000))}}).input(t.Context()))
-	require.NoError(t, err)
-	require.Len(t, whole, 200_000)
-}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/kvcmd"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -14,7 +16,7 @@ import (
 func TestPutRecords(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "keyspace", "create", "copy")
+	locus(t, env, "keyspace", "create", "copy")
 	for key, value := range map[string]string{
 		"tab\tline\n":  "a\tb\r\n",
 		`tab\x09same`:  `a\x09b`,
@@ -23,19 +25,19 @@ func TestPutRecords(t *testing.T) {
 		"-":            `{"say":"\"hi\"\n"}`,
 		"long":         strings.Repeat("\x00", keys.MaxValueLen),
 	} {
-		cliWith(t, value, env, "put", "--", key, "-").is(t, "")
+		locusWith(t, value, env, "put", "--", key, "-").is(t, "")
 	}
 	for _, form := range [][]string{nil, {"--hex"}} {
-		scan := cli(t, env, append(form, "scan")...).out
-		cliWith(t, scan, env, append(form, "put", "-", "-k", "copy")...).is(t, "")
-		require.True(t, scan == cli(t, env, append(form, "scan", "-k", "copy")...).out)
-		cliWith(t, cli(t, env, "scan", "--keys-only").out, env, "delete", "-", "-k", "copy").is(t, "")
+		scan := locus(t, env, append(form, "scan")...).out
+		locusWith(t, scan, env, append(form, "put", "-", "-k", "copy")...).is(t, "")
+		require.True(t, scan == locus(t, env, append(form, "scan", "-k", "copy")...).out)
+		locusWith(t, locus(t, env, "scan", "--keys-only").out, env, "delete", "-", "-k", "copy").is(t, "")
 	}
 
 	// The last record of a key wins. Empty lines are skipped, and "\r\n" is not part of a value.
-	cliWith(t, "a\t1\r\n\r\nb\t2\na\t3", env, "put", "-", "-k", "copy", "--ttl", "1h", "-o", "json").is(t, "{\"records\":3}\n")
-	cli(t, env, "scan", "-k", "copy").is(t, "a\t3\nb\t2\n")
-	require.Contains(t, cli(t, env, "get", "a", "-k", "copy", "-o", "json").out, `"expires"`)
+	locusWith(t, "a\t1\r\n\r\nb\t2\na\t3", env, "put", "-", "-k", "copy", "--ttl", "1h", "-o", "json").is(t, "{\"records\":3}\n")
+	locus(t, env, "scan", "-k", "copy").is(t, "a\t3\nb\t2\n")
+	require.Contains(t, locus(t, env, "get", "a", "-k", "copy", "-o", "json").out, `"expires"`)
 }
 
 // TestPutRecordsRefusesOtherLines: the error names the malformed line, and the lines before it are written.
@@ -48,23 +50,23 @@ func TestPutRecordsRefusesOtherLines(t *testing.T) {
 		{"a\t" + `GET /\x22`, `line 2 of standard input: \x22 is no escape that scan writes`},
 		{"a\t" + `\xE2\x80`, `\xE2 is no escape`},
 		{"\t1", "the key is empty"},
-		{"a\t" + strings.Repeat("x", maxRecordLine), "line 2 of standard input is longer than any record"},
+		{"a\t" + strings.Repeat("x", kvcmd.MaxRecordLine), "line 2 of standard input is longer than any record"},
 		{"a\t" + strings.Repeat("x", keys.MaxValueLen+1), `"a"`},
 	} {
 		before := fmt.Sprintf("before%d", i)
-		a := cliWith(t, before+"\t1\n"+c.line+"\nbehind\t1\n", env, "put", "-")
-		require.Equal(t, statusFailed, a.code, c.want)
+		a := locusWith(t, before+"\t1\n"+c.line+"\nbehind\t1\n", env, "put", "-")
+		require.Equal(t, cli.StatusFailed, a.code, c.want)
 		require.Contains(t, a.err, c.want)
 		if strings.HasPrefix(c.want, "line") {
-			cli(t, env, "get", before).is(t, "1\n")
+			locus(t, env, "get", before).is(t, "1\n")
 		}
 	}
-	require.Equal(t, statusNotFound, cli(t, env, "get", "behind").code)
+	require.Equal(t, cli.StatusNotFound, locus(t, env, "get", "behind").code)
 	// With --raw, text is taken without unescaping it.
-	cliWith(t, "raw\t"+`{"re":"\\x1b\x41"}`+"\t\n", env, "put", "-", "--raw").is(t, "")
-	cli(t, env, "get", "raw").is(t, `{"re":"\\x1b\x41"}`+"\t\n")
-	cli(t, env, "put", "a", "1", "--raw").fails(t, `--raw goes with "put -"`)
+	locusWith(t, "raw\t"+`{"re":"\\x1b\x41"}`+"\t\n", env, "put", "-", "--raw").is(t, "")
+	locus(t, env, "get", "raw").is(t, `{"re":"\\x1b\x41"}`+"\t\n")
+	locus(t, env, "put", "a", "1", "--raw").fails(t, `--raw goes with "put -"`)
 
-	a := cliWith(t, "a\t1\n", env, "put", "-", "--if-absent")
-	require.Equal(t, answer{err: "\"put -\" takes no conditions: they are for one key\n", code: statusUsage}, a)
+	a := locusWith(t, "a\t1\n", env, "put", "-", "--if-absent")
+	require.Equal(t, answer{err: "\"put -\" takes no conditions: they are for one key\n", code: cli.StatusUsage}, a)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/cmd/locus/internal/querycmd"
 	"github.com/locuskv/locus/examples/flights"
 )
 
@@ -18,18 +19,18 @@ func TestQuery(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	env["LOCUS_KEYSPACE"] = "flights"
-	require.Zero(t, cli(t, env, "keyspace", "create", "flights", "--split-at", "D,M").code)
+	require.Zero(t, locus(t, env, "keyspace", "create", "flights", "--split-at", "D,M").code)
 	file := filepath.Join(t.TempDir(), "flights.csv.gz")
 	var exact flights.Accumulator
 	var keys flights.Numberer
 	require.NoError(t, flights.Read(flights.Sample(), func(r flights.Record) error { return exact.Add(keys.Key(r), flights.Value(r)) }))
 	copySample(t, file)
-	require.Zero(t, cli(t, env, "import", file, "--key", "origin/date:10/seq").code)
+	require.Zero(t, locus(t, env, "import", file, "--key", "origin/date:10/seq").code)
 
 	// The query of the demonstration, with JSON output.
-	a := cli(t, env, "query", "--key", "origin/date/seq", "--group", "origin", "--agg", "count(), mean(delay), p95(delay)", "-o", "json")
+	a := locus(t, env, "query", "--key", "origin/date/seq", "--group", "origin", "--agg", "count(), mean(delay), p95(delay)", "-o", "json")
 	require.Zero(t, a.code, a.err)
-	var got queryJSON
+	var got querycmd.QueryJSON
 	require.NoError(t, json.Unmarshal([]byte(a.out), &got))
 	airports := exact.Airports()
 	require.Len(t, got.Rows, len(airports))
@@ -40,7 +41,7 @@ func TestQuery(t *testing.T) {
 		require.InEpsilon(t, 1e-9+float64(airports[i].P95), 1e-9+row[3].(float64), got.Columns[3].RelativeError)
 	}
 
-	a = cli(t, env, "query", "--where", "delay > 15", "--group", "origin", "--agg", "count(), mean(delay), p95(delay), distinct(destination)", "--top", "3")
+	a = locus(t, env, "query", "--where", "delay > 15", "--group", "origin", "--agg", "count(), mean(delay), p95(delay), distinct(destination)", "--top", "3")
 	require.Zero(t, a.code, a.err)
 	lines := strings.Split(a.out, "\n")
 	require.Equal(t, "origin  count()  mean(delay)  p95(delay) ±1%  distinct(destination) ±0.81%", lines[0])
@@ -54,15 +55,15 @@ distinct counts have a standard error of 0.81%: 95% are within 1.6%\n$`, a.err)
 	// different values, the counts have an error.
 	to := map[string]uint64{}
 	require.NoError(t, flights.Read(flights.Sample(), func(r flights.Record) error { to[r.Destination]++; return nil }))
-	a = cli(t, env, "query", "--agg", "topk(destination, 3) as busiest, count()", "-o", "json")
+	a = locus(t, env, "query", "--agg", "topk(destination, 3) as busiest, count()", "-o", "json")
 	require.Zero(t, a.code, a.err)
 	var top struct {
-		Columns []columnJSON
+		Columns []querycmd.ColumnJSON
 		Rows    [][]json.RawMessage
 	}
 	require.NoError(t, json.Unmarshal([]byte(a.out), &top))
-	require.Equal(t, []columnJSON{{Name: "busiest", CountError: 0.001}, {Name: "count()"}}, top.Columns)
-	var busiest topValuesJSON
+	require.Equal(t, []querycmd.ColumnJSON{{Name: "busiest", CountError: 0.001}, {Name: "count()"}}, top.Columns)
+	var busiest querycmd.TopValuesJSON
 	require.NoError(t, json.Unmarshal(top.Rows[0][0], &busiest))
 	require.Len(t, busiest.Values, 3)
 	require.Zero(t, busiest.Error)
@@ -74,19 +75,19 @@ distinct counts have a standard error of 0.81%: 95% are within 1.6%\n$`, a.err)
 	for destination, n := range to {
 		require.LessOrEqual(t, n, busiest.Values[2].Count, destination)
 	}
-	a = cli(t, env, "query", "--key", "origin/date/seq", "--where", "delay > 15", "--group", "origin", "--agg", "count(), topk(destination, 2), max(delay)", "--top", "1")
+	a = locus(t, env, "query", "--key", "origin/date/seq", "--where", "delay > 15", "--group", "origin", "--agg", "count(), topk(destination, 2), max(delay)", "--top", "1")
 	require.Zero(t, a.code, a.err)
 	lines = strings.Split(a.out, "\n")
 	require.Equal(t, "origin  count()  topk(destination, 2) ±0.1%  max(delay)", lines[0])
 	require.Regexp(t, `^ORD +1362  [A-Z]{3} \d+, [A-Z]{3} \d+ +\d+$`, lines[1])
 	require.Contains(t, a.err, "\ncounts of topk may be too small, by at most the +n behind them, which is at most 0.1% of the values of the group; without it they are exact\n")
-	a = cli(t, env, "query", "--agg", "topk(delay < 0 ? destination : key, 2)")
+	a = locus(t, env, "query", "--agg", "topk(delay < 0 ? destination : key, 2)")
 	require.Zero(t, a.code, a.err)
 	require.Regexp(t, `\n[A-Z]{3} \d+\+\d+, [A-Z]{3} \d+\+\d+\n`, a.out)
-	cli(t, env, "query", "--agg", "topk(delay, 101)").fails(t, `k of aggregate "topk(delay, 101)" is 101, more than the limit of 100`)
-	cli(t, env, "query", "--agg", "topk(delay)").fails(t, `aggregate "topk(delay)" is not topk(expression, k), for example topk(destination, 10)`)
+	locus(t, env, "query", "--agg", "topk(delay, 101)").fails(t, `k of aggregate "topk(delay, 101)" is 101, more than the limit of 100`)
+	locus(t, env, "query", "--agg", "topk(delay)").fails(t, `aggregate "topk(delay)" is not topk(expression, k), for example topk(destination, 10)`)
 
-	a = cli(t, env, "query", "--agg", "sum(destination), min(destination), sum(delay) as all, mean(missing)", "--prefix", "LAS/2001-01-01/")
+	a = locus(t, env, "query", "--agg", "sum(destination), min(destination), sum(delay) as all, mean(missing)", "--prefix", "LAS/2001-01-01/")
 	require.Zero(t, a.code, a.err)
 	require.Regexp(t, `^sum\(destination\)  min\(destination\)  all  mean\(missing\)\n +null +[A-Z]{3} +-?\d+ +null\n$`, a.out)
 	require.Regexp(t, `^(\d+) records; at .*\nno record has a field missing\n`+
@@ -94,31 +95,31 @@ distinct counts have a standard error of 0.81%: 95% are within 1.6%\n$`, a.err)
 
 	// A projection (--select) in key order, and its first rows.
 	q := []string{"query", "--where", "delay > 600", "--select", "key, delay * 60, destination"}
-	all := cli(t, env, append(q, "--key-order")...)
+	all := locus(t, env, append(q, "--key-order")...)
 	require.Zero(t, all.code, all.err)
 	require.Greater(t, strings.Count(all.out, "\n"), 3)
 	first := strings.SplitAfter(all.out, "\n")[0]
 	require.Regexp(t, `^[A-Z]{3}/2001-\d\d-\d\d/\d{4}\t\d+\t[A-Z]{3}\n$`, first)
-	cli(t, env, append(q, "--key-order", "--limit", "1")...).is(t, first)
-	machine := cli(t, env, append(q, "--key-order", "--limit", "1", "-o", "json")...)
+	locus(t, env, append(q, "--key-order", "--limit", "1")...).is(t, first)
+	machine := locus(t, env, append(q, "--key-order", "--limit", "1", "-o", "json")...)
 	var row []any
 	require.NoError(t, json.Unmarshal([]byte(machine.out), &row))
 	require.Equal(t, strings.Split(first, "\t")[0], row[0])
 
-	explained := cli(t, env, "query", "--explain")
+	explained := locus(t, env, "query", "--explain")
 	require.Zero(t, explained.code)
 	require.Regexp(t, `(?s)^plan: 3 ranges .*took:.* all +100,000 `, explained.err)
 	require.Contains(t, explained.out, "count()\n 100000\n")
 
-	cli(t, env, "query", "--where", "delay > 'a' + 1").fails(t, `where: expression "delay > 'a' + 1", column 9: + takes a number, and this is a text`)
-	cli(t, env, "query", "--select", "foo(key)").fails(t, `column 1: there is no function foo()`)
-	cli(t, env, "query", "--layout", "x").fails(t, `is not name:type@offset`)
-	cli(t, env, "query", "--agg", "mean").fails(t, `is not name(expression)`)
-	cli(t, env, "query", "--agg", "mean(delay)", "--by", "count()").fails(t, `order by "count()": there is no such column; the columns are mean(delay)`)
-	cli(t, env, "query", "-k", "nowhere").fails(t, `keyspace "nowhere" does not exist`)
+	locus(t, env, "query", "--where", "delay > 'a' + 1").fails(t, `where: expression "delay > 'a' + 1", column 9: + takes a number, and this is a text`)
+	locus(t, env, "query", "--select", "foo(key)").fails(t, `column 1: there is no function foo()`)
+	locus(t, env, "query", "--layout", "x").fails(t, `is not name:type@offset`)
+	locus(t, env, "query", "--agg", "mean").fails(t, `is not name(expression)`)
+	locus(t, env, "query", "--agg", "mean(delay)", "--by", "count()").fails(t, `order by "count()": there is no such column; the columns are mean(delay)`)
+	locus(t, env, "query", "-k", "nowhere").fails(t, `keyspace "nowhere" does not exist`)
 	module := filepath.Join(t.TempDir(), "f.wasm")
 	require.NoError(t, os.WriteFile(module, flights.Module, 0o600))
-	cli(t, env, "fn", "register", "locus.mine", module).fails(t, "names that begin with locus. are reserved")
+	locus(t, env, "fn", "register", "locus.mine", module).fails(t, "names that begin with locus. are reserved")
 }
 
 // TestQueryLayout queries binary values, and values that are too short for the layout.
@@ -126,16 +127,16 @@ func TestQueryLayout(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	for key, value := range map[string]string{"a/1": "\x01\x00AB", "a/2": "\xff\xffCD", "b/1": "\x00\x80\xff\xff", "b/2": "x"} {
-		require.Zero(t, cli(t, env, "put", key, value).code)
+		require.Zero(t, locus(t, env, "put", key, value).code)
 	}
-	a := cli(t, env, "query", "--layout", "n:i16@0,s:s2@2", "--group", "s", "--agg", "sum(n)", "-o", "json")
+	a := locus(t, env, "query", "--layout", "n:i16@0,s:s2@2", "--group", "s", "--agg", "sum(n)", "-o", "json")
 	require.Zero(t, a.code, a.err)
-	var got queryJSON
+	var got querycmd.QueryJSON
 	require.NoError(t, json.Unmarshal([]byte(a.out), &got))
 	require.Equal(t, [][]any{{nil, nil}, {"AB", 1.0}, {"CD", -1.0}, {map[string]any{"value_base64": "//8="}, -32768.0}}, got.Rows)
 	const short = "the value has too few bytes for it (key b/2)"
-	require.Equal(t, []skippedJSON{{"s", 1, short}, {"n", 1, short}}, got.Skipped)
-	require.Contains(t, cli(t, env, "query", "--layout", "n:i16@0,s:s2@2", "--group", "s").out, `\xff\xff        1`)
+	require.Equal(t, []querycmd.SkippedJSON{{"s", 1, short}, {"n", 1, short}}, got.Skipped)
+	require.Contains(t, locus(t, env, "query", "--layout", "n:i16@0,s:s2@2", "--group", "s").out, `\xff\xff        1`)
 }
 
 // TestQueryOfSpreadsheets: field names and values as in real spreadsheets, and the notes about fields that don't exist.
@@ -147,7 +148,7 @@ func TestQueryOfSpreadsheets(t *testing.T) {
 		"b": `{"shop":"y","unit-price":4,"value":5,"plz":"01067","mixed":"12"}`,
 		"c": `{"shop":"z\n","paid":5,"unit-price":5,"value":7,"plz":"1067","mixed":"n/a"}`,
 	} {
-		require.Zero(t, cli(t, env, "put", key, value).code)
+		require.Zero(t, locus(t, env, "put", key, value).code)
 	}
 	for _, c := range []struct {
 		name      string
@@ -166,7 +167,7 @@ func TestQueryOfSpreadsheets(t *testing.T) {
 		{"a name in quotes", []string{"--group", `"unit-price"`}, "\"unit-price\"  count()\nunit-price          3\n", "\"unit-price\" is a text, the same for all records; a field of that name is written value[\"unit-price\"]\n"},
 		{"CSV", []string{"--group", "shop", "--agg", "max(raw)", "-o", "csv"}, "shop,max(raw)\n\"x, y\",0.1234567890123\ny,\n\"z\n\",\n", ""},
 	} {
-		a := cli(t, env, append([]string{"query"}, c.args...)...)
+		a := locus(t, env, append([]string{"query"}, c.args...)...)
 		require.Zero(t, a.code, a.err)
 		require.Equal(t, c.out, a.out, c.name)
 		summary, note, _ := strings.Cut(a.err, "\n")
@@ -175,24 +176,24 @@ func TestQueryOfSpreadsheets(t *testing.T) {
 	}
 
 	// A projection has only its rows on standard output, and a note on standard error if there are none.
-	a := cli(t, env, "query", "--select", "shop as s, paid, key", "--key-order", "-o", "csv")
+	a := locus(t, env, "query", "--select", "shop as s, paid, key", "--key-order", "-o", "csv")
 	require.Equal(t, answer{out: "s,paid,key\n\"x, y\",3,a\ny,,b\n\"z\n\",5,c\n"}, a)
-	a = cli(t, env, "query", "--select", "shop, amount", "--where", "pad > 1")
+	a = locus(t, env, "query", "--select", "shop, amount", "--where", "pad > 1")
 	require.Equal(t, answer{err: "no record has a field pad; did you mean paid?\nno record has a field amount\n"}, a)
-	a = cli(t, env, "query", "--select", "shop", "--where", "paid > 100")
+	a = locus(t, env, "query", "--select", "shop", "--where", "paid > 100")
 	require.Equal(t, answer{}, a, "all fields are there")
-	a = cli(t, env, "query", "--select", "shop", "--where", "mixed > 0")
+	a = locus(t, env, "query", "--select", "shop", "--where", "mixed > 0")
 	require.Equal(t, "x, y\n", a.out)
 	require.Contains(t, a.err, "in 2 records of the wrong type, taken for missing: mixed is a text")
-	a = cli(t, env, "query", "--select", `"unit price", key`, "--limit", "1", "--key-order")
+	a = locus(t, env, "query", "--select", `"unit price", key`, "--limit", "1", "--key-order")
 	require.Equal(t, answer{out: "unit price\ta\n", err: "\"unit price\" is a text, the same for all records; a field of that name is written value[\"unit price\"]\n"}, a)
 
 	// With JSON output, standard error has only what may be wrong.
-	a = cli(t, env, "query", "--where", "pad > 3", "-o", "json")
+	a = locus(t, env, "query", "--where", "pad > 3", "-o", "json")
 	require.Equal(t, "no record has a field pad; did you mean paid?\n", a.err)
-	var got queryJSON
+	var got querycmd.QueryJSON
 	require.NoError(t, json.Unmarshal([]byte(a.out), &got))
-	require.Equal(t, []missingJSON{{Field: "pad", Nearest: "paid"}}, got.Missing)
+	require.Equal(t, []querycmd.MissingJSON{{Field: "pad", Nearest: "paid"}}, got.Missing)
 }
 
 func copySample(t *testing.T, file string) {

@@ -19,6 +19,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -27,17 +29,17 @@ import (
 func TestRangeCheckOnOneNode(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	got := cli(t, env, "range", "check", "1")
-	require.Equal(t, answer{"range 1: unchecked: the range has only one voter\n", "ranges: 1 unchecked\n", statusUnavailable}, got)
-	cli(t, env, "range", "check", "99").fails(t, "the cluster has no range 99")
-	cli(t, env, "range", "check", "x").fails(t, `"x" is not the number of a range`)
-	cli(t, env, "range", "check", "1", "-k", "default").fails(t, "either numbers of ranges or --keyspace")
-	cli(t, env, "range", "check", "-k", "missing").fails(t, "missing")
+	got := locus(t, env, "range", "check", "1")
+	require.Equal(t, answer{"range 1: unchecked: the range has only one voter\n", "ranges: 1 unchecked\n", cli.StatusUnavailable}, got)
+	locus(t, env, "range", "check", "99").fails(t, "the cluster has no range 99")
+	locus(t, env, "range", "check", "x").fails(t, `"x" is not the number of a range`)
+	locus(t, env, "range", "check", "1", "-k", "default").fails(t, "either numbers of ranges or --keyspace")
+	locus(t, env, "range", "check", "-k", "missing").fails(t, "missing")
 }
 
 // checkOf returns the result of a command that checks one range.
-func checkOf(t *testing.T, env map[string]string, args ...string) (check rangeCheckJSON) {
-	got := cli(t, env, append([]string{"range", "check", "--output", "json"}, args...)...)
+func checkOf(t *testing.T, env map[string]string, args ...string) (check admincmd.RangeCheckJSON) {
+	got := locus(t, env, append([]string{"range", "check", "--output", "json"}, args...)...)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &check), "%+v", got)
 	return check
 }
@@ -62,7 +64,7 @@ func TestRangeCheckAndRepair(t *testing.T) {
 	await := func(text string, args ...string) {
 		t.Helper()
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			got := cli(t, env, args...)
+			got := locus(t, env, args...)
 			require.Contains(c, got.out+got.err, text)
 		}, 2*time.Minute, 50*time.Millisecond)
 	}
@@ -73,8 +75,8 @@ func TestRangeCheckAndRepair(t *testing.T) {
 	mark := func(store client.StoreID) (id string) {
 		check := checkOf(t, env, "-k", "default")
 		require.Equal(t, client.CheckEqual, check.Result)
-		var ranges []rangeJSON
-		require.NoError(t, json.Unmarshal([]byte(cli(t, env, "range", "list", "-k", "default", "--output", "json").out), &ranges))
+		var ranges []admincmd.RangeJSON
+		require.NoError(t, json.Unmarshal([]byte(locus(t, env, "range", "list", "-k", "default", "--output", "json").out), &ranges))
 		conn, err := grpc.NewClient(nodes[store].Addr(), append(rpc.DialOptions(insecure.NewCredentials()), rpc.Identify(nodes[store].ClusterID())...)...)
 		require.NoError(t, err)
 		defer conn.Close()
@@ -94,10 +96,10 @@ func TestRangeCheckAndRepair(t *testing.T) {
 	mark(3)
 	await("not healthy: 1 damaged replica waits for repair", "status")
 	await("\ndamage     on s3 in range "+id+": ", "status")
-	got := cli(t, env, "range", "check", id)
-	require.Equal(t, statusFailed, got.code)
+	got := locus(t, env, "range", "check", id)
+	require.Equal(t, cli.StatusFailed, got.code)
 	require.Contains(t, got.out, "range "+id+": damaged on s3\n")
-	got = cli(t, env, "range", "check", id, "--repair")
+	got = locus(t, env, "range", "check", id, "--repair")
 	require.Zero(t, got.code, "%+v", got)
 	require.True(t, strings.HasSuffix(got.out, "range "+id+": equal on s1 s2 s3\n"), got.out)
 	await("state      healthy", "status")
@@ -118,21 +120,9 @@ func TestRangeCheckBesideAReleasedNode(t *testing.T) {
 	start("", "--join", old)
 	for store, reason := range map[string]string{"1": "the leaseholder can't check it: ", "2": "no digest from s1: "} {
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			cli(t, env, "range", "transfer", "2", store)
-			got := cli(t, env, "range", "check", "2")
+			locus(t, env, "range", "transfer", "2", store)
+			got := locus(t, env, "range", "check", "2")
 			require.Equal(c, "range 2: unchecked: "+reason+"its node is of an earlier release, which does not compare replicas\n", got.out)
 		}, 2*time.Minute, 100*time.Millisecond)
 	}
-}
-
-func TestCheckText(t *testing.T) {
-	check := client.RangeCheck{
-		Result: client.CheckDamaged, Store: 1, File: "damage/1-r7.json", Differing: 1000, More: true,
-		Replicas: []client.CheckedReplica{{Store: 1, Digest: 10, Records: 5000}, {Store: 2, Digest: 11, Records: 3000, Damaged: true}, {Store: 3, Failure: "no answer"}},
-	}
-	require.Equal(t, `damaged on s2
-  s1 has 5,000 records, digest 000000000000000a
-  s2 has 3,000 records, digest 000000000000000b
-  s3: no answer
-  records that differ: at least 1,000, listed in damage/1-r7.json on the node of s1`, checkText(check))
 }

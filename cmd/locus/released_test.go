@@ -38,11 +38,11 @@ func TestReleasedNodes(t *testing.T) {
 	for _, a := range addresses {
 		client["LOCUS_ADDR"] = a
 		require.Eventually(t, func() bool {
-			got := cli(t, client, "status")
+			got := locus(t, client, "status")
 			return got.code == 0 && strings.Contains(got.out, "state      healthy\nnodes      3 live")
 		}, 2*time.Minute, 20*time.Millisecond, "%s", a)
-		cli(t, client, "put", "k", a).is(t, "")
-		cli(t, client, "get", "k").is(t, a+"\n")
+		locus(t, client, "put", "k", a).is(t, "")
+		locus(t, client, "get", "k").is(t, a+"\n")
 	}
 	begun := start("", filepath.Join(dir, "new"), "").serves(t).Address
 	refused := start(released, filepath.Join(dir, "late"), begun)

@@ -14,15 +14,15 @@ func TestReleasedBackup(t *testing.T) {
 	env := node(t)
 	for _, repo := range [][]string{{dir + "plain"}, {dir + "encrypted", "--key-file", dir + "key"}} {
 		for _, command := range [][]string{{"backup", "verify"}, {"restore"}} {
-			got := cli(t, env, append(command, repo...)...)
+			got := locus(t, env, append(command, repo...)...)
 			require.Zero(t, got.code, got.err)
 		}
-		cli(t, env, "scan", "-k", "orders").is(t, "ann/1\tbook\nzoe/1\t\n")
-		require.Contains(t, cli(t, env, "get", "lasting", "-k", "sessions", "-o", "json").out, `"expires":"2126-12-03T11:32:`)
-		cli(t, env, "get", "lasting", "-k", "sessions").is(t, "yes\n")
-		require.Regexp(t, `orders +range +up to '/' number 1\nsessions +hash`, cli(t, env, "keyspace", "list").out)
-		cli(t, env, "scan", "-k", "sessions").is(t, "lasting\tyes\n")
-		cli(t, env, "keyspace", "drop", "orders").is(t, "")
-		cli(t, env, "keyspace", "drop", "sessions").is(t, "")
+		locus(t, env, "scan", "-k", "orders").is(t, "ann/1\tbook\nzoe/1\t\n")
+		require.Contains(t, locus(t, env, "get", "lasting", "-k", "sessions", "-o", "json").out, `"expires":"2126-12-03T11:32:`)
+		locus(t, env, "get", "lasting", "-k", "sessions").is(t, "yes\n")
+		require.Regexp(t, `orders +range +up to '/' number 1\nsessions +hash`, locus(t, env, "keyspace", "list").out)
+		locus(t, env, "scan", "-k", "sessions").is(t, "lasting\tyes\n")
+		locus(t, env, "keyspace", "drop", "orders").is(t, "")
+		locus(t, env, "keyspace", "drop", "sessions").is(t, "")
 	}
 }

@@ -13,42 +13,44 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 // TestRestoreCommand restores a backup as users do: to a new cluster, as a trial, and over what is there.
 func TestRestoreCommand(t *testing.T) {
 	t.Parallel()
 	env, repo := node(t), filepath.Join(t.TempDir(), "repo")
-	cli(t, env, "restore", repo).fails(t, "there is no repository in "+repo)
-	cli(t, env, "keyspace", "create", "orders")
-	cli(t, env, "put", "a", "1", "-k", "orders").is(t, "")
-	made := strings.Fields(cli(t, env, "backup", "create", repo, "--init").out)[1]
-	cli(t, env, "put", "b", "2", "-k", "orders").is(t, "")
+	locus(t, env, "restore", repo).fails(t, "there is no repository in "+repo)
+	locus(t, env, "keyspace", "create", "orders")
+	locus(t, env, "put", "a", "1", "-k", "orders").is(t, "")
+	made := strings.Fields(locus(t, env, "backup", "create", repo, "--init").out)[1]
+	locus(t, env, "put", "b", "2", "-k", "orders").is(t, "")
 
-	cli(t, env, "restore", repo).fails(t, `keyspace "orders" exists already`)
-	cli(t, env, "restore", repo, "-k", "none").fails(t, "has no complete backup of none")
-	cli(t, env, "restore", repo, made, "-k", "none").fails(t, `has no keyspace "none"`)
+	locus(t, env, "restore", repo).fails(t, `keyspace "orders" exists already`)
+	locus(t, env, "restore", repo, "-k", "none").fails(t, "has no complete backup of none")
+	locus(t, env, "restore", repo, made, "-k", "none").fails(t, `has no keyspace "none"`)
 	for _, wrong := range [][]string{{"--as", "x"}, {"-k", "orders", "--as", "x,y"}} {
-		got := cli(t, env, append([]string{"restore", repo}, wrong...)...)
+		got := locus(t, env, append([]string{"restore", repo}, wrong...)...)
 		got.fails(t, "--as needs -k, with as many keyspaces as there are new names")
-		require.Equal(t, statusUsage, got.code)
+		require.Equal(t, cli.StatusUsage, got.code)
 	}
 
-	got := cli(t, env, "restore", repo, "-k", "orders", "--as", "orders-test")
+	got := locus(t, env, "restore", repo, "-k", "orders", "--as", "orders-test")
 	require.Regexp(t, `^restored orders-test: 1 record \(2 B\)\nthe data is of \S+Z, from backup `+made+`; took .*s\n$`, got.out)
-	cli(t, env, "scan", "-k", "orders-test").is(t, "a\t1\n")
-	cli(t, env, "scan", "-k", "orders").is(t, "a\t1\nb\t2\n")
+	locus(t, env, "scan", "-k", "orders-test").is(t, "a\t1\n")
+	locus(t, env, "scan", "-k", "orders").is(t, "a\t1\nb\t2\n")
 
-	var done restoredJSON
-	got = cli(t, env, "restore", repo, made, "--replace", "-o", "json")
+	var done backupcmd.RestoredJSON
+	got = locus(t, env, "restore", repo, made, "--replace", "-o", "json")
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done), got.err)
 	require.Equal(t, made, done.Backup)
-	require.Equal(t, []restoredKeyspaceJSON{{Name: "orders", From: "orders", Records: 1, Bytes: 2}}, done.Keyspaces)
-	cli(t, env, "scan", "-k", "orders").is(t, "a\t1\n")
+	require.Equal(t, []backupcmd.RestoredKeyspaceJSON{{Name: "orders", From: "orders", Records: 1, Bytes: 2}}, done.Keyspaces)
+	locus(t, env, "scan", "-k", "orders").is(t, "a\t1\n")
 
 	other := node(t)
-	require.Zero(t, cli(t, other, "restore", repo).code)
-	cli(t, other, "scan", "-k", "orders").is(t, "a\t1\n")
+	require.Zero(t, locus(t, other, "restore", repo).code)
+	locus(t, other, "scan", "-k", "orders").is(t, "a\t1\n")
 }
 
 // TestKilledRestore: whenever the process dies, no client finds a part of a keyspace under its name, and the next restore
@@ -56,15 +58,15 @@ func TestRestoreCommand(t *testing.T) {
 func TestKilledRestore(t *testing.T) {
 	t.Parallel()
 	env, repo := node(t), filepath.Join(t.TempDir(), "repo")
-	cli(t, env, "keyspace", "create", "orders")
+	locus(t, env, "keyspace", "create", "orders")
 	var lines strings.Builder
 	for i := range 20_000 {
 		fmt.Fprintf(&lines, "%05d\tvalue\n", i)
 	}
-	cliWith(t, lines.String(), env, "put", "-", "-k", "orders")
-	require.Zero(t, cli(t, env, "backup", "create", repo, "--init").code)
-	want := cli(t, env, "scan", "-k", "orders").out
-	cli(t, env, "keyspace", "drop", "orders").is(t, "")
+	locusWith(t, lines.String(), env, "put", "-", "-k", "orders")
+	require.Zero(t, locus(t, env, "backup", "create", repo, "--init").code)
+	want := locus(t, env, "scan", "-k", "orders").out
+	locus(t, env, "keyspace", "drop", "orders").is(t, "")
 	db, err := client.Open(t.Context(), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
 	require.NoError(t, err)
 	defer db.Close()
@@ -99,14 +101,14 @@ func TestKilledRestore(t *testing.T) {
 		_ = restore.Wait()
 		unfinished, restored := spaces()
 		if restored { // the process was faster
-			cli(t, env, "scan", "-k", "orders").is(t, want)
+			locus(t, env, "scan", "-k", "orders").is(t, want)
 		}
 		// The nodes may still rename the keyspace, if the process has asked for that.
-		require.Zero(t, cli(t, env, "restore", repo, "--replace").code, step)
-		cli(t, env, "scan", "-k", "orders").is(t, want)
+		require.Zero(t, locus(t, env, "restore", repo, "--replace").code, step)
+		locus(t, env, "scan", "-k", "orders").is(t, want)
 		require.NoError(t, db.DropKeyspace(t.Context(), "orders"))
 		if unfinished != "" {
-			cli(t, env, "keyspace", "drop", unfinished)
+			locus(t, env, "keyspace", "drop", unfinished)
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/readiness"
 )
 
@@ -45,9 +46,9 @@ func newIsolatedCluster(t *testing.T) *isolatedCluster {
 	}
 	o := &isolatedCluster{t: t, network: clustertest.NewNetwork(t), ca: clustertest.NewAuthority(t), dir: t.TempDir()}
 	env := environment(o.ca.Client(t, "alice"))
-	var s app
-	s.tls.ca, s.tls.cert, s.tls.key = env["LOCUS_TLS_CA"], env["LOCUS_TLS_CERT"], env["LOCUS_TLS_KEY"]
-	o.tls = s.clientTLS()
+	var s cli.Env
+	s.TLS.CA, s.TLS.Cert, s.TLS.Key = env["LOCUS_TLS_CA"], env["LOCUS_TLS_CERT"], env["LOCUS_TLS_KEY"]
+	o.tls = s.ClientTLS()
 	return o
 }
 

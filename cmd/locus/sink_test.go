@@ -55,7 +55,7 @@ func TestSinkProcesses(t *testing.T) {
 	var want []string
 	write := func() {
 		want = append(want, fmt.Sprint(len(want)))
-		cli(t, env, "put", "k", want[len(want)-1]).is(t, "")
+		locus(t, env, "put", "k", want[len(want)-1]).is(t, "")
 	}
 	arrives := func() {
 		t.Helper()
@@ -93,15 +93,15 @@ func TestSinkProcesses(t *testing.T) {
 	require.Zero(t, status, errs)
 	write()
 	arrives()
-	require.NotContains(t, said+cli(t, env, "job", "show", "crm", "-o", "json").out+cli(t, env, "job", "show", "crm").out, "secret")
-	cli(t, env, "sink", "webhook", "crm", "--prefix", "other").fails(t, "a sink keeps its keyspace, keys, --where and host")
+	require.NotContains(t, said+locus(t, env, "job", "show", "crm", "-o", "json").out+locus(t, env, "job", "show", "crm").out, "secret")
+	locus(t, env, "sink", "webhook", "crm", "--prefix", "other").fails(t, "a sink keeps its keyspace, keys, --where and host")
 
-	require.Zero(t, cli(t, env, "job", "cancel", "crm").code)
+	require.Zero(t, locus(t, env, "job", "cancel", "crm").code)
 	status, errs = b.ends()
 	require.Zero(t, status, errs)
 	require.Contains(t, errs, "sink crm has been canceled")
 
-	cli(t, env, "put", "k", "for no sink").is(t, "")
+	locus(t, env, "put", "k", "for no sink").is(t, "")
 	start("d", "is sending") // a new job, which must not take the position of the old one
 	write()
 	arrives()

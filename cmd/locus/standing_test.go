@@ -9,14 +9,16 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/jobcmd"
 )
 
 // awaitShown waits until a job fits, and returns it.
-func awaitShown(t *testing.T, env map[string]string, id string, fits func(jobJSON) bool) (job jobJSON) {
+func awaitShown(t *testing.T, env map[string]string, id string, fits func(jobcmd.JobJSON) bool) (job jobcmd.JobJSON) {
 	t.Helper()
 	require.Eventually(t, func() bool {
-		job = jobJSON{}
-		return json.Unmarshal([]byte(cli(t, env, "job", "show", id, "-o", "json").out), &job) == nil && fits(job)
+		job = jobcmd.JobJSON{}
+		return json.Unmarshal([]byte(locus(t, env, "job", "show", id, "-o", "json").out), &job) == nil && fits(job)
 	}, time.Minute, 50*time.Millisecond)
 	return job
 }
@@ -24,103 +26,105 @@ func awaitShown(t *testing.T, env map[string]string, id string, fits func(jobJSO
 func TestScheduleCommand(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "schedule", "create", "s", "counter", "1", "--key", "k").fails(t, "--cron and --key")
-	cli(t, env, "schedule", "create", "s", "counter", "1", "--key", "k", "--cron", "61 * * * *").fails(t, "61")
-	cli(t, env, "schedule", "create", "s", "square", "1", "--key", "k", "--cron", "@daily").fails(t, "pure function")
-	require.Contains(t, cli(t, env, "schedule", "create", "s", "counter", "5", "--key", "k", "--cron", "@every 1s").out, "work      schedule: counter\n")
-	cli(t, env, "schedule", "create", "s", "counter", "6", "--key", "k", "--cron", "@every 1s").fails(t, "locus job cancel s")
-	job := awaitShown(t, env, "s", func(j jobJSON) bool { return j.Visited > 0 })
+	locus(t, env, "schedule", "create", "s", "counter", "1", "--key", "k").fails(t, "--cron and --key")
+	locus(t, env, "schedule", "create", "s", "counter", "1", "--key", "k", "--cron", "61 * * * *").fails(t, "61")
+	locus(t, env, "schedule", "create", "s", "square", "1", "--key", "k", "--cron", "@daily").fails(t, "pure function")
+	require.Contains(t, locus(t, env, "schedule", "create", "s", "counter", "5", "--key", "k", "--cron", "@every 1s").out, "work      schedule: counter\n")
+	locus(t, env, "schedule", "create", "s", "counter", "6", "--key", "k", "--cron", "@every 1s").fails(t, "locus job cancel s")
+	job := awaitShown(t, env, "s", func(j jobcmd.JobJSON) bool { return j.Visited > 0 })
 	require.Equal(t, []any{"schedule", "@every 1s", true}, []any{job.Kind, job.Cron, job.Next != ""})
-	cli(t, env, "schedule", "create", "bad", "counter", `"x"`, "--key", "k", "--cron", "@every 1s")
-	require.Equal(t, "k", awaitShown(t, env, "bad", func(j jobJSON) bool { return j.Skipped > 0 }).SkippedKeys[0].Key)
-	require.Zero(t, awaitShown(t, env, "s", func(jobJSON) bool { return true }).Skipped)
-	cli(t, env, "job", "pause", "s").is(t, "")
-	cli(t, env, "job", "resume", "s", "--from-now").fails(t, "only a trigger, a window job or a sink")
+	locus(t, env, "schedule", "create", "bad", "counter", `"x"`, "--key", "k", "--cron", "@every 1s")
+	require.Equal(t, "k", awaitShown(t, env, "bad", func(j jobcmd.JobJSON) bool { return j.Skipped > 0 }).SkippedKeys[0].Key)
+	require.Zero(t, awaitShown(t, env, "s", func(jobcmd.JobJSON) bool { return true }).Skipped)
+	locus(t, env, "job", "pause", "s").is(t, "")
+	locus(t, env, "job", "resume", "s", "--from-now").fails(t, "only a trigger, a window job or a sink")
 }
 
 func TestTriggerCommand(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "trigger", "create", "t", "countr").fails(t, "countr")
-	cli(t, env, "trigger", "create", "t", "counter", "--where", "").fails(t, "--where is empty")
-	cli(t, env, "trigger", "create", "t", "counter", "--prefix", "").fails(t, "--prefix is empty")
-	require.Contains(t, cli(t, env, "trigger", "create", "t", "counter", "--prefix", "a").out, "lag       0s\n")
-	cli(t, env, "put", "a", "1").is(t, "")
-	awaitShown(t, env, "t", func(j jobJSON) bool { return j.Skipped == 1 }) // counter takes a number, and no change
-	require.Contains(t, cli(t, env, "job", "show", "t").out, `failed    1 in all ("locus task list -k default --dead" has those that are left)`)
+	locus(t, env, "trigger", "create", "t", "countr").fails(t, "countr")
+	locus(t, env, "trigger", "create", "t", "counter", "--where", "").fails(t, "--where is empty")
+	locus(t, env, "trigger", "create", "t", "counter", "--prefix", "").fails(t, "--prefix is empty")
+	require.Contains(t, locus(t, env, "trigger", "create", "t", "counter", "--prefix", "a").out, "lag       0s\n")
+	locus(t, env, "put", "a", "1").is(t, "")
+	awaitShown(t, env, "t", func(j jobcmd.JobJSON) bool { return j.Skipped == 1 }) // counter takes a number, and no change
+	require.Contains(t, locus(t, env, "job", "show", "t").out, `failed    1 in all ("locus task list -k default --dead" has those that are left)`)
 
 	// One id in 64 began with a dash, and was taken for a flag.
-	cli(t, env, "put", "ab", "1").is(t, "")
-	awaitShown(t, env, "t", func(j jobJSON) bool { return j.Skipped == 2 })
-	var dead []taskJSON
-	require.NoError(t, json.Unmarshal([]byte(cli(t, env, "task", "list", "--dead", "-o", "json").out), &dead))
+	locus(t, env, "put", "ab", "1").is(t, "")
+	awaitShown(t, env, "t", func(j jobcmd.JobJSON) bool { return j.Skipped == 2 })
+	var dead []jobcmd.TaskJSON
+	require.NoError(t, json.Unmarshal([]byte(locus(t, env, "task", "list", "--dead", "-o", "json").out), &dead))
 	require.Regexp(t, "^t.* t", dead[0].ID+" "+dead[1].ID)
-	cli(t, env, "task", "cancel", "--all").is(t, "0 tasks\n") // none waits
-	cli(t, env, "task", "discard", "--all", dead[0].ID).fails(t, "either ids or --all")
-	cli(t, env, "task", "discard", dead[0].ID).is(t, "")
-	cli(t, env, "task", "discard", "--all").is(t, "1 task\n")
-	cli(t, env, "task", "list", "-o", "json").is(t, "[]\n")
+	locus(t, env, "task", "cancel", "--all").is(t, "0 tasks\n") // none waits
+	locus(t, env, "task", "discard", "--all", dead[0].ID).fails(t, "either ids or --all")
+	locus(t, env, "task", "discard", dead[0].ID).is(t, "")
+	locus(t, env, "task", "discard", "--all").is(t, "1 task\n")
+	locus(t, env, "task", "list", "-o", "json").is(t, "[]\n")
 }
 
 // TestCommandsKnowOfStandingJobs: commands that would harm a standing job say so, and status tells of one that stands still.
 func TestCommandsKnowOfStandingJobs(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	require.Zero(t, cli(t, env, "fn", "register", "sum", "../../examples/guests/go/counter.wasm").code)
-	require.Zero(t, cli(t, env, "trigger", "create", "t", "sum", "--prefix", "eu/").code)
-	cli(t, env, "expire", "--ttl", "1h").fails(t, "would take that for new data: t;")
-	cli(t, env, "expire", "--ttl", "1h", "--prefix", "eu/de/").fails(t, "new data")
-	require.Zero(t, cli(t, env, "expire", "--ttl", "1h", "--prefix", "us/").code)
-	require.Zero(t, cli(t, env, "expire", "--ttl", "1h", "--force").code)
-	require.Contains(t, cli(t, env, "range", "list").out, "~jobs")
+	require.Zero(t, locus(t, env, "fn", "register", "sum", "../../examples/guests/go/counter.wasm").code)
+	require.Zero(t, locus(t, env, "trigger", "create", "t", "sum", "--prefix", "eu/").code)
+	locus(t, env, "expire", "--ttl", "1h").fails(t, "would take that for new data: t;")
+	locus(t, env, "expire", "--ttl", "1h", "--prefix", "eu/de/").fails(t, "new data")
+	require.Zero(t, locus(t, env, "expire", "--ttl", "1h", "--prefix", "us/").code)
+	require.Zero(t, locus(t, env, "expire", "--ttl", "1h", "--force").code)
+	require.Contains(t, locus(t, env, "range", "list").out, "~jobs")
 
-	require.NotContains(t, cli(t, env, "status").out, "jobs")
-	require.Zero(t, cli(t, env, "job", "pause", "t").code)
-	require.Contains(t, cli(t, env, "status").out, "jobs       paused: t;")
-	require.Contains(t, cli(t, env, "status", "-o", "json").out, `"about": "jobs"`)
-	require.Contains(t, cli(t, env, "fn", "remove", "sum").err, "pause at their next call: t")
+	require.NotContains(t, locus(t, env, "status").out, "jobs")
+	require.Zero(t, locus(t, env, "job", "pause", "t").code)
+	require.Contains(t, locus(t, env, "status").out, "jobs       paused: t;")
+	require.Contains(t, locus(t, env, "status", "-o", "json").out, `"about": "jobs"`)
+	require.Contains(t, locus(t, env, "fn", "remove", "sum").err, "pause at their next call: t")
 }
 
 func TestWindowCommand(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	create := func(args ...string) answer { return cli(t, env, append([]string{"window", "create", "w"}, args...)...) }
+	create := func(args ...string) answer {
+		return locus(t, env, append([]string{"window", "create", "w"}, args...)...)
+	}
 	create("--size", "1h").fails(t, "--into and --size")
 	create("--size", "1h", "--into", "stats").fails(t, "stats")
-	cli(t, env, "keyspace", "create", "stats")
+	locus(t, env, "keyspace", "create", "stats")
 	create("--size", "1h", "--into", "default").fails(t, "another keyspace")
 	create("--size", "1500ms", "--into", "stats").fails(t, "whole seconds")
 	create("--size", "1h", "--slide", "1s", "--into", "stats").fails(t, "overlap")
 	create("--size", "1h", "--lateness", "1h", "--into", "stats").fails(t, "by a field")
 	create("--size", "1h", "--into", "stats", "--agg", "sum(").fails(t, "sum(")
 
-	cliWith(t, "a\t{\"at\":\"2001-01-01 10:30\",\"shop\":\"x/y\",\"n\":2}\nb\t{\"at\":\"2001-01-01 10:45\",\"shop\":\"x/y\",\"n\":3}\nc\t{}\n", env, "put", "-").is(t, "")
+	locusWith(t, "a\t{\"at\":\"2001-01-01 10:30\",\"shop\":\"x/y\",\"n\":2}\nb\t{\"at\":\"2001-01-01 10:45\",\"shop\":\"x/y\",\"n\":3}\nc\t{}\n", env, "put", "-").is(t, "")
 	create("--size", "1h", "--into", "stats", "--time", "at", "--lateness", "36500d", "--group", "shop", "--agg", "count(), sum(n)", "--existing")
 	want := "x%2Fy/2001-01-01T10:00:00Z\t" +
 		`{"shop":"x/y","window_start":"2001-01-01T10:00:00Z","window_end":"2001-01-01T11:00:00Z","count()":2,"sum(n)":5}` + "\n"
-	require.Eventually(t, func() bool { return cli(t, env, "scan", "-k", "stats").out == want }, time.Minute, 50*time.Millisecond)
-	require.Contains(t, cli(t, env, "job", "show", "w").out, "puts      3\ncounted   2\ninvalid   1\n          c: it has no at\n")
-	require.Contains(t, cli(t, env, "job", "show", "w").out, "into      stats\noptions   existing, lateness 876000h0m0s\n")
+	require.Eventually(t, func() bool { return locus(t, env, "scan", "-k", "stats").out == want }, time.Minute, 50*time.Millisecond)
+	require.Contains(t, locus(t, env, "job", "show", "w").out, "puts      3\ncounted   2\ninvalid   1\n          c: it has no at\n")
+	require.Contains(t, locus(t, env, "job", "show", "w").out, "into      stats\noptions   existing, lateness 876000h0m0s\n")
 
-	cli(t, env, "job", "pause", "w").is(t, "")
-	cli(t, env, "job", "resume", "w", "--from-now").fails(t, "has not said that it has lost changes")
+	locus(t, env, "job", "pause", "w").is(t, "")
+	locus(t, env, "job", "resume", "w", "--from-now").fails(t, "has not said that it has lost changes")
 	repository := t.TempDir()
-	cli(t, env, "backup", "create", repository, "--init", "-k", "stats")
-	require.Contains(t, cli(t, env, "restore", repository, "-k", "stats", "--replace").err, "job w does not go on")
+	locus(t, env, "backup", "create", repository, "--init", "-k", "stats")
+	require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace").err, "job w does not go on")
 	require.Eventually(t, func() bool {
-		return strings.Contains(cli(t, env, "job", "resume", "w").err, "cancel the job, and create it again")
+		return strings.Contains(locus(t, env, "job", "resume", "w").err, "cancel the job, and create it again")
 	}, time.Minute, 50*time.Millisecond)
 }
 
 func TestWindowCommandNamesMistakes(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "keyspace", "create", "stats")
-	cli(t, env, "put", "a", `{"order-date":"2001-01-01","shop":"x","total":2}`).is(t, "")
+	locus(t, env, "keyspace", "create", "stats")
+	locus(t, env, "put", "a", `{"order-date":"2001-01-01","shop":"x","total":2}`).is(t, "")
 	create := []string{"window", "create", "w", "--into", "stats", "--size", "1h", "--existing", "--lateness", "0",
 		"--time", "order-date", "--group", "shpo", "--agg", "sum(totl)"}
 	require.EventuallyWithT(t, func(c *assert.CollectT) { // on a busy machine the notes may be left out
-		got := cli(t, env, create...)
+		got := locus(t, env, create...)
 		for _, note := range []string{"did you mean total?", "did you mean shop?", `did you mean value["order-date"]?`} {
 			assert.Contains(c, got.err, note)
 		}
@@ -133,27 +137,27 @@ func TestWindowCommandNamesMistakes(t *testing.T) {
 func TestJobsOnTheSameKeys(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	cli(t, env, "keyspace", "create", "stats")
+	locus(t, env, "keyspace", "create", "stats")
 	var records strings.Builder
 	for i := range 300 {
 		fmt.Fprintf(&records, "a/%03d\t1\n", i)
 	}
-	cliWith(t, records.String(), env, "put", "-").is(t, "")
+	locusWith(t, records.String(), env, "put", "-").is(t, "")
 	begin := func(id string, args ...string) answer {
-		return cli(t, env, append(args, "--prefix", "a/", "--job", id, "--rate", "1", "--detach")...)
+		return locus(t, env, append(args, "--prefix", "a/", "--job", id, "--rate", "1", "--detach")...)
 	}
 	require.Empty(t, begin("e", "expire", "--ttl", "1h").err)
 	require.Contains(t, begin("d", "delete").err, "job d (delete) spares the records that job e writes")
-	require.Contains(t, cli(t, env, "window", "create", "w", "--into", "stats", "--size", "1h").err, "job w takes them for new data")
-	require.NotContains(t, cli(t, env, "delete", "--prefix", "b/").err, "warning")
+	require.Contains(t, locus(t, env, "window", "create", "w", "--into", "stats", "--size", "1h").err, "job w takes them for new data")
+	require.NotContains(t, locus(t, env, "delete", "--prefix", "b/").err, "warning")
 
-	cli(t, env, "job", "pause", "d").is(t, "")
-	cli(t, env, "put", "a/299", "2").is(t, "")
-	cli(t, env, "job", "cancel", "e").is(t, "")
+	locus(t, env, "job", "pause", "d").is(t, "")
+	locus(t, env, "put", "a/299", "2").is(t, "")
+	locus(t, env, "job", "cancel", "e").is(t, "")
 	begin("e", "expire", "--ttl", "1h", "--force").fails(t, "canceled")
-	cli(t, env, "job", "rate", "d", "0").is(t, "")
-	cli(t, env, "job", "resume", "d").is(t, "")
-	require.Regexp(t, `spared +\d+ \(they were written after`, cli(t, env, "delete", "--prefix", "a/", "--job", "d").out)
-	require.Contains(t, cli(t, env, "job", "show", "d", "-o", "json").out, `"spared": `)
+	locus(t, env, "job", "rate", "d", "0").is(t, "")
+	locus(t, env, "job", "resume", "d").is(t, "")
+	require.Regexp(t, `spared +\d+ \(they were written after`, locus(t, env, "delete", "--prefix", "a/", "--job", "d").out)
+	require.Contains(t, locus(t, env, "job", "show", "d", "-o", "json").out, `"spared": `)
 	require.JSONEq(t, `{"id": "d"}`, begin("d", "delete", "-o", "json").out)
 }

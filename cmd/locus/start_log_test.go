@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 // TestJSONLog: with --log-format json, all that a node and its libraries print is lines of JSON, also if its directory has
@@ -19,9 +21,9 @@ func TestJSONLog(t *testing.T) {
 	args := []string{"start", "--insecure", "--listen", "127.0.0.1:0", "--data", data, "--log-format", "json"}
 	p := spawn(t, nil, append(args, "--log-level", "debug")...)
 	b := p.serves(t)
-	cli(t, map[string]string{"LOCUS_ADDR": b.Address}, "put", "key", "value").is(t, "")
+	locus(t, map[string]string{"LOCUS_ADDR": b.Address}, "put", "key", "value").is(t, "")
 	refused := spawn(t, nil, args...) // the directory is in use
-	require.Equal(t, statusFailed, refused.ends(t))
+	require.Equal(t, cli.StatusFailed, refused.ends(t))
 	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
 	require.Zero(t, p.ends(t))
 

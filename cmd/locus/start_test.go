@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/readiness"
 )
 
@@ -116,9 +117,9 @@ func TestNodeEndsOnSignals(t *testing.T) {
 		env := map[string]string{"LOCUS_ADDR": b.Address}
 		require.NoError(t, p.Process.Signal(syscall.SIGHUP), "as logrotate does; it has no effect")
 		if i > 0 {
-			cli(t, env, "get", "key").is(t, strings.Repeat("x", i)+"\n")
+			locus(t, env, "get", "key").is(t, strings.Repeat("x", i)+"\n")
 		}
-		cli(t, env, "put", "key", strings.Repeat("x", i+1)).is(t, "")
+		locus(t, env, "put", "key", strings.Repeat("x", i+1)).is(t, "")
 		require.NoError(t, p.Process.Signal(sig))
 		code := p.ends(t)
 		if sig == os.Kill {
@@ -140,14 +141,14 @@ func TestStatusWithoutAMajority(t *testing.T) {
 	second, _ := spawnNode(t, "--data", t.TempDir(), "--join", first.Address)
 	third, _ := spawnNode(t, "--data", t.TempDir(), "--join", first.Address)
 	env := map[string]string{"LOCUS_ADDR": first.Address}
-	require.Eventually(t, func() bool { return strings.Contains(cli(t, env, "status", "--wait").out, "3 replicas each") }, time.Minute, time.Second/10)
+	require.Eventually(t, func() bool { return strings.Contains(locus(t, env, "status", "--wait").out, "3 replicas each") }, time.Minute, time.Second/10)
 	for _, p := range []*process{second, third} {
 		require.NoError(t, p.Process.Kill())
 		p.ends(t)
 	}
 	var a answer
-	require.Eventually(t, func() bool { a = cli(t, env, "status"); return strings.Contains(a.out, "none answers") }, time.Minute, time.Second/10)
-	require.Equal(t, statusUnavailable, a.code)
+	require.Eventually(t, func() bool { a = locus(t, env, "status"); return strings.Contains(a.out, "none answers") }, time.Minute, time.Second/10)
+	require.Equal(t, cli.StatusUnavailable, a.code)
 	require.Empty(t, a.err)
 }
 
@@ -203,9 +204,9 @@ func TestNodeThatCannotStart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			args := append([]string{"start", "--insecure", "--listen", "127.0.0.1:0"}, c.args...)
 			p := spawn(t, nil, args...)
-			status := statusFailed
+			status := cli.StatusFailed
 			if strings.HasPrefix(c.want, "--") {
-				status = statusUsage // the command line is wrong
+				status = cli.StatusUsage // the command line is wrong
 			}
 			require.Equal(t, status, p.ends(t))
 			require.Equal(t, 1, strings.Count(p.err.String(), "\n"), "one line: %q", p.err.String())
@@ -261,11 +262,11 @@ func TestCompiledDir(t *testing.T) {
 	data, shared, own := t.TempDir(), t.TempDir(), t.TempDir()
 	_, b := spawnNode(t, "--data", data, "--compiled-dir", shared)
 	env := map[string]string{"LOCUS_ADDR": b.Address}
-	require.Zero(t, cli(t, env, "fn", "register", "square2", square).code)
-	cli(t, env, "fn", "call", "square2", "5").is(t, "25\n")
+	require.Zero(t, locus(t, env, "fn", "register", "square2", square).code)
+	locus(t, env, "fn", "call", "square2", "5").is(t, "25\n")
 	require.Positive(t, kept(shared))
 	require.Zero(t, kept(filepath.Join(data, "compiled")))
 
-	require.Zero(t, cli(t, map[string]string{compiledDirVariable: own}, "fn", "test", square, "5").code)
+	require.Zero(t, locus(t, map[string]string{cli.CompiledDirVariable: own}, "fn", "test", square, "5").code)
 	require.Positive(t, kept(own))
 }

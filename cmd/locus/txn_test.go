@@ -11,8 +11,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/text/encoding/unicode"
 
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/kvcmd"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 )
@@ -20,9 +21,9 @@ import (
 func TestTxn(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 	txn := func(in string, args ...string) answer {
-		return cliWith(t, in, env, append([]string{"txn"}, args...)...)
+		return locusWith(t, in, env, append([]string{"txn"}, args...)...)
 	}
 	require.Zero(t, do("keyspace create users --split-at m").code)
 	file := filepath.Join(t.TempDir(), "file")
@@ -42,7 +43,7 @@ func TestTxn(t *testing.T) {
 	} {
 		a := txn("put zoe 1 --if-absent\n\n" + failing + "\ndelete a\n")
 		a.fails(t, "line 3: locus: condition failed")
-		require.Equal(t, statusCondition, a.code, failing)
+		require.Equal(t, cli.StatusCondition, a.code, failing)
 	}
 	txn("delete a\nput -k user x 1\n").fails(t, `line 2: locus: keyspace "user" does not exist; did you mean "users"?`)
 	do("scan").is(t, written)
@@ -50,12 +51,12 @@ func TestTxn(t *testing.T) {
 
 	// The flags of txn are the defaults of the lines, and no line changes them for the next.
 	a := txn("delete -k default --hex=false a e --if-exists\nput 616e6e 6 --if-value -5\n", "-k", "users", "--hex", "-o", "json")
-	var item itemJSON
+	var item kvcmd.ItemJSON
 	require.NoError(t, json.Unmarshal([]byte(do("get -k users ann -o json").out), &item))
 	a.is(t, fmt.Sprintf(`{"key":"a","timestamp":%[1]q}`+"\n"+`{"key":"e","timestamp":%[1]q}`+"\n"+`{"key":"616e6e","timestamp":%[1]q}`+"\n", item.Timestamp))
 
 	require.NoError(t, os.WriteFile(file, []byte("put f 1\n"), 0o600))
-	cliWith(t, "use users\ntxn "+file+"\nget f\n", env, "shell").is(t, "1\n")
+	locusWith(t, "use users\ntxn "+file+"\nget f\n", env, "shell").is(t, "1\n")
 
 	txn("\xff\xfep\x00u\x00t\x00 \x00a\x00 \x00b\x00c").fails(t, "cut off")
 
@@ -70,29 +71,6 @@ func TestTxn(t *testing.T) {
 	do("scan --prefix large/").is(t, "")
 }
 
-func TestTxnFormsOfInput(t *testing.T) {
-	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String("put Ké 1\r\ndelete b\r\n")
-	require.NoError(t, err)
-	for name, text := range map[string]string{
-		"no last end":      "put Ké 1\ndelete b",
-		"CRLF":             "put Ké 1\r\ndelete b\r\n",
-		"CR":               "put Ké 1\rdelete b\r",
-		"byte order marks": "\ufeffput Ké 1\n\ufeffdelete b\n",
-		"UTF-16":           utf16,
-		"comments":         "#!/usr/bin/env locus txn\n\n \t\n\tput\tKé  1 # it's one\n  # delete c\ndelete b\n\n",
-		"quotes":           "put 'K'\"é\" --ttl='1h' 1\ndelete \"b\"\n",
-		"letter case":      "PUT Ké 1\nLocus Delete b\n",
-	} {
-		writes, err := (&app{keyspace: "default"}).parseTxn([]byte(text))
-		require.NoError(t, err, name)
-		got := ""
-		for _, w := range writes {
-			got += fmt.Sprintf("%s=%s,%t ", w.key, w.value, w.delete)
-		}
-		require.Equal(t, "Ké=1,false b=,true ", got, name)
-	}
-}
-
 // TestTxnWrongLines: a wrong line is named, and the right line before it is not written.
 func TestTxnWrongLines(t *testing.T) {
 	t.Parallel()
@@ -101,65 +79,65 @@ func TestTxnWrongLines(t *testing.T) {
 		line, want string
 		status     int
 	}{
-		{"get a", `a transaction has put and delete commands, not "get"`, statusUsage},
-		{"SET a 1", `did you mean "put"?`, statusUsage},
-		{"COMMIT;", "it begins and ends with the input", statusUsage},
-		{"locus", `not "locus"`, statusUsage},
-		{"put", "takes 2 arguments, not 0", statusUsage},
-		{"put a hello world", "takes 2 arguments, not 3", statusUsage},
-		{"delete", "at least 1 argument", statusUsage},
-		{"put '' 1", "the key is empty", statusUsage},
-		{"put a 'open\nput b 1", "a quote is not closed", statusUsage},
-		{"put a 'open" + strings.Repeat("\nput b 1", 100_000), "not closed within 1000 lines", statusUsage},
-		{"put a 'tis\ndelete c\nput b 'twas", `goes on into "delete c"`, statusUsage},
-		{"put a O'Brien\n# it's", "within a word", statusUsage},
-		{"put a 'O''Brien'", "within a word", statusUsage},
-		{`put a "say ""hi"""`, "within a word", statusUsage},
-		{`put a C:\new`, "within a word", statusUsage},
-		{`put a {"n":"ann"}`, "within a word", statusUsage},
-		{`put a "n":1`, "within a word", statusUsage},
-		{`put a size="10"`, "within a word", statusUsage},
-		{`put a ^a\.b\$`, "within a word", statusUsage},
-		{`put a "n";1`, "within a word", statusUsage},
-		{`put a -- -n="1"`, "within a word", statusUsage},
-		{"delete dir\\\n# keep b", "within a word", statusUsage},
-		{"delete a\u00a0b", "U+00A0", statusUsage},
-		{"put a 'v'\u00a0--if-absent", "U+00A0", statusUsage},
-		{"delete a \u200b# b", "U+200B", statusUsage},
-		{"delete a –if-value b", "U+2013", statusUsage},
-		{"delete “a b c”", `the word "“a" has the typographic quote U+201C`, statusUsage},
-		{"put a 1 \\", "ends after a backslash", statusUsage},
-		{"delete a; delete b", "needs quotes", statusUsage},
-		{"delete a | b", "needs quotes", statusUsage},
-		{"put a -", "standard input", statusUsage},
-		{"put a --file -", "standard input", statusUsage},
-		{"delete -", "standard input", statusUsage},
-		{"put a 1 --raw", "--raw goes with", statusUsage},
-		{"put a 1 --ttl soon", "--ttl", statusUsage},
-		{"put a 1 --if-absnt", "did you mean --if-absent?", statusUsage},
-		{"put a 1 --if-absent --if-exists", "don't go together", statusUsage},
-		{"delete a --if-absent", "unknown flag", statusUsage},
-		{"put a 1 --help", "--help is no flag", statusUsage},
-		{"put --hex xyz 1", "not hexadecimal", statusUsage},
-		{"put -k '' a 1", "name", statusUsage},
-		{"put a 1 --timeout 5", "give it to locus txn", statusUsage},
-		{"put a 1 -o json", "give it to locus txn", statusUsage},
-		{"delete --prefix a", "names each key", statusUsage},
-		{"put first 2 --if-value 1", "line 1 writes the key first already", statusUsage},
-		{"put a --file " + filepath.Join(t.TempDir(), "none"), "no such file", statusFailed},
-		{"delete a\rdelete b", "carriage return", statusFailed},
-		{"put caf\xe9 1", "is not UTF-8", statusFailed},
-		{"p\x00u\x00t\x00", "zero byte", statusFailed},
-		{"delete " + strings.Repeat("k", 5000), "4096", statusFailed},
-		{"put a " + strings.Repeat("v", 600<<10), "524288", statusFailed},
+		{"get a", `a transaction has put and delete commands, not "get"`, cli.StatusUsage},
+		{"SET a 1", `did you mean "put"?`, cli.StatusUsage},
+		{"COMMIT;", "it begins and ends with the input", cli.StatusUsage},
+		{"locus", `not "locus"`, cli.StatusUsage},
+		{"put", "takes 2 arguments, not 0", cli.StatusUsage},
+		{"put a hello world", "takes 2 arguments, not 3", cli.StatusUsage},
+		{"delete", "at least 1 argument", cli.StatusUsage},
+		{"put '' 1", "the key is empty", cli.StatusUsage},
+		{"put a 'open\nput b 1", "a quote is not closed", cli.StatusUsage},
+		{"put a 'open" + strings.Repeat("\nput b 1", 100_000), "not closed within 1000 lines", cli.StatusUsage},
+		{"put a 'tis\ndelete c\nput b 'twas", `goes on into "delete c"`, cli.StatusUsage},
+		{"put a O'Brien\n# it's", "within a word", cli.StatusUsage},
+		{"put a 'O''Brien'", "within a word", cli.StatusUsage},
+		{`put a "say ""hi"""`, "within a word", cli.StatusUsage},
+		{`put a C:\new`, "within a word", cli.StatusUsage},
+		{`put a {"n":"ann"}`, "within a word", cli.StatusUsage},
+		{`put a "n":1`, "within a word", cli.StatusUsage},
+		{`put a size="10"`, "within a word", cli.StatusUsage},
+		{`put a ^a\.b\$`, "within a word", cli.StatusUsage},
+		{`put a "n";1`, "within a word", cli.StatusUsage},
+		{`put a -- -n="1"`, "within a word", cli.StatusUsage},
+		{"delete dir\\\n# keep b", "within a word", cli.StatusUsage},
+		{"delete a\u00a0b", "U+00A0", cli.StatusUsage},
+		{"put a 'v'\u00a0--if-absent", "U+00A0", cli.StatusUsage},
+		{"delete a \u200b# b", "U+200B", cli.StatusUsage},
+		{"delete a –if-value b", "U+2013", cli.StatusUsage},
+		{"delete “a b c”", `the word "“a" has the typographic quote U+201C`, cli.StatusUsage},
+		{"put a 1 \\", "ends after a backslash", cli.StatusUsage},
+		{"delete a; delete b", "needs quotes", cli.StatusUsage},
+		{"delete a | b", "needs quotes", cli.StatusUsage},
+		{"put a -", "standard input", cli.StatusUsage},
+		{"put a --file -", "standard input", cli.StatusUsage},
+		{"delete -", "standard input", cli.StatusUsage},
+		{"put a 1 --raw", "--raw goes with", cli.StatusUsage},
+		{"put a 1 --ttl soon", "--ttl", cli.StatusUsage},
+		{"put a 1 --if-absnt", "did you mean --if-absent?", cli.StatusUsage},
+		{"put a 1 --if-absent --if-exists", "don't go together", cli.StatusUsage},
+		{"delete a --if-absent", "unknown flag", cli.StatusUsage},
+		{"put a 1 --help", "--help is no flag", cli.StatusUsage},
+		{"put --hex xyz 1", "not hexadecimal", cli.StatusUsage},
+		{"put -k '' a 1", "name", cli.StatusUsage},
+		{"put a 1 --timeout 5", "give it to locus txn", cli.StatusUsage},
+		{"put a 1 -o json", "give it to locus txn", cli.StatusUsage},
+		{"delete --prefix a", "names each key", cli.StatusUsage},
+		{"put first 2 --if-value 1", "line 1 writes the key first already", cli.StatusUsage},
+		{"put a --file " + filepath.Join(t.TempDir(), "none"), "no such file", cli.StatusFailed},
+		{"delete a\rdelete b", "carriage return", cli.StatusFailed},
+		{"put caf\xe9 1", "is not UTF-8", cli.StatusFailed},
+		{"p\x00u\x00t\x00", "zero byte", cli.StatusFailed},
+		{"delete " + strings.Repeat("k", 5000), "4096", cli.StatusFailed},
+		{"put a " + strings.Repeat("v", 600<<10), "524288", cli.StatusFailed},
 	} {
-		a := cliWith(t, "put first '1\n'\n"+c.line+"\n", env, "txn")
+		a := locusWith(t, "put first '1\n'\n"+c.line+"\n", env, "txn")
 		a.fails(t, c.want)
 		require.True(t, strings.HasPrefix(a.err, "line 3"), a.err)
 		require.Equal(t, c.status, a.code, a.err)
 	}
-	cli(t, env, "scan").is(t, "")
-	cli(t, env, "txn", "put", "a", "1").fails(t, "the commands are the lines of standard input")
+	locus(t, env, "scan").is(t, "")
+	locus(t, env, "txn", "put", "a", "1").fails(t, "the commands are the lines of standard input")
 }
 
 func TestCallOnSeveralKeys(t *testing.T) {
@@ -179,7 +157,7 @@ func TestCallOnSeveralKeys(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
 	do := func(line string) answer {
-		return cli(t, map[string]string{"LOCUS_ADDR": n.Addr(), "LOCUS_KEYSPACE": "users"}, strings.Fields(line)...)
+		return locus(t, map[string]string{"LOCUS_ADDR": n.Addr(), "LOCUS_KEYSPACE": "users"}, strings.Fields(line)...)
 	}
 	require.Zero(t, do("keyspace create users --split-at m").code)
 	do("fn call number --key z --key a,b").is(t, "2\n")

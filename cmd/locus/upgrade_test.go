@@ -12,7 +12,7 @@ import (
 func TestUpgradeWithNothingToDo(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	do := func(line string) answer { return cli(t, env, strings.Fields(line)...) }
+	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 	const nothing = "version    7\nnext       nothing to do: no node supports a later one\n"
 	do("upgrade status").is(t, nothing)
 	do("upgrade finish").is(t, nothing)
@@ -27,6 +27,6 @@ func TestUpgradeOfReleasedNodes(t *testing.T) {
 	}
 	old := spawnIn(t, nil, clustertest.Released(t), nil, "start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", t.TempDir())
 	env := map[string]string{"LOCUS_ADDR": old.serves(t).Address}
-	cli(t, env, "upgrade", "status").fails(t, "upgrade all nodes first")
-	cli(t, env, "upgrade", "finish").fails(t, "the cluster is of an earlier release, which has no cluster versions: upgrade all nodes first")
+	locus(t, env, "upgrade", "status").fails(t, "upgrade all nodes first")
+	locus(t, env, "upgrade", "finish").fails(t, "the cluster is of an earlier release, which has no cluster versions: upgrade all nodes first")
 }

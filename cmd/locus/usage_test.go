@@ -1,16 +1,14 @@
 package main
 
 import (
-	"context"
-	"net"
-	"os"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 )
 
 // commands lists every command of the tree except cobra's own.
@@ -25,7 +23,7 @@ func commands(c *cobra.Command) []*cobra.Command {
 }
 
 func TestEveryCommandHasHelpWithAnExample(t *testing.T) {
-	all := commands(newRoot(&app{}))
+	all := commands(newRoot(&cli.Env{}))
 	require.Greater(t, len(all), 20)
 	for _, c := range all {
 		t.Run(c.CommandPath(), func(t *testing.T) {
@@ -34,7 +32,7 @@ func TestEveryCommandHasHelpWithAnExample(t *testing.T) {
 				require.Contains(t, line, "locus ")
 			}
 			path := strings.Fields(c.CommandPath())[1:]
-			a := cli(t, nil, append(path, "--help")...)
+			a := locus(t, nil, append(path, "--help")...)
 			require.Zero(t, a.code)
 			require.Empty(t, a.err)
 			require.Contains(t, a.out, "Examples:\n"+c.Example)
@@ -148,7 +146,7 @@ func TestWrongUse(t *testing.T) {
 			if strings.Contains(line, "--timeout") {
 				args = strings.Fields(line)
 			}
-			cli(t, nil, args...).fails(t, want)
+			locus(t, nil, args...).fails(t, want)
 		})
 	}
 }
@@ -157,87 +155,36 @@ func TestNoNode(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{"get a", "put a b", "scan", "status", "status --wait", "node list", "fn call square 5"} {
 		args := append(strings.Fields(line), "--addr", "127.0.0.1:1", "--timeout", "200ms")
-		cli(t, nil, args...).fails(t, "127.0.0.1:1")
+		locus(t, nil, args...).fails(t, "127.0.0.1:1")
 	}
-}
-
-// TestReach: a refused connection is reported, even if the time ends during another attempt. An address that does not
-// answer is not reported.
-func TestReach(t *testing.T) {
-	const none = "no node runs at a, b: connection refused"
-	for _, c := range []struct {
-		name  string
-		tries int    // number of attempts that the time allows
-		early int    // number of attempts in which the dialer times out before the context
-		slow  string // address that stops answering, from that time or from the beginning
-		want  string
-	}{
-		{"the time is up while the first is asked again", 2, 0, "", none},
-		{"while the second is", 3, 0, "", none},
-		{"the dialer notices first", 3, 1, "", none},
-		{"one is silent", 9, 0, "b", ""},
-		{"the first is", 9, 0, "a", ""},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			late := timedOut{ctx}
-			tries := 0
-			err := reach(late, []string{"a", "b"}, func(ctx context.Context, _, address string) (net.Conn, error) {
-				if tries++; tries > c.tries || address == c.slow {
-					if tries > c.tries+c.early {
-						cancel()
-						<-ctx.Done()
-					}
-					return nil, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}
-				}
-				return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
-			})
-			if c.want == "" {
-				require.NoError(t, err, "the client finds out")
-				return
-			}
-			require.EqualError(t, err, c.want)
-		})
-	}
-}
-
-// timedOut is a context that ends as if its deadline had passed.
-type timedOut struct{ context.Context }
-
-func (c timedOut) Err() error {
-	if c.Context.Err() != nil {
-		return context.DeadlineExceeded
-	}
-	return nil
 }
 
 // TestNoNodeFailsSoon: a command fails within seconds, not after --timeout, if no node runs.
 func TestNoNodeFailsSoon(t *testing.T) {
 	t.Parallel()
 	begun := time.Now()
-	cli(t, nil, "get", "a", "--addr", "127.0.0.1:1,127.0.0.1:2").fails(t, "no node runs at 127.0.0.1:1, 127.0.0.1:2: connection refused")
-	require.Less(t, time.Since(begun), defaultTimeout/2)
+	locus(t, nil, "get", "a", "--addr", "127.0.0.1:1,127.0.0.1:2").fails(t, "no node runs at 127.0.0.1:1, 127.0.0.1:2: connection refused")
+	require.Less(t, time.Since(begun), cli.DefaultTimeout/2)
 }
 
 func TestFlagsGoBeforeTheEnvironment(t *testing.T) {
 	env := map[string]string{"LOCUS_ADDR": "127.0.0.1:2", "LOCUS_TLS_CA": "/nonexistent.pem"}
-	cli(t, env, "get", "a", "--timeout", "100ms").fails(t, "--tls-ca: open /nonexistent.pem")
+	locus(t, env, "get", "a", "--timeout", "100ms").fails(t, "--tls-ca: open /nonexistent.pem")
 	env["LOCUS_TLS_CA"] = ""
-	cli(t, env, "get", "a", "--timeout", "100ms").fails(t, "127.0.0.1:2")
-	cli(t, env, "get", "a", "--timeout", "100ms", "--addr", "127.0.0.1:1").fails(t, "127.0.0.1:1")
+	locus(t, env, "get", "a", "--timeout", "100ms").fails(t, "127.0.0.1:2")
+	locus(t, env, "get", "a", "--timeout", "100ms", "--addr", "127.0.0.1:1").fails(t, "127.0.0.1:1")
 }
 
 func TestVersion(t *testing.T) {
-	a := cli(t, nil, "version")
-	require.Equal(t, a.out, cli(t, nil, "--version").out)
+	a := locus(t, nil, "version")
+	require.Equal(t, a.out, locus(t, nil, "--version").out)
 	require.Zero(t, a.code)
 	require.Regexp(t, `^locus \S+ go\S+ \w+/\w+\n$`, a.out)
-	require.Contains(t, cli(t, nil, "version", "-o", "json").out, `"version": `)
+	require.Contains(t, locus(t, nil, "version", "-o", "json").out, `"version": `)
 }
 
 func TestRootPrintsItsHelp(t *testing.T) {
-	a := cli(t, nil)
+	a := locus(t, nil)
 	require.Zero(t, a.code)
 	for _, name := range []string{"start", "demo", "put", "get", "delete", "scan", "export", "import", "status", "check", "version", "keyspace", "range", "node", "fn"} {
 		require.Contains(t, a.out, "\n  "+name+" ")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 )
 
@@ -48,16 +49,16 @@ func version() versionJSON {
 // line formats the version as text, also for --version.
 func (v versionJSON) line() string { return v.Version + " " + v.Go + " " + v.OS + "/" + v.Arch }
 
-func (s *app) versionCommand() *cobra.Command {
+func versionCommand(env *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version of this binary",
-		Example: "  locus version\n  locus version --output json", Args: exactly(0),
+		Example: "  locus version\n  locus version --output json", Args: cli.ExactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
 			v := version()
-			if s.json() {
-				return output.JSON(s.out, v)
+			if env.JSON() {
+				return output.JSON(env.Out, v)
 			}
-			_, err := fmt.Fprintf(s.out, "locus %s\n", v.line())
+			_, err := fmt.Fprintf(env.Out, "locus %s\n", v.line())
 			return err
 		},
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/follower"
 	"github.com/locuskv/locus/internal/hlc"
 )
@@ -39,7 +40,7 @@ func TestWrongUseOfFeeds(t *testing.T) {
 		"sink webhook a --url http://127.0.0.1:1 --header token": `--header: a header is written as "Name: value"`,
 		"sink webhook a --url http://127.0.0.1:1 --takeover 1ms": "must be from 1s to 10m",
 	} {
-		cli(t, nil, strings.Fields(line)...).fails(t, want)
+		locus(t, nil, strings.Fields(line)...).fails(t, want)
 	}
 }
 
@@ -50,7 +51,7 @@ type running struct {
 	out, errs *bufio.Reader
 }
 
-// startCommand starts a command, and returns when its error stream has had a line with the text.
+// StartCommand starts a command, and returns when its error stream has had a line with the text.
 func startCommand(t *testing.T, env map[string]string, await string, args ...string) *running {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -107,11 +108,11 @@ func TestWatch(t *testing.T) {
 	env := node(t)
 	watch := func(t *testing.T, args ...string) string {
 		t.Helper()
-		a := cli(t, env, append([]string{"watch"}, args...)...)
+		a := locus(t, env, append([]string{"watch"}, args...)...)
 		require.Zero(t, a.code, a.err)
 		return withoutTimestamps(a.out)
 	}
-	put := func(t *testing.T, args ...string) { cli(t, env, append([]string{"put"}, args...)...).is(t, "") }
+	put := func(t *testing.T, args ...string) { locus(t, env, append([]string{"put"}, args...)...).is(t, "") }
 
 	t.Run("lines come at once, and outlast --timeout", func(t *testing.T) {
 		p := startCommand(t, env, "watching keyspace default", "watch", "--prefix", "a/", "--previous", "--resolved", "100ms", "--timeout", "1")
@@ -129,23 +130,23 @@ func TestWatch(t *testing.T) {
 		put(t, "b", "outside")
 		put(t, "a/1", "\xff", "--ttl", "1h")
 		require.Regexp(t, `^{"kind":"put","key":"a/1","value_base64":"/w==","previous":"","expires":"20.*Z"}`, next())
-		cli(t, env, "delete", "a/1").is(t, "")
+		locus(t, env, "delete", "a/1").is(t, "")
 		require.Equal(t, `{"kind":"delete","key":"a/1","previous_base64":"/w=="}`+"\n", next())
 	})
 
 	t.Run("records are written as by scan", func(t *testing.T) {
 		put(t, "--hex", "652fff09", `{"é":"a"}`, "--ttl", "1h")
-		scanned := cli(t, env, "scan", "-o", "json", "--prefix", "e/").out
-		a := cli(t, env, "watch", "--prefix", "e/", "--existing", "--limit", "1")
+		scanned := locus(t, env, "scan", "-o", "json", "--prefix", "e/").out
+		a := locus(t, env, "watch", "--prefix", "e/", "--existing", "--limit", "1")
 		require.JSONEq(t, `{"kind":"put",`+scanned[1:], a.out)
 		require.Contains(t, watch(t, "--hex", "652fff09", "--existing", "--limit", "1"), `"key":"652fff09","key_base64":"ZS//CQ=="`)
 	})
 
 	t.Run("one key, from the past", func(t *testing.T) {
-		require.Zero(t, cli(t, env, "keyspace", "create", "hashed", "--partition", "hash").code)
+		require.Zero(t, locus(t, env, "keyspace", "create", "hashed", "--partition", "hash").code)
 		for _, ks := range []string{"default", "hashed"} {
 			var first struct{ Timestamp string }
-			require.NoError(t, json.Unmarshal([]byte(cli(t, env, "put", "-k", ks, "k", "1", "-o", "json").out), &first))
+			require.NoError(t, json.Unmarshal([]byte(locus(t, env, "put", "-k", ks, "k", "1", "-o", "json").out), &first))
 			put(t, "-k", ks, "k2", "longer")
 			put(t, "-k", ks, "k", "2")
 			require.Equal(t, `{"kind":"put","key":"k","value":"2"}`+"\n", watch(t, "-k", ks, "k", "--from", first.Timestamp, "--limit", "1"))
@@ -180,19 +181,19 @@ func TestWatch(t *testing.T) {
 		require.Equal(t, 128+int(syscall.SIGPIPE), status)
 		require.Empty(t, errs)
 		var closed strings.Builder // as at the prompt, where a closed pipe is an error and no signal
-		require.NotZero(t, run(t.Context(), append([]string{"watch"}, args...), streams{
-			out: closedPipe{}, err: &closed, getenv: func(name string) string { return env[name] },
+		require.NotZero(t, run(t.Context(), append([]string{"watch"}, args...), cli.Streams{
+			Out: closedPipe{}, Err: &closed, Getenv: func(name string) string { return env[name] },
 		}))
 		write(5)
 		require.Equal(t, line(4), watch(t, append(args, "--limit", "1")...), "a line that was not written comes again")
 
-		cli(t, env, "watch", "--position", file).fails(t, "the position is of a watch of other keys; name the file of this watch, or remove")
-		a := cli(t, env, "watch", "--prefix", "p/", "--position", file, "--where", "n >")
+		locus(t, env, "watch", "--position", file).fails(t, "the position is of a watch of other keys; name the file of this watch, or remove")
+		a := locus(t, env, "watch", "--prefix", "p/", "--position", file, "--where", "n >")
 		a.fails(t, "where")
 		require.NotContains(t, a.err, "remove")
 		for content, want := range map[string]string{"": "the file is empty", "some notes": "damaged"} {
 			require.NoError(t, os.WriteFile(file, []byte(content), 0o600))
-			a := cli(t, env, "watch", "--position", file)
+			a := locus(t, env, "watch", "--position", file)
 			a.fails(t, want)
 			require.Contains(t, a.err, "remove the file to begin anew")
 			kept, err := os.ReadFile(file)
@@ -226,15 +227,3 @@ func TestWatch(t *testing.T) {
 type closedPipe struct{}
 
 func (closedPipe) Write([]byte) (int, error) { return 0, syscall.EPIPE }
-
-func TestParseFrom(t *testing.T) {
-	now := time.UnixMilli(1767225600000)
-	for text, want := range map[string]string{
-		"1767225500000.00003": "1767225500000.00003", "5m ago": "1767225299999.65535", "10 ago": "1767225589999.65535",
-		"2026-01-01T00:59:59+01:00": "1767225598999.65535",
-	} {
-		got, err := parseFrom(text, now)
-		require.NoError(t, err)
-		require.Equal(t, want, got.String(), text)
-	}
-}

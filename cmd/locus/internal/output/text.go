@@ -14,6 +14,8 @@ import (
 
 	"github.com/locuskv/locus/internal/recordtext"
 	"github.com/locuskv/locus/internal/units"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // Keys converts keys to text and back.
@@ -160,4 +162,9 @@ func Rate(n int64, d time.Duration) string {
 		return "-"
 	}
 	return Count(int64(float64(n)/d.Seconds())) + "/s"
+}
+
+// Quantity formats a count with its noun: "1 range", "1,024 ranges".
+func Quantity[N int | int64 | uint64](n N, noun string) string {
+	return english.Plural(int(n), noun, noun+"s")
 }

@@ -1,0 +1,300 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/backup"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/querycmd"
+	"github.com/locuskv/locus/internal/health"
+)
+
+// KeyspaceCommand returns "locus keyspace".
+func KeyspaceCommand(env *cli.Env) *cobra.Command {
+	return cli.CommandGroup("keyspace", "Create, show, alter and drop keyspaces",
+		"  locus keyspace create flights --split-at D,K,O\n  locus keyspace list",
+		keyspaceCreate(env), keyspaceList(env), keyspaceShow(env), querycmd.KeyspaceDescribe(env), keyspaceAlter(env), keyspaceRename(env), keyspaceDrop(env))
+}
+
+// keyspaceFlags holds the flags of "keyspace create".
+type keyspaceFlags struct {
+	partition string
+	delimiter string
+	depth     int
+	length    int
+	splitAt   []string
+	splitInto int
+	replicas  int
+}
+
+func keyspaceCreate(env *cli.Env) *cobra.Command {
+	var f keyspaceFlags
+	c := &cobra.Command{
+		Use: "create NAME", Short: "Create a keyspace, and wait until its ranges have their replicas",
+		Long: `Create a keyspace. The command returns when its ranges have their replicas, or one on each live node.
+
+A range-partitioned keyspace keeps its keys in order. A hash-partitioned one distributes them evenly, and scans
+return them in the order of their hashes. A group rule says which keys always stay in the same range, so that they can be
+written together: those with the same prefix up to the N-th delimiter, or with the same first N bytes. Without a rule, each
+key is a group.`,
+		Example: "  locus keyspace create flights --split-at D,K,O\n" +
+			"  locus keyspace create orders --group-delim / --group-depth 1\n" +
+			"  locus keyspace create sessions --partition hash --split-into 8",
+		Args: cli.ExactArgs(1),
+	}
+	c.Flags().StringVar(&f.partition, "partition", "range", "range or hash")
+	c.Flags().StringVar(&f.delimiter, "group-delim", "", "delimiter that ends a group's prefix, one byte")
+	c.Flags().IntVar(&f.depth, "group-depth", 0, "how many delimiters a group's prefix has")
+	c.Flags().IntVar(&f.length, "group-len", 0, "length of a group's prefix in bytes")
+	c.Flags().StringSliceVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... (range partition)")
+	c.Flags().IntVar(&f.splitInto, "split-into", 0, "number of ranges to begin with (hash partition)")
+	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		o, err := f.options(env.Keys())
+		return func(ctx context.Context, db *client.DB) error {
+			if err := db.CreateKeyspace(ctx, args[0], o); err != nil {
+				return explainMissingReplicas(ctx, db, err)
+			}
+			return showKeyspace(ctx, env, db, args[0])
+		}, err
+	})
+	return c
+}
+
+// explainMissingReplicas adds the reason to the error of a creation that did not end in time, if it waited for replicas
+// that no disk has room for.
+func explainMissingReplicas(ctx context.Context, db *client.DB, err error) error {
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	if s, failed := db.Status(ctx); failed == nil && health.WithoutRoom(s) != "" {
+		return fmt.Errorf("%w; its ranges wait for replicas: %s (see locus status)", err, health.WithoutRoom(s))
+	}
+	return err
+}
+
+// options validates the flags and translates them to the client's options.
+func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error) {
+	o := client.KeyspaceOptions{SplitInto: f.splitInto}
+	if f.replicas < 1 {
+		return o, errNoReplicas
+	}
+	if f.replicas != defaultReplicas {
+		o.Replicas = f.replicas
+	}
+	switch f.partition {
+	case "range":
+		o.Partition = client.PartitionRange
+	case "hash":
+		o.Partition = client.PartitionHash
+	default:
+		return o, fmt.Errorf("--partition %q is neither range nor hash", f.partition)
+	}
+	switch {
+	case f.delimiter == "" && f.depth != 0:
+		return o, errors.New("--group-depth needs --group-delim")
+	case f.delimiter != "" && f.length != 0:
+		return o, errors.New("--group-len goes with neither --group-delim nor --group-depth")
+	case f.delimiter != "":
+		if len(f.delimiter) != 1 {
+			return o, fmt.Errorf("--group-delim %q is not one byte", f.delimiter)
+		}
+		if f.depth < 1 {
+			return o, fmt.Errorf("--group-delim needs a --group-depth of at least 1, not %d", f.depth)
+		}
+		o.Group = client.GroupRule{Delimiter: f.delimiter[0], Depth: f.depth}
+	}
+	if f.length < 0 || f.splitInto < 0 {
+		return o, errors.New("--group-len and --split-into can't be negative")
+	}
+	o.Group.Length = f.length
+	if len(f.splitAt) > 0 && o.Partition == client.PartitionHash {
+		return o, errors.New("--split-at is for range partition; a hash-partitioned keyspace takes --split-into")
+	}
+	if f.splitInto > 0 && o.Partition == client.PartitionRange {
+		return o, errors.New("--split-into is for hash partition; a range-partitioned keyspace takes --split-at")
+	}
+	for _, text := range f.splitAt {
+		k, err := keys.Parse(text)
+		if err != nil {
+			return o, fmt.Errorf("--split-at: %w", err)
+		}
+		if len(k) == 0 {
+			return o, errors.New("--split-at has an empty key")
+		}
+		o.SplitAt = append(o.SplitAt, k)
+	}
+	return o, nil
+}
+
+func keyspaceList(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "list", Short: "List the keyspaces", Example: "  locus keyspace list", Args: cli.ExactArgs(0),
+	}
+	c.RunE = env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
+		spaces, err := db.Keyspaces(ctx)
+		if err != nil {
+			return err
+		}
+		slices.SortFunc(spaces, func(a, b client.KeyspaceInfo) int { return strings.Compare(a.Name, b.Name) })
+		if env.JSON() {
+			out := make([]keyspaceJSON, 0, len(spaces))
+			for _, k := range spaces {
+				out = append(out, toKeyspaceJSON(k))
+			}
+			return output.JSON(env.Out, out)
+		}
+		headings := []string{"name", "partition", "group"}
+		if slices.ContainsFunc(spaces, hasRules) {
+			headings = append(headings, "replicas")
+		}
+		t := output.NewTable(headings...)
+		for _, k := range spaces {
+			t.Row([]string{k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k)}[:len(headings)]...)
+		}
+		return t.Write(env.Out, "")
+	}))
+	return c
+}
+
+func keyspaceShow(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "show NAME", Short: "Print a keyspace and its ranges", Example: "  locus keyspace show flights", Args: cli.ExactArgs(1),
+	}
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		return func(ctx context.Context, db *client.DB) error { return showKeyspace(ctx, env, db, args[0]) }, nil
+	})
+	return c
+}
+
+func keyspaceRename(env *cli.Env) *cobra.Command {
+	var replace bool
+	c := &cobra.Command{
+		Use: "rename FROM TO", Short: "Give a restored keyspace its name",
+		Long: `Give a restored keyspace its name. Only keyspaces whose names begin with "restored-" can be renamed, and nothing may
+write to them any more: programs that use a keyspace go on to use it under its new name. Those that begin with "restoring-"
+may lack records, because a restore is filling them or was interrupted: if none is running, drop them, and restore again.
+
+With --replace, the keyspace that has the name is dropped with all its data in the same step, also if it is "default".
+Programs that use that one go on with the restored one.`,
+		Example: "  locus keyspace rename restored-7c1e-orders orders --replace", Args: cli.ExactArgs(2),
+	}
+	c.Flags().BoolVar(&replace, "replace", false, "drop the keyspace that has the name")
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		if strings.HasPrefix(args[0], backup.Unfinished) {
+			return nil, fmt.Errorf("keyspace %s may lack records: a restore is filling it, or was interrupted. If none is running, drop it, and restore again", args[0])
+		}
+		return func(ctx context.Context, db *client.DB) error {
+			var o client.RenameOptions
+			if replace {
+				all, err := db.Keyspaces(ctx)
+				if err != nil {
+					return err
+				}
+				if i := slices.IndexFunc(all, func(k client.KeyspaceInfo) bool { return k.Name == args[1] }); i >= 0 {
+					o.Replace = all[i].ID
+				}
+			}
+			err := db.RenameKeyspace(ctx, args[0], args[1], o)
+			if exists := (*client.KeyspaceExistsError)(nil); errors.As(err, &exists) && !replace {
+				return fmt.Errorf("%w; --replace drops it", err)
+			}
+			return err
+		}, nil
+	})
+	return c
+}
+
+func keyspaceDrop(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "drop NAME", Short: "Drop a keyspace and all its data",
+		Example: "  locus keyspace drop flights", Args: cli.ExactArgs(1),
+	}
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		return func(ctx context.Context, db *client.DB) error {
+			return db.DropKeyspace(ctx, args[0])
+		}, nil
+	})
+	return c
+}
+
+// keyspaceJSON is a keyspace in --output json.
+type keyspaceJSON struct {
+	Name       string      `json:"name"`
+	Partition  string      `json:"partition"`
+	GroupDelim string      `json:"group_delim,omitempty"`
+	GroupDepth int         `json:"group_depth,omitempty"`
+	GroupLen   int         `json:"group_len,omitempty"`
+	Replicas   int         `json:"replicas"`
+	Zones      []string    `json:"zones,omitempty"`
+	LeaseZone  string      `json:"lease_zone,omitempty"`
+	Ranges     []RangeJSON `json:"ranges,omitempty"`
+}
+
+func toKeyspaceJSON(k client.KeyspaceInfo) keyspaceJSON {
+	out := keyspaceJSON{
+		Name: k.Name, Partition: partitionName(k.Partition), GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
+		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone,
+	}
+	if k.Group.Depth > 0 {
+		out.GroupDelim = string([]byte{k.Group.Delimiter})
+	}
+	return out
+}
+
+// showKeyspace prints one keyspace and its ranges.
+func showKeyspace(ctx context.Context, env *cli.Env, db *client.DB, name string) error {
+	ks := db.Keyspace(name)
+	info, err := ks.Info(ctx)
+	if err != nil {
+		return err
+	}
+	ranges, err := ks.Ranges(ctx)
+	if err != nil {
+		return err
+	}
+	if env.JSON() {
+		out := toKeyspaceJSON(info)
+		out.Ranges = toRangesJSON(env, ranges)
+		return output.JSON(env.Out, out)
+	}
+	rules := ""
+	if hasRules(info) {
+		rules = "replicas   " + replicasText(info) + "\n"
+	}
+	if _, err := fmt.Fprintf(env.Out, "keyspace   %s\npartition  %s\ngroup      %s\n%sranges     %d\n",
+		info.Name, partitionName(info.Partition), groupText(info.Group), rules, len(ranges)); err != nil {
+		return err
+	}
+	return rangeTable(env, ranges).Write(env.Out, "  ")
+}
+
+func partitionName(p client.Partition) string {
+	if p == client.PartitionHash {
+		return "hash"
+	}
+	return "range"
+}
+
+// groupText describes a group rule in words.
+func groupText(g client.GroupRule) string {
+	switch {
+	case g.Depth > 0:
+		return fmt.Sprintf("up to %q number %d", g.Delimiter, g.Depth)
+	case g.Length > 0:
+		return fmt.Sprintf("first %d bytes", g.Length)
+	}
+	return "each key"
+}

@@ -1,0 +1,211 @@
+// Package admincmd implements the administrative commands: status, node, range, keyspace, placement and upgrade.
+package admincmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/jobcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/tlsfiles"
+	"github.com/locuskv/locus/server"
+)
+
+// StatusJSON is the state of the cluster, in --output json.
+type StatusJSON struct {
+	Cluster              string           `json:"cluster"`
+	Healthy              bool             `json:"healthy"`
+	LiveNodes            uint64           `json:"live_nodes"`
+	SuspectNodes         uint64           `json:"suspect_nodes"`
+	DeadNodes            uint64           `json:"dead_nodes"`
+	NearlyFull           []uint64         `json:"nearly_full_stores"`
+	StuckFull            []uint64         `json:"stuck_full_stores"` // nearly full stores with replicas that fit nowhere else
+	ClockOff             []uint64         `json:"clock_off_stores"`
+	CrowdedRanges        []uint64         `json:"crowded_ranges"`
+	EndingCertificates   []uint64         `json:"ending_certificates"` // stores whose certificate or authority should be replaced
+	Holds                uint64           `json:"holds"`
+	OldestHold           string           `json:"oldest_hold,omitempty"`
+	Keyspaces            uint64           `json:"keyspaces"`
+	Ranges               uint64           `json:"ranges"`
+	WantedReplicas       uint64           `json:"wanted_replicas"`
+	UnderReplicated      uint64           `json:"under_replicated"`
+	Unavailable          uint64           `json:"unavailable"`
+	Misplaced            uint64           `json:"misplaced"`
+	DamagedRanges        []uint64         `json:"damaged_ranges"`   // with a replica that differs from the majority
+	UnclearRanges        []uint64         `json:"unclear_ranges"`   // whose replicas differ without a majority
+	OldTransactions      int              `json:"old_transactions"` // with locks or undelivered writes for more than 10 s
+	OldTransactionRanges []uint64         `json:"old_transaction_ranges"`
+	Driver               string           `json:"driver"`
+	AnsweredBy           string           `json:"answered_by"`
+	Version              string           `json:"version"`
+	ClusterVersion       uint32           `json:"cluster_version"` // 0: the placement driver's release has none
+	Warnings             []health.Warning `json:"warnings"`        // the lines of the text that are not always there
+	localViewJSON
+}
+
+// localViewJSON marks an answer that a node gave by itself, because no placement driver answered.
+type localViewJSON struct {
+	LocalView bool `json:"local_view,omitempty"`
+	// Age is the time since a driver last answered that node, in seconds. It is absent if none has since the node
+	// started.
+	Age float64 `json:"local_view_age_seconds,omitempty"`
+}
+
+func toLocalViewJSON(h *client.LocalView) localViewJSON {
+	if h == nil {
+		return localViewJSON{}
+	}
+	return localViewJSON{true, h.Age.Seconds()}
+}
+
+// localViewText describes where an answer comes from if no placement driver answers.
+func localViewText(h *client.LocalView) string {
+	if h.Age == 0 {
+		return fmt.Sprintf("what the node of s%d finds on its own disk; no placement driver has answered it since it started", h.Store)
+	}
+	return fmt.Sprintf("what the node of s%d knows; a placement driver last answered it %s ago", h.Store, output.Duration(max(h.Age.Round(time.Second), time.Second)))
+}
+
+// noteLocalView prints a note if the table below it does not come from the placement driver.
+func noteLocalView(env *cli.Env, h *client.LocalView) {
+	if h != nil {
+		fmt.Fprintf(env.Err, "no placement driver answers; this is %s\n", localViewText(h))
+	}
+}
+
+// waitTimeout is how long status --wait waits unless --timeout says otherwise: until a node that is gone for good counts
+// as dead, and its replicas are replaced.
+const waitTimeout = server.DefaultDeadAfter + time.Minute
+
+// StatusCommand returns "locus status".
+func StatusCommand(env *cli.Env) *cobra.Command {
+	var await bool
+	c := &cobra.Command{
+		Use: "status", Short: "Print the state of the cluster",
+		Long: "Print the state of the cluster. With --wait, first wait until every range has its replicas on live nodes, and\n" +
+			"a leaseholder, until every node has reported or is known to be dead, and until a node answers at all, for up to 6 minutes, or\n" +
+			"--timeout if it is given. " +
+			"So a node that was stopped just before is not taken for live, and it is safe to stop the next one afterwards.\n\n" +
+			"Any living node answers. Without a placement driver, which needs a majority of the replicas of range 1, it says what\n" +
+			"it knows itself, and how old that is. The exit status is 5 then.",
+		Example: "  locus status\n  locus status --wait --timeout 1m\n  locus status --output json",
+		Args:    cli.ExactArgs(0),
+	}
+	c.Flags().BoolVar(&await, "wait", false, "wait until every range has its replicas")
+	ask := env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
+		ask := db.Status
+		if await {
+			step := env.Progress().Step("waiting for replicas", 0, progress.Things)
+			ask = func(ctx context.Context) (client.Status, error) {
+				defer step.Done()
+				return health.Await(ctx, health.WithHeartbeats(db.Status, db.Nodes), 0)
+			}
+		}
+		st, err := ask(ctx)
+		if err != nil {
+			return err
+		}
+		// If these requests fail, the status has to do without the lines that need them.
+		var ranges []client.RangeInfo
+		nodes, err := db.Nodes(ctx)
+		if st.Unavailable > 0 && err == nil {
+			ranges, _ = db.Ranges(ctx)
+		}
+		var jobs []client.JobStatus
+		if st.Unavailable == 0 && st.LocalView == nil {
+			limited, cancel := context.WithTimeout(ctx, jobcmd.JobsWait)
+			defer cancel()
+			jobs, _ = db.JobStates(limited)
+		}
+		err = printStatus(env, st, nodes, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(jobs), ownCertificate(env)))
+		if err == nil && st.LocalView != nil { // scripts take success to mean that the cluster answers
+			return cli.Printed(&client.UnavailableError{Reason: "no placement driver answers"})
+		}
+		return err
+	}))
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		env.WaitForNode = await
+		if await && !cmd.Flag("timeout").Changed && env.Timeout == cli.DefaultTimeout {
+			env.Timeout = waitTimeout
+		}
+		return ask(cmd, args)
+	}
+	return c
+}
+
+// ownCertificate warns if the certificate of this client should be replaced. Its files may be pipes that can't be read
+// again, and then nothing is said.
+func ownCertificate(env *cli.Env) []health.Warning {
+	set, err := tlsfiles.Paths(env.ClientTLS()).Read()
+	if err != nil || set.Certificate == nil || !tlsfiles.EndsSoon(set.Certificate.Leaf, time.Now()) {
+		return nil
+	}
+	return []health.Warning{{About: "yours", Lines: []string{
+		fmt.Sprintf("the certificate in %s ends at %s: replace it", env.TLS.Cert, set.Certificate.Leaf.NotAfter.UTC().Format(time.RFC3339)),
+	}}}
+}
+
+// printStatus prints the status. nodes may be nil.
+func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, warnings []health.Warning) error {
+	text, missing := "", health.Missing(st, nodes)
+	for _, w := range warnings {
+		for i, line := range w.Lines {
+			if i > 0 {
+				w.About = ""
+			}
+			text += fmt.Sprintf("%-10s %s\n", w.About, line)
+		}
+	}
+	stuck := make([]uint64, 0, len(st.Full))
+	for _, f := range st.Full {
+		if f.Stuck {
+			stuck = append(stuck, uint64(f.Store))
+		}
+	}
+	oldest := ""
+	if st.Holds > 0 {
+		oldest = st.OldestHold.String()
+	}
+	if env.JSON() {
+		old := health.OldTransactions(nodes)
+		return output.JSON(env.Out, StatusJSON{
+			OldTransactions: len(old.IDs), OldTransactionRanges: cli.Numbers(old.Ranges),
+			localViewJSON: toLocalViewJSON(st.LocalView), StuckFull: stuck, Warnings: append([]health.Warning{}, warnings...),
+			CrowdedRanges: cli.Numbers(st.CrowdedRanges), DamagedRanges: cli.Numbers(health.DamagedRanges(st, nodes)), UnclearRanges: cli.Numbers(health.Unclear(nodes)),
+			NearlyFull: cli.Numbers(st.NearlyFull), ClockOff: cli.Numbers(st.ClockOff), EndingCertificates: cli.Numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,
+			Cluster: st.ClusterID, Healthy: missing == "", LiveNodes: st.LiveNodes, SuspectNodes: st.SuspectNodes,
+			DeadNodes: st.DeadNodes,
+			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,
+			UnderReplicated: st.UnderReplicated, Unavailable: st.Unavailable, Misplaced: st.Misplaced, Driver: st.DriverAddress,
+			AnsweredBy: st.NodeID, Version: st.Version, ClusterVersion: st.Upgrade.Version,
+		})
+	}
+	state := "healthy"
+	if missing != "" {
+		state = "not healthy: " + missing
+	}
+	driver, keyspaces := st.DriverAddress, fmt.Sprint(st.Keyspaces)
+	if st.LocalView != nil {
+		driver = "none answers: the next one needs some seconds, and a majority of the replicas of range 1. This is " + localViewText(st.LocalView)
+		if st.Keyspaces == 0 { // there is always the default keyspace, so 0 means unknown
+			keyspaces = "not known"
+		}
+	}
+	_, err := fmt.Fprintf(env.Out, `cluster    %s
+state      %s
+nodes      %d live, %d suspect, %d dead
+keyspaces  %s
+ranges     %d, %d replicas each wanted, %d with fewer, %d unavailable
+%sdriver     %s
+`, st.ClusterID, state, st.LiveNodes, st.SuspectNodes, st.DeadNodes, keyspaces, st.Ranges, st.WantedReplicas, st.UnderReplicated,
+		st.Unavailable, text, driver)
+	return err
+}

@@ -1,0 +1,164 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/backup"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+)
+
+// inRepository runs a command that needs a repository and no cluster.
+func inRepository(env *cli.Env, flags *repositoryFlags, f func(ctx context.Context, repo *backup.Repository, args []string) error) cli.RunE {
+	return func(cmd *cobra.Command, args []string) error {
+		repo, err := flags.open(args[0])
+		if err != nil {
+			return cli.Usage(err)
+		}
+		return cli.Interruptible(cmd.Context(), cli.InterruptGrace, func(ctx context.Context) error { return f(ctx, repo, args[1:]) })
+	}
+}
+
+// repositoryAndBackup checks the arguments of commands that take the newest backup if none is named.
+func repositoryAndBackup(cmd *cobra.Command, args []string) error {
+	if len(args) < 1 || len(args) > 2 {
+		return fmt.Errorf("%s takes a repository and at most one backup: locus %s", cmd.CommandPath(), cli.UseLine(cmd))
+	}
+	return nil
+}
+
+func backupList(env *cli.Env) *cobra.Command {
+	var flags repositoryFlags
+	c := &cobra.Command{
+		Use: "list REPO", Short: "List the backups of a repository, the newest first",
+		Example: "  locus backup list /mnt/backups/locus", Args: cli.ExactArgs(1),
+	}
+	flags.register(c)
+	c.RunE = inRepository(env, &flags, func(ctx context.Context, repo *backup.Repository, _ []string) error {
+		all, err := repo.List(ctx)
+		if err != nil {
+			return err
+		}
+		return printBackups(env, all)
+	})
+	return c
+}
+
+func printBackups(env *cli.Env, all []backup.Info) error {
+	if env.JSON() {
+		out := make([]BackupJSON, 0, len(all))
+		for _, i := range all {
+			out = append(out, toBackupJSON(i))
+		}
+		return output.JSON(env.Out, out)
+	}
+	t := output.NewTable("backup", "cluster", "state", ">records", ">size", ">stored", "keyspaces")
+	for _, i := range all {
+		state, records, size, stored := "complete", output.Count(i.Records), output.Bytes(i.Bytes), output.Bytes(i.Stored)
+		switch {
+		case i.Problem != nil:
+			state = "unreadable"
+			fmt.Fprintln(env.Err, i.Problem)
+		case !i.Complete:
+			state = "incomplete"
+		}
+		if state != "complete" {
+			records, size, stored = "", "", ""
+		}
+		t.Row(i.ID, i.Cluster, state, records, size, stored, strings.Join(i.Keyspaces, ", "))
+	}
+	return t.Write(env.Out, "")
+}
+
+func backupVerify(env *cli.Env) *cobra.Command {
+	var flags repositoryFlags
+	c := &cobra.Command{
+		Use: "verify REPO [ID]", Short: "Read a whole backup, and check that nothing is missing or damaged",
+		Long: `Read a whole backup, and check that it has each file with the content that was written, and each record in its place. No
+cluster is needed. Without an ID it is the newest complete backup, or with -k the newest that has these keyspaces.`,
+		Example: "  locus backup verify /mnt/backups/locus\n  locus backup verify /mnt/backups/locus 20261218T035700Z-7c1e09ab",
+		Args:    repositoryAndBackup,
+	}
+	flags.register(c)
+	chosen := keyspacesFlag(c)
+	c.Flags().Lookup("keyspace").Usage = "keyspaces that the backup must have: NAME,..."
+	c.RunE = inRepository(env, &flags, func(ctx context.Context, repo *backup.Repository, args []string) error {
+		begun, bar := time.Now(), &sizeBar{reporter: env.Progress(), name: "verifying"}
+		info, err := repo.Verify(ctx, strings.Join(args, ""), backup.VerifyOptions{Keyspaces: chosen(), Progress: bar.set})
+		bar.done()
+		if err != nil {
+			return err
+		}
+		took := time.Since(begun)
+		if len(info.Selected) > 0 && strings.Join(args, "") == "" && len(chosen()) == 0 {
+			fmt.Fprintf(env.Err, "the newest backup has %s only, so a restore of all keyspaces does not take it; -k or an ID chooses another\n",
+				strings.Join(info.Keyspaces, ", "))
+		}
+		if env.JSON() {
+			out := toBackupJSON(info)
+			out.Seconds = took.Seconds()
+			return output.JSON(env.Out, out)
+		}
+		_, err = fmt.Fprintf(env.Out, "backup %s is whole: %s (%s) in %s, read in %s: %s\n",
+			info.ID, output.Quantity(info.Records, "record"), output.Bytes(info.Bytes), output.Bytes(info.Stored), output.Duration(took), speed(info.Stored, took))
+		return err
+	})
+	return c
+}
+
+func backupDelete(env *cli.Env) *cobra.Command {
+	var flags repositoryFlags
+	c := &cobra.Command{
+		Use: "delete REPO ID...", Short: "Delete backups, complete or not",
+		Example: "  locus backup delete /mnt/backups/locus 20261218T035700Z-7c1e09ab",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) < 2 {
+				return fmt.Errorf("%s takes a repository and the backups to delete: locus %s", cmd.CommandPath(), cli.UseLine(cmd))
+			}
+			return nil
+		},
+	}
+	flags.register(c)
+	var alone bool
+	c.Flags().BoolVar(&alone, "without-cluster", false, "delete incomplete backups although their cluster can't be reached, and keeps old data for them for up to an hour")
+	c.RunE = inRepository(env, &flags, func(ctx context.Context, repo *backup.Repository, ids []string) error {
+		var failed []error
+		for _, id := range ids {
+			cluster, hold, _ := repo.Hold(ctx, id) // Delete returns the same error, if there is one
+			if hold != nil && !alone {
+				if err := releaseHold(ctx, env, cluster, hold); err != nil {
+					failed = append(failed, fmt.Errorf("backup %s is incomplete, and cluster %s keeps what is overwritten for it: %w: "+
+						"name a node of that cluster with --addr, or delete the backup with --without-cluster", id, cluster, err))
+					continue
+				}
+			}
+			failed = append(failed, repo.Delete(ctx, id))
+		}
+		return errors.Join(failed...)
+	})
+	return c
+}
+
+// releaseHold ends what an incomplete backup has left in its cluster. It comes before the backup is deleted, because
+// nobody knows the hold afterwards.
+func releaseHold(ctx context.Context, env *cli.Env, cluster string, hold []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	return env.WithClient(ctx, func(ctx context.Context, db *client.DB) error {
+		st, err := db.Status(ctx)
+		if err == nil && st.ClusterID != cluster {
+			err = fmt.Errorf("cluster %s answers", st.ClusterID)
+		}
+		if err != nil {
+			return err
+		}
+		return db.ReleaseHold(ctx, hold)
+	})
+}

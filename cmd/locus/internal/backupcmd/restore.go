@@ -1,0 +1,144 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/backup"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+)
+
+// restoreFlags holds the flags of "restore".
+type restoreFlags struct {
+	repositoryFlags
+	as      string
+	replace bool
+}
+
+// RestoreCommand returns "locus restore".
+func RestoreCommand(env *cli.Env) *cobra.Command {
+	var f restoreFlags
+	c := &cobra.Command{
+		Use: "restore REPO [ID]", Short: "Write the keyspaces of a backup to this cluster",
+		Long: `Write the keyspaces of a backup to this cluster, which may be another than the one that was backed up: all, or with -k one
+or several. Without an ID, the newest complete backup that has them is restored.
+
+A keyspace gets its name when all of its records are there and were read back. --as gives it another one: try a backup with
+-k orders --as orders-test. A name that is taken is refused, before anything is written. With --replace the restored keyspace
+takes the name, and the one that had it is dropped at the same moment.
+
+Records that have expired since the backup are left out. Without -k the active version of each function is restored, if
+the cluster has none of its name; it gets a new number. Triggers, schedules and other jobs are not in a backup.`,
+		Example: "  locus restore /mnt/backups/locus\n" +
+			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +
+			"  locus restore /mnt/backups/locus -k orders --as orders-test",
+		Args: repositoryAndBackup,
+	}
+	f.register(c)
+	chosen := keyspacesFlag(c)
+	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
+	c.Flags().BoolVar(&f.replace, "replace", false, "drop the keyspaces that have the names")
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
+			o, err := f.options(chosen())
+			if err != nil {
+				return nil, err
+			}
+			repo, err := f.open(args[0])
+			id := strings.Join(args[1:], "")
+			return func(ctx context.Context, db *client.DB) error { return restore(ctx, env, db, repo, id, o) }, err
+		})(cmd, args)
+	}
+	return c
+}
+
+func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error) {
+	o := backup.RestoreOptions{Keyspaces: keyspaces, Replace: f.replace, As: map[string]string{}}
+	if f.as == "" {
+		return o, nil
+	}
+	names := strings.Split(f.as, ",")
+	if len(names) != len(keyspaces) {
+		return o, errors.New("--as needs -k, with as many keyspaces as there are new names")
+	}
+	for i, name := range names {
+		o.As[keyspaces[i]] = name
+	}
+	return o, nil
+}
+
+// RestoredJSON is the result of a restore.
+type RestoredJSON struct {
+	Backup    string                 `json:"backup"`
+	Time      string                 `json:"time"` // of the data
+	Keyspaces []RestoredKeyspaceJSON `json:"keyspaces"`
+	Functions []string               `json:"functions,omitempty"` // that were registered
+	Seconds   float64                `json:"seconds"`
+}
+
+type RestoredKeyspaceJSON struct {
+	Name    string `json:"name"`
+	From    string `json:"from"` // its name in the backup
+	Records int64  `json:"records"`
+	Bytes   int64  `json:"bytes"` // of keys and values
+	Expired int64  `json:"expired,omitempty"`
+}
+
+func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repository, id string, o backup.RestoreOptions) error {
+	begun, reporter := time.Now(), env.Progress()
+	writing := &sizeBar{reporter: reporter, name: "restoring"}
+	checking := &sizeBar{reporter: reporter, name: "reading back", before: writing}
+	o.Progress, o.Checked = writing.set, checking.set
+	var jobs []client.JobStatus
+	if o.Replace {
+		jobs, _ = db.JobStates(ctx) // they are only named afterwards, and a cluster at version 1 has none
+	}
+	done, err := backup.Restore(ctx, db, repo, id, o)
+	writing.done()
+	checking.done()
+	for _, j := range jobs {
+		if j.Ended.IsZero() && slices.ContainsFunc(done.Keyspaces, func(k backup.RestoredKeyspace) bool { return k.Name == j.Keyspace || k.Name == j.Into }) {
+			reporter.Note(fmt.Sprintf(`job %[1]s does not go on with a restored keyspace: see "locus job show %[1]s", cancel it if it has not ended, and create it again`, j.ID))
+		}
+	}
+	if len(done.Keyspaces) > 0 {
+		err = errors.Join(printRestored(env, done, time.Since(begun)), err)
+	} else if err == nil {
+		reporter.Note(fmt.Sprintf(`backup %s has no records; "locus backup list" shows the ids of others, also those of other clusters`, done.Backup.ID))
+	}
+	return err
+}
+
+func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
+	out := RestoredJSON{Backup: r.Backup.ID, Time: r.Backup.Time.UTC().Format(time.RFC3339), Functions: r.Functions, Seconds: took.Seconds()}
+	for _, k := range r.Keyspaces {
+		out.Keyspaces = append(out.Keyspaces, RestoredKeyspaceJSON(k))
+	}
+	if env.JSON() {
+		return output.JSON(env.Out, out)
+	}
+	for _, k := range r.Keyspaces {
+		text := fmt.Sprintf("restored %s: %s (%s)", k.Name, output.Quantity(k.Records, "record"), output.Bytes(k.Bytes))
+		if k.Expired > 0 {
+			text += fmt.Sprintf("; left out %s that had expired", output.Count(k.Expired))
+		}
+		if _, err := fmt.Fprintln(env.Out, text); err != nil {
+			return err
+		}
+	}
+	if len(r.Functions) > 0 {
+		if _, err := fmt.Fprintf(env.Out, "registered functions: %s\n", strings.Join(r.Functions, ", ")); err != nil {
+			return err
+		}
+	}
+	_, err := fmt.Fprintf(env.Out, "the data is of %s, from backup %s; took %s\n", out.Time, out.Backup, output.Duration(took))
+	return err
+}

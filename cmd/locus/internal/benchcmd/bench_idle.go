@@ -1,0 +1,80 @@
+package benchcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/bench/idle"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+)
+
+func benchIdle(env *cli.Env) *cobra.Command {
+	o := idle.Defaults()
+	c := &cobra.Command{
+		Use: "idle", Short: "Measure the CPU time and memory that idle ranges take on this machine",
+		Long: `Measure the CPU time and memory that idle ranges take on this machine. The command starts three nodes on loopback with
+their data in a temporary directory, creates a keyspace with --ranges ranges and a replica of each on every node, and
+waits until the nodes are quiet. Then it measures their CPU use for --duration, and their memory (RssAnon).
+
+No client reads or writes during that time. At the end, all processes and files are removed, except for the profiles of
+--profile.`,
+		Example: "  locus bench idle\n  locus bench idle --ranges 4000 --duration 1m --output json\n  locus bench idle --profile .",
+		Args:    cli.ExactArgs(0),
+	}
+	f := c.Flags()
+	f.IntVar(&o.Ranges, "ranges", o.Ranges, "how many ranges the keyspace has")
+	f.DurationVar(&o.Duration, "duration", o.Duration, "how long the nodes are measured")
+	f.StringVar(&o.Parent, "dir", "", "where the temporary directory is made (default: the system's)")
+	f.StringVar(&o.Profile, "profile", "", "directory that gets a CPU profile of each node, taken afterwards")
+	c.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := o.Validate(); err != nil {
+			return err
+		}
+		return measureIdle(cmd.Context(), env, o)
+	}
+	return c
+}
+
+func measureIdle(ctx context.Context, env *cli.Env, o idle.Options) (err error) {
+	if o.Binary, err = childBinary(&o.Parent); err != nil {
+		return err
+	}
+	return withProgress(ctx, env, func(ctx context.Context, report func(string)) error {
+		o.Log = report
+		r, err := idle.Run(ctx, o)
+		if err != nil {
+			return err
+		}
+		if env.JSON() {
+			return output.JSON(env.Out, r)
+		}
+		return printIdle(env, r)
+	})
+}
+
+func printIdle(env *cli.Env, r *idle.Report) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "locus %s, %s, %d CPUs; began %s", r.Version, r.System, r.CPUs, r.Begun.Format(time.RFC3339))
+	if r.LoadBefore != "" {
+		fmt.Fprintf(&b, "; load average %s, then %s", r.LoadBefore, r.LoadAfter)
+	}
+	fmt.Fprintf(&b, "\n%s ranges, made in %s, quiet after %s more; measured for %s\n\n", output.Count(r.Ranges), seconds(r.Creating),
+		seconds(r.Settling), seconds(r.Seconds))
+	t := output.NewTable("node", ">replicas", ">leases", ">RssAnon", ">CPU, % of a core")
+	var memory int64
+	for _, n := range r.Nodes {
+		t.Row(n.Name, output.Count(n.Replicas), output.Count(n.Leases), output.Bytes(n.RSSAnon), fmt.Sprintf("%.2f", n.CPUPercent))
+		memory += n.RSSAnon
+	}
+	t.Row("all", "", "", output.Bytes(memory), fmt.Sprintf("%.2f", r.CPUPercent))
+	if err := t.Write(&b, ""); err != nil {
+		return err
+	}
+	_, err := env.Out.Write([]byte(b.String()))
+	return err
+}

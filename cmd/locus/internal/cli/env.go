@@ -1,0 +1,214 @@
+// Package cli holds what all commands of locus share: the streams and global flags (Env), the connection to the
+// cluster, timeouts, exit statuses, completion, and flags that several groups of commands use. It defines no command.
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/progress"
+)
+
+// DefaultTimeout bounds a command that makes one request. It is longer than any failover takes.
+const DefaultTimeout = 30 * time.Second
+
+// Streams are the standard streams and the environment of a command.
+type Streams struct {
+	In       io.Reader
+	Out, Err io.Writer
+	Getenv   func(string) string
+}
+
+// Env is the state that all commands share: the streams and the flags of the root command. It serves one
+// command line. The flags have their values only once a command runs, not while the command tree is being built.
+type Env struct {
+	Streams
+	Version     string // of this binary
+	Addrs       []string
+	Keyspace    string
+	Output      string
+	Hex         bool
+	Timeout     time.Duration
+	WaitForNode bool // wait up to --timeout for a node to start, instead of up to reachTime
+	TLS         struct{ CA, Cert, Key string }
+	Validated   bool // the command line was parsed and is valid
+	// SharedClient returns a client that several commands share, and the function that releases it. If it is nil, each
+	// command opens a client of its own.
+	SharedClient func(ctx context.Context, env *Env) (db *client.DB, done func() error, err error)
+}
+
+// Execute runs a command line on a tree that Bind has prepared, and returns its exit status.
+func (env *Env) Execute(ctx context.Context, root *cobra.Command, args []string) int {
+	args, err := PrepareArgs(root, args)
+	if err == nil {
+		root.SetArgs(append([]string{}, args...)) // cobra takes nil for the arguments of the process
+		err = root.ExecuteContext(ctx)
+	}
+	if !env.Validated {
+		err = Usage(err)
+	}
+	if printed := (*PrintedError)(nil); err != nil && !errors.As(err, &printed) {
+		fmt.Fprintln(env.Err, ErrorLine(err))
+	}
+	return ExitStatus(err)
+}
+
+// ErrorLine formats an error as one line, without repeated parts.
+func ErrorLine(err error) string {
+	if errors.Is(err, ErrInterrupted) {
+		return ErrInterrupted.Error()
+	}
+	var parts []string
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		if line = strings.TrimSpace(line); line != "" && !slices.Contains(parts, line) {
+			parts = append(parts, line)
+		}
+	}
+	return strings.Join(parts, "; ")
+}
+
+// Bind gives a command tree the streams, the global flags and completion, and returns its root.
+//
+// REQUIRES: all commands have been added to root.
+func (env *Env) Bind(root *cobra.Command) *cobra.Command {
+	root.SilenceErrors, root.SilenceUsage = true, true
+	root.Args = noArguments
+	root.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return env.Validate(cmd) }
+	root.SetIn(env.In)
+	root.SetOut(env.Out)
+	root.SetErr(env.Err)
+	root.SetFlagErrorFunc(FlagError)
+	env.rootFlags(root)
+	takeSeconds(root)
+	env.completions(root)
+	return root
+}
+
+func (env *Env) rootFlags(root *cobra.Command) {
+	f := root.PersistentFlags()
+	f.StringSliceVar(&env.Addrs, "addr", []string{defaultAddress}, "nodes to talk to, HOST:PORT,... (LOCUS_ADDR)")
+	f.StringVarP(&env.Keyspace, "keyspace", "k", "default", "keyspace of the keys (LOCUS_KEYSPACE)")
+	f.StringVarP(&env.Output, "output", "o", "text", "form of the answer: text, json or, where it is a list of records, csv")
+	f.BoolVar(&env.Hex, "hex", false, "read and write keys in hexadecimal")
+	f.DurationVar(&env.Timeout, "timeout", DefaultTimeout, "give up after this long: 5 (seconds), 500ms, 2m; 0 never")
+	f.StringVar(&env.TLS.CA, "tls-ca", "", "PEM file of the authority that signed the nodes' and clients' certificates (LOCUS_TLS_CA)")
+	f.StringVar(&env.TLS.Cert, "tls-cert", "", "PEM file of this node's or client's certificate (LOCUS_TLS_CERT)")
+	f.StringVar(&env.TLS.Key, "tls-key", "", "PEM file of this node's or client's key (LOCUS_TLS_KEY)")
+}
+
+// environment takes values from environment variables for flags that are not given.
+func (env *Env) environment(cmd *cobra.Command) {
+	fallback := func(flag, name string, set func(string)) {
+		if v := env.Getenv(name); v != "" && !cmd.Flags().Changed(flag) {
+			set(v)
+		}
+	}
+	fallback("addr", "LOCUS_ADDR", func(v string) { env.Addrs = strings.Split(v, ",") })
+	fallback("keyspace", "LOCUS_KEYSPACE", func(v string) { env.Keyspace = v })
+	fallback("tls-ca", "LOCUS_TLS_CA", func(v string) { env.TLS.CA = v })
+	fallback("tls-cert", "LOCUS_TLS_CERT", func(v string) { env.TLS.Cert = v })
+	fallback("tls-key", "LOCUS_TLS_KEY", func(v string) { env.TLS.Key = v })
+}
+
+// Validate completes and validates the flags that all commands share.
+func (env *Env) Validate(cmd *cobra.Command) error {
+	env.environment(cmd)
+	switch env.Output {
+	case "text", "json":
+	case "csv":
+		if _, ok := cmd.Annotations[AnswersCSV]; !ok {
+			return fmt.Errorf("%s has no --output csv: there are text and json", cmd.CommandPath())
+		}
+	default:
+		return fmt.Errorf("--output %q is none of text, json and csv", env.Output)
+	}
+	if env.Timeout < 0 {
+		return fmt.Errorf("--timeout %s is negative", env.Timeout)
+	}
+	env.Validated = true
+	return nil
+}
+
+// JSON says whether --output json is given.
+func (env *Env) JSON() bool { return env.Output == "json" }
+
+// CSV says whether --output csv is given. validate refuses it for commands that are not marked by WithCSV.
+func (env *Env) CSV() bool { return env.Output == "csv" }
+
+// AnswersCSV is the cobra annotation of commands that support --output csv.
+const AnswersCSV = "csv"
+
+// WithCSV marks a command as supporting --output csv.
+func WithCSV(c *cobra.Command) *cobra.Command {
+	if c.Annotations == nil {
+		c.Annotations = map[string]string{}
+	}
+	c.Annotations[AnswersCSV] = ""
+	return c
+}
+
+func (env *Env) Keys() output.Keys { return output.Keys{Hex: env.Hex} }
+
+// CommandGroup returns a command that only groups others.
+func CommandGroup(use, short, example string, verbs ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{
+		Use: use, Short: short, Example: example,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	c.AddCommand(verbs...)
+	return c
+}
+
+// noArguments is for commands that only group others: an argument there is a mistyped subcommand, or asks for help.
+func noArguments(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 && args[0] != "help" {
+		return UnknownCommand(cmd, args[0])
+	}
+	return nil
+}
+
+// ExactArgs requires n arguments. Its error shows the command's use line.
+func ExactArgs(n int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == n {
+			return nil
+		}
+		wanted := fmt.Sprintf("%d arguments", n)
+		switch n {
+		case 0:
+			wanted = "no arguments"
+		case 1:
+			wanted = "1 argument"
+		}
+		return fmt.Errorf("%s takes %s, not %d: locus %s", cmd.CommandPath(), wanted, len(args), UseLine(cmd))
+	}
+}
+
+func UseLine(cmd *cobra.Command) string {
+	path := strings.Fields(cmd.CommandPath())
+	return strings.Join(append(path[1:len(path)-1], cmd.Use), " ")
+}
+
+// Progress returns a reporter for the error stream: progress bars on a terminal, lines elsewhere.
+func (env *Env) Progress() *progress.Reporter {
+	if f, ok := env.Err.(*os.File); ok {
+		return progress.New(f)
+	}
+	return progress.Lines(env.Err)
+}
+
+// CompiledDirVariable is the environment variable with the directory of compiled functions, for nodes and for "fn
+// test".
+const CompiledDirVariable = "LOCUS_COMPILED_DIR"

@@ -1,0 +1,193 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/locuskv/locus/client"
+)
+
+// The exit statuses that scripts rely on. ExitHelp lists them for users.
+const (
+	StatusFailed      = 1
+	StatusUsage       = 2
+	StatusNotFound    = 3
+	StatusCondition   = 4
+	StatusUnavailable = 5
+	StatusUnknown     = 6
+	statusSignal      = 128 // plus the signal's number, as in shells
+)
+
+const ExitHelp = `Exit status:
+  0    done
+  1    failed, for a reason that has no status of its own
+  2    the command line is wrong; nothing was asked of a node
+  3    a key was not found
+  4    a condition failed (--if-absent, --if-value and so on); nothing was written
+  5    no node answers, or not in time; what was asked for was not done
+  6    the outcome is unknown: it may have been done, or not
+  130  interrupted by Ctrl-C (143: by SIGTERM)`
+
+// usageError marks an error in the command line.
+type usageError struct{ error }
+
+func (e *usageError) Unwrap() error { return e.error }
+
+// Usage marks an error that was found before a node was asked as a usageError. Unreadable files, wrong input and
+// interruptions are not errors in the command line and stay as they are.
+func Usage(err error) error {
+	var (
+		file  *fs.PathError
+		input *inputError
+	)
+	if err == nil || errors.As(err, &file) || errors.As(err, &input) || errors.Is(err, ErrInterrupted) {
+		return err
+	}
+	return &usageError{err}
+}
+
+// PrintedError marks an error whose message has been printed already.
+type PrintedError struct{ error }
+
+// Printed wraps err in a PrintedError.
+func Printed(err error) error { return &PrintedError{err} }
+
+func (e *PrintedError) Unwrap() error { return e.error }
+
+// ExitStatus returns the exit status that an error ends the process with.
+func ExitStatus(err error) int {
+	var (
+		stopped     *interruption
+		usage       *usageError
+		ambiguous   *client.AmbiguousError
+		condition   *client.ConditionError
+		absent      *NoNodeError
+		unavailable *client.UnavailableError
+		span        *client.SpanUnavailableError
+	)
+	switch {
+	case err == nil:
+		return 0
+	case errors.As(err, &stopped):
+		return statusSignal + int(stopped.signal)
+	case errors.Is(err, ErrInterrupted):
+		return statusSignal + int(syscall.SIGINT)
+	case errors.As(err, &usage):
+		return StatusUsage
+	case errors.As(err, &ambiguous), errors.Is(err, client.ErrSessionExpired):
+		return StatusUnknown // even if the error also wraps one of those below
+	case errors.Is(err, ErrKeyNotFound):
+		return StatusNotFound
+	case errors.As(err, &condition):
+		return StatusCondition
+	case errors.As(err, &absent), errors.As(err, &unavailable), errors.As(err, &span), errors.Is(err, context.DeadlineExceeded):
+		return StatusUnavailable
+	}
+	return StatusFailed
+}
+
+// ErrInterrupted reports that the user ended a command with a signal.
+var ErrInterrupted = errors.New("interrupted")
+
+// interruption is ErrInterrupted together with the signal.
+type interruption struct{ signal syscall.Signal }
+
+func (i *interruption) take(s os.Signal) {
+	if s, ok := s.(syscall.Signal); ok {
+		i.signal = s
+	}
+}
+
+func (*interruption) Error() string        { return ErrInterrupted.Error() }
+func (*interruption) Is(target error) bool { return target == ErrInterrupted }
+
+// InterruptGrace is how long an interrupted command may take to release what it holds and to report how far it came.
+const InterruptGrace = 2 * time.Second
+
+// Interruptible runs f, and cancels its context on the first SIGINT or SIGTERM. f then has grace to return. A second
+// signal, or the end of that time, makes interruptible return without waiting for f. So nothing that f may block on,
+// such as standard input or a node, keeps the user waiting.
+func Interruptible(ctx context.Context, grace time.Duration, f func(ctx context.Context) error) error {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	defer signal.Stop(signals)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- f(ctx) }()
+
+	stopped := &interruption{signal: syscall.SIGINT}
+	select {
+	case err := <-done:
+		select {
+		case s := <-signals: // f may have been a part of the command alone
+			stopped.take(s)
+			return stopped
+		default:
+		}
+		return err
+	case s := <-signals:
+		stopped.take(s)
+		cancel()
+	}
+	select {
+	case err := <-done:
+		if err == nil {
+			return nil // a signal is the normal end of some commands, such as "fn logs --follow"
+		}
+	case <-signals:
+	case <-time.After(grace):
+	}
+	return stopped
+}
+
+// Exit ends the process. An interrupted process ends by the signal itself, as if it had not been caught: a shell that
+// runs a loop then ends the loop too, where it would go on after a mere exit status.
+func Exit(status int) {
+	if status > statusSignal {
+		s := syscall.Signal(status - statusSignal)
+		signal.Reset(s)
+		if p, err := os.FindProcess(os.Getpid()); err == nil && p.Signal(s) == nil {
+			<-time.After(time.Second) // the signal arrives at once; some systems can't deliver it
+		}
+	}
+	os.Exit(status)
+}
+
+// CancelOnSignal runs f and cancels its context on SIGINT, SIGTERM or SIGHUP. The signals stay caught until f has
+// cleaned up and returned, so that a second Ctrl-C does not leave processes behind.
+func CancelOnSignal(ctx context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	signals := make(chan os.Signal, 8)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer signal.Stop(signals)
+	// While a channel is registered for SIGPIPE, a write to a closed pipe ("locus demo | head") returns an error
+	// instead of ending the process without its cleanup. The signals themselves are ignored: they also arrive for
+	// connections to a node that was killed.
+	pipes := make(chan os.Signal, 1)
+	signal.Notify(pipes, syscall.SIGPIPE)
+	defer signal.Stop(pipes)
+	done := make(chan struct{})
+	defer close(done)
+	go func() {
+		select {
+		case <-signals:
+			cancel()
+		case <-done:
+		}
+	}()
+	err := f(ctx)
+	if err != nil && ctx.Err() != nil {
+		return ErrInterrupted
+	}
+	return err
+}
+
+// ErrKeyNotFound reports that a key does not exist.
+var ErrKeyNotFound = errors.New("key not found")

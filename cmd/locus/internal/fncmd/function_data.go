@@ -1,0 +1,131 @@
+package fncmd
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/importer"
+	"github.com/locuskv/locus/cmd/locus/internal/input"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/udf/local"
+)
+
+// trialData are the records of --data, as local.Options have them.
+type trialData struct {
+	records []local.Record
+	expires map[string]time.Time
+}
+
+// trialRecords reads the records of --data.
+func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
+	if o.data == "" {
+		if o.dataKey != "" || o.format != "" || o.encoding != "" {
+			err = errors.New("--data-key, --format and --encoding are about the records of --data")
+		}
+		return d, err
+	}
+	d.expires = make(map[string]time.Time)
+	recordOf := d.scanned
+	if o.dataKey != "" {
+		template, err := importer.ParseTemplate(o.dataKey)
+		if err != nil {
+			return d, err
+		}
+		keyOf := importer.NewKeyer(template).Key
+		recordOf = func(r importer.Record) (local.Record, error) {
+			key, err := keyOf(r)
+			return local.Record{Key: key, Value: append([]byte(nil), r.Value...)}, err
+		}
+	}
+	in, err := input.Open(o.data, input.Options{Stdin: env.In, Encoding: o.encoding})
+	if err != nil {
+		return d, err
+	}
+	defer in.Close()
+	if d.records, err = readRecords(in, importer.Options{Format: importer.Format(o.format)}, recordOf); err != nil {
+		return d, fmt.Errorf("%s: %w", o.data, err)
+	}
+	expired := int64(0)
+	for _, at := range d.expires {
+		if !at.After(time.Now()) {
+			expired++
+		}
+	}
+	if expired > 0 {
+		fmt.Fprintf(env.Err, "%s of %s expired before now, and is left out\n", output.Quantity(expired, "record"), o.data)
+	}
+	return d, nil
+}
+
+func readRecords(in *input.File, o importer.Options, recordOf func(importer.Record) (local.Record, error)) ([]local.Record, error) {
+	r, err := importer.Open(in, o)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	var records []local.Record
+	for {
+		rec, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return records, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		made, err := recordOf(rec)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, made)
+	}
+}
+
+// scanned decodes a record with a field for the key and one for the value, as "locus scan" writes them (ItemJSON). Of
+// several with the same key the last one counts, and so does its expiry.
+func (d trialData) scanned(r importer.Record) (local.Record, error) {
+	key, err1 := fieldBytes(r, "key")
+	value, err2 := fieldBytes(r, "value")
+	if err := cmp.Or(err1, err2); err != nil {
+		return local.Record{}, err
+	}
+	delete(d.expires, string(key))
+	if text, ok := r.Text("expires"); ok && text != "" {
+		at, err := time.Parse(time.RFC3339Nano, text)
+		if err != nil {
+			return local.Record{}, fmt.Errorf("record %d: field \"expires\" is not a time as in 2030-01-31T15:04:05Z", r.Number)
+		}
+		d.expires[string(key)] = at
+	}
+	return local.Record{Key: key, Value: value}, nil
+}
+
+// fieldBytes returns the bytes of a field. They are those of NAME_hex or NAME_base64 if the record has one of them, and
+// else the text of the field itself, which may be only the display form of the same bytes.
+func fieldBytes(r importer.Record, name string) (b []byte, err error) {
+	for _, encoded := range []struct {
+		suffix, name string
+		decode       func(string) ([]byte, error)
+	}{
+		{"_hex", "hexadecimal", hex.DecodeString},
+		{"_base64", "base64", base64.StdEncoding.DecodeString},
+	} {
+		field := name + encoded.suffix
+		if text, ok := r.Text(field); ok {
+			if b, err = encoded.decode(text); err != nil {
+				err = fmt.Errorf("record %d: field %q is not %s", r.Number, field, encoded.name)
+			}
+			return b, err
+		}
+	}
+	text, ok := r.Text(name)
+	if !ok {
+		err = fmt.Errorf("record %d: no field %q (without --data-key a record has a key and a value)", r.Number, name)
+	}
+	return []byte(text), err
+}

@@ -1,0 +1,33 @@
+package fncmd
+
+import (
+	"github.com/locuskv/locus/udf"
+)
+
+// callHint returns what to change in "fn call" for a function of a kind.
+func callHint(kind string, onKey bool) string {
+	switch {
+	case kind == udf.KindRange.String():
+		return `use "locus fn run"`
+	case kind == udf.KindMap.String():
+		return `use "locus fn run --stream"`
+	case kind != udf.KindPure.String() && !onKey:
+		return "add --key"
+	}
+	return ""
+}
+
+// runHint returns what to change in "fn run" for a function of a kind.
+func runHint(kind string, stream bool) string {
+	switch {
+	case kind == udf.KindMap.String() && !stream:
+		return "add --stream"
+	case kind == udf.KindMap.String(), kind == udf.KindRange.String() && !stream:
+		return ""
+	case kind == udf.KindRange.String():
+		return "leave out --stream"
+	case kind == udf.KindPure.String():
+		return `use "locus fn call"`
+	}
+	return `use "locus fn call --key"`
+}

@@ -1,0 +1,253 @@
+package fncmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/scaffold"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/local"
+)
+
+func functionNew(env *cli.Env) *cobra.Command {
+	var language string
+	c := &cobra.Command{
+		Use: "new NAME", Short: "Create a project that builds a WebAssembly function",
+		Long: "Create a folder NAME with the source of a function in Go, Rust or C, its build script, the SDK, and a README.\n" +
+			"The build needs no network, and \"locus fn register\" takes the resulting module as it is.",
+		Example: "  locus fn new --lang go counter\n  locus fn new --lang c counter && counter/build.sh && locus fn test counter/counter.wasm --key visits 5",
+		Args:    cli.ExactArgs(1),
+	}
+	c.Flags().StringVar(&language, "lang", "", "go, rust or c (required)")
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		if language == "" {
+			return errors.New("--lang is required: go, rust or c")
+		}
+		files, err := scaffold.Write(args[0], language, args[0])
+		if err != nil {
+			return err
+		}
+		if env.JSON() {
+			return output.JSON(env.Out, struct {
+				Folder string   `json:"folder"`
+				Files  []string `json:"files"`
+			}{args[0], files})
+		}
+		_, err = fmt.Fprintf(env.Out, "made %s: %d files; see %[1]s/README.md\n  %[1]s/build.sh\n  locus fn test %[1]s/%[1]s.wasm --key visits --data %[1]s/data.jsonl 5\n", args[0], len(files))
+		return err
+	}
+	return c
+}
+
+// trial holds the flags of "fn test".
+type trial struct {
+	function, data, dataKey, format, encoding string
+	keys                                      keysFlag
+	group                                     string
+	ranges                                    int
+}
+
+func FunctionTest(env *cli.Env) *cobra.Command {
+	var o trial
+	c := &cobra.Command{
+		Use: "test FILE.wasm [ARG]", Short: "Run a function of a module on the records of a file, without a cluster",
+		Long: `Run a function of a module here, without a cluster, with the same limits and capabilities as on a node. The command prints
+the function's result, its writes and log lines, and the fuel that it used. Nothing is stored.
+
+A function on a key needs --key, or --group with the prefix of a group. Range and map functions get all records. The compiled
+module is kept, so that the next run starts sooner: in the directory that LOCUS_COMPILED_DIR names, or else in the user's
+cache (locus/compiled), where the oldest are deleted beyond 512 MiB.
+
+The records come from --data: any file that "locus import" reads; "-" is standard input.
+With --data-key, records are made as "locus import" makes them. Without it, they are records of "locus scan --output json", or
+any others with a field "key" and a field "value". The value is the text of a JSON string, or any other JSON as it is written.
+Bytes that are no text are in "key_hex" and "value_hex", or "key_base64" and "value_base64".
+
+The argument is JSON, and null if it is missing. For a function with another codec it is the bytes as they are.`,
+		Example: "  locus fn test square.wasm 5\n" +
+			"  locus fn test counter.wasm --key visits --data records.jsonl 5\n" +
+			"  locus fn test flights.wasm --data flights.csv.gz --data-key origin/date:10/seq",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) < 1 || len(args) > 2 {
+				return fmt.Errorf("%s takes a file and at most one argument, not %d: locus %s", cmd.CommandPath(), len(args), cli.UseLine(cmd))
+			}
+			return nil
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&o.function, "function", "", "name of the function, if the module has several")
+	f.Var(&o.keys, "key", "the key that the function is called on; repeat it for several keys")
+	f.StringVar(&o.group, "group", "", "the prefix of a group that the function is called on")
+	f.StringVar(&o.data, "data", "", "file of records")
+	f.StringVar(&o.dataKey, "data-key", "", "how a record's key is made of its fields, as import's --key")
+	f.StringVar(&o.format, "format", "", "csv, json or lines; default: by the file's beginning")
+	f.StringVar(&o.encoding, "encoding", "", "of the file of records, for example windows-1252; default: UTF-8 or UTF-16, found out")
+	f.IntVar(&o.ranges, "ranges", 3, "how many ranges a range function's records are in")
+	c.RunE = func(cmd *cobra.Command, args []string) error { return tryFunction(env, cmd, o, args) }
+	return c
+}
+
+func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error {
+	if o.function == "" { // files are usually named after their function
+		o.function = strings.TrimSuffix(filepath.Base(args[0]), ".wasm")
+		if strings.ContainsFunc(o.function, notInName) {
+			o.function = ""
+		}
+	}
+	if o.ranges < 1 {
+		return fmt.Errorf("--ranges %d is less than 1", o.ranges)
+	}
+	if len(o.keys) > 0 && o.group != "" {
+		return errors.New("--key and --group don't go together")
+	}
+	module, err := os.ReadFile(args[0])
+	if err != nil {
+		return err
+	}
+	list, err1 := o.keys.parse(env)
+	group, err2 := env.Keys().Parse(o.group)
+	if err := cmp.Or(err1, err2); err != nil {
+		return err
+	}
+	var key []byte
+	if len(list) == 1 {
+		key, list = list[0], nil
+	}
+	data, err := trialRecords(env, o)
+	if err != nil {
+		return err
+	}
+	var argument []byte
+	if len(args) > 1 {
+		argument = []byte(args[1])
+	}
+	ctx := cmd.Context()
+	if cmd.Flags().Changed("timeout") { // otherwise the amount of data bounds the run, and fuel bounds the function
+		limited, cancel := env.WithTimeout(ctx)
+		defer cancel()
+		ctx = limited
+	}
+	report, err := runTrial(ctx, env, module, local.Options{
+		Function: o.function, Key: key, Keys: list, Group: group, Argument: argument,
+		Records: data.records, Expires: data.expires, Parts: o.ranges,
+	})
+	if err != nil {
+		printLog(env, report.Logs)
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
+			return fmt.Errorf("%s was not done within --timeout %s", cmd.CommandPath(), env.Timeout)
+		}
+		return err
+	}
+	if env.JSON() {
+		return output.JSON(env.Out, newTrialJSON(report))
+	}
+	return printTrial(env, report)
+}
+
+// notInName says whether a character is not allowed in the name of a function. It may reject some that are allowed.
+func notInName(r rune) bool {
+	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' || r == '_')
+}
+
+// trialJSON is a report in --output json.
+type trialJSON struct {
+	Function string         `json:"function"`
+	Kind     string         `json:"kind"`
+	Codec    string         `json:"codec"`
+	Result   *string        `json:"result,omitempty"`
+	Base64   []byte         `json:"result_base64,omitempty"`
+	Outputs  []output.Value `json:"outputs,omitempty"`
+	Writes   []writeJSON    `json:"writes"`
+	Sent     []sentJSON     `json:"sent,omitempty"`
+	Logs     []string       `json:"logs"`
+	Records  int            `json:"records"`
+	Fuel     uint64         `json:"fuel"`
+}
+
+// sentJSON is a call that the function has sent to another key.
+type sentJSON struct {
+	Keyspace string `json:"keyspace"`
+	Key      string `json:"key"`
+	Function string `json:"function"`
+	Argument string `json:"argument"`
+}
+
+func newTrialJSON(r *local.Report) trialJSON {
+	result := output.NewValue(r.Result)
+	out := trialJSON{
+		Function: r.Function, Kind: r.Kind.String(), Codec: r.Codec.String(), Result: result.Text, Base64: result.Base64,
+		Writes: []writeJSON{}, Logs: append([]string{}, r.Logs...), Records: r.Records, Fuel: r.Fuel,
+	}
+	if r.Kind == udf.KindMap {
+		out.Result = nil
+	}
+	for _, o := range r.Outputs {
+		out.Outputs = append(out.Outputs, output.NewValue(o))
+	}
+	for _, w := range r.Writes {
+		out.Writes = append(out.Writes, toWriteJSON(output.Printable(w.Key), w.Value, w.Deleted, w.TTL))
+	}
+	for _, m := range r.Sent {
+		out.Sent = append(out.Sent, sentJSON{m.Keyspace, output.Printable(m.Key), m.Function, shown(m.Codec, m.Argument)})
+	}
+	return out
+}
+
+// printTrial prints a report as text: one item a line, after its name.
+func printTrial(env *cli.Env, r *local.Report) error {
+	var lines []string
+	line := func(name, format string, args ...any) {
+		lines = append(lines, fmt.Sprintf("%-8s ", name)+fmt.Sprintf(format, args...))
+	}
+	if r.Kind != udf.KindMap {
+		line("result", "%s", shown(r.Codec, r.Result))
+	}
+	for _, o := range r.Outputs {
+		line("output", "%s", shown(r.Codec, o))
+	}
+	for _, w := range r.Writes {
+		switch {
+		case w.Deleted:
+			line("deleted", "%s", env.Keys().Text(w.Key))
+		case w.TTL > 0:
+			line("wrote", "%s = %s, expires after %s", env.Keys().Text(w.Key), output.Printable(w.Value), w.TTL.Round(time.Millisecond))
+		default:
+			line("wrote", "%s = %s", env.Keys().Text(w.Key), output.Printable(w.Value))
+		}
+	}
+	for _, m := range r.Sent {
+		line("sent", "%s of %s/%s: %s", output.Printable([]byte(m.Function)), output.Printable([]byte(m.Keyspace)), env.Keys().Text(m.Key), shown(m.Codec, m.Argument))
+	}
+	for _, l := range r.Logs {
+		line("log", "%s", escapedOnce(l))
+	}
+	if r.Kind == udf.KindRange || r.Kind == udf.KindMap {
+		line("records", "%s (%s)", output.Count(r.Records), output.Bytes(r.Bytes))
+	}
+	line("fuel", "%s", output.Count(r.Fuel))
+	for _, l := range lines {
+		if _, err := fmt.Fprintln(env.Out, l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shown formats a result as one line.
+func shown(codec udf.Codec, b []byte) string {
+	if codec == udf.CodecJSON && json.Valid(b) {
+		return string(output.PlainJSON(b))
+	}
+	return output.Printable(b)
+}

@@ -1,0 +1,105 @@
+package importcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/exporter"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/progress"
+)
+
+// ExportCommand returns "locus export".
+func ExportCommand(env *cli.Env) *cobra.Command {
+	var (
+		part    cli.SpanFlags
+		replace bool
+	)
+	c := &cobra.Command{
+		Use: "export FILE", Short: "Write a keyspace, or a part of it, to a file that import reads",
+		Long: `Write a keyspace, or a part of it, to a file, as it was at one timestamp: one record a line, a JSON object as
+"scan --output json" prints it. "locus import FILE" writes the same keys and values, byte for byte, and those that
+expire do so at the same time.
+
+A name that ends in .gz or .zst makes a compressed file. "-" is standard output. The file gets its name when it is
+complete and on the disk. An existing file is refused, or with --replace kept until then. An export can take up to an
+hour.`,
+		Example: "  locus export orders.jsonl.gz -k orders\n" +
+			"  locus export sessions.jsonl --prefix session/ --replace\n" +
+			"  locus export - -k orders | locus import - -k copy",
+		Args: cli.ExactArgs(1),
+	}
+	part.Register(c)
+	c.Flags().BoolVar(&replace, "replace", false, "replace FILE if it exists")
+	run := env.WithoutDeadline(func(args []string) (cli.Action, error) {
+		span, err := part.Span(env)
+		if err == nil && args[0] != toOutput {
+			err = exporter.Check(args[0], replace)
+		}
+		return func(ctx context.Context, db *client.DB) error {
+			ks := db.Keyspace(env.Keyspace)
+			return export(ctx, env, ks, span(ks), args[0], replace)
+		}, err
+	})
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		err := run(cmd, args)
+		if args[0] == toOutput && err != nil && !errors.As(err, new(*exporter.IncompleteError)) && cli.ExitStatus(err) != cli.StatusUsage {
+			exporter.Stream(env.Out).Fail(err) // an import behind the pipe would take no output for an empty keyspace
+		}
+		return err
+	}
+	return c
+}
+
+// toOutput stands for standard output in place of a file.
+const toOutput = "-"
+
+// ExportedJSON is the result of an export.
+type ExportedJSON struct {
+	Records   int64   `json:"records"`
+	Bytes     int64   `json:"bytes"`     // of keys and values
+	Timestamp string  `json:"timestamp"` // of the data
+	Seconds   float64 `json:"seconds"`
+	Rate      float64 `json:"records_per_second"`
+}
+
+// export writes the records of a span to a file, and prints what it has done: on standard output, unless the records
+// are there.
+func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.Span, name string, replace bool) error {
+	begun, reporter := time.Now(), env.Progress()
+	open := func() (*exporter.File, error) { return exporter.Stream(env.Out), nil }
+	answer, to := env.Err, ""
+	var seen func(int64)
+	done := func() {}
+	if name != toOutput {
+		open = func() (*exporter.File, error) { return exporter.Create(name, replace) }
+		answer, to = env.Out, " to "+name
+		step := reporter.Step("exporting", 0, progress.Things)
+		seen, done = step.Add, step.Done
+	}
+	r, err := exporter.Run(ctx, ks, span, open, seen)
+	done()
+	if incomplete := (*exporter.IncompleteError)(nil); errors.As(err, &incomplete) && ctx.Err() != nil {
+		reporter.Note(fmt.Sprintf("stopped after %s: %s", output.Quantity(r.Records, "record"), incomplete.What())) // the error is not printed
+	}
+	if err != nil {
+		return err
+	}
+	return printExported(env, answer, r, time.Since(begun), ks.Name()+to)
+}
+
+func printExported(env *cli.Env, w io.Writer, r exporter.Result, took time.Duration, what string) error {
+	if env.JSON() {
+		return output.JSON(w, ExportedJSON{r.Records, r.Bytes, r.Timestamp.String(), took.Seconds(), float64(r.Records) / took.Seconds()})
+	}
+	_, err := fmt.Fprintf(w, "exported %s (%s) of %s at timestamp %s in %s: %s\n",
+		output.Quantity(r.Records, "record"), output.Bytes(r.Bytes), what, r.Timestamp, output.Duration(took), output.Rate(r.Records, took))
+	return err
+}

@@ -1,0 +1,126 @@
+package importcmd
+
+import (
+	"context"
+	"os"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/importer"
+	"github.com/locuskv/locus/cmd/locus/internal/input"
+)
+
+// examiner examines the files of an import before they are read, because the type of a column depends on its values in
+// all files.
+//
+// It stops after a stream that is read as it arrives, because the program that writes it may write to the next stream
+// only when this one has been read. The files after it are examined when it has ended.
+type examiner struct {
+	env      *cli.Env
+	load     *load
+	left     []string    // files that were not examined
+	examined []*examined // files to read before the next ones are examined
+}
+
+// examined is a file that was examined, with the plan to read it.
+type examined struct {
+	name string
+	plan *importer.Plan
+	// file is nil for a regular file, which is opened again to be read: there may be more files than a process can have
+	// open.
+	file  *input.File
+	size  int64
+	watch watch
+}
+
+// next returns the next file to read, or nil after the last.
+func (e *examiner) next(ctx context.Context) (*examined, error) {
+	if len(e.examined) == 0 {
+		if err := e.examine(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if len(e.examined) == 0 {
+		return nil, nil
+	}
+	f := e.examined[0]
+	e.examined = e.examined[1:]
+	return f, nil
+}
+
+func (e *examiner) examine(ctx context.Context) error {
+	for len(e.left) > 0 {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if len(e.examined) > 0 && !e.load.columns.Waiting() && !isRegular(e.env, e.left[0]) {
+			return nil // no table depends on the stream, so the files before it need not wait for it
+		}
+		f := e.load.begin(e.left[0])
+		e.left = e.left[1:]
+		if err := f.examine(ctx, e.env, e.load); err != nil {
+			f.close()
+			return e.load.about(f.name, err)
+		}
+		e.examined = append(e.examined, f)
+		if f.file != nil && f.file.IsStream() && !f.plan.Whole() {
+			return nil
+		}
+		if len(e.load.files) > 1 && !f.file.IsStream() {
+			f.close()
+		}
+	}
+	return nil
+}
+
+// examine opens the file and examines it.
+func (f *examined) examine(ctx context.Context, env *cli.Env, l *load) error {
+	if f.file == nil {
+		if err := f.open(env, l, l.noteOf(f.name)); err != nil {
+			return err
+		}
+	}
+	if l.exported {
+		f.plan = importer.ExportedPlan(l.reading)
+		return nil
+	}
+	file := f.file // f.close forgets it, perhaps while this is called
+	defer context.AfterFunc(ctx, func() { file.Interrupt(ctx.Err()) })()
+	o := l.reading
+	o.Columns = &l.columns
+	if len(l.files) > 1 {
+		o.Name = f.name
+	}
+	var err error
+	f.plan, err = importer.Examine(f.file, o)
+	f.size = f.file.Size()
+	f.watch.done()
+	return err
+}
+
+func (f *examined) open(env *cli.Env, l *load, note func(string)) (err error) {
+	f.file, err = input.Open(f.name, input.Options{
+		Encoding: l.options.encoding, Stdin: env.In, Note: note, Size: f.size,
+		WatchPreview: f.watch.begin("looking through "+f.name, f.name), WatchText: f.watch.begin("importing", f.name),
+	})
+	return err
+}
+
+func (f *examined) close() {
+	if f.file != nil {
+		_ = f.file.Close() // it was only read
+		f.file = nil
+	}
+}
+
+// isRegular says whether a name stands for a regular file, which can be read without waiting for another process.
+func isRegular(env *cli.Env, name string) bool {
+	info, err := os.Stat(name)
+	if name == "-" {
+		in, ok := env.In.(*os.File)
+		if !ok {
+			return false
+		}
+		info, err = in.Stat()
+	}
+	return err == nil && info.Mode().IsRegular()
+}

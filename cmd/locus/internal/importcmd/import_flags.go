@@ -1,0 +1,69 @@
+package importcmd
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/locuskv/locus/cmd/locus/internal/importer"
+)
+
+// importOptions holds the flags of "locus import".
+type importOptions struct {
+	key       string
+	noReplace bool
+	format    string
+	delimiter string
+	quotes    string
+	escapes   bool
+	encoding  string
+	skip      int
+	rows      int64
+	header    []string
+	null      []string
+	types     []string
+	text      bool
+}
+
+func (o *importOptions) flags(f *pflag.FlagSet) {
+	f.StringVar(&o.key, "key", "", "how a record's key is made of its fields (required, but for exported records)")
+	f.BoolVar(&o.noReplace, "no-replace", false, "write new keys only; status 1 if others were left out")
+	f.StringVar(&o.format, "format", "", "csv, json or lines; default: by the file's beginning")
+	f.StringVar(&o.delimiter, "delimiter", "", `what stands between the fields of a line, for example ';' or tab, or aligned for columns aligned with spaces; default: found out`)
+	f.StringVar(&o.quotes, "quotes", "", "whether quotes surround fields: yes, or no if they are text; default: found out")
+	f.BoolVar(&o.escapes, "escapes", false, `a database has written the table with escapes such as \n and \N: mysql -B, or COPY of Postgres`)
+	f.StringVar(&o.encoding, "encoding", "", "of the text, for example windows-1252; default: UTF-8 or UTF-16, found out")
+	f.IntVar(&o.skip, "skip", -1, "lines before the header; with --header, JSON and lines of text before the first record; default: found out")
+	f.Int64Var(&o.rows, "rows", 0, "records to read of each file, for one with notes or another table below them; 0: all")
+	f.StringSliceVar(&o.header, "header", nil, "names of the columns, for a table without a header: NAME,NAME,...")
+	f.StringSliceVar(&o.null, "null", nil, "texts that stand for no value, as an empty field does, for example NA,-")
+	f.StringSliceVar(&o.types, "types", nil, "types of columns, FIELD=text,FIELD=number or, for 1.234,5, FIELD=comma; default: by all of their values")
+	f.BoolVar(&o.text, "text", false, "keep every value as the text that it is in the file")
+	f.Lookup("skip").DefValue = "0" // otherwise the usage would print "default -1"; a default of 0 is not printed
+}
+
+// reading translates the flags to the importer's options.
+func (o *importOptions) reading() (importer.Options, error) {
+	out := importer.Options{Format: importer.Format(o.format), Delimiter: o.delimiter, Quotes: o.quotes, Escapes: o.escapes, HeaderLine: o.skip + 1, Header: o.header, Rows: o.rows, Null: o.null, Text: o.text}
+	if o.rows < 0 {
+		return out, fmt.Errorf("--rows %d is negative", o.rows)
+	}
+	if strings.EqualFold(o.delimiter, "tab") || o.delimiter == `\t` {
+		out.Delimiter = "\t"
+	}
+	for _, named := range o.types {
+		i := strings.LastIndexByte(named, '=')
+		if i < 1 {
+			return out, fmt.Errorf("--types %q: write FIELD=text, FIELD=number or FIELD=comma", named)
+		}
+		if out.Types == nil {
+			out.Types = make(map[string]importer.Type)
+		}
+		out.Types[named[:i]] = importer.Type(named[i+1:])
+	}
+	if o.text && len(o.types) > 0 {
+		return out, fmt.Errorf("--text is for all columns, --types for some: use one of them")
+	}
+	return out, nil
+}

@@ -1,0 +1,183 @@
+package jobcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+)
+
+// standingGroup returns the command for a kind of job that never ends. Everything but its creation is done by "locus job".
+func standingGroup(use, short string, create *cobra.Command) *cobra.Command {
+	c := cli.CommandGroup(use, short, create.Example, create)
+	c.Long = short + ".\n\nIt is a job whose id is its name: \"locus job list|show|pause|resume|cancel\" work on it."
+	create.Long += "\n\nThe same command again does nothing. For another definition under the same name, \"locus job cancel NAME\" comes first."
+	return c
+}
+
+// createStanding creates a job that never ends, and prints it.
+func createStanding(env *cli.Env, create func(context.Context, *client.DB) (*client.Job, error)) cli.Action {
+	return func(ctx context.Context, db *client.DB) error {
+		job, err := create(ctx, db)
+		switch {
+		case errors.As(err, new(*client.AmbiguousError)):
+			return cli.WithAdvice(err, "the same command again goes on with it, and never creates a second one")
+		case errors.As(err, new(*client.JobExistsError)):
+			return cli.WithAdvice(err, fmt.Sprintf(`see "locus job show %[1]s"; "locus job cancel %[1]s" frees the name of a trigger, schedule or window`, job.ID()))
+		case err != nil:
+			return err
+		}
+		warnOfOverlaps(ctx, env, db, job.ID())
+		return showJob(ctx, env, job)
+	}
+}
+
+// changeFlags say which changes a trigger or a window job handles.
+type changeFlags struct {
+	cli.SpanFlags
+	where    whereFlag
+	existing bool
+}
+
+func (f *changeFlags) register(c *cobra.Command) {
+	f.SpanFlags.Register(c)
+	registerWhere(c, &f.where)
+	c.Flags().BoolVar(&f.existing, "existing", false, "begin with the records that are there")
+}
+
+func (f *changeFlags) check() error {
+	if f.where.Given && f.where.expression == "" {
+		return errors.New("--where is empty: leave it out for all records")
+	}
+	return nil
+}
+
+// TriggerCommand returns "locus trigger".
+func TriggerCommand(env *cli.Env) *cobra.Command {
+	var on changeFlags
+	var t client.Trigger
+	c := &cobra.Command{
+		Use: "create NAME FUNCTION[@VERSION]", Short: "Call a function for each change of a keyspace or a part of it",
+		Long: "Call a read-write function for each change of --keyspace, or a part of it, from now on: exactly once, and in order for each\n" +
+			"key. Its argument is the change. It may write the group of the changed key, and send calls to other keys. A change on\n" +
+			"which it fails three times becomes a dead task (\"locus task list --dead\").",
+		Example: "  locus trigger create by-email index -k users --previous\n  locus trigger create stock reserve@2 -k orders --where 'status == \"new\"'",
+		Args:    cli.ExactArgs(2),
+	}
+	on.register(c)
+	c.Flags().BoolVar(&t.Previous, "previous", false, "pass the value that a change has replaced")
+	c.Flags().BoolVar(&t.Recursive, "recursive", false, "call the function for its own writes, too")
+	c.Flags().BoolVar(&t.Optimistic, "optimistic", false, "run the function beside the range's other commands: for functions that take long")
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		span, err0 := on.Span(env)
+		name, version, err1 := cli.NameAndVersion(args[1])
+		return createStanding(env, func(ctx context.Context, db *client.DB) (*client.Job, error) {
+			t.On, t.Run, t.Version, t.Where, t.Existing = span(db.Keyspace(env.Keyspace)), name, version, on.where.expression, on.existing
+			return db.CreateTrigger(ctx, args[0], t)
+		}), cmp.Or(err0, err1, on.check())
+	})
+	return standingGroup("trigger", "Run a function on changes", c)
+}
+
+// ScheduleCommand returns "locus schedule".
+func ScheduleCommand(env *cli.Env) *cobra.Command {
+	var f cli.FunctionFlags
+	var cron, key string
+	c := &cobra.Command{
+		Use: "create NAME FUNCTION[@VERSION] [ARG]", Short: "Call a function on a key at the times of a cron expression",
+		Long: "Call a read-write function on --key once for each time of --cron, whichever node leads the key. After an outage it runs once\n" +
+			"for all the times that it has missed. Times are UTC, unless the expression begins with a zone.",
+		Example: "  locus schedule create ticks counter 1 --key ticks --cron '@every 10s'\n" +
+			"  locus schedule create nightly tidy -k users --key tidy --cron 'CRON_TZ=Europe/Berlin 30 2 * * *'",
+		Args: func(c *cobra.Command, args []string) error {
+			if len(args) == 3 {
+				return nil
+			}
+			return cli.ExactArgs(2)(c, args)
+		},
+	}
+	f.Register(c)
+	c.Flags().StringVar(&cron, "cron", "", "minute, hour, day, month and weekday, in quotes: '0 3 * * mon-fri'; or @hourly, '@every 10s'")
+	c.Flags().StringVar(&key, "key", "", "key that the function is called on")
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		if cron == "" || key == "" {
+			return nil, errors.New("a schedule needs --cron and --key")
+		}
+		name, err0 := f.Name(args[1])
+		argument, err1 := f.Argument(env, args[2:])
+		target, err2 := env.Keys().Parse(key)
+		return createStanding(env, func(ctx context.Context, db *client.DB) (*client.Job, error) {
+			schedule := client.Schedule{Cron: cron, Run: name, Version: f.Version, Key: db.Keyspace(env.Keyspace).Key(target), Argument: argument}
+			if f.Raw {
+				schedule.Argument, schedule.Codec = []byte(argument), client.Raw
+			}
+			return db.CreateSchedule(ctx, args[0], schedule)
+		}), cmp.Or(err0, err1, err2)
+	})
+	return standingGroup("schedule", "Run a function at set times", c)
+}
+
+// WindowCommand returns "locus window".
+func WindowCommand(env *cli.Env) *cobra.Command {
+	var on changeFlags
+	var w client.Window
+	var into string
+	c := &cobra.Command{
+		Use: "create NAME", Short: "Aggregate the puts of a keyspace over windows of time, into another keyspace",
+		Long: "Group the puts of --keyspace, or a part of it, by --group and by time, and put the aggregates of each group and window into\n" +
+			"--into, about a second after the window's end: as JSON, under a key like shop-7/2026-01-02T15:00:00Z. A put's time is that\n" +
+			"of its commit, or the field --time.",
+		Example: "  locus window create sales -k orders --into stats --size 1m --group shop --agg 'count(), sum(total)'\n" +
+			"  locus window create delays -k flights --into hourly --size 1h --time date --lateness 36500d --agg 'mean(delay)' --existing",
+		Args: cli.ExactArgs(1),
+	}
+	on.register(c)
+	flags := c.Flags()
+	flags.StringVar(&into, "into", "", "keyspace of the results")
+	flags.StringArrayVar(&w.Query.GroupBy, "group", nil, "expressions to group by, as in \"locus query\"")
+	flags.StringArrayVar(&w.Query.Aggregates, "agg", nil, "aggregates, as in \"locus query\"; without any, count()")
+	flags.DurationVar(&w.Size, "size", 0, "length of a window: 30 (seconds), 5m, 1d")
+	flags.DurationVar(&w.Slide, "slide", 0, "time between the beginnings of two windows, which then overlap; 0: --size")
+	flags.StringVar(&w.Time, "time", "", "field with a put's time: 2026-01-02T15:04:05Z, or seconds or milliseconds since 1970")
+	flags.DurationVar(&w.Lateness, "lateness", 0, "with --time: a put that comes so long after the end of its window still counts; default: 1h")
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		span, err := on.Span(env)
+		if into == "" || w.Size == 0 {
+			err = errors.New("a window job needs --into and --size")
+		}
+		if flags.Changed("lateness") && w.Time != "" {
+			w.Lateness = cmp.Or(w.Lateness, time.Millisecond) // the least; for the client 0 means the default
+		}
+		return createStanding(env, func(ctx context.Context, db *client.DB) (*client.Job, error) {
+			w.On, w.Into, w.Query.Where, w.Existing = span(db.Keyspace(env.Keyspace)), db.Keyspace(into), on.where.expression, on.existing
+			job, err := db.CreateWindow(ctx, args[0], w)
+			if err == nil {
+				explainWindow(ctx, env, db, w)
+			}
+			return job, err
+		}), cmp.Or(err, on.check())
+	})
+	return standingGroup("window", "Aggregate puts over windows of time", c)
+}
+
+// windowExplainTime bounds each of the queries of explainWindow.
+const windowExplainTime = time.Second
+
+// explainWindow tries the expressions of a window job on the records that are there. A misspelt field would otherwise show only as
+// results that are null. The groups are tried as a projection, which needs no memory for them.
+func explainWindow(ctx context.Context, env *cli.Env, db *client.DB, w client.Window) {
+	_ = env.ExplainQuery(ctx, db, client.Query{Where: w.Query.Where, Aggregates: w.Query.Aggregates}, w.On, windowExplainTime)
+	fields := w.Query.GroupBy
+	if w.Time != "" {
+		fields = append([]string{w.Time}, fields...)
+	}
+	if len(fields) > 0 {
+		_ = env.ExplainQuery(ctx, db, client.Query{Select: fields}, w.On, windowExplainTime)
+	}
+}

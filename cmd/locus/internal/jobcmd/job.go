@@ -1,0 +1,308 @@
+// Package jobcmd implements the commands for jobs and change feeds: job, expire, trigger, schedule, window, task,
+// watch and sink. Commands of other packages that start a job use Flags and WatchJob.
+package jobcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/progress"
+)
+
+// Flags are the flags of commands that begin a job.
+type Flags struct {
+	id     string
+	rate   uint64
+	detach bool
+	Where  whereFlag
+}
+
+// whereFlag is --where. It tells an empty expression, which is refused, from none, which selects all records.
+type whereFlag struct {
+	expression string
+	Given      bool
+}
+
+func (f *whereFlag) String() string { return f.expression }
+func (f *whereFlag) Type() string   { return "string" }
+
+func (f *whereFlag) Set(expression string) error {
+	f.expression, f.Given = expression, true
+	return nil
+}
+
+func (f *Flags) Register(c *cobra.Command) {
+	f.RegisterWithoutWhere(c)
+	registerWhere(c, &f.Where)
+}
+
+func (f *Flags) RegisterWithoutWhere(c *cobra.Command) {
+	c.Flags().StringVar(&f.id, "job", "", "id of the job: the same command with the same id begins it only once")
+	c.Flags().Uint64Var(&f.rate, "rate", 0, "keys per second; 0: no limit (\"locus job rate\" changes it)")
+	c.Flags().BoolVar(&f.detach, "detach", false, "print the job's id, and don't wait for its end")
+}
+
+// registerWhere adds --where to a command that begins a job, and has the flags of a span. None of these may be repeated or empty.
+func registerWhere(c *cobra.Command, where *whereFlag) {
+	c.Flags().Var(where, "where", "only records for which this is true, as in \"locus query\": 'status == \"old\"'")
+	for _, name := range []string{"prefix", "start", "end", "where"} {
+		f := c.Flags().Lookup(name)
+		f.Value = &onceValue{Value: f.Value}
+	}
+	c.PreRunE = refuseEmptyFlags
+}
+
+// onceValue is the value of a flag that must not be repeated. Usually the last one counts, but a job that ignored the others
+// would change more records than were meant.
+type onceValue struct {
+	pflag.Value
+	set bool
+}
+
+func (v *onceValue) Set(text string) error {
+	if v.set {
+		return errors.New("it is given twice, and a job takes one")
+	}
+	v.set = true
+	return v.Value.Set(text)
+}
+
+// refuseEmptyFlags refuses a bound or an id of a job that was given and is empty, as with a variable that is not set. The job
+// would change more records than were meant, or change them twice.
+func refuseEmptyFlags(c *cobra.Command, _ []string) error {
+	for _, name := range []string{"prefix", "start", "end", "job"} {
+		if f := c.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
+			return cli.Usage(fmt.Errorf("--%s is empty: leave it out if the job needs none", name))
+		}
+	}
+	return nil
+}
+
+func (f *Flags) options() []client.JobOption {
+	opts := []client.JobOption{client.JobRate(f.rate)}
+	if f.id != "" {
+		opts = append(opts, client.JobID(f.id))
+	}
+	if f.Where.Given {
+		opts = append(opts, client.Where(f.Where.expression))
+	}
+	return opts
+}
+
+func FunctionApply(env *cli.Env) *cobra.Command {
+	var f cli.FunctionFlags
+	var part cli.SpanFlags
+	var j Flags
+	var byGroup bool
+	var maxErrors int
+	c := &cobra.Command{
+		Use: "apply NAME[@VERSION] [ARG]", Short: "Call a function on every key of a keyspace or a part of it, as a job",
+		Long: "Call a function on every key of --keyspace, or a part of it, each exactly once, also if nodes fail. The function may read\n" +
+			"the key's group, and write only the key. With --by-group it is called once for each group, and may write all of it.\n\n" +
+			"The command waits for the end of the job, which goes on if the command is interrupted. If the function fails, the job\n" +
+			"pauses at that key, and \"locus job resume\" goes on there. With --max-errors it first skips about so many keys.",
+		Example: "  locus fn apply migrate -k users --prefix eu/ --job users-v2\n  locus fn apply migrate -k users --where 'format == 1' --max-errors 100",
+		Args:    cli.NameAndArgument,
+	}
+	f.Register(c)
+	part.Register(c)
+	j.Register(c)
+	c.Flags().BoolVar(&byGroup, "by-group", false, "call the function once for each group, with the group's prefix as its key")
+	c.Flags().IntVar(&maxErrors, "max-errors", 0, "skip about so many keys on which the function fails before the job pauses")
+	c.RunE = env.WithChosenDeadline(func(args []string) (cli.Action, error) {
+		name, err0 := f.Name(args[0])
+		argument, err1 := f.Argument(env, args[1:])
+		span, err2 := part.SpanToChange(env)
+		return func(ctx context.Context, db *client.DB) error {
+			return WatchJob(ctx, env, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
+				where := span(db.Keyspace(env.Keyspace))
+				if opts = append(opts, client.MaxErrors(maxErrors)); byGroup {
+					opts = append(opts, client.ByGroup())
+				}
+				if f.Raw {
+					return client.NewFunc[[]byte, []byte](name, f.Options()...).Apply(ctx, where, argument, opts...)
+				}
+				return client.NewFunc[any, any](name, f.Options()...).Apply(ctx, where, argument, opts...)
+			})
+		}, cmp.Or(err0, err1, err2)
+	})
+	return c
+}
+
+// ExpireCommand returns "locus expire".
+func ExpireCommand(env *cli.Env) *cobra.Command {
+	var part cli.SpanFlags
+	var j Flags
+	var ttl time.Duration
+	var force bool
+	c := &cobra.Command{
+		Use: "expire", Short: "Let the records of a keyspace or a part of it expire, as a job",
+		Long: "Let all records that --keyspace, or a part of it, has now expire after --ttl, which replaces the time that they have.\n" +
+			"Records that are written later are spared. The job goes on if the command is interrupted.\n\n" +
+			"Each record is put again. If triggers or window jobs would handle it once more, that needs --force.",
+		Example: "  locus expire -k sessions --prefix eu/ --ttl 24h\n  locus expire -k sessions --where 'user == null' --ttl 1h", Args: cli.ExactArgs(0),
+	}
+	part.Register(c)
+	j.Register(c)
+	c.Flags().DurationVar(&ttl, "ttl", 0, "time to live from now on: 30 (seconds), 5m, 7d")
+	c.Flags().BoolVar(&force, "force", false, "even if triggers run for the records again, and window jobs count them again")
+	c.RunE = env.WithChosenDeadline(func([]string) (cli.Action, error) {
+		span, err := part.SpanToChange(env)
+		if err == nil && ttl <= 0 {
+			err = errors.New("expire needs a --ttl above 0")
+		}
+		return func(ctx context.Context, db *client.DB) error {
+			if !force {
+				if err := refuseHandlingAgain(ctx, env, db, &part); err != nil {
+					return err
+				}
+			}
+			return WatchJob(ctx, env, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
+				return db.ExpireSpan(ctx, span(db.Keyspace(env.Keyspace)), ttl, opts...)
+			})
+		}, err
+	})
+	return c
+}
+
+// DeleteSpan is "locus delete" with --prefix or --where instead of keys.
+func DeleteSpan(env *cli.Env, part *cli.SpanFlags, j *Flags) cli.RunE {
+	return env.WithChosenDeadline(func([]string) (cli.Action, error) {
+		span, err := part.SpanToChange(env)
+		return func(ctx context.Context, db *client.DB) error {
+			return WatchJob(ctx, env, db, j, func(opts ...client.JobOption) (*client.Job, error) {
+				return db.DeleteSpan(ctx, span(db.Keyspace(env.Keyspace)), opts...)
+			})
+		}, err
+	})
+}
+
+// WatchJob begins a job and shows its progress until it has ended.
+func WatchJob(ctx context.Context, env *cli.Env, db *client.DB, f *Flags, begin func(...client.JobOption) (*client.Job, error)) error {
+	job, err := begin(f.options()...)
+	if errors.As(err, new(*client.AmbiguousError)) {
+		return cli.WithAdvice(err, fmt.Sprintf(`"locus job show %s" says whether the job has begun`, job.ID()))
+	}
+	if err != nil {
+		return err
+	}
+	warnOfOverlaps(ctx, env, db, job.ID())
+	if f.detach {
+		if j, err := job.Status(ctx); err == nil && !j.Ended.IsZero() && j.State != client.JobSucceeded {
+			return job.Wait(ctx) // the id is that of a job that was canceled or has failed
+		}
+		if env.JSON() {
+			return output.JSON(env.Out, map[string]string{"id": job.ID()})
+		}
+		_, err := fmt.Fprintln(env.Out, job.ID())
+		return err
+	}
+	if err = awaitJob(ctx, env, job); err == nil {
+		return showJob(ctx, env, job)
+	}
+	if errors.As(err, new(*client.JobError)) {
+		return err
+	}
+	advice := fmt.Sprintf(`the job goes on: see "locus job show %[1]s", or "locus job cancel %[1]s"`, job.ID())
+	if errors.Is(ctx.Err(), context.Canceled) {
+		env.Progress().Note(advice) // the error of an interrupted command is not printed
+		return err
+	}
+	return cli.WithAdvice(&client.AmbiguousError{Cause: err}, advice) // a second command would begin a second job
+}
+
+// awaitJob shows the progress of a job until it has ended.
+func awaitJob(ctx context.Context, env *cli.Env, job *client.Job) error {
+	status, err := job.Status(ctx)
+	if err != nil {
+		return err
+	}
+	step := env.Progress().Step("job "+job.ID(), int64(status.Total), progress.Things)
+	defer step.Done()
+	watched, stop := context.WithCancel(ctx)
+	defer stop()
+	go func() {
+		for watched.Err() == nil {
+			if now, err := job.Status(watched); err == nil {
+				step.Set(int64(now.Visited))
+			}
+			select {
+			case <-watched.Done():
+			case <-time.After(time.Second):
+			}
+		}
+	}()
+	return job.Wait(ctx)
+}
+
+// JobCommand returns "locus job".
+func JobCommand(env *cli.Env) *cobra.Command {
+	simple := func(use, short string, change func(*client.Job, context.Context) error) *cobra.Command {
+		c := &cobra.Command{Use: use + " ID", Short: short, Example: "  locus job " + use + " users-v2", Args: cli.ExactArgs(1)}
+		c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+			return func(ctx context.Context, db *client.DB) error { return change(db.Job(args[0]), ctx) }, nil
+		})
+		return c
+	}
+	return cli.CommandGroup("job", "List, pause, resume and cancel jobs",
+		"  locus job list\n  locus job resume users-v2 --version 3",
+		jobList(env),
+		simple("show", "Print what a job does and how far it is", func(j *client.Job, ctx context.Context) error { return showJob(ctx, env, j) }),
+		simple("pause", "Stop a job until it is resumed", func(j *client.Job, ctx context.Context) error { return j.Pause(ctx) }),
+		jobResume(env),
+		simple("cancel", "End a job; what it has done stays", func(j *client.Job, ctx context.Context) error { return j.Cancel(ctx) }),
+		jobRate(env))
+}
+
+func jobResume(env *cli.Env) *cobra.Command {
+	var version uint32
+	var fromNow, existing bool
+	c := &cobra.Command{
+		Use: "resume ID", Short: "Let a paused job go on where it stopped",
+		Long: "Let a paused job go on where it stopped.\n\n" +
+			"The changes that a trigger, a window job or a sink has not read are kept for an hour. After that it needs --from-now or\n" +
+			"--existing. A trigger or a window job applies them only in the ranges where changes were lost.",
+		Example: "  locus job resume users-v2\n  locus job resume users-v2 --version 3", Args: cli.ExactArgs(1),
+	}
+	c.Flags().Uint32Var(&version, "version", 0, "version of the function from here on; 0 the one that the job has")
+	c.Flags().BoolVar(&fromNow, "from-now", false, "go on without the changes that were lost")
+	c.Flags().BoolVar(&existing, "existing", false, "handle all records in place of the changes that were lost")
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		opts := []client.FuncOption{client.Version(version)}
+		switch {
+		case fromNow && existing:
+			return nil, errors.New("--from-now and --existing exclude each other")
+		case fromNow:
+			opts = append(opts, client.FromNow())
+		case existing:
+			opts = append(opts, client.FromExisting())
+		}
+		return func(ctx context.Context, db *client.DB) error { return db.Job(args[0]).Resume(ctx, opts...) }, nil
+	})
+	return c
+}
+
+func jobRate(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "rate ID KEYS_PER_SECOND", Short: "Limit the speed of a job; 0 removes the limit",
+		Example: "  locus job rate users-v2 5000", Args: cli.ExactArgs(2),
+	}
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		rate, err := strconv.ParseUint(args[1], 10, 32)
+		if err != nil {
+			err = fmt.Errorf("%q is not a number of keys per second", args[1])
+		}
+		return func(ctx context.Context, db *client.DB) error { return db.Job(args[0]).SetRate(ctx, rate) }, err
+	})
+	return c
+}

@@ -1,0 +1,130 @@
+package jobcmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/sink"
+)
+
+// SinkCommand returns "locus sink".
+func SinkCommand(env *cli.Env) *cobra.Command {
+	return cli.CommandGroup("sink", "Send changes to another system",
+		"  locus sink webhook crm -k users --url https://example.org/hook", webhookCommand(env))
+}
+
+// webhookFlags say where and how a webhook posts.
+type webhookFlags struct {
+	url, headerFile, ca string
+	headers             []string
+	timeout             time.Duration
+}
+
+func webhookCommand(env *cli.Env) *cobra.Command {
+	var (
+		feed feedFlags
+		hook webhookFlags
+		o    sink.Options
+	)
+	c := &cobra.Command{
+		Use: "webhook NAME", Short: "Post changes to a URL",
+		Long: "Post the lines that \"locus watch\" prints to a URL, in batches (application/x-ndjson). A batch is repeated until the\n" +
+			"answer has a status 2xx; redirects are not followed. Each change arrives at least once. A receiver that ignores what\n" +
+			"is not newer than the last timestamp of the key gets each exactly once.\n\n" +
+			"The sink is the job NAME: \"locus job\" shows, pauses and cancels it. The cluster keeps its position, so the same command\n" +
+			"goes on there, on any machine, within an hour. A second process stands by, and takes over if the first is silent.\n" +
+			"Only the scheme and the host of the URL are stored or printed. Other users of a machine can read command lines: pass\n" +
+			"secrets by LOCUS_WEBHOOK_URL and --header-file.",
+		Example: "  locus sink webhook crm -k users --url https://example.org/hook --header-file token.txt\n" +
+			"  locus sink webhook search -k products --prefix eu/ --existing --url http://127.0.0.1:8080/changes",
+		Args: cli.ExactArgs(1),
+	}
+	feed.register(c)
+	c.Flags().StringVar(&hook.url, "url", "", "where to post (LOCUS_WEBHOOK_URL)")
+	c.Flags().StringArrayVar(&hook.headers, "header", nil, "a header of each request, 'Name: value'; may be repeated")
+	c.Flags().StringVar(&hook.headerFile, "header-file", "", "a file with such headers, one a line")
+	c.Flags().StringVar(&hook.ca, "receiver-ca", "", "PEM file of the authority that signed the receiver's certificate, instead of the system's")
+	c.Flags().DurationVar(&hook.timeout, "request-timeout", sink.DefaultRequestTimeout, "repeat a request that has no answer after this long")
+	c.Flags().IntVar(&o.Batch, "batch", sink.DefaultBatch, "at most this many changes in a request")
+	c.Flags().DurationVar(&o.Takeover, "takeover", sink.DefaultTakeover, "another process takes over if this one is silent for this long")
+	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
+		o.Name, o.Where, o.Existing, o.Previous, o.Resolved = args[0], feed.where.expression, feed.existing, feed.previous, feed.resolved
+		o.Note = func(text string) {
+			fmt.Fprintf(env.Err, "%s sink %s %s\n", time.Now().Format(time.RFC3339), o.Name, text)
+		}
+		span, err1 := feed.part.Span(env)
+		to, err2 := hook.webhook(env)
+		return func(ctx context.Context, db *client.DB) error {
+			defer to.Close()
+			ks := db.Keyspace(env.Keyspace)
+			err := sink.Run(ctx, ks, span(ks), to, o)
+			if errors.As(err, new(*client.JobExistsError)) {
+				return cli.WithAdvice(err, "a sink keeps its keyspace, keys, --where and host (see \"locus job show "+o.Name+"\"): cancel that job, or choose another name")
+			}
+			return err
+		}, cmp.Or(err1, err2, feed.validate(), o.Validate())
+	})
+	return c
+}
+
+func (f *webhookFlags) webhook(env *cli.Env) (*sink.Webhook, error) {
+	o := sink.WebhookOptions{
+		URL: cmp.Or(f.url, env.Getenv("LOCUS_WEBHOOK_URL")), Header: http.Header{}, Timeout: f.timeout, Format: sink.Format{HexKeys: env.Hex},
+	}
+	if o.URL == "" {
+		return nil, errors.New("locus sink webhook needs --url, or LOCUS_WEBHOOK_URL")
+	}
+	if err := f.addHeaders(o.Header); err != nil {
+		return nil, err
+	}
+	if f.ca != "" {
+		pem, err := os.ReadFile(f.ca)
+		if err != nil {
+			return nil, err
+		}
+		if o.RootCAs = x509.NewCertPool(); !o.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("--receiver-ca %s has no certificate in PEM form", f.ca)
+		}
+	}
+	return sink.NewWebhook(o)
+}
+
+func (f *webhookFlags) addHeaders(h http.Header) error {
+	for _, line := range f.headers {
+		if err := sink.AddHeader(h, line); err != nil {
+			return fmt.Errorf("--header: %w", err)
+		}
+	}
+	if f.headerFile == "" {
+		return nil
+	}
+	text, err := os.ReadFile(f.headerFile)
+	if err != nil {
+		return err
+	}
+	found := false
+	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		if err := sink.AddHeader(h, line); err != nil {
+			return fmt.Errorf("%s, line %d: %w", f.headerFile, i+1, err)
+		}
+		found = true
+	}
+	if !found { // the requests would go out without the secret that was meant to be there
+		return fmt.Errorf("%s has no header", f.headerFile)
+	}
+	return nil
+}

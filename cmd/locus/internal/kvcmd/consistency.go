@@ -1,0 +1,68 @@
+package kvcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/duration"
+	"github.com/locuskv/locus/internal/hlc"
+)
+
+// consistencyFlag is --consistency: which writes a read may miss (docs/guide/consistency.md).
+type consistencyFlag struct{ text string }
+
+func (f *consistencyFlag) register(c *cobra.Command) {
+	c.Flags().StringVar(&f.text, "consistency", cli.LevelLinearizable,
+		"what is read: linearizable, the newest; snapshot[=TIMESTAMP], all at one timestamp; stale=DURATION, at most so old, from any replica; eventual, whatever a replica has")
+}
+
+// readOptions returns the options of a read. It asks the cluster for a timestamp if the level needs one.
+type readOptions func(ctx context.Context, db *client.DB) ([]client.ReadOption, error)
+
+// parse reads the flag.
+func (f *consistencyFlag) parse() (readOptions, error) {
+	always := func(o ...client.ReadOption) readOptions {
+		return func(context.Context, *client.DB) ([]client.ReadOption, error) { return o, nil }
+	}
+	level, value, has := strings.Cut(f.text, "=")
+	switch {
+	case level == cli.LevelLinearizable && !has:
+		return always(), nil
+	case level == cli.LevelEventual && !has:
+		return always(client.Eventual()), nil
+	case level == cli.LevelSnapshot && !has:
+		return fresh, nil
+	case level == cli.LevelSnapshot:
+		ts, err := parseTimestamp(value)
+		return always(client.AtTimestamp(ts)), err
+	case level == cli.LevelStale && has:
+		d, err := duration.Parse(value)
+		if err != nil || d < 0 {
+			return nil, fmt.Errorf("--consistency stale=%s: %q is not a duration such as 500ms or 2s", value, value)
+		}
+		return always(client.MaxStaleness(d)), nil
+	}
+	return nil, fmt.Errorf("--consistency %q is none of linearizable, snapshot, snapshot=TIMESTAMP, stale=DURATION and eventual", f.text)
+}
+
+// fresh returns the options to read at a timestamp that is above every write acknowledged before, in all keyspaces.
+func fresh(ctx context.Context, db *client.DB) ([]client.ReadOption, error) {
+	s, err := db.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return []client.ReadOption{client.AtTimestamp(s.Timestamp())}, s.Close()
+}
+
+func parseTimestamp(text string) (client.Timestamp, error) {
+	ts, ok := hlc.Parse(text)
+	if !ok {
+		return 0, fmt.Errorf("--consistency snapshot=%s: %q is not a timestamp as \"put --output json\" prints it, such as 1767225600000.00001", text, text)
+	}
+	return client.Timestamp(ts), nil
+}

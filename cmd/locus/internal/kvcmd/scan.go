@@ -1,0 +1,161 @@
+package kvcmd
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+)
+
+// ScanCommand returns "locus scan".
+func ScanCommand(env *cli.Env) *cobra.Command {
+	var (
+		part     cli.SpanFlags
+		level    consistencyFlag
+		reverse  bool
+		keysOnly bool
+		limit    int
+		after    string
+	)
+	c := &cobra.Command{
+		Use: "scan", Short: "Print keys and values in key order",
+		Long: "Print keys and values in key order, one record a line: key, tab, value. All of them are read at one timestamp,\n" +
+			"unless --consistency stale or eventual lets each part be of its own time. With --output json: one JSON object a line.\n\n" +
+			"A line is text as it was stored, but for bytes that would break it: control characters and what is no UTF-8 are written as\n" +
+			"\\x and two digits, a tab as \\x09. \"get -\" and \"delete -\" read keys in that form. A scan at one timestamp can take up to an hour.",
+		Example: "  locus scan --prefix session/\n  locus scan --start a --end b --limit 10\n  locus scan --reverse --limit 1\n" +
+			"  locus scan --prefix user/ --after user/100 --limit 100\n" +
+			"  locus scan --consistency snapshot=1767225600000.00001\n" +
+			"  locus scan --prefix session/ --keys-only | locus delete -",
+		Args: cli.ExactArgs(0),
+	}
+	part.Register(c)
+	level.register(c)
+	c.Flags().BoolVar(&reverse, "reverse", false, "from the last key to the first")
+	c.Flags().BoolVar(&keysOnly, "keys-only", false, "print keys alone")
+	c.Flags().IntVar(&limit, "limit", 0, "at most this many records; 0 all")
+	c.Flags().StringVar(&after, "after", "", "go on behind this key, the last that another scan printed; with --reverse too")
+	c.RunE = env.WithoutDeadline(func([]string) (cli.Action, error) {
+		if limit < 0 {
+			return nil, fmt.Errorf("--limit %d is negative", limit)
+		}
+		span, err1 := part.Span(env)
+		last, err3 := env.Keys().Parse(after)
+		options, err2 := level.parse()
+		return func(ctx context.Context, db *client.DB) error {
+			opts, err := options(ctx, db)
+			if err != nil {
+				return err
+			}
+			if reverse {
+				opts = append(opts, client.Reverse())
+			}
+			if limit > 0 {
+				opts = append(opts, client.Limit(limit))
+			}
+			if keysOnly {
+				opts = append(opts, client.KeysOnly())
+			}
+			ks, out := db.Keyspace(env.Keyspace), newRecords(env)
+			out.keysOnly = keysOnly
+			of := span(ks)
+			switch {
+			case after != "" && reverse:
+				of = of.Before(last)
+			case after != "":
+				of = of.After(last)
+			}
+			return out.scan(ctx, ks, of, opts)
+		}, cmp.Or(err1, err2, err3)
+	})
+	return cli.WithCSV(c)
+}
+
+// records prints records in the format of --output.
+type records struct {
+	*cli.Env
+	alone    bool // print a single value and a line feed, without its key
+	raw      bool // print the values' bytes unchanged
+	keysOnly bool
+	text     *bufio.Writer
+	table    *output.CSV // nil before the first record
+}
+
+func newRecords(env *cli.Env) *records {
+	return &records{Env: env, text: bufio.NewWriterSize(env.Out, 64<<10)}
+}
+
+// scan prints the records of a span as they arrive.
+func (r *records) scan(ctx context.Context, ks *client.Keyspace, span client.Span, opts []client.ReadOption) error {
+	for item, err := range ks.Scan(ctx, span, opts...) {
+		if err == nil {
+			err = r.write(item)
+		}
+		if err != nil {
+			// The records before the failure are valid, so they are printed before the error.
+			_ = r.flush()
+			return err
+		}
+	}
+	return r.flush()
+}
+
+func (r *records) write(item client.Item) (err error) {
+	switch {
+	case r.JSON():
+		line := toItemJSON(r.Env, item)
+		if r.keysOnly {
+			line.Value = output.Value{}
+		}
+		return output.JSONLine(r.text, line)
+	case r.CSV():
+		return r.row(item)
+	case r.raw:
+		_, err = r.text.Write(item.Value)
+	case r.alone:
+		_, err = fmt.Fprintf(r.text, "%s\n", item.Value)
+	case r.keysOnly:
+		_, err = fmt.Fprintln(r.text, r.Keys().Text(item.Key))
+	default:
+		_, err = fmt.Fprintf(r.text, "%s\t%s\n", r.Keys().Text(item.Key), output.Printable(item.Value))
+	}
+	return err
+}
+
+// row writes a record as CSV. Its bytes stay unchanged, because CSV can quote them.
+func (r *records) row(item client.Item) error {
+	key := string(item.Key)
+	if r.Hex {
+		key = r.Keys().Text(item.Key)
+	}
+	r.begin()
+	if r.keysOnly {
+		return r.table.Row(key)
+	}
+	return r.table.Row(key, string(item.Value))
+}
+
+// begin writes the header of CSV, which is there even if no record follows.
+func (r *records) begin() {
+	switch {
+	case r.table != nil:
+	case r.keysOnly:
+		r.table = output.NewCSV(r.Out, "key")
+	default:
+		r.table = output.NewCSV(r.Out, "key", "value")
+	}
+}
+
+func (r *records) flush() error {
+	if r.CSV() {
+		r.begin()
+		return r.table.Flush()
+	}
+	return r.text.Flush()
+}
