@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
 	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
 	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestBackupCommands makes, lists, checks and deletes backups as users do.
@@ -183,7 +184,7 @@ func TestKilledBackup(t *testing.T) {
 		require.NoError(t, json.Unmarshal([]byte(locus(t, env, "status", "-o", "json").out), &status))
 		return status.Holds
 	}
-	for delay := range 15 { // a backup that is interrupted while it begins leaves nothing that can't be found
+	for delay := range testflag.Size(4, 15) { // a backup that is interrupted while it begins leaves nothing that can't be found
 		early := filepath.Join(t.TempDir(), "early")
 		create := exec.Command(os.Args[0], "backup", "create", early, "--init")
 		create.Env = append(os.Environ(), asLocus+"=1", "LOCUS_ADDR="+env["LOCUS_ADDR"])

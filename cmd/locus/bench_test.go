@@ -97,6 +97,7 @@ func TestBenchWrongUse(t *testing.T) {
 
 // TestBenchFunctions measures the rows that need no nodes, with text and with JSON output.
 func TestBenchFunctions(t *testing.T) {
+	testflag.SoakOnly(t, "runs a benchmark twice, which the tests of bench/operate run once")
 	if testing.Short() {
 		t.Skip("starts Redis where it is installed")
 	}
@@ -259,6 +260,7 @@ func TestBenchPeersInterrupted(t *testing.T) {
 
 // TestBenchPeersKilled: the nodes end even if the comparison is killed and can't clean up.
 func TestBenchPeersKilled(t *testing.T) {
+	testflag.SoakOnly(t, "starts a cluster of processes for a benchmark")
 	p, _, errs, tmp := startPeers(t, "--rounds", endless)
 	readUntil(t, bufio.NewReader(errs), "round 1")
 	require.NotEmpty(t, workingIn(t, tmp))

@@ -2,8 +2,6 @@ package main
 
 import (
 	"bytes"
-	"context"
-	"log/slog"
 	"os"
 	"regexp"
 	"strings"
@@ -14,8 +12,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/server"
-	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf/guestcache"
 )
 
@@ -29,7 +26,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	guestcache.Share()
-	testflag.Parallel(4)
+	testflag.Parallel(8)
 	os.Exit(m.Run())
 }
 
@@ -63,15 +60,7 @@ func locusWith(t *testing.T, in string, env map[string]string, args ...string) a
 // node runs a node in this process until the test ends, and returns the environment with its address.
 func node(t *testing.T) map[string]string {
 	t.Helper()
-	registry, err := udf.NewRegistry(functions.All()...)
-	require.NoError(t, err)
-	n, err := server.Start(t.Context(), server.Options{
-		Data: t.TempDir(), Listen: "127.0.0.1:0", Insecure: true, Functions: registry, Logger: slog.New(slog.DiscardHandler),
-		CompiledDir: os.Getenv(guestcache.Variable),
-	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
-	return map[string]string{"LOCUS_ADDR": n.Addr()}
+	return map[string]string{"LOCUS_ADDR": locustest.New(t, locustest.Functions(functions.All()...)).Addrs()[0]}
 }
 
 // progressLine is what a command prints every two seconds of a step. On a busy machine any step may take that long.

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestRestoreCommand restores a backup as users do: to a new cluster, as a trial, and over what is there.
@@ -60,7 +61,8 @@ func TestKilledRestore(t *testing.T) {
 	env, repo := node(t), filepath.Join(t.TempDir(), "repo")
 	locus(t, env, "keyspace", "create", "orders")
 	var lines strings.Builder
-	for i := range 20_000 {
+	records := testflag.Size(2_000, 20_000)
+	for i := range records {
 		fmt.Fprintf(&lines, "%05d\tvalue\n", i)
 	}
 	locusWith(t, lines.String(), env, "put", "-", "-k", "orders")
@@ -88,7 +90,7 @@ func TestKilledRestore(t *testing.T) {
 	for step, reached := range map[string]func(unfinished string) bool{
 		"the keyspace exists":   func(string) bool { return true },
 		"a record is written":   func(unfinished string) bool { return has(unfinished, "00000") },
-		"all records are there": func(unfinished string) bool { return has(unfinished, "19999") },
+		"all records are there": func(unfinished string) bool { return has(unfinished, fmt.Sprintf("%05d", records-1)) },
 	} {
 		restore := exec.Command(os.Args[0], "restore", repo)
 		restore.Env = append(os.Environ(), asLocus+"=1", "LOCUS_ADDR="+env["LOCUS_ADDR"])

@@ -55,8 +55,10 @@ func rustHasTarget(rustc string) bool {
 
 // TestProjects: a new project builds in each language, and its function runs. It is the same function in all languages.
 func TestProjects(t *testing.T) {
+	t.Parallel()
 	for _, language := range Languages {
 		t.Run(language, func(t *testing.T) {
+			t.Parallel()
 			dir := filepath.Join(t.TempDir(), "deep", "my-adder")
 			files, err := Write(dir, language, "my-adder")
 			require.NoError(t, err)
@@ -128,6 +130,7 @@ func TestProjects(t *testing.T) {
 // TestRangeFunctionInGo builds the range function of the README, and runs it with so many groups that encoding the
 // accumulators as JSON would take more fuel than a function has.
 func TestRangeFunctionInGo(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	_, err := Write(dir, "go", "adder")
 	require.NoError(t, err)
