@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const looksPasted = "has a typographic dash or quote"
+const looksPasted = "contains the typographic or invisible character"
 
 func TestDeleteRefusesPastedKeys(t *testing.T) {
 	t.Parallel()
@@ -23,10 +23,10 @@ func TestDeleteRefusesPastedKeys(t *testing.T) {
 	}
 	locus(t, env, "delete", "Oslo–Kiel", "Oslo –Kiel", "山田\u3000太郎", "❤\ufe0f-x", "l’été", "x ").is(t, "")
 	for _, command := range []string{"txn", "shell"} {
-		locusWith(t, "delete b\vput a 7", env, command).fails(t, "line or page break U+000B")
-		locusWith(t, "delete b\fput a 7", env, command).fails(t, "line or page break U+000C")
-		locusWith(t, "# first\vuse users\ndelete a", env, command).fails(t, "line or page break U+000B")
-		locusWith(t, "delete a # then\u2028put b 7", env, command).fails(t, "line or page break U+2028")
+		locusWith(t, "delete b\vput a 7", env, command).fails(t, "invisible character U+000B")
+		locusWith(t, "delete b\fput a 7", env, command).fails(t, "invisible character U+000C")
+		locusWith(t, "# first\vuse users\ndelete a", env, command).fails(t, "invisible character U+000B")
+		locusWith(t, "delete a # then\u2028put b 7", env, command).fails(t, "invisible character U+2028")
 	}
 
 	// A negative number hides no mistake.

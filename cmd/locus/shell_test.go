@@ -359,15 +359,15 @@ func TestShellScript(t *testing.T) {
 	}
 	// So is all else that would write or delete other keys and values than its author sees.
 	for line, want := range map[string]string{
-		"delete a\u00a0# not b":                "special space U+00A0",
-		"delete “a b c”":                       "typographic quote",
-		"delete a –-if-value b":                "typographic dash",
-		"put a\u200b 2 --if-absent":            `"a\u200b" has the invisible character`,
+		"delete a\u00a0# not b":                "character U+00A0",
+		"delete “a b c”":                       "character U+201C",
+		"delete a –-if-value b":                "character U+2013",
+		"put a\u200b 2 --if-absent":            `"a\u200b" contains the typographic or invisible character`,
 		`put a {"n":1}`:                        "within a word",
 		"put a O'Brien":                        "within a word",
 		"put a 'tis\ndelete b\n'":              "goes on into",
 		"put c | 'x\ndelete b\n'":              "were not run",
-		"put c “x\ndelete b\n”":                "typographic quote",
+		"put c “x\ndelete b\n”":                "character U+201C",
 		"put a O'Brien\nput c 'x\ndelete b\n'": "within a word",
 		"# a comment\rdelete b\r":              "carriage return",
 		"put a \xe9t\xe9":                      "not UTF-8",

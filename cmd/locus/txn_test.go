@@ -105,7 +105,7 @@ func TestTxnWrongLines(t *testing.T) {
 		{"put a 'v'\u00a0--if-absent", "U+00A0", cli.StatusUsage},
 		{"delete a \u200b# b", "U+200B", cli.StatusUsage},
 		{"delete a –if-value b", "U+2013", cli.StatusUsage},
-		{"delete “a b c”", `the word "“a" has the typographic quote U+201C`, cli.StatusUsage},
+		{"delete “a b c”", `"“a" contains the typographic or invisible character U+201C`, cli.StatusUsage},
 		{"put a 1 \\", "ends after a backslash", cli.StatusUsage},
 		{"delete a; delete b", "needs quotes", cli.StatusUsage},
 		{"delete a | b", "needs quotes", cli.StatusUsage},

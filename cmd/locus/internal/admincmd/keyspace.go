@@ -222,7 +222,10 @@ func keyspaceDrop(env *cli.Env) *cobra.Command {
 		Use: "drop NAME", Short: "Drop a keyspace and all its data",
 		Example: "  locus keyspace drop flights", Args: cli.ExactArgs(1),
 	}
-	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+	describe := func(_ context.Context, db *client.DB, args []string) (cli.Removal, error) {
+		return cli.Removal{Action: "drop", Keyspace: args[0], Span: db.Keyspace(args[0]).Span(nil, nil)}, nil
+	}
+	c.RunE = env.Guard(c, describe, env.WithDeadline, func(args []string) (cli.Action, error) {
 		return func(ctx context.Context, db *client.DB) error {
 			return db.DropKeyspace(ctx, args[0])
 		}, nil

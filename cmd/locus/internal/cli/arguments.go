@@ -94,6 +94,7 @@ func takeSeconds(c *cobra.Command) {
 	}
 }
 
+// TakeSecondsIn is takeSeconds for one set of flags.
 func TakeSecondsIn(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if _, done := f.Value.(durationFlag); !done && f.Value.Type() == "duration" {

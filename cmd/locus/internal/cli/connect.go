@@ -125,6 +125,7 @@ func (env *Env) client(ctx context.Context) (db *client.DB, done func() error, e
 	return db, db.Close, nil
 }
 
+// Open opens a new client, which the caller must close.
 func (env *Env) Open(ctx context.Context) (*client.DB, error) {
 	timeout := env.Timeout
 	if timeout == 0 {
@@ -181,6 +182,7 @@ func reach(ctx context.Context, addrs []string, dial func(ctx context.Context, n
 	}
 }
 
+// ReachPause is the pause between attempts to connect.
 const ReachPause = 100 * time.Millisecond
 
 // NoNodeError reports that all addresses refused the connection.
@@ -193,6 +195,7 @@ func (e *NoNodeError) Error() string {
 // Never is a timeout that does not expire in practice.
 const Never = 1000 * time.Hour
 
+// ClientTLS returns the files that the --tls flags name.
 func (env *Env) ClientTLS() client.TLSFiles {
 	return client.TLSFiles{CA: env.TLS.CA, Cert: env.TLS.Cert, Key: env.TLS.Key}
 }

@@ -42,6 +42,8 @@ type Env struct {
 	WaitForNode bool // wait up to --timeout for a node to start, instead of up to reachTime
 	TLS         struct{ CA, Cert, Key string }
 	Validated   bool // the command line was parsed and is valid
+	// Confirm asks the user whether to proceed. Only the interactive shell sets it.
+	Confirm func(ctx context.Context) bool
 	// SharedClient returns a client that several commands share, and the function that releases it. If it is nil, each
 	// command opens a client of its own.
 	SharedClient func(ctx context.Context, env *Env) (db *client.DB, done func() error, err error)
@@ -158,6 +160,7 @@ func WithCSV(c *cobra.Command) *cobra.Command {
 	return c
 }
 
+// Keys returns the notation of keys that --hex selects.
 func (env *Env) Keys() output.Keys { return output.Keys{Hex: env.Hex} }
 
 // CommandGroup returns a command that only groups others.
@@ -196,6 +199,7 @@ func ExactArgs(n int) cobra.PositionalArgs {
 	}
 }
 
+// UseLine returns the synopsis of a command, without "locus".
 func UseLine(cmd *cobra.Command) string {
 	path := strings.Fields(cmd.CommandPath())
 	return strings.Join(append(path[1:len(path)-1], cmd.Use), " ")

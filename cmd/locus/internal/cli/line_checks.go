@@ -68,22 +68,17 @@ func checkEncoding(line string) error {
 func CheckWords(line prompt.Line) error {
 	switch {
 	case line.Lookalike != nil:
-		return lookalikeError(*line.Lookalike)
+		return lookalikeError(line.Lookalike, "put the word in plain quotes")
 	case line.Stray:
 		return Usage(errors.New(`a quote or backslash within a word would be lost: quote the word, as in "O'Brien", '{"a":1}' or 'C:\new'`))
 	}
 	return nil
 }
 
-func lookalikeError(l prompt.Lookalike) error {
-	text := [...]string{
-		prompt.Space:         "the special space %U: replace it with a plain one",
-		prompt.Invisible:     "the invisible character %U: remove it",
-		prompt.QuotationMark: "the typographic quote %U: replace it with a plain one",
-		prompt.Dash:          "the typographic dash %U: write flags with plain dashes",
-		prompt.Break:         "the line or page break %U: replace it with a plain line end",
-	}[l.Kind]
-	return Usage(fmt.Errorf("the word %.60q has %s, or put the word into plain quotes if it is meant as text", l.Word, fmt.Sprintf(text, l.Char)))
+// lookalikeError rejects a pasted word. The remedy says how to pass it anyway.
+func lookalikeError(l *prompt.Lookalike, remedy string) error {
+	return Usage(fmt.Errorf("%.60q contains the typographic or invisible character %U: retype it or, if it is intended, %s",
+		l.Word, l.Char, remedy))
 }
 
 // OperatorError says what to write instead of an operator of other shells. Such a word is not taken for text: otherwise
@@ -107,9 +102,10 @@ const DashAdvice = "write all flags first, then --, then arguments that begin wi
 
 // checkPasted refuses keys that look pasted. The result of cure tells the user how to pass such a key anyway.
 func checkPasted(keys []string, cure func(key string) string) error {
-	if i := slices.IndexFunc(keys, prompt.LooksPasted); i >= 0 {
-		return Usage(fmt.Errorf("%.60q has a typographic dash or quote, a stray space or an invisible character: type it again, "+
-			"or, if it is meant as a key, %s", keys[i], cure(keys[i])))
+	for _, key := range keys {
+		if l := prompt.Pasted(key); l != nil {
+			return lookalikeError(l, cure(key))
+		}
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -99,6 +100,17 @@ func (f *Flags) options() []client.JobOption {
 	return opts
 }
 
+// removal describes the records that a job with these flags would remove.
+func (f *Flags) removal(env *cli.Env, db *client.DB, action string, part *cli.SpanFlags) (cli.Removal, error) {
+	span, err := part.Span(env)
+	where := strings.TrimSpace(f.Where.expression)
+	if f.Where.Given && where == "" { // a query would select all records, but the job is rejected
+		err = errors.New("--where is empty")
+	}
+	return cli.Removal{Action: action, Keyspace: env.Keyspace, Span: span(db.Keyspace(env.Keyspace)), Where: where}, err
+}
+
+// FunctionApply returns "locus fn apply".
 func FunctionApply(env *cli.Env) *cobra.Command {
 	var f cli.FunctionFlags
 	var part cli.SpanFlags
@@ -156,7 +168,14 @@ func ExpireCommand(env *cli.Env) *cobra.Command {
 	j.Register(c)
 	c.Flags().DurationVar(&ttl, "ttl", 0, "time to live from now on: 30 (seconds), 5m, 7d")
 	c.Flags().BoolVar(&force, "force", false, "even if triggers run for the records again, and window jobs count them again")
-	c.RunE = env.WithChosenDeadline(func([]string) (cli.Action, error) {
+	describe := func(ctx context.Context, db *client.DB, _ []string) (cli.Removal, error) {
+		r, err := j.removal(env, db, "expire", &part)
+		if err == nil && !force {
+			err = refuseHandlingAgain(ctx, env, db, &part)
+		}
+		return r, err
+	}
+	c.RunE = env.Guard(c, describe, env.WithChosenDeadline, func([]string) (cli.Action, error) {
 		span, err := part.SpanToChange(env)
 		if err == nil && ttl <= 0 {
 			err = errors.New("expire needs a --ttl above 0")
@@ -176,8 +195,11 @@ func ExpireCommand(env *cli.Env) *cobra.Command {
 }
 
 // DeleteSpan is "locus delete" with --prefix or --where instead of keys.
-func DeleteSpan(env *cli.Env, part *cli.SpanFlags, j *Flags) cli.RunE {
-	return env.WithChosenDeadline(func([]string) (cli.Action, error) {
+func DeleteSpan(env *cli.Env, c *cobra.Command, part *cli.SpanFlags, j *Flags) cli.RunE {
+	describe := func(_ context.Context, db *client.DB, _ []string) (cli.Removal, error) {
+		return j.removal(env, db, "delete", part)
+	}
+	return env.Guard(c, describe, env.WithChosenDeadline, func([]string) (cli.Action, error) {
 		span, err := part.SpanToChange(env)
 		return func(ctx context.Context, db *client.DB) error {
 			return WatchJob(ctx, env, db, j, func(opts ...client.JobOption) (*client.Job, error) {

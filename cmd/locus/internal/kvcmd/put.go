@@ -228,7 +228,7 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 	cond.register(c, true)
 	part.Register(c)
 	job.Register(c)
-	span := jobcmd.DeleteSpan(env, &part, &job)
+	span := jobcmd.DeleteSpan(env, c, &part, &job)
 	list := overKeys(env, func(args []string) (cli.Action, error) {
 		opts, err := cond.options(c)
 		return func(ctx context.Context, db *client.DB) error {
@@ -247,6 +247,8 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 		switch {
 		case !asJob() && job != (jobcmd.Flags{}):
 			return cli.Usage(errors.New("--job, --rate and --detach go with --prefix, --start, --end or --where"))
+		case !asJob() && cmd.Flags().Changed("dry-run"):
+			return cli.Usage(errors.New("--dry-run requires --prefix, --start, --end or --where instead of keys"))
 		case !asJob():
 			return list(cmd, args)
 		}

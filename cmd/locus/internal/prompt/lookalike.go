@@ -1,6 +1,7 @@
 package prompt
 
 import (
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -9,51 +10,29 @@ import (
 // Lookalike is a character that word processors and web pages write in place of syntax, or that can't be seen.
 type Lookalike struct {
 	Char rune
-	Kind LookalikeKind
-	Word string // that has it
+	Word string // the word that contains it
 }
 
-// LookalikeKind says what a Lookalike is.
-type LookalikeKind int
-
-// The kinds of lookalikes.
-const (
-	Space         LookalikeKind = iota // not of ASCII, anywhere in a word
-	Invisible                          // anywhere in a word; those that scripts and emoji need only at its beginning or behind a to z
-	QuotationMark                      // typographic, at the beginning of a word or of a flag's value
-	Dash                               // of a word like –flag
-	Break                              // of a line or a page, other than LF and CR
-)
-
-// lookalike returns what is found in a word when the unquoted character r follows its beginning; nil if nothing. With quoted the
-// beginning has had quotes.
-func lookalike(beginning string, r rune, quoted bool) *Lookalike {
-	const longestDashes = 4 * utf8.UTFMax // bounds the work for each character of a long word
-	value := strings.HasPrefix(beginning, "-") && strings.HasSuffix(beginning, "=")
+// isLookalike is the rule for pasted text: a character is suspect if it can't be seen, or if it resembles a quote or a
+// dash and stands where that would be syntax. Split applies it to unquoted text, and Pasted to arguments.
+func isLookalike(beginning string, r rune) bool {
 	switch {
-	case isBreak(r):
-		return &Lookalike{Char: r, Kind: Break}
-	case unicode.IsSpace(r):
-		return &Lookalike{Char: r, Kind: Space}
-	case isInvisible(beginning, r):
-		return &Lookalike{Char: r, Kind: Invisible}
-	case (beginning == "" || value) && isTypographicQuote(r):
-		return &Lookalike{Char: r, Kind: QuotationMark}
-	case !quoted && 'a' <= r && r <= 'z' && len(beginning) <= longestDashes && strings.TrimLeftFunc(beginning, isDash) == "":
-		if dash, size := utf8.DecodeRuneInString(strings.TrimLeft(beginning, "-")); size > 0 {
-			return &Lookalike{Char: dash, Kind: Dash}
-		}
+	case unicode.In(r, unicode.Pi, unicode.Pf) || strings.ContainsRune("„‚＂＇", r):
+		return beginning == "" || strings.HasPrefix(beginning, "-") && strings.HasSuffix(beginning, "=")
+	case isDash(r):
+		return r != '-' && (beginning == "" || beginning == "-" || beginning == "--")
 	}
-	return nil
+	return unicode.IsSpace(r) || isInvisible(beginning, r)
 }
 
-func isBreak(r rune) bool { return strings.ContainsRune("\v\f\u0085\u2028\u2029", r) }
+// likeFlag matches a few dashes of any kind and a letter. Other words that begin with a dash, such as −5, are text.
+var likeFlag = regexp.MustCompile(`^[\p{Pd}−ー]{1,4}[a-z]`)
 
-// breakInComment finds a break in a comment; nil if it has none. What follows it looks like a command, but would not run.
+// breakInComment finds a line or page break in a comment. What follows it looks like a command, but would not run.
 func breakInComment(comment string) *Lookalike {
 	for _, r := range comment {
-		if isBreak(r) {
-			return &Lookalike{Char: r, Kind: Break, Word: comment}
+		if strings.ContainsRune("\v\f\u0085\u2028\u2029", r) {
+			return &Lookalike{r, comment}
 		}
 	}
 	return nil
@@ -72,21 +51,17 @@ func isInvisible(beginning string, r rune) bool {
 // isDash says whether a character looks like a hyphen. The last one is what Japanese keyboards type for it.
 func isDash(r rune) bool { return unicode.Is(unicode.Dash, r) || r == 'ー' }
 
-func isTypographicQuote(r rune) bool {
-	return unicode.In(r, unicode.Pi, unicode.Pf) || strings.ContainsRune("„‚＂＇", r)
-}
-
-// LooksPasted says whether an argument of a command line has a character that its author may not have meant as text: a
-// typographic dash or quote or a plain space at its beginning, or a special space or an invisible character at either end or
-// before a dash.
-func LooksPasted(word string) bool {
-	behindUnseen := false
+// Pasted returns the first lookalike of an argument, or nil. The argument may have been quoted, so after its first
+// character only those count that may hide the end of a word: at the very end, or before a dash.
+func Pasted(word string) *Lookalike {
 	for i, r := range word {
-		unseen := unicode.IsSpace(r) || isInvisible(word[:i], r)
-		if i == 0 && (unseen || isTypographicQuote(r) || isDash(r) && r != '-') || behindUnseen && isDash(r) {
-			return true
+		if !isLookalike(word[:i], r) {
+			continue
 		}
-		behindUnseen = unseen && r != ' '
+		next, size := utf8.DecodeRuneInString(word[i+utf8.RuneLen(r):])
+		if i == 0 || r != ' ' && !unicode.IsPunct(r) && !isDash(r) && (size == 0 || isDash(next)) {
+			return &Lookalike{r, word}
+		}
 	}
-	return behindUnseen
+	return nil
 }

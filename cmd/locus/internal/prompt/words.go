@@ -37,7 +37,7 @@ func Split(line string) Line {
 	if strings.HasPrefix(strings.TrimLeftFunc(line, isBlank), "#") {
 		return Line{Last: len(line), Lookalike: breakInComment(line)}
 	}
-	s := splitter{Line: Line{Last: len(line)}}
+	s := splitter{Line: Line{Last: len(line)}, text: line}
 	for i, size := 0, 0; i < len(line); i += size {
 		_, size = utf8.DecodeRuneInString(line[i:])
 		c := line[i : i+size] // also for bytes that are not valid UTF-8
@@ -90,12 +90,12 @@ const special = "!\"#$&'()*,;<>?[\\]^`{|}~"
 
 type splitter struct {
 	Line
+	text   string
 	word   strings.Builder
 	inWord bool
 	quote  byte // the open quote: ', ", or a backslash; 0 for none
 	within byte // the quote around a backslash: " or 0
 	closed bool // the last character is an unquoted semicolon
-	quoted bool // the word has had a quote or a backslash
 	// before is the character before, if it is unquoted text of this word or has closed a quote.
 	before string
 }
@@ -117,7 +117,7 @@ func (s *splitter) endWord() {
 	}
 	s.Words = append(s.Words, word)
 	s.word.Reset()
-	s.inWord, s.closed, s.quoted = false, false, false
+	s.inWord, s.closed = false, false
 }
 
 // next processes the character c, which is at byte i.
@@ -165,7 +165,7 @@ func (s *splitter) next(i int, c string) {
 	if !s.inWord {
 		s.inWord, s.Last = true, i
 	}
-	s.closed, s.quoted = c == ";", s.quoted || isQuote(c) || c == `\`
+	s.closed = c == ";"
 	switch c {
 	case "'", `"`:
 		flag := before == "=" && strings.HasPrefix(s.word.String(), "-") && !slices.Contains(s.Words, "--")
@@ -173,8 +173,8 @@ func (s *splitter) next(i int, c string) {
 	case `\`:
 		s.quote, s.within = '\\', 0
 	default:
-		if s.Lookalike == nil {
-			s.Lookalike = lookalike(s.word.String(), r, s.quoted)
+		if s.Lookalike == nil && isLookalike(s.word.String(), r) && (!isDash(r) || likeFlag.MatchString(s.text[s.Last:])) {
+			s.Lookalike = &Lookalike{Char: r}
 		}
 		s.word.WriteString(c)
 		s.before, s.Stray = c, s.Stray || isQuote(before)

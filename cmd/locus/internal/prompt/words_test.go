@@ -36,7 +36,7 @@ func TestSplit(t *testing.T) {
 		`get a 2>/dev/null`:       {Words: []string{"get", "a", "2>/dev/null"}, Last: 6, Operator: "2>/dev/null"},
 		`put a n>5 AT&T 7 '<b>'`:  {Words: []string{"put", "a", "n>5", "AT&T", "7", "<b>"}, Last: 17},
 		`exit;`:                   {Words: []string{"exit;"}},
-		"delete a\u00a0b c\u3000": {Words: []string{"delete", "a\u00a0b", "c\u3000"}, Last: 12, Lookalike: &Lookalike{0xa0, Space, "a\u00a0b"}},
+		"delete a\u00a0b c\u3000": {Words: []string{"delete", "a\u00a0b", "c\u3000"}, Last: 12, Lookalike: &Lookalike{0xa0, "a\u00a0b"}},
 		`put \$5 C:\\new\,`:       {Words: []string{"put", "$5", `C:\new,`}, Last: 8},
 		`get Zürich`:              {Words: []string{"get", "Zürich"}, Last: 4},
 		"get \xff\ufffd":          {Words: []string{"get", "\xff\ufffd"}, Last: 4},
@@ -49,16 +49,16 @@ func TestSplit(t *testing.T) {
 }
 
 func TestLookalikes(t *testing.T) {
-	for kind, words := range map[LookalikeKind][]string{
-		Space:         {"a\u202fb", "'a'\u00a0"},
-		Invisible:     {"\u200e--if-value", "\u00ad--hex", "a\u200b", "a\ufeffb", "'a'\u2060", "\u200da", "a\u200d", "a\ufe0f", "\u3164"},
-		QuotationMark: {"“a", "„a", "«a", "”a", "‘a", "＂a", "--if-value=“a"},
-		Dash:          {"–hex", "—hex", "–-hex", "-–hex", "––hex", "‐‐hex", "‑k", "−k", "－k", "ーk"},
+	for _, words := range [][]string{
+		{"a\u202fb", "'a'\u00a0"},
+		{"\u200e--if-value", "\u00ad--hex", "a\u200b", "a\ufeffb", "'a'\u2060", "\u200da", "a\u200d", "a\ufe0f", "\u3164"},
+		{"“a", "„a", "«a", "”a", "‘a", "＂a", "--if-value=“a"},
+		{"–hex", "—hex", "–-hex", "-–hex", "––hex", "‐‐hex", "‑k", "−k", "－k", "ーk"},
 	} {
 		for _, word := range words {
 			l := Split("delete a " + word + " b")
 			require.NotNil(t, l.Lookalike, "%+q", word)
-			require.Equal(t, Lookalike{l.Lookalike.Char, kind, l.Words[2]}, *l.Lookalike)
+			require.Equal(t, Lookalike{l.Lookalike.Char, l.Words[2]}, *l.Lookalike)
 			require.Contains(t, word, string(l.Lookalike.Char))
 		}
 	}

@@ -101,6 +101,7 @@ const cleanupTime = time.Minute
 // tree returns a new command tree for one line, and the state that its commands share.
 func (p *session) tree(out io.Writer) (*cli.Env, *cobra.Command) {
 	env := &cli.Env{Streams: cli.Streams{In: noInput{}, Out: out, Err: p.env.Err, Getenv: p.env.Getenv}, SharedClient: p.connection.client}
+	env.Confirm = p.env.Confirm
 	root := p.newRoot(env)
 	p.copySettings(root.PersistentFlags())
 	for _, c := range root.Commands() {

@@ -34,6 +34,8 @@ Words are quoted as in a POSIX shell, but nothing in them is expanded. "scan | l
 begins a comment. Other operators of shells, such as ";" and ">", are errors unless they are quoted, and so are O'Brien and {"a":1}.
 Tab completes, Ctrl-R searches the history, Ctrl-C ends a command, Ctrl-D ends the shell. Lines that begin with a space are not kept.
 
+At a terminal, deleting or expiring a span and dropping a keyspace show a preview and ask for confirmation.
+
 Without a terminal, the commands are read from standard input. The first one that fails ends the shell with its message and its
 status, unless --keep-going is given.`,
 		Example: "  locus shell\n  locus shell --keyspace flights\n  locus shell < commands.txt\n  echo 'get greeting' | locus shell",
@@ -64,6 +66,14 @@ func (p *session) interactive(ctx context.Context) (err error) {
 		in = prompt.NewTyped(os.Stdin, p.env.Err)
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
+	p.env.Confirm = func(ctx context.Context) bool {
+		answer, err := in.Line(ctx, "Proceed? [y/N] ")
+		if errors.Is(err, io.EOF) {
+			_, _ = fmt.Fprintln(p.env.Err) // Ctrl-D does not end the line
+		}
+		answer = strings.ToLower(strings.TrimSpace(answer))
+		return err == nil && (answer == "y" || answer == "yes")
+	}
 	p.greet(ctx)
 	for {
 		line, err := p.read(ctx, in)
