@@ -135,7 +135,9 @@ func TestQueryLayout(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(a.out), &got))
 	require.Equal(t, [][]any{{nil, nil}, {"AB", 1.0}, {"CD", -1.0}, {map[string]any{"value_base64": "//8="}, -32768.0}}, got.Rows)
 	const short = "the value has too few bytes for it (key b/2)"
-	require.Equal(t, []querycmd.SkippedJSON{{"s", 1, short}, {"n", 1, short}}, got.Skipped)
+	require.Equal(t, []querycmd.SkippedJSON{
+		{Expression: "s", Records: 1, Reason: short}, {Expression: "n", Records: 1, Reason: short},
+	}, got.Skipped)
 	require.Contains(t, locus(t, env, "query", "--layout", "n:i16@0,s:s2@2", "--group", "s").out, `\xff\xff        1`)
 }
 

@@ -1,6 +1,5 @@
 // Package readiness defines the message that a node prints once on standard output when it serves: its identity and
-// addresses. "locus start" writes it, as text or as one line of JSON. "locus demo" reads the JSON of the processes that
-// it started.
+// addresses. "locus start" writes it, as text or as one line of JSON.
 package readiness
 
 import (
