@@ -16,7 +16,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/ids"
 )
 
 // TestFunctionStats: any of three nodes returns how often each function was called and what it read and wrote on all
@@ -26,7 +25,7 @@ func TestFunctionStats(t *testing.T) {
 	c, db := threeNodes(t)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	ks, _ := load(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00100"), []byte("k00200")}}, 300)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00100"), []byte("k00200")}}, 300)
 	registerVersions(t, db, 2, "vcall")
 	count, square := client.NewFunc[int, int]("count"), client.NewFunc[int, int]("square")
 	for i := range 5 {
@@ -133,7 +132,7 @@ func TestRunIsCountedBeforeItsResult(t *testing.T) {
 	n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "data")))
 	var calls []uint64
 	stream := &resultStream{ctx: t.Context(), done: func() {
-		for _, s := range n.functions.accounts.stats("rows", false) {
+		for _, s := range n.functions.State(&locuspb.FunctionStateRequest{Name: "rows"}).Stats {
 			calls = append(calls, s.Calls)
 		}
 	}}
@@ -143,49 +142,4 @@ func TestRunIsCountedBeforeItsResult(t *testing.T) {
 		}, stream))
 	}
 	require.Equal(t, []uint64{1, 2}, calls)
-}
-
-// TestAccountsAreBounded: functions and ranges beyond the bounds share one account. Accounts of functions that are
-// not registered any more are deleted first.
-func TestAccountsAreBounded(t *testing.T) {
-	there := true
-	a := newAccounts(func(functionVersion) bool { return there })
-	total := func() (calls uint64, n int) {
-		for _, s := range a.stats("", false) {
-			calls, n = calls+s.Calls, n+1
-		}
-		return calls, n
-	}
-	for i := range 3 * maxAccounts {
-		a.add(functionVersion{fmt.Sprint("f", i), 1}, &usage{})
-	}
-	calls, n := total()
-	require.Equal(t, uint64(3*maxAccounts), calls)
-	require.Equal(t, maxAccounts+1, n)
-	there = false
-	a.add(functionVersion{"new", 1}, &usage{err: &api.LimitError{}})
-	_, n = total()
-	require.Equal(t, 2, n)
-	require.Equal(t, map[string]uint64{"limit": 1}, a.stats("new", false)[0].Errors)
-
-	for i := range 2 * maxRangeAccounts {
-		a.add(functionVersion{"new", 1}, &usage{rangeID: ids.RangeID(i + 1), part: true})
-	}
-	ranges := a.stats("new", true)
-	require.LessOrEqual(t, len(ranges), maxRangeAccounts+1)
-	var parts uint64
-	for _, s := range ranges {
-		parts += s.Parts
-	}
-	require.Equal(t, uint64(2*maxRangeAccounts), parts)
-}
-
-func TestFailureNames(t *testing.T) {
-	for want, err := range map[string]error{
-		"function": &api.FunctionError{Code: 3}, "trap": &api.FunctionError{Code: trapCode}, "fuel": &api.FuelError{}, "limit": &api.LimitError{},
-		"permission": api.ErrPermission, "group": api.ErrNotOneGroup, "argument": &api.InvalidArgumentError{}, "deadline": context.DeadlineExceeded,
-		"other": io.ErrUnexpectedEOF,
-	} {
-		require.Equal(t, want, failureNames[failureOf(fmt.Errorf("wrapped: %w", err))], "%T", err)
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -53,7 +54,7 @@ func TestRememberedResults(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	const records = 5000 // about 5 cells
-	ks, _ := load(t, db, client.KeyspaceOptions{}, records)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, records)
 	some := []byte("k02500")
 
 	// run returns how many records the function was given, after a check of the result. On a busy machine an attempt on the
@@ -115,19 +116,19 @@ func TestPartsWithoutRememberedResults(t *testing.T) {
 	o := testOptions(t, t.TempDir())
 	o.Functions, o.ScanCacheBytes = r, -1
 	n := startNode(t, o)
-	load(t, openClient(t, []*Node{n}), client.KeyspaceOptions{}, 3000)
+	loadRecords(t, openClient(t, []*Node{n}), client.KeyspaceOptions{}, 3000)
 	k, ok := n.cmap.Keyspace("s")
 	require.True(t, ok)
 	l, ok := n.cmap.Layout(ids.KeyspaceID(k.Id))
 	require.True(t, ok)
 	piece := n.cmap.Tile(l.All())[0]
-	part := n.runner.run(t.Context(), &locuspb.RunRangeRequest{
+	part := n.runner.Run(t.Context(), &locuspb.RunRangeRequest{
 		Function: "keys", Argument: []byte("null"), Codec: locuspb.Codec_JSON, RangeId: uint64(piece.Route.Descriptor.ID),
-		BoundsEpoch: piece.Route.Descriptor.Epoch.Bounds, Span: api.SpanToProto(piece.Span), Timestamp: uint64(n.clock.Now()), WorkBytes: minRemembered,
+		BoundsEpoch: piece.Route.Descriptor.Epoch.Bounds, Span: api.SpanToProto(piece.Span), Timestamp: uint64(n.clock.Now()), WorkBytes: rangerun.MinRemembered,
 	})
 	require.Nil(t, part.Error)
 	require.NotEmpty(t, part.Resume)
-	require.Less(t, part.Bytes, uint64(minRemembered+128<<10))
+	require.Less(t, part.Bytes, uint64(rangerun.MinRemembered+128<<10))
 }
 
 // TestPartsOfRememberedResults: remembered results make an answer quicker, not larger. Otherwise an accumulator could
@@ -143,9 +144,9 @@ func TestPartsOfRememberedResults(t *testing.T) {
 	piece := n.cmap.Tile(l.All())[0]
 	answers := func() (parts int, remembered uint64) {
 		for span := piece.Span; ; parts++ {
-			part := n.runner.run(t.Context(), &locuspb.RunRangeRequest{
+			part := n.runner.Run(t.Context(), &locuspb.RunRangeRequest{
 				Function: "f", Argument: []byte(`""`), Codec: locuspb.Codec_JSON, RangeId: uint64(piece.Route.Descriptor.ID),
-				BoundsEpoch: piece.Route.Descriptor.Epoch.Bounds, Span: api.SpanToProto(span), Timestamp: uint64(n.clock.Now()), WorkBytes: minRemembered,
+				BoundsEpoch: piece.Route.Descriptor.Epoch.Bounds, Span: api.SpanToProto(span), Timestamp: uint64(n.clock.Now()), WorkBytes: rangerun.MinRemembered,
 			})
 			require.Nil(t, part.Error)
 			remembered += part.Remembered
@@ -160,46 +161,6 @@ func TestPartsOfRememberedResults(t *testing.T) {
 	again, remembered := answers()
 	require.Equal(t, first, again)
 	require.Equal(t, uint64(5000), remembered)
-}
-
-// TestResultName: whatever can make a difference to a result is part of its name.
-func TestResultName(t *testing.T) {
-	runnable := func(f udf.Function) udf.Runnable {
-		r, err := udf.NewRegistry(f)
-		require.NoError(t, err)
-		out, ok := r.Lookup("keys")
-		require.True(t, ok)
-		return out
-	}
-	fold := func([]byte) (udf.Fold, error) { return nil, nil }
-	same := runnable(udf.RangeOf("keys", fold, udf.Deterministic()))
-	req := func(change func(*locuspb.RunRangeRequest)) *locuspb.RunRangeRequest {
-		r := &locuspb.RunRangeRequest{Function: "ab", Argument: []byte("c"), WorkBytes: minRemembered}
-		change(r)
-		return r
-	}
-	unchanged := func(*locuspb.RunRangeRequest) {}
-	names := map[string]bool{}
-	for _, name := range []string{
-		resultName(function{runnable: same, hash: "h"}, req(unchanged)),
-		resultName(function{runnable: same, hash: "i"}, req(unchanged)),
-		resultName(function{runnable: same, hash: "h"}, req(func(r *locuspb.RunRangeRequest) { r.Function = "a" })),
-		resultName(function{runnable: same, hash: "bh"}, req(func(r *locuspb.RunRangeRequest) { r.Function = "a" })),
-		resultName(function{runnable: same, hash: "h"}, req(func(r *locuspb.RunRangeRequest) { r.Argument = []byte("d") })),
-		resultName(function{runnable: same, hash: "h"}, req(func(r *locuspb.RunRangeRequest) { r.Codec = locuspb.Codec_PROTO })),
-	} {
-		require.NotEmpty(t, name)
-		require.False(t, names[name], "two functions or arguments have the same name")
-		names[name] = true
-	}
-	for _, name := range []string{
-		resultName(function{runnable: runnable(udf.RangeOf("keys", fold))}, req(unchanged)),
-		resultName(function{runnable: same}, req(func(r *locuspb.RunRangeRequest) { r.PageBytes = 1 })),
-		resultName(function{runnable: same}, req(func(r *locuspb.RunRangeRequest) { r.WorkBytes = minRemembered - 1 })),
-		resultName(function{runnable: same}, req(func(r *locuspb.RunRangeRequest) { r.WorkBytes = 0 })),
-	} {
-		require.Empty(t, name)
-	}
 }
 
 // sleeper is a range function that counts records. It sleeps for each batch, and its accumulator has an additional
@@ -242,7 +203,7 @@ func newSleepers(t *testing.T, records int, functions map[string]sleeper) *sleep
 	o := testOptions(t, t.TempDir())
 	o.Functions = r
 	z.node = startNode(t, o)
-	z.ks, _ = load(t, openClient(t, []*Node{z.node}), client.KeyspaceOptions{}, records)
+	z.ks, _ = loadRecords(t, openClient(t, []*Node{z.node}), client.KeyspaceOptions{}, records)
 	return z
 }
 

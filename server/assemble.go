@@ -20,11 +20,19 @@ import (
 	"github.com/locuskv/locus/server/events"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/jobhost"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/rpc"
+	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/server/transport"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/operators"
-	redisfunc "github.com/locuskv/locus/udf/redis"
+	"github.com/locuskv/locus/udf/redis"
 	"github.com/locuskv/locus/udf/wasm"
 )
 
@@ -33,12 +41,12 @@ func (n *Node) assemble(context.Context) error {
 	n.clock = hlc.NewSteadyClock(time.Now, boottime.Now, n.o.MaxClockOffset)
 	n.dial = append(n.o.dialOptions(n.creds), rpc.Identify(n.ident.ClusterID)...)
 	n.pool = rpc.NewPool(n.dial...)
-	n.peers = &peers{self: n.ident.StoreID, clock: n.clock, pool: n.pool, cmap: n.cmap, local: n, hint: n.gossipAddressOf}
+	n.peers = &kvclient.Peers{Self: n.ident.StoreID, Clock: n.clock, Pool: n.pool, Map: n.cmap, Local: loopback{n}, Hint: n.gossipAddressOf}
 	n.raft = transport.New(transport.Options{
 		ClusterID: n.ident.ClusterID, Self: n.ident.StoreID, Dialer: n.peers, Clock: n.clock, Logger: n.log,
 		SnapshotRate: n.o.SnapshotRate, QueueBytes: n.o.memoryPlan().PeerQueue,
 	})
-	compiled := cmp.Or(n.o.CompiledDir, n.dir.file(compiledDir))
+	compiled := cmp.Or(n.o.CompiledDir, n.dir.File(datadir.CompiledDir))
 	modules, err := wasm.NewRuntime(wasm.Options{
 		CacheDir: compiled, PoolBytes: n.o.memoryPlan().Instances,
 		Log: func(function, line string) { n.log.Debug("guest", "function", function, "line", line) },
@@ -46,25 +54,24 @@ func (n *Node) assemble(context.Context) error {
 	if err != nil {
 		return fmt.Errorf("server: starting the WebAssembly runtime: %w", err)
 	}
-	life, end := context.WithCancel(context.Background())
-	n.functions = &functions{
-		node: n.ident.NodeID, native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function())...), compiler: wasmCompiler{modules}, cmap: n.cmap,
-		fs: n.dir.fs, dir: n.dir.file(moduleDir), needRecords: n.needRecords,
-		list: func(ctx context.Context) ([]*locuspb.FunctionInfo, error) {
-			return n.registered(ctx)
-		},
-		fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.module(ctx, hash) },
-		lease: functionMapLease{clock: boottime.Now, refresh: func() { n.reporter.refresh() }}, life: life, end: end,
+	var compiler functions.Compiler = wasmCompiler{modules}
+	if n.o.watchCompiler != nil {
+		compiler = n.o.watchCompiler(compiler)
 	}
-	if f := n.o.watchCompiler; f != nil {
-		n.functions.compiler = f(n.functions.compiler)
+	n.functions = functions.NewManager(functions.Config{
+		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function())...),
+		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
+		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), NeedRecords: n.needRecords,
+		List: n.registered, Clock: boottime.Now, Refresh: n.refreshMap,
+		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
+	})
+	n.preparer = functions.NewPreparer(n.functions, n.dir.File(datadir.PreparedFile), n.log)
+	n.moduleGC = functions.NewModuleGC(n.functions, compiled)
+	spill := shuffle.Options{Dir: n.dir.File(datadir.ShuffleDir), Disk: n.shuffleSpace}
+	if n.pipelines, err = jobhost.NewPipelines(n.ident.StoreID, n.o.ShuffleMemory, spill); err != nil {
+		return &DirectoryError{Path: n.dir.Path, Cause: plain(err)}
 	}
-	n.functions.accounts = newAccounts(n.functions.known)
-	n.functions.logs.store = n.ident.StoreID
-	n.preparer = newPreparer(n.functions, n.dir.file(preparedFile), n.log)
-	n.moduleGC = &moduleGC{functions: n.functions, compiled: compiled, limit: maxCompiledBytes}
-	n.pipelines, err = newPipelines(n)
-	return err
+	return nil
 }
 
 // wasmCompiler adapts the WebAssembly runtime to the compiler interface.
@@ -84,31 +91,28 @@ func (n *Node) storeOptions() raftstore.Options {
 	n.executor = raftstore.NewPool(raftstore.PoolOptions{})
 	plan := n.o.memoryPlan()
 	return raftstore.Options{
-		Ident: n.ident, Engine: n.engine, Log: n.raftLog, Files: n.dir.fs, SnapshotDir: n.dir.file(snapshotDir),
+		Ident: n.ident, Engine: n.engine, Log: n.raftLog, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
 		Clock: n.clock, Monotonic: boottime.Now, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
-		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.state.Load().nearlyFull },
+		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.
 		RowCacheBytes: plan.RowCache, MaxQueuedBytes: int(min(32<<20, plan.Commands/4)), TailBytes: plan.Tails / 16,
 		WaitingBytes: plan.Waiting, ExpiryBytes: plan.Expiries,
 		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
-		Gate: &n.gate, RaiseFormat: n.dir.raise,
-		Evaluator: &evaluator{
-			functions: n.functions, cmap: n.cmap, node: n.ident.NodeID, loads: n.loads, needRecords: n.needRecords,
-			absences: &absences{refetch: n.refetchKeyspaces, life: n.background, now: time.Now},
-		},
+		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat,
+		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
 		AdmitCall: n.ownCalls.admit, Carry: n.carry, RangeEnd: n.rangeEnd,
 		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),
 	}
 }
 
 // connectStore creates the components that use the store.
-func (n *Node) connectStore(s store) {
+func (n *Node) connectStore(s *raftstore.Store) {
 	n.receiver = &transport.Receiver{ClusterID: n.ident.ClusterID, Self: n.ident.StoreID, Clock: n.clock, Store: s, Logger: n.log}
-	n.finder = &finder{
-		self: n.ident.StoreID, store: s, cmap: n.cmap, peers: n.peers, pool: n.pool,
-		gossip: func() (string, bool) {
+	n.finder = &heartbeat.Finder{
+		Self: n.ident.StoreID, Store: s, Map: n.cmap, Peers: n.peers, Pool: n.pool,
+		Gossip: func() (string, bool) {
 			if n.gossip == nil {
 				return "", false
 			}
@@ -116,52 +120,62 @@ func (n *Node) connectStore(s store) {
 			return m.Address, ok && m.NodeID != n.ident.NodeID
 		},
 	}
-	n.reporter = newReporter()
-	n.reporter.operatorLog.store, n.drain.wake = n.ident.StoreID, make(chan struct{}, 1)
-	n.session = newSession(n.clock)
-	n.system = &system{peers: n.peers, cmap: n.cmap, store: s, session: n.session, refresh: n.reporter.refresh}
-	n.system.courier = &courier{peers: n.peers, life: n.background, lanes: make(map[laneID]*lane)}
-	n.catalog = newCatalog(n.background, n.system, n.clock.Now)
-	n.driverHost = &driverHost{
-		store: s, system: n.system, catalog: n.catalog, self: n.self, hint: n.finder.hint, previous: n.previousDriver, log: n.log,
-		knownRanges: n.knownRanges, askForRanges: n.askForRanges, awaited: make(chan struct{}, 1),
-		options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter},
-		announce: func(term ids.Term) {
+	n.drain.wake = make(chan struct{}, 1)
+	n.system = kvclient.New(n.background, n.peers, s, n.refreshMap)
+	n.catalog = functions.NewCatalog(n.background, n.system, n.clock.Now)
+	n.driverHost = &heartbeat.DriverHost{
+		Store: s, KV: n.system, Catalog: n.catalog, Self: n.self, Finder: n.finder, Log: n.log,
+		KnownRanges: n.knownRanges, AskForRanges: n.askForRanges, Awaited: make(chan struct{}, 1),
+		Options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter},
+		Announce: func(term ids.Term) {
 			if err := n.gossip.SetDriver(term); err != nil {
 				n.log.Debug("gossiping where the driver runs failed", "error", err)
 			}
-			n.reporter.refresh()
+			n.reporter.Refresh()
 		},
 	}
-	n.reporter.store, n.reporter.clock, n.reporter.cmap = s, n.clock, n.cmap
-	n.reporter.splitter = newSplitter(s, n.cmap.Layout, n.o.MaxRangeBytes, n.loads, n.reporter.refresh, n.log)
-	n.reporter.finder, n.reporter.driverHost, n.reporter.self = n.finder, n.driverHost, n.self
-	n.reporter.interval, n.reporter.log, n.reporter.onNodes = n.o.HeartbeatInterval, n.log, n.keepPeers
-	n.reporter.onLeaseRenewed, n.reporter.leaseWanted = n.functions.lease.renew, n.functions.lease.wanted
-	n.reporter.onFunctions = func(list []*locuspb.FunctionInfo) {
-		n.preparer.update(list)
-		n.moduleGC.collect(list, n.wg.Go)
-	}
-	n.reporter.onVersion = n.hearVersion
-	n.reporter.changes = func() uint64 { return n.store.Changes() }
+	n.splitter = split.New(s, n.cmap.Layout, n.o.MaxRangeBytes, n.loads, n.refreshMap, n.log)
+	n.reporter = heartbeat.NewReporter(n.ident.StoreID, heartbeat.Config{
+		Store: s, Changes: s.Changes, Clock: n.clock, Map: n.cmap, Splitter: n.splitter, Loads: n.loads,
+		Finder: n.finder, DriverHost: n.driverHost, Self: n.self, Interval: n.o.HeartbeatInterval, Log: n.log,
+		OnNodes: n.keepPeers, OnVersion: n.hearVersion,
+		OnLeaseRenewed: n.functions.Lease.Renew, LeaseWanted: n.functions.Lease.Wanted,
+		OnFunctions: func(list []*locuspb.FunctionInfo) {
+			n.preparer.Update(list)
+			n.moduleGC.Collect(list, n.wg.Go)
+		},
+	})
 	n.dispatcher = &dispatcher{
 		store: s, clock: n.clock, cmap: n.cmap, functions: n.functions, refetch: n.refetchKeyspaces,
 		pure: make(chan struct{}, 4*runtime.GOMAXPROCS(0)), needRecords: n.needRecords,
-		diskAdmission: &diskAdmission{self: n.ident.StoreID, disk: n.disk, cmap: n.cmap, store: s}, loads: n.loads,
+		diskAdmission: &datadir.Admission{Self: n.ident.StoreID, Disk: n.disk, Map: n.cmap, Store: s}, loads: n.loads,
 	}
 	n.ownCalls.d.Store(n.dispatcher)
-	n.runner = newRangeRunner(s, n.clock, n.functions, n.dispatcher)
-	n.runKeys = newRunKeys(n.system, n.clock, n.log)
+	n.runner = rangerun.New(s, n.clock, n.functions, n.loads, n.dispatcher.awaitLayout)
+	n.runKeys = rangerun.NewKeyring(n.system, n.clock, n.log)
 	n.gateway = gateway.New(gateway.Options{Cluster: gatewayCluster{n}, Clock: n.clock, Keys: n.runKeys, WorkBytes: n.o.workBytes, PendingBytes: int(n.o.memoryPlan().Partials)})
+	n.jobs = jobhost.New(n.background, jobhost.Config{
+		Self: n.ident.StoreID, Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Log: n.log,
+		KV: n.system, Peers: n.peers, Functions: n.functions, Disk: n.dispatcher.diskAdmission,
+		Pipelines: n.pipelines, Runner: n.runner, Ranges: gatewayCluster{n}, PartBytes: n.o.workBytes,
+		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh,
+		Layout: n.dispatcher.awaitLayout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,
+	})
+	n.jobsReady.Store(true)
 }
 
-// do and runRange let the node serve its own requests without a connection (localNode).
-func (n *Node) do(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
-	n.dispatcher.dispatch(ctx, req, fromNode, 0, done)
+// refreshMap requests a heartbeat soon. It is the callback of components that are created before the reporter.
+func (n *Node) refreshMap() { n.reporter.Refresh() }
+
+// loopback serves the requests that the node sends to itself, without a connection.
+type loopback struct{ n *Node }
+
+func (l loopback) Do(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+	l.n.dispatcher.dispatch(ctx, req, fromNode, 0, done)
 }
 
-func (n *Node) runRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {
-	return n.runner.run(ctx, req)
+func (l loopback) RunRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {
+	return l.n.runner.Run(ctx, req)
 }
 
 // gatewayCluster is the gateway's access to the cluster.
@@ -173,7 +187,7 @@ func (c gatewayCluster) SizedRoutes(ctx context.Context, span keys.Span) []api.R
 }
 
 func (c gatewayCluster) Learn(routes []api.Route) { c.n.cmap.Learn(routes) }
-func (c gatewayCluster) Refresh()                 { c.n.reporter.refresh() }
+func (c gatewayCluster) Refresh()                 { c.n.reporter.Refresh() }
 
 func (c gatewayCluster) Do(ctx context.Context, store ids.StoreID, reqs []*locuspb.Request) ([]*locuspb.Response, error) {
 	return c.n.peers.Do(ctx, store, reqs)
@@ -187,7 +201,7 @@ func (c gatewayCluster) RunRange(ctx context.Context, store ids.StoreID, req *lo
 func (n *Node) self() *locuspb.NodeInfo {
 	info := &locuspb.NodeInfo{
 		StoreId: uint64(n.ident.StoreID), NodeId: n.ident.NodeID, Address: n.address, HttpAddress: n.httpAddress,
-		Version: n.o.Version, Supports: uint32(n.o.supports), Ready: uint32(n.dir.ready()), Certificate: n.creds.own.info(),
+		Version: n.o.Version, Supports: uint32(n.o.supports), Ready: uint32(n.dir.Format()), Certificate: n.creds.own.Info(),
 	}
 	// On loopback a cluster is an experiment, and the advice to add --join would only be in the way.
 	info.Zone, info.WithoutJoin = n.o.Zone, len(n.o.Join) == 0 && !onLoopback(n.address)
@@ -195,10 +209,10 @@ func (n *Node) self() *locuspb.NodeInfo {
 	if n.gossip != nil {
 		info.GossipAddress = n.gossip.Address()
 	}
-	d := n.disk.state.Load()
-	info.CapacityBytes, info.AvailableBytes, info.UsedBytes = d.capacity, d.available, n.usedBytes()
-	info.MinFreeBytes, info.NearlyFull = d.limit, d.nearlyFull
-	info.Requests, info.OldTransactions = n.loads.requests(), n.oldTransactions.Load()
+	d := n.disk.State()
+	info.CapacityBytes, info.AvailableBytes, info.UsedBytes = d.Capacity, d.Available, n.usedBytes()
+	info.MinFreeBytes, info.NearlyFull = d.Limit, d.NearlyFull
+	info.Requests, info.OldTransactions = n.loads.Requests(), n.oldTransactions.Load()
 	if n.store != nil {
 		c, flow := n.store.ClockState(), n.store.FlowStats()
 		info.Pressure, info.Stalls = flow.Pressure, recentStalls(flow.Stalls)
@@ -214,7 +228,7 @@ func (n *Node) self() *locuspb.NodeInfo {
 // keepPeers saves the addresses of the other nodes for the next start, and closes connections to addresses that no
 // node has any more.
 func (n *Node) keepPeers(nodes []*locuspb.NodeInfo) {
-	if err := n.dir.writePeers(nodes, uint64(n.ident.StoreID)); err != nil {
+	if err := n.dir.WritePeers(nodes, uint64(n.ident.StoreID)); err != nil {
 		n.log.Warn("saving the addresses of the other nodes failed", "error", err)
 	}
 	keep := make(map[string]bool)
@@ -284,7 +298,7 @@ func (n *Node) membersChanged(members []gossip.Member) {
 		}
 	}
 	n.gossiped.Store(&addresses)
-	n.reporter.refresh()
+	n.reporter.Refresh()
 }
 
 func (n *Node) gossipAddressOf(id ids.StoreID) (string, bool) {

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/boottime"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // Bounds of one Batch stream. When they are reached, the node stops reading from the stream, and HTTP/2's flow
@@ -134,13 +135,13 @@ func (b *batchStream) receive(ctx context.Context) error {
 			}
 			done := func(resp *locuspb.Response) { b.answer(answered{response: resp, weight: weight, slot: slot}) }
 			if err := checkSize(req, weight); err != nil {
-				resp := errorResponse(err)
+				resp := kvclient.ErrorResponse(err)
 				resp.Id = req.Id
 				done(resp)
 				continue
 			}
 			if clockErr != nil {
-				resp := errorResponse(clockErr)
+				resp := kvclient.ErrorResponse(clockErr)
 				resp.Id = req.Id
 				done(resp)
 				continue
@@ -252,7 +253,7 @@ const maxAnswer = api.MaxMessage - 1<<10
 // with the answers to all other requests on it. Results of functions are checked before their writes take effect
 // (udf.CheckResult), so a command whose answer is too large was a dry run or a read.
 func tooLarge(resp *locuspb.Response, size int) *locuspb.Response {
-	small := errorResponse(&api.LimitError{What: "size of an answer", Limit: maxAnswer, Got: int64(size)})
+	small := kvclient.ErrorResponse(&api.LimitError{What: "size of an answer", Limit: maxAnswer, Got: int64(size)})
 	small.Id = resp.Id
 	return small
 }

@@ -22,6 +22,10 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/load"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -56,15 +60,15 @@ func newTestDispatcher(t testing.TB, s store) *dispatcher {
 		{Name: "hashed", Id: 3, Partition: 1}, {Name: "dropped", Id: 4, Dropped: true},
 	}})
 	return &dispatcher{
-		store: s, clock: hlc.NewClock(time.Now, 0), cmap: m, diskAdmission: &diskAdmission{self: 1, disk: plenty(), cmap: m, store: s}, loads: newLoads(1, 1, time.Second), pure: make(chan struct{}, 2),
-		functions: &functions{node: "here", native: testFunctions(t), cmap: m, list: func(context.Context) ([]*locuspb.FunctionInfo, error) { return nil, nil }, accounts: newAccounts(func(functionVersion) bool { return true })},
+		store: s, clock: hlc.NewClock(time.Now, 0), cmap: m, diskAdmission: &datadir.Admission{Self: 1, Disk: plenty(), Map: m, Store: s}, loads: load.NewTracker(1, 1, time.Second, time.Now), pure: make(chan struct{}, 2),
+		functions: functions.NewManager(functions.Config{Node: "here", Native: testFunctions(t), Map: m, List: func(context.Context) ([]*locuspb.FunctionInfo, error) { return nil, nil }}),
 		refetch:   func(context.Context) error { return nil },
 	}
 }
 
 // plenty is a disk with enough room.
-func plenty() *disk {
-	return newDisk(func() (uint64, uint64, error) { return 1 << 40, 1 << 40, nil }, 0, slog.New(slog.DiscardHandler))
+func plenty() *datadir.Disk {
+	return datadir.NewDisk(func() (uint64, uint64, error) { return 1 << 40, 1 << 40, nil }, 0, slog.New(slog.DiscardHandler))
 }
 
 var grouped = keys.Layout{ID: 2, Group: keys.GroupRule{Delimiter: '/', Depth: 1}}
@@ -207,7 +211,7 @@ func TestKeyspaceIsFetched(t *testing.T) {
 
 func TestRoutingErrorsGetRoutes(t *testing.T) {
 	s := &fakeStore{}
-	s.answerAll(errorResponse(&api.NotLeaseholderError{Range: 4}))
+	s.answerAll(kvclient.ErrorResponse(&api.NotLeaseholderError{Range: 4}))
 	d := newTestDispatcher(t, s)
 	known := api.Route{Descriptor: &topology.Descriptor{ID: 4, Span: defaultLayout.All()}, Leaseholder: 3, Term: 2}
 	d.cmap.Learn([]api.Route{known})

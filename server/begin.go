@@ -30,7 +30,7 @@ const bootstrapListenTime = 3 * time.Second
 //
 // Crash: the directory has no identity yet, so the next start begins anew.
 func (n *Node) listenForOldCluster(ctx context.Context) error {
-	if !n.dir.fresh || len(n.o.Join) > 0 || n.o.NewCluster {
+	if !n.dir.Fresh || len(n.o.Join) > 0 || n.o.NewCluster {
 		return nil
 	}
 	_, port, err := splitAddress(n.o.Listen)

@@ -15,6 +15,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -28,7 +30,7 @@ func bootstrappingNode(t *testing.T, o Options) (n *Node, beginning <-chan error
 	o.Listen = "10.0.0.1:7400"
 	creds, err := o.credentials()
 	require.NoError(t, err)
-	n = &Node{o: o, creds: creds, log: slog.New(slog.DiscardHandler), listener: l, address: l.Addr().String(), dir: &directory{fresh: true}}
+	n = &Node{o: o, creds: creds, log: slog.New(slog.DiscardHandler), listener: l, address: l.Addr().String(), dir: &datadir.Dir{Fresh: true}}
 	done := make(chan error, 1)
 	go func() { done <- n.listenForOldCluster(t.Context()) }()
 	return n, done
@@ -122,7 +124,7 @@ func TestSilentStoresAreCalled(t *testing.T) {
 		stores: func() []*locuspb.NodeInfo { return []*locuspb.NodeInfo{{StoreId: 1, Address: n.address}} },
 		spawn:  func(f func()) { go f() },
 	}
-	ticker := time.NewTicker(driverPeriod)
+	ticker := time.NewTicker(heartbeat.DriverPeriod)
 	defer ticker.Stop()
 	for {
 		select {

@@ -1,21 +1,20 @@
 package server
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"log/slog"
 	"math/big"
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server/internal/certs"
 )
 
 func serial(n int64) func(*x509.Certificate) {
@@ -48,10 +47,10 @@ func TestRenewedCertificate(t *testing.T) {
 
 	next := ca.issue(t, dir, "next", serial(11))
 	require.NoError(t, os.Rename(next.Cert, files.Cert))
-	eventually(t, "the node looks at the files", func() bool { return shown() == 10 && n.creds.own.refusesFiles() })
+	eventually(t, "the node looks at the files", func() bool { return shown() == 10 && n.creds.own.ReloadFailed() })
 	require.NoError(t, os.Rename(next.Key, files.Key))
 	eventually(t, "the new certificate is shown", func() bool { return shown() == 11 })
-	require.False(t, n.creds.own.refusesFiles())
+	require.False(t, n.creds.own.ReloadFailed())
 }
 
 // TestExpiredCertificate: a node whose certificate has expired does not start. Otherwise it would report that it is
@@ -64,41 +63,15 @@ func TestExpiredCertificate(t *testing.T) {
 	require.ErrorContains(t, err, "node.pem expired at ")
 	require.NoDirExists(t, filepath.Join(dir, "n"))
 
-	creds, err := Options{TLS: ca.issue(t, dir, "short", expiring(time.Now().Add(2*time.Second)))}.credentials()
-	require.NoError(t, err)
-	require.Empty(t, creds.own.expired())
-	require.Eventually(t, func() bool { return creds.own.expired() != "" }, time.Minute, 10*time.Millisecond)
-	require.Empty(t, (*certificate)(nil).expired(), "without TLS")
-}
-
-// TestExpiryLog: the warnings begin 30 days before the end, or when a third of a shorter life is left.
-func TestExpiryLog(t *testing.T) {
-	const day = 24 * time.Hour
-	t0 := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	cert := &x509.Certificate{NotBefore: t0, NotAfter: t0.Add(365 * day)}
-	short := &x509.Certificate{NotBefore: t0, NotAfter: t0.Add(390 * day)}
-	short.NotBefore = short.NotAfter.Add(-30 * day)
-	expiry := expiryLog{what: "the certificate"}
-	for _, step := range []struct {
-		cert *x509.Certificate
-		at   time.Duration
-		want string
-	}{
-		{cert, 334 * day, ""},
-		{cert, 335 * day, "the certificate expires soon"},
-		{cert, 349 * day, ""},
-		{cert, 350 * day, "expires soon"},
-		{cert, 365 * day, "has expired"},
-		{cert, 365*day + time.Minute, ""},
-		{cert, 365*day + time.Hour, "has expired"},
-		{short, 379 * day, ""},
-		{short, 380 * day, "the certificate expires soon"},
-	} {
-		var log bytes.Buffer
-		expiry.check(step.cert, t0.Add(step.at), slog.New(slog.NewTextHandler(&log, nil)))
-		require.Contains(t, log.String(), step.want, step.at)
-		require.Equal(t, step.want == "", strings.TrimSpace(log.String()) == "", step.at)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ca := newAuthority(t, dir, "ca") // valid at the fake time
+		creds, err := Options{TLS: ca.issue(t, dir, "short", expiring(time.Now().Add(2*time.Second)))}.credentials()
+		require.NoError(t, err)
+		require.Empty(t, creds.own.Expired())
+		time.Sleep(3 * time.Second)
+		require.NotEmpty(t, creds.own.Expired())
+	})
+	require.Empty(t, (*certs.Certificate)(nil).Expired(), "without TLS")
 }
 
 // TestEndingCertificatesAreTold: clients and metrics learn when the certificate of a node ends, and when its authority

@@ -3,13 +3,14 @@ package server
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"sync"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/udf/operators"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/rangerun"
 )
 
 // maxChangesRequest bounds a request for changes, which is mostly its condition: it outlives its stream while it is parked.
@@ -26,7 +27,7 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 		switch size := op.SizeVT(); {
 		case err != nil || !ready:
 			return false, err
-		case l.ID == systemKeyspace || d.cmap.Own(l.ID):
+		case l.ID == kvclient.SystemKeyspace || d.cmap.Own(l.ID):
 			return false, api.ErrPermission
 		case !l.All().ContainsSpan(span):
 			return false, &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
@@ -35,26 +36,13 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 		}
 		feed.Check = func() error { // the records of a dropped keyspace are deleted, which is no change of them
 			if d.cmap.Gone(l.ID) {
-				return &api.KeyspaceNotFoundError{Name: "#" + uitoa(uint64(l.ID))}
+				return &api.KeyspaceNotFoundError{Name: "#" + strconv.FormatUint(uint64(l.ID), 10)}
 			}
 			return nil
 		}
-		feed.Match, err = matcherOf(op.Where, l)
+		feed.Match, err = rangerun.CompileFilter(op.Where, l)
 		return true, err
 	}, func() { d.store.ReadChanges(req, feed, finish) })
-}
-
-// matcherOf compiles a condition for the records of a keyspace; nil if it is empty. The result takes global keys, and is not
-// safe for concurrent use.
-func matcherOf(where string, l keys.Layout) (func(key, value []byte) (bool, error), error) {
-	if where == "" {
-		return nil, nil
-	}
-	f, err := operators.NewFilter(where)
-	if err != nil {
-		return nil, err
-	}
-	return func(key, value []byte) (bool, error) { return f.Match(key[l.HeaderLen():], value) }, nil
 }
 
 // maxPagesMade bounds the pages that are being made for one stream. Their size is not known yet.

@@ -22,6 +22,9 @@ import (
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/checker"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 const (
@@ -50,7 +53,7 @@ type checks struct {
 }
 
 func newChecks(n *Node, s *raftstore.Store) *checks {
-	c := &checks{n: n, store: s, Files: checker.Files{Dir: n.dir.file(damageDir), UserKey: n.userKey}}
+	c := &checks{n: n, store: s, Files: checker.Files{Dir: n.dir.File(datadir.DamageDir), UserKey: n.userKey}}
 	c.Checker = checker.New(checker.Options{Store: n.ident.StoreID, Host: c, Now: n.executor.Elapsed, Period: n.o.CheckPeriod, Logger: n.log})
 	return c
 }
@@ -127,7 +130,7 @@ func (c *checks) digest(ctx context.Context, req *locuspb.DigestRangeRequest) (*
 		context.AfterFunc(ctx, c.store.DigestRange(req, done))
 	})
 	if err == nil && resp.Damaged && req.Kind == locuspb.DigestRangeRequest_VERDICT {
-		c.n.reporter.refresh()
+		c.n.reporter.Refresh()
 	}
 	return resp, err
 }
@@ -157,18 +160,18 @@ func (s *nodeService) DigestRange(ctx context.Context, req *locuspb.DigestRangeR
 // CheckRange compares the replicas of a range on the node of its leaseholder. If none answers, the range is unchecked.
 func (s *locusService) CheckRange(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
 	id := ids.RangeID(req.RangeId)
-	if _, known := s.n.leaderOf(id); !known && !forwarded(ctx) {
-		s.n.reporter.awaitReport(ctx, announceWait) // it may have been split off a moment ago
+	if _, known := s.n.leaderOf(id); !known && !heartbeat.Forwarded(ctx) {
+		s.n.reporter.AwaitReport(ctx, announceWait) // it may have been split off a moment ago
 		if _, known = s.n.leaderOf(id); !known {
 			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no range %d", id)}
 		}
 	}
-	for backoff, began := newBackoff(), time.Now(); ; {
+	for backoff, began := kvclient.NewBackoff(), time.Now(); ; {
 		resp, err := s.n.checkOnLeaseholder(ctx, req)
 		switch {
 		case errors.Is(err, errChecksUnknown):
 			return &locuspb.CheckRangeResponse{Reason: "the leaseholder can't check it: " + err.Error()}, nil
-		case err == nil || forwarded(ctx) || !message.Retryable(err):
+		case err == nil || heartbeat.Forwarded(ctx) || !message.Retryable(err):
 			return resp, err
 		case time.Since(began) >= leaseholderSearch:
 			return &locuspb.CheckRangeResponse{Reason: fmt.Sprintf("no leaseholder answers (%v)", err)}, nil
@@ -198,7 +201,7 @@ func (n *Node) checkOnLeaseholder(ctx context.Context, req *locuspb.CheckRangeRe
 		})
 	}
 	leader, _ := n.leaderOf(id)
-	if leader == 0 || leader == n.ident.StoreID || forwarded(ctx) {
+	if leader == 0 || leader == n.ident.StoreID || heartbeat.Forwarded(ctx) {
 		return nil, &api.UnavailableError{Reason: fmt.Sprintf("store %d knows no leaseholder of range %d", n.ident.StoreID, id)}
 	}
 	return askStore(ctx, n, leader, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.CheckRangeResponse, error) {

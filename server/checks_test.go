@@ -19,12 +19,13 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/server/internal/datadir"
 )
 
 // loseKeys replaces the engine of a stopped node by one that has all versions of all keys, except for the records of users
 // whose keys contain a text. No checksum shows that, as with a table that is gone.
 func loseKeys(t *testing.T, data, containing string) {
-	dir := filepath.Join(data, engineDir)
+	dir := filepath.Join(data, datadir.EngineDir)
 	old, err := engine.OpenBadger(engine.BadgerOptions{Dir: dir})
 	require.NoError(t, err)
 	kept, lost := make(map[ids.Seq][]engine.Op), 0
@@ -149,7 +150,7 @@ func (c *checkedCluster) replaced(old client.ReplicaInfo) client.RangeInfo {
 
 // reports returns the contents of the files in all nodes' damage directories.
 func (c *checkedCluster) reports() (out []string) {
-	files, err := filepath.Glob(filepath.Join(c.base, "*", damageDir, "*.json"))
+	files, err := filepath.Glob(filepath.Join(c.base, "*", datadir.DamageDir, "*.json"))
 	require.NoError(c.t, err)
 	for _, file := range files {
 		content, err := os.ReadFile(file)

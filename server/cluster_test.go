@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/udf"
 )
@@ -144,11 +145,11 @@ type testClient struct {
 	nodes func() []*Node
 	mu    sync.Mutex
 	conns map[string]*grpc.ClientConn
-	sess  *session
+	sess  *kvclient.Session
 }
 
 func newTestClient(t testing.TB, nodes func() []*Node) *testClient {
-	c := &testClient{t: t, nodes: nodes, conns: map[string]*grpc.ClientConn{}, sess: newSession(nodes()[0].clock)}
+	c := &testClient{t: t, nodes: nodes, conns: map[string]*grpc.ClientConn{}, sess: kvclient.NewSession(nodes()[0].clock)}
 	t.Cleanup(func() {
 		for _, conn := range c.conns {
 			_ = conn.Close()
@@ -229,8 +230,8 @@ func (c *testClient) once(via *Node, key []byte, req *locuspb.Request) (*locuspb
 var defaultLayout = keys.Layout{ID: 1}
 
 func (c *testClient) put(l keys.Layout, key, value string) error {
-	p := c.sess.begin()
-	defer c.sess.end(p)
+	p := c.sess.Begin()
+	defer c.sess.End(p)
 	k := l.Encode([]byte(key))
 	_, err := c.do(k, &locuspb.Request{Session: p, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
 		Mutations: []*locuspb.Mutation{{Key: k, Value: []byte(value)}},
@@ -239,8 +240,8 @@ func (c *testClient) put(l keys.Layout, key, value string) error {
 }
 
 func (c *testClient) delete(l keys.Layout, key string) error {
-	p := c.sess.begin()
-	defer c.sess.end(p)
+	p := c.sess.Begin()
+	defer c.sess.End(p)
 	k := l.Encode([]byte(key))
 	_, err := c.do(k, &locuspb.Request{Session: p, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
 		Mutations: []*locuspb.Mutation{{Key: k, Delete: true}},
@@ -263,8 +264,8 @@ func (c *testClient) get(l keys.Layout, key string) (string, bool, error) {
 }
 
 func (c *testClient) call(l keys.Layout, function, key string, arg any) (string, error) {
-	p := c.sess.begin()
-	defer c.sess.end(p)
+	p := c.sess.Begin()
+	defer c.sess.End(p)
 	a, err := json.Marshal(arg)
 	require.NoError(c.t, err)
 	call := &locuspb.CallRequest{Function: function, Argument: a, Codec: locuspb.Codec_JSON}

@@ -88,9 +88,9 @@ func (n *Node) askToJoin(ctx context.Context, addresses []string, req *locuspb.J
 		var mismatch *api.ClusterMismatchError
 		switch {
 		case errors.As(err, &mismatch):
-			other = &OtherClusterError{Path: n.dir.path, Have: req.ClusterId, Contacts: mismatch.Want, Address: address}
+			other = &OtherClusterError{Path: n.dir.Path, Have: req.ClusterId, Contacts: mismatch.Want, Address: address}
 		case err == nil && req.ClusterId != "" && resp.ClusterId != req.ClusterId:
-			other = &OtherClusterError{Path: n.dir.path, Have: req.ClusterId, Contacts: resp.ClusterId, Address: address}
+			other = &OtherClusterError{Path: n.dir.Path, Have: req.ClusterId, Contacts: resp.ClusterId, Address: address}
 		case err == nil || permanent(err):
 			return resp, err
 		default:
@@ -120,7 +120,7 @@ func (n *Node) refuseCopy(ctx context.Context, formerAddress string) error {
 	}
 	for range cap(found) {
 		if address := <-found; address != "" {
-			return &CopyError{Path: n.dir.path, Node: n.ident.NodeID, Address: address}
+			return &CopyError{Path: n.dir.Path, Node: n.ident.NodeID, Address: address}
 		}
 	}
 	return nil

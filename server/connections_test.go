@@ -16,6 +16,8 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -55,8 +57,8 @@ func TestHeartbeatsPassRangeFunctions(t *testing.T) {
 	t.Cleanup(pool.Close)
 	cmap := &clustermap.Map{}
 	cmap.AddNodes([]*locuspb.NodeInfo{{StoreId: 2, Address: listener.Addr().String()}})
-	p := &peers{self: 1, clock: hlc.NewClock(time.Now, 0), pool: pool, cmap: cmap}
-	f := &finder{self: 1, store: &fakeStore{}, cmap: cmap, peers: p, pool: pool, gossip: func() (string, bool) { return "", false }}
+	p := &kvclient.Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Pool: pool, Map: cmap}
+	f := &heartbeat.Finder{Self: 1, Store: &fakeStore{}, Map: cmap, Peers: p, Pool: pool, Gossip: func() (string, bool) { return "", false }}
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -69,12 +71,12 @@ func TestHeartbeatsPassRangeFunctions(t *testing.T) {
 	limited, end := context.WithTimeout(ctx, 10*time.Second)
 	defer end()
 	nobody := func(context.Context) (struct{}, error) { return struct{}{}, &api.NotDriverError{} }
-	_, err = askDriver(limited, f, rpc.Heartbeats, nobody, func(ctx context.Context, conn grpc.ClientConnInterface) (struct{}, error) {
+	_, err = heartbeat.AskDriver(limited, f, rpc.Heartbeats, nobody, func(ctx context.Context, conn grpc.ClientConnInterface) (struct{}, error) {
 		_, err := locuspb.NewNodeClient(conn).Heartbeat(ctx, &locuspb.HeartbeatRequest{})
 		return struct{}{}, err
 	})
 	require.NoError(t, err, "a heartbeat")
-	_, err = askDriver(limited, f, rpc.Control, nobody, func(ctx context.Context, conn grpc.ClientConnInterface) (struct{}, error) {
+	_, err = heartbeat.AskDriver(limited, f, rpc.Control, nobody, func(ctx context.Context, conn grpc.ClientConnInterface) (struct{}, error) {
 		_, err := locuspb.NewNodeClient(conn).AllocateIDs(ctx, &locuspb.AllocateIDsRequest{})
 		return struct{}{}, err
 	})

@@ -10,11 +10,12 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/server/internal/datadir"
 )
 
 // flipInTable flips a bit among the records of a checkedCluster in a node's only table, and returns the table's path.
 func flipInTable(t *testing.T, n *Node) string {
-	tables, err := filepath.Glob(filepath.Join(n.o.Data, engineDir, "*.sst"))
+	tables, err := filepath.Glob(filepath.Join(n.o.Data, datadir.EngineDir, "*.sst"))
 	require.NoError(t, err)
 	require.Len(t, tables, 1)
 	content, err := os.ReadFile(tables[0])
@@ -42,7 +43,7 @@ func TestADamagedTableStopsItsNode(t *testing.T) {
 			n, peer := c.nodes()[2], c.nodes()[0]
 			stopNode(t, n) // flushes the memtable
 			o := testOptions(t, n.o.Data, peer.Addr())
-			o.Listen = n.Addr()
+			listenAt(&o, n.Addr())
 			c.change(&o)
 			n, err = Start(ctx, o)
 			require.NoError(t, err)

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/datadir"
 )
 
 func tryStart(t *testing.T, o Options) error {
@@ -35,10 +35,10 @@ func TestUnusableDirectories(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(foreign, "thesis.txt"), []byte("x"), 0o600))
 	newer := filepath.Join(base, "newer")
 	require.NoError(t, os.Mkdir(newer, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(newer, formatFile), []byte(formatPrefix+"9\n"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(newer, datadir.FormatFile), []byte(datadir.FormatPrefix+"9\n"), 0o600))
 	garbled := filepath.Join(base, "garbled")
 	require.NoError(t, os.Mkdir(garbled, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(garbled, formatFile), []byte("hello"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(garbled, datadir.FormatFile), []byte("hello"), 0o600))
 
 	for _, dir := range []string{file, filepath.Join(file, "below"), foreign, garbled} {
 		var unusable *DirectoryError
@@ -91,7 +91,7 @@ func TestOtherCluster(t *testing.T) {
 	mine := filepath.Join(base, "mine")
 	require.NoError(t, tryStart(t, testOptions(t, mine)))
 	other := startNode(t, testOptions(t, filepath.Join(base, "other")))
-	eventually(t, "the other cluster has a driver", func() bool { d, err := other.driverHost.driver(); return err == nil && d.Serving() })
+	eventually(t, "the other cluster has a driver", func() bool { d, err := other.driverHost.Driver(); return err == nil && d.Serving() })
 
 	var wrong *OtherClusterError
 	require.ErrorAs(t, tryStart(t, testOptions(t, mine, other.Addr())), &wrong)
@@ -106,10 +106,10 @@ func TestCopyOfARunningNode(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	require.NoError(t, tryStart(t, testOptions(t, dir)))
 	old := filepath.Join(t.TempDir(), "engine")
-	require.NoError(t, os.CopyFS(old, os.DirFS(filepath.Join(dir, engineDir))))
+	require.NoError(t, os.CopyFS(old, os.DirFS(filepath.Join(dir, datadir.EngineDir))))
 	require.NoError(t, tryStart(t, testOptions(t, dir))) // writes at least the number of a driver term
-	require.NoError(t, os.RemoveAll(filepath.Join(dir, engineDir)))
-	require.NoError(t, os.Rename(old, filepath.Join(dir, engineDir)))
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, datadir.EngineDir)))
+	require.NoError(t, os.Rename(old, filepath.Join(dir, datadir.EngineDir)))
 	err := tryStart(t, testOptions(t, dir))
 	require.ErrorContains(t, err, "data directory "+dir+" can't be used: its files contradict each other")
 	require.ErrorContains(t, err, "start with an empty directory and --join")
@@ -125,59 +125,7 @@ func TestJoinNeverBegins(t *testing.T) {
 	require.ErrorContains(t, err, nobody)
 	d, err := openDirectory(dir, version.Supported)
 	require.NoError(t, err)
-	require.True(t, d.fresh)
-	require.NoError(t, d.close())
+	require.True(t, d.Fresh)
+	require.NoError(t, d.Close())
 	require.NoError(t, tryStart(t, testOptions(t, dir)), "the directory can still be used")
-}
-
-// If a start was killed while it created the directory, the next start creates it again.
-func TestUnfinishedDirectory(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	d, err := openDirectory(dir, version.Supported)
-	require.NoError(t, err)
-	require.True(t, d.fresh)
-	require.NoError(t, os.WriteFile(d.file(filepath.Join(engineDir, "junk")), []byte("x"), 0o600))
-	require.NoError(t, d.close())
-	d, err = openDirectory(dir, version.Supported)
-	require.NoError(t, err)
-	require.True(t, d.fresh)
-	_, err = os.Stat(d.file(filepath.Join(engineDir, "junk")))
-	require.ErrorIs(t, err, os.ErrNotExist)
-	require.NoError(t, d.complete())
-	require.NoError(t, d.close())
-	d, err = openDirectory(dir, version.Supported)
-	require.NoError(t, err)
-	require.False(t, d.fresh)
-	require.NoError(t, d.close())
-
-	// The process was killed after it had written beginsFile, and before formatFile.
-	early := filepath.Join(t.TempDir(), "early")
-	require.NoError(t, os.Mkdir(early, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(early, beginsFile), nil, 0o600))
-	d, err = openDirectory(early, version.Supported)
-	require.NoError(t, err)
-	require.True(t, d.fresh)
-	require.NoError(t, d.close())
-}
-
-func TestPeersFile(t *testing.T) {
-	d, err := openDirectory(filepath.Join(t.TempDir(), "data"), version.Supported)
-	require.NoError(t, err)
-	defer d.close()
-	got, formerAddress := d.readPeers()
-	require.Empty(t, got)
-	require.Empty(t, formerAddress)
-	nodes := []*locuspb.NodeInfo{
-		{StoreId: 1, NodeId: "a", Address: "x:1", GossipAddress: "x:2", HttpAddress: "x:3"},
-		{StoreId: 2, NodeId: "b", Address: "y:1"},
-	}
-	require.NoError(t, d.writePeers(nodes, 2))
-	got, formerAddress = d.readPeers()
-	require.Len(t, got, 1)
-	require.Equal(t, "y:1", formerAddress)
-	require.Equal(t, "x:2", got[0].GossipAddress)
-	require.NoError(t, os.WriteFile(d.file(peersFile), []byte("{"), 0o600))
-	got, formerAddress = d.readPeers()
-	require.Empty(t, got, "a damaged file costs time only")
-	require.Empty(t, formerAddress)
 }

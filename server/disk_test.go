@@ -1,10 +1,8 @@
 package server
 
 import (
-	"bytes"
 	"errors"
 	"log/slog"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -16,54 +14,9 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
-
-func TestMinFree(t *testing.T) {
-	const gib = 1 << 30
-	for _, tc := range []struct{ option, capacity, want uint64 }{
-		{0, 1000 * gib, 4 * gib},
-		{0, 60 * gib, 60 * gib / 100 * 5},
-		{0, 20 * gib, gib},
-		{0, 10 * gib, gib},
-		{0, gib, gib / 100 * 20},
-		{0, 0, 0},
-		{7, 1000 * gib, 7},
-		{2 * gib, gib, 2 * gib},
-	} {
-		require.Equal(t, tc.want, minFree(tc.option, tc.capacity), "%+v", tc)
-	}
-}
-
-// TestDiskIsNearlyFull: a store is nearly full below the limit, until a tenth more is free. An update that fails
-// changes nothing.
-func TestDiskIsNearlyFull(t *testing.T) {
-	var available uint64
-	var err error
-	var log bytes.Buffer
-	available = 1000
-	d := newDisk(func() (uint64, uint64, error) { return 1 << 20, available, err }, 1000, slog.New(slog.NewTextHandler(&log, nil)))
-	look := func(now uint64, changed, full bool) {
-		t.Helper()
-		available = now
-		require.Equal(t, changed, d.update())
-		require.Equal(t, full, d.state.Load().nearlyFull)
-	}
-	look(1000, false, false)
-	look(999, true, true)
-	look(1000, false, true)
-	look(1099, false, true)
-	err = errors.New("stale file handle")
-	look(5000, false, true)
-	look(5000, false, true)
-	require.Equal(t, 1, strings.Count(log.String(), "stale file handle"))
-	err = nil
-	look(1100, true, false)
-	look(1000, false, false)
-	look(0, true, true)
-
-	// A store that is nearly full when its node starts refuses from the first request on.
-	require.True(t, newDisk(d.usage, 1000, slog.New(slog.DiscardHandler)).state.Load().nearlyFull)
-}
 
 // ledStore has one range, with replicas on stores 1, 2 and 3, which it leads if leads is set.
 type ledStore struct {
@@ -100,18 +53,18 @@ func TestDiskFull(t *testing.T) {
 		"conditions alone": write(&locuspb.WriteRequest{Conditions: []*locuspb.Condition{{Key: key}}}),
 		"a span's erasure": write(&locuspb.WriteRequest{DeleteSpan: true, Span: api.SpanToProto(defaultLayout.All())}),
 		"the cluster's own": write(&locuspb.WriteRequest{Mutations: []*locuspb.Mutation{
-			{Key: systemLayout.Encode([]byte("id/office")), Value: []byte("1")},
+			{Key: kvclient.SystemLayout.Encode([]byte("id/office")), Value: []byte("1")},
 		}}),
 		"a dry run": call("count", true),
 		"a get":     {RangeId: 7, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}},
 		"a scan":    {RangeId: 7, Op: &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{Span: api.SpanToProto(keys.KeySpan(key))}}},
 	}
 	adds := map[string]bool{"a put": true, "a batch with a put": true, "a read-write call": true}
-	own := newDisk(func() (uint64, uint64, error) { return 1 << 40, 5, nil }, 1000, slog.New(slog.DiscardHandler))
+	own := datadir.NewDisk(func() (uint64, uint64, error) { return 1 << 40, 5, nil }, 1000, slog.New(slog.DiscardHandler))
 	for _, tc := range []struct {
 		name   string
 		leads  bool
-		disk   *disk
+		disk   *datadir.Disk
 		others []*locuspb.NodeInfo
 		want   *api.DiskFullError
 	}{
@@ -128,7 +81,7 @@ func TestDiskFull(t *testing.T) {
 		fake.answerAll(&locuspb.Response{})
 		s := ledStore{fake, tc.leads}
 		d := newTestDispatcher(t, s)
-		d.diskAdmission = &diskAdmission{self: 1, disk: tc.disk, cmap: d.cmap, store: s}
+		d.diskAdmission = &datadir.Admission{Self: 1, Disk: tc.disk, Map: d.cmap, Store: s}
 		d.cmap.Apply(&locuspb.HeartbeatResponse{MapVersion: 2, Nodes: append(tc.others, &locuspb.NodeInfo{StoreId: 2, State: "up"})})
 		for name, req := range requests {
 			asked := fake.asked.Load()
@@ -142,7 +95,7 @@ func TestDiskFull(t *testing.T) {
 			require.Equal(t, asked, fake.asked.Load(), "%s, %s: refused before anything is proposed", tc.name, name)
 		}
 		if tc.want != nil {
-			require.Equal(t, uint64(len(adds)), d.diskAdmission.refused.Load())
+			require.Equal(t, uint64(len(adds)), d.diskAdmission.Refused.Load())
 		}
 		// The error of an invalid request takes precedence.
 		bad := write(&locuspb.WriteRequest{Mutations: []*locuspb.Mutation{put, {Key: defaultLayout.Encode([]byte("b")), Value: []byte("v")}}})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -15,13 +16,16 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
-
-// defaultTimeout bounds requests without a timeout.
-const defaultTimeout = 30 * time.Second
 
 // dispatcher admits requests to ranges. It checks what can be checked without the range, and prepares what the
 // range's sequencer must not wait for: the keyspace's layout and the compiled function. Then it passes the request to
@@ -34,17 +38,17 @@ type dispatcher struct {
 	store     store
 	clock     *hlc.Clock
 	cmap      *clustermap.Map
-	functions *functions
+	functions *functions.Manager
 	// refetch fetches the keyspaces from the placement driver.
 	refetch func(ctx context.Context) error
 	// needRecords returns an error while the cluster's version has no key records.
 	needRecords func() error
 	// pure bounds how many pure calls run at a time.
 	pure chan struct{}
-	// diskAdmission refuses requests that add data while a disk is nearly full.
-	diskAdmission *diskAdmission
+	// datadir.Admission refuses requests that add data while a disk is nearly full.
+	diskAdmission *datadir.Admission
 	// loads counts the requests and the work of each range, by sampling.
-	loads *loads
+	loads *load.Tracker
 	// latencies are the durations of requests, by sampling.
 	latencies latencies
 	// underWay counts requests that are not answered yet.
@@ -72,17 +76,17 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 	}
 	d.underWay.Add(1)
 	draw := rand.Uint32() // one for both samples, because it is what they cost most requests
-	done = d.loads.noted(req, draw, d.latencies.timed(req, draw, done))
+	done = d.loads.Sample(req, draw, d.latencies.timed(req, draw, done))
 	finish := func(resp *locuspb.Response) {
 		d.underWay.Add(-1)
 		if scan := resp.GetScan(); scan != nil {
-			d.loads.spend(ids.RangeID(req.RangeId), nil, scanCost(scan))
+			d.loads.Spend(ids.RangeID(req.RangeId), nil, load.ScanCost(scan))
 		}
 		done(d.enrich(req, resp))
 	}
 	// A token is the highest timestamp that a session has seen. The clock follows it, unless it is too far ahead.
 	if err := d.clock.Update(hlc.Timestamp(req.Token)); err != nil {
-		finish(errorResponse(err))
+		finish(kvclient.ErrorResponse(err))
 		return
 	}
 	switch op := req.Op.(type) {
@@ -101,7 +105,7 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 			}
 			ready, err := d.admitWrite(ctx, op.Write, from, wait)
 			if err == nil && ready && addsData(op.Write) && !d.ownKey(message.WriteKey(op.Write)) {
-				err = d.diskAdmission.check(ids.RangeID(req.RangeId))
+				err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
 			}
 			return ready, err
 		}, func() { d.store.Do(req, arrived, finish) })
@@ -118,7 +122,7 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 	case *locuspb.Request_Deliver, *locuspb.Request_Settle, *locuspb.Request_Lock, *locuspb.Request_Advance, *locuspb.Request_Unlock:
 		switch {
 		case from != fromNode:
-			finish(errorResponse(api.ErrPermission))
+			finish(kvclient.ErrorResponse(api.ErrPermission))
 		case req.GetDeliver() != nil:
 			go d.deliver(ctx, req, req.GetDeliver(), finish) // it may have to fetch modules
 		case req.GetLock() != nil:
@@ -127,7 +131,7 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 			d.store.Do(req, arrived, finish)
 		}
 	default:
-		finish(errorResponse(&api.InvalidArgumentError{Reason: api.NoOperation}))
+		finish(kvclient.ErrorResponse(&api.InvalidArgumentError{Reason: api.NoOperation}))
 	}
 }
 
@@ -135,11 +139,11 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 func (d *dispatcher) call(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, finish func(*locuspb.Response)) {
 	// The function stays pinned until the call is answered, so that the evaluator finds it even if it is removed
 	// or evicted.
-	var held function
-	answered := d.functions.callers.add(ctx, call, timeoutOf(req.TimeoutMs))
+	var held functions.Function
+	answered := d.functions.Callers.Add(ctx, call, kvclient.TimeoutOf(req.TimeoutMs))
 	end := func(resp *locuspb.Response) {
 		answered()
-		held.release()
+		held.Release()
 		finish(resp)
 	}
 	d.admit(ctx, end, func(ctx context.Context, wait bool) (ready bool, err error) {
@@ -151,17 +155,17 @@ func (d *dispatcher) call(ctx context.Context, req *locuspb.Request, call *locus
 // read executes a get or a scan, if the keyspace exists.
 func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.Span, from origin, arrived time.Duration, finish func(*locuspb.Response)) {
 	id, ok := keys.KeyspaceOf(span.Start)
-	if ok && id == systemKeyspace && from != fromNode {
-		if err := checkSecret(span); err != nil {
-			finish(errorResponse(err))
+	if ok && id == kvclient.SystemKeyspace && from != fromNode {
+		if err := rangerun.CheckSecret(span); err != nil {
+			finish(kvclient.ErrorResponse(err))
 			return
 		}
 	}
 	if from != fromNode && d.cmap.Own(id) {
-		finish(errorResponse(api.ErrPermission))
+		finish(kvclient.ErrorResponse(api.ErrPermission))
 		return
 	}
-	if ok && (id == systemKeyspace || d.cmap.Living(id)) && keys.KeyspaceSpan(id).ContainsSpan(span) {
+	if ok && (id == kvclient.SystemKeyspace || d.cmap.Living(id)) && keys.KeyspaceSpan(id).ContainsSpan(span) {
 		d.store.Do(req, arrived, finish) // fast path: everything needed is known
 		return
 	}
@@ -172,6 +176,12 @@ func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.S
 		}
 		return ready, err
 	}, func() { d.store.Do(req, arrived, finish) })
+}
+
+// awaitLayout is the kvclient.LayoutFunc of the node.
+func (d *dispatcher) awaitLayout(ctx context.Context, key []byte) (keys.Layout, error) {
+	l, _, err := d.layout(ctx, key, true)
+	return l, err
 }
 
 // checkKeyspace refuses a key of a keyspace that does not exist, and asks the driver if necessary.
@@ -185,7 +195,7 @@ func (d *dispatcher) checkKeyspace(ctx context.Context, key []byte) error {
 func (d *dispatcher) admit(ctx context.Context, finish func(*locuspb.Response), check func(ctx context.Context, wait bool) (ready bool, err error), execute func()) {
 	ready, err := check(ctx, false)
 	if err != nil {
-		finish(errorResponse(err))
+		finish(kvclient.ErrorResponse(err))
 		return
 	}
 	if ready {
@@ -194,7 +204,7 @@ func (d *dispatcher) admit(ctx context.Context, finish func(*locuspb.Response), 
 	}
 	go func() {
 		if _, err := check(ctx, true); err != nil {
-			finish(errorResponse(err))
+			finish(kvclient.ErrorResponse(err))
 			return
 		}
 		execute()
@@ -211,10 +221,10 @@ func (d *dispatcher) layout(ctx context.Context, key []byte, wait bool) (l keys.
 	if l, ok := d.cmap.Layout(id); ok {
 		return l, true, nil
 	}
-	if id == systemKeyspace {
-		return systemLayout, true, nil
+	if id == kvclient.SystemKeyspace {
+		return kvclient.SystemLayout, true, nil
 	}
-	notFound := &api.KeyspaceNotFoundError{Name: "#" + uitoa(uint64(id))}
+	notFound := &api.KeyspaceNotFoundError{Name: "#" + strconv.FormatUint(uint64(id), 10)}
 	if d.cmap.Gone(id) {
 		return l, false, notFound
 	}
@@ -229,11 +239,6 @@ func (d *dispatcher) layout(ctx context.Context, key []byte, wait bool) (l keys.
 	}
 	return l, false, notFound
 }
-
-// systemKeyspace holds the cluster's own records; clients may not write it.
-const systemKeyspace ids.KeyspaceID = 0
-
-var systemLayout = keys.Layout{ID: systemKeyspace}
 
 // admitWrite checks that a write touches one group only, and that its keys and values are within the limits.
 func (d *dispatcher) admitWrite(ctx context.Context, w *locuspb.WriteRequest, from origin, wait bool) (ready bool, err error) {
@@ -251,7 +256,7 @@ func (d *dispatcher) admitWrite(ctx context.Context, w *locuspb.WriteRequest, fr
 	if err != nil || !ready {
 		return false, err
 	}
-	if l.ID == systemKeyspace {
+	if l.ID == kvclient.SystemKeyspace {
 		if from != fromNode {
 			return false, api.ErrPermission
 		}
@@ -304,7 +309,7 @@ func outside(l keys.Layout, group keys.Span, user []byte) error {
 // accepted: they are small, and the driver needs them to move ranges off a full disk.
 func addsData(w *locuspb.WriteRequest) bool {
 	id, _ := keys.KeyspaceOf(message.WriteKey(w))
-	return id != systemKeyspace && slices.ContainsFunc(w.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() })
+	return id != kvclient.SystemKeyspace && slices.ContainsFunc(w.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() })
 }
 
 // ownKey reports whether a key is in a keyspace of the cluster itself. Such writes pass a full disk: without them no job
@@ -320,83 +325,73 @@ var errNoSession = &api.InvalidArgumentError{Reason: "a command that writes need
 
 // admitCall resolves the function and sets its version in the call, so that the version that was checked is the one
 // that runs. The caller releases the function, also after an error.
-func (d *dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, wait bool) (f function, ready bool, err error) {
+func (d *dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, wait bool) (f functions.Function, ready bool, err error) {
 	l, ready, err := d.layout(ctx, call.Key, wait)
 	if err != nil || !ready {
 		return f, false, err
 	}
-	if l.ID == systemKeyspace || d.cmap.Own(l.ID) {
+	if l.ID == kvclient.SystemKeyspace || d.cmap.Own(l.ID) {
 		return f, false, api.ErrPermission
 	}
 	if err := cmp.Or(l.CheckGlobalKey(call.Key), checkCallKeys(req, call, l)); err != nil {
 		return f, false, err
 	}
-	f, ready = d.functions.ready(call.Function, call.Version)
+	f, ready = d.functions.Ready(call.Function, call.Version)
 	if !ready {
 		if !wait {
 			return f, false, nil
 		}
-		if f, err = d.functions.resolve(ctx, call.Function, call.Version); err != nil {
+		if f, err = d.functions.Resolve(ctx, call.Function, call.Version); err != nil {
 			return f, false, err
 		}
 	}
-	if err := udf.CheckCall(f.runnable, udf.KindReadWrite, udf.Codec(call.Codec)); err != nil {
+	if err := udf.CheckCall(f.Runnable, udf.KindReadWrite, udf.Codec(call.Codec)); err != nil {
 		return f, false, err
 	}
-	if !call.DryRun && f.runnable.Kind() == udf.KindReadWrite {
+	if !call.DryRun && f.Runnable.Kind() == udf.KindReadWrite {
 		if req.Session == nil {
 			return f, false, errNoSession
 		}
-		if err := d.diskAdmission.check(ids.RangeID(req.RangeId)); err != nil {
+		if err := d.diskAdmission.Check(ids.RangeID(req.RangeId)); err != nil {
 			return f, false, err
 		}
 	}
-	call.Version, call.ReadOnly = f.version, f.runnable.Kind() == udf.KindReadOnly
+	call.Version, call.ReadOnly = f.Version, f.Runnable.Kind() == udf.KindReadOnly
 	return f, true, nil
 }
 
 // callPure runs a function that accesses no data, on this node.
 func (d *dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, finish func(*locuspb.Response)) {
-	ctx, cancel := context.WithTimeout(ctx, timeoutOf(req.TimeoutMs))
+	ctx, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
 	defer cancel()
-	f, err := d.functions.resolve(ctx, call.Function, call.Version)
+	f, err := d.functions.Resolve(ctx, call.Function, call.Version)
 	if err != nil {
-		finish(errorResponse(err))
+		finish(kvclient.ErrorResponse(err))
 		return
 	}
-	defer f.release()
+	defer f.Release()
 	select {
 	case d.pure <- struct{}{}:
 		defer func() { <-d.pure }()
 	case <-ctx.Done():
-		finish(errorResponse(ctx.Err()))
+		finish(kvclient.ErrorResponse(ctx.Err()))
 		return
 	}
 	began, log := time.Now(), &host.Log{Context: ctx}
-	out, err := f.runnable.CallPure(log, udf.Codec(call.Codec), call.Argument)
-	d.functions.logs.note(call.Function, log, &locuspb.LoggedCall{Version: f.version}, err)
-	d.functions.accounts.add(functionVersion{call.Function, f.version}, &usage{fuel: out.Fuel, time: time.Since(began), err: err})
+	out, err := f.Runnable.CallPure(log, udf.Codec(call.Codec), call.Argument)
+	d.functions.Logs.Add(call.Function, log, &locuspb.LoggedCall{Version: f.Version}, err)
+	d.functions.Account(call.Function, f.Version, &functions.Usage{Fuel: out.Fuel, Time: time.Since(began), Err: err})
 	if err != nil {
-		finish(errorResponse(withLog(err, log)))
+		finish(kvclient.ErrorResponse(functions.WithLog(err, log)))
 		return
 	}
 	finish(&locuspb.Response{
 		Timestamp: uint64(d.clock.Now()),
 		Result: &locuspb.Response_Call{Call: &locuspb.CallResponse{
-			Result: out.Result, Fuel: out.Fuel, Version: f.version,
+			Result: out.Result, Fuel: out.Fuel, Version: f.Version,
 		}},
 	})
 }
-
-func timeoutOf(ms int64) time.Duration {
-	if ms <= 0 {
-		return defaultTimeout
-	}
-	return time.Duration(ms) * time.Millisecond
-}
-
-// errorResponse returns a response that holds only an error.
-func errorResponse(err error) *locuspb.Response { return &locuspb.Response{Error: api.ToProto(err)} }
 
 // enrich sets the request's id in a response. A routing error without routes gets the route that this node's map has.
 func (d *dispatcher) enrich(req *locuspb.Request, resp *locuspb.Response) *locuspb.Response {
@@ -413,4 +408,12 @@ func (d *dispatcher) enrich(req *locuspb.Request, resp *locuspb.Response) *locus
 		}
 	}
 	return resp
+}
+
+// store is the part of *raftstore.Store that the dispatcher uses; tests replace it.
+type store interface {
+	Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
+	ReadChanges(req *locuspb.Request, f raftstore.Feed, done func(*locuspb.Response))
+	ReleaseSessions(req *locuspb.Request, done func(*locuspb.Response))
+	Range(id ids.RangeID) (raftstore.RangeInfo, bool)
 }

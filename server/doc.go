@@ -3,22 +3,21 @@
 //
 //	curl ──HTTP──▶ doors/http ──┐ (a client like any other)
 //	                            ▼
-//	clients ──gRPC──▶ locusService ─▶ batchStream ─▶ dispatcher ─▶ raftstore.Store ◀─ evaluator ◀─ functions
-//	                       │                             │ checks        │                            ▲
-//	                       ├─▶ gateway ─▶ peers ─────────┴─▶ rangeRunner ┘ (range functions)          │ modules
-//	                       └─▶ driverCall ─▶ driverHost (placement) ◀─ reporter (heartbeats)          │
-//	nodes ────gRPC──▶ nodeService ─▶ transport.Receiver ─▶ store     │        │                   catalog
-//	                                                                 └─▶ system (keyspace 0) ◀────────┘
+//	clients ──gRPC──▶ locusService ─▶ batchStream ─▶ dispatcher ─▶ raftstore.Store ◀─ functions
+//	                       ├─▶ gateway ─▶ kvclient ─▶ rangerun (range functions)
+//	                       ├─▶ jobhost (jobs and pipelines)
+//	                       └─▶ driverCall ─▶ heartbeat (placement driver)
+//	nodes ────gRPC──▶ nodeService ─▶ transport.Receiver ─▶ raftstore.Store
 //
-// Where to start reading: node.go (start-up), then dispatch.go (a request), reporter.go and driverhost.go (the node and
-// the placement driver), functions.go (a function), gateway (a range function).
+// The components are in the packages under internal/. None of them knows Node: each is given its dependencies in
+// assemble.go. Start reading at node.go (start-up), then assemble.go and dispatch.go (the path of a request).
 //
 // # Start
 //
 // Each step needs the ones before it. If one fails, those before it are undone, and nothing on disk is damaged.
 //
 //  1. listen: bind the gRPC and HTTP ports, and check that the gossip port is free, before any data is touched.
-//  2. open the directory: lock, format, Raft log, engine (directory.go). A node that is about to begin a cluster then
+//  2. open the directory: lock, format, Raft log, engine (datadir). A node that is about to begin a cluster then
 //     listens for an old one (begin.go).
 //  3. identify: take the identity from the log; without one, join a cluster; without Options.Join, begin one.
 //  4. assemble: clock, connections, transport, WebAssembly runtime.
@@ -26,7 +25,7 @@
 //  6. gossip.
 //  7. serve gRPC.
 //  8. loops: ticks, the placement driver, heartbeats, checks of replicas, and the compilation of functions that were
-//     ready before the restart (preparer.go).
+//     ready before the restart (functions.Preparer).
 //  9. serve HTTP: health checks and metrics and, to those who may read it, data (doors/http) and the page (web). An open
 //     HTTP port means that the node has started; /readyz says whether it is ready.
 //
@@ -47,7 +46,7 @@
 //   - Every queue is bounded: a Batch stream by requests and bytes (batch.go), the transport by bytes, range functions
 //     and pure calls by slots, their streams by pages (gateway/stream.go). Beyond its bound a stream is not read, a
 //     message is dropped, a request is refused. The disk is bounded too: ranges with a replica on a store that is
-//     nearly full accept no puts (disk.go).
+//     nearly full accept no puts (datadir).
 //   - Calls between nodes name their cluster, and nodes of another cluster refuse them. Clients can't write the system
 //     keyspace.
 //
@@ -57,7 +56,5 @@
 // # Locks
 //
 // Each component has at most one mutex, named mu, and holds it only while it accesses memory: never while it calls
-// another component or does I/O. So there is no lock order, with two exceptions. catalog.lock is held during a whole
-// change of the functions, and is taken before catalog.mu. functions.mu is taken before the locks of a WebAssembly
-// function that is being closed.
+// another component or does I/O. So there is no lock order, except inside packages functions and jobhost.
 package server

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/server/doors"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // request sends a request to a node's HTTP port and returns the status and the body of the answer.
@@ -40,7 +41,7 @@ func TestDoorIsAClient(t *testing.T) {
 	n := startNode(t, testOptions(t, t.TempDir()))
 	eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
 	n.cmap.Apply(&locuspb.HeartbeatResponse{
-		MapVersion: math.MaxUint64, Keyspaces: append(n.cmap.Keyspaces(), &locuspb.Keyspace{Name: "system", Id: uint32(systemKeyspace)}),
+		MapVersion: math.MaxUint64, Keyspaces: append(n.cmap.Keyspaces(), &locuspb.Keyspace{Name: "system", Id: uint32(kvclient.SystemKeyspace)}),
 	})
 	code, body := request(t, n, http.MethodGet, "/v1/kv/system?prefix=conf/", "")
 	require.Equal(t, http.StatusOK, code, body)

@@ -21,7 +21,7 @@ func (n *Node) openDoors(context.Context) error {
 	}
 	o := redisdoor.Options{Client: n.doorClient, Keyspace: n.o.RedisKeyspace, Version: n.o.Version, MaxBytes: n.o.memoryPlan().Frontend}
 	if n.creds.own != nil {
-		o.TLS = n.creds.own.toCallers
+		o.TLS = n.creds.own.ServerConfig
 	}
 	n.redisDoor = redisdoor.New(o)
 	n.wg.Go(func() { _ = n.redisDoor.Serve(doors.Listener(n.redis, doors.Stall)) }) // ends with the door, without an error
@@ -39,7 +39,7 @@ func (n *Node) dialFromDoor(ctx context.Context, addr string) (net.Conn, error) 
 	if err != nil || n.creds.own == nil {
 		return c, err
 	}
-	config := n.creds.own.toNodes()
+	config := n.creds.own.ClientConfig()
 	config.ServerName, _, _ = net.SplitHostPort(addr)
 	config.NextProtos = []string{"h2"}
 	secure := tls.Client(c, config)

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -59,7 +60,7 @@ func (s *locusService) DrainNode(ctx context.Context, req *locuspb.DrainNodeRequ
 	case store == s.n.ident.StoreID:
 		s.n.setDraining(ctx, !req.Undo)
 		return &locuspb.DrainNodeResponse{}, nil
-	case forwarded(ctx):
+	case heartbeat.Forwarded(ctx):
 		return nil, &api.UnavailableError{Reason: fmt.Sprintf("the node of store %d is at that address", s.n.ident.StoreID)}
 	}
 	return s.n.passDrainOn(ctx, store, req)
@@ -70,7 +71,7 @@ func (n *Node) setDraining(ctx context.Context, on bool) {
 	if n.drain.asked.Swap(on) != on {
 		n.log.Info("draining", "on", on)
 	}
-	n.reporter.awaitReport(ctx, announceWait)
+	n.reporter.AwaitReport(ctx, announceWait)
 	select {
 	case n.drain.wake <- struct{}{}:
 	default:
@@ -80,7 +81,7 @@ func (n *Node) setDraining(ctx context.Context, on bool) {
 // passDrainOn sends a request to the node that it is about.
 func (n *Node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.DrainNodeRequest) (*locuspb.DrainNodeResponse, error) {
 	if _, known := n.cmap.Node(store); !known {
-		n.reporter.awaitReport(ctx, announceWait) // it may have joined a moment ago
+		n.reporter.AwaitReport(ctx, announceWait) // it may have joined a moment ago
 	}
 	switch info, known := n.cmap.Node(store); {
 	case !known:
@@ -107,12 +108,12 @@ func (n *Node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.
 
 // askStore calls the node of another store, which must answer the call itself.
 func askStore[T any](ctx context.Context, n *Node, store ids.StoreID, call func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
-	address, err := n.peers.address(store)
+	address, err := n.peers.Address(store)
 	if err != nil {
 		var zero T
 		return zero, err
 	}
-	return askOne(ctx, n.finder, rpc.Control, address, nil, call)
+	return heartbeat.AskOne(ctx, n.finder, rpc.Control, address, nil, call)
 }
 
 // drainWhenAsked hands over leases whenever the node has been asked to drain, until ctx ends.
@@ -145,7 +146,7 @@ func (n *Node) handOverToStop(ctx context.Context) {
 	n.drain.stopping.Store(true)
 	if n.hasCompany() {
 		// The answer also says which other nodes drain. The last one may be from before a neighbour's restart.
-		n.reporter.awaitReport(ctx, announceWait)
+		n.reporter.AwaitReport(ctx, announceWait)
 	}
 	h := n.newHandOver("the node stops", handOverTime)
 	for h.step(time.Now(), n.store.Ranges()) && retry.Sleep(ctx, handOverPoll) == nil {
@@ -178,7 +179,7 @@ func (n *Node) newHandOver(reason string, retry time.Duration) *handOver {
 		self: n.ident.StoreID, reason: reason, retry: retry, patience: 2 * electionTicks * n.o.TickInterval,
 		run: n.store.RunOperator, node: n.cmap.Node, gone: n.goneStores,
 		note: func(op *locuspb.Operator, d *topology.Descriptor, refusal error) {
-			n.reporter.operatorLog.note(op, d, refusal)
+			n.reporter.OperatorLog.Add(op, d, refusal)
 			if refusal != nil { // the log of operators ends with a node that stops
 				n.log.Info("a lease was not handed over", "range", d.ID, "to", ids.StoreID(op.GetTransfer().GetStoreId()), "why", refusal)
 			}
@@ -191,13 +192,13 @@ func (n *Node) newHandOver(reason string, retry time.Duration) *handOver {
 }
 
 // Left reports whether the node has been decommissioned. It then stops by itself, and its directory can be deleted.
-func (n *Node) Left() bool { return n.reporter.hasLeft() }
+func (n *Node) Left() bool { return n.reporter.HasLeft() }
 
 // stopWhenLeft stops the node once the driver says that it has left the cluster. It ends when the node stops for another
 // reason. Stop can't wait for this goroutine, which calls it.
 func (n *Node) stopWhenLeft() {
 	select {
-	case <-n.reporter.left:
+	case <-n.reporter.Left:
 		n.log.Info("the node has been decommissioned", "store", n.ident.StoreID)
 		_ = n.Stop(context.Background()) // Wait returns the error
 	case <-n.background.Done():

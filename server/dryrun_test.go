@@ -100,8 +100,8 @@ func TestRetriedDryRun(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, testOptions(t, t.TempDir()))
 	c := newTestClient(t, one(n))
-	p := c.sess.begin()
-	defer c.sess.end(p)
+	p := c.sess.Begin()
+	defer c.sess.End(p)
 	p.Retry = true
 	key := defaultLayout.Encode([]byte("n"))
 	call := func(dry bool) string {

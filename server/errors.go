@@ -1,6 +1,10 @@
 package server
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+)
 
 // DirectoryError says that the data directory can't be used: it is not a directory, it can't be written, or it holds
 // something that is not Locus's. Nothing in it was changed.
@@ -88,3 +92,12 @@ func (e *ListenError) Error() string {
 	return fmt.Sprintf("server: can't listen on %s for %s: %v", e.Address, e.Use, e.Cause)
 }
 func (e *ListenError) Unwrap() error { return e.Cause }
+
+// plain removes the path from an error of the file system, because the error that wraps it names the path.
+func plain(err error) error {
+	var p *fs.PathError
+	if errors.As(err, &p) {
+		return fmt.Errorf("%s: %w", p.Op, p.Err)
+	}
+	return err
+}

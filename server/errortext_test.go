@@ -50,7 +50,7 @@ func TestErrorTextIsNotUTF8(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	db := streamNode(t, failing()...)
-	ks, _ := load(t, db, client.KeyspaceOptions{}, 3)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 3)
 	requireText := func(t *testing.T, err error) {
 		t.Helper()
 		var failed *client.FunctionError
@@ -96,7 +96,7 @@ func TestNamesThatAreNotUTF8(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	db := streamNode(t)
-	ks, _ := load(t, db, client.KeyspaceOptions{}, 1)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 1)
 	key := ks.Key([]byte("k00000"))
 	for what, f := range map[string]func() error{
 		"create": func() error { return db.CreateKeyspace(ctx, latin, client.KeyspaceOptions{}) },
@@ -133,7 +133,7 @@ func TestResultsTooLong(t *testing.T) {
 		}, udf.Raw()),
 		udf.ReadWrite("fail", func(context.Context, udf.Tx, []byte) ([]byte, error) { return nil, errors.New(string(long)) }, udf.Raw()),
 	)
-	ks, _ := load(t, db, client.KeyspaceOptions{}, 1)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 1)
 	var limit *client.LimitError
 	_, err := client.NewFunc[[]byte, []byte]("pure", client.Raw).Call(ctx, db, nil)
 	require.ErrorAs(t, err, &limit)

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host/hosttest"
 )
@@ -23,7 +24,7 @@ func (t *memTx) Range() ids.RangeID { return 7 }
 
 func TestEvaluate(t *testing.T) {
 	d := newTestDispatcher(t, &fakeStore{})
-	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here", loads: d.loads}
+	e := functions.NewEvaluator(t.Context(), d.functions, d.loads, d.refetch)
 	tx := newMemTx()
 	call := func(function string, key []byte) (string, error) {
 		resp, err := e.Evaluate(&locuspb.CallRequest{Function: function, Key: key, Argument: []byte("3"), Codec: locuspb.Codec_JSON}, tx)
@@ -59,11 +60,11 @@ func TestOptimisticCallEndsWithItsCaller(t *testing.T) {
 	}))
 	require.NoError(t, err)
 	d := newTestDispatcher(t, nil)
-	d.functions.native = registry
-	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here", loads: d.loads}
+	d.functions.Native = registry
+	e := functions.NewEvaluator(t.Context(), d.functions, d.loads, d.refetch)
 	call := &locuspb.CallRequest{Function: "waits", Key: grouped.Encode([]byte("a/n")), Argument: []byte("3"), Codec: locuspb.Codec_JSON, Optimistic: true}
 	ctx, leave := context.WithCancel(context.Background())
-	defer d.functions.callers.add(ctx, call, time.Minute)()
+	defer d.functions.Callers.Add(ctx, call, time.Minute)()
 	go func() {
 		<-began
 		leave()
@@ -73,17 +74,4 @@ func TestOptimisticCallEndsWithItsCaller(t *testing.T) {
 	var retry *api.RetryError
 	require.ErrorAs(t, err, &retry)
 	require.Less(t, time.Since(started), 9*time.Second, "the function's own limit is 10 s")
-}
-
-// TestOptimisticCallOutlastsItsAttempt: the timeout of the client's attempt does not end a call that runs. With it, calls
-// that had waited for a processor were ended in the middle and began again.
-func TestOptimisticCallOutlastsItsAttempt(t *testing.T) {
-	d := newTestDispatcher(t, nil)
-	call := &locuspb.CallRequest{Optimistic: true}
-	done := d.functions.callers.add(context.Background(), call, time.Minute)
-	_, limited := d.functions.callers.contextOf(call).Deadline()
-	require.False(t, limited)
-	done()
-	defer d.functions.callers.add(context.Background(), call, -time.Second)()
-	require.Error(t, d.functions.callers.contextOf(call).Err(), "its client has sent it again, or has given up")
 }

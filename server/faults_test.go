@@ -111,7 +111,7 @@ func TestRunsThroughFaults(t *testing.T) {
 		return err == nil && s.LiveNodes == 3 && s.UnderReplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
 	}
 	eventually(t, "three replicas of everything", healthy)
-	ks, want := load(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00900"), []byte("k01800")}}, 3000)
+	ks, want := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00900"), []byte("k01800")}}, 3000)
 	truth := chain{P: 1}
 	var outputs []string
 	for item, err := range ks.Scan(ctx, ks.All()) {

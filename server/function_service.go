@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 
 	"google.golang.org/grpc"
@@ -9,6 +10,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 )
 
 // The life cycle of functions. The node that runs the placement driver makes a change. The node that was asked
@@ -35,7 +38,7 @@ func onDriver[T any](ctx context.Context, n *Node, local func(ctx context.Contex
 // awaitPropagation waits until every node knows the change that was just made. Only the node that the client asked
 // waits.
 func (n *Node) awaitPropagation(ctx context.Context) error {
-	if forwarded(ctx) {
+	if heartbeat.Forwarded(ctx) {
 		return nil
 	}
 	_, err := n.awaitMap(ctx)
@@ -52,7 +55,7 @@ func (n *Node) awaitMap(ctx context.Context) (*locuspb.AwaitMapResponse, error) 
 		func(ctx context.Context, d *placement.Driver) (*locuspb.AwaitMapResponse, error) {
 			return placement.Await(ctx, func(done func(*locuspb.AwaitMapResponse, error)) {
 				d.AwaitMap(func(err error) { done(&locuspb.AwaitMapResponse{}, err) })
-				n.reporter.refresh() // so that this node does not wait for its next regular heartbeat
+				n.reporter.Refresh() // so that this node does not wait for its next regular heartbeat
 			})
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.AwaitMapResponse, error) {
@@ -71,17 +74,17 @@ func (s *locusService) RegisterFunction(ctx context.Context, req *locuspb.Regist
 	if !s.n.guard.FromNode(ctx) {
 		req.Checked = nil
 	}
-	info, err := s.n.functions.inspect(ctx, req.Name, req.Module, req.Checked)
+	info, err := s.n.functions.Inspect(ctx, req.Name, req.Module, req.Checked)
 	if err != nil {
 		return nil, err
 	}
 	req.Checked = info
-	if !req.Inactive && !forwarded(ctx) {
+	if !req.Inactive && !heartbeat.Forwarded(ctx) {
 		s.n.prepareEverywhere(ctx, info, req.Module)
 	}
 	resp, err := onDriver(ctx, s.n,
 		func(ctx context.Context, term *locuspb.Condition) (*locuspb.RegisterFunctionResponse, error) {
-			stored, err := s.n.catalog.add(ctx, term, info, req.Module, req.Inactive)
+			stored, err := s.n.catalog.Add(ctx, term, info, req.Module, req.Inactive)
 			return &locuspb.RegisterFunctionResponse{Function: stored}, err
 		},
 		func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RegisterFunctionResponse, error) {
@@ -96,7 +99,7 @@ func (s *locusService) RegisterFunction(ctx context.Context, req *locuspb.Regist
 // ActivateFunction first determines which version a rollback activates, so that the driver's node gets the same
 // request however often it is repeated.
 func (s *locusService) ActivateFunction(ctx context.Context, req *locuspb.ActivateFunctionRequest) (*locuspb.ActivateFunctionResponse, error) {
-	if err := s.n.functions.changeable(req.Name); err != nil {
+	if err := s.n.functions.Changeable(req.Name); err != nil {
 		return nil, err
 	}
 	rollback := req.Version == 0
@@ -106,12 +109,12 @@ func (s *locusService) ActivateFunction(ctx context.Context, req *locuspb.Activa
 			return nil, err
 		}
 	}
-	if info, ok := choose(s.n.cmap.FunctionVersions(req.Name), req.Name, req.Version); ok && !forwarded(ctx) {
+	if info, ok := functions.Choose(s.n.cmap.FunctionVersions(req.Name), req.Name, req.Version); ok && !heartbeat.Forwarded(ctx) {
 		s.n.prepareEverywhere(ctx, info, nil)
 	}
 	resp, err := onDriver(ctx, s.n,
 		func(ctx context.Context, term *locuspb.Condition) (*locuspb.ActivateFunctionResponse, error) {
-			now, before, err := s.n.catalog.activate(ctx, term, req.Name, req.Version, req.Instead)
+			now, before, err := s.n.catalog.Activate(ctx, term, req.Name, req.Version, req.Instead)
 			return &locuspb.ActivateFunctionResponse{Function: now, Before: before}, err
 		},
 		func(ctx context.Context, c locuspb.LocusClient) (*locuspb.ActivateFunctionResponse, error) {
@@ -133,7 +136,7 @@ func (s *locusService) rollback(ctx context.Context, req *locuspb.ActivateFuncti
 		return nil, err
 	}
 	out := &locuspb.ActivateFunctionRequest{Name: req.Name}
-	versions := versionsOf(list, req.Name)
+	versions := functions.VersionsOf(list, req.Name)
 	for _, i := range versions {
 		if i.Active {
 			out.Instead = i.Version
@@ -155,12 +158,12 @@ func (s *locusService) rollback(ctx context.Context, req *locuspb.ActivateFuncti
 
 // RemoveFunction removes a version, or a name with all its versions.
 func (s *locusService) RemoveFunction(ctx context.Context, req *locuspb.RemoveFunctionRequest) (*locuspb.RemoveFunctionResponse, error) {
-	if err := s.n.functions.changeable(req.Name); err != nil {
+	if err := s.n.functions.Changeable(req.Name); err != nil {
 		return nil, err
 	}
 	resp, err := onDriver(ctx, s.n,
 		func(ctx context.Context, term *locuspb.Condition) (*locuspb.RemoveFunctionResponse, error) {
-			removed, err := s.n.catalog.remove(ctx, term, req.Name, req.Version)
+			removed, err := s.n.catalog.Remove(ctx, term, req.Name, req.Version)
 			return &locuspb.RemoveFunctionResponse{Removed: removed}, err
 		},
 		func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RemoveFunctionResponse, error) {
@@ -177,15 +180,15 @@ func (s *locusService) ListFunctions(ctx context.Context, _ *locuspb.ListFunctio
 	if err != nil {
 		return nil, err
 	}
-	if forwarded(ctx) {
+	if heartbeat.Forwarded(ctx) {
 		// Native functions are part of each node: the node that the client asked adds its own.
 		return &locuspb.ListFunctionsResponse{Functions: list}, nil
 	}
-	return &locuspb.ListFunctionsResponse{Functions: s.n.functions.infos(list)}, nil
+	return &locuspb.ListFunctionsResponse{Functions: s.n.functions.Infos(list)}, nil
 }
 
 func (s *locusService) FetchModule(ctx context.Context, req *locuspb.FetchModuleRequest) (*locuspb.FetchModuleResponse, error) {
-	module, err := s.n.functions.module(ctx, string(hexOf(req.Hash)))
+	module, err := s.n.functions.Module(ctx, hex.EncodeToString(req.Hash))
 	if err != nil {
 		return nil, err
 	}
@@ -196,21 +199,13 @@ func (s *locusService) FetchModule(ctx context.Context, req *locuspb.FetchModule
 func (n *Node) registered(ctx context.Context) ([]*locuspb.FunctionInfo, error) {
 	return onDriver(ctx, n,
 		func(ctx context.Context, term *locuspb.Condition) ([]*locuspb.FunctionInfo, error) {
-			if err := n.driverHost.confirm(ctx, term, n.catalog.monotonic()); err != nil {
+			if err := n.driverHost.Confirm(ctx, term, n.catalog.Monotonic()); err != nil {
 				return nil, err
 			}
-			return n.catalog.list(ctx, term)
+			return n.catalog.List(ctx, term)
 		},
 		func(ctx context.Context, c locuspb.LocusClient) ([]*locuspb.FunctionInfo, error) {
 			resp, err := c.ListFunctions(ctx, &locuspb.ListFunctionsRequest{})
 			return resp.GetFunctions(), err
 		})
-}
-
-// changeable refuses native functions, which are part of the nodes' program.
-func (f *functions) changeable(name string) error {
-	if _, native := f.native.Lookup(name); native {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is native: it is part of the nodes' program and has no versions", name)}
-	}
-	return nil
 }

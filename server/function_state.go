@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/functions"
 )
 
 // functionStateTimeout bounds how long a node may take to report the state of a function.
@@ -17,22 +18,7 @@ const functionStateTimeout = 3 * time.Second
 
 // FunctionState returns which versions of a function are compiled on this node, and what functions have used here.
 func (s *nodeService) FunctionState(_ context.Context, req *locuspb.FunctionStateRequest) (*locuspb.FunctionStateResponse, error) {
-	return s.n.functionState(req), nil
-}
-
-func (n *Node) functionState(req *locuspb.FunctionStateRequest) *locuspb.FunctionStateResponse {
-	resp := &locuspb.FunctionStateResponse{Stats: n.functions.accounts.stats(req.Name, req.ByRange)}
-	if req.Log != nil {
-		resp.Log = n.functions.logs.read(req.Log)
-	}
-	if req.Name != "" {
-		_, native := n.functions.native.Lookup(req.Name)
-		resp.Ready = &locuspb.FunctionOnNode{
-			StoreId: uint64(n.ident.StoreID), Native: native,
-			Compiled: n.functions.compiledVersions(n.cmap.FunctionVersions(req.Name)),
-		}
-	}
-	return resp
+	return s.n.functions.State(req), nil
 }
 
 // nodeState is one node's answer; state is nil if there was none.
@@ -53,8 +39,8 @@ func (n *Node) functionStates(ctx context.Context, req *locuspb.FunctionStateReq
 	for i := range out {
 		wg.Go(func() {
 			if out[i].store == n.ident.StoreID {
-				out[i].state = n.functionState(req)
-			} else if conn, err := n.peers.connect(out[i].store); err == nil {
+				out[i].state = n.functions.State(req)
+			} else if conn, err := n.peers.Connect(out[i].store); err == nil {
 				out[i].state, _ = locuspb.NewNodeClient(conn).FunctionState(ctx, req) // on an error it is nil: no answer
 			}
 		})
@@ -65,14 +51,14 @@ func (n *Node) functionStates(ctx context.Context, req *locuspb.FunctionStateReq
 
 func (s *locusService) DescribeFunction(ctx context.Context, req *locuspb.DescribeFunctionRequest) (*locuspb.DescribeFunctionResponse, error) {
 	resp := &locuspb.DescribeFunctionResponse{}
-	if _, native := s.n.functions.native.Lookup(req.Name); native {
-		resp.Versions = append(resp.Versions, s.n.functions.nativeInfo(req.Name))
+	if _, native := s.n.functions.Native.Lookup(req.Name); native {
+		resp.Versions = append(resp.Versions, s.n.functions.NativeInfo(req.Name))
 	} else {
 		list, err := s.n.registered(ctx)
 		if err != nil {
 			return nil, err
 		}
-		resp.Versions = versionsOf(list, req.Name)
+		resp.Versions = functions.VersionsOf(list, req.Name)
 	}
 	if len(resp.Versions) == 0 {
 		return nil, &api.FunctionNotFoundError{Name: req.Name}
@@ -131,4 +117,49 @@ func addStats(to, f *locuspb.FunctionStats) {
 		}
 		to.Errors[kind] += n
 	}
+}
+
+const (
+	// maxLogAnswer bounds one answer; the next request continues after it.
+	maxLogAnswer = 4 << 20
+	// functionLogTimeout bounds how long a node may take to return its log, so that a dead node delays nobody. The
+	// next request returns what came too late.
+	functionLogTimeout = time.Second
+)
+
+// FunctionLog returns what all nodes have kept of a function's log, after the positions of the request. A client that
+// may call functions may read it.
+func (s *locusService) FunctionLog(ctx context.Context, req *locuspb.FunctionLogRequest) (*locuspb.FunctionLogResponse, error) {
+	if req.Name == "" {
+		return nil, &api.InvalidArgumentError{Reason: "the log of a function needs the function's name"}
+	}
+	if len(req.After) == 0 { // a client that follows a log may go on after the function was removed
+		if err := s.n.functions.Exists(ctx, req.Name); err != nil {
+			return nil, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, functionLogTimeout)
+	defer cancel()
+	each := maxLogAnswer / max(1, len(s.n.cmap.Nodes()))
+	resp := &locuspb.FunctionLogResponse{}
+	answered := make(map[uint64]bool)
+	for _, n := range s.n.functionStates(ctx, &locuspb.FunctionStateRequest{
+		Name: req.Name, Log: &locuspb.FunctionLogRequest{Name: req.Name, After: req.After, MaxBytes: uint64(each)},
+	}) {
+		if n.state == nil {
+			resp.Silent = append(resp.Silent, uint64(n.store))
+		}
+		log := n.state.GetLog()
+		resp.Calls = append(resp.Calls, log.GetCalls()...)
+		resp.Next = append(resp.Next, log.GetNext()...)
+		resp.More = resp.More || log.GetMore()
+		answered[uint64(n.store)] = len(log.GetNext()) > 0
+	}
+	for _, p := range req.After { // keep the positions of nodes that did not answer
+		if !answered[p.StoreId] {
+			resp.Next = append(resp.Next, p)
+		}
+	}
+	slices.SortStableFunc(resp.Calls, func(a, b *locuspb.LoggedCall) int { return int(a.UnixMillis - b.UnixMillis) })
+	return resp, nil
 }

@@ -17,7 +17,7 @@ func TestFutureTimestamps(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	db := streamNode(t, keysOf)
-	ks, want := load(t, db, client.KeyspaceOptions{}, 3)
+	ks, want := loadRecords(t, db, client.KeyspaceOptions{}, 3)
 	keys := client.NewRangeFunc[any, []string]("keys")
 	reads := map[string]func(client.Timestamp) error{
 		"get": func(at client.Timestamp) error {

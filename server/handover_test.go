@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 )
 
 // handOverRig is store 1, which leads idle ranges with voters on stores 1 to 3.
@@ -24,7 +25,7 @@ type handOverRig struct {
 	zone    string
 	refusal error
 	asked   []ids.StoreID // the targets of all transfers
-	log     operatorLog
+	log     heartbeat.OperatorLog
 }
 
 func newHandOverRig(ranges int) *handOverRig {
@@ -38,7 +39,7 @@ func newHandOverRig(ranges int) *handOverRig {
 		r.ranges = append(r.ranges, info)
 	}
 	r.handOver = &handOver{
-		self: 1, reason: "the node drains", retry: time.Minute, patience: time.Second, note: r.log.note,
+		self: 1, reason: "the node drains", retry: time.Minute, patience: time.Second, note: r.log.Add,
 		run: func(op *locuspb.Operator, done func(error)) {
 			r.asked = append(r.asked, ids.StoreID(op.GetTransfer().StoreId))
 			done(r.refusal)
@@ -67,7 +68,7 @@ func TestLeasesAreHandedOverEvenly(t *testing.T) {
 		r.ranges[i].Leader, r.ranges[i].Leaseholder, r.ranges[i].Term = to, false, 6
 	}
 	require.False(t, r.after(time.Millisecond))
-	logged := r.log.list(&locuspb.PlacementLogRequest{RangeId: 2})
+	logged := r.log.List(&locuspb.PlacementLogRequest{RangeId: 2})
 	require.Len(t, logged, 1)
 	require.Equal(t, []string{"move the lease to s3", "the node drains", ""}, []string{logged[0].Step, logged[0].Reason, logged[0].Refused})
 }
@@ -129,7 +130,7 @@ func TestEachSuccessorIsTriedOnce(t *testing.T) {
 		require.True(t, r.after(fail(r)), name)
 		require.False(t, r.after(fail(r)), name)
 		require.Equal(t, []ids.StoreID{2, 3}, r.asked, name)
-		for _, e := range r.log.list(&locuspb.PlacementLogRequest{}) {
+		for _, e := range r.log.List(&locuspb.PlacementLogRequest{}) {
 			require.NotEmpty(t, e.Refused, name)
 		}
 		clear(r.left)

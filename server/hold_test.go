@@ -71,7 +71,8 @@ func TestHeldSnapshot(t *testing.T) {
 	// A hold also keeps some history before its timestamp: the maximum clock offset, and the time between two samples
 	// of the store, which are further apart on a busy machine.
 	pass := func(d time.Duration) {
-		for end := time.Now().Add(d); time.Now().Before(end); {
+		pace := time.Tick(20 * time.Millisecond)
+		for end := time.Now().Add(d); time.Now().Before(end); <-pace {
 			write()
 		}
 	}

@@ -31,7 +31,7 @@ var schedulerMetric = regexp.MustCompile(`^/sched/latencies:seconds$`)
 // it asks for one (https.go).
 func (n *Node) serveHTTP(context.Context) error {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(newCollector(n), functionCollector{n.functions.accounts},
+	registry.MustRegister(newCollector(n), n.functions.Collector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(collectors.GoRuntimeMetricsRule{Matcher: schedulerMetric})))
 	mux := http.NewServeMux()
@@ -60,7 +60,7 @@ func (n *Node) serveHTTP(context.Context) error {
 	n.http = &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, ConnContext: httpdoor.ConnContext}
 	if n.o.exposesHTTP() {
 		n.http.Handler = httpdoor.OnlyCertified(handler, map[string]http.HandlerFunc{"/healthz": n.healthz, "/readyz": n.readyz})
-		listener = n.creds.own.secure(n.http, listener, n.log)
+		listener = secure(n.creds.own, n.http, listener, n.log)
 	}
 	n.wg.Go(func() {
 		if err := n.http.Serve(listener); err != nil && !errors.Is(err, http.ErrServerClosed) {
@@ -84,7 +84,7 @@ func (n *Node) answerWhileJoining() (stop func()) {
 	server.SetKeepAlivesEnabled(false)
 	listener := net.Listener(lentListener{port})
 	if n.o.exposesHTTP() {
-		listener = n.creds.own.secure(server, listener, n.log)
+		listener = secure(n.creds.own, server, listener, n.log)
 	}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(listener) }) // after an error requests wait, as they do during the rest of the start
@@ -134,10 +134,10 @@ func (n *Node) unready() string {
 	if !n.ready.Load() {
 		return "the node is starting or stopping"
 	}
-	if reason := n.creds.own.expired(); reason != "" {
+	if reason := n.creds.own.Expired(); reason != "" {
 		return reason + ": nobody can connect"
 	}
-	since, ever := n.reporter.sinceAnswer()
+	since, ever := n.reporter.SinceAnswer()
 	switch {
 	case !ever:
 		return "no heartbeat has been answered by the placement driver yet"

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/locuskv/locus/server/internal/certs"
 )
 
 // Other machines can reach the HTTP port if --http-listen is not on loopback. Then it takes TLS, and whoever shows no
@@ -31,12 +33,12 @@ const (
 )
 
 // secure makes an HTTP server fit for a network, and returns the listener that it has to serve.
-func (c *certificate) secure(s *http.Server, l net.Listener, log *slog.Logger) net.Listener {
+func secure(c *certs.Certificate, s *http.Server, l net.Listener, log *slog.Logger) net.Listener {
 	s.MaxHeaderBytes, s.IdleTimeout, s.ErrorLog = maxHeader, maxIdle, httpLog(log)
 	s.DisableGeneralOptionsHandler = true // it would answer strangers, and keep their connections
 	s.ConnState = (&strangers{max: maxStrangers}).observe
 	return tls.NewListener(l, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		conf := c.toCallers()
+		conf := c.ServerConfig()
 		conf.ClientAuth = tls.VerifyClientCertIfGiven
 		conf.NextProtos = []string{"http/1.1"} // with HTTP/2, one connection could hold any number of requests
 		return conf, nil

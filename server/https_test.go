@@ -116,7 +116,7 @@ func TestStrangersHoldNoPlaces(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	s := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), ReadHeaderTimeout: time.Minute}
-	secure := creds.own.secure(s, l, testOptions(t, dir).Logger)
+	secure := secure(creds.own, s, l, testOptions(t, dir).Logger)
 	s.ConnState = (&strangers{max: 2}).observe
 	go func() { _ = s.Serve(secure) }()
 	t.Cleanup(func() { _ = s.Close() })

@@ -12,9 +12,13 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/load"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -39,18 +43,18 @@ func (n *Node) openDirectory(context.Context) error {
 	}
 	// On a full disk, the log and the engine open with the space of the reserve. A new store creates its reserve once
 	// it is open.
-	reserve := n.reserve()
+	reserve := n.dir.Reserve(n.capacity())
 	if n.raftLog, err = raftlog.Open(n.raftLogOptions(reserve)); err != nil {
 		return n.openError(err)
 	}
 	if n.engine, err = engine.OpenBadger(n.engineOptions(reserve)); err != nil {
 		return n.openError(err)
 	}
-	n.disk = newDisk(n.diskUsage, n.o.MinFreeBytes, n.log)
+	n.disk = datadir.NewDisk(n.diskUsage, n.o.MinFreeBytes, n.log)
 	if n.o.fileSystem == nil {
-		n.disk.useReserve(reserve, n.engine.CompactionRoom)
+		n.disk.UseReserve(reserve, n.engine.CompactionRoom)
 	}
-	n.loads = newLoads(n.o.MaxRangeRequests, n.o.loadSampling, n.o.loadMinBusy)
+	n.loads = load.NewTracker(n.o.MaxRangeRequests, n.o.loadSampling, n.o.loadMinBusy, time.Now)
 	return nil
 }
 
@@ -60,9 +64,9 @@ func (n *Node) openError(err error) error {
 	var format *raftlog.FormatError
 	switch {
 	case errors.As(err, &format):
-		return &FormatError{Path: n.dir.path, Have: int(format.Version), Supported: int(format.Known)}
+		return &FormatError{Path: n.dir.Path, Have: int(format.Version), Supported: int(format.Known)}
 	case errors.Is(err, engine.ErrLocked):
-		return &DirectoryInUseError{Path: n.dir.path}
+		return &DirectoryInUseError{Path: n.dir.Path}
 	case errors.Is(err, engine.ErrCorrupt):
 		return fmt.Errorf("%w; start with an empty directory and --join, and the cluster copies the data back", err)
 	}
@@ -79,17 +83,17 @@ func (n *Node) identify(ctx context.Context) error {
 		return err
 	case known:
 		n.ident = ident
-		if err := n.dir.complete(); err != nil {
-			return &DirectoryError{Path: n.dir.path, Cause: err}
+		if err := n.dir.Complete(); err != nil {
+			return &DirectoryError{Path: n.dir.Path, Cause: err}
 		}
-		peers, formerAddress := n.dir.readPeers()
+		peers, formerAddress := n.dir.ReadPeers()
 		n.cmap.AddNodes(peers)
 		if err := n.refuseCopy(ctx, formerAddress); err != nil {
 			return err
 		}
 		return n.confirmMembership(ctx)
-	case !n.dir.fresh:
-		return &DirectoryError{Path: n.dir.path, Cause: errors.New("its log has no identity, although it was complete once")}
+	case !n.dir.Fresh:
+		return &DirectoryError{Path: n.dir.Path, Cause: errors.New("its log has no identity, although it was complete once")}
 	case len(n.o.Join) > 0:
 		return n.join(ctx)
 	}
@@ -110,8 +114,8 @@ func (n *Node) bootstrap() error {
 }
 
 func (n *Node) completed() error {
-	if err := n.dir.complete(); err != nil {
-		return &DirectoryError{Path: n.dir.path, Cause: err}
+	if err := n.dir.Complete(); err != nil {
+		return &DirectoryError{Path: n.dir.Path, Cause: err}
 	}
 	return nil
 }
@@ -154,8 +158,8 @@ func (n *Node) join(ctx context.Context) error {
 func (n *Node) joined(nodeID string, resp *locuspb.JoinResponse) error {
 	n.ident = raftstore.Ident{ClusterID: resp.ClusterId, NodeID: nodeID, StoreID: ids.StoreID(resp.StoreId)}
 	n.cmap.AddNodes(resp.Nodes)
-	if err := n.dir.writePeers(resp.Nodes, resp.StoreId); err != nil {
-		return &DirectoryError{Path: n.dir.path, Cause: err}
+	if err := n.dir.WritePeers(resp.Nodes, resp.StoreId); err != nil {
+		return &DirectoryError{Path: n.dir.Path, Cause: err}
 	}
 	if err := n.beginAt(resp.ClusterVersion); err != nil {
 		return err
@@ -170,7 +174,7 @@ func (n *Node) joined(nodeID string, resp *locuspb.JoinResponse) error {
 func (n *Node) joining(nodeID string) *locuspb.NodeInfo {
 	return &locuspb.NodeInfo{
 		NodeId: nodeID, StoreId: uint64(n.ident.StoreID), Address: n.address, HttpAddress: n.httpAddress, Version: n.o.Version,
-		Supports: uint32(n.o.supports), Ready: uint32(n.dir.ready()),
+		Supports: uint32(n.o.supports), Ready: uint32(n.dir.Format()),
 	}
 }
 
@@ -195,4 +199,18 @@ func permanent(err error) bool {
 		return true
 	}
 	return false
+}
+
+// openDirectory opens a data directory, and reports failures with the error types of this package.
+func openDirectory(path string, supports version.Number) (*datadir.Dir, error) {
+	d, err := datadir.Open(path, supports)
+	switch newer, ok := errors.AsType[*datadir.NewerFormatError](err); {
+	case ok:
+		return nil, &FormatError{Path: path, Have: newer.Have, Supported: int(supports)}
+	case errors.Is(err, vfs.ErrLocked):
+		return nil, &DirectoryInUseError{Path: path}
+	case err != nil:
+		return nil, &DirectoryError{Path: path, Cause: plain(err)}
+	}
+	return d, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/jobhost"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -123,7 +124,7 @@ func TestAJobPausesAtAFailingKey(t *testing.T) {
 	require.EqualValues(t, 3, job.Visited)
 	require.Error(t, api.FromProto(job.Reason))
 	counted := func(n int64) func() bool {
-		return func() bool { return c.n.jobs.unfinished.Load() == n && c.n.jobs.stuck.Load() == n }
+		return func() bool { return c.n.jobs.Counts().Unfinished == n && c.n.jobs.Counts().Stuck == n }
 	}
 	eventually(t, "the metrics have the job", counted(1))
 	require.NoError(t, c.put(defaultLayout, counterKey(3), "0"))
@@ -158,6 +159,7 @@ func TestAJobIsPausedAndCanceled(t *testing.T) {
 }
 
 func TestAJobDeletesWhatWasThere(t *testing.T) {
+	t.Parallel()
 	c := newJobTest(t, 20)
 	w := addWork("n/")
 	_, err := c.create("delete", &locuspb.JobWork{Span: w.Span, Delete: true})
@@ -174,12 +176,13 @@ func TestAJobDeletesWhatWasThere(t *testing.T) {
 
 // Users can neither see nor change the records of jobs.
 func TestJobRecordsAreTheClustersOwn(t *testing.T) {
+	t.Parallel()
 	c := newJobTest(t, 1)
 	_, err := c.create("add", addWork("n/"))
 	require.NoError(t, err)
-	ks, ok := c.n.cmap.Keyspace(jobKeyspace)
+	ks, ok := c.n.cmap.Keyspace(jobhost.Keyspace)
 	require.True(t, ok)
-	key, err := jobRecords{c.n}.key("add")
+	key, err := c.n.jobs.Records.Key("add")
 	require.NoError(t, err)
 	resp, err := c.do(key, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}})
 	require.ErrorIs(t, err, api.ErrPermission, "%v", resp)
@@ -190,7 +193,7 @@ func TestJobRecordsAreTheClustersOwn(t *testing.T) {
 	for _, k := range list.Keyspaces {
 		require.NotEqual(t, ks.Id, k.Id)
 	}
-	_, err = c.locus(c.n).DropKeyspace(ctx, &locuspb.DropKeyspaceRequest{Name: jobKeyspace})
+	_, err = c.locus(c.n).DropKeyspace(ctx, &locuspb.DropKeyspaceRequest{Name: jobhost.Keyspace})
 	require.ErrorAs(t, api.FromStatus(err), new(*api.KeyspaceNotFoundError))
 }
 
@@ -292,6 +295,7 @@ func TestJobsOfClients(t *testing.T) {
 // *Breaks:* the timestamp comes from a node whose clock is ahead. A client puts a key on another node afterwards, the put
 // gets a lower timestamp, and the job deletes it.
 func TestJ2DeletingBeginsAtAClosedTimestamp(t *testing.T) {
+	t.Parallel()
 	c := newJobTest(t, 20)
 	require.NoError(t, c.split(c.n, defaultLayout, counterKey(10)))
 	job, err := c.create("delete", &locuspb.JobWork{Span: addWork("n/").Span, Delete: true})
@@ -317,7 +321,7 @@ func TestWaitingForAJobOutlastsTheTimeout(t *testing.T) {
 	}
 	job, err := db.DeleteSpan(ctx, ks.All(), client.JobRate(10))
 	require.NoError(t, err)
-	impatient, err := client.Open(ctx, client.Options{Addrs: []string{n.Addr()}, Timeout: jobAnswer * 9 / 10})
+	impatient, err := client.Open(ctx, client.Options{Addrs: []string{n.Addr()}, Timeout: jobhost.JobAnswer * 9 / 10})
 	require.NoError(t, err)
 	defer impatient.Close()
 	unlimited, stop := context.WithCancel(context.WithoutCancel(ctx)) // the timeout applies where there is no deadline

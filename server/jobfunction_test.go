@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server/internal/jobhost"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/udf"
 )
@@ -85,14 +86,14 @@ func TestResumeWaitsForAPendingPause(t *testing.T) {
 	c := newJobTest(t, 0)
 	_, err := c.create("first", addWork("n/")) // for the keyspace of jobs
 	require.NoError(t, err)
-	ctx, records := t.Context(), jobRecords{c.n}
+	ctx, records := t.Context(), c.n.jobs.Records
 	const running, paused = locuspb.JobState_JOB_STATE_RUNNING, locuspb.JobState_JOB_STATE_PAUSED
 	pending := &locuspb.Job{Id: "j", Work: addWork("n/"), Revision: 1, State: running, Wanted: paused}
 	raw, err := jobs.Encode(pending)
 	require.NoError(t, err)
 	require.NoError(t, records.Replace(ctx, "j", nil, raw))
 	require.NoError(t, openClient(t, []*Node{c.n}).Job("j").Resume(ctx))
-	after, _, err := records.job(ctx, "j")
+	after, _, err := records.Job(ctx, "j")
 	require.NoError(t, err)
 	require.NotEqual(t, paused, after.Wanted)
 }
@@ -131,7 +132,7 @@ func TestLargeJobsPauseAndEnd(t *testing.T) {
 	all, bad := jobKeyspaceOf(t, db, "long", client.KeyspaceOptions{}, records).All(), client.NewFunc[string, int]("bad")
 	_, err = bad.Apply(ctx, all, strings.Repeat("x", 512_000))
 	require.ErrorAs(t, err, new(*client.LimitError))
-	large := strings.Repeat("x", maxJobWork-1000)
+	large := strings.Repeat("x", jobhost.MaxJobWork-1000)
 	job, err := bad.Apply(ctx, all, large)
 	require.NoError(t, err)
 	require.ErrorContains(t, job.Wait(ctx), "no: xxx")

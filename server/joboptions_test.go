@@ -14,7 +14,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/jobs"
 )
 
@@ -156,34 +155,8 @@ func TestAJobSkipsErrors(t *testing.T) {
 	}
 }
 
-// Nodes that share a budget skip at least as many keys as it has, and not many more, even if all but one keep their shares
-// until the end.
-func TestSkipBudgetOfSeveralNodes(t *testing.T) {
-	for _, most := range []uint64{1, 7, 100, 100_000} {
-		skipped := uint64(0)
-		nodes := make([]skipBudget, 5)
-		skip := func(b *skipBudget, failing uint64) bool {
-			b.most, b.count = most, func(context.Context) (uint64, int, error) { return skipped, len(nodes), nil }
-			out, err := b.spend(t.Context(), func(most uint64) (raftstore.StepResult, error) {
-				return raftstore.StepResult{Skips: min(most, failing)}, nil
-			})
-			require.NoError(t, err)
-			skipped += out.Skips
-			return out.Skips > 0
-		}
-		for i := range nodes {
-			skip(&nodes[i], 1)
-		}
-		for i := range nodes {
-			for skip(&nodes[i], 1000) {
-			}
-			require.GreaterOrEqual(t, skipped, most)
-		}
-		require.LessOrEqual(t, skipped, most+most/10+uint64(len(nodes)))
-	}
-}
-
 func TestBadOptionsOfJobs(t *testing.T) {
+	t.Parallel()
 	db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
 	ks := jobKeyspaceOf(t, db, "users", client.KeyspaceOptions{}, map[string]string{"a": "1"})
 	refused := func(want string) func(*client.Job, error) {
@@ -210,6 +183,7 @@ func TestBadOptionsOfJobs(t *testing.T) {
 
 // A caller must not be told that records may be being deleted, if no request has left its process.
 func TestJobsThatWereNotSentHaveAKnownOutcome(t *testing.T) {
+	t.Parallel()
 	db := openClient(t, []*Node{newJobTest(t, 0).n})
 	ks := jobKeyspaceOf(t, db, "users", client.KeyspaceOptions{}, map[string]string{"a": "1"})
 	known := func(ctx context.Context, want error) {
@@ -248,7 +222,7 @@ func TestR3NoJobRunsWithoutItsOptions(t *testing.T) {
 		const running = locuspb.JobState_JOB_STATE_RUNNING
 		raw, err := jobs.Encode(&locuspb.Job{Id: name, Created: uint64(c.n.clock.Now()), Work: proto.CloneOf(w), Revision: 1, Wanted: running, State: running})
 		require.NoError(t, err)
-		require.NoError(t, jobRecords{c.n}.Replace(t.Context(), name, nil, raw))
+		require.NoError(t, c.n.jobs.Records.Replace(t.Context(), name, nil, raw))
 		eventually(t, "the job stops", func() bool { return c.show(name).State != running })
 		job := c.show(name)
 		require.Equal(t, locuspb.JobState_JOB_STATE_PAUSED, job.State, fmt.Sprint(job))

@@ -33,6 +33,7 @@ func TestRequestsAreSampled(t *testing.T) {
 
 // TestHistograms: what a node serves has every step of its writes, and counts as many requests as there were.
 func TestHistograms(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "data")))
 	c := newTestClient(t, one(n))
 	const puts = 400

@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 )
 
 // Ranges that have lost their majority have no leader that could report them to a new placement driver. So the driver's
@@ -18,15 +18,12 @@ import (
 // range has changed a moment before. So it also asks the other nodes, each of which knows its own replicas.
 
 const (
-	// askRangesEvery is the time between two attempts to learn more. They go on for as long as there are ranges without
-	// a leader, which may be days, and each gets the whole map of every node.
-	askRangesEvery = 10 * time.Second
-	askRangesWait  = 2 * time.Second
+	askRangesWait = 2 * time.Second
 )
 
 // knownRanges returns the descriptors that this node has, from maps and from its own replicas.
 func (n *Node) knownRanges() []*topology.Descriptor {
-	n.cmap.Learn(routesOf(n.store.Ranges()))
+	n.cmap.Learn(heartbeat.RoutesOf(n.store.Ranges()))
 	routes := n.cmap.Routes(keys.Span{}, 0)
 	out := make([]*topology.Descriptor, 0, len(routes))
 	for _, r := range routes {
@@ -44,15 +41,4 @@ func (n *Node) askForRanges(ctx context.Context) {
 			n.cmap.Learn(api.RoutesFromProto(m.Routes))
 		}
 	})
-}
-
-// findRanges gives the driver the descriptors of the other nodes, if no leader has reported some ranges.
-func (h *driverHost) findRanges(ctx context.Context, d *placement.Driver) {
-	if now := time.Now(); now.Sub(h.askedForRanges) >= askRangesEvery && d.HasLeaderlessRanges() {
-		h.askedForRanges = now
-		h.wg.Go(func() {
-			h.askForRanges(ctx)
-			d.Remember(h.knownRanges())
-		})
-	}
 }

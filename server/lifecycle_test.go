@@ -18,7 +18,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -87,7 +89,7 @@ func TestLifeCycle(t *testing.T) {
 		require.NoError(t, err)
 		for _, v := range d.Versions {
 			require.WithinDuration(t, time.Now(), v.Registered, time.Minute)
-			require.Equal(t, hashOf(versionGuest(byte('0'+v.Version))), v.Hash)
+			require.Equal(t, functions.HashOf(versionGuest(byte('0'+v.Version))), v.Hash)
 			require.Equal(t, "pure raw wasm", v.Kind+" "+v.Codec+" "+v.Runtime)
 			out += fmt.Sprint(" ", v.Version)
 			if v.Active {
@@ -171,12 +173,12 @@ func TestLifeCycle(t *testing.T) {
 	runs("5", 5)
 
 	// Only the module of the remaining version is left: in the system keyspace at once, and on disk after a while.
-	chunks, err := n.system.scanKeys(ctx, keys.PrefixSpan(systemLayout.Encode([]byte(prefixModule))))
+	chunks, err := n.system.ScanKeys(ctx, keys.PrefixSpan(kvclient.SystemLayout.Encode([]byte(functions.PrefixModule))))
 	require.NoError(t, err)
 	require.Len(t, chunks, 1)
-	require.Equal(t, chunkKey(hashOf(versionGuest('5')), 0), chunks[0].Key)
+	require.Equal(t, functions.ChunkKey(functions.HashOf(versionGuest('5')), 0), chunks[0].Key)
 	eventually(t, "unused modules are deleted", func() bool {
-		names, err := os.ReadDir(n.dir.file(moduleDir))
+		names, err := os.ReadDir(n.dir.File(datadir.ModuleDir))
 		return err == nil && len(names) <= 1
 	})
 	d, err := db.DescribeFunction(ctx, "vcall")
@@ -228,7 +230,7 @@ func TestVersionsFlipUnderCalls(t *testing.T) {
 	_, db := threeNodes(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	ks, want := load(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00100"), []byte("k00200"), []byte("k00300"), []byte("k00400")}}, 500)
+	ks, want := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00100"), []byte("k00200"), []byte("k00300"), []byte("k00400")}}, 500)
 	registerVersions(t, db, 3, "vcall", "vread", "vrange", "vmap")
 	var done atomic.Bool
 	var seen [4][10]atomic.Int64
@@ -299,7 +301,7 @@ func TestRemovedUnderRuns(t *testing.T) {
 	c, db := threeNodes(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	ks, _ := load(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00100"), []byte("k00200"), []byte("k00300"), []byte("k00400")}}, 500)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00100"), []byte("k00200"), []byte("k00300"), []byte("k00400")}}, 500)
 	var ended, refused int
 	for round := range 4 {
 		info, err := db.RegisterFunction(ctx, "vrange", versionGuest(byte('1'+round)))
@@ -348,7 +350,7 @@ func TestNodeThatMissedIt(t *testing.T) {
 	registerVersions(t, db, 1, "vcall")
 	away := c.nodes()[0]
 	for _, n := range c.nodes() { // not the driver's node, because the test is not about elections
-		if _, err := n.driverHost.driver(); err != nil {
+		if _, err := n.driverHost.Driver(); err != nil {
 			away = n
 		}
 	}
@@ -386,7 +388,7 @@ func TestActivationOutlivesTheDriver(t *testing.T) {
 	var driver *Node
 	eventually(t, "a driver", func() bool {
 		for _, n := range c.nodes() {
-			if _, err := n.driverHost.driver(); err == nil {
+			if _, err := n.driverHost.Driver(); err == nil {
 				driver = n
 			}
 		}
@@ -405,7 +407,7 @@ func TestActivationOutlivesTheDriver(t *testing.T) {
 	all("1")
 	// Until there is another driver, a rollback may end with an unknown outcome.
 	eventually(t, "another driver", func() bool {
-		return slices.ContainsFunc(c.nodes(), func(n *Node) bool { _, err := n.driverHost.driver(); return err == nil })
+		return slices.ContainsFunc(c.nodes(), func(n *Node) bool { _, err := n.driverHost.Driver(); return err == nil })
 	})
 	now, before, err := on(t, c.nodes()[0]).RollbackFunction(ctx, "vcall")
 	require.NoError(t, err)
@@ -428,9 +430,9 @@ func TestCutOffNodeAsksFirst(t *testing.T) {
 	n := c.nodes()[0]
 	_, _, err := vcallAt(ctx, t, n, 0)
 	require.NoError(t, err)
-	clock := n.functions.lease.clock
+	clock := n.functions.Lease.Clock
 	var skipped atomic.Int64
-	n.functions.lease.clock = func() time.Duration { return clock() + time.Duration(skipped.Load()) }
+	n.functions.Lease.Clock = func() time.Duration { return clock() + time.Duration(skipped.Load()) }
 	skipped.Store(int64(time.Hour)) // the lease has run out, and answers to new heartbeats do not renew it
 	short, stop := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer stop()
@@ -454,7 +456,7 @@ func TestCompiledOnce(t *testing.T) {
 	n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "n")))
 	registerVersions(t, openClient(t, []*Node{n}), 1, "vcall")
 	files := func() (out []string) {
-		_ = filepath.WalkDir(n.dir.file(compiledDir), func(path string, d os.DirEntry, err error) error {
+		_ = filepath.WalkDir(n.dir.File(datadir.CompiledDir), func(path string, d os.DirEntry, err error) error {
 			require.NoError(t, err)
 			if info, err := d.Info(); err == nil && !d.IsDir() {
 				out = append(out, fmt.Sprint(path, " ", info.Size(), " ", info.ModTime()))
@@ -467,7 +469,7 @@ func TestCompiledOnce(t *testing.T) {
 	require.NotEmpty(t, before)
 	stopNode(t, n)
 	o, counting := testOptions(t, n.o.Data), &countingCompiler{}
-	o.watchCompiler = func(c compiler) compiler { counting.compiler = c; return counting }
+	o.watchCompiler = func(c functions.Compiler) functions.Compiler { counting.Compiler = c; return counting }
 	n = startNode(t, o)
 	db := openClient(t, []*Node{n})
 	var wg sync.WaitGroup
@@ -484,13 +486,13 @@ func TestCompiledOnce(t *testing.T) {
 }
 
 type countingCompiler struct {
-	compiler
+	functions.Compiler
 	asked atomic.Int64
 }
 
 func (c *countingCompiler) Compile(ctx context.Context, name string, module []byte) (udf.Runnable, error) {
 	c.asked.Add(1)
-	return c.compiler.Compile(ctx, name, module)
+	return c.Compiler.Compile(ctx, name, module)
 }
 
 // TestEvictedUnderCalls: if more functions are in use than are kept compiled, calls are slower, but none fails.
@@ -498,13 +500,11 @@ func TestEvictedUnderCalls(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "n")))
+	o := testOptions(t, filepath.Join(t.TempDir(), "n"))
+	o.maxCompiled = 1
+	n := startNode(t, o)
 	db := openClient(t, []*Node{n})
 	registerVersions(t, db, 4, "vcall", "vread")
-	n.functions.mu.Lock()
-	n.functions.limit = 1
-	n.functions.evict(1)
-	n.functions.mu.Unlock()
 	key := db.Keyspace("default").Key([]byte("k"))
 	var wg sync.WaitGroup
 	for v := 1; v <= 4; v++ {
@@ -520,39 +520,15 @@ func TestEvictedUnderCalls(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	n.functions.mu.Lock()
-	defer n.functions.mu.Unlock()
-	require.Len(t, n.functions.mu.compiled, 1)
-	require.LessOrEqual(t, len(n.functions.mu.versions), 1)
-}
-
-func TestModuleGC(t *testing.T) {
-	d, err := openDirectory(filepath.Join(t.TempDir(), "n"), version.Supported)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, d.close()) }()
-	f := &functions{fs: d.fs, dir: d.file(moduleDir)}
-	y := &moduleGC{functions: f, compiled: d.file(compiledDir), limit: 10}
-	code := filepath.Join(d.file(compiledDir), "wazero-1")
-	require.NoError(t, os.MkdirAll(code, 0o700))
-	for _, name := range []string{"a", "b"} {
-		require.NoError(t, os.WriteFile(filepath.Join(code, name), make([]byte, 10), 0o600))
-	}
-	for _, name := range []string{"aa.wasm", "bb.wasm", "other"} {
-		require.NoError(t, os.WriteFile(filepath.Join(f.dir, name), []byte("x"), 0o600))
-	}
-	y.collect([]*locuspb.FunctionInfo{{Hash: "bb"}}, func(tidy func()) { tidy() })
-	names, err := d.fs.List(f.dir)
-	require.NoError(t, err)
-	require.Equal(t, []string{"bb.wasm", "other"}, names)
-	names, err = d.fs.List(code)
-	require.NoError(t, err)
-	require.Len(t, names, 1, "what fits")
+	modules, versions := n.functions.CacheSize()
+	require.Equal(t, 1, modules)
+	require.LessOrEqual(t, versions, 1)
 }
 
 // TestEvaluateEvicted: if the sequencer does not find a function, the caller is asked to retry.
 func TestEvaluateEvicted(t *testing.T) {
 	d := newTestDispatcher(t, &fakeStore{})
-	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here", loads: d.loads}
+	e := functions.NewEvaluator(t.Context(), d.functions, d.loads, d.refetch)
 	_, err := e.Evaluate(&locuspb.CallRequest{Function: "gone", Version: 3, Key: grouped.Encode([]byte("a/n"))}, newMemTx())
 	var retry *api.RetryError
 	require.ErrorAs(t, err, &retry)

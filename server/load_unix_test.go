@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/server/internal/load"
 )
 
 // BenchmarkRequestCost measures the constants of cost.go: the CPU time of a process in which one node answers frames of 16
@@ -61,7 +62,7 @@ func measureCost(b *testing.B, value []byte, request func(key []byte) *locuspb.R
 			req := request(defaultLayout.Encode(fmt.Append(nil, sent%costRecords)))
 			req.Id, req.RangeId, req.BoundsEpoch = uint64(i), uint64(info.Descriptor.ID), info.Descriptor.Epoch.Bounds
 			if req.GetWrite() != nil {
-				req.Session = c.sess.begin()
+				req.Session = c.sess.Begin()
 			}
 			frame[i] = req
 		}
@@ -73,13 +74,13 @@ func measureCost(b *testing.B, value []byte, request func(key []byte) *locuspb.R
 				if resp.Error != nil {
 					b.Fatal(resp.Error)
 				}
-				modelled += costOf(frame[resp.Id], resp) + scanCost(resp.GetScan())
+				modelled += load.CostOf(frame[resp.Id], resp) + load.ScanCost(resp.GetScan())
 				answered++
 			}
 		}
 		for _, req := range frame {
 			if req.Session != nil {
-				c.sess.end(req.Session)
+				c.sess.End(req.Session)
 			}
 		}
 	}

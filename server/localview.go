@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -28,7 +29,7 @@ const driverWait = 2 * time.Second
 
 // orLocalView asks the driver, and if none answers in time, returns what this node knows.
 func orLocalView[T any](ctx context.Context, n *Node, driver func(context.Context) (T, error), known func(*locuspb.LocalView) T) (T, error) {
-	if forwarded(ctx) {
+	if heartbeat.Forwarded(ctx) {
 		return driver(ctx)
 	}
 	wait := driverWait
@@ -47,7 +48,7 @@ func orLocalView[T any](ctx context.Context, n *Node, driver func(context.Contex
 // localViewInfo says which node answers instead of the driver, and how old its information is.
 func (n *Node) localViewInfo() *locuspb.LocalView {
 	h := &locuspb.LocalView{StoreId: uint64(n.ident.StoreID)}
-	if since, ever := n.reporter.sinceAnswer(); ever {
+	if since, ever := n.reporter.SinceAnswer(); ever {
 		h.AgeMs = max(1, since.Milliseconds())
 	}
 	return h
@@ -78,7 +79,7 @@ func (n *Node) buildLocalView() localView {
 		info.Replicas, info.Leases, info.SinceHeartbeatMs, info.Unheard = 0, 0, 0, true
 	}
 	up := func(r topology.Replica) bool { return by[r.Store].GetState() == stateUp }
-	n.cmap.Learn(routesOf(n.store.Ranges()))
+	n.cmap.Learn(heartbeat.RoutesOf(n.store.Ranges()))
 	for _, p := range n.cmap.Tile(keys.Span{}) {
 		if p.Hole() {
 			v.holes++

@@ -34,7 +34,7 @@ func TestAnswersWithoutADriver(t *testing.T) {
 	_, err := client.locus(c.nodes()[0]).CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "flights"})
 	require.NoError(t, err)
 
-	require.NoError(t, c.nodes()[0].ensureJobKeyspace(ctx)) // a keyspace that users don't see
+	require.NoError(t, c.nodes()[0].jobs.EnsureJobKeyspace(ctx)) // a keyspace that users don't see
 
 	var last *Node
 	var dir string

@@ -15,6 +15,9 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/rangerun"
 )
 
 // locusService implements the RPCs for clients.
@@ -41,24 +44,24 @@ func (s *locusService) Run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 		err = api.ErrPermission
 	}
 	if err == nil {
-		err = checkSecret(api.SpanFromProto(req.Span))
+		err = rangerun.CheckSecret(api.SpanFromProto(req.Span))
 	}
 	if err == nil {
-		var r *reducer
+		var r *functions.Reducer
 		err = s.n.gateway.Run(ctx, req, func(ctx context.Context, version uint32) (_ gateway.Reducer, err error) {
-			if r, err = s.n.functions.reducer(ctx, req, version); err != nil {
+			if r, err = s.n.functions.Reducer(ctx, req, version); err != nil {
 				return nil, err
 			}
 			return r, nil
 		}, func(m *locuspb.RunResponse) error {
 			if m.Done { // a caller that has its result may read the counters at once
-				r.count(nil)
+				r.Count(nil)
 			}
 			return stream.Send(m)
 		})
 		if r != nil {
-			r.count(err)
-			r.f.release()
+			r.Count(err)
+			r.Function.Release()
 		}
 	}
 	if err == nil || ctx.Err() != nil {
@@ -74,13 +77,13 @@ func (s *locusService) Routes(ctx context.Context, req *locuspb.RoutesRequest) (
 		return nil, err
 	}
 	span := api.SpanFromProto(req.Span)
-	if req.Sizes && forwarded(ctx) { // sizedRoutes of another node asks
+	if req.Sizes && heartbeat.Forwarded(ctx) { // sizedRoutes of another node asks
 		return &locuspb.RoutesResponse{Routes: api.RoutesToProto(s.n.ledSizes(span))}, nil
 	}
-	s.n.cmap.Learn(routesOf(s.n.store.Ranges()))
+	s.n.cmap.Learn(heartbeat.RoutesOf(s.n.store.Ranges()))
 	routes := s.n.cmap.Routes(span, int(req.Limit))
 	if len(routes) == 0 {
-		s.n.reporter.refresh()
+		s.n.reporter.Refresh()
 	}
 	if req.Sizes {
 		routes = slices.DeleteFunc(s.n.sizedRoutes(ctx, span, int(req.Limit)), func(r api.Route) bool {
@@ -136,7 +139,7 @@ func (n *Node) createKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRe
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.CreateKeyspaceResponse, error) {
 			return locuspb.NewLocusClient(conn).CreateKeyspace(ctx, req)
 		})
-	n.reporter.refresh()
+	n.reporter.Refresh()
 	return resp, err
 }
 
@@ -182,7 +185,7 @@ func (s *locusService) DropKeyspace(ctx context.Context, req *locuspb.DropKeyspa
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DropKeyspaceResponse, error) {
 			return locuspb.NewLocusClient(conn).DropKeyspace(ctx, req)
 		})
-	s.n.reporter.refresh()
+	s.n.reporter.Refresh()
 	return resp, err
 }
 
@@ -198,7 +201,7 @@ func (s *locusService) RenameKeyspace(ctx context.Context, req *locuspb.RenameKe
 			resp, err := locuspb.NewLocusClient(conn).RenameKeyspace(ctx, req)
 			return resp, explainOlderDriver(ctx, conn, err, "can't rename keyspaces")
 		})
-	s.n.reporter.refresh()
+	s.n.reporter.Refresh()
 	return resp, err
 }
 
@@ -266,7 +269,7 @@ func (s *locusService) SplitRange(ctx context.Context, req *locuspb.SplitRangeRe
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.SplitRangeResponse, error) {
 			return locuspb.NewLocusClient(conn).SplitRange(ctx, req)
 		})
-	s.n.reporter.refresh()
+	s.n.reporter.Refresh()
 	return resp, err
 }
 
@@ -281,7 +284,7 @@ func (s *locusService) TransferRange(ctx context.Context, req *locuspb.TransferR
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.TransferRangeResponse, error) {
 			return locuspb.NewLocusClient(conn).TransferRange(ctx, req)
 		})
-	s.n.reporter.refresh()
+	s.n.reporter.Refresh()
 	return resp, err
 }
 

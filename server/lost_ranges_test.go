@@ -210,7 +210,10 @@ func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	var log lockedBuffer
-	c := startCluster(t, 4, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&log, testWriter{t}), nil)) })
+	c := startCluster(t, 4, func(o *Options) {
+		o.DeadAfter = 5 * time.Second
+		o.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&log, testWriter{t}), nil))
+	})
 	db := openClient(t, c.nodes())
 	ks, k := db.Keyspace("default"), []byte("k")
 	solo, store := c.loseKeyspace(ctx, db, func() {})

@@ -17,6 +17,6 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	testflag.Parallel(6)
+	testflag.Parallel(16)
 	os.Exit(m.Run())
 }

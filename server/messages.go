@@ -1,42 +1,20 @@
 package server
 
 import (
-	"bytes"
 	"context"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/udf"
-	"github.com/locuskv/locus/udf/host"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
-
-// Send implements host.Post: it adds a call to the messages of the one that runs on a store.
-func (e *evaluator) Send(from host.Store, keyspace string, key []byte, function string, codec udf.Codec, argument []byte) error {
-	s, ok := from.(raftstore.Sender)
-	if !ok {
-		return &api.InvalidArgumentError{Reason: "only a read-write function can send calls to other keys"}
-	}
-	if err := e.needRecords(); err != nil {
-		return err
-	}
-	ks, ok := e.cmap.Keyspace(keyspace)
-	if !ok {
-		return e.absences.of(keyspace)
-	}
-	l := message.Layout(ks)
-	if err := l.CheckUserKey(key); err != nil {
-		return err
-	}
-	return s.Send(&locuspb.Message{Key: l.Encode(key), Function: function, Argument: bytes.Clone(argument), Codec: uint32(codec)})
-}
 
 // carry implements raftstore.Options.Carry.
 func (n *Node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
 	if n.ownCalls.d.Load() == nil {
-		done(errorResponse(&api.RetryError{Reason: "the node is starting"}))
+		done(kvclient.ErrorResponse(&api.RetryError{Reason: "the node is starting"}))
 		return
 	}
 	go func() {
@@ -44,11 +22,11 @@ func (n *Node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
 			done(resp)
 			return
 		}
-		ctx, cancel := context.WithTimeout(n.background, writeTimeout)
+		ctx, cancel := context.WithTimeout(n.background, kvclient.WriteTimeout)
 		defer cancel()
-		resp, err := n.system.do(ctx, message.RoutingKey(req), req)
+		resp, err := n.system.Do(ctx, message.RoutingKey(req), req)
 		if err != nil {
-			resp = errorResponse(err)
+			resp = kvclient.ErrorResponse(err)
 		}
 		done(resp)
 	}()
@@ -73,10 +51,10 @@ func (n *Node) answerForLost(req *locuspb.Request) *locuspb.Response {
 // be called at all is an error of its message; if it only can't be called at present, the message and those behind it wait
 // (rules Q1 and Q3).
 func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locuspb.DeliverRequest, finish func(*locuspb.Response)) {
-	var held []function
+	var held []functions.Function
 	end := func(resp *locuspb.Response) {
 		for _, f := range held {
-			f.release()
+			f.Release()
 		}
 		finish(resp)
 	}
@@ -84,12 +62,12 @@ func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 	admitted := &locuspb.Request{RangeId: req.RangeId, Session: &locuspb.Session{}}
 	for i, x := range m.Messages {
 		call := &locuspb.CallRequest{Key: m.Key, Function: x.Function, Codec: locuspb.Codec(x.Codec)}
-		var f function
+		var f functions.Function
 		var err error
 		if len(x.Parts) == 0 {
 			f, _, err = d.admitCall(ctx, admitted, call, true)
 		} else if err = d.checkKeyspace(ctx, m.Key); err == nil {
-			err = d.diskAdmission.check(ids.RangeID(req.RangeId))
+			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
 		}
 		held = append(held, f)
 		code := api.CodeOf(err)
@@ -98,7 +76,7 @@ func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 			x.Version = call.Version
 		case code == api.CodeKeyspaceNotFound, message.Retryable(err), code == api.CodeDiskFull, ctx.Err() != nil:
 			if i == 0 {
-				end(errorResponse(err))
+				end(kvclient.ErrorResponse(err))
 				return
 			}
 			m.Messages = m.Messages[:i]

@@ -11,6 +11,9 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/split"
+	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/server/transport"
 )
@@ -25,8 +28,8 @@ type sample struct {
 	replicas      int
 	leases        int
 	leaderless    int
-	splitter      splitterStats
-	disk          diskState
+	splitter      split.Stats
+	disk          datadir.DiskState
 	diskRefusals  uint64
 	sessions      float64 // how full the fullest session table is, from 0 to 1
 	requests      uint64
@@ -45,8 +48,7 @@ type sample struct {
 	held, driverHeld heldStats
 	// cluster is what the driver knows of the cluster, if it runs here and the nodes have reported to it.
 	cluster *locuspb.StatusResponse
-	// These are the jobs.Counts of the jobs whose records lie here.
-	jobs, stuck, notReading int64
+	jobs    jobs.Counts // of the jobs that this node coordinates
 	// taskWaiters are the requests that are parked here.
 	taskWaiters int
 	watchers    int           // requests for changes that are parked here
@@ -86,12 +88,12 @@ func heldBy(d *placement.Driver, now hlc.Timestamp) (h heldStats) {
 func takeSample(n *Node) *sample {
 	s := &sample{
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
-		splitter: n.reporter.splitter.stats(), disk: *n.disk.state.Load(), diskRefusals: n.dispatcher.diskAdmission.refused.Load(), requests: n.loads.requests(),
-		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.worker.Stats(),
-		working: len(n.runner.slots), expires: n.creds.own.expires(), lifetime: n.creds.own.lifetime(), authority: n.creds.own.authorityExpires(),
-		refusesFiles: n.creds.own.refusesFiles(),
-		jobs:         n.jobs.unfinished.Load(), stuck: n.jobs.stuck.Load(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
-		lag: n.jobs.worker.lags.longest(n.clock.Wall()), notReading: n.jobs.notReading.Load(), checks: n.checks.info(),
+		splitter: n.splitter.Stats(), disk: *n.disk.State(), diskRefusals: n.dispatcher.diskAdmission.Refused.Load(), requests: n.loads.Requests(),
+		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.Worker.Stats(),
+		working: n.runner.Working(), expires: n.creds.own.Expires(), lifetime: n.creds.own.Lifetime(), authority: n.creds.own.CAExpires(),
+		refusesFiles: n.creds.own.ReloadFailed(),
+		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
+		lag: n.jobs.Lag(), checks: n.checks.info(),
 		old: n.oldTransactions.Load(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
 	}
 	for _, r := range n.store.Ranges() {
@@ -106,7 +108,7 @@ func takeSample(n *Node) *sample {
 		}
 	}
 	s.held.count, s.held.age = n.store.Held()
-	if d, err := n.driverHost.driver(); err == nil {
+	if d, err := n.driverHost.Driver(); err == nil {
 		s.driver, s.driverHeld = true, heldBy(d, n.clock.Wall())
 		if d.CheckNodesReported() == nil {
 			s.cluster, _ = d.Status() // nil if the driver has just lost its term
@@ -120,7 +122,7 @@ const (
 	gauge   = prometheus.GaugeValue
 )
 
-func flag(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}
@@ -187,8 +189,8 @@ var metricTable = []struct {
 	{"locus_run_parts_total", "Parts of ranges that were done for runs that this node was the gateway of.", counter, func(s *sample) float64 { return float64(s.runs.Parts) }},
 	{"locus_run_parts_failed_total", "Requests for parts that failed; they were sent again, or ended the run.", counter, func(s *sample) float64 { return float64(s.runs.Failed) }},
 	{"locus_run_parts_working", "Parts of ranges that functions are running on here.", gauge, func(s *sample) float64 { return float64(s.working) }},
-	{"locus_range_measures_total", "Ranges led here that were measured because their counted size was above --range-max-bytes.", counter, func(s *sample) float64 { return float64(s.splitter.measures) }},
-	{"locus_ranges_indivisible", "Ranges led here that are above --range-max-bytes and hold a single group, which is never split.", gauge, func(s *sample) float64 { return float64(s.splitter.indivisible) }},
+	{"locus_range_measures_total", "Ranges led here that were measured because their counted size was above --range-max-bytes.", counter, func(s *sample) float64 { return float64(s.splitter.Measures) }},
+	{"locus_ranges_indivisible", "Ranges led here that are above --range-max-bytes and hold a single group, which is never split.", gauge, func(s *sample) float64 { return float64(s.splitter.Indivisible) }},
 	{"locus_checkpoints_total", "Checkpoints taken.", counter, func(s *sample) float64 { return float64(s.store.Checkpoints) }},
 	{"locus_snapshots_sent_total", "Snapshots that the store began to send.", counter, func(s *sample) float64 { return float64(s.store.SnapshotsSent) }},
 	{"locus_snapshots_applied_total", "Snapshots applied here.", counter, func(s *sample) float64 { return float64(s.store.SnapshotsApplied) }},
@@ -202,27 +204,27 @@ var metricTable = []struct {
 	{"locus_ranges_unclear", "Ranges led here whose replicas differ without a majority that agrees.", gauge, func(s *sample) float64 { return float64(len(s.checks.Unclear)) }},
 	{"locus_range_check_age_seconds", "The longest time for which the replicas of a range led here have not been compared with a verdict; ranges with one voter don't count.", gauge, func(s *sample) float64 { return float64(s.checks.OldestMs) / 1000 }},
 	{"locus_engine_bytes", "Bytes of the engine's files, about.", gauge, func(s *sample) float64 { return float64(s.engineBytes) }},
-	{"locus_disk_available_bytes", "Bytes that are free for the store.", gauge, func(s *sample) float64 { return float64(s.disk.available) }},
-	{"locus_disk_min_free_bytes", "Bytes that must stay free (see --min-free-bytes).", gauge, func(s *sample) float64 { return float64(s.disk.limit) }},
-	{"locus_disk_nearly_full", "1 if fewer bytes are free than must be: ranges with a replica here take no puts.", gauge, func(s *sample) float64 { return flag(s.disk.nearlyFull) }},
+	{"locus_disk_available_bytes", "Bytes that are free for the store.", gauge, func(s *sample) float64 { return float64(s.disk.Available) }},
+	{"locus_disk_min_free_bytes", "Bytes that must stay free (see --min-free-bytes).", gauge, func(s *sample) float64 { return float64(s.disk.Limit) }},
+	{"locus_disk_nearly_full", "1 if fewer bytes are free than must be: ranges with a replica here take no puts.", gauge, func(s *sample) float64 { return boolValue(s.disk.NearlyFull) }},
 	{"locus_disk_full_refusals_total", "Puts and calls refused here because a disk is nearly full, this store's or another replica's.", counter, func(s *sample) float64 { return float64(s.diskRefusals) }},
 	{"locus_session_table_fullest", "How full the fullest session table of the ranges led here is, from 0 to 1, or its half for commands with request ids or long timeouts: a full one refuses them.", gauge, func(s *sample) float64 { return s.sessions }},
 	{"locus_session_refusals_total", "Commands refused here because the session table of their range was full.", counter, func(s *sample) float64 { return float64(s.store.SessionRefusals) }},
 	{"locus_holds", "Timestamps that this store keeps readable beyond the retention window; a younger one counts only if it is held longer than all older ones.", gauge, func(s *sample) float64 { return float64(s.held.count) }},
 	{"locus_oldest_hold_age_seconds", "Age of the oldest timestamp that this store keeps beyond the retention window: what was overwritten since takes room; 0: none.", gauge, func(s *sample) float64 { return s.held.age.Seconds() }},
 	{"locus_log_bytes", "Bytes of the Raft log's segments.", gauge, func(s *sample) float64 { return float64(s.logBytes) }},
-	{"locus_jobs", "Jobs that have not ended, on the nodes that coordinate them.", gauge, func(s *sample) float64 { return float64(s.jobs) }},
-	{"locus_jobs_stuck", "Jobs of these that an error has paused (locus job list).", gauge, func(s *sample) float64 { return float64(s.stuck) }},
-	{"locus_triggers_paused", "Triggers, window jobs and sinks that are paused, on the nodes that coordinate them; they lose changes after an hour.", gauge, func(s *sample) float64 { return float64(s.notReading) }},
+	{"locus_jobs", "Jobs that have not ended, on the nodes that coordinate them.", gauge, func(s *sample) float64 { return float64(s.jobs.Unfinished) }},
+	{"locus_jobs_stuck", "Jobs of these that an error has paused (locus job list).", gauge, func(s *sample) float64 { return float64(s.jobs.Stuck) }},
+	{"locus_triggers_paused", "Triggers, window jobs and sinks that are paused, on the nodes that coordinate them; they lose changes after an hour.", gauge, func(s *sample) float64 { return float64(s.jobs.NotReading) }},
 	{"locus_tasks_dead", "Tasks that have failed too often, in the ranges that this node leads (locus task list --dead).", gauge, func(s *sample) float64 { return float64(s.deadTasks) }},
 	{"locus_trigger_lag_seconds", "Age of the oldest change that a running trigger or window job is handling in the ranges that are led here; locus job list names the job.", gauge, func(s *sample) float64 { return s.lag.Seconds() }},
 	{"locus_task_waiters", "Requests that are parked here until their task has run; beyond 16,384, or 4,096 of one stream, clients ask every second.", gauge, func(s *sample) float64 { return float64(s.taskWaiters) }},
-	{"locus_ready", "1 if the node takes part in its cluster (see /readyz).", gauge, func(s *sample) float64 { return flag(s.ready) }},
+	{"locus_ready", "1 if the node takes part in its cluster (see /readyz).", gauge, func(s *sample) float64 { return boolValue(s.ready) }},
 	{"locus_tls_certificate_expires_timestamp_seconds", "When the node's certificate expires, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.expires) }},
 	{"locus_tls_certificate_lifetime_seconds", "Time from the beginning of the node's certificate to its end; 0 without TLS.", gauge, func(s *sample) float64 { return s.lifetime.Seconds() }},
 	{"locus_tls_authority_expires_timestamp_seconds", "When the authority expires that signed the node's certificate, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.authority) }},
-	{"locus_tls_files_refused", "1 if the files of the node's certificate have changed and can't be used, so that it goes on with the old ones.", gauge, func(s *sample) float64 { return flag(s.refusesFiles) }},
-	{"locus_driver", "1 if the placement driver runs here.", gauge, func(s *sample) float64 { return flag(s.driver) }},
+	{"locus_tls_files_refused", "1 if the files of the node's certificate have changed and can't be used, so that it goes on with the old ones.", gauge, func(s *sample) float64 { return boolValue(s.refusesFiles) }},
+	{"locus_driver", "1 if the placement driver runs here.", gauge, func(s *sample) float64 { return boolValue(s.driver) }},
 	{"locus_driver_nodes_silent", "Nodes that have sent no heartbeat for a while, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetDeadNodes() + s.cluster.GetSuspectNodes()) }},
 	{"locus_driver_ranges", "Ranges of the cluster, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetRanges()) }},
 	{"locus_driver_ranges_unavailable", "Ranges of the cluster that have no leaseholder, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetUnavailable()) }},
@@ -241,6 +243,6 @@ var metricTable = []struct {
 	{"locus_transport_snapshots_in_transit", "Snapshots being sent.", gauge, func(s *sample) float64 { return float64(s.transport.SnapshotsInTransit) }},
 	{"locus_timestamps_ahead_seconds", "How far this node's timestamps are ahead of its wall clock; 0 unless that is more than twice the maximum offset.", gauge, func(s *sample) float64 { return s.ahead.Seconds() }},
 	{"locus_clock_offset_seconds", "How far this store's wall clock is ahead of the median of the stores it hears.", gauge, func(s *sample) float64 { return s.clock.Ahead.Seconds() }},
-	{"locus_clock_off", "1 if this store's wall clock is too far from the others', or confirmed by no other store: it leads no range and proposes nothing.", gauge, func(s *sample) float64 { return flag(s.clock.Off) }},
+	{"locus_clock_off", "1 if this store's wall clock is too far from the others', or confirmed by no other store: it leads no range and proposes nothing.", gauge, func(s *sample) float64 { return boolValue(s.clock.Off) }},
 	{"locus_clock_refusals_total", "Frames whose sender's clock was too far ahead, so that this store's clock did not follow it.", counter, func(s *sample) float64 { return float64(s.clockRefusals) }},
 }

@@ -30,6 +30,14 @@ import (
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
+	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/jobhost"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/server/transport"
 	"github.com/locuskv/locus/server/web"
@@ -44,41 +52,41 @@ type Node struct {
 	httpAddress string
 	started     time.Time
 
-	dir  *directory
+	dir  *datadir.Dir
 	gate version.Gate
 	// versionFailure is the last error of hearVersion, which alone uses it.
 	versionFailure string
-	disk           *disk
-	loads          *loads
+	disk           *datadir.Disk
+	loads          *load.Tracker
 	engine         *engine.Badger
 	raftLog        raftlog.Log
 	clock          *hlc.Clock
 	cmap           *clustermap.Map
 	dial           []grpc.DialOption // to other nodes, as a node of the cluster
 	pool           *rpc.Pool
-	peers          *peers
+	peers          *kvclient.Peers
 	executor       *raftstore.Pool
 	raft           *transport.Transport
 	receiver       *transport.Receiver
 	store          *raftstore.Store
 
-	session    *session
-	system     *system
-	functions  *functions
-	preparer   *preparer
-	moduleGC   *moduleGC
-	catalog    *catalog
+	splitter   *split.Splitter
+	system     *kvclient.Client
+	functions  *functions.Manager
+	preparer   *functions.Preparer
+	moduleGC   *functions.ModuleGC
+	catalog    *functions.Catalog
 	dispatcher *dispatcher
 	ownCalls   ownCalls
-	runner     *rangeRunner
+	runner     *rangerun.Runner
 	gateway    *gateway.Gateway
-	pipelines  *pipelines
-	runKeys    *runKeys
-	finder     *finder
-	driverHost *driverHost
-	reporter   *reporter
+	pipelines  *jobhost.Pipelines
+	runKeys    *rangerun.Keyring
+	finder     *heartbeat.Finder
+	driverHost *heartbeat.DriverHost
+	reporter   *heartbeat.Reporter
 	drain      drainState
-	jobs       *jobHost
+	jobs       *jobhost.Host
 	checks     *checks
 	// oldTransactions is what findOldTransactions has found last; nil: none.
 	oldTransactions atomic.Pointer[locuspb.OldTransactions]
@@ -266,7 +274,7 @@ func bindCause(err error) error {
 func (n *Node) openStore(context.Context) error {
 	s, err := raftstore.Open(n.storeOptions())
 	if corrupt := (*raftstore.CorruptStoreError)(nil); errors.As(err, &corrupt) {
-		return &DirectoryError{Path: n.dir.path, Cause: fmt.Errorf("its files contradict each other, as in a copy that was made while the node was running: "+
+		return &DirectoryError{Path: n.dir.Path, Cause: fmt.Errorf("its files contradict each other, as in a copy that was made while the node was running: "+
 			"start with an empty directory and --join, and the cluster copies the data back (%w)", err)}
 	}
 	if err != nil {
@@ -274,15 +282,13 @@ func (n *Node) openStore(context.Context) error {
 	}
 	n.store, n.checks = s, newChecks(n, s)
 	n.connectStore(s)
-	n.jobs = newJobHost(n, s)
-	n.jobsReady.Store(true)
 	return nil
 }
 
 // serve starts to accept gRPC requests.
 func (n *Node) serve(context.Context) error {
 	if n.creds.own != nil {
-		for _, fault := range n.creds.own.files.Faults() {
+		for _, fault := range n.creds.own.Files.Faults() {
 			n.log.Warn("this node's certificate", "file", n.o.TLS.Cert, "fault", fault)
 		}
 	}
@@ -318,8 +324,8 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.tick(ticks) })
 	prober := &storeProber{options: n.dial, stores: n.silentStores, spawn: n.wg.Go, ctx: n.background, log: n.log}
 	n.wg.Go(func() {
-		n.driverHost.run(n.background, func() {
-			n.reporter.checkChanges()
+		n.driverHost.Run(n.background, func() {
+			n.reporter.CheckChanges()
 			prober.tick()
 			if !n.led.Load() {
 				some, lost := n.leaders()
@@ -327,20 +333,20 @@ func (n *Node) startLoops(context.Context) error {
 			}
 		})
 	})
-	n.wg.Go(func() { n.reporter.run(n.background) })
-	n.wg.Go(func() { n.askForHeartbeats(n.background, n.driverHost.awaited) })
+	n.wg.Go(func() { n.reporter.Run(n.background) })
+	n.wg.Go(func() { n.askForHeartbeats(n.background, n.driverHost.Awaited) })
 	n.wg.Go(func() { n.drainWhenAsked(n.background) })
-	n.wg.Go(func() { n.runKeys.run(n.background) })
+	n.wg.Go(func() { n.runKeys.Run(n.background) })
 	if n.creds.own != nil {
-		n.wg.Go(func() { n.creds.own.watch(n.background, n.log) })
+		n.wg.Go(func() { n.creds.own.Watch(n.background, n.log) })
 	}
-	n.wg.Go(func() { n.preparer.run(n.background) })
-	n.wg.Go(func() { n.jobs.run(n.background) })
-	n.wg.Go(func() { n.pipelines.run(n.background) })
+	n.wg.Go(func() { n.preparer.Run(n.background) })
+	n.wg.Go(func() { n.jobs.Run(n.background) })
+	n.wg.Go(func() { n.pipelines.Run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
-	n.wg.Go(n.system.courier.wait)
+	n.wg.Go(n.system.Wait)
 	n.wg.Go(func() { n.findOldTransactions(n.background) })
-	n.wg.Go(func() { n.disk.run(n.background, n.reporter.refresh) })
+	n.wg.Go(func() { n.disk.Run(n.background, n.reporter.Refresh) })
 	return nil
 }
 

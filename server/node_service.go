@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -45,7 +46,7 @@ func (s *nodeService) Join(ctx context.Context, req *locuspb.JoinRequest) (*locu
 	if err := s.n.admitGossip(req); err != nil {
 		return nil, err
 	}
-	member := s.n.isMember(req) && !forwarded(ctx)
+	member := s.n.isMember(req) && !heartbeat.Forwarded(ctx)
 	if member {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, joinTimeout/4)
@@ -106,7 +107,7 @@ func (s *nodeService) Heartbeat(ctx context.Context, req *locuspb.HeartbeatReque
 	if err := s.n.clock.Update(hlc.Timestamp(req.Clock)); err != nil {
 		return nil, err
 	}
-	resp, err := s.n.driverHost.heartbeat(ctx, req)
+	resp, err := s.n.driverHost.Heartbeat(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -115,12 +116,12 @@ func (s *nodeService) Heartbeat(ctx context.Context, req *locuspb.HeartbeatReque
 }
 
 func (s *nodeService) AskForHeartbeat(context.Context, *locuspb.AskForHeartbeatRequest) (*locuspb.AskForHeartbeatResponse, error) {
-	s.n.reporter.refresh()
+	s.n.reporter.Refresh()
 	return &locuspb.AskForHeartbeatResponse{}, nil
 }
 
 func (s *nodeService) RunRange(ctx context.Context, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
-	return s.n.runner.run(ctx, req), nil
+	return s.n.runner.Run(ctx, req), nil
 }
 
 func (s *nodeService) AllocateIDs(ctx context.Context, req *locuspb.AllocateIDsRequest) (*locuspb.AllocateIDsResponse, error) {
@@ -139,14 +140,14 @@ func (s *nodeService) AllocateIDs(ctx context.Context, req *locuspb.AllocateIDsR
 // would do so for ever.
 func driverCall[T any](ctx context.Context, n *Node, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
 	here := func(ctx context.Context) (T, error) {
-		d, err := n.driverHost.driver()
+		d, err := n.driverHost.Driver()
 		if err != nil {
 			var zero T
 			return zero, err
 		}
 		return local(ctx, d)
 	}
-	if forwarded(ctx) {
+	if heartbeat.Forwarded(ctx) {
 		return here(ctx)
 	}
 	if _, ok := ctx.Deadline(); !ok {
@@ -154,8 +155,8 @@ func driverCall[T any](ctx context.Context, n *Node, local func(context.Context,
 		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
 		defer cancel()
 	}
-	return untilDriver(ctx, func(ctx context.Context) (T, error) {
-		return askDriver(ctx, n.finder, rpc.Control, here, remote)
+	return heartbeat.UntilDriver(ctx, func(ctx context.Context) (T, error) {
+		return heartbeat.AskDriver(ctx, n.finder, rpc.Control, here, remote)
 	})
 }
 
@@ -166,7 +167,7 @@ func driverCall[T any](ctx context.Context, n *Node, local func(context.Context,
 func currentDriverCall[T any](ctx context.Context, n *Node, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
 	return driverCall(ctx, n,
 		func(ctx context.Context, d *placement.Driver) (T, error) {
-			if err := n.driverHost.confirmDriver(ctx, d); err != nil {
+			if err := n.driverHost.ConfirmDriver(ctx, d); err != nil {
 				var zero T
 				return zero, err
 			}

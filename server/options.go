@@ -21,6 +21,9 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/checker"
+	"github.com/locuskv/locus/server/internal/certs"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/load"
 	"github.com/locuskv/locus/server/internal/memory"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/udf"
@@ -41,7 +44,7 @@ const (
 	// DefaultMaxRangeBytes is the default of Options.MaxRangeBytes.
 	DefaultMaxRangeBytes = 96 << 20
 	// DefaultMaxRangeRequests is the default of Options.MaxRangeRequests.
-	DefaultMaxRangeRequests = 2500
+	DefaultMaxRangeRequests = load.DefaultMaxRequests
 
 	gossipOffset    = 10000
 	httpOffset      = 20000
@@ -150,7 +153,7 @@ type Options struct {
 	// node has more requests than the average of all. So is one that needs a quarter of a core, or more in proportion if
 	// this limit is raised. Default 2,500.
 	MaxRangeRequests uint64
-	// loadSampling and loadMinBusy stand in for the constants in tests.
+	// load.DefaultSampling and load.DefaultMinBusy stand in for the constants in tests.
 	loadSampling uint32
 	loadMinBusy  time.Duration
 	// retention, unreadKept and checkpointTicks stand in for the store's defaults in tests.
@@ -163,7 +166,9 @@ type Options struct {
 	supports     version.Number
 	watchVersion func(step string)
 	// watchCompiler wraps the compiler in tests; may be nil.
-	watchCompiler func(compiler) compiler
+	watchCompiler func(functions.Compiler) functions.Compiler
+	// maxCompiled replaces the default size of the module cache.
+	maxCompiled int
 	// Memory is the budget, in bytes, from which the node sizes its caches and queues. It does not include the page cache.
 	// The three options that follow override their parts. Default: half of the container's memory limit, or else a quarter
 	// of the machine's memory; at least 768 MiB. See also HeapLimit.
@@ -227,7 +232,7 @@ func (o Options) withDefaults() Options {
 		{&o.CheckPeriod, DefaultCheckPeriod},
 		{&o.TickInterval, 100 * time.Millisecond},
 		{&o.HeartbeatInterval, time.Second},
-		{&o.loadMinBusy, loadMinBusy},
+		{&o.loadMinBusy, load.DefaultMinBusy},
 	}
 	for _, d := range durations {
 		if *d.p == 0 {
@@ -250,7 +255,7 @@ func (o Options) withDefaults() Options {
 		o.MaxRangeRequests = DefaultMaxRangeRequests
 	}
 	if o.loadSampling == 0 {
-		o.loadSampling = loadSampling
+		o.loadSampling = load.DefaultSampling
 	}
 	if o.MemTableBytes == 0 {
 		o.MemTableBytes = 64 << 20
@@ -416,18 +421,23 @@ func (o Options) advertiseAddress(port string) string {
 // peerCredentials are the server's and the client's side of mutual TLS, or of connections without TLS.
 type peerCredentials struct {
 	server, client credentials.TransportCredentials
-	own            *certificate // nil without TLS
+	own            *certs.Certificate // nil without TLS
 }
 
 func (o Options) credentials() (peerCredentials, error) {
 	if o.Insecure {
 		return peerCredentials{server: insecure.NewCredentials(), client: insecure.NewCredentials()}, nil
 	}
-	own, err := o.openCertificate()
+	own, err := certs.Open(tlsfiles.Paths(o.TLS), o.host(), o.TLSNodeName, o.Logger)
+	if bad, ok := errors.AsType[*tlsfiles.Error](err); ok {
+		err = &OptionError{Option: bad.Flag, Reason: bad.Reason}
+	} else if bad, ok := errors.AsType[*certs.NameError](err); ok {
+		err = &OptionError{Option: "--tls-node-name", Reason: bad.Reason}
+	}
 	if err != nil {
 		return peerCredentials{}, err
 	}
-	return peerCredentials{own: own, server: tlsfiles.Credentials(own.toCallers), client: tlsfiles.Credentials(own.toNodes)}, nil
+	return peerCredentials{own: own, server: tlsfiles.Credentials(own.ServerConfig), client: tlsfiles.Credentials(own.ClientConfig)}, nil
 }
 
 // host returns the name or the IP address by which others call this node.

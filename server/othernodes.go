@@ -20,7 +20,7 @@ func (n *Node) eachOtherNode(f func(grpc.ClientConnInterface)) {
 			continue
 		}
 		wg.Go(func() {
-			if conn, err := n.peers.connect(store); err == nil { // otherwise it is dead, or its address is not known
+			if conn, err := n.peers.Connect(store); err == nil { // otherwise it is dead, or its address is not known
 				f(conn)
 			}
 		})
@@ -40,7 +40,7 @@ func (n *Node) askForHeartbeats(ctx context.Context, awaited <-chan struct{}) {
 			return
 		case <-awaited:
 		}
-		n.reporter.refresh()
+		n.reporter.Refresh()
 		round, cancel := context.WithTimeout(ctx, askHeartbeatsWait)
 		n.eachOtherNode(func(conn grpc.ClientConnInterface) {
 			// A node that misses this, or whose release does not know it, sends its heartbeat at the usual time.

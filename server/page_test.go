@@ -21,6 +21,7 @@ import (
 // TestPageOfManyRanges: the state of a cluster with 10,000 ranges is soon there and small. The ranges are in the node's
 // map alone; all else is as in a real cluster.
 func TestPageOfManyRanges(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, testOptions(t, t.TempDir()))
 	eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
 	n.cmap.Learn(manyRoutes())

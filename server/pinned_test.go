@@ -1,11 +1,13 @@
 package server
 
 import (
+	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -22,19 +24,22 @@ func (c *closing) Close() { c.closed = true }
 func TestPinnedUntilTheAnswer(t *testing.T) {
 	s := &fakeStore{}
 	d := newTestDispatcher(t, s)
-	native, _ := d.functions.native.Lookup("count")
+	native, _ := d.functions.Native.Lookup("count")
 	r := &closing{Runnable: native}
-	info := &locuspb.FunctionInfo{Name: "guest", Version: 3, Hash: "h", Active: true}
+	info := &locuspb.FunctionInfo{Name: "guest", Version: 3, Hash: functions.HashOf(versionGuest('1')), Active: true}
 	d.cmap.Apply(&locuspb.HeartbeatResponse{MapVersion: 2, Functions: []*locuspb.FunctionInfo{info}})
-	d.functions.keep(info, r, d.functions.nextUse())
-	e := &evaluator{functions: d.functions, cmap: d.cmap, node: "here", loads: d.loads}
+	d.functions.Compiler, d.functions.Limit = namedCompiler{"guest": r, "other": native}, 1
+	compile := func(name string) {
+		_, err := d.functions.Inspect(t.Context(), name, versionGuest('1'), nil)
+		require.NoError(t, err)
+	}
+	compile("guest")
+	e := functions.NewEvaluator(t.Context(), d.functions, d.loads, d.refetch)
 	evaluated := 0
 	s.do = func(req *locuspb.Request, done func(*locuspb.Response)) {
 		evaluated++
 		d.cmap.Apply(&locuspb.HeartbeatResponse{MapVersion: 3})
-		d.functions.mu.Lock()
-		d.functions.evict(0)
-		d.functions.mu.Unlock()
+		compile("other") // evicts the guest
 		require.False(t, r.closed, "the call still needs it")
 		call, err := e.Evaluate(req.GetCall(), newMemTx())
 		require.NoError(t, err)
@@ -47,6 +52,15 @@ func TestPinnedUntilTheAnswer(t *testing.T) {
 	require.Equal(t, uint32(3), resp.GetCall().Version)
 	require.Equal(t, 1, evaluated)
 	require.True(t, r.closed, "no further call can use it")
-	_, ok := d.functions.pinned("guest", 3)
+	_, ok := d.functions.Pinned("guest", 3)
 	require.False(t, ok)
 }
+
+// namedCompiler returns a function by its name, whatever the module is.
+type namedCompiler map[string]udf.Runnable
+
+func (c namedCompiler) Compile(_ context.Context, name string, _ []byte) (udf.Runnable, error) {
+	return c[name], nil
+}
+
+func (namedCompiler) Close() error { return nil }

@@ -20,6 +20,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/jobhost"
+	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -204,12 +206,12 @@ func TestPipelinesOnOneNode(t *testing.T) {
 
 	t.Run("records of the cluster itself", func(t *testing.T) {
 		succeeded(t)(db.QueryInto(ctx, text.All(), client.Query{}, target, "copy/{key}"))
-		own, err := jobRecords{n}.layout()
+		own, err := n.jobs.Records.Layout()
 		require.NoError(t, err)
-		for _, span := range []keys.Span{keys.KeyspaceSpan(systemKeyspace), own.All()} {
+		for _, span := range []keys.Span{keys.KeyspaceSpan(kvclient.SystemKeyspace), own.All()} {
 			secret, plain := &locuspb.Source{Span: api.SpanToProto(span)}, &locuspb.Source{Span: api.SpanToProto(defaultLayout.All())}
 			for _, def := range []*locuspb.Pipeline{{Source: secret}, {Source: plain, Joins: []*locuspb.Join{{Source: secret, As: "s", On: "key == s.key"}}}} {
-				require.ErrorIs(t, n.pipelines.queryRows(ctx, &locuspb.QueryRowsRequest{Pipeline: def}, nil), api.ErrPermission)
+				require.ErrorIs(t, n.pipelines.QueryRows(ctx, &locuspb.QueryRowsRequest{Pipeline: def}, nil), api.ErrPermission)
 			}
 			work := &locuspb.JobWork{Span: plain.Span}
 			api.SetJobOptions(work, &locuspb.JobOptions{Pipeline: &locuspb.Pipeline{Source: plain, Into: uint32(own.ID), IntoKey: "{key}"}})
@@ -231,7 +233,7 @@ func TestPipelinesOnOneNode(t *testing.T) {
 	})
 
 	t.Run("a summary that does not fit into the job's record", func(t *testing.T) {
-		q := client.Query{Where: "n == 0", Select: []string{"n as " + strings.Repeat("a", maxJobWork-100)}}
+		q := client.Query{Where: "n == 0", Select: []string{"n as " + strings.Repeat("a", jobhost.MaxJobWork-100)}}
 		require.EqualValues(t, 1, succeeded(t)(db.QueryInto(ctx, numbers.All(), q, target, "long")).Visited)
 	})
 
@@ -240,9 +242,9 @@ func TestPipelinesOnOneNode(t *testing.T) {
 		require.NoError(t, err)
 		awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
 		require.NoError(t, db.DropKeyspace(ctx, "gone"))
-		record, _, err := jobRecords{n}.job(ctx, job.ID())
+		record, _, err := n.jobs.Records.Job(ctx, job.ID())
 		require.NoError(t, err)
-		next, err := jobCluster{jobRecords{n}}.Pipeline(record)
+		next, err := n.jobs.Cluster().Pipeline(record)
 		require.NoError(t, err)
 		defer next.Close()
 		_, err = next.Make(ctx, 0)
@@ -255,7 +257,7 @@ func TestPipelinesOnOneNode(t *testing.T) {
 		require.NoError(t, err)
 		awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
 		require.NoError(t, job.Pause(ctx))
-		n.pipelines.worker.Expire(time.Now())
+		n.pipelines.Worker.Expire(time.Now())
 		require.NoError(t, job.Resume(ctx))
 		require.ErrorContains(t, job.Wait(ctx), "other keys the second time")
 	})
@@ -302,7 +304,7 @@ func TestH6RowsAreWrittenOnce(t *testing.T) {
 	}
 	succeeded(t)(db.DeleteSpan(ctx, numbers.All()))
 	for dir, n := range c.by {
-		if n.pipelines.worker.Stats().Memory > 0 {
+		if n.pipelines.Worker.Stats().Memory > 0 {
 			crash(t, n)
 			c.set(dir, nil)
 			break
@@ -331,7 +333,7 @@ func TestH5AJobHoldsItsTimestamp(t *testing.T) {
 	status := awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
 	require.NoError(t, job.Pause(ctx))
 	eventually(t, "the hold", func() bool { return takeSample(n).driverHeld.count == 1 })
-	records, err := n.system.scan(ctx, keys.KeyspaceSpan(systemKeyspace))
+	records, err := n.system.Scan(ctx, keys.KeyspaceSpan(kvclient.SystemKeyspace))
 	require.NoError(t, err)
 	at := slices.IndexFunc(records, func(r placement.Record) bool { return bytes.Contains(r.Value, []byte("job "+job.ID())) })
 	require.GreaterOrEqual(t, at, 0)
@@ -370,7 +372,7 @@ func TestQueryRowsGoesOnWithAnotherNode(t *testing.T) {
 	got, err := rowsOf(ctx, db, numbers.All(), client.Query{Map: "wait", Aggregates: []string{"sum(int(value))"}}, client.OnSummary(func(*client.QueryResult) {
 		begun++
 		for dir, n := range c.by {
-			if n.pipelines.streams.Load() > 0 {
+			if n.pipelines.Streams.Load() > 0 {
 				crash(t, n)
 				c.set(dir, nil)
 			}

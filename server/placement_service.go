@@ -1,13 +1,18 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 )
 
 // The RPCs with which people change nodes and the rules of keyspaces, and ask why replicas are where they are. The placement
@@ -41,7 +46,7 @@ func (s *locusService) NodeStatus(ctx context.Context, req *locuspb.NodeStatusRe
 }
 
 func (s *locusService) AlterKeyspace(ctx context.Context, req *locuspb.AlterKeyspaceRequest) (*locuspb.AlterKeyspaceResponse, error) {
-	defer s.n.reporter.refresh()
+	defer s.n.reporter.Refresh()
 	return driverRPC(ctx, s.n, req, "can't alter keyspaces", locuspb.LocusClient.AlterKeyspace,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.AlterKeyspaceResponse, error) {
 			k, err := placement.Await(ctx, func(done func(*locuspb.Keyspace, error)) { d.AlterKeyspace(req, done) })
@@ -54,7 +59,7 @@ func (s *locusService) ExplainRange(ctx context.Context, req *locuspb.ExplainRan
 		func(_ context.Context, d *placement.Driver) (*locuspb.ExplainRangeResponse, error) {
 			return d.ExplainRange(ids.RangeID(req.RangeId))
 		})
-	if err == nil && !forwarded(ctx) {
+	if err == nil && !heartbeat.Forwarded(ctx) {
 		resp.Locks = s.n.locksOf(ctx, resp.Route, resp.Nodes)
 	}
 	return resp, err
@@ -66,4 +71,41 @@ func (s *locusService) RepairRange(ctx context.Context, req *locuspb.RepairRange
 			stores, err := d.RepairRange(ids.RangeID(req.RangeId))
 			return &locuspb.RepairRangeResponse{Stores: stores}, err
 		})
+}
+
+// operatorLogWait is how long the log of the cluster waits for a node that does not answer.
+const operatorLogWait = time.Second
+
+// PlacementLog collects the operators that all nodes remember, and orders them by the nodes' wall clocks. Nodes of
+// releases without such a log count as silent.
+func (s *locusService) PlacementLog(ctx context.Context, req *locuspb.PlacementLogRequest) (*locuspb.PlacementLogResponse, error) {
+	resp := &locuspb.PlacementLogResponse{Operators: s.n.reporter.OperatorLog.List(req)}
+	if heartbeat.Forwarded(ctx) {
+		return resp, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, operatorLogWait)
+	defer cancel()
+	others := slices.DeleteFunc(s.n.cmap.Nodes(), func(i *locuspb.NodeInfo) bool { return ids.StoreID(i.StoreId) == s.n.ident.StoreID })
+	answers := make([]*locuspb.PlacementLogResponse, len(others))
+	var wg sync.WaitGroup
+	for i, other := range others {
+		wg.Go(func() {
+			answers[i], _ = askStore(ctx, s.n, ids.StoreID(other.StoreId), func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.PlacementLogResponse, error) {
+				return locuspb.NewLocusClient(conn).PlacementLog(ctx, req)
+			})
+		})
+	}
+	wg.Wait()
+	for i, answer := range answers {
+		store := others[i].StoreId
+		// A node that was replaced at its address is silent, although its successor answers there.
+		if answer == nil || slices.ContainsFunc(answer.Operators, func(e *locuspb.LoggedOperator) bool { return e.StoreId != store }) {
+			resp.Silent = append(resp.Silent, store)
+			continue
+		}
+		resp.Operators = append(resp.Operators, answer.Operators...)
+	}
+	slices.SortStableFunc(resp.Operators, func(a, b *locuspb.LoggedOperator) int { return cmp.Compare(a.Time, b.Time) })
+	resp.Operators = heartbeat.NewestOperators(resp.Operators, req.Limit)
+	return resp, nil
 }

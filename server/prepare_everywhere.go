@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/server/rpc"
@@ -15,10 +14,8 @@ const (
 	// preparePatience bounds how long a change of an active version waits for compilers. A change waits for at most half
 	// of its caller's time.
 	preparePatience = 30 * time.Second
-	// prepareWait is the time after which a node answers that it still compiles; one that is silent for longer than
-	// prepareTry is not waited for.
-	prepareWait = time.Second
-	prepareTry  = 3 * time.Second
+	// prepareTry bounds one request. It must be longer than the second for which functions.Manager.PrepareFor waits.
+	prepareTry = 3 * time.Second
 )
 
 // prepareEverywhere returns once all nodes have compiled a function that is about to become active, so that no call waits
@@ -44,13 +41,13 @@ func (n *Node) prepareEverywhere(ctx context.Context, info *locuspb.FunctionInfo
 	wg.Wait()
 }
 
-// compiling makes a node compile a function, and reports whether that still goes on after prepareWait.
+// compiling makes a node compile a function, and reports whether that still goes on.
 func (n *Node) compiling(ctx context.Context, store ids.StoreID, req *locuspb.PrepareFunctionRequest) bool {
 	if store == n.ident.StoreID {
-		resp, err := n.functions.prepareFor(ctx, req)
+		resp, err := n.functions.PrepareFor(ctx, req)
 		return err == nil && !resp.Finished
 	}
-	conn, err := n.peers.connectOn(store, rpc.Bulk)
+	conn, err := n.peers.ConnectOn(store, rpc.Bulk)
 	if err != nil {
 		return false
 	}
@@ -62,30 +59,5 @@ func (n *Node) compiling(ctx context.Context, store ids.StoreID, req *locuspb.Pr
 
 // PrepareFunction compiles a function for a node that is about to make it active.
 func (s *nodeService) PrepareFunction(ctx context.Context, req *locuspb.PrepareFunctionRequest) (*locuspb.PrepareFunctionResponse, error) {
-	return s.n.functions.prepareFor(ctx, req)
-}
-
-func (f *functions) prepareFor(ctx context.Context, req *locuspb.PrepareFunctionRequest) (*locuspb.PrepareFunctionResponse, error) {
-	if len(req.Module) > 0 && hashOf(req.Module) != req.Hash {
-		return nil, &api.InvalidArgumentError{Reason: "the module has another hash than the request says"}
-	}
-	info := &locuspb.FunctionInfo{Name: req.Name, Hash: req.Hash}
-	if _, native := f.native.Lookup(req.Name); native || f.isCompiled(info) || f.full() {
-		return &locuspb.PrepareFunctionResponse{Finished: true}, nil
-	}
-	var module []byte // nil, not empty: it is fetched
-	if len(req.Module) > 0 {
-		module = req.Module
-	}
-	_, loaded := f.start(ctx, info, module, func() uint64 { return 0 })
-	wait := time.NewTimer(prepareWait)
-	defer wait.Stop()
-	select {
-	case <-loaded: // also if it failed: the function's callers will be told
-		return &locuspb.PrepareFunctionResponse{Finished: true}, nil
-	case <-wait.C:
-		return &locuspb.PrepareFunctionResponse{}, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return s.n.functions.PrepareFor(ctx, req)
 }

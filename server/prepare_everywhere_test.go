@@ -15,18 +15,20 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/udf"
 )
 
 // heldCompiler compiles once held is closed.
 type heldCompiler struct {
-	compiler
+	functions.Compiler
 	held chan struct{}
 }
 
 func (c heldCompiler) Compile(ctx context.Context, name string, module []byte) (udf.Runnable, error) {
 	<-c.held
-	return c.compiler.Compile(ctx, name, module)
+	return c.Compiler.Compile(ctx, name, module)
 }
 
 // TestAllNodesCompileBeforeAVersionBecomesActive: otherwise the first calls on the other nodes wait for their compilers.
@@ -39,11 +41,11 @@ func TestAllNodesCompileBeforeAVersionBecomesActive(t *testing.T) {
 	defer cancel()
 	held := make(chan struct{})
 	for _, n := range nodes[1:] {
-		n.functions.compiler = heldCompiler{n.functions.compiler, held}
+		n.functions.Compiler = heldCompiler{n.functions.Compiler, held}
 	}
 	compiledBy := func(hash string) (count int) {
 		for _, n := range nodes {
-			if n.functions.isCompiled(&locuspb.FunctionInfo{Name: "vcall", Hash: hash}) {
+			if n.functions.IsCompiled(&locuspb.FunctionInfo{Name: "vcall", Hash: hash}) {
 				count++
 			}
 		}
@@ -57,11 +59,11 @@ func TestAllNodesCompileBeforeAVersionBecomesActive(t *testing.T) {
 	select {
 	case err := <-registered:
 		t.Fatalf("version 1 is active (%v) while two nodes still compile it", err)
-	case <-time.After(2 * prepareWait): // they have answered that they still compile
+	case <-time.After(2 * functions.PrepareWait): // they have answered that they still compile
 	}
 	close(held)
 	require.NoError(t, <-registered)
-	require.Equal(t, len(nodes), compiledBy(hashOf(versionGuest('1'))))
+	require.Equal(t, len(nodes), compiledBy(functions.HashOf(versionGuest('1'))))
 
 	info, err := db.RegisterFunction(ctx, "vcall", versionGuest('2'), client.Inactive())
 	require.NoError(t, err)
@@ -79,7 +81,7 @@ func TestASlowCompilerDoesNotStopARegistration(t *testing.T) {
 	var driver *Node
 	eventually(t, "a driver", func() bool { driver = c.leader(ids.SystemRange); return driver != nil })
 	held := make(chan struct{})
-	driver.functions.compiler = heldCompiler{driver.functions.compiler, held}
+	driver.functions.Compiler = heldCompiler{driver.functions.Compiler, held}
 	defer close(held)
 	asked := slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n == driver })[0]
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -97,7 +99,7 @@ func TestOnlyNodesVouchForAModule(t *testing.T) {
 	conn, err := grpc.NewClient(n.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)
 	defer conn.Close()
-	ctx := metadata.AppendToOutgoingContext(t.Context(), forwardedKey, "1")
+	ctx := metadata.AppendToOutgoingContext(t.Context(), heartbeat.ForwardedKey, "1")
 	_, err = locuspb.NewLocusClient(conn).RegisterFunction(ctx, &locuspb.RegisterFunctionRequest{
 		Name: "vcall", Module: versionGuest('1')[:40], Checked: &locuspb.FunctionInfo{Kind: "pure", Codec: "raw"},
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // redisSays sends commands to a node by Redis's protocol, and returns what comes until the node closes the connection.
@@ -47,7 +48,7 @@ func TestRedisIsAClient(t *testing.T) {
 	n := startNode(t, o)
 	eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
 	n.cmap.Apply(&locuspb.HeartbeatResponse{
-		MapVersion: math.MaxUint64, Keyspaces: append(n.cmap.Keyspaces(), &locuspb.Keyspace{Name: "system", Id: uint32(systemKeyspace)}),
+		MapVersion: math.MaxUint64, Keyspaces: append(n.cmap.Keyspaces(), &locuspb.Keyspace{Name: "system", Id: uint32(kvclient.SystemKeyspace)}),
 	})
 	require.Equal(t, "$-1\r\n", redisSays(t, dialRedis(t, n), "GET conf/x"))
 	for _, command := range []string{"SET conf/x 1", "INCR conf/x", "GET secret/x", "SCAN 0 MATCH secret/*"} {

@@ -28,6 +28,7 @@ import (
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
 // format6 transactions that were under way. format7 has records that expire.
 func TestOpensReleased(t *testing.T) {
+	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
 		"format7/killed",

@@ -168,7 +168,7 @@ func TestAuthorityReplacedUnderLoad(t *testing.T) {
 		require.NoError(t, err)
 		eventually(t, "all nodes use the new files", func() bool {
 			for _, n := range nodes {
-				s := n.creds.own.files.Current()
+				s := n.creds.own.Files.Current()
 				if len(s.Authorities) != trusted || !bytes.Equal(pemOf(s.Certificate.Certificate[0]), want) {
 					return false
 				}
@@ -229,17 +229,17 @@ func TestUnusableFilesAreLogged(t *testing.T) {
 			s := newSecret(t, secretFiles(ours.file, good))
 			creds, err := Options{TLS: s.files(), Listen: DefaultListen, Logger: slog.New(slog.NewTextHandler(&log, nil))}.credentials()
 			require.NoError(t, err)
-			before := creds.own.files.Current()
+			before := creds.own.Files.Current()
 			s.replace(c.files)
-			eventually(t, "it is logged", func() bool { creds.own.files.Current(); return log.String() != "" })
+			eventually(t, "it is logged", func() bool { creds.own.Files.Current(); return log.String() != "" })
 			require.Contains(t, log.String(), c.want)
 			require.Contains(t, log.String(), "goes on with the old ones")
-			now := creds.own.files.Current()
+			now := creds.own.Files.Current()
 			require.Equal(t, before.Certificate.Certificate, now.Certificate.Certificate)
 			require.Equal(t, before.Authorities, now.Authorities)
 
 			s.replace(secretFiles(ours.file, ours.issue(t, t.TempDir(), "renewed", expiring(time.Now().Add(2*time.Hour)))))
-			eventually(t, "the next files are taken", func() bool { return creds.own.files.Current().Certificate.Leaf.Subject.CommonName == "renewed" })
+			eventually(t, "the next files are taken", func() bool { return creds.own.Files.Current().Certificate.Leaf.Subject.CommonName == "renewed" })
 		})
 	}
 }

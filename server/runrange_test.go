@@ -21,6 +21,8 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -53,7 +55,7 @@ func TestParts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
-			ks, want := load(t, db, options, 400)
+			ks, want := loadRecords(t, db, options, 400)
 			defer func() { require.NoError(t, db.DropKeyspace(ctx, "s")) }()
 			all, err := client.NewRangeFunc[any, []string]("keys").Run(ctx, ks.All(), nil)
 			require.NoError(t, err)
@@ -81,7 +83,7 @@ func TestParts(t *testing.T) {
 					if stream {
 						req.Function, req.PageBytes = "copy", 1<<20
 					}
-					resp := n.runner.run(ctx, req)
+					resp := n.runner.Run(ctx, req)
 					require.NoError(t, api.FromProto(resp.Error))
 					require.Less(t, resp.Records, uint64(400), "a part is not all of it")
 					if stream {
@@ -127,9 +129,9 @@ func TestWaitingForASlot(t *testing.T) {
 			BoundsEpoch: piece.Route.Descriptor.Epoch.Bounds, Span: api.SpanToProto(piece.Span), Timestamp: uint64(n.clock.Now()), WorkBytes: 1,
 		}
 	}
-	require.NoError(t, api.FromProto(n.runner.run(context.Background(), request()).Error))
-	for range cap(n.runner.slots) {
-		n.runner.slots <- struct{}{}
+	require.NoError(t, api.FromProto(n.runner.Run(context.Background(), request()).Error))
+	for range cap(n.runner.Slots) {
+		n.runner.Slots <- struct{}{}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -137,7 +139,7 @@ func TestWaitingForASlot(t *testing.T) {
 	ask := func(ctx context.Context) {
 		req := request()
 		req.TimeoutMs = 1
-		answers <- n.runner.run(ctx, req)
+		answers <- n.runner.Run(ctx, req)
 	}
 	go ask(ctx)
 	go ask(context.Background())
@@ -148,8 +150,8 @@ func TestWaitingForASlot(t *testing.T) {
 	}
 	cancel()
 	require.ErrorIs(t, api.FromProto((<-answers).Error), context.Canceled)
-	for range cap(n.runner.slots) {
-		<-n.runner.slots
+	for range cap(n.runner.Slots) {
+		<-n.runner.Slots
 	}
 	<-answers // it succeeds or fails, depending on its timeout of 1 ms
 }
@@ -180,7 +182,7 @@ func TestNewest(t *testing.T) {
 	db := openClient(t, []*Node{n})
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	ks, want := load(t, db, client.KeyspaceOptions{}, 400)
+	ks, want := loadRecords(t, db, client.KeyspaceOptions{}, 400)
 	put := func(_ client.Timestamp, err error) { t.Helper(); require.NoError(t, err) }
 	run := client.NewRangeFunc[any, []string]("keys")
 	seen := func() []string {
@@ -240,28 +242,19 @@ func TestNewest(t *testing.T) {
 		Function: "keys", Codec: locuspb.Codec_JSON, RangeId: uint64(piece.Route.Descriptor.ID), BoundsEpoch: piece.Route.Descriptor.Epoch.Bounds,
 		Span: api.SpanToProto(piece.Span), WorkBytes: 1,
 	}
-	first := n.runner.run(ctx, req)
+	first := n.runner.Run(ctx, req)
 	require.Nil(t, first.Error)
 	require.NotEmpty(t, first.Resume)
 	require.LessOrEqual(t, first.Timestamp, uint64(state().Closed))
 	put(ks.Put(ctx, []byte("m"), []byte("later")))
 	req.Timestamp, req.WorkBytes, req.Span.Start = first.Timestamp, 0, first.Resume
-	rest := n.runner.run(ctx, req)
+	rest := n.runner.Run(ctx, req)
 	require.Nil(t, rest.Error)
 	require.Equal(t, first.Timestamp, rest.Timestamp)
 	require.Equal(t, uint64(len(want)), first.Records+rest.Records)
-	for _, f := range n.functions.accounts.stats("keys", true) {
+	for _, f := range n.functions.State(&locuspb.FunctionStateRequest{Name: "keys", ByRange: true}).Stats {
 		require.Equal(t, f.RangeId == 0, f.Calls > 0, "the gateway counts runs; what was tried on the newest data and thrown away is no call")
 	}
-}
-
-// TestUnboundedWork: a request without a limit gets its whole span in one answer.
-func TestUnboundedWork(t *testing.T) {
-	enough := (&work{req: &locuspb.RunRangeRequest{}}).workload()
-	require.False(t, enough(1<<40))
-	enough = (&work{req: &locuspb.RunRangeRequest{}, maxBytes: 10}).workload()
-	require.False(t, enough(9))
-	require.True(t, enough(1))
 }
 
 // TestCancelReachesEveryRange: when the caller's context ends, or when the caller leaves the loop over a stream, the
@@ -313,7 +306,7 @@ func TestCancelReachesEveryRange(t *testing.T) {
 	for i := range 5 {
 		at = append(at, fmt.Appendf(nil, "k%05d", (i+1)*500))
 	}
-	ks, _ := load(t, db, client.KeyspaceOptions{SplitAt: at}, 3000)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{SplitAt: at}, 3000)
 	slots := func() (n int) {
 		for _, node := range c.nodes() {
 			n += takeSample(node).working
@@ -322,7 +315,7 @@ func TestCancelReachesEveryRange(t *testing.T) {
 	}
 	leaders := func() (n int) {
 		for _, node := range c.nodes() {
-			if len(node.runner.slots) > 0 {
+			if node.runner.Working() > 0 {
 				n++
 			}
 		}
@@ -381,8 +374,8 @@ func TestRunSecrets(t *testing.T) {
 	require.True(t, ok)
 	require.Equal(t, first, second)
 	require.Len(t, first.Secret, 32)
-	again := newRunKeys(nodes[1].system, nodes[1].clock, nodes[1].log)
-	require.NoError(t, again.create(ctx), "an existing key is not an error")
+	again := rangerun.NewKeyring(nodes[1].system, nodes[1].clock, nodes[1].log)
+	require.NoError(t, again.Create(ctx), "an existing key is not an error")
 	_, ok, err := again.Find(ctx, first.ID+1)
 	require.NoError(t, err)
 	require.False(t, ok)
@@ -391,7 +384,7 @@ func TestRunSecrets(t *testing.T) {
 	require.Equal(t, first, third, "and is not replaced")
 
 	client := newTestClient(t, c.nodes)
-	for name, span := range map[string]keys.Span{"key": keys.KeySpan(runKeysKey), "all": systemLayout.All(), "prefix": secretSpan} {
+	for name, span := range map[string]keys.Span{"key": keys.KeySpan(rangerun.RunKeysKey), "all": kvclient.SystemLayout.All(), "prefix": rangerun.SecretSpan} {
 		_, err := client.do(span.Start, &locuspb.Request{Op: &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{Span: api.SpanToProto(span)}}})
 		require.ErrorIs(t, err, api.ErrPermission, name)
 		stream, err := client.locus(nodes[0]).Run(ctx, &locuspb.RunRequest{
@@ -401,11 +394,11 @@ func TestRunSecrets(t *testing.T) {
 		m, err := stream.Recv()
 		require.NoError(t, err)
 		require.ErrorIs(t, api.FromProto(m.Error), api.ErrPermission, name)
-		resp := nodes[0].runner.run(ctx, &locuspb.RunRangeRequest{Function: "copy", Codec: locuspb.Codec_JSON, Span: api.SpanToProto(span), PageBytes: 1})
+		resp := nodes[0].runner.Run(ctx, &locuspb.RunRangeRequest{Function: "copy", Codec: locuspb.Codec_JSON, Span: api.SpanToProto(span), PageBytes: 1})
 		require.ErrorIs(t, api.FromProto(resp.Error), api.ErrPermission, name)
 	}
-	_, err = client.do(runKeysKey, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: runKeysKey}}})
+	_, err = client.do(rangerun.RunKeysKey, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: rangerun.RunKeysKey}}})
 	require.ErrorIs(t, err, api.ErrPermission)
-	_, _, err = client.get(systemLayout, "fn/")
+	_, _, err = client.get(kvclient.SystemLayout, "fn/")
 	require.NoError(t, err, "the rest of the system keyspace can be read")
 }

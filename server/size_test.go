@@ -52,6 +52,7 @@ func TestBatchRefusesWhatIsTooLarge(t *testing.T) {
 // TestEachLimitIsNamed: a request above a limit fails at once with the name of the limit, and a request at the limit
 // succeeds.
 func TestEachLimitIsNamed(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	db := streamNode(t,
 		udf.Pure("length", func(_ context.Context, b []byte) (string, error) { return fmt.Sprint(len(b)), nil }, udf.Raw()),

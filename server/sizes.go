@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -24,13 +25,13 @@ const sizesWait = time.Second
 
 // ledSizes returns the routes of the ranges in a span that this node leads, with their sizes and their load.
 func (n *Node) ledSizes(span keys.Span) []api.Route {
-	routes := routesOf(slices.DeleteFunc(n.store.Ranges(), func(i raftstore.RangeInfo) bool {
+	routes := heartbeat.RoutesOf(slices.DeleteFunc(n.store.Ranges(), func(i raftstore.RangeInfo) bool {
 		return !i.Leaseholder || !i.Descriptor.Span.Overlaps(span)
 	}))
 	for i := range routes {
 		id, _ := keys.KeyspaceOf(routes[i].Descriptor.Span.Start)
 		layout, _ := n.cmap.Layout(id) // without one each key is a group
-		n.loads.describe(&routes[i], layout)
+		n.loads.Describe(&routes[i], layout)
 	}
 	return routes
 }
@@ -85,11 +86,11 @@ func (n *Node) sizesOn(ctx context.Context, store ids.StoreID, span keys.Span) [
 	if store == n.ident.StoreID {
 		return n.ledSizes(span)
 	}
-	address, err := n.peers.address(store)
+	address, err := n.peers.Address(store)
 	if err != nil {
 		return nil
 	}
-	led, err := askOne(ctx, n.finder, rpc.Control, address, nil, func(ctx context.Context, conn grpc.ClientConnInterface) ([]api.Route, error) {
+	led, err := heartbeat.AskOne(ctx, n.finder, rpc.Control, address, nil, func(ctx context.Context, conn grpc.ClientConnInterface) ([]api.Route, error) {
 		m, err := locuspb.NewLocusClient(conn).Routes(ctx, &locuspb.RoutesRequest{Span: api.SpanToProto(span), Sizes: true})
 		return api.RoutesFromProto(m.GetRoutes()), err
 	})

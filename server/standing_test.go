@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/functions"
 )
 
 // rangeOf returns the first range of "on" on a node.
@@ -60,7 +61,7 @@ func TestY4AGapPausesATrigger(t *testing.T) {
 	// Otherwise a range that has been at rest since then would skip the changes of a later gap without being told to.
 	require.NoError(t, jobs["a"].Pause(e.ctx))
 	require.NoError(t, jobs["a"].Resume(e.ctx))
-	j, _, err := jobRecords{e.cluster.nodes()[0]}.job(e.ctx, "a")
+	j, _, err := e.cluster.nodes()[0].jobs.Records.Job(e.ctx, "a")
 	require.NoError(t, err)
 	require.Zero(t, j.Restart)
 }
@@ -102,7 +103,7 @@ func TestATriggerPassesARecordThatItsConditionFailsOn(t *testing.T) {
 // A call that sends to a keyspace that does not exist must come again while the node still knows that. Otherwise it would
 // never count as an attempt, and a trigger would wait at its change for ever.
 func TestSendingToNoKeyspaceIsAnAttempt(t *testing.T) {
-	require.Less(t, raftstore.PreventedPause(&api.RetryError{}), absentFor/2)
+	require.Less(t, raftstore.PreventedPause(&api.RetryError{}), functions.AbsentFor/2)
 	e := newEventsTest(t, 1)
 	job := e.trigger("notes", client.Trigger{On: e.on.All(), Run: "note"})
 	require.NoError(t, e.db.DropKeyspace(e.ctx, "out"))
@@ -118,7 +119,7 @@ func TestV3Surveys(t *testing.T) {
 	n := e.cluster.nodes()[0]
 	job, err := e.db.CreateWindow(e.ctx, "counts", client.Window{On: e.on.All(), Into: e.out, Size: time.Hour})
 	require.NoError(t, err)
-	j, _, err := jobRecords{n}.job(e.ctx, "counts")
+	j, _, err := n.jobs.Records.Job(e.ctx, "counts")
 	require.NoError(t, err)
 	survey := func(ctx context.Context) (hlc.Timestamp, bool) { return n.surveyWindows(ctx, api.JobName(j)) }
 	before := n.clock.Now()
@@ -128,7 +129,7 @@ func TestV3Surveys(t *testing.T) {
 	require.NoError(t, job.Pause(e.ctx))
 	at, err := e.on.Put(e.ctx, []byte("a/k"), nil)
 	require.NoError(t, err)
-	sum, _, err := n.countJob(e.ctx, j, n.clock.Now())
+	sum, _, err := n.jobs.CountJob(e.ctx, j, n.clock.Now())
 	require.NoError(t, err)
 	require.Equal(t, hlc.Timestamp(at)-1, sum.Frontier)
 	watermark, ended := survey(e.ctx)

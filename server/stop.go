@@ -81,7 +81,7 @@ func (n *Node) endRequests(ctx context.Context) {
 		break
 	}
 	n.grpc.Stop()
-	n.runner.close() // its requests' contexts have ended, but views of the engine may still be open
+	n.runner.Close() // its requests' contexts have ended, but views of the engine may still be open
 }
 
 // closeStore takes the last checkpoint and ends the store's workers.
@@ -105,7 +105,7 @@ func (n *Node) closeStore(ctx context.Context) error {
 // endBackground waits for the goroutines that end with n.background.
 func (n *Node) endBackground() {
 	if n.catalog != nil {
-		n.catalog.close()
+		n.catalog.Close()
 	}
 	n.wg.Wait()
 }
@@ -117,7 +117,7 @@ func (n *Node) closeFiles() error {
 		n.executor.Close()
 	}
 	if n.functions != nil {
-		err = errors.Join(err, n.functions.close())
+		err = errors.Join(err, n.functions.Close())
 	}
 	if n.pool != nil {
 		n.pool.Close()
@@ -129,7 +129,7 @@ func (n *Node) closeFiles() error {
 		err = errors.Join(err, n.raftLog.Close())
 	}
 	if n.dir != nil {
-		err = errors.Join(err, n.dir.close())
+		err = errors.Join(err, n.dir.Close())
 	}
 	return err
 }

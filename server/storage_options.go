@@ -1,9 +1,12 @@
 package server
 
 import (
+	"syscall"
+
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
+	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/memory"
 )
 
@@ -26,9 +29,9 @@ func (o Options) HeapLimit() int64 {
 // raftLogOptions returns the options of the node's Raft log.
 func (n *Node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
 	return raftlog.Options{
-		FS:          reserve.FS(n.dir.fs, engine.ReservedBytes(n.o.MemTableBytes)),
-		Dir:         n.dir.file(logDir),
-		SegmentSize: n.logSegment(),
+		FS:          reserve.FS(n.dir.FS, engine.ReservedBytes(n.o.MemTableBytes)),
+		Dir:         n.dir.File(datadir.LogDir),
+		SegmentSize: datadir.LogSegmentBytes(n.capacity()),
 		CacheBytes:  n.o.memoryPlan().LogCache,
 		Logger:      n.log,
 	}
@@ -38,7 +41,7 @@ func (n *Node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
 func (n *Node) engineOptions(reserve *vfs.Reserve) engine.BadgerOptions {
 	plan, stagger := n.o.memoryPlan(), staggerOf(n.address)
 	return engine.BadgerOptions{
-		Dir:           n.dir.file(engineDir),
+		Dir:           n.dir.File(datadir.EngineDir),
 		MemTableBytes: min(mostMemTable, n.o.MemTableBytes+int64(stagger)<<20),
 		MemTables:     plan.QueuedMemTables,
 		Tuning:        engineTuning(n.capacity(), plan.Table, stagger),
@@ -70,4 +73,40 @@ func engineTuning(capacity uint64, largestTable int64, stagger int) engine.Tunin
 		t.TableBytes *= 2
 	}
 	return t
+}
+
+// capacity is Options.CapacityBytes, or the size of the disk; 0 if it is not known.
+func (n *Node) capacity() uint64 {
+	var fs syscall.Statfs_t
+	if n.o.CapacityBytes == 0 && syscall.Statfs(n.dir.Path, &fs) == nil {
+		return fs.Blocks * uint64(fs.Bsize)
+	}
+	return n.o.CapacityBytes
+}
+
+// diskUsage returns the usage of the file system, limited to Options.CapacityBytes if that is set.
+func (n *Node) diskUsage() (capacity, available uint64, err error) {
+	if n.o.fileSystem != nil {
+		capacity, available, err = n.o.fileSystem()
+	} else {
+		var fs syscall.Statfs_t
+		err = syscall.Statfs(n.dir.Path, &fs)
+		capacity, available = fs.Blocks*uint64(fs.Bsize), fs.Bavail*uint64(fs.Bsize)
+	}
+	if c := n.o.CapacityBytes; err == nil && c != 0 {
+		capacity, available = c, min(available, c-min(c, n.usedBytes()))
+	}
+	return capacity, available, err
+}
+
+// usedBytes estimates the size of the store's own files.
+func (n *Node) usedBytes() uint64 { return uint64(max(0, n.engine.Size()+n.raftLog.Size())) }
+
+// shuffleSpace returns the free space, and what must stay free.
+func (n *Node) shuffleSpace() (available, least uint64, err error) {
+	capacity, available, err := n.diskUsage()
+	if n.o.CapacityBytes != 0 { // only the store's own files count against it
+		available = min(available, capacity-min(capacity, n.usedBytes()+uint64(n.pipelines.Worker.Stats().Disk)))
+	}
+	return available, n.disk.State().Limit, err
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -66,16 +68,16 @@ func TestDriverBehindAStray(t *testing.T) {
 	n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "n")))
 	stray := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "stray")))
 	eventually(t, "a driver that is known", func() bool {
-		_, err := n.driverHost.driver()
+		_, err := n.driverHost.Driver()
 		return err == nil && len(n.cmap.Nodes()) == 1
 	})
-	f := &finder{
-		self: n.ident.StoreID + 1, store: &fakeStore{}, cmap: n.cmap, pool: n.pool,
-		peers:  &peers{self: n.ident.StoreID + 1, cmap: n.cmap, pool: n.pool},
-		gossip: func() (string, bool) { return stray.Addr(), true },
+	f := &heartbeat.Finder{
+		Self: n.ident.StoreID + 1, Store: &fakeStore{}, Map: n.cmap, Pool: n.pool,
+		Peers:  &kvclient.Peers{Self: n.ident.StoreID + 1, Map: n.cmap, Pool: n.pool},
+		Gossip: func() (string, bool) { return stray.Addr(), true },
 	}
-	require.Equal(t, []string{stray.Addr(), n.Addr()}, f.candidates()[:2])
-	got, err := askDriver(t.Context(), f, rpc.Control,
+	require.Equal(t, []string{stray.Addr(), n.Addr()}, f.Candidates()[:2])
+	got, err := heartbeat.AskDriver(t.Context(), f, rpc.Control,
 		func(context.Context) (*locuspb.ListNodesResponse, error) { return nil, &api.NotDriverError{} },
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ListNodesResponse, error) {
 			return locuspb.NewLocusClient(conn).ListNodes(ctx, &locuspb.ListNodesRequest{})
@@ -93,7 +95,7 @@ func TestJoinNamesAStray(t *testing.T) {
 	nodes := c.nodes()
 	a, b := nodes[0], nodes[1]
 	remembers := func(n *Node) bool {
-		others, formerAddress := n.dir.readPeers()
+		others, formerAddress := n.dir.ReadPeers()
 		return len(others) == 1 && formerAddress == n.Addr()
 	}
 	eventually(t, "both remember both", func() bool { return remembers(a) && remembers(b) })
@@ -117,7 +119,7 @@ func TestCopyOfALoneNode(t *testing.T) {
 	reserveAddress(t, &o)
 	n := startNode(t, o)
 	eventually(t, "the directory knows the address", func() bool {
-		_, formerAddress := n.dir.readPeers()
+		_, formerAddress := n.dir.ReadPeers()
 		return formerAddress == n.Addr()
 	})
 	stopNode(t, n)

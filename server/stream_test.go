@@ -25,8 +25,8 @@ func streamNode(t *testing.T, functions ...udf.Function) *client.DB {
 	return openClient(t, []*Node{startNode(t, o)})
 }
 
-// load puts n records of 1 KiB into a new keyspace and returns their keys.
-func load(t *testing.T, db *client.DB, o client.KeyspaceOptions, n int) (ks *client.Keyspace, want []string) {
+// loadRecords puts n records of 1 KiB into a new keyspace and returns their keys.
+func loadRecords(t *testing.T, db *client.DB, o client.KeyspaceOptions, n int) (ks *client.Keyspace, want []string) {
 	t.Helper()
 	ctx := context.Background()
 	require.NoError(t, db.CreateKeyspace(ctx, "s", o))
@@ -68,7 +68,7 @@ func TestStreamThroughSplits(t *testing.T) {
 			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 			defer cancel()
 			db := streamNode(t, copyAll)
-			ks, want := load(t, db, c.options, 2000)
+			ks, want := loadRecords(t, db, c.options, 2000)
 			var got []string
 			var last client.Progress
 			run := append(c.run, client.OnProgress(func(p client.Progress) { last = p }))
@@ -123,7 +123,7 @@ func TestStreamThroughACrash(t *testing.T) {
 		s, err := db.Status(ctx)
 		return err == nil && s.LiveNodes == 3 && s.UnderReplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
 	})
-	ks, want := load(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00500"), []byte("k01000"), []byte("k01500")}}, 2000)
+	ks, want := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00500"), []byte("k01000"), []byte("k01500")}}, 2000)
 	var got []string
 	for record, err := range client.NewRangeFunc[any, string]("copy").Stream(ctx, ks.All(), nil) {
 		require.NoError(t, err)
@@ -154,7 +154,7 @@ func TestLeavingAStreamEndsIt(t *testing.T) {
 		return ctx.Err()
 	})
 	db := streamNode(t, hang)
-	ks, _ := load(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00001"), []byte("k00050")}}, 100)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00001"), []byte("k00050")}}, 100)
 	for _, byContext := range []bool{false, true} {
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
@@ -184,7 +184,7 @@ func TestSlowReader(t *testing.T) {
 		return emit(make([]byte, 1<<20))
 	}, udf.Raw())
 	db := streamNode(t, big)
-	ks, _ := load(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k01000"), []byte("k02000")}}, 3000)
+	ks, _ := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k01000"), []byte("k02000")}}, 3000)
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	got := 0

@@ -155,6 +155,7 @@ func TestTasksNeedTheClusterVersion(t *testing.T) {
 // Those who wait for a task are parked at the leaseholder. They hold up no other request of their client, however many they
 // are, and they follow the task into another range.
 func TestWaitersAreParked(t *testing.T) {
+	t.Parallel()
 	var broken atomic.Bool
 	o := testOptions(t, t.TempDir())
 	o.supports, o.Functions = version.Records, taskFunctions(t, &broken)
@@ -226,6 +227,7 @@ func TestDeadTasksAreInTheMetrics(t *testing.T) {
 // Those who wait for tasks leave room for other operations of their client. When each kept its place among
 // Options.MaxInFlight for as long as it was parked, so many waiters made every other operation fail.
 func TestWaitersLeaveRoomInTheirClient(t *testing.T) {
+	t.Parallel()
 	var broken atomic.Bool
 	o := testOptions(t, t.TempDir())
 	o.supports, o.Functions = version.Records, taskFunctions(t, &broken)

@@ -8,13 +8,15 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // task executes a request about tasks (raftstore/task.go).
 func (d *dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.TaskRequest, finish func(*locuspb.Response)) {
 	check := func(ctx context.Context, wait bool) (bool, error) {
 		l, ready, err := d.layout(ctx, t.Key, wait)
-		if err == nil && ready && (l.ID == systemKeyspace || d.cmap.Own(l.ID)) {
+		if err == nil && ready && (l.ID == kvclient.SystemKeyspace || d.cmap.Own(l.ID)) {
 			err = api.ErrPermission
 		}
 		if err != nil || !ready {
@@ -30,7 +32,7 @@ func (d *dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 	}
 	if t.Action == locuspb.TaskRequest_LATER {
 		if err := d.needRecords(); err != nil {
-			finish(errorResponse(err))
+			finish(kvclient.ErrorResponse(err))
 			return
 		}
 		// The function has to exist now, so that a caller hears of a misspelled name. The task may run another version.
@@ -39,7 +41,7 @@ func (d *dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 			f, ready, err := d.admitCall(ctx, req, &locuspb.CallRequest{
 				Key: t.Key, Function: task.GetFunction(), Version: task.GetVersion(), Codec: locuspb.Codec(task.GetCodec()),
 			}, wait)
-			f.release()
+			f.Release()
 			return ready, err
 		}
 	}
@@ -57,18 +59,18 @@ func (o *ownCalls) admit(req *locuspb.Request, done func(release func(), err err
 		return
 	}
 	// There is no caller who could give up, so the time for fetching a module has a limit.
-	ctx, cancel := context.WithTimeout(context.Background(), defaultTimeout)
-	var held function
+	ctx, cancel := context.WithTimeout(context.Background(), kvclient.DefaultTimeout)
+	var held functions.Function
 	d.admit(ctx, func(resp *locuspb.Response) {
 		cancel()
-		held.release()
+		held.Release()
 		done(nil, api.FromProto(resp.Error))
 	}, func(ctx context.Context, wait bool) (ready bool, err error) {
 		held, ready, err = d.admitCall(ctx, req, req.GetCall(), wait)
 		return ready, err
 	}, func() {
 		cancel()
-		done(held.release, nil)
+		done(held.Release, nil)
 	})
 }
 

@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/server/internal/functions"
 )
 
 // testCluster is a cluster in one process.
@@ -59,12 +62,13 @@ func (c *testCluster) set(dir string, n *Node) {
 	}
 }
 
+// nodes returns the running nodes, always in the same order.
 func (c *testCluster) nodes() []*Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var out []*Node
-	for _, n := range c.by {
-		out = append(out, n)
+	for _, dir := range slices.Sorted(maps.Keys(c.by)) {
+		out = append(out, c.by[dir])
 	}
 	return out
 }
@@ -96,7 +100,7 @@ func crash(t testing.TB, n *Node) {
 	t.Helper()
 	n.stopOnce.Do(func() {
 		n.grpc.Stop()
-		n.runner.close() // needed only because closeFiles closes the engine, which a kill does not
+		n.runner.Close() // needed only because closeFiles closes the engine, which a kill does not
 		n.raft.Close()
 		n.ticking()
 		n.executor.Close()
@@ -241,7 +245,7 @@ func TestRegisterFunction(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, uint32(1), info.Version)
 	require.Equal(t, "range", info.Kind)
-	require.Equal(t, hashOf(module), info.Hash)
+	require.Equal(t, functions.HashOf(module), info.Hash)
 	again, err := register(nodes[1], "fieldsum", module)
 	require.NoError(t, err)
 	require.Equal(t, uint32(1), again.Version, "the same module is the same version")
@@ -266,7 +270,7 @@ func TestRegisterFunction(t *testing.T) {
 		require.NoError(t, err)
 		got, err := client.locus(n).FetchModule(ctx, &locuspb.FetchModuleRequest{Hash: raw})
 		require.NoError(t, err)
-		require.Equal(t, info.Hash, hashOf(got.Module))
+		require.Equal(t, info.Hash, functions.HashOf(got.Module))
 	}
 	for i := range 10 {
 		require.NoError(t, client.put(defaultLayout, fmt.Sprint("doc", i), fmt.Sprintf(`{"delay":%d}`, i)))

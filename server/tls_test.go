@@ -31,6 +31,8 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -193,7 +195,7 @@ func TestHeaderMakesNoNode(t *testing.T) {
 			require.NoError(t, err)
 			do := func(req *locuspb.Request) error {
 				req.Id, req.RangeId = 1, uint64(ids.SystemRange)
-				if l, ok := keys.KeyspaceOf(keyOf(req)); ok && l != systemKeyspace {
+				if l, ok := keys.KeyspaceOf(keyOf(req)); ok && l != kvclient.SystemKeyspace {
 					route, ok := n.cmap.Locate(keyOf(req))
 					require.True(t, ok)
 					req.RangeId, req.BoundsEpoch = uint64(route.Route.Descriptor.ID), route.Route.Descriptor.Epoch.Bounds
@@ -208,8 +210,9 @@ func TestHeaderMakesNoNode(t *testing.T) {
 				return api.FromProto(frame.Responses[0].Error)
 			}
 			put := func(key []byte) error {
-				p := n.session.begin()
-				defer n.session.end(p)
+				session := kvclient.NewSession(n.clock)
+				p := session.Begin()
+				defer session.End(p)
 				return do(&locuspb.Request{Session: p, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
 					Mutations: []*locuspb.Mutation{{Key: key, Value: []byte("v")}},
 				}}})
@@ -219,7 +222,7 @@ func TestHeaderMakesNoNode(t *testing.T) {
 			}
 			require.NoError(t, put(defaultLayout.Encode([]byte("k"))))
 			require.NoError(t, get(defaultLayout.Encode([]byte("k"))))
-			system := []error{put(systemLayout.Encode([]byte("test/k"))), get(systemLayout.Encode([]byte(prefixSecret + "k")))}
+			system := []error{put(kvclient.SystemLayout.Encode([]byte("test/k"))), get(kvclient.SystemLayout.Encode([]byte(rangerun.PrefixSecret + "k")))}
 			for i, err := range system {
 				if c.node {
 					require.NoError(t, err)
@@ -401,7 +404,7 @@ func TestCertificateFaults(t *testing.T) {
 		files.CA = ours.file
 		creds, err := Options{TLS: files, Listen: DefaultListen}.credentials()
 		require.NoError(t, err, name)
-		got := creds.own.files.Faults()
+		got := creds.own.Files.Faults()
 		require.Len(t, got, len(c.want), "%s: %q", name, got)
 		for i := range c.want {
 			require.ErrorContains(t, got[i], c.want[i], name)

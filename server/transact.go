@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // transact admits a transaction, which the store then coordinates (raftstore/transact.go). This node checks all its keys, so
@@ -25,7 +26,7 @@ func (d *dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 		}
 		ready, err := d.admitKeys(ctx, t, wait)
 		if err == nil && ready && slices.ContainsFunc(t.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() }) {
-			err = d.diskAdmission.check(ids.RangeID(req.RangeId))
+			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
 		}
 		return ready, err
 	}, func() { d.store.Do(req, 0, finish) })
@@ -37,8 +38,8 @@ func (d *dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, 
 	ready = true
 	// admit checks a key, or the span from it to end.
 	admit := func(key, end []byte) {
-		if id, _ := keys.KeyspaceOf(key); ready && err == nil && (l.ID == systemKeyspace || id != l.ID) {
-			if l, ready, err = d.layout(ctx, key, wait); ready && (l.ID == systemKeyspace || d.cmap.Own(l.ID)) {
+		if id, _ := keys.KeyspaceOf(key); ready && err == nil && (l.ID == kvclient.SystemKeyspace || id != l.ID) {
+			if l, ready, err = d.layout(ctx, key, wait); ready && (l.ID == kvclient.SystemKeyspace || d.cmap.Own(l.ID)) {
 				err = api.ErrPermission
 			}
 		}
@@ -83,7 +84,7 @@ func (d *dispatcher) lock(ctx context.Context, req *locuspb.Request, finish func
 	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
 		_, ready, err := d.layout(ctx, message.RoutingKey(req), wait)
 		if err == nil && ready && len(req.GetLock().GetWrites()) > 0 {
-			err = d.diskAdmission.check(ids.RangeID(req.RangeId))
+			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
 		}
 		return ready, err
 	}, func() { d.store.Do(req, 0, finish) })

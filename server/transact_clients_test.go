@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // Participants trust the anchor's node, so it has to check every key of a transaction, wherever that stands in the request.
@@ -37,7 +38,7 @@ func TestTransactionsAreAdmitted(t *testing.T) {
 		require.Equal(t, uint32(want), resp.GetError().GetCode(), "%s: %v", what, resp.Error)
 		require.Equal(t, want == 0, s.asked.Load() == 1, what)
 	}
-	session := newSession(newTestDispatcher(t, &fakeStore{}).clock).begin()
+	session := kvclient.NewSession(newTestDispatcher(t, &fakeStore{}).clock).Begin()
 	transact := func(r *locuspb.TransactRequest) *locuspb.Request {
 		return &locuspb.Request{Session: session, Op: &locuspb.Request_Transact{Transact: r}}
 	}

@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -22,37 +21,12 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/udf"
 )
-
-// TestReadyMeansDurable: a node that reports to be ready for a version has that in its directory for good. If it reported
-// before the file was synced, it could lose power, start again with an older program, and be a member of a cluster that
-// has begun to write what this program can't read.
-func TestReadyMeansDurable(t *testing.T) {
-	files := vfs.NewMemory()
-	require.NoError(t, files.MkdirAll("/data"))
-	d := &directory{path: "/data", fs: files, supports: version.Records}
-	require.NoError(t, d.raise(version.First))
-	for _, op := range []vfs.Op{vfs.OpCreate, vfs.OpWrite, vfs.OpSync, vfs.OpRename, vfs.OpSyncDir} {
-		files.FailNth(op, 1, syscall.EIO)
-		require.ErrorIs(t, d.raise(version.Records), syscall.EIO)
-		require.Equal(t, version.First, d.ready(), "after a failed %s", op)
-	}
-	files.SetHook(func(vfs.Op, string) error {
-		require.Equal(t, version.First, d.format.Number, "the file is not complete yet")
-		return nil
-	})
-	require.NoError(t, d.raise(version.Records))
-	files.ClearFaults()
-	require.Equal(t, version.Records, d.ready())
-	older := &directory{path: "/data", fs: files.CrashClean(), supports: version.First}
-	_, err := older.inspect()
-	var format *FormatError
-	require.ErrorAs(t, err, &format)
-}
 
 // testProcess is what a process of its own is told to run: a node that supports a version, and kills itself in a step.
 type testProcess struct {
@@ -178,7 +152,12 @@ func TestUpgradeKilledInEachStep(t *testing.T) {
 		t.Skip("many starts of three processes")
 	}
 	for _, from := range []version.Number{version.First, version.Records} {
-		t.Run(fmt.Sprint("from ", from), func(t *testing.T) { upgradeKilledInEachStep(t, from, version.Supported) })
+		t.Run(fmt.Sprint("from ", from), func(t *testing.T) {
+			if from != version.First {
+				testflag.SoakOnly(t, "the upgrade from the first version has the same steps")
+			}
+			upgradeKilledInEachStep(t, from, version.Supported)
+		})
 	}
 }
 
@@ -286,7 +265,7 @@ func TestNothingToFinish(t *testing.T) {
 	s, err := db.Status(context.Background())
 	require.NoError(t, err)
 	require.Equal(t, client.Upgrade{Version: 1}, s.Upgrade)
-	text, err := os.ReadFile(filepath.Join(o.Data, formatFile))
+	text, err := os.ReadFile(filepath.Join(o.Data, datadir.FormatFile))
 	require.NoError(t, err)
 	require.Equal(t, "locus data format 1", strings.TrimSpace(string(text)))
 	var unavailable *api.UnavailableError
@@ -311,7 +290,7 @@ func TestUpgradeStopsAtWhatMembersSupport(t *testing.T) {
 		eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
 		eventually(t, "the gate opens", func() bool { return n.gate.Refuse(v) == nil })
 		require.Error(t, n.gate.Refuse(v+1))
-		require.Equal(t, v, n.dir.ready())
+		require.Equal(t, v, n.dir.Format())
 		require.NoError(t, n.needRecords())
 		_, err := db.DeleteSpan(ctx, db.Keyspace("default").Prefix(fmt.Append(nil, v)))
 		require.NoError(t, err)
@@ -331,7 +310,7 @@ func TestUnsupportedVersionIsBeingPrepared(t *testing.T) {
 	n := startNode(t, o)
 	n.hearVersion(&locuspb.ClusterVersion{Number: uint32(version.Records), Preparing: uint32(version.Events)})
 	eventually(t, "the gate opens", func() bool { return n.needRecords() == nil })
-	require.Equal(t, version.Records, n.dir.ready())
+	require.Equal(t, version.Records, n.dir.Format())
 }
 
 // upgradeLoad writes records until check, and remembers those that were acknowledged.

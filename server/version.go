@@ -27,9 +27,9 @@ func (n *Node) hearVersion(m *locuspb.ClusterVersion) {
 	if at > n.o.supports {
 		return // the driver refuses this program
 	}
-	if next > n.dir.ready() {
+	if next > n.dir.Format() {
 		n.o.watchVersion(stepHeard)
-		if err := n.dir.raise(next); err != nil {
+		if err := n.dir.RaiseFormat(next); err != nil {
 			if n.versionFailure != err.Error() { // the next answer tries again
 				n.versionFailure = err.Error()
 				n.log.Warn("preparing the data directory for the cluster's next version failed", "version", next, "error", err)
@@ -58,8 +58,8 @@ func (n *Node) formatFor(m *locuspb.ClusterVersion) version.Number {
 // beginAt makes a new store's directory and log ready for the version at which its cluster is, or begins. The store has
 // no identity yet, so an older program that finds the directory refuses it, or begins it anew.
 func (n *Node) beginAt(m *locuspb.ClusterVersion) error {
-	if err := n.dir.raise(n.formatFor(m)); err != nil {
-		return &DirectoryError{Path: n.dir.path, Cause: plain(err)}
+	if err := n.dir.RaiseFormat(n.formatFor(m)); err != nil {
+		return &DirectoryError{Path: n.dir.Path, Cause: plain(err)}
 	}
 	return raftstore.WriteClusterVersion(n.raftLog, max(version.First, version.Number(m.GetNumber())))
 }

@@ -18,7 +18,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // watched is a watcher whose changes a test takes one by one.
@@ -71,6 +73,7 @@ func mustPut(t *testing.T, ks *client.Keyspace, key, value string) client.Timest
 // One watcher runs through splits, transfers, a crash and a restart. Another resumes after each change, so that it reads the
 // engine. Both get each write once, in order.
 func TestWatchAcrossSplitsTransfersAndARestart(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	db, ctx := openClient(t, c.nodes()), watchContext(t)
 	ks := db.Keyspace("default")
@@ -236,7 +239,7 @@ func TestWatchOnOneNode(t *testing.T) {
 
 	// There are more watchers than the client has room for operations, and than a stream has for ordinary requests.
 	t.Run("many watchers", func(t *testing.T) {
-		const watchers = 10_000
+		watchers := testflag.Size(2*streamRequests, 10_000)
 		ctx := watchContext(t)
 		create(t, "many", client.KeyspaceOptions{})
 		small, err := client.Open(ctx, client.Options{Addrs: []string{n.Addr()}, MaxInFlight: 100})
@@ -308,6 +311,7 @@ func changesRequest(id uint64, span keys.Span) *locuspb.Request {
 
 // A node makes no more pages for a client that does not read, and goes on when it does.
 func TestPagesWaitForTheirReader(t *testing.T) {
+	t.Parallel()
 	const requests = 200
 	s := &pagingStore{page: &locuspb.ChangesResponse{Changes: []*locuspb.Change{{Value: make([]byte, 1<<20)}}}}
 	locus, _ := serveBatch(t, newTestDispatcher(t, s))
@@ -338,7 +342,7 @@ func TestRequestsForChangesThatAreRefused(t *testing.T) {
 		{changesRequest(1, keys.Span{}), api.CodeInvalidArgument},
 		{changesRequest(1, keys.Span{Start: keys.KeyspacePrefix(1)}), api.CodeInvalidArgument},
 		{changesRequest(1, keys.Span{Start: keys.KeyspacePrefix(1), End: keys.KeyspaceSpan(2).End}), api.CodeInvalidArgument},
-		{changesRequest(1, keys.KeyspaceSpan(systemKeyspace)), api.CodePermission},
+		{changesRequest(1, keys.KeyspaceSpan(kvclient.SystemKeyspace)), api.CodePermission},
 		{changesRequest(1, keys.KeyspaceSpan(4)), api.CodeKeyspaceNotFound},
 		{long, api.CodeLimit},
 	} {

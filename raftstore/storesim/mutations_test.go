@@ -380,17 +380,17 @@ var mutations = []mutant{
 		{"../server/checker/check.go", "_EQUAL || first.marked:", "_EQUAL || true:"},
 	}},
 	// The simulation has no package server.
-	{name: "a node is ready for a version before the sync", byHand: "../server TestReadyMeansDurable", edits: []edit{
-		{"../server/directory.go", "\treturn d.writeFormatLocked(to)\n", "\td.format.Number = to\n\treturn d.writeFormatLocked(to)\n"},
+	{name: "a node is ready for a version before the sync", byHand: "../server/internal/datadir TestReadyMeansDurable", edits: []edit{
+		{"../server/internal/datadir/directory.go", "\treturn d.writeFormatLocked(to)\n", "\td.format.Number = to\n\treturn d.writeFormatLocked(to)\n"},
 	}},
 	{name: "DeleteSpan returns before its timestamp is closed (J2)", byHand: "../server TestJ2DeletingBeginsAtAClosedTimestamp", edits: []edit{
-		{"../server/job_service.go", "== \"\" && !jobs.Ended(job.State) {", "== \"\" && false {"},
+		{"../server/internal/jobhost/service.go", "== \"\" && !jobs.Ended(job.State) {", "== \"\" && false {"},
 	}},
 	{name: "a result's expiry is not compared with the clock (K5)", byHand: "../server TestRememberedResults", edits: []edit{
-		{"../server/accumulate.go", "if a.mayHaveExpired(known.Expires) {", "if false {"},
+		{"../server/internal/rangerun/accumulate.go", "if a.mayHaveExpired(known.Expires) {", "if false {"},
 	}},
-	{name: "a result's name lacks the hash of the module", byHand: "../server TestResultName", edits: []edit{
-		{"../server/accumulate.go", "[]string{req.Function, f.hash}", "[]string{req.Function}"},
+	{name: "a result's name lacks the hash of the module", byHand: "../server/internal/rangerun TestResultName", edits: []edit{
+		{"../server/internal/rangerun/accumulate.go", "[]string{req.Function, f.Hash}", "[]string{req.Function}"},
 	}},
 }
 

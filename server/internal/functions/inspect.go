@@ -1,0 +1,41 @@
+package functions
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/udf/host"
+)
+
+// Inspect compiles a module that is to be registered, and describes it. A module that can't run is never stored. If another
+// node has done so already, checked is its description, and nothing is compiled.
+func (f *Manager) Inspect(ctx context.Context, name string, module []byte, checked *locuspb.FunctionInfo) (*locuspb.FunctionInfo, error) {
+	if err := host.CheckModule(name, module); err != nil {
+		return nil, err
+	}
+	if _, ok := f.Native.Lookup(name); ok {
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is native on this node; choose another name", name)}
+	}
+	info := &locuspb.FunctionInfo{Name: name, Runtime: "wasm", Hash: HashOf(module), Size: uint64(len(module))}
+	if checked != nil {
+		info.Kind, info.Codec = checked.Kind, checked.Codec
+		return info, nil
+	}
+	fn, ok := f.cached(info)
+	if !ok {
+		var err error
+		if fn, err = f.load(ctx, info, module); err != nil {
+			return nil, err
+		}
+	}
+	defer fn.Release()
+	if s, ok := fn.Runnable.(interface{ Sends() bool }); ok && s.Sends() {
+		if err := f.NeedRecords(); err != nil {
+			return nil, err
+		}
+	}
+	info.Kind, info.Codec = fn.Runnable.Kind().String(), fn.Runnable.Codec().String()
+	return info, nil
+}

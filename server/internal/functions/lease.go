@@ -1,0 +1,94 @@
+package functions
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Lease is the time for which this node may rely on the active versions that it knows. Each answer to a
+// heartbeat extends it, counted from when the heartbeat was sent (placement.Driver.AwaitMap says why that suffices).
+// A change of an active version waits until each node knows it or has lost its lease. So no call that begins after
+// the change runs the old version, not even on a node that was cut off: without a lease, a node serves calls that
+// name no version only after it has asked the driver.
+//
+// The driver confirms its term, and with that extends leases, only for nodes that use their leases
+// (heartbeat.DriverHost.unconfirmed). Otherwise the system range of an idle cluster would never quiesce.
+type Lease struct {
+	Clock   func() time.Duration // monotonic, also while the machine sleeps; nil: the lease never ends, for tests
+	refresh func()               // requests a heartbeat soon
+	used    atomic.Bool          // since the last heartbeat
+	until   atomic.Int64         // by clock, a time.Duration; 0: no answer yet. Written by Renew only
+
+	mu struct {
+		sync.Mutex
+		renewed chan struct{} // closed with the next answer; nil: no call waits
+	}
+}
+
+// forever is the end of a lease without a limit.
+const forever = time.Duration(1<<63 - 1)
+
+// Renew extends the lease after an answer to a heartbeat that was sent at began. A driver of an earlier release sends
+// no duration; the lease then has no limit. It is called by one goroutine at a time.
+func (l *Lease) Renew(began, duration time.Duration) {
+	until := forever
+	if duration > 0 {
+		until = began + duration
+	}
+	// After an unlimited lease, a duration means that the driver of the earlier release was replaced. The limit
+	// applies then.
+	if last := time.Duration(l.until.Load()); duration <= 0 || last != forever {
+		until = max(last, until)
+	}
+	l.until.Store(int64(until))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.renewed != nil {
+		close(l.mu.renewed)
+		l.mu.renewed = nil
+	}
+}
+
+// Wanted reports whether the next heartbeat asks for an extension: the lease was used since the last one, or a call
+// waits for it.
+func (l *Lease) Wanted() bool {
+	l.mu.Lock()
+	waited := l.mu.renewed != nil
+	l.mu.Unlock()
+	return l.used.Swap(false) || waited
+}
+
+// Current reports whether the lease is valid, and records its use.
+func (l *Lease) Current() bool {
+	if l.Clock == nil {
+		return true
+	}
+	if !l.used.Load() { // writing it every time would make all cores contend for one cache line
+		l.used.Store(true)
+	}
+	return l.Clock() < time.Duration(l.until.Load())
+}
+
+// await waits until the lease is valid.
+func (l *Lease) await(ctx context.Context) error {
+	for !l.Current() {
+		l.mu.Lock()
+		if l.mu.renewed == nil {
+			l.mu.renewed = make(chan struct{})
+		}
+		renewed := l.mu.renewed
+		l.mu.Unlock()
+		if l.Current() {
+			return nil
+		}
+		l.refresh()
+		select {
+		case <-renewed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}

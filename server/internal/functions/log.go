@@ -1,0 +1,248 @@
+package functions
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sort"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/udf/host"
+)
+
+const (
+	// maxFunctionLog bounds the log of one function, in bytes. Calls that failed have half of it for themselves, and so
+	// have those that succeeded; the newest calls of each kind stay.
+	maxFunctionLog = 256 << 10
+	// maxFunctionLogs bounds the logs of all functions. When it is exceeded, the largest log is cut.
+	maxFunctionLogs = 8 << 20
+	// loggedCallOverhead is added to the size of a call's texts, and lineOverhead to that of each line.
+	loggedCallOverhead = 256
+	lineOverhead       = 16
+)
+
+// Logs keeps, in memory, what the latest calls on this node have logged.
+type Logs struct {
+	store ids.StoreID
+	mu    sync.Mutex
+	by    map[string]*functionLog
+	bytes int
+}
+
+// functionLog holds the latest calls of one function that have logged something, or failed. Failures are kept apart,
+// because a function that also logs its successes would otherwise push them out.
+type functionLog struct {
+	run               uint64 // random id of this log: after a restart the numbers start at 1 again
+	last              uint64 // number of the newest call
+	succeeded, failed loggedCalls
+}
+
+func (l *functionLog) bytes() int { return l.succeeded.bytes + l.failed.bytes }
+
+// loggedCalls is a queue of calls, the oldest first.
+type loggedCalls struct {
+	calls []numberedCall
+	bytes int
+}
+
+type numberedCall struct {
+	number uint64
+	*locuspb.LoggedCall
+}
+
+func (q *loggedCalls) push(c numberedCall) {
+	q.calls = append(q.calls, c)
+	q.bytes += loggedBytes(c.LoggedCall)
+}
+
+func (q *loggedCalls) pop() {
+	q.bytes -= loggedBytes(q.calls[0].LoggedCall)
+	q.calls[0] = numberedCall{}
+	q.calls = q.calls[1:]
+}
+
+// after returns the calls with a number above n.
+func (q *loggedCalls) after(n uint64) []numberedCall {
+	return q.calls[sort.Search(len(q.calls), func(i int) bool { return q.calls[i].number > n }):]
+}
+
+// worthKeeping reports whether a call belongs in the log: it has logged something, or the function has failed. A
+// caller that has gone, or a range that has moved, is not a failure of the function.
+func worthKeeping(l *host.Log, err error) bool {
+	return l.Used() || err != nil && !errors.Is(err, context.Canceled) && failureOf(err) != failedOtherwise
+}
+
+// Add adds a call to the log, if it is worth keeping. c says where the call ran.
+func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err error) {
+	if !worthKeeping(l, err) {
+		return
+	}
+	c.StoreId, c.UnixMillis, c.Lines = uint64(f.store), time.Now().UnixMilli(), l.Lines()
+	if err != nil {
+		c.Error = api.Text(err.Error())
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.by == nil {
+		f.by = make(map[string]*functionLog)
+	}
+	log := f.by[function]
+	if log == nil {
+		log = &functionLog{run: rand.Uint64()}
+		f.by[function] = log
+	}
+	log.last++
+	kind := &log.succeeded
+	if err != nil {
+		kind = &log.failed
+	}
+	kind.push(numberedCall{log.last, c})
+	f.bytes += loggedBytes(c)
+	f.shorten(log, maxFunctionLog)
+	for f.bytes > maxFunctionLogs {
+		most := log
+		for _, l := range f.by {
+			if l.bytes() > most.bytes() {
+				most = l
+			}
+		}
+		f.shorten(most, most.bytes()/2)
+	}
+}
+
+// maxErrorLog bounds the log that an error carries, and errorBytes the log together with the error's own texts. A
+// range keeps the answer to a refused command for a retry only if it is no larger than 4 KiB (raftstore/evaluate.go).
+const (
+	maxErrorLog = 2 << 10
+	errorBytes  = 3 << 10
+)
+
+// WithLog adds the last lines of the call's log to an error that says why the function has failed: its own error, a
+// crash, a limit, or a key that it may not access. It changes a copy, because a native function may return the same
+// error value again.
+func WithLog(err error, l *host.Log) error {
+	if !l.Used() {
+		return err
+	}
+	switch own := err.(type) {
+	case *api.FunctionError:
+		with := *own
+		with.Log = lastLines(l, len(own.Function)+len(own.Message))
+		return &with
+	case *api.FuelError:
+		with := *own
+		with.Log = lastLines(l, len(own.Function))
+		return &with
+	case *api.LimitError:
+		with := *own
+		with.Log = lastLines(l, len(own.What))
+		return &with
+	case *keys.LimitError:
+		return &api.LimitError{What: own.What, Limit: own.Limit, Got: own.Got, Log: lastLines(l, len(own.What))}
+	case *api.PermissionError:
+		with, size := *own, len(own.Function)+len(own.Key)
+		for _, p := range own.Prefixes {
+			size += len(p)
+		}
+		with.Log = lastLines(l, size)
+		return &with
+	}
+	return err
+}
+
+// lastLines returns the last lines of a log, as many as an error has room for whose own texts have size bytes.
+func lastLines(l *host.Log, size int) string {
+	room := min(maxErrorLog, errorBytes-size)
+	lines := l.Lines()
+	from := len(lines)
+	for ; from > 0 && len(lines[from-1]) < room; from-- {
+		room -= len(lines[from-1]) + 1
+	}
+	return strings.Join(lines[from:], "\n")
+}
+
+// shorten deletes calls until a log has at most limit bytes: each time the oldest one of the kind that takes more room.
+// REQUIRES: mu.
+func (f *Logs) shorten(log *functionLog, limit int) {
+	before := log.bytes()
+	for log.bytes() > limit {
+		larger := &log.succeeded
+		if log.failed.bytes > larger.bytes {
+			larger = &log.failed
+		}
+		larger.pop()
+	}
+	f.bytes -= before - log.bytes()
+}
+
+func loggedBytes(c *locuspb.LoggedCall) int {
+	n := loggedCallOverhead + len(c.Keyspace) + len(c.Key) + len(c.CallId) + len(c.Error)
+	for _, line := range c.Lines {
+		n += lineOverhead + len(line)
+	}
+	return n
+}
+
+// read returns the calls after a position on this node, the oldest first.
+func (f *Logs) read(req *locuspb.FunctionLogRequest) *locuspb.FunctionLogResponse {
+	resp := &locuspb.FunctionLogResponse{}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	log := f.by[req.Name]
+	if log == nil {
+		return resp
+	}
+	next := &locuspb.LogPosition{StoreId: uint64(f.store), Run: log.run}
+	for _, p := range req.After {
+		if p.StoreId == next.StoreId && p.Run == next.Run {
+			next.Number = min(p.Number, log.last)
+		}
+	}
+	succeeded, failed := log.succeeded.after(next.Number), log.failed.after(next.Number)
+	for size := 0; len(succeeded)+len(failed) > 0; {
+		from := &succeeded
+		if len(succeeded) == 0 || len(failed) > 0 && failed[0].number < succeeded[0].number {
+			from = &failed
+		}
+		c := (*from)[0]
+		if size += loggedBytes(c.LoggedCall); size > int(req.MaxBytes) && len(resp.Calls) > 0 {
+			resp.More = true
+			break
+		}
+		*from = (*from)[1:]
+		resp.Calls = append(resp.Calls, withMissing(c.LoggedCall, c.number-next.Number-1))
+		next.Number = c.number
+	}
+	resp.Next = []*locuspb.LogPosition{next}
+	return resp
+}
+
+// withMissing returns a call that says how many calls before it are missing. If there are any it is a copy, because all
+// answers share the calls that are kept.
+func withMissing(c *locuspb.LoggedCall, n uint64) *locuspb.LoggedCall {
+	if n == 0 {
+		return c
+	}
+	return &locuspb.LoggedCall{
+		StoreId: c.StoreId, UnixMillis: c.UnixMillis, Version: c.Version, RangeId: c.RangeId, Keyspace: c.Keyspace, Key: c.Key, CallId: c.CallId,
+		Lines: c.Lines, Error: c.Error, Missing: n,
+	}
+}
+
+// Exists returns *api.FunctionNotFoundError if there is no function of a name.
+func (f *Manager) Exists(ctx context.Context, name string) error {
+	if _, native := f.Native.Lookup(name); native || len(f.Map.FunctionVersions(name)) > 0 {
+		return nil
+	}
+	list, err := f.List(ctx)
+	if err == nil && len(VersionsOf(list, name)) == 0 {
+		err = &api.FunctionNotFoundError{Name: name}
+	}
+	return err
+}

@@ -1,0 +1,421 @@
+package heartbeat
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/boottime"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/split"
+	"github.com/locuskv/locus/server/rpc"
+)
+
+const (
+	// minReport is the shortest time between the starts of two heartbeats, however often one is requested.
+	minReport = 20 * time.Millisecond
+	// operatorsAtOnce bounds the operators that run here at a time; the driver plans fewer.
+	operatorsAtOnce = 64
+)
+
+// Store is the part of *raftstore.Store that a Reporter describes and changes.
+type Store interface {
+	rangeStore
+	holdStore
+	AppendRanges(out []raftstore.RangeInfo) []raftstore.RangeInfo
+	RunOperator(op *locuspb.Operator, done func(error))
+	RemoveReplica(id ids.RangeID, nextReplica ids.ReplicaID)
+}
+
+// Config holds the dependencies of a Reporter.
+type Config struct {
+	Store      Store
+	Clock      *hlc.Clock
+	Map        *clustermap.Map
+	Finder     *Finder
+	DriverHost *DriverHost
+	Self       func() *locuspb.NodeInfo
+	Splitter   *split.Splitter
+	Interval   time.Duration
+	Log        *slog.Logger
+	// Changes returns a counter that rises whenever something that a heartbeat reports of the replicas may have
+	// changed; nil: it may change at any time. Checking 1,000 replicas ten times a second would cost more than
+	// everything else that an idle node does. NB: the counter does not rise when a leader steps down without a
+	// successor. The next regular heartbeat reports that.
+	Changes func() uint64
+	// OnNodes is called with the nodes of each answer that has any.
+	OnNodes func(nodes []*locuspb.NodeInfo)
+	// OnLeaseRenewed is called after each answer of the current driver that confirms the functions, with the time at
+	// which the heartbeat was sent (by boottime) and the duration for which the functions are valid. LeaseWanted
+	// reports whether the next heartbeat asks for that. OnFunctions is called with the registered functions.
+	OnLeaseRenewed func(began, duration time.Duration)
+	LeaseWanted    func() bool
+	OnFunctions    func(list []*locuspb.FunctionInfo)
+	// OnVersion is called with what each answer says of the cluster's version; nil: it says nothing.
+	OnVersion func(*locuspb.ClusterVersion)
+	Loads     *load.Tracker
+}
+
+// Reporter sends this node's heartbeats to the placement driver, wherever that runs, and acts on the answers: it
+// takes over the cluster map, runs operators, and removes replicas that the driver has declared gone.
+type Reporter struct {
+	Config
+	holder        holdTracker
+	reportBuilder reportBuilder // used by Run only
+	// heartbeatFailures is used by Run only.
+	heartbeatFailures heartbeatFailures
+	// silences are what the last driver said about silent nodes, to be passed on to the next one; used by Run only.
+	silences *locuspb.Silences
+	// OperatorLog has the operators that were run here.
+	OperatorLog OperatorLog
+	// Left is closed when the driver says that the store has been decommissioned. No heartbeat follows.
+	Left chan struct{}
+	// next is closed when the next heartbeat that begins has been answered or has failed.
+	next atomic.Pointer[chan struct{}]
+
+	kick      chan struct{}
+	checks    chan struct{}
+	operators chan struct{} // slots
+	wg        sync.WaitGroup
+	last      atomic.Int64 // time of the last answer, in nanoseconds since 1970; 0: none yet
+	running   sync.Map     // ids of ranges on which this node runs an operator
+
+	// lastCheck is used by checkChanges only: the value of changes, and whether it had just changed.
+	lastCheck struct {
+		at    uint64
+		again bool
+	}
+
+	refusals struct {
+		sync.Mutex
+		waiting []*locuspb.RefusedOperator // for the next report
+	}
+}
+
+// NewReporter returns the reporter of a store. It sends nothing until Run is called.
+func NewReporter(store ids.StoreID, c Config) *Reporter {
+	r := &Reporter{
+		Config: c, OperatorLog: OperatorLog{store: store},
+		kick: make(chan struct{}, 1), checks: make(chan struct{}, 1), operators: make(chan struct{}, operatorsAtOnce), Left: make(chan struct{}),
+	}
+	r.next.Store(new(make(chan struct{})))
+	return r
+}
+
+// AwaitReport requests a heartbeat, and waits until it has been answered or has failed, for at most limit.
+func (r *Reporter) AwaitReport(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	ended := *r.next.Load()
+	r.Refresh()
+	select {
+	case <-ended:
+	case <-r.Left:
+	case <-ctx.Done():
+	}
+}
+
+// HasLeft reports whether the driver has said that the store was decommissioned.
+func (r *Reporter) HasLeft() bool {
+	select {
+	case <-r.Left:
+		return true
+	default:
+		return false
+	}
+}
+
+// Refresh requests a heartbeat soon, and with it a new map.
+func (r *Reporter) Refresh() {
+	select {
+	case r.kick <- struct{}{}:
+	default:
+	}
+}
+
+// CheckChanges requests a comparison of the replicas with the last heartbeat, if they may have changed. It is called
+// every DriverPeriod, and costs next to nothing while nothing changes.
+func (r *Reporter) CheckChanges() {
+	if r.Changes != nil {
+		now := r.Changes()
+		if now == r.lastCheck.at && !r.lastCheck.again {
+			return
+		}
+		r.lastCheck.again, r.lastCheck.at = now != r.lastCheck.at, now
+	}
+	select {
+	case r.checks <- struct{}{}:
+	default:
+	}
+}
+
+// SinceAnswer returns how long ago the driver last answered; false if it never did.
+func (r *Reporter) SinceAnswer() (time.Duration, bool) {
+	at := r.last.Load()
+	if at == 0 {
+		return 0, false
+	}
+	return time.Since(time.Unix(0, at)), true
+}
+
+// Run sends heartbeats until ctx ends or the store has left, and then waits for the operators under way.
+func (r *Reporter) Run(ctx context.Context) {
+	defer r.wg.Wait()
+	var buffer []raftstore.RangeInfo // reused: no caller keeps the list
+	ranges := func() []raftstore.RangeInfo {
+		buffer = r.Store.AppendRanges(buffer[:0])
+		return buffer
+	}
+	n := changeDetector{ranges: ranges, changes: r.Changes}
+	for ctx.Err() == nil && !r.HasLeft() {
+		began, ended := time.Now(), *r.next.Swap(new(make(chan struct{})))
+		due := time.NewTimer(r.report(ctx, n.snapshot()))
+		close(ended)
+		for waiting := true; waiting; {
+			select {
+			case <-ctx.Done():
+				waiting = false
+			case <-due.C:
+				waiting = false
+			case <-r.kick:
+				waiting = false
+			case <-r.checks:
+				// Clients wait for new leaders and descriptors, so these are reported at once.
+				waiting = !n.changed()
+			}
+		}
+		due.Stop()
+		if early := minReport - time.Since(began); early > 0 {
+			_ = retry.Sleep(ctx, early)
+		}
+	}
+}
+
+// changeDetector finds out whether something that other nodes route by has changed since the last heartbeat.
+type changeDetector struct {
+	ranges  func() []raftstore.RangeInfo
+	changes func() uint64 // Config.Changes
+	seen    uint64        // the last value of changes
+	again   bool          // compare once more: the store may raise the counter before the change is visible
+	digest  uint64        // of the ranges in the last heartbeat
+}
+
+func (n *changeDetector) counted() uint64 {
+	if n.changes == nil {
+		return 0
+	}
+	return n.changes()
+}
+
+// snapshot returns the ranges for the next heartbeat.
+func (n *changeDetector) snapshot() []raftstore.RangeInfo {
+	now := n.counted() // read before the ranges, so that a change in between is checked
+	n.seen, n.again = now, n.again || now != n.seen
+	ranges := n.ranges()
+	n.digest = digestOf(ranges)
+	return ranges
+}
+
+// changed reports whether the ranges differ from those in the last heartbeat.
+func (n *changeDetector) changed() bool {
+	now := n.counted()
+	if n.changes != nil && now == n.seen && !n.again {
+		return false
+	}
+	n.again, n.seen = now != n.seen, now
+	return digestOf(n.ranges()) != n.digest
+}
+
+// report sends one heartbeat and acts on the answer. It returns the time until the next one is due.
+func (r *Reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) time.Duration {
+	began := boottime.Now()
+	r.Splitter.MeasureNextOf(ranges)
+	r.Loads.RollWindow(ranges)
+	req := r.request(ranges)
+	ctx, cancel := context.WithTimeout(ctx, max(r.Interval, kvclient.TryTimeout))
+	defer cancel()
+	resp, err := AskDriver(ctx, r.Finder, rpc.Heartbeats,
+		func(ctx context.Context) (*locuspb.HeartbeatResponse, error) {
+			return r.DriverHost.Heartbeat(ctx, req)
+		},
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.HeartbeatResponse, error) {
+			return locuspb.NewNodeClient(conn).Heartbeat(ctx, req)
+		})
+	r.reportBuilder.handleAnswer(req, resp)
+	r.heartbeatFailures.note(boottime.Now(), err, r.Log)
+	if err != nil {
+		r.Log.Debug("heartbeat not answered", "error", err)
+		return min(r.Interval, 250*time.Millisecond)
+	}
+	if resp.Left {
+		close(r.Left)
+		return 0
+	}
+	if err := r.Clock.Update(hlc.Timestamp(resp.Clock)); err != nil {
+		r.Log.Warn("the placement driver's clock is too far ahead", "error", err)
+	}
+	r.last.Store(time.Now().UnixNano())
+	r.keepSilences(resp.Silences)
+	r.handleAnswer(began, resp)
+	if resp.NextMs > 0 {
+		return min(r.Interval, time.Duration(resp.NextMs)*time.Millisecond)
+	}
+	return r.Interval
+}
+
+func (r *Reporter) request(ranges []raftstore.RangeInfo) *locuspb.HeartbeatRequest {
+	req := &locuspb.HeartbeatRequest{Node: r.Self(), MapVersion: r.Map.Version()}
+	load := func(i raftstore.RangeInfo) loadReport {
+		return loadReport{work: r.Loads.ReportedWork(i), proposal: r.Splitter.Proposal(i)}
+	}
+	if r.Splitter.Idle() {
+		load = func(raftstore.RangeInfo) loadReport { return loadReport{} }
+	}
+	for _, i := range ranges {
+		if i.Crowded {
+			req.Node.CrowdedRanges = append(req.Node.CrowdedRanges, uint64(i.Descriptor.ID))
+		}
+	}
+	r.Map.Learn(RoutesOf(r.reportBuilder.build(req, ranges, load)))
+	if req.Base == 0 {
+		req.Silences = r.silences // a new driver receives a full report from each node first
+	}
+	req.Refused, req.FunctionsUsed = r.takeRefusals(), r.LeaseWanted()
+	r.holder.report(req)
+	// The clock is read last, so that it orders consecutive heartbeats.
+	req.Clock = uint64(r.Clock.Now())
+	return req
+}
+
+func reportOf(i raftstore.RangeInfo) *locuspb.RangeReport {
+	out := &locuspb.RangeReport{
+		Descriptor_: api.DescriptorToProto(i.Descriptor), Term: uint64(i.Term), Applied: uint64(i.Applied),
+		ApproxBytes: i.Bytes, ApproxRecords: i.Records, Unsettled: !i.Settled,
+	}
+	for _, p := range i.Progress {
+		out.Progress = append(out.Progress, &locuspb.ReplicaProgress{ReplicaId: uint64(p.Replica), Match: uint64(p.Match), Active: p.Active})
+	}
+	return out
+}
+
+// keepSilences keeps what a driver says about silent nodes. A driver of an earlier release says nothing. It may have
+// received heartbeats from those nodes since, so the old information is dropped then.
+func (r *Reporter) keepSilences(told *locuspb.Silences) {
+	if r.silences = placement.LaterSilences(r.silences, told); told == nil {
+		r.silences = nil
+	}
+}
+
+// RoutesOf returns what the replicas here know, as routes.
+func RoutesOf(ranges []raftstore.RangeInfo) []api.Route {
+	out := make([]api.Route, 0, len(ranges))
+	for _, i := range ranges {
+		if i.Descriptor != nil {
+			out = append(out, api.Route{Descriptor: i.Descriptor, Leaseholder: i.Leader, Term: i.Term, Bytes: i.Bytes, Records: i.Records})
+		}
+	}
+	return out
+}
+
+// handleAnswer carries out what an answer says.
+func (r *Reporter) handleAnswer(began time.Duration, resp *locuspb.HeartbeatResponse) {
+	if r.Map.Apply(resp) {
+		if !resp.FunctionsUnconfirmed {
+			r.OnLeaseRenewed(began, time.Duration(resp.FunctionsMs)*time.Millisecond)
+		}
+		r.OnFunctions(resp.Functions)
+	}
+	r.OnVersion(resp.ClusterVersion)
+	r.holder.update(r.Store, resp.Holds)
+	r.holder.answered(r.Store, began)
+	if len(resp.Nodes) > 0 {
+		r.OnNodes(resp.Nodes)
+	}
+	for _, g := range resp.Gone {
+		r.Log.Info("replica is gone", "range", g.RangeId)
+		r.Store.RemoveReplica(ids.RangeID(g.RangeId), ids.ReplicaID(g.NextReplicaId))
+	}
+	for _, op := range resp.Operators {
+		r.runOperator(op)
+	}
+}
+
+// runOperator runs an operator, unless one is under way for its range. The driver repeats an operator until it sees
+// the effect, so one that is skipped here is not lost.
+func (r *Reporter) runOperator(op *locuspb.Operator) {
+	if _, busy := r.running.LoadOrStore(op.RangeId, true); busy {
+		return
+	}
+	select {
+	case r.operators <- struct{}{}:
+	default:
+		r.running.Delete(op.RangeId)
+		return
+	}
+	r.Log.Debug("operator", "range", op.RangeId, "reason", op.Reason)
+	before, _ := r.Store.Range(ids.RangeID(op.RangeId))
+	r.Store.RunOperator(op, func(err error) {
+		r.OperatorLog.Add(op, before.Descriptor, err)
+		<-r.operators
+		r.running.Delete(op.RangeId)
+		if err != nil {
+			r.Log.Debug("operator refused", "range", op.RangeId, "reason", op.Reason, "error", err)
+			r.refused(op, err)
+		}
+		r.Refresh()
+	})
+}
+
+// refused keeps the reason for the next heartbeat, so that the driver plans something else or waits. If the heartbeat
+// is lost, the driver notices in time that the operator had no effect.
+func (r *Reporter) refused(op *locuspb.Operator, err error) {
+	r.refusals.Lock()
+	defer r.refusals.Unlock()
+	if len(r.refusals.waiting) < operatorsAtOnce {
+		r.refusals.waiting = append(r.refusals.waiting, &locuspb.RefusedOperator{
+			RangeId: op.RangeId, ConfEpoch: op.ConfEpoch, BoundsEpoch: op.BoundsEpoch, Error: api.ToProto(err),
+		})
+	}
+}
+
+func (r *Reporter) takeRefusals() []*locuspb.RefusedOperator {
+	r.refusals.Lock()
+	defer r.refusals.Unlock()
+	out := r.refusals.waiting
+	r.refusals.waiting = nil
+	return out
+}
+
+// digestOf returns a hash of what other nodes route by: descriptors, terms and leaders.
+func digestOf(ranges []raftstore.RangeInfo) uint64 {
+	const prime = 1099511628211 // FNV-1a, over words
+	h := uint64(14695981039346656037)
+	mix := func(v uint64) { h = (h ^ v) * prime }
+	for _, i := range ranges {
+		if i.Descriptor == nil {
+			continue
+		}
+		mix(uint64(i.Descriptor.ID))
+		mix(i.Descriptor.Epoch.Conf)
+		mix(i.Descriptor.Epoch.Bounds)
+		mix(uint64(i.Term))
+		mix(uint64(i.Leader))
+		if i.Leaseholder {
+			mix(1)
+		}
+	}
+	return h
+}

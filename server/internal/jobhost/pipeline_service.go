@@ -1,0 +1,152 @@
+package jobhost
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/pipeline"
+	"github.com/locuskv/locus/udf"
+)
+
+const (
+	// maxPipelines bounds the runs that a node coordinates for clients, and the cluster's unfinished jobs of pipelines. Each
+	// reader of their rows needs shuffle.ReaderMemory.
+	maxPipelines = 32
+	// rowsPage is the size at which rows are sent to a client.
+	rowsPage = 256 << 10
+)
+
+func (p *Pipelines) QueryRows(ctx context.Context, req *locuspb.QueryRowsRequest, send func(*locuspb.QueryRowsResponse) error) (err error) {
+	defer p.Streams.Add(-1)
+	if n := p.Streams.Add(1); n > maxPipelines {
+		return &api.LimitError{What: "pipelines that a node runs for clients at the same time", Limit: maxPipelines, Got: n}
+	}
+	def := req.Pipeline
+	if def.GetInto() != 0 {
+		return &api.InvalidArgumentError{Reason: "a query that writes into a keyspace is a job"}
+	}
+	mapVersion, err := p.check(ctx, def)
+	if err != nil {
+		return err
+	}
+	def.MapVersion = mapVersion
+	ts := hlc.Timestamp(req.Timestamp)
+	if ts == 0 {
+		if ts, err = p.fresh(ctx, def, hlc.Timestamp(req.Token)); err != nil {
+			return err
+		}
+	}
+	name := uuid.NewString()
+	run, err := pipeline.NewRun(p.options(), name, def, ts)
+	if err != nil {
+		return err
+	}
+	defer run.Close()
+	defer pipeline.End(p.host.life, p, name)
+	out := &rowSender{clock: p.host.Clock, send: send, next: &locuspb.QueryRowsResponse{Timestamp: uint64(ts)}}
+	if err := out.summary(run, false); err != nil {
+		return err
+	}
+	if err := run.Each(ctx, req.KeyOrder, out); err != nil {
+		return err
+	}
+	return out.summary(run, true)
+}
+
+// sourcesOf returns the spans that a pipeline reads.
+func sourcesOf(def *locuspb.Pipeline) []keys.Span {
+	spans := []keys.Span{api.SpanFromProto(def.GetSource().GetSpan())}
+	for _, j := range def.GetJoins() {
+		spans = append(spans, api.SpanFromProto(j.GetSource().GetSpan()))
+	}
+	return spans
+}
+
+// check checks a new pipeline, and returns the version of its map function that is to run.
+func (p *Pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersion uint32, err error) {
+	if err := p.host.Gate.Refuse(version.Pipelines); err != nil {
+		return 0, err
+	}
+	if size := proto.Size(def); size > MaxJobWork { // it is sent with each part
+		return 0, &api.LimitError{What: "size of a query with the argument of its map function", Limit: MaxJobWork, Got: int64(size)}
+	}
+	if _, err := pipeline.Compile(def); err != nil {
+		return 0, err
+	}
+	for _, span := range sourcesOf(def) {
+		if _, err := p.host.userLayout(ctx, span, "query"); err != nil {
+			return 0, err
+		}
+	}
+	if def.Map == "" {
+		return 0, nil
+	}
+	f, err := p.host.Functions.Resolve(ctx, def.Map, def.MapVersion)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Release()
+	if kind := f.Runnable.Kind(); kind != udf.KindMap {
+		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a %s function: a query needs a map function", def.Map, kind)}
+	}
+	if codec := f.Runnable.Codec(); def.MapJson && codec != udf.CodecJSON {
+		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q has the codec %s: give its argument as a []byte", def.Map, codec)}
+	}
+	if r, ok := f.Runnable.(rangerun.Repeatable); !ok || !r.Deterministic() { // rule H3
+		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is not declared with udf.Deterministic(): a query repeats work that it has lost", def.Map)}
+	}
+	return f.Version, nil
+}
+
+// fresh returns a timestamp that is above all writes to the sources that were acknowledged.
+func (p *Pipelines) fresh(ctx context.Context, def *locuspb.Pipeline, token hlc.Timestamp) (_ hlc.Timestamp, err error) {
+	for _, span := range sourcesOf(def) {
+		if token, err = p.host.Fresh(ctx, span, token); err != nil {
+			return 0, err
+		}
+	}
+	return token, nil
+}
+
+// rowSender sends the rows of a run in pages.
+type rowSender struct {
+	clock *hlc.Clock
+	send  func(*locuspb.QueryRowsResponse) error
+	next  *locuspb.QueryRowsResponse
+}
+
+func (s *rowSender) Row(cells []byte) error {
+	if s.next.Cells = append(s.next.Cells, cells...); len(s.next.Cells) < rowsPage {
+		return nil
+	}
+	return s.flush()
+}
+
+func (s *rowSender) Progress(records, bytes uint64) error {
+	s.next.Records, s.next.Bytes = s.next.Records+records, s.next.Bytes+bytes
+	return s.flush()
+}
+
+func (s *rowSender) summary(run *pipeline.Run, done bool) (err error) {
+	if s.next.Summary, err = run.Summary(); err != nil {
+		return err
+	}
+	s.next.Done = done
+	return s.flush()
+}
+
+func (s *rowSender) flush() error {
+	m := s.next
+	m.Clock = uint64(s.clock.Hint())
+	s.next = &locuspb.QueryRowsResponse{Timestamp: m.Timestamp, Records: m.Records, Bytes: m.Bytes, Cells: make([]byte, 0, len(m.Cells)*9/8)}
+	return s.send(m)
+}

@@ -1,0 +1,99 @@
+package jobhost
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/pipeline"
+	"github.com/locuskv/locus/server/rpc"
+	"github.com/locuskv/locus/server/shuffle"
+)
+
+const (
+	// A part reports rows as lost if their node does not answer within fetchTime, or refuses connections for fetchPatience.
+	fetchTime     = 15 * time.Second
+	fetchPatience = time.Second
+)
+
+// Pipelines connects the pipelines of this node with its store and with the other nodes.
+type Pipelines struct {
+	host    *Host // set by New, before the node serves requests
+	Worker  *pipeline.Worker
+	Streams atomic.Int64 // runs that this node coordinates for clients
+}
+
+var (
+	_ pipeline.Nodes = (*Pipelines)(nil)
+	_ pipeline.Node  = (*Pipelines)(nil)
+)
+
+// NewPipelines prepares the directory for spilled rows. The result can run pipelines once it was passed to New.
+func NewPipelines(self ids.StoreID, memory int64, spill shuffle.Options) (p *Pipelines, err error) {
+	p = &Pipelines{}
+	p.Worker, err = pipeline.NewWorker(self, p, memory, spill)
+	return p, err
+}
+
+// Read implements pipeline.Node.
+func (p *Pipelines) Read(ctx context.Context, req *locuspb.RunRangeRequest, each func(batch []byte) error) (*locuspb.RunRangeResponse, error) {
+	return p.host.Runner.Read(ctx, req, each)
+}
+
+// Run deletes orphaned outputs until ctx ends, and then all.
+func (p *Pipelines) Run(ctx context.Context) {
+	ticker := time.NewTicker(time.Minute)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			p.Worker.Expire(time.Now())
+			return
+		case <-ticker.C:
+			p.Worker.Expire(time.Now().Add(-shuffle.Orphaned))
+		}
+	}
+}
+
+func (p *Pipelines) options() pipeline.Options {
+	return pipeline.Options{Nodes: p, Ranges: p.host.Ranges, Clock: p.host.Clock, PartBytes: p.host.PartBytes}
+}
+
+func (p *Pipelines) Stores() []ids.StoreID { return p.host.Cluster().Nodes() }
+
+func (p *Pipelines) RunPart(ctx context.Context, store ids.StoreID, req *locuspb.RunPartRequest) (*locuspb.RunPartResponse, error) {
+	if store == p.host.Self {
+		return p.Worker.RunPart(ctx, req), nil
+	}
+	return kvclient.CallNode(ctx, p.host.Peers, store, rpc.Functions, req, locuspb.NodeClient.RunPart)
+}
+
+// ReadOutput does not use the connection of the parts, whose calls may all be taken by parts that wait for memory.
+func (p *Pipelines) ReadOutput(ctx context.Context, store ids.StoreID, req *locuspb.ReadOutputRequest) (*locuspb.ReadOutputResponse, error) {
+	if store == p.host.Self {
+		return p.Worker.ReadOutput(req), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	defer cancel()
+	for began, backoff := time.Now(), kvclient.NewBackoff(); ; {
+		resp, err := kvclient.CallNode(ctx, p.host.Peers, store, rpc.Bulk, req, locuspb.NodeClient.ReadOutput)
+		if err == nil || time.Since(began) > fetchPatience || backoff.Wait(ctx) != nil {
+			return resp, err
+		}
+	}
+}
+
+func (p *Pipelines) KeepOutputs(ctx context.Context, store ids.StoreID, req *locuspb.KeepOutputsRequest) (*locuspb.KeepOutputsResponse, error) {
+	if store == p.host.Self {
+		return p.Worker.KeepOutputs(req), nil
+	}
+	return kvclient.CallNode(ctx, p.host.Peers, store, rpc.Control, req, locuspb.NodeClient.KeepOutputs)
+}
+
+func (p *Pipelines) Layout(ctx context.Context, id ids.KeyspaceID) (keys.Layout, error) {
+	return p.host.Layout(ctx, keys.KeyspacePrefix(id))
+}

@@ -1,0 +1,121 @@
+package jobhost
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/kvclient"
+)
+
+// Keyspace has the records of jobs, <id>/head. Users can neither read nor write it, and no user's keyspace can have
+// its name.
+const Keyspace = "~jobs"
+
+// Records reads and writes the records of jobs.
+type Records struct {
+	cmap   *clustermap.Map
+	system *kvclient.Client
+}
+
+func (r Records) Layout() (keys.Layout, error) {
+	ks, ok := r.cmap.Keyspace(Keyspace)
+	if !ok {
+		return keys.Layout{}, &api.UnavailableError{Reason: "the keyspace of jobs is not known here yet"}
+	}
+	return message.Layout(ks), nil
+}
+
+// The records of a job. Only a sink has a state.
+const (
+	jobHead  = "/head"
+	jobState = "/state"
+)
+
+func (r Records) Key(id string) ([]byte, error) {
+	l, err := r.Layout()
+	if err != nil {
+		return nil, err
+	}
+	return l.Encode([]byte(id + jobHead)), nil
+}
+
+// Load implements jobs.Cluster.
+func (r Records) Load(ctx context.Context, id string) ([]byte, error) {
+	key, err := r.Key(id)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := r.system.Do(ctx, key, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}})
+	if err != nil || !resp.GetGet().GetFound() {
+		return nil, err
+	}
+	return resp.GetGet().Value, nil
+}
+
+func (r Records) Job(ctx context.Context, id string) (*locuspb.Job, []byte, error) {
+	raw, err := r.Load(ctx, id)
+	if err != nil || raw == nil {
+		return nil, nil, err
+	}
+	j := new(locuspb.Job)
+	return j, raw, proto.Unmarshal(raw, j)
+}
+
+// Replace implements jobs.Cluster. Without an old value the record must not exist; without a new one it is deleted.
+func (r Records) Replace(ctx context.Context, id string, old, next []byte) error {
+	key, err := r.Key(id)
+	if err != nil {
+		return err
+	}
+	c := &locuspb.Condition{Key: key, Kind: locuspb.Condition_VALUE, Value: old}
+	if old == nil {
+		c.Kind = locuspb.Condition_ABSENT
+	}
+	w := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: next, Delete: next == nil}}, Conditions: []*locuspb.Condition{c}}
+	if next == nil {
+		w.Mutations = append(w.Mutations, &locuspb.Mutation{Key: slices.Concat(key[:len(key)-len(jobHead)], []byte(jobState)), Delete: true})
+	}
+	_, err = r.system.Write(ctx, key, w)
+	return err
+}
+
+// setAside copies the record of a job that has ended to an id that no user can name, because another job is going to take its
+// place. There a coordinator removes its progress (rule R13).
+func (r Records) setAside(ctx context.Context, j *locuspb.Job, raw []byte) error {
+	if j.Forgotten {
+		return nil
+	}
+	err := r.Replace(ctx, api.JobName(j), nil, raw)
+	if errors.As(err, new(*api.ConditionError)) {
+		return nil // an earlier attempt has done it
+	}
+	return err
+}
+
+// scan reads the records of all jobs in a part of their keyspace.
+func (r Records) scan(ctx context.Context, l keys.Layout, span keys.Span) (map[string][]byte, error) {
+	records, err := r.system.Scan(ctx, span)
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[string][]byte)
+	for _, rec := range records {
+		user, err := l.Decode(rec.Key)
+		if err != nil {
+			return nil, err
+		}
+		if id, ok := strings.CutSuffix(string(user), jobHead); ok {
+			out[id] = rec.Value
+		}
+	}
+	return out, nil
+}

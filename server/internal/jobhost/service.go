@@ -1,0 +1,538 @@
+package jobhost
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/jobs"
+	"github.com/locuskv/locus/udf"
+)
+
+// maxJobs bounds the jobs that have not ended.
+const maxJobs = 1000
+
+// MaxJobWork bounds the definition of a job, which is mostly its argument. The job's record is one value, and needs room for
+// an error and the skipped keys: otherwise the job could never pause or end.
+const MaxJobWork = keys.MaxValueLen / 2
+
+// maxJobID is the length of the longest id of a job.
+const maxJobID = 100
+
+// CreateJob begins a job. If a job with the id and the same definition exists, it returns that one. Jobs that delete or
+// expire records are returned only when no record can get a timestamp below theirs any more (rule J2).
+func (h *Host) CreateJob(ctx context.Context, req *locuspb.CreateJobRequest) (*locuspb.CreateJobResponse, error) {
+	if err := h.Gate.Refuse(version.Records); err != nil {
+		return nil, err
+	}
+	if err := h.Clock.Update(hlc.Timestamp(req.Clock)); err != nil {
+		return nil, err
+	}
+	if err := h.EnsureJobKeyspace(ctx); err != nil {
+		return nil, err
+	}
+	job, err := h.createJob(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if api.Standing(job.Work) {
+		if err := h.awaitBeginning(ctx, job); err != nil {
+			return nil, err
+		}
+	} else if api.JobPipeline(job.Work) == nil && api.JobFunction(job.Work) == "" && !jobs.Ended(job.State) {
+		ctx, cancel := context.WithTimeout(ctx, JobAnswer)
+		defer cancel()
+		if _, _, err := h.CountJob(ctx, job, hlc.Timestamp(job.Created)); err != nil {
+			return nil, &api.UnavailableError{Reason: "the job has begun, but what is written now may still be affected: " + err.Error()}
+		}
+	}
+	return &locuspb.CreateJobResponse{Job: job, Clock: uint64(h.Clock.Hint())}, nil
+}
+
+func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*locuspb.Job, error) {
+	version, err := h.checkWork(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	records := h.Records
+	var ended *locuspb.Job // whose id the job takes
+	var replaced []byte
+	known := func() (*locuspb.Job, error) {
+		old, raw, err := records.Job(ctx, req.Id)
+		if err == nil && old != nil && jobs.Ended(old.State) && api.Standing(old.Work) && api.Standing(req.Work) {
+			ended, replaced = old, raw
+			return nil, nil
+		}
+		if err == nil && old != nil && !sameJob(old.Work, req.Work) {
+			err = &api.JobExistsError{ID: req.Id}
+		}
+		return old, err
+	}
+	if old, err := known(); old != nil || err != nil {
+		return old, err
+	}
+	if all, err := h.allJobs(ctx); err != nil {
+		return nil, err
+	} else if err := checkRoom(all, req.Work); err != nil {
+		return nil, err
+	}
+	id, _ := keys.KeyspaceOf(req.Work.Span.Start)
+	created, err := h.Fresh(ctx, api.SpanFromProto(req.Work.Span), hlc.Timestamp(req.Clock))
+	if def := api.JobPipeline(req.Work); def != nil && err == nil {
+		created, err = h.Pipelines.fresh(ctx, def, created)
+	}
+	if err != nil {
+		return nil, err
+	}
+	job := &locuspb.Job{
+		Id: req.Id, Created: uint64(created), Work: req.Work, Version: version, Revision: 1, Keyspace: h.Map.NameOf(id), Rate: req.Rate,
+		Wanted: locuspb.JobState_JOB_STATE_RUNNING, State: locuspb.JobState_JOB_STATE_RUNNING,
+	}
+	if ended != nil {
+		if err := records.setAside(ctx, ended, replaced); err != nil {
+			return nil, err
+		}
+		job.Revision, job.Run = ended.Revision+1, ended.Run+1 // so the old job's coordinator ends
+	}
+	raw, err := jobs.Encode(job)
+	if err != nil {
+		return nil, err
+	}
+	err = records.Replace(ctx, req.Id, replaced, raw)
+	if other := (*api.ConditionError)(nil); errors.As(err, &other) {
+		if job, err = known(); job == nil && err == nil {
+			err = &api.RetryError{Reason: "the record of the job has just changed"}
+		}
+	}
+	return job, err
+}
+
+// checkRoom returns an error if there are too many jobs beside which one would begin.
+func checkRoom(all []*locuspb.Job, w *locuspb.JobWork) error {
+	limit := &api.LimitError{What: "jobs that have not ended", Limit: maxJobs, Got: 1}
+	if api.Standing(w) {
+		limit.What, limit.Limit = "triggers, schedules, windows and sinks of a keyspace", maxContinuous
+	}
+	pipelines := &api.LimitError{What: "jobs of queries that have not ended", Limit: maxPipelines, Got: 1}
+	keyspace, _ := keys.KeyspaceOf(w.Span.Start)
+	for _, j := range all {
+		if !jobs.Ended(j.State) && api.JobPipeline(j.Work) != nil && api.JobPipeline(w) != nil {
+			pipelines.Got++
+		}
+		id, _ := keys.KeyspaceOf(j.Work.Span.Start)
+		if !jobs.Ended(j.State) && api.Standing(j.Work) == api.Standing(w) && (!api.Standing(w) || id == keyspace) {
+			limit.Got++
+		}
+	}
+	for _, l := range []*api.LimitError{limit, pipelines} {
+		if l.Got > l.Limit {
+			return l
+		}
+	}
+	return nil
+}
+
+// checkWork checks a job's definition, and returns the version of the function that is to run.
+func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (version uint32, err error) {
+	if err := checkJobID(req.Id); err != nil {
+		return 0, err
+	}
+	w := req.GetWork()
+	if size := proto.Size(w); size > MaxJobWork {
+		return 0, &api.LimitError{What: "size of a job's argument and condition", Limit: MaxJobWork, Got: int64(size)}
+	}
+	l, err := h.userLayout(ctx, api.SpanFromProto(w.GetSpan()), "job")
+	if err != nil {
+		return 0, err
+	}
+	if err := checkKnownWork(w); err != nil {
+		return 0, err
+	}
+	if api.JobPipeline(w) != nil {
+		return h.checkPipelineJob(ctx, w, l)
+	}
+	if api.Standing(w) {
+		return h.checkContinuous(ctx, w, l)
+	}
+	kinds, function := 0, api.JobFunction(w)
+	for _, set := range []bool{function != "", w.Delete, w.ExpireMs > 0} {
+		if set {
+			kinds++
+		}
+	}
+	if kinds != 1 || w.ExpireMs < 0 {
+		return 0, &api.InvalidArgumentError{Reason: "a job calls a function, deletes records, or gives them a positive time to live"}
+	}
+	if err := checkJobOptions(w, l); err != nil || function == "" {
+		return 0, err
+	}
+	return h.checkJobFunction(ctx, w, w.Version)
+}
+
+// userLayout returns the layout of the span of a job or a query, which must lie in one keyspace of a user.
+func (h *Host) userLayout(ctx context.Context, span keys.Span, of string) (keys.Layout, error) {
+	id, ok := keys.KeyspaceOf(span.Start)
+	if !ok || span.Empty() || !keys.KeyspaceSpan(id).ContainsSpan(span) {
+		return keys.Layout{}, &api.InvalidArgumentError{Reason: "the span of a " + of + " is empty, or not inside one keyspace"}
+	}
+	l, err := h.Layout(ctx, span.Start)
+	if err == nil && (id == kvclient.SystemKeyspace || h.Map.Own(id)) {
+		err = api.ErrPermission
+	}
+	return l, err
+}
+
+func (h *Host) checkJobFunction(ctx context.Context, w *locuspb.JobWork, version uint32) (uint32, error) {
+	f, err := h.Functions.Resolve(ctx, api.JobFunction(w), version)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Release()
+	if f.Runnable.Kind() != udf.KindReadWrite {
+		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a %s function: a job needs one that writes a key", api.JobFunction(w), f.Runnable.Kind())}
+	}
+	return f.Version, udf.CheckCall(f.Runnable, udf.KindReadWrite, udf.Codec(w.Codec))
+}
+
+func checkJobID(id string) error {
+	switch {
+	case id == "":
+		return &api.InvalidArgumentError{Reason: "the job has no id or name"}
+	case len(id) > maxJobID:
+		return &api.LimitError{What: "length of a job's id", Limit: maxJobID, Got: int64(len(id))}
+	case strings.IndexFunc(id, func(c rune) bool { return !strings.ContainsRune("-_.:", c) && !isLetterOrDigit(c) }) >= 0:
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the job id %q has a character other than letters, digits, '-', '_', '.' and ':'", id)}
+	}
+	return nil
+}
+
+func isLetterOrDigit(c rune) bool {
+	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
+}
+
+// allJobs reads the records of all jobs, sorted by id.
+func (h *Host) allJobs(ctx context.Context) (out []*locuspb.Job, err error) {
+	records := h.Records
+	l, err := records.Layout()
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range h.Map.Tile(keys.KeyspaceSpan(l.ID)) {
+		part, err := records.scan(ctx, l, p.Span)
+		if err != nil {
+			return nil, err
+		}
+		for id, raw := range part {
+			j := new(locuspb.Job)
+			if err := proto.Unmarshal(raw, j); err != nil {
+				return nil, fmt.Errorf("server: the record of job %q: %w", id, err)
+			}
+			if id == j.Id { // otherwise it was set aside
+				out = append(out, j)
+			}
+		}
+	}
+	slices.SortFunc(out, func(a, b *locuspb.Job) int { return strings.Compare(a.Id, b.Id) })
+	return out, nil
+}
+
+func (h *Host) ListJobs(ctx context.Context, req *locuspb.ListJobsRequest) (*locuspb.ListJobsResponse, error) {
+	switch exists, err := h.hasJobs(ctx); {
+	case err != nil:
+		return nil, err
+	case !exists && req.Id == "":
+		return &locuspb.ListJobsResponse{}, nil
+	case !exists:
+		return nil, &api.JobNotFoundError{ID: req.Id}
+	}
+	var out []*locuspb.Job
+	if req.Id == "" {
+		all, err := h.allJobs(ctx)
+		if err != nil {
+			return nil, err
+		}
+		out = all
+	} else {
+		j, err := h.oneJob(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		out = []*locuspb.Job{j}
+	}
+	if req.Progress {
+		ctx, cancel := context.WithTimeout(ctx, progressWait)
+		defer cancel()
+		for _, j := range out {
+			if !jobs.Ended(j.State) {
+				h.addProgress(ctx, j)
+			}
+		}
+	}
+	for _, j := range out {
+		if req.Id == "" {
+			j.SkippedKeys, j.Summary = nil, nil // those of all jobs may not fit into an answer
+		}
+		switch {
+		case j.PartlyCounted && j.Forgotten:
+			j.WaitsFor = append(j.WaitsFor, "the numbers are not known: they were dropped with the keyspace")
+		case j.PartlyCounted:
+			j.WaitsFor = append(j.WaitsFor, "the numbers lack a part: a range has not answered yet")
+		}
+		h.present(j)
+	}
+	return &locuspb.ListJobsResponse{Jobs: out}, nil
+}
+
+// jobLook is the pause between two reads of the record of a job that a client waits for.
+const jobLook = 25 * time.Millisecond
+
+// oneJob reads the record of a job. If the request asks for it, it waits until the job has ended or is stuck, but answers
+// well before the client's deadline.
+func (h *Host) oneJob(ctx context.Context, req *locuspb.ListJobsRequest) (*locuspb.Job, error) {
+	patience := JobAnswer
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(deadline)/2)
+	}
+	for began := time.Now(); ; {
+		j, _, err := h.Records.Job(ctx, req.Id)
+		switch {
+		case err != nil:
+			return nil, err
+		case j == nil:
+			return nil, &api.JobNotFoundError{ID: req.Id}
+		case !req.Wait || jobs.Ended(j.State) || jobs.Stuck(j) || time.Since(began)+jobLook > patience:
+			return j, nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(jobLook):
+		}
+	}
+}
+
+// present adds the name of the job's keyspace, and turns the keys on which it failed into keys of the keyspace.
+func (h *Host) present(j *locuspb.Job) {
+	id, _ := keys.KeyspaceOf(j.Work.Span.Start)
+	if name := h.Map.NameOf(id); name != "" { // it may have been renamed since, or dropped
+		j.Keyspace = name
+	}
+	if w := j.Work.Options.GetWindow(); w != nil {
+		j.Into = h.Map.NameOf(ids.KeyspaceID(w.Into))
+	}
+	if def := api.JobPipeline(j.Work); def != nil {
+		defer h.presentPipeline(j, def)
+	}
+	l, ok := h.Map.Layout(id)
+	if !ok {
+		j.SkippedKeys = nil // they are gone with their keyspace
+		return
+	}
+	j.Keys = userBounds(l, j.Work.Span)
+	if user, err := l.Decode(j.FailedKey); err == nil {
+		j.FailedKey = user
+	}
+	for _, k := range j.SkippedKeys {
+		if user, err := l.Decode(k.Key); err == nil {
+			k.Key = user
+		}
+	}
+}
+
+// userBounds returns a span in keys of its keyspace. A bound of the keyspace itself is left out.
+func userBounds(l keys.Layout, span *locuspb.Span) *locuspb.Span {
+	start, _ := l.Decode(span.Start)
+	end, _ := l.Decode(span.End)
+	return &locuspb.Span{Start: start, End: end}
+}
+
+// progressWait is how long the question how far a job is waits for ranges that have no leaseholder at the moment.
+const progressWait = 2 * time.Second
+
+// addProgress adds what a job has done by now, as far as its ranges answer before ctx ends.
+func (h *Host) addProgress(ctx context.Context, j *locuspb.Job) {
+	if j.Work.Options.GetSink() != nil {
+		h.addSinkProgress(ctx, j)
+		return
+	}
+	now := h.Clock.Now()
+	sum, waitsFor, err := h.CountJob(ctx, j, now)
+	sum.SetCounts(j)
+	j.WaitsFor = waitsFor
+	setContinuousProgress(j, sum, now)
+	span := api.SpanFromProto(j.Work.Span)
+	// It is not known how many keys a part of a keyspace has, nor how many groups there are.
+	if id, _ := keys.KeyspaceOf(span.Start); span.Equal(keys.KeyspaceSpan(id)) && !j.Work.Options.GetByGroup() && !api.Standing(j.Work) {
+		j.Total = max(sum.Keys, sum.Visited)
+	}
+	if lost := (*api.SpanUnavailableError)(nil); errors.As(err, &lost) {
+		err = lost.Cause // the span is in global keys
+	}
+	if err != nil {
+		j.WaitsFor = append(j.WaitsFor, "the numbers lack a part: "+strings.TrimPrefix(err.Error(), "locus: "))
+	}
+}
+
+// CountJob counts what a job has done as of a timestamp, and says what the nodes that work on it wait for. It waits for ranges
+// that don't answer until ctx ends.
+func (h *Host) CountJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (_ jobs.Total, waitsFor []string, _ error) {
+	cluster := h.Cluster()
+	order := &locuspb.JobOrder{Kind: locuspb.JobOrder_COUNT, Job: j, Span: j.Work.Span, Timestamp: uint64(ts)}
+	backoff := kvclient.NewBackoff()
+	var parts []*locuspb.JobPart
+	for {
+		var last error
+		type answer struct {
+			report *locuspb.JobReport
+			err    error
+		}
+		nodes := cluster.Nodes()
+		answers := make(chan answer, len(nodes))
+		for _, to := range nodes {
+			go func() {
+				r, err := cluster.Order(ctx, to, order)
+				answers <- answer{r, err}
+			}()
+		}
+		for range nodes {
+			a := <-answers
+			if a.err != nil {
+				last = a.err
+				continue
+			}
+			if a.report.Error != nil {
+				return jobs.Total{}, waitsFor, api.FromProto(a.report.Error)
+			}
+			parts = append(parts, a.report.Parts...)
+			if why := a.report.WaitsFor; why != "" && !slices.Contains(waitsFor, why) {
+				waitsFor = append(waitsFor, why)
+			}
+			if sum := jobs.Sum(parts, api.SpanFromProto(j.Work.Span)); sum.Rest.Empty() {
+				return sum, waitsFor, nil
+			}
+		}
+		sum := jobs.Sum(parts, api.SpanFromProto(j.Work.Span))
+		if last == nil {
+			last = &api.UnavailableError{Reason: "a range has no leaseholder at the moment"}
+		}
+		if backoff.Wait(ctx) != nil {
+			return sum, waitsFor, &api.SpanUnavailableError{Span: sum.Rest, Cause: last}
+		}
+	}
+}
+
+// JobAnswer is how long a client waits for an answer about a job. Then it asks again.
+const JobAnswer = 2 * time.Second
+
+// ChangeJob changes what is wanted of a job, and waits until it is so, for JobAnswer at most.
+func (h *Host) ChangeJob(ctx context.Context, req *locuspb.ChangeJobRequest) (*locuspb.ChangeJobResponse, error) {
+	if exists, err := h.hasJobs(ctx); err != nil || !exists {
+		return nil, cmp.Or(err, error(&api.JobNotFoundError{ID: req.Id}))
+	}
+	records, began := h.Records, time.Now()
+	for written := false; ; {
+		j, raw, err := records.Job(ctx, req.Id)
+		if err == nil && j == nil {
+			err = &api.JobNotFoundError{ID: req.Id}
+		}
+		if err != nil {
+			return nil, err
+		}
+		// The job may have ended by itself since the change, or have failed again after it was resumed.
+		if written && (jobs.Ended(j.State) || req.Wanted == locuspb.JobState_JOB_STATE_RUNNING && j.Wanted != req.Wanted) {
+			return &locuspb.ChangeJobResponse{Job: j, Done: true}, nil
+		}
+		next, err := h.changed(ctx, j, req)
+		switch {
+		case err != nil:
+			return nil, err
+		case next != nil:
+			next.Revision++
+			value, err := jobs.Encode(next)
+			if err != nil {
+				return nil, err
+			}
+			err = records.Replace(ctx, req.Id, raw, value)
+			if other := (*api.ConditionError)(nil); err != nil && !errors.As(err, &other) {
+				return nil, err
+			}
+			written = written || err == nil
+			continue
+		case req.Wanted == 0 || j.State == req.Wanted && j.Wanted == req.Wanted || jobs.Ended(j.State):
+			return &locuspb.ChangeJobResponse{Job: j, Done: true}, nil
+		case time.Since(began) > JobAnswer:
+			return &locuspb.ChangeJobResponse{Job: j}, nil
+		}
+		select { // the coordinator has to do its part
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(jobScan / 2):
+		}
+	}
+}
+
+// changed returns the record that a request leads to; nil if there is nothing to write now.
+func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJobRequest) (*locuspb.Job, error) {
+	const paused, running = locuspb.JobState_JOB_STATE_PAUSED, locuspb.JobState_JOB_STATE_RUNNING
+	next := proto.CloneOf(j)
+	if req.Rate != nil {
+		next.Rate = *req.Rate
+	}
+	switch {
+	case jobs.Ended(j.State):
+		if req.Wanted == j.State {
+			return nil, nil
+		}
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q has ended", j.Id)}
+	case req.Wanted == 0:
+	case req.Wanted == running && j.State == running && j.Wanted == running:
+		if req.Version != 0 && req.Version != j.Version {
+			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q is running: pause it before it gets another version of its function", j.Id)}
+		}
+	case req.Wanted == running && j.State == running:
+		return nil, nil // the pause comes first (rule R12)
+	case req.Wanted == running:
+		if j.Wanted == running {
+			break
+		}
+		// The permission to skip changes is for one Resume. A range that was at rest has a frontier below an earlier one's time.
+		next.Wanted, next.Restart, next.RestartExisting = running, 0, false
+		if err := h.checkResume(ctx, j, req); err != nil {
+			return nil, err
+		}
+		if req.Restart {
+			next.Restart, next.RestartExisting = uint64(h.Clock.Now()), req.RestartExisting
+		}
+		if req.Version != 0 {
+			if api.JobFunction(j.Work) == "" {
+				return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q runs no function whose version can change", j.Id)}
+			}
+			version, err := h.checkJobFunction(ctx, j.Work, req.Version)
+			if err != nil {
+				return nil, err
+			}
+			next.Version = version
+		}
+	case req.Wanted == paused && j.Wanted == running, req.Wanted == locuspb.JobState_JOB_STATE_CANCELED:
+		next.Wanted = req.Wanted
+	case req.Wanted != paused:
+		return nil, &api.InvalidArgumentError{Reason: "a job can be paused, resumed or canceled"}
+	}
+	if proto.Equal(next, j) {
+		return nil, nil
+	}
+	return next, nil
+}

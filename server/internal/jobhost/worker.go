@@ -1,0 +1,523 @@
+package jobhost
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/jobs"
+)
+
+const (
+	// jobPoll is how long a node keeps an order to work before it answers that it is still working.
+	jobPoll = 8 * time.Second
+	// jobRanges bounds the ranges of one job in which a node takes steps at the same time.
+	jobRanges = 4
+	// jobPause is the pause between two looks at the ranges that this node leads.
+	jobPause = 50 * time.Millisecond
+	// continuousPause replaces it for the jobs that never end.
+	continuousPause = 250 * time.Millisecond
+)
+
+// Store is the part of *raftstore.Store that works on jobs.
+type Store interface {
+	AppendRanges(out []raftstore.RangeInfo) []raftstore.RangeInfo
+	Range(id ids.RangeID) (raftstore.RangeInfo, bool)
+	Retention() time.Duration
+	Step(id ids.RangeID, step *raftstore.Step, done func(raftstore.StepResult, error))
+	Follow(id ids.RangeID, step *raftstore.Follow, done func(raftstore.Followed, error))
+	Fire(id ids.RangeID, t *raftstore.Tick, done func(last hlc.Timestamp, err error))
+	ReadChanges(req *locuspb.Request, f raftstore.Feed, done func(*locuspb.Response))
+	Progress(id ids.RangeID, job []byte, span keys.Span, ts hlc.Timestamp, done func(raftstore.Progress, error))
+	Forget(id ids.RangeID, job []byte, span keys.Span, deadline hlc.Timestamp, done func(keys.Span, error))
+}
+
+// jobWorker carries out the orders of jobs' coordinators in the ranges that this node leads.
+type jobWorker struct {
+	Config
+	records Records
+	// lags has the lag of the triggers and window jobs, for the metrics.
+	lags lags
+	// skipped counts the keys that a job has skipped by now in the whole cluster, and the nodes.
+	skipped func(ctx context.Context, j *locuspb.Job) (skipped uint64, nodes int, err error)
+	life    context.Context // of the node
+	wg      sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		jobs map[string]*jobLease // by api.JobName
+	}
+}
+
+// jobLease is this node's permission to work on a job, which the coordinator renews.
+//
+// Invariant: no step is applied after a job was reported as paused or canceled (rule R12). So revision never falls,
+// which rejects delayed orders, and a stop is confirmed only once every step has ended or its deadline has passed.
+type jobLease struct {
+	mu       sync.Mutex
+	revision uint64 // of the newest record that this node has heard of
+	run      *jobRun
+	// unsure is the deadline of the last step of which it is not known whether it will still be applied.
+	unsure hlc.Timestamp
+}
+
+var errOldOrder = &api.InvalidArgumentError{Reason: "the order is older than the job's record"}
+
+// order carries out an order.
+func (w *jobWorker) order(ctx context.Context, o *locuspb.JobOrder) (*locuspb.JobReport, error) {
+	if err := w.Clock.Update(hlc.Timestamp(o.Clock)); err != nil {
+		return nil, err
+	}
+	switch o.Kind {
+	case locuspb.JobOrder_COUNT:
+		return w.count(ctx, o), nil
+	case locuspb.JobOrder_FORGET:
+		return w.forget(ctx, o), nil
+	case locuspb.JobOrder_WORK, locuspb.JobOrder_STOP:
+		g, err := w.lease(ctx, o.Job)
+		if err != nil {
+			return nil, err
+		}
+		if o.Kind == locuspb.JobOrder_STOP {
+			return w.stop(ctx, g, o.Job)
+		}
+		return w.work(ctx, g, o)
+	}
+	return nil, &api.InvalidArgumentError{Reason: "unknown order of a job"}
+}
+
+// lease returns what is known of a job. When this node first hears of it, it reads the record: the order may come from a
+// coordinator that was paused, after the job was canceled (rule R12).
+func (w *jobWorker) lease(ctx context.Context, j *locuspb.Job) (*jobLease, error) {
+	w.mu.Lock()
+	g := w.mu.jobs[api.JobName(j)]
+	w.mu.Unlock()
+	if g != nil {
+		return g, nil
+	}
+	newest, _, err := w.records.Job(ctx, j.Id)
+	if err != nil {
+		return nil, err
+	}
+	if newest == nil || newest.Created != j.Created {
+		return nil, errOldOrder
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if g = w.mu.jobs[api.JobName(j)]; g == nil {
+		g = &jobLease{revision: newest.Revision}
+		if w.mu.jobs == nil {
+			w.mu.jobs = make(map[string]*jobLease)
+		}
+		w.mu.jobs[api.JobName(j)] = g
+	}
+	return g, nil
+}
+
+// hear notes a job's record, unless a newer one is known.
+func (g *jobLease) hear(j *locuspb.Job) bool {
+	if j.Revision < g.revision {
+		return false
+	}
+	g.revision = j.Revision
+	return true
+}
+
+// stop ends the work on a job, and returns once no step is under way.
+func (w *jobWorker) stop(ctx context.Context, g *jobLease, j *locuspb.Job) (*locuspb.JobReport, error) {
+	g.mu.Lock()
+	if !g.hear(j) {
+		g.mu.Unlock()
+		return nil, errOldOrder
+	}
+	r := g.run
+	g.mu.Unlock()
+	if r != nil {
+		r.cancel()
+		select {
+		case <-r.ended:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.unsure != 0 && w.Clock.Now() <= g.unsure.Add(w.Clock.MaxOffset()) {
+		return nil, &api.RetryError{Reason: "a step of the job may still be applied"}
+	}
+	return &locuspb.JobReport{Clock: uint64(w.Clock.Hint())}, nil
+}
+
+// work lets this node take steps until the deadline of the job's record. It answers when the node has nothing left to do
+// that the coordinator doesn't know of, when the job can't go on, or after jobPoll.
+func (w *jobWorker) work(ctx context.Context, g *jobLease, o *locuspb.JobOrder) (*locuspb.JobReport, error) {
+	g.mu.Lock()
+	if !g.hear(o.Job) {
+		g.mu.Unlock()
+		return nil, errOldOrder
+	}
+	r := g.run
+	if r != nil && (r.over() || r.job.Version != o.Job.Version || !slices.EqualFunc(r.rows, o.Rows, sameOutput)) {
+		r.cancel()
+		g.mu.Unlock()
+		select {
+		case <-r.ended:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		g.mu.Lock()
+		if g.run == r {
+			g.run = nil
+		}
+		if g.revision != o.Job.Revision { // a newer order has come meanwhile
+			g.mu.Unlock()
+			return nil, errOldOrder
+		}
+	}
+	if r = g.run; r == nil {
+		r = newJobRun(w, g, o.Job)
+		r.rows = o.Rows
+		g.run = r
+		w.wg.Go(r.loop)
+	}
+	g.mu.Unlock()
+	r.renew(o)
+	return r.report(ctx, o.Job.Revision), nil
+}
+
+func sameOutput(a, b *locuspb.Output) bool { return a.Id == b.Id }
+
+// led lists the parts of a span that this node leads.
+func (w *jobWorker) led(span keys.Span) (out []raftstore.RangeInfo) {
+	for _, i := range w.Store.AppendRanges(nil) {
+		if i.Leaseholder && i.Descriptor.Span.Overlaps(span) {
+			out = append(out, i)
+		}
+	}
+	return out
+}
+
+// each calls f for each range of a span that this node leads, some at the same time, and collects the parts. A range
+// for which f returns nil is left out.
+func (w *jobWorker) each(ctx context.Context, o *locuspb.JobOrder, f func(raftstore.RangeInfo, func(*locuspb.JobPart))) *locuspb.JobReport {
+	report := &locuspb.JobReport{}
+	var mu sync.Mutex
+	var group errgroup.Group
+	group.SetLimit(16)
+	for _, i := range w.led(api.SpanFromProto(o.Span)) {
+		group.Go(func() error {
+			answer := make(chan *locuspb.JobPart, 1)
+			f(i, func(p *locuspb.JobPart) { answer <- p })
+			select {
+			case p := <-answer:
+				if p != nil {
+					mu.Lock()
+					report.Parts = append(report.Parts, p)
+					mu.Unlock()
+				}
+			case <-ctx.Done():
+			}
+			return nil
+		})
+	}
+	_ = group.Wait()
+	report.Clock = uint64(w.Clock.Hint())
+	return report
+}
+
+func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
+	report := w.each(ctx, o, func(i raftstore.RangeInfo, done func(*locuspb.JobPart)) {
+		w.Store.Progress(i.Descriptor.ID, []byte(api.JobName(o.Job)), api.SpanFromProto(o.Span), hlc.Timestamp(o.Timestamp), func(p raftstore.Progress, err error) {
+			if err != nil {
+				w.Log.Debug("counting what a job has done failed", "range", i.Descriptor.ID, "error", err)
+				done(nil)
+				return
+			}
+			part := &locuspb.JobPart{
+				Span: api.SpanToProto(p.Span), Visited: p.Visited, Changed: p.Changed, Skipped: p.Skipped, SkippedKeys: p.SkippedKeys, Total: i.Records,
+				Late: p.Late, Begun: p.Frontier != nil, Frontier: uint64(p.Ran),
+			}
+			if !part.Begun {
+				done(part)
+				return
+			}
+			go func() { // it reads changes, and this is a worker of the store
+				w.addUnread(ctx, o, i, &p, part)
+				done(part)
+			}()
+		})
+	})
+	if id, _ := keys.KeyspaceOf(o.Span.GetStart()); w.Map.Gone(id) { // the progress is deleted with the keyspace
+		report.Parts, report.Error = nil, api.ToProto(&api.KeyspaceNotFoundError{Name: o.Job.GetKeyspace()})
+	}
+	jobs.KeepFirstSkipped(report.Parts)
+	report.WaitsFor = w.waitsFor(o.Job)
+	return report
+}
+
+// waitsFor says what the work of this node on a job waits for; "": nothing.
+func (w *jobWorker) waitsFor(j *locuspb.Job) string {
+	w.mu.Lock()
+	g := w.mu.jobs[api.JobName(j)]
+	w.mu.Unlock()
+	if g == nil {
+		return ""
+	}
+	g.mu.Lock()
+	r := g.run
+	g.mu.Unlock()
+	if r == nil {
+		return ""
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.mu.waitsFor) == 0 {
+		return ""
+	}
+	return slices.Min(slices.Collect(maps.Values(r.mu.waitsFor)))
+}
+
+func (w *jobWorker) forget(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
+	report := w.each(ctx, o, func(i raftstore.RangeInfo, done func(*locuspb.JobPart)) {
+		w.Store.Forget(i.Descriptor.ID, []byte(api.JobName(o.Job)), api.SpanFromProto(o.Span), hlc.Timestamp(o.Job.Deadline), func(part keys.Span, err error) {
+			if err != nil {
+				done(nil)
+				return
+			}
+			done(&locuspb.JobPart{Span: api.SpanToProto(part)})
+		})
+	})
+	w.mu.Lock()
+	delete(w.mu.jobs, api.JobName(o.Job)) // if an old order comes now, the record is read again
+	w.mu.Unlock()
+	return report
+}
+
+// jobRun is the work of this node on one job, under one or more grants.
+type jobRun struct {
+	w       *jobWorker
+	g       *jobLease
+	job     *locuspb.Job // the deadline and the rate of later orders are below
+	name    []byte
+	rows    []*locuspb.Output // of the job's pipeline
+	span    keys.Span
+	ctx     context.Context
+	cancel  context.CancelFunc
+	ended   chan struct{}
+	limiter *rate.Limiter
+	skips   skipBudget
+	layout  keys.Layout // set by prepare
+
+	mu struct {
+		sync.Mutex
+		deadline hlc.Timestamp
+		news     chan struct{} // closed when something below changes
+		active   map[ids.RangeID]bool
+		done     []*locuspb.JobPart
+		working  bool
+		failure  *locuspb.JobReport
+		waitsFor map[ids.RangeID]string // why the work in a range pauses; under 0, why all work does
+		told     uint64                 // revision of the last order that was answered with all of done
+		toldDone int
+	}
+}
+
+func newJobRun(w *jobWorker, g *jobLease, j *locuspb.Job) *jobRun {
+	r := &jobRun{w: w, g: g, job: j, name: []byte(api.JobName(j)), span: api.SpanFromProto(j.Work.Span), ended: make(chan struct{}), limiter: rate.NewLimiter(rate.Inf, 0)}
+	r.ctx, r.cancel = context.WithCancel(w.life)
+	r.skips.most = j.Work.Options.GetMaxErrors()
+	r.skips.count = func(ctx context.Context) (uint64, int, error) { return w.skipped(ctx, j) }
+	r.mu.news, r.mu.active, r.mu.working = make(chan struct{}), make(map[ids.RangeID]bool), true
+	r.mu.waitsFor = make(map[ids.RangeID]string)
+	return r
+}
+
+func (r *jobRun) over() bool { return r.ctx.Err() != nil }
+
+// renew takes over the deadline and the rate of an order.
+func (r *jobRun) renew(o *locuspb.JobOrder) {
+	r.mu.Lock()
+	r.mu.deadline = max(r.mu.deadline, hlc.Timestamp(o.Job.Deadline))
+	r.mu.Unlock()
+	if o.Rate == 0 {
+		r.limiter.SetLimit(rate.Inf)
+	} else {
+		r.limiter.SetBurst(int(max(1, o.Rate/10)))
+		r.limiter.SetLimit(rate.Limit(o.Rate))
+	}
+}
+
+// change changes what is reported.
+func (r *jobRun) change(f func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f()
+	close(r.mu.news)
+	r.mu.news = make(chan struct{})
+}
+
+// report waits until there is something to say.
+func (r *jobRun) report(ctx context.Context, revision uint64) *locuspb.JobReport {
+	timer := time.NewTimer(jobPoll)
+	defer timer.Stop()
+	late := false
+	for {
+		r.mu.Lock()
+		news := r.mu.news
+		idle := !r.mu.working && (r.mu.told != revision || r.mu.toldDone != len(r.mu.done))
+		if r.mu.failure != nil || idle || late || r.over() {
+			out := &locuspb.JobReport{Parts: slices.Clone(r.mu.done), Working: r.mu.working, Clock: uint64(r.w.Clock.Hint())}
+			if f := r.mu.failure; f != nil {
+				out.Error, out.FailedKey, out.Lost = f.Error, f.FailedKey, f.Lost
+			}
+			if !r.mu.working {
+				r.mu.told, r.mu.toldDone = revision, len(r.mu.done)
+			}
+			r.mu.Unlock()
+			return out
+		}
+		r.mu.Unlock()
+		select {
+		case <-news:
+		case <-timer.C:
+			late = true
+		case <-ctx.Done():
+			late = true
+		}
+	}
+}
+
+// loop works in all ranges of the span that this node leads, also in those that it begins to lead, until the deadline.
+func (r *jobRun) loop() {
+	defer close(r.ended)
+	defer r.cancel()
+	release, err := r.prepare()
+	if err != nil {
+		r.fail(nil, err)
+		return
+	}
+	defer release()
+	var steps sync.WaitGroup
+	defer steps.Wait()
+	defer r.cancel() // before the wait, because steps may wait for changes
+	visit, most, pause := r.visit, jobRanges, jobPause
+	if api.Standing(r.job.Work) {
+		visit, most, pause = r.runContinuous, math.MaxInt, continuousPause
+	}
+	for !r.over() {
+		if r.w.Clock.Now() > r.deadline() {
+			return
+		}
+		if r.w.Map.Gone(r.keyspace()) {
+			r.fail(nil, &api.KeyspaceNotFoundError{Name: r.job.Keyspace})
+			return
+		}
+		left := 0
+		for _, i := range r.w.led(r.span) {
+			part := i.Descriptor.Span.Intersect(r.span)
+			r.mu.Lock()
+			done := jobs.Covered(r.mu.done, part)
+			start := !done && !r.mu.active[i.Descriptor.ID] && len(r.mu.active) < most
+			if start {
+				r.mu.active[i.Descriptor.ID] = true
+			}
+			r.mu.Unlock()
+			if !done {
+				left++
+			}
+			if start {
+				steps.Go(func() { visit(i) })
+			}
+		}
+		r.mu.Lock()
+		changed, news := r.mu.working != (left > 0), r.mu.news
+		r.mu.Unlock()
+		if changed {
+			r.change(func() { r.mu.working = left > 0 })
+			continue
+		}
+		select {
+		case <-r.ctx.Done():
+		case <-news:
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (r *jobRun) keyspace() ids.KeyspaceID {
+	id, _ := keys.KeyspaceOf(r.span.Start)
+	return id
+}
+
+// prepare fetches what the steps need, and waits while that is not possible.
+func (r *jobRun) prepare() (release func(), err error) {
+	if err := checkKnownWork(r.job.Work); err != nil {
+		return nil, err
+	}
+	for {
+		release, err := r.fetch()
+		// In a rolling upgrade only the new nodes have a new native function, which must not pause a job that never ends (rule Q1).
+		awaited := api.Standing(r.job.Work) && r.job.Version == 0 && api.CodeOf(err) == api.CodeFunctionNotFound
+		if err == nil || r.over() || !message.Retryable(err) && !awaited {
+			return release, err
+		}
+		r.pause(0, time.Second, err)
+	}
+}
+
+// fetch finds the layout of the job's keyspace. It compiles the job's function, if it has one, and keeps it in memory until
+// it is released.
+func (r *jobRun) fetch() (release func(), err error) {
+	if r.layout, err = r.w.Layout(r.ctx, r.span.Start); err != nil {
+		return nil, err
+	}
+	name := api.JobFunction(r.job.Work)
+	if name == "" {
+		return func() {}, nil
+	}
+	f, err := r.w.Functions.ResolvePinned(r.ctx, name, r.job.Version)
+	return f.Release, err
+}
+
+func (r *jobRun) fail(key []byte, err error) {
+	if api.CodeOf(err) == api.CodeKeyspaceNotFound && r.w.Map.Gone(r.keyspace()) {
+		key, err = nil, &api.KeyspaceNotFoundError{Name: r.job.Keyspace} // only the job still knows the name
+	}
+	r.end(&locuspb.JobReport{Error: api.ToProto(err), FailedKey: key})
+}
+
+// end ends the run with a report of why it can't go on, unless it is over.
+func (r *jobRun) end(why *locuspb.JobReport) {
+	if !r.over() {
+		r.change(func() { r.mu.failure = why })
+		r.cancel()
+	}
+}
+
+// pause waits in a range, and meanwhile says why.
+func (r *jobRun) pause(id ids.RangeID, d time.Duration, why error) {
+	r.mu.Lock()
+	r.mu.waitsFor[id] = strings.TrimPrefix(why.Error(), "locus: ")
+	r.mu.Unlock()
+	select {
+	case <-r.ctx.Done():
+	case <-time.After(d):
+	}
+	r.mu.Lock()
+	delete(r.mu.waitsFor, id)
+	r.mu.Unlock()
+}

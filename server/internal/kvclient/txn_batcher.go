@@ -1,0 +1,196 @@
+package kvclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+)
+
+const (
+	// txnTimeout is how long a store may take to answer. After that another replica is asked, which may lead by then.
+	txnTimeout = 1500 * time.Millisecond
+	// maxUnsent bounds the requests that wait for one stream.
+	maxUnsent = 8192
+	// maxFrameBytes bounds a frame. Only a single request may be larger.
+	maxFrameBytes = 4 << 20
+)
+
+// txnBatcher carries the requests of transactions to other stores. Each transaction has several, so they share streams that stay
+// open, and a frame has all that came while the one before was being sent.
+//
+// Its frames have no clock. A store refuses a frame whose clock is too far ahead, but must take the message that ends a lock.
+type txnBatcher struct {
+	peers *Peers
+	life  context.Context
+
+	mu      sync.Mutex
+	streams map[streamID]*txnStream
+	running sync.WaitGroup // the streams; none is opened once life has ended
+}
+
+// streamID names a stream. Requests for locks have their own: they may wait, and use up the stream's slots, until requests that end
+// locks have arrived.
+type streamID struct {
+	store ids.StoreID
+	locks bool
+}
+
+// stream is one stream. Its fields are guarded by the batcher's mu.
+type txnStream struct {
+	wake    chan struct{}
+	unsent  []*locuspb.Request
+	last    uint64 // id of the last request
+	waiting map[uint64]chan<- *locuspb.Response
+}
+
+// wait returns when life has ended, and all streams with it.
+func (c *txnBatcher) wait() {
+	<-c.life.Done()
+	c.mu.Lock() // waits for a caller that is opening a stream
+	open := len(c.streams) > 0
+	c.mu.Unlock()
+	if open {
+		c.running.Wait()
+	}
+}
+
+// do sends a request, which it takes over, and returns the answer. The error is an *api.RetryError if none has come.
+func (c *txnBatcher) do(ctx context.Context, to ids.StoreID, req *locuspb.Request) (*locuspb.Response, error) {
+	answer := make(chan *locuspb.Response, 1)
+	if to == c.peers.Self {
+		c.peers.Local.Do(ctx, req, func(resp *locuspb.Response) { answer <- resp })
+	} else {
+		forget, err := c.queue(streamID{to, req.GetLock() != nil}, req, answer)
+		if err != nil {
+			return nil, err
+		}
+		defer forget()
+	}
+	patience := time.NewTimer(txnTimeout)
+	defer patience.Stop()
+	select {
+	case resp := <-answer:
+		return resp, nil
+	case <-patience.C:
+		return nil, &api.RetryError{Reason: fmt.Sprintf("store %s has not answered within %s", to, txnTimeout)}
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// queue adds a request to a stream, which it opens if necessary. The caller must call forget in the end.
+func (c *txnBatcher) queue(id streamID, req *locuspb.Request, answer chan<- *locuspb.Response) (forget func(), err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	l := c.streams[id]
+	if l == nil {
+		if c.life.Err() != nil {
+			return nil, &api.RetryError{Reason: "the node is stopping"}
+		}
+		l = &txnStream{wake: make(chan struct{}, 1), waiting: make(map[uint64]chan<- *locuspb.Response)}
+		c.streams[id] = l
+		c.running.Go(func() { c.run(id, l) })
+	}
+	if len(l.unsent) >= maxUnsent {
+		return nil, &api.OverloadedError{What: "the connection to store " + id.store.String()}
+	}
+	l.last++
+	number := l.last
+	req.Id, l.unsent, l.waiting[number] = number, append(l.unsent, req), answer
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(l.waiting, number)
+	}, nil
+}
+
+// run runs a stream until its stream breaks or the node stops, and then fails what has not been answered.
+func (c *txnBatcher) run(id streamID, l *txnStream) {
+	err := c.stream(id.store, l)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.streams, id)
+	for _, answer := range l.waiting {
+		answer <- ErrorResponse(&api.RetryError{Reason: fmt.Sprintf("the stream to store %s has ended: %v", id.store, err)})
+	}
+	clear(l.waiting)
+}
+
+type batchClient = grpc.BidiStreamingClient[locuspb.BatchRequest, locuspb.BatchResponse]
+
+func (c *txnBatcher) stream(to ids.StoreID, l *txnStream) error {
+	conn, err := c.peers.Connect(to)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(c.life)
+	defer cancel()
+	stream, err := locuspb.NewLocusClient(conn).Batch(ctx)
+	if err != nil {
+		return err
+	}
+	received := make(chan error, 1)
+	go func() { received <- c.receive(stream, l) }()
+	for {
+		select {
+		case err := <-received:
+			return err
+		case <-l.wake:
+		}
+		for frame := c.take(l); len(frame) > 0; frame = c.take(l) {
+			if err := stream.Send(&locuspb.BatchRequest{Requests: frame}); err != nil {
+				cancel()
+				return errors.Join(err, <-received)
+			}
+		}
+	}
+}
+
+// take removes the requests of the next frame from a stream, except for abandoned ones.
+func (c *txnBatcher) take(l *txnStream) (frame []*locuspb.Request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := 0
+	for size := 0; n < len(l.unsent); n++ {
+		if req := l.unsent[n]; l.waiting[req.Id] != nil {
+			if size += req.SizeVT(); size > maxFrameBytes && len(frame) > 0 {
+				break
+			}
+			frame = append(frame, req)
+		}
+	}
+	clear(l.unsent[:n])
+	l.unsent = l.unsent[n:]
+	return frame
+}
+
+func (c *txnBatcher) receive(stream batchClient, l *txnStream) error {
+	for {
+		frame, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		_ = c.peers.Clock.Update(hlc.Timestamp(frame.Clock)) // one that is too far ahead is ignored, and the answers are still used
+		c.mu.Lock()
+		for _, resp := range frame.Responses {
+			if answer := l.waiting[resp.Id]; answer != nil {
+				delete(l.waiting, resp.Id)
+				answer <- resp
+			}
+		}
+		c.mu.Unlock()
+	}
+}

@@ -1,0 +1,5 @@
+package load
+
+import "github.com/locuskv/locus/internal/keys"
+
+var defaultLayout = keys.Layout{ID: 1}

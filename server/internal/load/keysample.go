@@ -1,0 +1,99 @@
+package load
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// loadKeys bounds the sampled keys of a range; leastLoadKeys is how many are needed to say anything about them.
+const (
+	loadKeys      = 256
+	leastLoadKeys = 64
+)
+
+// keySample has the keys of a range's latest work. Each element stands for the same amount of work, so a key appears as
+// often as its cost says, and to halve the sample is to halve the work. The zero value takes no keys.
+type keySample struct {
+	step   time.Duration // the work that one element stands for
+	ring   [][]byte      // keys are never changed
+	oldest int           // index in ring
+}
+
+// add adds a key for some work, as many times as that has steps. A fraction of a step is rounded at random.
+func (s *keySample) add(key []byte, cost time.Duration) {
+	if s.step == 0 {
+		return
+	}
+	times := min((cost+rand.N(s.step))/s.step, loadKeys)
+	if times > 0 {
+		key = bytes.Clone(key)
+	}
+	for range times {
+		if len(s.ring) < loadKeys {
+			s.ring = append(s.ring, key)
+			continue
+		}
+		s.ring[s.oldest] = key
+		s.oldest = (s.oldest + 1) % loadKeys
+	}
+}
+
+// cover sets the step so that the sample covers about so much time of a range with this work in a second.
+func (s *keySample) cover(d, work time.Duration) {
+	s.step = max(1, time.Duration(float64(work)*d.Seconds()/loadKeys))
+}
+
+// largestGroup returns the group with most of the sampled keys, and its share of them. It returns nil if there are too few
+// keys. It sorts the sample.
+func largestGroup(sampled [][]byte, layout keys.Layout) (largest []byte, share float64) {
+	if len(sampled) < leastLoadKeys {
+		return nil, 0
+	}
+	slices.SortFunc(sampled, bytes.Compare)
+	most := 0
+	for i := 0; i < len(sampled); {
+		group, n := leadingGroup(sampled[i:], layout)
+		if i += n; n > most {
+			largest, most = group, n
+		}
+	}
+	return largest, float64(most) / float64(len(sampled))
+}
+
+// leadingGroup returns the group of the first of some sorted keys, and how many of them are in it.
+func leadingGroup(sorted [][]byte, layout keys.Layout) (group []byte, n int) {
+	group = layout.GroupOf(sorted[0])
+	for n < len(sorted) && bytes.Equal(layout.GroupOf(sorted[n]), group) {
+		n++
+	}
+	return group, n
+}
+
+// evenSplit returns the start of the group that divides the sampled keys most evenly. It returns nil if there are too
+// few keys, if more than half are of one group, which no split relieves, or if one side would get more than five
+// eighths. It sorts the sample.
+func evenSplit(sampled [][]byte, span keys.Span, layout keys.Layout) []byte {
+	sampled = slices.DeleteFunc(sampled, func(k []byte) bool { return !span.Contains(k) })
+	n := len(sampled)
+	if n < leastLoadKeys {
+		return nil
+	}
+	slices.SortFunc(sampled, bytes.Compare)
+	var best []byte
+	least := n / 4 // the smallest difference between the sides so far
+	for i := 0; i < n; {
+		first := i
+		group, size := leadingGroup(sampled[i:], layout)
+		if i += size; size > n/2 {
+			return nil
+		}
+		if diff := max(2*first, n) - min(2*first, n); diff <= least && bytes.Compare(group, span.Start) > 0 {
+			best, least = group, diff
+		}
+	}
+	return best
+}

@@ -1,0 +1,232 @@
+package rangerun
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/host"
+	"github.com/locuskv/locus/udf/operators"
+)
+
+const (
+	// MinRemembered is the smallest amount of work for one answer in which results are remembered. With less, an answer
+	// could not reach the end of a cell.
+	MinRemembered = 1 << 20
+	// maxAccumulators bounds the accumulators that wait to be merged at the end of an answer.
+	maxAccumulators = 8 << 20
+	// An accumulator above smallAccumulator is remembered only if it is at most 1/accumulatorShare as large as the
+	// records that it was made of. To merge it with others would cost about as much as to read them again.
+	smallAccumulator, accumulatorShare = 4 << 10, 16
+	// tried is after how many bytes of records it is decided that a function's results are too large in general.
+	tried = 4 << 20
+	// maxArgument is the size of the largest argument with which results are remembered. Each cell needs an accumulator
+	// of its own, which decodes the argument.
+	maxArgument = 64 << 10
+)
+
+// cellTime is how long a slow function may take for a cell before the cell is given up. Until then an answer waits for the
+// end of the smallest cell, because the next run would find nothing otherwise.
+const cellTime = 2 * time.Second
+
+// forgetFor is how long a function whose results can't be remembered runs without an accumulator for each cell, which
+// would only cost time.
+const forgetFor = time.Minute
+
+// unsuitable has the names of such results.
+type unsuitable struct {
+	mu    sync.Mutex
+	until map[string]time.Time
+}
+
+func (u *unsuitable) has(name string) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return time.Now().Before(u.until[name])
+}
+
+func (u *unsuitable) add(name string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.until == nil || len(u.until) >= 1000 {
+		u.until = make(map[string]time.Time)
+	}
+	u.until[name] = time.Now().Add(forgetFor)
+}
+
+// Repeatable is a range function that may say that it makes equal accumulators of equal records and arguments.
+type Repeatable interface{ Deterministic() bool }
+
+// resultName returns the name under which the store remembers what a function makes of parts of the data: everything
+// that can make a difference. It returns "" if nothing is to be remembered.
+func resultName(f functions.Function, req *locuspb.RunRangeRequest) string {
+	if r, ok := f.Runnable.(Repeatable); !ok || !r.Deterministic() || req.PageBytes > 0 || req.WorkBytes < MinRemembered || len(req.Argument) > maxArgument {
+		return ""
+	}
+	argument := req.Argument
+	if req.Function == api.FunctionQuery {
+		argument = operators.GroupsOf(argument)
+	}
+	name := sha256.New()
+	for _, s := range []string{req.Function, f.Hash} {
+		_, _ = name.Write(append(binary.AppendUvarint(nil, uint64(len(s))), s...)) // a hash returns no errors
+	}
+	_, _ = name.Write(append([]byte{byte(req.Codec)}, argument...))
+	return string(name.Sum(nil))
+}
+
+// accumulation is the work of a range function for one answer. Each cell gets an accumulator of its own, which the
+// store remembers. In the end they are merged. Even with 300 groups in each that is 8 times as fast as reading the
+// records, so the store does not also remember the results of larger parts.
+type accumulation struct {
+	*work
+	log    *host.Log
+	f      udf.Runnable
+	cells  *raftstore.Cells
+	enough func(read int) bool
+
+	open udf.Accumulator // has records that are not in done yet; or nil
+	done [][]byte        // accumulators in key order
+	size int             // of done
+	// single: one accumulator takes everything that is read from here on, because the function's results can't be
+	// remembered.
+	single bool
+	// read and made are the sizes of the records that had to be read, and of the accumulators made of them.
+	read, made int
+}
+
+// accumulate runs a range function over cells until enough was read, and sets the key to resume from.
+func (w *work) accumulate(log *host.Log, f udf.Runnable) error {
+	cells, err := w.view.Cells(w.span, w.layout.HeaderLen(), w.name)
+	if err != nil {
+		return err
+	}
+	defer cells.Close()
+	a := &accumulation{work: w, log: log, f: f, cells: cells, enough: w.workload(), single: !cells.Remembers()}
+	defer a.close()
+	for full := false; !full && cells.Next(); {
+		if known, ok := cells.Known(); ok {
+			full, err = a.take(known)
+		} else {
+			full, err = a.add()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	w.resp.Resume = cells.Resume()
+	return a.finish()
+}
+
+// take adds a remembered result.
+func (a *accumulation) take(known raftstore.Result) (full bool, err error) {
+	if a.mayHaveExpired(known.Expires) { // rule K5
+		return false, errExpired
+	}
+	if _, err := a.encode(); err != nil {
+		return false, err
+	}
+	a.append(known.Value)
+	a.resp.Records += uint64(known.Records)
+	a.resp.Bytes += uint64(known.Bytes)
+	a.resp.Remembered += uint64(known.Records)
+	a.rememberedBytes += uint64(known.Bytes)
+	read := known.Bytes
+	if a.newest { // which has to be done in one answer
+		read = 0
+	}
+	return a.size > maxAccumulators || a.enough(read), nil
+}
+
+// add adds the records of a cell, and has the result remembered. A part ends at the end of a cell, unless the function
+// is slow or the work is on the newest data: that may not take long, and is repeated if it has not reached the end.
+func (a *accumulation) add() (full bool, err error) {
+	if a.open == nil {
+		asked := time.Now()
+		if a.open, err = a.f.NewAccumulator(a.log, udf.Codec(a.req.Codec), a.req.Argument); err != nil {
+			return false, err
+		}
+		a.until = a.until.Add(time.Since(asked)) // it may have waited for an instance
+	}
+	began, before := time.Now(), a.resp.Bytes
+	err = a.eachBatch(a.log, a.cells.Scan, func(batch []byte) (more bool, err error) {
+		if err := a.open.Add(a.log, batch); err != nil {
+			host.LogFailedBatch(a.log, batch)
+			return false, err
+		}
+		full = a.enough(len(batch))
+		if full && !a.single && !a.newest {
+			took := time.Since(began)
+			return took < workTime || took < cellTime && a.cells.TooSmall(), nil
+		}
+		return !full, nil
+	})
+	if err != nil || a.single || full && a.newest && a.cells.Resume() != nil {
+		return full, err
+	}
+	value, err := a.encode()
+	if err != nil {
+		return false, err
+	}
+	read := int(a.resp.Bytes - before)
+	a.read, a.made = a.read+read, a.made+len(value)
+	if !a.log.Used() && (len(value) <= smallAccumulator || len(value)*accumulatorShare <= read) {
+		a.cells.Keep(value)
+	}
+	if a.log.Used() || a.read >= tried && a.made*accumulatorShare > a.read {
+		a.single, a.unsuited = true, true
+	}
+	return full || a.size > maxAccumulators, nil
+}
+
+// encode moves the open accumulator, if there is one, to those that are done.
+func (a *accumulation) encode() (value []byte, err error) {
+	if a.open == nil {
+		return nil, nil
+	}
+	if value, err = a.open.Encode(a.log); err == nil {
+		a.append(value)
+	}
+	a.close()
+	return value, err
+}
+
+func (a *accumulation) append(value []byte) {
+	a.done = append(a.done, value)
+	a.size += len(value)
+}
+
+// close ends the open accumulator, if there is one.
+func (a *accumulation) close() {
+	if a.open != nil {
+		a.resp.Fuel += a.open.Fuel()
+		a.open.Close()
+		a.open = nil
+	}
+}
+
+// finish merges the accumulators into the one of the answer.
+func (a *accumulation) finish() error {
+	if _, err := a.encode(); err != nil {
+		return err
+	}
+	if len(a.done) == 1 {
+		a.resp.Accumulator = a.done[0]
+		return nil
+	}
+	merged, err := a.f.Merge(a.log, udf.Codec(a.req.Codec), a.req.Argument, a.done)
+	a.resp.Fuel += merged.Fuel
+	a.resp.Accumulator = merged.Result
+	if tooLarge := (*api.LimitError)(nil); a.newest && errors.As(err, &tooLarge) {
+		a.resp.Resume = a.span.Start // at a timestamp there may be several answers
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,175 @@
+package rangerun
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/host"
+)
+
+// partTime is the time after which a part of a pipeline reads no further batch. So a slow function loses little with a failure, and
+// other pipelines get the part's memory.
+const partTime = 2 * time.Second
+
+// Read reads a part of a range at the timestamp of the request. It takes none of the runner's slots: it may hold one for much
+// longer than other runs expect, and the memory of parts bounds their number.
+func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, each func(batch []byte) error) (*locuspb.RunRangeResponse, error) {
+	if !r.begin() {
+		return nil, &api.RetryError{Reason: "the node is stopping"}
+	}
+	defer r.active.Done()
+	w, err := r.open(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	defer w.view.Close()
+	began := time.Now()
+	defer func() { r.loads.Spend(ids.RangeID(req.RangeId), nil, time.Since(began)) }()
+	if req.Function == "" {
+		return w.resp, w.readPart(ctx, each)
+	}
+	f, err := r.functions.ResolvePinned(ctx, req.Function, req.Version)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Release()
+	log := &host.Log{Context: ctx}
+	err = w.mapPart(log, f.Runnable, each)
+	r.functions.Logs.Add(req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: req.RangeId}, err)
+	r.functions.Account(req.Function, f.Version, &functions.Usage{
+		RangeID: ids.RangeID(req.RangeId), Part: true, Err: err, Fuel: w.resp.Fuel, Time: time.Since(began), RecordsRead: w.resp.Records, BytesRead: w.resp.Bytes,
+	})
+	return w.resp, functions.WithLog(err, log)
+}
+
+// open opens the view of a request. The caller must close it.
+func (r *Runner) open(ctx context.Context, req *locuspb.RunRangeRequest) (_ *work, err error) {
+	if err := r.clock.Update(hlc.Timestamp(max(req.Clock, req.Timestamp))); err != nil {
+		return nil, err
+	}
+	w := &work{span: api.SpanFromProto(req.Span), req: req, resp: &locuspb.RunRangeResponse{}}
+	limited, cancel := context.WithTimeout(ctx, kvclient.DefaultTimeout)
+	defer cancel()
+	if w.layout, err = r.layout(limited, w.span.Start); err == nil {
+		w.view, err = openView(limited, r.store, req, hlc.Timestamp(req.Timestamp))
+	}
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		err = &api.UnavailableError{Reason: fmt.Sprintf("range %d could not be read in time", req.RangeId)}
+	}
+	return w, err
+}
+
+// readPart passes batches to each until enough was read, and sets the key at which to go on.
+func (w *work) readPart(ctx context.Context, each func(batch []byte) error) error {
+	until := time.Now().Add(partTime)
+	scan := func(f func(raftstore.Batch) bool) error { return w.view.Scan(w.span, w.layout.HeaderLen(), f) }
+	return w.eachBatch(ctx, scan, func(batch []byte) (more bool, err error) {
+		if err := each(batch); err != nil {
+			return false, err
+		}
+		if more = w.resp.Bytes+uint64(len(batch)) < w.req.WorkBytes && time.Now().Before(until); !more {
+			w.resp.Resume = w.resume(batch)
+		}
+		return more, nil
+	})
+}
+
+// mapPart is readPart for the outputs of a map function.
+func (w *work) mapPart(log *host.Log, f udf.Runnable, each func(batch []byte) error) error {
+	m := &mapper{work: w, log: log, f: f, each: each}
+	defer m.close()
+	return w.readPart(log, m.add)
+}
+
+// mapper passes the outputs of a map function on as the values of records without keys.
+type mapper struct {
+	*work
+	log     *host.Log
+	f       udf.Runnable
+	each    func(batch []byte) error
+	mapping udf.Mapping // nil: none is open
+	records []byte
+}
+
+// add maps a batch. If its outputs are too many, it maps each half: the function's author does not choose the size of batches.
+func (m *mapper) add(batch []byte) error {
+	if m.mapping == nil {
+		mapping, err := m.f.NewMapping(m.log, m.f.Codec(), mapArgument(m.f, m.req.Argument))
+		if err != nil {
+			return err
+		}
+		m.mapping = mapping
+	}
+	outputs, err := m.mapping.Map(m.log, batch)
+	if err != nil {
+		if half := firstHalf(batch); api.CodeOf(err) == api.CodeLimit && half > 0 {
+			m.close()
+			if err := m.add(batch[:half]); err != nil {
+				return err
+			}
+			return m.add(batch[half:])
+		}
+		host.LogFailedBatch(m.log, batch)
+		return err
+	}
+	m.records = m.records[:0]
+	for _, o := range outputs {
+		if m.f.Codec() == udf.CodecJSON {
+			o = unquoted(o)
+		}
+		m.records = packed.Append(m.records, nil, o, 0, 0)
+	}
+	return m.each(m.records)
+}
+
+func (m *mapper) close() {
+	if m.mapping != nil {
+		m.resp.Fuel += m.mapping.Fuel()
+		m.mapping.Close()
+		m.mapping = nil
+	}
+}
+
+// firstHalf returns the size of the first half of the records of a batch; 0 if it has only one.
+func firstHalf(batch []byte) (size int) {
+	r := packed.NewReader(batch)
+	for n := packed.Len(batch) / 2; n > 0 && r.Next(); n-- {
+		size += len(r.Record())
+	}
+	return size
+}
+
+// mapArgument returns the argument of a pipeline's map function.
+func mapArgument(f udf.Runnable, argument []byte) []byte {
+	if len(argument) == 0 && f.Codec() == udf.CodecJSON {
+		return []byte("null")
+	}
+	return argument
+}
+
+// unquoted returns the text of a JSON string, and any other JSON as it is.
+func unquoted(value []byte) []byte {
+	if len(value) < 2 || value[0] != '"' {
+		return value
+	}
+	if inner := value[1 : len(value)-1]; !bytes.ContainsAny(inner, `\"`) {
+		return inner
+	}
+	var text string
+	if json.Unmarshal(value, &text) != nil {
+		return value
+	}
+	return []byte(text)
+}
