@@ -211,7 +211,6 @@ func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 	defer cancel()
 	var log lockedBuffer
 	c := startCluster(t, 4, func(o *Options) {
-		o.DeadAfter = 5 * time.Second
 		o.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&log, testWriter{t}), nil))
 	})
 	db := openClient(t, c.nodes())

@@ -313,7 +313,7 @@ func TestUnsupportedVersionIsBeingPrepared(t *testing.T) {
 	require.Equal(t, version.Records, n.dir.Format())
 }
 
-// upgradeLoad writes records until check, and remembers those that were acknowledged.
+// upgradeLoad writes records until check is called and more than 100 are written. It counts the acknowledged ones.
 type upgradeLoad struct {
 	db      *client.DB
 	stop    context.CancelFunc
@@ -326,7 +326,7 @@ func newUpgradeLoad(db *client.DB) *upgradeLoad {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &upgradeLoad{db: db, stop: stop}
 	l.wg.Go(func() {
-		for ctx.Err() == nil && l.err == nil {
+		for (ctx.Err() == nil || l.written <= 100) && l.err == nil {
 			// With its own deadline, so that the end of the load does not cut a write off.
 			limited, cancel := context.WithTimeout(context.Background(), testTimeout)
 			if _, l.err = db.Keyspace("default").Put(limited, fmt.Append(nil, "load/", l.written), []byte("x")); l.err == nil {
