@@ -147,7 +147,7 @@ func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 	}
 	c.plan = &plan{Cluster: status.ClusterID, Selected: nameSet(o.Keyspaces), Excluded: nameSet(o.Exclude)}
 	if c.plan.Selected != nil && c.plan.Excluded != nil {
-		return errors.New("a backup of chosen keyspaces excludes all others already")
+		return errors.New("a backup of selected keyspaces already excludes all others")
 	}
 	if err := c.take(ctx, c.db.Snapshot); err != nil {
 		return err
@@ -301,4 +301,4 @@ func (c *creator) stillThere(ctx context.Context) error {
 	return nil
 }
 
-var errDeleted = errors.New("it was deleted while it was made")
+var errDeleted = errors.New("it was deleted while it was being created")

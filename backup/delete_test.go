@@ -163,7 +163,7 @@ func TestDeletedWhileItIsMade(t *testing.T) {
 		}
 		return nil
 	}), CreateOptions{})
-	require.EqualError(t, err, fmt.Sprintf("backup %s is incomplete: it was deleted while it was made", id))
+	require.EqualError(t, err, fmt.Sprintf("backup %s is incomplete: it was deleted while it was being created", id))
 	all, err := r.List(t.Context())
 	require.NoError(t, err)
 	require.Len(t, all, 2)

@@ -102,7 +102,7 @@ func (d *directory) makeFolder(name string) error {
 		}
 	} else if around := filepath.Dir(filepath.Clean(d.root)); around != "." {
 		if _, err := d.files.Stat(around); errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("there is no directory %s: mount its disk, or make it", around)
+			return fmt.Errorf("there is no directory %s: mount its disk, or create it", around)
 		}
 	}
 	return d.files.MkdirAll(filepath.Dir(d.path(name)))
@@ -142,7 +142,7 @@ func (d *directory) Get(ctx context.Context, name string, limit int64) ([]byte, 
 func (d *directory) List(_ context.Context, folder string) ([]string, error) {
 	for at := folder; at != "" && at != "."; at = path.Dir(at) {
 		if d.files.IsLink(d.path(at)) {
-			return nil, fmt.Errorf("%s is a link, and backups have none: remove it", d.path(at))
+			return nil, fmt.Errorf("%s is a link, which is not allowed in a backup: remove it", d.path(at))
 		}
 	}
 	names, err := d.files.List(d.path(folder))

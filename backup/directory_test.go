@@ -138,7 +138,7 @@ func TestUnmountedDisk(t *testing.T) {
 	r, err := Open(filepath.Join(mount, "locus"), Options{})
 	require.NoError(t, err)
 	_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
-	require.ErrorContains(t, err, "there is no directory "+mount+": mount its disk, or make it")
+	require.ErrorContains(t, err, "there is no directory "+mount+": mount its disk, or create it")
 	unmounted := (*NoRepositoryError)(nil)
 	for _, name := range []string{mount, r.name} { // the mount point exists when nothing is mounted
 		require.NoError(t, os.MkdirAll(mount, 0o700))

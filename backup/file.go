@@ -124,8 +124,8 @@ const (
 var (
 	errTooLarge = errors.New("it is larger than any file of its kind")
 	errForeign  = errors.New("it is not a file of a Locus backup")
-	errDamaged  = errors.New("it is damaged: its content does not have its checksum")
-	errOtherKey = errors.New("the key file does not open it: it was sealed with another one, or was moved from its place")
+	errDamaged  = errors.New("it is damaged: its content does not match its checksum")
+	errOtherKey = errors.New("the key file does not decrypt it: it was encrypted with another key, or was moved")
 	errSealed   = errors.New("it is encrypted, and no key file was given")
 	errUnsealed = errors.New("it is not encrypted, although a key file was given: anybody could have written it")
 )

@@ -52,7 +52,7 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 			return err
 		}
 	}
-	return errors.New("keyspaces are created, dropped or restored all the time: make the backup later")
+	return errors.New("keyspaces keep being created, dropped or restored: retry the backup later")
 }
 
 // choice is what a list of the cluster's keyspaces means for a backup.
@@ -76,7 +76,7 @@ func (c *creator) choose(ctx context.Context) (found choice, err error) {
 		wanted := slices.Contains(c.plan.Selected, k.Name)
 		switch unfinished := keys.ForRestores(k.Name); {
 		case wanted && unfinished:
-			return found, fmt.Errorf("keyspace %q is being restored, so it may have a part of its records only", k.Name)
+			return found, fmt.Errorf("keyspace %q is being restored, so it may be incomplete", k.Name)
 		case unfinished:
 			found.unfinished = append(found.unfinished, k.ID)
 		case wanted || len(c.plan.Selected) == 0 && !slices.Contains(c.plan.Excluded, k.Name):

@@ -161,7 +161,7 @@ func (p *plan) checkParts(known map[uint32]bool) error {
 		this := &p.Parts[i]
 		switch {
 		case !known[this.Keyspace]:
-			return fmt.Errorf("part %d is of no keyspace", i)
+			return fmt.Errorf("part %d refers to an unknown keyspace", i)
 		case before != nil && before.Keyspace == this.Keyspace:
 			if bytes.Compare(before.Start, this.Start) >= 0 {
 				return fmt.Errorf("part %d begins before part %d", i, i-1)
@@ -220,7 +220,7 @@ func (m *manifest) check(cluster, id string) error {
 	}
 	for _, f := range m.Functions {
 		if !fileName.MatchString(f.File) || !f.valid() {
-			return fmt.Errorf("function %q has a wrong entry", f.Name)
+			return fmt.Errorf("function %q has an invalid entry", f.Name)
 		}
 	}
 	return nil
@@ -233,7 +233,7 @@ func (p *plan) checkFiles(part int, files []file) error {
 		inside := bytes.Compare(f.First, at) >= 0 && (end == nil || bytes.Compare(f.First, end) < 0)
 		sized := f.Records > 0 && f.Records <= maxFileData && f.Bytes > 0 && f.Bytes <= maxFileData
 		if !inside || !sized || !fileName.MatchString(f.Name) || !f.valid() {
-			return fmt.Errorf("file %d of part %d has a wrong entry", j, part)
+			return fmt.Errorf("file %d of part %d has an invalid entry", j, part)
 		}
 		at = keys.Next(f.First)
 	}

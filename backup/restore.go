@@ -117,7 +117,7 @@ func (s *restorer) choose(ctx context.Context) error {
 			return err
 		}
 		if keys.ForRestores(t.name) {
-			return fmt.Errorf("a keyspace can't be restored as %q: backups leave out such names, which are for restores", t.name)
+			return fmt.Errorf("a keyspace can't be restored as %q: backups leave out such names, which are reserved for restores", t.name)
 		}
 		if taken[t.name] {
 			return fmt.Errorf("two keyspaces would be restored as %q", t.name)

@@ -23,7 +23,7 @@ func (c *creator) resume(ctx context.Context, cluster string, o CreateOptions) e
 	}
 	switch {
 	case p.cluster != cluster:
-		return fmt.Errorf("backup %s is of another cluster, %s", p.id, p.cluster)
+		return fmt.Errorf("backup %s belongs to another cluster, %s", p.id, p.cluster)
 	case isComplete(names):
 		return fmt.Errorf("backup %s is complete", p.id)
 	case !slices.Contains(names, planName):
@@ -34,7 +34,7 @@ func (c *creator) resume(ctx context.Context, cluster string, o CreateOptions) e
 		return err
 	}
 	if selected := slices.Sorted(slices.Values(o.Keyspaces)); len(selected) > 0 && !slices.Equal(selected, c.plan.Selected) {
-		return fmt.Errorf("backup %s is of other keyspaces", p.id)
+		return fmt.Errorf("backup %s covers different keyspaces", p.id)
 	}
 	c.clock, err = expiry.Ask(func() (time.Time, error) {
 		now, err := c.db.Snapshot(ctx)

@@ -55,7 +55,7 @@ func (e *NotFoundError) Error() string {
 	if len(e.Wanted) > 0 {
 		wanted = strings.Join(e.Wanted, ", ")
 	}
-	return fmt.Sprintf("%s has no complete backup of %s; the newest has %s only: name what you want of it (-k)",
+	return fmt.Sprintf("%s has no complete backup of %s; the newest has %s only: select keyspaces from it (-k)",
 		e.Repository, wanted, strings.Join(e.Newest, ", "))
 }
 
@@ -153,7 +153,7 @@ func (r *Repository) records(ctx context.Context, p place, f file, layout keys.L
 	return batch, r.wrong(name, checkRecords(batch, f, layout, end))
 }
 
-var errRecords = errors.New("it is damaged: its records are not those that the manifest describes")
+var errRecords = errors.New("it is damaged: its records do not match the manifest")
 
 func checkRecords(batch []byte, f file, layout keys.Layout, end []byte) error {
 	var before []byte

@@ -70,7 +70,7 @@ func (e *StoreFullError) Error() string {
 	for i, id := range e.Stores {
 		ids[i] = fmt.Sprint(id)
 	}
-	return fmt.Sprintf("the disk of store %s is nearly full, and a backup keeps what is overwritten while it reads: make room, or add a node", strings.Join(ids, ", "))
+	return fmt.Sprintf("the disk of store %s is nearly full, and a backup retains overwritten data while it runs: free disk space, or add a node", strings.Join(ids, ", "))
 }
 
 // enoughRoom returns an error if a store with users' data is nearly full. Others keep nothing for the backup: a full disk

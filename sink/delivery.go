@@ -31,7 +31,7 @@ func (o *owner) deliver(ctx context.Context) error {
 		case ctx.Err() != nil, errors.Is(err, errReplaced), final(err):
 			return err
 		case lost != nil:
-			o.notes.say("has lost changes: %s; \"locus job resume %s\" with --existing or --from-now lets it begin anew", reason(err), o.o.Name)
+			o.notes.say("has lost changes: %s; \"locus job resume %s\" with --existing or --from-now restarts it", reason(err), o.o.Name)
 			err = o.reportNow(ctx, lost)
 		default:
 			watches.failed(err)

@@ -34,14 +34,14 @@ type trouble struct {
 func (t *trouble) failed(err error) {
 	if time.Since(t.toldAt) >= troubleEvery {
 		t.toldAt, t.told = time.Now(), true
-		t.notes.say("waits for %s, and keeps trying: %s", t.party, reason(err))
+		t.notes.say("is waiting for %s, and keeps trying: %s", t.party, reason(err))
 	}
 }
 
 func (t *trouble) succeeded() {
 	if t.told {
 		t.told = false
-		t.notes.say("goes on: %s is back", t.party)
+		t.notes.say("continues: %s is back", t.party)
 	}
 }
 

@@ -54,7 +54,7 @@ func (o Options) Validate() error {
 	case o.Resolved != 0 && o.Resolved < 100*time.Millisecond:
 		return fmt.Errorf("the interval of resolved marks must be at least 100ms, not %s", o.Resolved)
 	case o.Takeover != 0 && (o.Takeover < minTakeover || o.Takeover > 10*time.Minute):
-		return fmt.Errorf("the time until a takeover must be from 1s to 10m, not %s", o.Takeover)
+		return fmt.Errorf("the takeover timeout must be from 1s to 10m, not %s", o.Takeover)
 	}
 	return nil
 }

@@ -88,7 +88,7 @@ func (p *process) claim(ctx context.Context) (*owner, error) {
 			}
 			if !told {
 				told = true
-				p.notes.say("stands by: another process runs it")
+				p.notes.say("is on standby: another process runs it")
 			}
 		}
 		if err := retry.Sleep(ctx, p.o.reportEvery()); err != nil {

@@ -196,7 +196,7 @@ func receiverFails(s *story) {
 			http.Redirect(w, r, "/elsewhere?secret", http.StatusTemporaryRedirect)
 			return false
 		},
-		"no answer within 1s": func(_ http.ResponseWriter, r *http.Request, _ int) bool {
+		"timeout: no response within 1s": func(_ http.ResponseWriter, r *http.Request, _ int) bool {
 			<-r.Context().Done()
 			return false
 		},
@@ -256,7 +256,7 @@ func processesHandOver(s *story) {
 	stop, _ := s.start(o)
 	s.gets("a=0")
 	s.start(o)
-	s.says("stands by")
+	s.says("is on standby")
 	stalled := make(chan struct{})
 	s.answers(func(_ http.ResponseWriter, r *http.Request, _ int) bool {
 		s.answers(nil)
@@ -296,7 +296,7 @@ func keyspaceIsDropped(s *story) {
 	_, owner := s.start(Options{})
 	s.says("is sending")
 	_, other := s.start(Options{})
-	s.says("stands by")
+	s.says("is on standby")
 	require.NoError(s, s.db.DropKeyspace(s.Context(), s.name))
 	require.ErrorAs(s, owner(), new(*client.KeyspaceNotFoundError))
 	require.ErrorAs(s, other(), new(*client.KeyspaceNotFoundError))

@@ -55,7 +55,7 @@ func NewWebhook(o WebhookOptions) (*Webhook, error) {
 	case u.Hostname() == "":
 		return nil, errors.New("the URL has no host")
 	case o.Timeout < 0:
-		return nil, fmt.Errorf("the time for a request must be positive, not %s", o.Timeout)
+		return nil, fmt.Errorf("the request timeout must be positive, not %s", o.Timeout)
 	}
 	o.Timeout = cmp.Or(o.Timeout, DefaultRequestTimeout)
 	header := http.Header{"Content-Type": {"application/x-ndjson"}, "User-Agent": {"locus-sink"}}
@@ -93,9 +93,9 @@ func (w *Webhook) Send(ctx context.Context, changes []client.Change) error {
 	resp, err := w.client.Do(req)
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("no answer within %s", w.o.Timeout)
+		return fmt.Errorf("timeout: no response within %s", w.o.Timeout)
 	case errors.Is(err, io.EOF):
-		return errors.New("the connection was closed without an answer")
+		return errors.New("the connection was closed without a response")
 	case err != nil:
 		return withoutURL(err)
 	}
@@ -116,7 +116,7 @@ func withoutURL(err error) error {
 
 func refusal(resp *http.Response, now time.Time) *RefusedError {
 	e := &RefusedError{
-		Reason:   strings.TrimSpace(fmt.Sprintf("the answer is %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))),
+		Reason:   strings.TrimSpace(fmt.Sprintf("the response status is %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))),
 		TooLarge: resp.StatusCode == http.StatusRequestEntityTooLarge,
 	}
 	if resp.StatusCode/100 == 3 {

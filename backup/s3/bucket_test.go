@@ -112,16 +112,16 @@ func TestNames(t *testing.T) {
 	require.ErrorContains(t, err, "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	_, err = Open("s3://backups")
-	require.ErrorContains(t, err, "one of them is not set")
+	require.ErrorContains(t, err, "must both be set")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "password")
 	for name, want := range map[string]string{
-		"s3://":                       `"" can't be a bucket`,
-		"s3://My Bucket/x":            `"My Bucket" can't be a bucket`,
+		"s3://":                       `"" is an invalid bucket name`,
+		"s3://My Bucket/x":            `"My Bucket" is an invalid bucket name`,
 		"s3://id:password@backups/x":  "without credentials or a port",
 		"s3://127.0.0.1:9000/backups": "without credentials or a port",
-		"s3://backups/a/../b":         `"a/../b" can't be a folder`,
-		"s3://backups/a//b":           `"a//b" can't be a folder`,
-		"s3://backups/\xff":           "can't be a folder",
+		"s3://backups/a/../b":         `"a/../b" is an invalid folder name`,
+		"s3://backups/a//b":           `"a//b" is an invalid folder name`,
+		"s3://backups/\xff":           "is an invalid folder name",
 	} {
 		_, err := Open(name)
 		require.ErrorContains(t, err, want)

@@ -26,7 +26,7 @@ func (b *Bucket) explain(err error) error {
 	case minio.NoSuchBucket:
 		return fmt.Errorf("the server %s has no bucket %s: create it first", b.at, b.name)
 	case minio.AccessDenied, "AllAccessDisabled", "AccountProblem":
-		return fmt.Errorf("the server %s refuses access to the bucket %s: its credentials need the rights to list, read, write and delete", b.at, b.name)
+		return fmt.Errorf("the server %s refuses access to the bucket %s: its credentials need permission to list, read, write and delete", b.at, b.name)
 	case "InvalidAccessKeyId":
 		return fmt.Errorf("the server %s does not know the access key (AWS_ACCESS_KEY_ID)", b.at)
 	case "SignatureDoesNotMatch":

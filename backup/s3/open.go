@@ -48,11 +48,11 @@ func Open(name string) (*Bucket, error) {
 func parse(name string) (bucket, folder string, err error) {
 	bucket, folder, _ = strings.Cut(strings.TrimPrefix(name, Scheme), "/")
 	if strings.ContainsAny(bucket, "@:") {
-		return "", "", errors.New("a repository is s3://BUCKET/FOLDER, without credentials or a port: the environment has those, " +
+		return "", "", errors.New("a repository is s3://BUCKET/FOLDER, without credentials or a port: set those " +
 			"in AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL")
 	}
 	if err := s3utils.CheckValidBucketNameStrict(bucket); err != nil {
-		return "", "", fmt.Errorf("%q can't be a bucket (a repository is s3://BUCKET/FOLDER): %w", bucket, err)
+		return "", "", fmt.Errorf("%q is an invalid bucket name (a repository is s3://BUCKET/FOLDER): %w", bucket, err)
 	}
 	folder = strings.Trim(folder, "/")
 	if folder == "" {
@@ -60,7 +60,7 @@ func parse(name string) (bucket, folder string, err error) {
 	}
 	for part := range strings.SplitSeq(folder, "/") {
 		if part == "" || part == "." || part == ".." || !utf8.ValidString(part) {
-			return "", "", fmt.Errorf("%q can't be a folder of a bucket", folder)
+			return "", "", fmt.Errorf("%q is an invalid folder name", folder)
 		}
 	}
 	return bucket, folder + "/", nil
@@ -70,7 +70,7 @@ func parse(name string) (bucket, folder string, err error) {
 func findCredentials() (*credentials.Credentials, error) {
 	id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 	if (id == "") != (secret == "") {
-		return nil, errors.New("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY belong together, and one of them is not set")
+		return nil, errors.New("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must both be set")
 	}
 	if id != "" {
 		return credentials.NewEnvAWS(), nil

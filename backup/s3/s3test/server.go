@@ -70,7 +70,7 @@ func await(t *testing.T, server *child.Process, url string) {
 		select {
 		case <-again.C:
 		case <-server.Exited():
-			t.Fatalf("the S3 server ended: %s", server.LastLogLine())
+			t.Fatalf("the S3 server exited: %s", server.LastLogLine())
 		case <-late:
 			t.Fatalf("the S3 server does not answer after %s: %s", patience, server.LastLogLine())
 		}

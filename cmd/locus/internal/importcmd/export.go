@@ -25,8 +25,8 @@ func ExportCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "export FILE", Short: "Write a keyspace, or a part of it, to a file that import reads",
 		Long: `Write a keyspace, or a part of it, to a file, as it was at one timestamp: one record a line, a JSON object as
-"scan --output json" prints it. "locus import FILE" writes the same keys and values, byte for byte, and those that
-expire do so at the same time.
+"scan --output json" prints it. "locus import FILE" writes the same keys and values, byte for byte, with the same
+expiry times.
 
 A name that ends in .gz or .zst makes a compressed file. "-" is standard output. The file gets its name when it is
 complete and on the disk. An existing file is refused, or with --replace kept until then. An export can take up to an

@@ -23,7 +23,7 @@ import (
 func ImportCommand(env *cli.Env) *cobra.Command {
 	var o importOptions
 	c := &cobra.Command{
-		Use: "import FILE...", Short: "Load files of records: CSV and its relatives, JSON, lines of text",
+		Use: "import FILE...", Short: "Load files of records: CSV and similar formats, JSON, lines of text",
 		Long: `Load files of records; "-" reads standard input. The command detects the format of a file and prints it in one line on
 standard error: format, encoding and compression, the separator, the header and the types of its columns. Flags override
 what is detected.
@@ -38,7 +38,7 @@ column is numeric only if all of its values are plain numbers.
 A name with '/' or ':' in it, or a field called seq, is written in double quotes: --key '"km/h"/date:10'.
 
 A record replaces an earlier one with the same key, whether that is from this import or was there before. The number of
-replaced records is printed on standard error, and with -o json. --no-replace leaves such records out and ends with status
+replaced records is printed on standard error, and with -o json. --no-replace leaves such records out and exits with status
 1. Records are written in batches and not atomically: after a failure some of them exist, and importing again writes the
 rest.
 

@@ -183,7 +183,7 @@ func (j *ImportedJSON) file() string {
 func (j *ImportedJSON) notes() []string {
 	var notes []string
 	if j.Expired > 0 {
-		notes = append(notes, fmt.Sprintf("%s left out, because the time to live was over", output.Quantity(j.Expired, "record")))
+		notes = append(notes, fmt.Sprintf("%s left out, because the time to live had expired", output.Quantity(j.Expired, "record")))
 	}
 	if j.ReplacedOwn > 0 {
 		notes = append(notes, fmt.Sprintf("%s under %s: %s replaced others of %s, first %s", output.Quantity(j.Records, "record"),

@@ -27,19 +27,19 @@ type importOptions struct {
 }
 
 func (o *importOptions) flags(f *pflag.FlagSet) {
-	f.StringVar(&o.key, "key", "", "how a record's key is made of its fields (required, but for exported records)")
+	f.StringVar(&o.key, "key", "", "how a record's key is built from its fields (required, except for exported records)")
 	f.BoolVar(&o.noReplace, "no-replace", false, "write new keys only; status 1 if others were left out")
-	f.StringVar(&o.format, "format", "", "csv, json or lines; default: by the file's beginning")
-	f.StringVar(&o.delimiter, "delimiter", "", `what stands between the fields of a line, for example ';' or tab, or aligned for columns aligned with spaces; default: found out`)
-	f.StringVar(&o.quotes, "quotes", "", "whether quotes surround fields: yes, or no if they are text; default: found out")
-	f.BoolVar(&o.escapes, "escapes", false, `a database has written the table with escapes such as \n and \N: mysql -B, or COPY of Postgres`)
-	f.StringVar(&o.encoding, "encoding", "", "of the text, for example windows-1252; default: UTF-8 or UTF-16, found out")
-	f.IntVar(&o.skip, "skip", -1, "lines before the header; with --header, JSON and lines of text before the first record; default: found out")
-	f.Int64Var(&o.rows, "rows", 0, "records to read of each file, for one with notes or another table below them; 0: all")
+	f.StringVar(&o.format, "format", "", "csv, json or lines; default: detected")
+	f.StringVar(&o.delimiter, "delimiter", "", `field separator, for example ';' or tab, or aligned for columns aligned with spaces; default: detected`)
+	f.StringVar(&o.quotes, "quotes", "", "whether quotes surround fields: yes, or no if they are text; default: detected")
+	f.BoolVar(&o.escapes, "escapes", false, `decode escapes such as \n and \N, as written by mysql -B, or COPY of Postgres`)
+	f.StringVar(&o.encoding, "encoding", "", "character encoding, for example windows-1252; default: UTF-8 or UTF-16, detected")
+	f.IntVar(&o.skip, "skip", -1, "lines before the header; with --header, JSON and lines of text before the first record; default: detected")
+	f.Int64Var(&o.rows, "rows", 0, "records to read from each file, to omit trailing notes or tables; 0: all")
 	f.StringSliceVar(&o.header, "header", nil, "names of the columns, for a table without a header: NAME,NAME,...")
-	f.StringSliceVar(&o.null, "null", nil, "texts that stand for no value, as an empty field does, for example NA,-")
-	f.StringSliceVar(&o.types, "types", nil, "types of columns, FIELD=text,FIELD=number or, for 1.234,5, FIELD=comma; default: by all of their values")
-	f.BoolVar(&o.text, "text", false, "keep every value as the text that it is in the file")
+	f.StringSliceVar(&o.null, "null", nil, "strings to treat as null, like an empty field, for example NA,-")
+	f.StringSliceVar(&o.types, "types", nil, "types of columns, FIELD=text,FIELD=number or, for 1.234,5, FIELD=comma; default: inferred from all of their values")
+	f.BoolVar(&o.text, "text", false, "keep every value as a string, exactly as in the file")
 	f.Lookup("skip").DefValue = "0" // otherwise the usage would print "default -1"; a default of 0 is not printed
 }
 

@@ -109,7 +109,7 @@ func newLayout(lines []string, names int) (layout, error) {
 	}
 	for i, c := range columns {
 		if text := c.doubtful(rows, i+1 == len(columns), names == 0); text != "" {
-			return layout{}, fmt.Errorf("%q can be one column or several: let the program write CSV", text)
+			return layout{}, fmt.Errorf("%q can be one column or several: export the data as CSV", text)
 		}
 	}
 	return layout{columns: columns}, nil
@@ -255,7 +255,7 @@ func (r *alignedReader) convert(line string) error {
 	}
 	switch {
 	case !ok && !r.below && !rowCount.MatchString(line):
-		return fmt.Errorf("line %d does not keep to the columns above it: let the program write CSV", r.line)
+		return fmt.Errorf("line %d is not aligned with the columns above it: export the data as CSV", r.line)
 	case !ok || r.line <= r.layout.above || frameSize.MatchString(line) || rowCount.MatchString(line):
 		out = append(out[:0], line...)
 	case len(out) > 0 && len(bytes.Trim(out, ".\x1f")) == 0:

@@ -56,7 +56,7 @@ func TestAlignedTables(t *testing.T) {
 func TestColumnsThatAreNotAligned(t *testing.T) {
 	many := strings.Repeat("x    5\n", headSize/7+1)
 	for name, c := range map[string]struct{ text, want string }{
-		"later":              {"a    n\n" + many + "xyzabc 5\n", "line 9365 does not keep to the columns above it"},
+		"later":              {"a    n\n" + many + "xyzabc 5\n", "line 9365 is not aligned with the columns above it"},
 		"columns that touch": {"PID  STAT START\n7    Ss   Dec23\n8    S<Ll3 Dec23\n", `"STAT START" can be one column or several`},
 		"an index of two":    {"             n  m\ncity year      \nA    2020    1  2\n     2021    3  4\nB    2020    5  6\n", `"A    2020" can be one column or several`},
 		"a named index":      {"        sum  mean\nregion           \nN         5   2.5\nS         6   3.0\n", "line 2 only names the index: --skip 2 --header region,sum,mean names the columns"},

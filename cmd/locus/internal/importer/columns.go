@@ -32,7 +32,7 @@ func (c *Columns) profile(name, file string) *profile {
 	if p == nil {
 		for other := range c.profiles {
 			if file != "" && other != name && looseName(other) == looseName(name) {
-				c.mixed = append(c.mixed, fmt.Sprintf("column %s in %s is not column %s of the files before it: letter case counts", printable(name), file, printable(other)))
+				c.mixed = append(c.mixed, fmt.Sprintf("column %s in %s is not column %s of the files before it: names are case-sensitive", printable(name), file, printable(other)))
 			}
 		}
 		p = &profile{}

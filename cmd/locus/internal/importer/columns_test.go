@@ -59,7 +59,7 @@ func TestColumnsOfSeveralFiles(t *testing.T) {
 		"postal codes":   {Options{}, []string{"z,n\n80331,1\n", "n,z\n2,01067\n"}, []string{`{"z":"80331","n":1}`, `{"n":2,"z":"01067"}`}, "z text"},
 		"SAS and others": {Options{}, []string{"n\n.5\n", "n\n0.5\n"}, []string{`{"n":0.5}`, `{"n":0.5}`}, "n number"},
 		"behind the sample": {Options{}, []string{"n\n5\n", "n\n" + strings.Repeat("6\n", 50_000) + "x7\n"},
-			[]string{`{"n":"5"}`, strings.Repeat(`{"n":"6"}`, 50_000) + `{"n":"x7"}`}, `n text ("x7" in line 50002 of b is no number)`},
+			[]string{`{"n":"5"}`, strings.Repeat(`{"n":"6"}`, 50_000) + `{"n":"x7"}`}, `n text ("x7" in line 50002 of b is not a number)`},
 		"separators":   {Options{}, []string{"d;n\n1;2,5\n", "d,n\n1,\"3,5\"\n"}, []string{`{"d":1,"n":"2,5"}`, `{"d":1,"n":"3,5"}`}, `has a decimal comma`},
 		"3 and 3.0":    {Options{}, []string{"d,n\n1,3\n2,4\n", "d,n\n1,3.0\n2,\n"}, []string{`{"d":1,"n":3}{"d":2,"n":4}`, `{"d":1,"n":3.0}{"d":2}`}, "n number"},
 		"versions":     {Options{}, []string{"v\n2.4\n2.40\n", "v\n3\n"}, []string{`{"v":"2.4"}{"v":"2.40"}`, `{"v":"3"}`}, "v text"},
@@ -100,7 +100,7 @@ func TestCurrenciesOfSeveralFiles(t *testing.T) {
 // TestColumnsThatDifferInLetterCase: a sum over one of them would miss the records of the other file.
 func TestColumnsThatDifferInLetterCase(t *testing.T) {
 	_, _, mixed := readTables(t, Options{}, []string{"d,Sold\n1,5\n", "d,sold\n2,6\n"}, true)
-	require.Equal(t, []string{"column sold in b is not column Sold of the files before it: letter case counts"}, mixed)
+	require.Equal(t, []string{"column sold in b is not column Sold of the files before it: names are case-sensitive"}, mixed)
 	_, _, mixed = readTables(t, Options{}, []string{"d,sold\n1,5\n", "d,sold\n2,6\n"}, true)
 	require.Empty(t, mixed)
 }

@@ -108,7 +108,7 @@ func (t *table) checkHeaders() error {
 			continue
 		}
 		if !slices.ContainsFunc(t.columns, func(c column) bool { return c.title != "" && o.isTitle([]byte(c.title)) }) {
-			return fmt.Errorf("line %d seems to be a record and no header, because %s has other names: --header %s names the columns of both",
+			return fmt.Errorf("line %d seems to be a record, not a header, because %s has other names: --header %s names the columns of both",
 				t.dialect.header, o.file, exampleHeader(len(t.columns)))
 		}
 	}

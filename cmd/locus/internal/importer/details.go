@@ -171,7 +171,7 @@ func (v *view) doubtBelow(at int) string {
 		return ""
 	}
 	next := v.rows[at+1].line
-	return fmt.Sprintf("line %d is taken for the header; --skip %d takes line %d", v.rows[at].line, next-1, next)
+	return fmt.Sprintf("line %d is used as the header; --skip %d takes line %d", v.rows[at].line, next-1, next)
 }
 
 // isIndexed says whether only the first column has no name, as in tables that data frames are written to.

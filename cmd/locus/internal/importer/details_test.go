@@ -92,7 +92,7 @@ func TestFirstLinesThatAreHeaders(t *testing.T) {
 
 // TestDoubtAboutTheHeaderIsTold: a table of words below a blank line looks like one whose header is above it.
 func TestDoubtAboutTheHeaderIsTold(t *testing.T) {
-	const doubt = "line 1 is taken for the header; --skip 2 takes line 3"
+	const doubt = "line 1 is used as the header; --skip 2 takes line 3"
 	_, found, err := readTable("Report,Sales\n\nName,City\nAnna,Bonn\n", Options{})
 	require.NoError(t, err)
 	require.Contains(t, found, doubt)

@@ -131,7 +131,7 @@ func findDialect(head []byte, o Options) (dialect, error) {
 	case o.HeaderLine > 0 && o.Delimiter != "":
 		return dialect{separator: try[0], header: int64(o.HeaderLine)}, nil
 	default:
-		return dialect{}, fmt.Errorf("the first %d bytes have no header; with --skip and --delimiter it can be behind them", headSize)
+		return dialect{}, fmt.Errorf("the first %d bytes have no header; with --skip and --delimiter it can be after them", headSize)
 	}
 	at := 0
 	if o.HeaderLine == 0 {
@@ -153,16 +153,16 @@ func findDialect(head []byte, o Options) (dialect, error) {
 	d.framed = best.separator == '|' && framedHead.Match(head[:min(len(head), 4<<10)])
 	d.hashes = d.hashes || remarksAbove(head, first)
 	if o.HeaderLine == 0 && best.isNumbered(at) && !best.isHeader(at) {
-		d.remark = fmt.Sprintf("line %d is taken for the header, though it has numbers: --header names the columns", d.header)
+		d.remark = fmt.Sprintf("line %d is used as the header, though it has numbers: --header names the columns", d.header)
 	}
 	if len(best.rows[at].cells) == 1 && o.HeaderLine == 0 && d.remark == "" && !best.isHeader(at) {
-		d.remark = fmt.Sprintf("line %d is taken for the header; with --header NAME it is a record", d.header)
+		d.remark = fmt.Sprintf("line %d is used as the header; with --header NAME it is a record", d.header)
 		if at == 0 && isRemark(best.rows[0].cells[0]) {
-			d.remark = fmt.Sprintf("line %d is taken for the header; with --skip %[1]d it is a remark", d.header)
+			d.remark = fmt.Sprintf("line %d is used as the header; with --skip %[1]d it is a comment", d.header)
 		}
 		if at > 0 {
 			above := best.rows[at-1].line
-			d.remark = fmt.Sprintf("line %d is taken for the header, and line %d for a remark; --skip %d takes line %[2]d", d.header, above, above-1)
+			d.remark = fmt.Sprintf("line %d is used as the header, and line %d as a comment; --skip %d takes line %[2]d", d.header, above, above-1)
 		}
 	}
 	if o.HeaderLine == 0 {
@@ -174,7 +174,7 @@ func findDialect(head []byte, o Options) (dialect, error) {
 		d.remark = best.doubtBelow(at)
 	}
 	if d.guessed = o.HeaderLine == 0 && best.hasWordsAlone(at); d.guessed && d.remark == "" {
-		d.remark = fmt.Sprintf("line %d is taken for the header: --header names the columns if it is a record", d.header)
+		d.remark = fmt.Sprintf("line %d is used as the header: --header names the columns if it is a record", d.header)
 	}
 	if d.framed && d.remark == "" && len(o.Null) == 0 && bytes.Contains(head, []byte("| NULL ")) {
 		d.remark = "NULL stands for no value"
@@ -386,7 +386,7 @@ func bestView(b beginning, try string, quotes quoting) (view, error) {
 		}
 	}
 	if second.width > 1 && !best.better(second) {
-		return best, fmt.Errorf("the fields of line %d can be separated by %q or by %q; --delimiter says by which",
+		return best, fmt.Errorf("the fields of line %d can be separated by %q or by %q; --delimiter selects one",
 			best.rows[0].line, best.separator, second.separator)
 	}
 	return best, nil

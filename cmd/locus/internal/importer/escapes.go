@@ -97,7 +97,7 @@ func (s *rowScanner) enclosed(text []byte, i int) (c cell, after int, lines int6
 	if !s.eof {
 		return c, i, 0, errMore
 	}
-	return c, i, 0, fmt.Errorf("line %d: a quote begins there and never ends; --quotes no takes quotes for text", s.lines+1+lineEnds(text[s.at:i]))
+	return c, i, 0, fmt.Errorf("line %d: a quote begins there and never ends; --quotes no treats quotes as text", s.lines+1+lineEnds(text[s.at:i]))
 }
 
 // replaceEscapes replaces the escapes of a cell in place, and the doubled quotes if it is quoted.

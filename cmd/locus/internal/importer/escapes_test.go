@@ -92,5 +92,5 @@ func TestKeptEscapes(t *testing.T) {
 		})
 	}
 	_, _, err := readTable("id\tnote\n1\ta\\\nb\n2\tc\n", Options{})
-	require.ErrorContains(t, err, "line 2 ends with a backslash: --escapes reads the line end as a part of the field")
+	require.ErrorContains(t, err, "line 2 ends with a backslash: --escapes reads the line break as a part of the field")
 }

@@ -175,7 +175,7 @@ func decodeExpiry(field json.RawMessage) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("field %q is no time such as 2026-01-01T00:00:00Z: %.40s", exportedExpires, field)
+	return time.Time{}, fmt.Errorf("field %q is not a time such as 2026-01-01T00:00:00Z: %.40s", exportedExpires, field)
 }
 
 // decodeKey returns the key of a record. A key with characters that an export escapes has a second field with its
@@ -208,7 +208,7 @@ func decodeKey(fields map[string]json.RawMessage) ([]byte, error) {
 	case len(key) == 0:
 		return nil, errors.New("the key is empty")
 	case len(key) > keys.MaxKeyLen:
-		return nil, fmt.Errorf("the key has %d bytes, and a key at most %d", len(key), keys.MaxKeyLen)
+		return nil, fmt.Errorf("the key has %d bytes, but the key size limit is %d", len(key), keys.MaxKeyLen)
 	}
 	return key, nil
 }
@@ -232,7 +232,7 @@ func decodeValue(dst []byte, fields map[string]json.RawMessage) ([]byte, error) 
 	case err != nil:
 		return nil, fmt.Errorf("field %q: %w", name, err)
 	case len(dst) > keys.MaxValueLen:
-		return nil, fmt.Errorf("the value has %d bytes, and a value at most %d", len(dst), keys.MaxValueLen)
+		return nil, fmt.Errorf("the value has %d bytes, but the value size limit is %d", len(dst), keys.MaxValueLen)
 	}
 	return dst, nil
 }
@@ -258,4 +258,4 @@ func appendBytes(dst []byte, quoted json.RawMessage) ([]byte, error) {
 	return out, nil
 }
 
-var errNotText = errors.New("not a text")
+var errNotText = errors.New("not a string")

@@ -145,17 +145,17 @@ func TestExportedAndChanged(t *testing.T) {
 		`{"key":"","value":"a","timestamp":"1.00000"}`:                                     "line 2: the key is empty",
 		`{"key":"` + strings.Repeat("k", 4097) + `","value":"","timestamp":"1.00000"}`:     "line 2: the key has 4097 bytes",
 		`{"key":"a","value":"` + strings.Repeat("v", 524_289) + `","timestamp":"1.00000"}`: "line 2: the value has 524289 bytes",
-		`{"key":"a","value":{"b":1},"timestamp":"1.00000"}`:                                `line 2: field "value": not a text`,
+		`{"key":"a","value":{"b":1},"timestamp":"1.00000"}`:                                `line 2: field "value": not a string`,
 		`{"key":"a","value":"a","value_base64":"YQ==","timestamp":"1.00000"}`:              `line 2: both "value" and "value_base64"`,
 		`{"key":"a","value_base64":"YQ=","timestamp":"1.00000"}`:                           `line 2: field "value_base64": not base64`,
 		`{"key":"b","key_base64":"YQ==","value":"a","timestamp":"1.00000"}`:                `line 2: "key" and "key_base64" are different keys`,
 		`{"key":"b\\x09","value":"a","timestamp":"1.00000"}`:                               `line 2: field "key" has escapes, and there is no field "key_base64"`,
-		`{"key":"a","value":"a","timestamp":"1.00000","expires":"tomorrow"}`:               `line 2: field "expires" is no time such as 2026-01-01T00:00:00Z`,
+		`{"key":"a","value":"a","timestamp":"1.00000","expires":"tomorrow"}`:               `line 2: field "expires" is not a time such as 2026-01-01T00:00:00Z`,
 		`{"key":"a","value":"a","timestamp":"1.00000","price":5}`:                          `line 2: field "price", which no exported record has`,
 		`{"key":"a","value":"\ud800","timestamp":"1.00000"}`:                               `line 2: field "value": an escape`,
 		`{"key":"a","value":"a","timestamp":"1.00000","key":"b"}`:                          `line 2: field "key" occurs twice`,
 		`{"incomplete":"it was interrupted"}`:                                              "line 2: the export ended here and is incomplete: it was interrupted",
-		`a,b`:                                                                              "line 2: a is no object",
+		`a,b`:                                                                              "line 2: a is not an object",
 	} {
 		got, err := readExported(t, good+line)
 		require.ErrorContains(t, err, want)

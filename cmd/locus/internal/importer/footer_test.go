@@ -37,9 +37,9 @@ func TestLinesBelowTheTable(t *testing.T) {
 // TestTornRowsAreNoFooter: a line with one field is refused if records follow it, or if no blank line is above it.
 func TestTornRowsAreNoFooter(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
-		"a record follows":     {"id,text\n1,a\n\nb\n2,c\n", "line 4 has 1 field, but the header in line 1 has 2, and line 5 is a record again: a line end within a field needs quotes"},
+		"a record follows":     {"id,text\n1,a\n\nb\n2,c\n", "line 4 has 1 field, but the header in line 1 has 2, and line 5 is a record again: a line break within a field needs quotes"},
 		"records follow later": {"id,text\n1,a\n\nb\nc\n\n2,c\n", "line 4 has 1 field, but the header in line 1 has 2, and line 7 is a record again"},
-		"no blank line":        {"id,text\n1,a\nb\n", "line 3 has 1 field, but the header in line 1 has 2: a line end"},
+		"no blank line":        {"id,text\n1,a\nb\n", "line 3 has 1 field, but the header in line 1 has 2: a line break"},
 		"a second table":       {"id,text\n1,a\n\nOthers\nid,text\n2,b\n", "line 4 has 1 field, but the header in line 1 has 2, and line 6 is a record again"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -80,14 +80,14 @@ func formatOf(head []byte) (Format, error) {
 		if next := bytes.TrimLeft(text[1:], " \t\r\n"); len(next) == 0 || bytes.IndexByte([]byte(`{["]-0123456789tfn/#`), next[0]) >= 0 {
 			return JSON, nil
 		}
-		return Auto, errors.New("the file begins with '[' but with no JSON array: --format csv or --format lines says what it is")
+		return Auto, errors.New("the file begins with '[' but is not a JSON array: --format csv or --format lines says what it is")
 	}
 	if page := strings.ToLower(string(first[:min(len(first), 14)])); strings.HasPrefix(page, "<?xml") || strings.HasPrefix(page, "<!doctype html") ||
 		strings.HasPrefix(page, "<html") || strings.HasPrefix(page, "<table") {
 		return Auto, errors.New("the file is XML or a web page, though its name may say otherwise: open it in a spreadsheet and save it as CSV")
 	}
 	if bytes.HasPrefix(text, []byte("┌")) || bytes.HasPrefix(text, []byte("╭")) || bytes.HasPrefix(text, []byte("╔")) {
-		return Auto, errors.New("the file is a table that was drawn with lines for a screen: let the program that made it write CSV")
+		return Auto, errors.New("the file is a table that was drawn with lines for a screen: export the data as CSV")
 	}
 	if isLog(text) {
 		return Lines, nil

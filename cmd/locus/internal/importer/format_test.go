@@ -60,7 +60,7 @@ func TestFormatOf(t *testing.T) {
 		require.Equal(t, want, got, in)
 	}
 	for in, want := range map[string]string{
-		"┌────┐\n│ id │\n":                                                                                       "let the program that made it write CSV",
+		"┌────┐\n│ id │\n":                                                                                       "export the data as CSV",
 		"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n":                                                         "statements in SQL: write the table as CSV, for example with sqlite3 -header -csv",
 		"INSERT INTO \"table\" VALUES(1,'x');\nINSERT INTO \"table\" VALUES(2,'y');\n":                           "statements in SQL",
 		"insert into t(a,b) values (1,'x');\n":                                                                   "statements in SQL",

@@ -181,7 +181,7 @@ func (t *table) found() Found {
 		f.Remarks = append(f.Remarks, fmt.Sprintf("%s between the rows skipped (%s)", english.Plural(int(n), "remark", ""), rows.remarks))
 	}
 	if rows.hashed.line > 0 {
-		f.Remarks = append(f.Remarks, fmt.Sprintf("%s has all fields and is imported, though it begins like a remark", rows.hashed))
+		f.Remarks = append(f.Remarks, fmt.Sprintf("%s has all fields and is imported, though it begins like a comment", rows.hashed))
 	}
 	if rows.footer.lines.n > 0 {
 		f.Remarks = append(f.Remarks, rows.footer.String())
@@ -201,7 +201,7 @@ func (t *table) found() Found {
 	if slices.ContainsFunc(t.columns, func(c column) bool {
 		return c.kind == Text && !c.typed && c.why != "" && (c.seen.numbers > 0 || decorated.MatchString(c.seen.odd.text))
 	}) {
-		f.Remarks = append(f.Remarks, "--types and --null overrule this")
+		f.Remarks = append(f.Remarks, "--types and --null override this")
 	}
 	return f
 }

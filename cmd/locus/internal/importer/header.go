@@ -107,7 +107,7 @@ func (v *view) checkHeader(at int) error {
 	if slices.ContainsFunc(v.rows[:at], func(r viewRow) bool { return !strings.HasPrefix(r.cells[0], "#") }) {
 		skip = fmt.Sprintf("--skip %d ", line-1)
 	}
-	return fmt.Errorf("line %d seems to be a record and no header (%q is a value): %s--header %s names the columns; --skip %d says that it is the header",
+	return fmt.Errorf("line %d seems to be a record, not a header (%q is a value): %s--header %s names the columns; --skip %d says that it is the header",
 		line, newSample([]byte(value), 0).text, skip, names, line-1)
 }
 

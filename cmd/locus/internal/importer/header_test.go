@@ -38,16 +38,16 @@ func TestTablesWithoutHeader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, _, err := readTable(text, Options{})
-			require.ErrorContains(t, err, "seems to be a record and no header")
+			require.ErrorContains(t, err, "seems to be a record, not a header")
 			require.ErrorContains(t, err, "--header ")
 			_, _, err = readTable(text, Options{HeaderLine: 1})
 			if err != nil {
-				require.NotContains(t, err.Error(), "no header", "--skip says that it is one")
+				require.NotContains(t, err.Error(), "not a header", "--skip says that it is one")
 			}
 		})
 	}
 	_, _, err := readTable("\nanna,7\nbob,8\n", Options{})
-	require.EqualError(t, err, `line 2 seems to be a record and no header ("7" is a value): --header column_1,column_2 names the columns; --skip 1 says that it is the header`)
+	require.EqualError(t, err, `line 2 seems to be a record, not a header ("7" is a value): --header column_1,column_2 names the columns; --skip 1 says that it is the header`)
 }
 
 // TestHeadersWithFigures: column names may be numbers or dates, or begin with digits.
@@ -166,8 +166,8 @@ func TestHeaderWithoutTheFirstName(t *testing.T) {
 // TestNotesAboutTheHeader: what the file does not tell, the import names.
 func TestNotesAboutTheHeader(t *testing.T) {
 	for text, want := range map[string]string{
-		"Report,Sales\nname,n\nann,1\nbob,2\n":              "line 1 is taken for the header; --skip 1 takes line 2",
-		"Sales, all shops\nname,city\nann,rome\nbob,oslo\n": "line 1 is taken for the header; --skip 1 takes line 2",
+		"Report,Sales\nname,n\nann,1\nbob,2\n":              "line 1 is used as the header; --skip 1 takes line 2",
+		"Sales, all shops\nname,city\nann,rome\nbob,oslo\n": "line 1 is used as the header; --skip 1 takes line 2",
 		"a b c\n1 2 x\n4 5 y\n":                             "the fields may be separated by spaces, and are read as one: --delimiter ' ' separates them",
 	} {
 		_, found, err := readTable(text, Options{})
@@ -193,7 +193,7 @@ func TestRuledHeader(t *testing.T) {
 			values, found, err := readTable(c.text, c.o)
 			require.NoError(t, err)
 			require.Len(t, values, 2)
-			require.NotContains(t, found, "taken for the header")
+			require.NotContains(t, found, "used as the header")
 		})
 	}
 }

@@ -124,7 +124,7 @@ func (r *jsonReader) begin() error {
 	for {
 		c, err := r.peek()
 		if errors.Is(err, io.EOF) && r.place != inFile && r.place != atEnd {
-			return errors.New("not a JSON object: the file ends within an array: it is cut off, or a ']' is missing")
+			return errors.New("not a JSON object: the file ends within an array: it is truncated, or a ']' is missing")
 		}
 		if err != nil {
 			return err

@@ -51,7 +51,7 @@ func (r *jsonReader) unexpected() error {
 	case isComment(text):
 		cause = commentCause
 	case c == ',' && r.place == inFile:
-		cause = "a ',' stands between objects that are in no array: put a '[' before the first and a ']' behind the last"
+		cause = "a ',' separates objects outside an array: put a '[' before the first and a ']' after the last"
 	case c == ']' && r.place == afterComma:
 		cause = "there is a ',' before the ']'"
 	case c == '{' && r.place == afterElement:
@@ -59,7 +59,7 @@ func (r *jsonReader) unexpected() error {
 	case c == '[':
 		cause = "an array has no names for its values: write objects, or CSV"
 	default:
-		cause = fmt.Sprintf("%s is no object", word(text))
+		cause = fmt.Sprintf("%s is not an object", word(text))
 	}
 	return fmt.Errorf("not a JSON object: line %d: %s", r.window.line(0), cause)
 }

@@ -47,7 +47,7 @@ func appendString(dst []byte, quoted json.RawMessage) ([]byte, error) {
 	}
 }
 
-var errHalfCharacter = errors.New(`an escape \uD800 to \uDFFF stands for half a character, and the other half is missing`)
+var errHalfCharacter = errors.New(`an escape \uD800 to \uDFFF is half of a surrogate pair, and the other half is missing`)
 
 // hexRune decodes four hexadecimal digits.
 func hexRune(text []byte) rune {

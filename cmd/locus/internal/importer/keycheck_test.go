@@ -52,7 +52,7 @@ func TestEmptyKeyFieldsOfOtherFiles(t *testing.T) {
 func TestTypesAreCheckedBefore(t *testing.T) {
 	keys, err := keysOfTables(t, "id", Options{Types: map[string]Type{"v": Number}}, "id,v\n1,5\n2,x\n")
 	require.Empty(t, keys)
-	require.ErrorContains(t, err, `line 3: field "v": "x" is no number of type "number"`)
+	require.ErrorContains(t, err, `line 3: field "v": "x" is not a number of type "number"`)
 }
 
 // keysOfTables examines all files, and then makes the keys of their records.

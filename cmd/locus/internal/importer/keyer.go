@@ -92,7 +92,7 @@ func (k *Keyer) checkTable(t *table) error {
 
 // longKey returns the error about a field that alone is longer than a key.
 func longKey(name string, bytes int) error {
-	return fmt.Errorf("field %q has %d bytes, and a key at most %d; --key '%s:100' takes the first 100", name, bytes, keys.MaxKeyLen, Quote(name))
+	return fmt.Errorf("field %q has %d bytes, but the key size limit is %d; --key '%s:100' takes the first 100", name, bytes, keys.MaxKeyLen, Quote(name))
 }
 
 func emptyField(name string) error {

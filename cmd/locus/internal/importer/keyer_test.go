@@ -40,7 +40,7 @@ func TestQuotedNames(t *testing.T) {
 		require.Equal(t, 3, tmpl.parts[2].limit)
 		require.Equal(t, -1, tmpl.counts())
 	}
-	for in, want := range map[string]string{`"a`: "closing quote", `"a"b`: "only ':' and a number", `""`: "names no field", "a:b": "stands in double quotes"} {
+	for in, want := range map[string]string{`"a`: "closing quote", `"a"b`: "only ':' and a number", `""`: "names no field", "a:b": "must be in double quotes"} {
 		_, err := ParseTemplate(in)
 		require.ErrorContains(t, err, want, in)
 	}

@@ -19,7 +19,7 @@ func TestNullIsProposedForNoValue(t *testing.T) {
 		require.NoError(t, err)
 		if null == "" {
 			require.NotContains(t, found, ": --null", value)
-			require.Contains(t, found, "is no number", value)
+			require.Contains(t, found, "is not a number", value)
 			continue
 		}
 		require.Contains(t, found, "are numbers: --null "+null+")", value)
@@ -55,8 +55,8 @@ func TestSeveralTextsForNoValue(t *testing.T) {
 	for text, want := range map[string]string{
 		"5\n#N/A\n#DIV/0!\n":                 `all but "#N/A" in line 3 and "#DIV/0!" are numbers: --null '#N/A,#DIV/0!'`,
 		"5\n#REF!\n#DIV/0!\n#REF!\n7\nn/a\n": `all but "#REF!" in line 3, "#DIV/0!" and "n/a" are numbers: --null '#REF!,#DIV/0!,n/a'`,
-		"5\n-\n#VALUE!\nx\n7\n8\n9\n":        `"-" in line 3 is no number`,
-		"5\nna\n-\n--\n?\n.\n7\n8\n9\n10\n":  `"na" in line 3 is no number`,
+		"5\n-\n#VALUE!\nx\n7\n8\n9\n":        `"-" in line 3 is not a number`,
+		"5\nna\n-\n--\n?\n.\n7\n8\n9\n10\n":  `"na" in line 3 is not a number`,
 	} {
 		_, found, err := readTable("n\n"+text, Options{})
 		require.NoError(t, err)
@@ -64,7 +64,7 @@ func TestSeveralTextsForNoValue(t *testing.T) {
 	}
 	_, found, err := readTable("n,m\n\t,1\n5,1\n6,1\n", Options{})
 	require.NoError(t, err)
-	require.Contains(t, found, `n text ("\t" in line 2 is no number)`)
+	require.Contains(t, found, `n text ("\t" in line 2 is not a number)`)
 	_, found, err = readTable("n,m\n"+strings.Repeat("-,1\n.,1\n6,1\n7,1\n", settled)+"x,1\n", Options{})
 	require.NoError(t, err)
 	require.NotContains(t, found, "all but", "a late word")

@@ -26,7 +26,7 @@ func (s *rowScanner) quoted(text []byte, i int) (c cell, after int, lines int64,
 		case n < 0 && s.eof:
 			s.suspect(text[begin:])
 			s.joined = s.lines + 1
-			return c, i, 0, fmt.Errorf("line %d: a quote begins there and never ends; --quotes no takes quotes for text", s.lines+1+lineEnds(text[s.at:begin]))
+			return c, i, 0, fmt.Errorf("line %d: a quote begins there and never ends; --quotes no treats quotes as text", s.lines+1+lineEnds(text[s.at:begin]))
 		case n < 0:
 			return c, i, 0, errMore
 		}

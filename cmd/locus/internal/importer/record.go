@@ -63,7 +63,7 @@ func (r Record) Field(name string) (string, error) {
 		}
 		return s, nil
 	case '{', '[', 'n':
-		return "", fmt.Errorf("field %q is neither text, number nor boolean and can't be part of a key", name)
+		return "", fmt.Errorf("field %q is not a string, number or boolean and can't be part of a key", name)
 	}
 	return string(raw), nil
 }

@@ -19,7 +19,7 @@ func TestRemarksBetweenRows(t *testing.T) {
 		"records that look like remarks": {
 			"# menu\ndish,price\n# 1 special,5\n# 2 special,6\nsoup,3\n", Options{},
 			`{"dish":"# 1 special","price":5}{"dish":"# 2 special","price":6}{"dish":"soup","price":3}`,
-			`"# 1 special" in line 3 has all fields and is imported, though it begins like a remark`,
+			`"# 1 special" in line 3 has all fields and is imported, though it begins like a comment`,
 		},
 		"an empty last field": {"# menu\ndish,price\n# 1 special,\nsoup,3\n", Options{}, `{"dish":"# 1 special"}{"dish":"soup","price":3}`, ""},
 		"colours":             {"# css\ncode,name\n#fff,white\n#000,black\n", Options{}, `{"code":"#fff","name":"white"}{"code":"#000","name":"black"}`, ""},
@@ -47,7 +47,7 @@ func TestRemarksBetweenRows(t *testing.T) {
 			"a,b,c\n1,2,3\n# one, two\n4,5,6\n", Options{}, `{"a":1,"b":2,"c":3}{"a":4,"b":5,"c":6}`, "1 remark between the rows skipped (line 3)",
 		},
 		"a remark with all separators": {
-			"a,b\n# note,\n1,2\n", Options{}, `{"a":"# note"}{"a":"1","b":2}`, `"# note" in line 2 has all fields and is imported, though it begins like a remark`,
+			"a,b\n# note,\n1,2\n", Options{}, `{"a":"# note"}{"a":"1","b":2}`, `"# note" in line 2 has all fields and is imported, though it begins like a comment`,
 		},
 		"a record below the header": {"a,b\n# note,5\n1,2\n", Options{}, `{"a":"# note","b":5}{"a":"1","b":2}`, ""},
 		"columns that the user names": {
@@ -69,13 +69,13 @@ func TestRemarksBetweenRows(t *testing.T) {
 // TestRemarksAboveOneColumn: a remark is no header because the table has only one column.
 func TestRemarksAboveOneColumn(t *testing.T) {
 	for name, c := range map[string]struct{ text, want, found string }{
-		"a remark":          {"# exported 2024\nname\nAnn\nBob\n", `{"name":"Ann"}{"name":"Bob"}`, "line 2 is taken for the header, and line 1 for a remark; --skip 0 takes line 1"},
+		"a remark":          {"# exported 2024\nname\nAnn\nBob\n", `{"name":"Ann"}{"name":"Bob"}`, "line 2 is used as the header, and line 1 as a comment; --skip 0 takes line 1"},
 		"above numbers":     {"# exported 2024\nn\n5\n", `{"n":5}`, "header in line 2"},
 		"several":           {"#\n# by me, and you\n#\nname\nAnn\n# new\nBob\n", `{"name":"Ann"}{"name":"Bob"}`, "header in line 4"},
 		"a code block":      {"```\nname\nAnn\n```\n", `{"name":"Ann"}`, "header in line 2"},
-		"a header":          {"# name\nAnn\nBob\n", `{"# name":"Ann"}{"# name":"Bob"}`, "line 1 is taken for the header; with --skip 1 it is a remark"},
+		"a header":          {"# name\nAnn\nBob\n", `{"# name":"Ann"}{"# name":"Bob"}`, "line 1 is used as the header; with --skip 1 it is a comment"},
 		"a header of words": {"# unit price\n5\n6\n", `{"# unit price":5}{"# unit price":6}`, "price"},
-		"colours":           {"#red\n#blue\n", `{"#red":"#blue"}`, "line 1 is taken for the header; with --header"},
+		"colours":           {"#red\n#blue\n", `{"#red":"#blue"}`, "line 1 is used as the header; with --header"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			values, found, err := readTable(c.text, Options{})

@@ -253,7 +253,7 @@ func (s *rowScanner) fill() error {
 func (s *rowScanner) tooLong() error {
 	if quote := bytes.IndexByte(s.buf, '"'); quote >= 0 && bytes.IndexByte(s.buf, '\n') >= 0 {
 		s.joined = s.lines + 1
-		return fmt.Errorf("line %d: the row that begins there is longer than %d bytes; does a quote never end? --quotes no takes quotes for text", s.lines+1, maxRow)
+		return fmt.Errorf("line %d: the row that begins there is longer than %d bytes; does a quote never end? --quotes no treats quotes as text", s.lines+1, maxRow)
 	}
 	return fmt.Errorf("line %d is longer than %d bytes", s.lines+1, maxRow)
 }

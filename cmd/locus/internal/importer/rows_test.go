@@ -87,7 +87,7 @@ func FuzzTables(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		values, _, err := readTable(strings.ToValidUTF8(text, "?"), Options{})
 		if err != nil {
-			require.NotContains(t, err.Error(), "is no number of type", "a type that was found takes all values")
+			require.NotContains(t, err.Error(), "is not a number of type", "a type that was found takes all values")
 		}
 		for _, v := range values {
 			requireJSON(t, v)

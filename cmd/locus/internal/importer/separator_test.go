@@ -49,7 +49,7 @@ func TestTablesOfHive(t *testing.T) {
 		require.Contains(t, found, `CSV with '\x01'`)
 	}
 	_, _, err := readText("x\x011\x012\ny\x013\x014\n", Options{})
-	require.ErrorContains(t, err, "line 1 seems to be a record and no header")
+	require.ErrorContains(t, err, "line 1 seems to be a record, not a header")
 }
 
 // TestListsAreOneColumn: texts with such characters are no tables.

@@ -10,7 +10,7 @@ import (
 // checkSize refuses a record that no cluster accepts, given the length of its JSON object.
 func checkSize(bytes int) error {
 	if bytes > keys.MaxValueLen {
-		return fmt.Errorf("the record has %d bytes as a JSON object, and a value at most %d", bytes, keys.MaxValueLen)
+		return fmt.Errorf("the record has %d bytes as a JSON object, but the value size limit is %d", bytes, keys.MaxValueLen)
 	}
 	return nil
 }

@@ -125,7 +125,7 @@ func TestTypesAreThoseOfColumns(t *testing.T) {
 		"builds without words": {"n\n3e10\n30000000000\n", `"3e10" "30000000000"`, `"3e10" in line 2`},
 		"versions":             {"n\n2.40\n2.4\n", `"2.40" "2.4"`, `"2.4" in line 3`},
 		"versions, whole":      {"n\n2\n2.0\n", `"2" "2.0"`, `"2.0" in line 3`},
-		"postal codes":         {"n\n01067\n80331\n", `"01067" "80331"`, `"01067" in line 2 is no number`},
+		"postal codes":         {"n\n01067\n80331\n", `"01067" "80331"`, `"01067" in line 2 is not a number`},
 		"plus signs":           {"n\n+1\n2\n3\n", `"+1" "2" "3"`, `"+1" in line 2`},
 		"long identifiers":     {"n\n98765432109876543210\n7\n", `"98765432109876543210" "7"`, "more digits than a number keeps"},
 		"too exact":            {"n\n0.1234567890123456789\n", `"0.1234567890123456789"`, "more digits than a number keeps"},
@@ -144,7 +144,7 @@ func TestTypesAreThoseOfColumns(t *testing.T) {
 		"small numbers":        {"n;m\n1,5;1\n1e-10;2\n", `1.5 1e-10`, ""},
 		"small ones, points":   {"n;m\n1,5;1\n2.5e-10;2\n", `"1,5" "2.5e-10"`, `"1,5" in line 2 can be read in two ways)`},
 		"rooms":                {"n\n\"101,102\"\n\"101,102,103\"\n", `"101,102" "101,102,103"`, `can be read in two ways`},
-		"lists":                {"n\n\"1,2\"\n\"1,2,3\"\n", `"1,2" "1,2,3"`, `"1,2,3" in line 3 is no number`},
+		"lists":                {"n\n\"1,2\"\n\"1,2,3\"\n", `"1,2" "1,2,3"`, `"1,2,3" in line 3 is not a number`},
 		"three decimals":       {"n\n1.234\n5.678\n", `1.234 5.678`, `"1.234" in line 2 read with a decimal point`},
 		"decimal commas":       {"n;m\n1,5;1\n1.234,25;2\n1.234;3\n", `1.5 1234.25 1234`, ""},
 		"no-break spaces":      {"n;m\n1\u00a0234,5;1\n12\u202f345;2\n", `1234.5 12345`, ""},
@@ -154,8 +154,8 @@ func TestTypesAreThoseOfColumns(t *testing.T) {
 		"addresses":            {"n\n10.0.0.1\n10.0.0.2\n", `"10.0.0.1" "10.0.0.2"`, ""},
 		"days":                 {"n\n01.03.2026\n02.03.2026\n", `"01.03.2026" "02.03.2026"`, ""},
 		"digits cut off":       {"n\n1.23457E+15\n7\n", `1.23457E+15 7`, `"1.23457E+15" in line 2 seems to have lost digits in a spreadsheet`},
-		"money":                {"n\n$12.50\n$3\n", `"$12.50" "$3"`, `"$12.50" in line 2 is no number`},
-		"as accountants write": {"n\n(3.5)\n(4)\n7\n", `"(3.5)" "(4)" "7"`, `"(3.5)" in line 2 is no number`},
+		"money":                {"n\n$12.50\n$3\n", `"$12.50" "$3"`, `"$12.50" in line 2 is not a number`},
+		"as accountants write": {"n\n(3.5)\n(4)\n7\n", `"(3.5)" "(4)" "7"`, `"(3.5)" in line 2 is not a number`},
 		"long minus signs":     {"n\n\u22123.5\n4\n-1\n", `-3.5 4 -1`, ""},
 		"commas or thousands":  {"n;m\n1,234;1\n5;2\n", `"1,234" "5"`, `can be read in two ways`},
 		"two notations":        {"n;m\n1,5;1\n1.5;2\n", `"1,5" "1.5"`, `can be read in two ways`},
@@ -234,14 +234,14 @@ func TestTablesThatAreRefused(t *testing.T) {
 		o    Options
 		want string
 	}{
-		"short row":        {"a,b\n1,2\n3\n", Options{}, "line 3 has 1 field, but the header in line 1 has 2: a line end"},
-		"torn row":         {"a,b,c\n1,x\ny,2\n", Options{}, "line 3 has 2 fields, but the header in line 1 has 3: a line end"},
+		"short row":        {"a,b\n1,2\n3\n", Options{}, "line 3 has 1 field, but the header in line 1 has 2: a line break"},
+		"torn row":         {"a,b,c\n1,x\ny,2\n", Options{}, "line 3 has 2 fields, but the header in line 1 has 3: a line break"},
 		"file cut off":     {"a,b,c\n1,2,3\n4,5", Options{}, "line 3 has 2 fields, but the header in line 1 has 3: the file ends within it"},
 		"long row":         {"a,b\n1,2\n\n3,4,5\n", Options{}, "line 4 has 3 fields, but the header in line 1 has 2: a ',' within a field needs quotes"},
 		"long rows":        {"a,b\nx,y,z\nx,y,z\n", Options{}, "line 2 has 3 fields, but the header in line 1 has 2"},
 		"endless quote":    {"a,b\n1,2\n3,\"4\n5,6\n", Options{}, "line 3: a quote begins there and never ends"},
 		"quotes crossed":   {"a,b\n\"x\" y,1\n\"z\n\",w\",2\n", Options{}, "line 3 has 3 fields, but"},
-		"two separators":   {"name;price, EUR\nx;3,50\ny;4,20\n", Options{}, "the fields of line 1 can be separated by ',' or by ';'; --delimiter says by which"},
+		"two separators":   {"name;price, EUR\nx;3,50\ny;4,20\n", Options{}, "the fields of line 1 can be separated by ',' or by ';'; --delimiter selects one"},
 		"two headers":      {"comment\nHello, you\nWell, then\n", Options{}, "the header can be in line 1 or in line 2: --skip 0 or --skip 1"},
 		"long field":       {"a,b\n1," + long + "\n", Options{}, "line 2 is longer than 1048576 bytes"},
 		"long quote":       {"a,b\n1,2\n3,\"" + strings.Repeat("x\n", maxRow), Options{}, "line 3: the row that begins there is longer than 1048576 bytes; does a quote never end?"},
@@ -251,8 +251,8 @@ func TestTablesThatAreRefused(t *testing.T) {
 		"type of no field": {"a\n1\n", Options{Types: map[string]Type{"b": Text}}, `no field "b" (the header has "a")`},
 		"no such type":     {"a\n1\n", Options{Types: map[string]Type{"a": "date"}}, `"date" is neither "text", "number" nor "comma"`},
 		"two currencies":   {"a\n$1\n€1\n", Options{Types: map[string]Type{"a": Number}}, `field "a": "€1" is in another currency than the values in $`},
-		"percents":         {"a\n7%\n", Options{Types: map[string]Type{"a": Number}}, `"7%" is no number of type`},
-		"no number":        {"a\n1\nx\n", Options{Types: map[string]Type{"a": Number}}, `record 2: line 3: field "a": "x" is no number`},
+		"percents":         {"a\n7%\n", Options{Types: map[string]Type{"a": Number}}, `"7%" is not a number of type`},
+		"no number":        {"a\n1\nx\n", Options{Types: map[string]Type{"a": Number}}, `record 2: line 3: field "a": "x" is not a number`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, _, err := readTable(c.text, c.o)
@@ -302,15 +302,15 @@ func TestFoundIsOneLine(t *testing.T) {
 				"1 row without a value skipped, 1 repeated header skipped (line 6), \"Total\" in line 7 seems to be a row of totals and is imported too (--rows 1 leaves it out)",
 		},
 		"mixed": {
-			"a,b\n1,\nn/a,\n3,\n", `CSV with ','; 2 columns: a text (all but "n/a" in line 3 are numbers: --null n/a), b empty; --types and --null overrule this`,
+			"a,b\n1,\nn/a,\n3,\n", `CSV with ','; 2 columns: a text (all but "n/a" in line 3 are numbers: --null n/a), b empty; --types and --null override this`,
 		},
-		"years":      {"city,2019,2020\nBonn,3,4\n", "CSV with ','; 3 columns: city text, 2019 number, 2020 number; line 1 is taken for the header, though it has numbers: --header names the columns"},
+		"years":      {"city,2019,2020\nBonn,3,4\n", "CSV with ','; 3 columns: city text, 2019 number, 2020 number; line 1 is used as the header, though it has numbers: --header names the columns"},
 		"units":      {"day,rain\n,mm\nMo,4\n", "CSV with ','; 2 columns: day text, rain number; line 2 has units or types and is skipped"},
-		"one column": {"a\nx\n", "CSV; 1 column: a text; line 1 is taken for the header; with --header NAME it is a record"},
+		"one column": {"a\nx\n", "CSV; 1 column: a text; line 1 is used as the header; with --header NAME it is a record"},
 		"nothing":    {"", "CSV"},
 		"aligned":    {"PID   USER\n  1   root\n", "CSV; 1 column: \"PID   USER\" text (\"  1   root\" in line 2 keeps its spaces); the fields seem to be aligned with spaces, and are read as one: --delimiter aligned separates them"},
 		"of R":       {"\"a\" \"b\"\n\"x\" \"y\"\n", "CSV; 1 column: \"\\\"a\\\" \\\"b\\\"\" text; the fields seem to be separated by spaces, and are read as one: --delimiter ' ' separates them"},
-		"short rows": {"a,b,c,d\nx,y,z,w\nx,y,z\nx,y,z\n", "CSV with ','; 4 columns: a text, b text, c text, d text; line 1 is taken for the header: --header names the columns if it is a record, 2 rows without the last fields, the first in line 3"},
+		"short rows": {"a,b,c,d\nx,y,z,w\nx,y,z\nx,y,z\n", "CSV with ','; 4 columns: a text, b text, c text, d text; line 1 is used as the header: --header names the columns if it is a record, 2 rows without the last fields, the first in line 3"},
 		"wide":       {wide, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -359,7 +359,7 @@ func TestFileThatGrows(t *testing.T) {
 		require.Equal(t, want, string(rec.Value))
 	}
 	_, err = r.Next()
-	require.EqualError(t, err, `record 3: line 4: field "n": "x" is no number; did the file change while it was read?`)
+	require.EqualError(t, err, `record 3: line 4: field "n": "x" is not a number; did the file change while it was read?`)
 }
 
 func requireJSON(t *testing.T, value string) {

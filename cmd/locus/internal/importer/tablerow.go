@@ -175,7 +175,7 @@ func (t *table) checkWrapped() error {
 	r := t.rows
 	for _, c := range r.row[:len(r.row)-1] {
 		if c.to > c.from && r.buf[c.to-1] == '+' {
-			return fmt.Errorf("line %d has a value with a line end, which psql prints as '+': export the table with psql --csv", r.line)
+			return fmt.Errorf("line %d has a value with a line break, which psql prints as '+': export the table with psql --csv", r.line)
 		}
 	}
 	return nil
@@ -227,7 +227,7 @@ func (t *table) checkRow() (skip bool, err error) {
 		return skip, err
 	}
 	if isRecord && last == len(t.columns) && t.isBordered() {
-		return false, t.misfit(n, "a field has a '|', which can't be told from the lines of the table")
+		return false, t.misfit(n, "a field has a '|', which can't be distinguished from the borders of the table")
 	}
 	if isRecord {
 		t.fill()
@@ -267,11 +267,11 @@ func (t *table) endEarly(n int) error {
 	r := t.rows
 	switch {
 	case r.mixed:
-		return t.misfit(n, "a quoted field has quotes and separators that can be read in two ways; --quotes no takes quotes for text")
+		return t.misfit(n, "a quoted field has quotes and separators that can be read in two ways; --quotes no treats quotes as text")
 	case r.eof && r.at == r.end && r.buf[r.at-1] != '\n' && r.buf[r.at-1] != '\r':
 		return t.misfit(n, "the file ends within it")
 	case n == 1, t.lastShort == r.line-1 && t.lastFields+n == len(t.columns)+1:
-		return t.misfit(n, tornRow+", and an empty field its separator")
+		return t.misfit(n, tornRow+", and an empty field needs its separator")
 	}
 	if t.short == 0 {
 		t.firstShort = r.line
@@ -297,7 +297,7 @@ func (t *table) fill() {
 	r.row = r.row[:len(t.columns)]
 }
 
-const tornRow = "a line end within a field needs quotes around the field"
+const tornRow = "a line break within a field needs quotes around the field"
 
 // misfit returns the error about a row whose fields don't match the header.
 func (t *table) misfit(fields int, cause string) error {
@@ -310,7 +310,7 @@ func (t *table) misfit(fields int, cause string) error {
 	}
 	switch {
 	case t.escapes.torn > 0 && t.escapes.torn == r.line-1:
-		cause = fmt.Sprintf("line %d ends with a backslash: --escapes reads the line end as a part of the field", t.escapes.torn)
+		cause = fmt.Sprintf("line %d ends with a backslash: --escapes reads the line break as a part of the field", t.escapes.torn)
 	case t.records == 0:
 	case r.blank == r.line-1:
 		cause += "; if another table begins there, " + eitherTable(t.records, r.line-1)

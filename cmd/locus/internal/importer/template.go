@@ -87,7 +87,7 @@ func parsePart(s string) (p part, rest string, more bool, err error) {
 	if limited {
 		n, err := strconv.Atoi(limit)
 		if err != nil || n < 1 {
-			return part{}, "", false, fmt.Errorf("part %q: what follows ':' must be a number of at least 1; a name with a ':' stands in double quotes", p.text)
+			return part{}, "", false, fmt.Errorf("part %q: what follows ':' must be a number of at least 1; a name with a ':' must be in double quotes", p.text)
 		}
 		p.limit = n
 	} else if after != "" {

@@ -233,7 +233,7 @@ func (c *column) findType(separator byte) {
 		c.why = p.exceptMissing()
 	case have&noNumber != 0:
 		if 2*p.numbers >= min(p.values, settled) || decorated.MatchString(p.odd.text) || p.numbers > 0 && isTotal([]byte(p.odd.text)) {
-			c.why = fmt.Sprintf("%s is no number", p.odd)
+			c.why = fmt.Sprintf("%s is not a number", p.odd)
 		}
 	case p.twice(have&commaDecimal != 0) || have&bareExponent != 0:
 		c.why = fmt.Sprintf("%s is a number in another notation; if all are numbers: --types %s", cmp.Or(p.odd, p.last), shellWord(c.name+"=number"))
@@ -315,7 +315,7 @@ func (c *column) appendValue(dst, text []byte) ([]byte, error) {
 			text = bytes.Trim(text, " ")
 		}
 		if !isWhole(text) && !isNumber(string(text)) { // it was a number in the first pass
-			return dst, fmt.Errorf("field %q: %q is no number; did the file change while it was read?", c.name, newSample(text, 0).text)
+			return dst, fmt.Errorf("field %q: %q is not a number; did the file change while it was read?", c.name, newSample(text, 0).text)
 		}
 		return append(dst, text...), nil
 	}
@@ -336,7 +336,7 @@ func (c *column) appendValue(dst, text []byte) ([]byte, error) {
 	if out, ok := appendNumber(dst, plain, decimal); ok {
 		return out, nil
 	}
-	return dst, fmt.Errorf("field %q: %q is no number of type %q", c.name, newSample(text, 0).text, c.kind)
+	return dst, fmt.Errorf("field %q: %q is not a number of type %q", c.name, newSample(text, 0).text, c.kind)
 }
 
 // isWhole says whether a text is an integer in JSON's notation, as most numbers are.

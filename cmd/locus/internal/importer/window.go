@@ -20,7 +20,7 @@ type window struct {
 }
 
 // errTooLong says that a record exceeds its maximum length.
-var errTooLong = errors.New("no record is so long")
+var errTooLong = errors.New("the record is too long")
 
 func newWindow(in io.Reader) *window { return &window{in: in, buf: make([]byte, 128<<10)} }
 

@@ -87,7 +87,7 @@ func (u *decompressed) Read(p []byte) (int, error) {
 	n, err := u.in.Read(p)
 	u.n += int64(n)
 	if u.n > u.free && u.n/maxRatio > u.raw.n {
-		return 0, fmt.Errorf("the text of the %s file is more than %d times as large as the file; if that is right, decompress it before", u.name, maxRatio)
+		return 0, fmt.Errorf("the text of the %s file is more than %d times as large as the file; if that is right, decompress it first", u.name, maxRatio)
 	}
 	return n, damage(u.name, err)
 }
@@ -98,7 +98,7 @@ func damage(name string, err error) error {
 	case err == nil || errors.Is(err, io.EOF):
 		return err
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return fmt.Errorf("the %s file is cut off: %w", name, err)
+		return fmt.Errorf("the %s file is truncated: %w", name, err)
 	}
-	return fmt.Errorf("the %s file is broken: %w", name, err)
+	return fmt.Errorf("the %s file is corrupt: %w", name, err)
 }

@@ -153,7 +153,7 @@ func named(name string) (*encoding, error) {
 			return &out, nil
 		}
 	}
-	return nil, fmt.Errorf("encoding %q is not known; known are for example utf-8, utf-16, windows-1252 (also ansi, latin1), windows-1250, windows-1251, shift_jis, gbk, big5 and euc-kr", name)
+	return nil, fmt.Errorf("encoding %q is unknown; supported encodings include utf-8, utf-16, windows-1252 (also ansi, latin1), windows-1250, windows-1251, shift_jis, gbk, big5 and euc-kr", name)
 }
 
 // EncodingError says where a text is not valid in its encoding.

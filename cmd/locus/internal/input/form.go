@@ -71,7 +71,7 @@ func (f *form) find(raw io.Reader) (io.ReadCloser, error) {
 			return f.decode(chain)
 		}
 		if len(f.compressions) == maxCompressions {
-			return nil, errors.Join(fmt.Errorf("the file is compressed more than %d times: decompress it before", maxCompressions), chain.Close())
+			return nil, errors.Join(fmt.Errorf("the file is compressed more than %d times: decompress it first", maxCompressions), chain.Close())
 		}
 		if err := chain.decompress(p); err != nil {
 			return nil, errors.Join(err, chain.Close())

@@ -144,7 +144,7 @@ func TestRefused(t *testing.T) {
 	for name, c := range map[string]struct{ content, want string }{
 		"Excel":         {"PK\x03\x04....[Content_Types].xml....xl/workbook.xml", "an Excel workbook: save it as CSV"},
 		"old Excel":     {"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\x00\x00", "an old Excel workbook"},
-		"LibreOffice":   {"PK\x03\x04....mimetypeapplication/vnd.oasis.opendocument.spreadsheetPK", "a workbook of LibreOffice"},
+		"LibreOffice":   {"PK\x03\x04....mimetypeapplication/vnd.oasis.opendocument.spreadsheetPK", "a LibreOffice workbook"},
 		"zip":           {"PK\x03\x04....people.csv", "a zip archive: unpack it"},
 		"PDF":           {"%PDF-1.7\n%\xe2\xe3", "a PDF: save the table"},
 		"Parquet":       {"PAR1\x15\x04", "a Parquet file: convert it"},
@@ -154,9 +154,9 @@ func TestRefused(t *testing.T) {
 		"tar, gzipped":  {gzipped(strings.Repeat("\x00", 257) + "ustar\x0000"), "a tar archive"},
 		"Excel gzipped": {gzipped("PK\x03\x04....xl/workbook.xml"), "an Excel workbook"},
 		"binary":        {"\x7fELF\x02\x01\x01\x00\x00\x00\xff\xfe", "the file holds no text"},
-		"gzip cut off":  {gzipped(strings.Repeat(people, 100))[:30], "the gzip file is cut off"},
-		"broken gzip":   {"\x1f\x8b\x08xx", "the gzip file is cut off"},
-		"gzip, padded":  {gzipped(people) + "xxxxxxxxxxxx", "the gzip file is broken: gzip: invalid header"},
+		"gzip cut off":  {gzipped(strings.Repeat(people, 100))[:30], "the gzip file is truncated"},
+		"broken gzip":   {"\x1f\x8b\x08xx", "the gzip file is truncated"},
+		"gzip, padded":  {gzipped(people) + "xxxxxxxxxxxx", "the gzip file is corrupt: gzip: invalid header"},
 		"gzip thrice":   {gzipped(gzipped(gzipped(people))), "compressed more than 2 times"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -169,7 +169,7 @@ func TestRefused(t *testing.T) {
 	_, err := Open(t.TempDir(), Options{})
 	require.ErrorContains(t, err, "is a directory")
 	_, err = Open("-", Options{Encoding: "klingon"})
-	require.ErrorContains(t, err, `encoding "klingon" is not known; known are for example`)
+	require.ErrorContains(t, err, `encoding "klingon" is unknown; supported encodings include`)
 }
 
 // TestNames checks the usual spellings of encodings.
@@ -266,7 +266,7 @@ func TestSmallFileWithoutEnd(t *testing.T) {
 	raw := &counter{n: 100}
 	r := &decompressed{in: strings.NewReader(strings.Repeat("x", 1<<20)), name: "gzip", raw: raw, free: 1 << 19}
 	n, err := io.Copy(io.Discard, r)
-	require.ErrorContains(t, err, "the text of the gzip file is more than 500 times as large as the file; if that is right, decompress it before")
+	require.ErrorContains(t, err, "the text of the gzip file is more than 500 times as large as the file; if that is right, decompress it first")
 	require.LessOrEqual(t, n, int64(1<<19))
 	raw.n = 1 << 12
 	_, err = io.Copy(io.Discard, &decompressed{in: strings.NewReader(strings.Repeat("x", 1<<20)), name: "gzip", raw: raw, free: 1 << 19})

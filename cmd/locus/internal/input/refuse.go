@@ -14,8 +14,8 @@ var foreign = []struct {
 }{
 	{"PK\x03\x04", "", "", false}, // see archive
 	{"PK\x05\x06", "an empty zip archive", "there is nothing to read in it", false},
-	{"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "an old Excel workbook, or another file of Microsoft Office", "save it as CSV", false},
-	{"%PDF-", "a PDF", "save the table that it was made of as CSV", false},
+	{"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "an old Excel workbook, or another Microsoft Office file", "save it as CSV", false},
+	{"%PDF-", "a PDF", "save the original table as CSV", false},
 	{"{\\rtf", "an RTF document", "save it as plain text", false},
 	{"PAR1", "a Parquet file", "convert it to CSV or JSON lines, for example with duckdb", true},
 	{"ORC", "an ORC file", "convert it to CSV or JSON lines", true},
@@ -25,12 +25,12 @@ var foreign = []struct {
 	{"\xfd7zXZ\x00", "compressed with xz", "decompress it: xz -dc FILE | locus import -", false},
 	{"\x04\x22\x4d\x18", "compressed with lz4", "decompress it: lz4 -dc FILE | locus import -", false},
 	{"\x1f\x9d", "compressed with compress", "decompress it: zcat FILE | locus import -", false},
-	{"\xff\x06\x00\x00sNaPpY", "compressed with snappy", "decompress it before", false},
+	{"\xff\x06\x00\x00sNaPpY", "compressed with snappy", "decompress it first", false},
 	{"7z\xbc\xaf\x27\x1c", "a 7z archive", "unpack it, and import the files in it", false},
 	{"Rar!\x1a\x07", "a RAR archive", "unpack it, and import the files in it", false},
-	{"\x89PNG\r\n", "a picture", "only text can be imported", false},
-	{"\xff\xd8\xff", "a picture", "only text can be imported", false},
-	{"GIF8", "a picture", "only text can be imported", true},
+	{"\x89PNG\r\n", "an image", "only text can be imported", false},
+	{"\xff\xd8\xff", "an image", "only text can be imported", false},
+	{"GIF8", "an image", "only text can be imported", true},
 }
 
 // refuse returns an error if the file is not text. It names the type of the file and what to do instead.
@@ -55,13 +55,13 @@ func archive(head []byte) (name, cure string) {
 	has := func(s string) bool { return bytes.Contains(head, []byte(s)) }
 	switch {
 	case has("opendocument.spreadsheet"):
-		return "a workbook of LibreOffice", "save it as CSV"
+		return "a LibreOffice workbook", "save it as CSV"
 	case has("xl/") || has("[Content_Types].xml") && !has("word/") && !has("ppt/"):
 		return "an Excel workbook", "save it as CSV"
 	case has("Index/Document.iwa"):
-		return "a workbook of Numbers", "export it as CSV"
+		return "a Numbers workbook", "export it as CSV"
 	case has("opendocument") || has("word/") || has("ppt/"):
-		return "a document of an office program", "save its table as CSV"
+		return "an office document", "save its table as CSV"
 	}
 	return "a zip archive", "unpack it, or take the one file in it: unzip -p FILE | locus import -"
 }
