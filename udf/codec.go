@@ -40,7 +40,7 @@ func coderOf[T any](c Codec) (coder.Coder[T], error) {
 		if k, ok := coder.Raw[T](); ok {
 			return k, nil
 		}
-		return coder.Coder[T]{}, fmt.Errorf("codec raw carries []byte, string or a type with MarshalBinary and UnmarshalBinary, not %s", coder.TypeName[T]())
+		return coder.Coder[T]{}, fmt.Errorf("codec raw supports []byte, string or a type with MarshalBinary and UnmarshalBinary, not %s", coder.TypeName[T]())
 	}
 	return coder.Coder[T]{}, fmt.Errorf("codec %d is unknown", c)
 }
@@ -49,7 +49,7 @@ func protoCoder[T any]() (coder.Coder[T], error) {
 	var zero T
 	m, ok := any(zero).(proto.Message)
 	if !ok || reflect.TypeFor[T]().Kind() != reflect.Pointer {
-		return coder.Coder[T]{}, fmt.Errorf("codec proto carries pointers to generated messages, not %s", coder.TypeName[T]())
+		return coder.Coder[T]{}, fmt.Errorf("codec proto supports pointers to generated messages, not %s", coder.TypeName[T]())
 	}
 	return coder.Coder[T]{
 		Encode: func(v T) ([]byte, error) { return proto.Marshal(any(v).(proto.Message)) },

@@ -74,7 +74,7 @@ func (f *typedFold[In, Acc, Out]) Add(ctx context.Context, packed []byte) error 
 
 // DamagedBatch returns the error for a function that was given bytes that are not a valid packed batch.
 func DamagedBatch(function string, err error) error {
-	return &api.InternalError{Reason: fmt.Sprintf("function %q was given a damaged batch: %v", function, err)}
+	return &api.InternalError{Reason: fmt.Sprintf("function %q was given a corrupt batch: %v", function, err)}
 }
 
 func (f *typedFold[In, Acc, Out]) Merge(encoded []byte) error {

@@ -57,7 +57,7 @@ func (r *Registry) With(own ...Function) *Registry {
 	for _, f := range own {
 		n := f.native()
 		if _, twice := all.functions[n.name]; twice || n.problem != nil || !Reserved(n.name) {
-			panic(fmt.Sprintf("udf: %q can't be one of Locus's own functions: %v", n.name, n.problem))
+			panic(fmt.Sprintf("udf: %q can't be a built-in function: %v", n.name, n.problem))
 		}
 		all.functions[n.name] = n
 	}

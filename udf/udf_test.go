@@ -92,8 +92,8 @@ func TestNewRegistryRefuses(t *testing.T) {
 		"leading dash":  {[]udf.Function{udf.Pure("-a", identity)}, `begins with a letter or digit`},
 		"long name":     {[]udf.Function{udf.Pure(strings.Repeat("n", 101), identity)}, `longer than 100 bytes`},
 		"nil":           {[]udf.Function{nil}, `function 0 of the registry is nil`},
-		"raw int":       {[]udf.Function{udf.Pure("f", identity, udf.Raw())}, `argument: codec raw carries []byte, string`},
-		"proto int":     {[]udf.Function{udf.Pure("f", identity, udf.Proto())}, `codec proto carries pointers to generated messages, not int`},
+		"raw int":       {[]udf.Function{udf.Pure("f", identity, udf.Raw())}, `argument: codec raw supports []byte, string`},
+		"proto int":     {[]udf.Function{udf.Pure("f", identity, udf.Proto())}, `codec proto supports pointers to generated messages, not int`},
 		"no aggregate":  {[]udf.Function{udf.Range("f", udf.Aggregate[int, int, int]{})}, `Init, Add, Merge and Result must all be set`},
 		"all are named": {[]udf.Function{udf.Pure("", identity), nil}, `function 1 of the registry is nil`},
 	} {
@@ -405,7 +405,7 @@ func TestRangeErrors(t *testing.T) {
 
 	a, err := f.NewAccumulator(ctx, udf.CodecJSON, []byte("1"))
 	require.NoError(t, err)
-	require.ErrorContains(t, a.Add(ctx, []byte("not a batch")), `function "sum" was given a damaged batch`)
+	require.ErrorContains(t, a.Add(ctx, []byte("not a batch")), `function "sum" was given a corrupt batch`)
 	s := memstore.New(map[string]string{"k": "boom"})
 	require.ErrorContains(t, a.Add(ctx, s.Batches(udf.Span{})[0]), "panic: boom")
 	cancelled, cancel := context.WithCancel(ctx)

@@ -121,7 +121,7 @@ func (c *Call) Run(ctx context.Context) (udf.Outcome, error) {
 // limit has an error of its own, so one that is ended here had waited for most of the time, and may be called again.
 func limitError(function string, guest bool, limit time.Duration) error {
 	if guest {
-		return &api.RetryError{Reason: fmt.Sprintf("function %q did not get enough of a processor within %s", function, limit)}
+		return &api.RetryError{Reason: fmt.Sprintf("function %q did not get enough CPU time within %s", function, limit)}
 	}
 	return &api.FuelError{Function: function, Bound: limit}
 }

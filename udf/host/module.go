@@ -15,7 +15,7 @@ const MaxModuleBytes = 15 << 20
 func CheckModule(name string, module []byte) error {
 	switch {
 	case name == "" || strings.ContainsAny(name, "/\x00"):
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("%q can't name a function", name)}
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("%q is not a valid function name", name)}
 	case udf.Reserved(name):
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q: names that begin with %s are reserved", name, udf.ReservedPrefix)}
 	case len(module) == 0:

@@ -44,9 +44,9 @@ func TestNothingIsCompiledInVain(t *testing.T) {
 		want string
 	}{
 		"c/transfer":  {Options{Function: "transfer"}, "the function is read-write: it is called on a key or on a group, and needs one of them"},
-		"rust/square": {Options{Key: []byte("a")}, "the function is pure: it is called on no key"},
-		"c/square":    {Options{Argument: []byte("{")}, `argument "{" is not JSON; a text wants quotes, as in '"text"'`},
-		"go/fixedsum": {Options{Group: []byte("a")}, "the function is range: it is called on no key"},
+		"rust/square": {Options{Key: []byte("a")}, "the function is pure: it must be called without a key"},
+		"c/square":    {Options{Argument: []byte("{")}, `argument "{" is not JSON; a string needs quotes, as in '"text"'`},
+		"go/fixedsum": {Options{Group: []byte("a")}, "the function is range: it must be called without a key"},
 	} {
 		compiledModules = modules{}
 		report, err := Run(ctx, module(t, path), c.o)

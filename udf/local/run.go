@@ -151,11 +151,11 @@ func (o Options) check() error {
 	case len(o.Key) > 0 && len(o.Group) > 0:
 		return &api.InvalidArgumentError{Reason: "a function is called on a key or on a group, not on both"}
 	case len(o.Keys) > 0 && len(o.Key)+len(o.Group) > 0:
-		return &api.InvalidArgumentError{Reason: "a function that is called on several keys has no other key or group"}
+		return &api.InvalidArgumentError{Reason: "a function that is called on several keys can't also be given a single key or a group"}
 	case len(o.Keys) > api.MaxCallKeys:
 		return &api.LimitError{What: "keys of one call", Limit: api.MaxCallKeys, Got: int64(len(o.Keys))}
 	case o.Parts < 1:
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("%d parts are less than 1", o.Parts)}
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the number of parts is %d; it must be at least 1", o.Parts)}
 	}
 	return nil
 }
@@ -168,9 +168,9 @@ func (o Options) checkFor(f *wasm.Function) error {
 	case onKey && !named:
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: it is called on a key or on a group, and needs one of them", kind)}
 	case !onKey && named:
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: it is called on no key", kind)}
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: it must be called without a key", kind)}
 	case f.Codec() == udf.CodecJSON && o.Argument != nil && !json.Valid(o.Argument):
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("argument %q is not JSON; a text wants quotes, as in '\"text\"'", o.Argument)}
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("argument %q is not JSON; a string needs quotes, as in '\"text\"'", o.Argument)}
 	}
 	return nil
 }

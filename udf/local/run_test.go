@@ -65,16 +65,16 @@ func TestCallOnKeys(t *testing.T) {
 	require.Len(t, report.Writes, 2)
 
 	for want, o := range map[string]Options{
-		"has no other key or group": {Keys: o.Keys, Key: a},
-		"more than the limit of 64": {Keys: make([][]byte, api.MaxCallKeys+1)},
-		"the key is empty":          {Keys: [][]byte{a, nil}},
-		"key length is 5000":        {Keys: [][]byte{a, make([]byte, 5000)}},
+		"can't also be given a single key or a group": {Keys: o.Keys, Key: a},
+		"more than the limit of 64":                   {Keys: make([][]byte, api.MaxCallKeys+1)},
+		"the key is empty":                            {Keys: [][]byte{a, nil}},
+		"key length is 5000":                          {Keys: [][]byte{a, make([]byte, 5000)}},
 	} {
 		_, err := Run(ctx, module(t, "c/transfer"), o)
 		require.ErrorContains(t, err, want)
 	}
 	_, err = Run(ctx, module(t, "c/square"), Options{Keys: o.Keys})
-	require.ErrorContains(t, err, "it is called on no key")
+	require.ErrorContains(t, err, "it must be called without a key")
 }
 
 func TestReadWrite(t *testing.T) {
@@ -174,12 +174,12 @@ func TestRunRefuses(t *testing.T) {
 	}{
 		"no key":             {"c/transfer", Options{}, "the function is read-write: it is called on a key or on a group, and needs one of them"},
 		"both":               {"c/transfer", Options{Key: []byte("a"), Group: []byte("b")}, "on a key or on a group, not on both"},
-		"a key for none":     {"c/square", Options{Key: []byte("a")}, "the function is pure: it is called on no key"},
-		"a key for a range":  {"c/fixedsum", Options{Group: []byte("a")}, "the function is range: it is called on no key"},
+		"a key for none":     {"c/square", Options{Key: []byte("a")}, "the function is pure: it must be called without a key"},
+		"a key for a range":  {"c/fixedsum", Options{Group: []byte("a")}, "the function is range: it must be called without a key"},
 		"an empty key":       {"c/square", Options{Records: records("", "x")}, "locus: keys: the key is empty"},
 		"a long key":         {"c/square", Options{Records: records(strings.Repeat("k", 5000), "x")}, "locus: key length is 5000, more than the limit of 4096"},
 		"a long value":       {"c/square", Options{Records: records("k", strings.Repeat("v", 600_000))}, "locus: value length is 600000, more than the limit of 524288"},
-		"less than one part": {"c/fixedsum", Options{Parts: -1}, "-1 parts are less than 1"},
+		"less than one part": {"c/fixedsum", Options{Parts: -1}, "the number of parts is -1; it must be at least 1"},
 		"a reserved name":    {"c/square", Options{Function: "locus.square"}, `function "locus.square": names that begin with locus. are reserved`},
 		"a long key to call": {"c/transfer", Options{Function: "transfer", Key: make([]byte, 5000)}, "key length is 5000, more than the limit of 4096"},
 		"a long argument":    {"c/transfer", Options{Function: "transfer", Key: []byte("k"), Argument: make([]byte, 2<<20)}, "bytes of one command is 2097477, more than the limit of 2097152"},
@@ -250,7 +250,7 @@ func TestOptionsAreCheckedFirst(t *testing.T) {
 		want string
 	}{
 		"a key and a group":  {Options{Key: []byte("a"), Group: []byte("a")}, "on a key or on a group, not on both"},
-		"less than one part": {Options{Parts: -1}, "-1 parts are less than 1"},
+		"less than one part": {Options{Parts: -1}, "the number of parts is -1; it must be at least 1"},
 		"a record's key":     {Options{Records: records("", "x")}, keys.ErrEmptyKey.Error()},
 	} {
 		_, err := Run(ctx, []byte("not a module"), c.o)

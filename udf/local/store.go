@@ -121,7 +121,7 @@ var _ host.Store = (*tx)(nil)
 // Send implements host.Post: it notes the call.
 func (t *tx) Send(_ host.Store, keyspace string, key []byte, function string, codec udf.Codec, argument []byte) error {
 	if err := keys.CheckName(keyspace); err != nil {
-		return &api.InvalidArgumentError{Reason: "a call was sent to a keyspace that can't exist: " + err.Error()}
+		return &api.InvalidArgumentError{Reason: "a call was sent to an invalid keyspace: " + err.Error()}
 	}
 	if err := (keys.Layout{}).CheckUserKey(key); err != nil {
 		return err

@@ -286,11 +286,11 @@ func parseAggregate(source string) (a aggregate, argument string, err error) {
 	case strings.EqualFold(source, "count"):
 		return aggregates["count"], "", nil
 	case !called || !closed:
-		return a, "", fmt.Errorf("aggregate %q is not name(expression), for example mean(delay); what makes groups is named apart from it (--group, GroupBy)", source)
+		return a, "", fmt.Errorf("aggregate %q is not name(expression), for example mean(delay); specify the grouping separately (--group, GroupBy)", source)
 	case endsBefore(rest):
-		return a, "", fmt.Errorf("aggregate %q: it takes more than one aggregate; ask for each as a column of its own", source)
+		return a, "", fmt.Errorf("aggregate %q: aggregates can't be combined; request each as a separate column", source)
 	case !known:
-		return a, "", fmt.Errorf("aggregate %q: %q is none of count, sum, mean, variance, stddev, min, max, distinct, topk, sessions, median and p0 to p100", source, name)
+		return a, "", fmt.Errorf("aggregate %q: %q is not one of count, sum, mean, variance, stddev, min, max, distinct, topk, sessions, median and p0 to p100", source, name)
 	case name == topK:
 		return parseTopK(source, argument)
 	case name == sessionsName:

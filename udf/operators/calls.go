@@ -34,7 +34,7 @@ var functions = map[string]function{
 }
 
 // aggregateHint is appended to the error if an expression calls an aggregate.
-const aggregateHint = "; count, sum, mean and the like stand outside of expressions"
+const aggregateHint = "; aggregates such as count, sum and mean can't be used inside expressions"
 
 func (k *compiler) call(n ast.Node, name string, args []ast.Node) (eval, types) {
 	f, ok := functions[name]

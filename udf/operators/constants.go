@@ -112,14 +112,14 @@ func (s *schema) refuseConstant(c *compiled, needs string) error {
 	}
 	return &ExpressionError{
 		Expression: c.source,
-		Reason:     fmt.Sprintf("%s, and %q is a text, the same for all records%s", needs, c.constants.name, s.written(c.constants.name)),
+		Reason:     fmt.Sprintf("%s, and %q is a string, the same for all records%s", needs, c.constants.name, s.written(c.constants.name)),
 	}
 }
 
 // remarkTests adds a remark for each comparison that reads nothing of the record.
 func (s *schema) remarkTests(c *compiled) {
 	for _, name := range c.constants.tests {
-		s.remark("%s: %q is compared as a text, the same for all records%s", c.source, name, s.written(name))
+		s.remark("%s: %q is compared as a string, the same for all records%s", c.source, name, s.written(name))
 	}
 }
 
@@ -129,9 +129,9 @@ func (s *schema) remarkColumn(c *compiled, group bool) {
 	case !c.constants.whole:
 		s.remarkTests(c)
 	case c.constants.name != "":
-		s.remark("%s is a text, the same for all records%s", c.source, s.written(c.constants.name))
+		s.remark("%s is a string, the same for all records%s", c.source, s.written(c.constants.name))
 	case group:
-		s.remark("%s is a constant, so it makes no groups; a group is named, not numbered", c.source)
+		s.remark("%s is a constant, so it can't be grouped by; use a field name, not a column number", c.source)
 	}
 }
 

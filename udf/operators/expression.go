@@ -219,7 +219,7 @@ func (t types) String() string {
 	for _, x := range []struct {
 		t    types
 		name string
-	}{{tBool, "true or false"}, {tNumber, "a number"}, {tText, "a text"}, {tJSON, "a list"}} {
+	}{{tBool, "true or false"}, {tNumber, "a number"}, {tText, "a string"}, {tJSON, "a list"}} {
 		if t&x.t != 0 {
 			names = append(names, x.name)
 		}
@@ -371,7 +371,7 @@ func describe(n ast.Node) string {
 	case *ast.ChainNode:
 		return "?."
 	case *ast.BytesNode:
-		return "a text of bytes"
+		return "a byte string"
 	}
 	return "this"
 }
@@ -501,7 +501,7 @@ func (k *compiler) member(n *ast.MemberNode) (eval, types) {
 	}
 	path := k.path(n, 0)
 	if k.fixed {
-		k.fail(n, "values with a layout have no fields within others")
+		k.fail(n, "values with a layout have no nested fields")
 	}
 	return k.field(n, path), tAny
 }
@@ -534,12 +534,12 @@ func (k *compiler) path(n ast.Node, depth int) []string {
 			return append(path, p.Value)
 		case *ast.IntegerNode:
 			if p.Value < 0 || len(path) == 0 {
-				k.fail(p, "a position is in an array, counted from 0")
+				k.fail(p, "an index applies to an array and starts at 0")
 			}
 			return append(path, fmt.Sprint(p.Value))
 		case *ast.UnaryNode:
 			if _, number := p.Node.(*ast.IntegerNode); number {
-				k.fail(p, "a position is in an array, counted from 0; the last character of a text is %s[-1:]", strings.Join(path, "."))
+				k.fail(p, "an index applies to an array and starts at 0; the last character of a string is %s[-1:]", strings.Join(path, "."))
 			}
 		}
 		k.fail(n.Property, "a field's name or position must be constant")

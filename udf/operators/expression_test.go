@@ -129,23 +129,23 @@ func TestRefused(t *testing.T) {
 		"delay 5":              "column 7: unexpected token Number",
 		"'open":                "literal not terminated",
 		"foo(delay)":           "column 1: there is no function foo(); the functions are abs,",
-		"lower(origin) + 0":    "column 1: + takes a number, and this is a text",
-		"1 + sum(delay)":       "column 5: there is no function sum(); the functions are abs, ceil, float, floor, int, len, lower, round, seconds, size and upper; count, sum, mean and the like stand outside",
+		"lower(origin) + 0":    "column 1: + takes a number, and this is a string",
+		"1 + sum(delay)":       "column 5: there is no function sum(); the functions are abs, ceil, float, floor, int, len, lower, round, seconds, size and upper; aggregates such as count, sum and mean can't be used inside",
 		"all(delay, # > 1)":    "column 1: there is no function all()",
 		"map(a, {# + 1})":      "there is no function map()",
 		"lower()":              "column 1: lower() takes one argument, not 0",
 		"lower(a, b)":          "lower() takes one argument, not 2",
-		"lower(5)":             "column 7: lower() takes a text, and this is a number",
-		"delay > 'a' + 1":      "column 9: + takes a number, and this is a text",
-		"'a' > 1":              "a comparison with a number takes a number, and this is a text",
-		"key > 1":              "column 1: a comparison with a number takes a number, and this is a text",
-		"key[0] and true":      "column 4: and takes true or false, and this is a text",
-		"not key":              "column 5: not takes true or false, and this is a text",
+		"lower(5)":             "column 7: lower() takes a string, and this is a number",
+		"delay > 'a' + 1":      "column 9: + takes a number, and this is a string",
+		"'a' > 1":              "a comparison with a number takes a number, and this is a string",
+		"key > 1":              "column 1: a comparison with a number takes a number, and this is a string",
+		"key[0] and true":      "column 4: and takes true or false, and this is a string",
+		"not key":              "column 5: not takes true or false, and this is a string",
 		"[1, 2]":               "column 1: a list, except after in, can't be used here",
 		"{a: 1}":               "a map can't be used here",
-		"lower(a)[0:'x']":      "column 12: a part of a text takes a number, and this is a text",
-		"(5)[0:1]":             "column 2: a part of a text takes a text, and this is a number",
-		"substr(a, 1, 7)":      "column 1: there is no function substr(); a part of a text is written a[0:7], and its characters are counted from 0",
+		"lower(a)[0:'x']":      "column 12: a substring takes a number, and this is a string",
+		"(5)[0:1]":             "column 2: a substring takes a string, and this is a number",
+		"substr(a, 1, 7)":      "column 1: there is no function substr(); a substring is written a[0:7], and its characters are counted from 0",
 		"substring(a.b, 6, 2)": "is written a.b[5:7]",
 		"substr(a, 3)":         "is written a[2:]",
 		"substr(a, n, 7)":      "is written a[from:to]",
@@ -162,10 +162,10 @@ func TestRefused(t *testing.T) {
 		"a in key":                       "column 6: in takes a list: of constants, as in origin in ['JFK', 'LAX'], or a field that is a list",
 		"a in 'text'":                    "column 6: in takes a list",
 		"a in null":                      "column 6: in takes a list",
-		"a in (b)":                       "a list holds constants alone; a field that is a list has no parentheses or brackets around it",
-		"size(key)":                      "column 6: size() takes a list, and this is a text",
-		"a in [b]":                       "column 7: a list holds constants alone",
-		"key in [1]":                     "in, with this list, takes a number, and this is a text",
+		"a in (b)":                       "a list can only contain constants; a field that is a list has no parentheses or brackets around it",
+		"size(key)":                      "column 6: size() takes a list, and this is a string",
+		"a in [b]":                       "column 7: a list can only contain constants",
+		"key in [1]":                     "in, with this list, takes a number, and this is a string",
 		"a matches b":                    "matches takes a constant pattern",
 		"a matches '.{300}'":             "column 11: the pattern has 302 instructions, more than 256",
 		"a matches '(.{99}){11}'":        "invalid repeat count",
@@ -187,13 +187,13 @@ func TestRefused(t *testing.T) {
 		"d[0:2].x":                       "a slice has no fields",
 		"a.b()":                          "only functions can be called",
 		"a[b]":                           "a field's name or position must be constant",
-		"a[-1]":                          "the last character of a text is a[-1:]",
-		"value[0]":                       "a position is in an array",
+		"a[-1]":                          "the last character of a string is a[-1:]",
+		"value[0]":                       "an index applies to an array",
 		"key.x":                          "key has no fields; value.key is the JSON field of that name",
 		"key[9999]":                      "the part 9999 of a key is beyond 4096",
-		"a > null":                       "null can be compared by == and != alone",
+		"a > null":                       "null can only be compared with == and !=",
 		"1e999":                          "invalid float literal",
-		"b'bytes'":                       "a text of bytes can't be used here",
+		"b'bytes'":                       "a byte string can't be used here",
 		strings.Repeat("(", 5000):        "it has 5000 bytes, more than 4096",
 		strings.Repeat("a+", 200) + "a":  "the expression is nested more than 32 deep",
 		strings.Repeat("!", 100) + "a":   "the expression is nested more than 32 deep",
@@ -254,7 +254,7 @@ func TestLayout(t *testing.T) {
 	}
 	for layout, want := range map[string]string{
 		"a": "is not name:type@offset", "a:i16": "is not name:type@offset", "a:i16@x": "is not name:type@offset", "a:i16@-1": "the offset -1 of a is not between 0 and",
-		"a:i15@0": `the type "i15" is none of`, "a:i8be@0": "is none of", "a:s0@0": "is not s and a length", "a:i8@0,a:i8@1": "the name a is taken",
+		"a:i15@0": `the type "i15" is not one of`, "a:i8be@0": "is not one of", "a:s0@0": "is not s followed by a length", "a:i8@0,a:i8@1": "the name a is taken",
 		"key:i8@0": "the name key is taken", "1:i8@0": "is not name:type@offset", "a:i8@0,": "is not name:type@offset",
 	} {
 		_, err := newSchema(&Query{Layout: layout})
@@ -262,7 +262,7 @@ func TestLayout(t *testing.T) {
 	}
 	s, err := newSchema(&q)
 	require.NoError(t, err)
-	for source, want := range map[string]string{"x > 1": "column 1: x is neither a field of the layout nor a part of the key", "a.b": "values with a layout have no fields"} {
+	for source, want := range map[string]string{"x > 1": "column 1: x is neither a field of the layout nor a part of the key", "a.b": "values with a layout have no nested fields"} {
 		_, err = compile(source, s)
 		require.ErrorContains(t, err, want)
 	}

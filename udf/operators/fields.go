@@ -177,7 +177,7 @@ func fieldOf(typ string, offset int) (eval, kind, error) {
 	if digits, ok := strings.CutPrefix(typ, "s"); ok {
 		n, err := strconv.Atoi(digits)
 		if err != nil || n < 1 || n > maxOffset {
-			return nil, 0, fmt.Errorf("the type %q is not s and a length, for example s3", typ)
+			return nil, 0, fmt.Errorf("the type %q is not s followed by a length, for example s3", typ)
 		}
 		return func(r *record) value {
 			if len(r.value) < offset+n {
@@ -189,7 +189,7 @@ func fieldOf(typ string, offset int) (eval, kind, error) {
 	name, big := strings.CutSuffix(typ, "be")
 	t, ok := binaryTypes[name]
 	if !ok || big && t.size == 1 {
-		return nil, 0, fmt.Errorf("the type %q is none of i8 u8 i16 u16 i32 u32 i64 u64 f32 f64 (or these with the suffix be), bool, and s with a length", typ)
+		return nil, 0, fmt.Errorf("the type %q is not one of i8 u8 i16 u16 i32 u32 i64 u64 f32 f64 (or these with the suffix be), bool, and s with a length", typ)
 	}
 	return func(r *record) value {
 		if len(r.value) < offset+t.size {

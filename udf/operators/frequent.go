@@ -183,7 +183,7 @@ func parseTopK(source, arguments string) (a aggregate, argument string, err erro
 	}
 	k, err := strconv.Atoi(strings.TrimSpace(list[1]))
 	if err != nil || k < 1 {
-		return a, "", fmt.Errorf("aggregate %q: k is %s, and takes a whole number from 1 to %d", source, strings.TrimSpace(list[1]), MaxTopK)
+		return a, "", fmt.Errorf("aggregate %q: k is %s, but must be an integer from 1 to %d", source, strings.TrimSpace(list[1]), MaxTopK)
 	}
 	if k > MaxTopK {
 		return a, "", &api.LimitError{What: fmt.Sprintf("k of aggregate %q", source), Limit: MaxTopK, Got: int64(k)}

@@ -54,7 +54,7 @@ func (s *schema) addJoin(m *locuspb.Join) (err error) {
 	_, field := s.layout[j.name]
 	switch {
 	case !isName(j.name):
-		return fmt.Errorf("the name %q is not a word of letters, digits and _: give the join another one", j.name)
+		return fmt.Errorf("the name %q is not a word of letters, digits and _: rename the join", j.name)
 	case isWord(j.name) || operatorWord(j.name) != "" || part || field || s.joinNamed(j.name) != nil:
 		return fmt.Errorf("the name %s is taken", j.name)
 	}
@@ -99,7 +99,7 @@ func (j *join) addEqualities(k *compiler, n ast.Node) {
 		return
 	}
 	never := func(text, other compiled) *site {
-		return &site{is: fmt.Sprintf("%s is a text and %s is not, so they are never equal (int(%s) reads a number)", text.source, other.source, text.source)}
+		return &site{is: fmt.Sprintf("%s is a string and %s is not, so they are never equal (int(%s) reads a number)", text.source, other.source, text.source)}
 	}
 	j.probes = append(j.probes, probe{own, never(own, other), never(other, own)})
 	j.source.groups = append(j.source.groups, other)

@@ -23,28 +23,28 @@ func TestBadQueries(t *testing.T) {
 	for want, q := range map[string]Query{
 		`aggregate "mean" is not name(expression)`:                                {Aggregates: []string{"mean"}},
 		`aggregate "mean(a" is not name(expression)`:                              {Aggregates: []string{"mean(a"}},
-		`"foo" is none of count, sum,`:                                            {Aggregates: []string{"foo(a)"}},
-		`"p101" is none of`:                                                       {Aggregates: []string{"p101(a)"}},
-		`"p" is none of`:                                                          {Aggregates: []string{"p(a)"}},
+		`"foo" is not one of count, sum,`:                                         {Aggregates: []string{"foo(a)"}},
+		`"p101" is not one of`:                                                    {Aggregates: []string{"p101(a)"}},
+		`"p" is not one of`:                                                       {Aggregates: []string{"p(a)"}},
 		`mean() takes an expression, for example mean(delay)`:                     {Aggregates: []string{"mean()"}},
 		`is not topk(expression, k), for example topk(destination, 10)`:           {Aggregates: []string{"topk(a)"}},
 		`"topk(a, 1, 2)" is not topk(expression, k)`:                              {Aggregates: []string{"topk(a, 1, 2)"}},
 		`"topk(, 1)" is not topk(expression, k)`:                                  {Aggregates: []string{"topk(, 1)"}},
-		`k is 0, and takes a whole number from 1 to 100`:                          {Aggregates: []string{"topk(a, 0)"}},
-		`k is b, and takes a whole number from 1 to 100`:                          {Aggregates: []string{"topk(a, b)"}},
+		`k is 0, but must be an integer from 1 to 100`:                            {Aggregates: []string{"topk(a, 0)"}},
+		`k is b, but must be an integer from 1 to 100`:                            {Aggregates: []string{"topk(a, b)"}},
 		`locus: k of aggregate "topk(a, 101)" is 101, more than the limit of 100`: {Aggregates: []string{"topk(a, 101)"}},
 		`order by "topk(a, 5)": that is a list; name another column`:              {Aggregates: []string{"topk(a, 5)"}, Top: 1},
 		`order by "often": that is a list`:                                        {Aggregates: []string{"count(), topk(a, 5) as often"}, By: "often asc"},
 		`aggregate "" is not name(expression)`:                                    {Aggregates: []string{"count(),,count()"}},
-		`the aggregate takes a number, and this is a text`:                        {Aggregates: []string{"sum(key)"}},
-		`aggregate "sum(a) + sum(b)": it takes more than one aggregate`:           {Aggregates: []string{"sum(a) + sum(b)"}},
+		`the aggregate takes a number, and this is a string`:                      {Aggregates: []string{"sum(key)"}},
+		`aggregate "sum(a) + sum(b)": aggregates can't be combined`:               {Aggregates: []string{"sum(a) + sum(b)"}},
 		`group: "count()" is an aggregate: ask for it as one`:                     {GroupBy: []string{"a, count()"}},
 		`group: expression "a +", column`:                                         {GroupBy: []string{"a +"}},
 		`where: expression "1 + 1": a condition must be true or`:                  {Where: "1 + 1"},
 		`where: expression "a ==", column`:                                        {Where: "a =="},
 		`top -1 is not between 0 and 100000`:                                      {Top: -1},
 		`order by "mean(x)": there is no such column; the columns are g, count()`: {GroupBy: []string{"a as g"}, By: "mean(x)"},
-		`33 groups and aggregates are more than 32`:                               {Aggregates: []string{many}},
+		`33 groups and aggregates exceed the limit of 32`:                         {Aggregates: []string{many}},
 		`a projection is streamed`:                                                {Select: []string{"a"}},
 		`layout "x": "x" is not name:type@offset`:                                 {Layout: "x"},
 	} {
@@ -52,9 +52,9 @@ func TestBadQueries(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 	for want, q := range map[string]Query{
-		"a projection goes with no groups": {Select: []string{"a"}, GroupBy: []string{"b"}},
-		"select: expression \"a +\"":       {Select: []string{"a +"}},
-		"33 projections are more than 32":  {Select: []string{strings.TrimSuffix(strings.Repeat("a,", 33), ",")}},
+		"a projection can't be combined with groups": {Select: []string{"a"}, GroupBy: []string{"b"}},
+		"select: expression \"a +\"":                 {Select: []string{"a +"}},
+		"33 projections exceed the limit of 32":      {Select: []string{strings.TrimSuffix(strings.Repeat("a,", 33), ",")}},
 	} {
 		_, err := newProjection(&q)
 		require.ErrorContains(t, err, want)

@@ -39,11 +39,11 @@ func TestInList(t *testing.T) {
 // TestListReasons: what the answer says of lists, and of what is none.
 func TestListReasons(t *testing.T) {
 	for where, want := range map[string]string{
-		"10 in tags":       `the items of tags are of another type than 10, for example "a" (key k/0)`,
-		"'b' in kind":      `kind is no list, for example "b" (key k/0)`,
-		"'b' in object":    `object is no list, for example {\"b\":1} (key k/0)`,
+		"10 in tags":       `the items of tags have a different type than 10, for example "a" (key k/0)`,
+		"'b' in kind":      `kind is not a list, for example "b" (key k/0)`,
+		"'b' in object":    `object is not a list, for example {\"b\":1} (key k/0)`,
 		"size(two) > 1":    `two is a number, for example 2 (key k/0)`,
-		"size(object) > 1": `it is no list, for example {\"b\":1} (key k/0)`,
+		"size(object) > 1": `it is not a list, for example {\"b\":1} (key k/0)`,
 		"len(none) > 1":    `none is an object or a list, for example [] (key k/0); size(none) counts the items of a list`,
 	} {
 		r := answerOf(t, Query{Notes: true, Where: where}, 1, listValue)

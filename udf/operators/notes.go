@@ -57,10 +57,10 @@ func (w *ambiguousName) clashes(r *packed.Reader) bool {
 
 func (w *ambiguousName) note() string {
 	if w.part != nil {
-		return fmt.Sprintf("%s: %s is a part of the key, and in some records not what their field %s.%s has: "+
-			"a part that contains the delimiter moves the others", w.source, w.name, valueName, w.name)
+		return fmt.Sprintf("%s: %s is a part of the key, and in some records differs from their field %s.%s: "+
+			"a part that contains the delimiter shifts the later parts", w.source, w.name, valueName, w.name)
 	}
-	return fmt.Sprintf("%s: %s is the record's %s as a text; its field %s is %s.%s", w.source, w.name, w.name, w.name, valueName, w.name)
+	return fmt.Sprintf("%s: %s is the record's %s as a string; its field %s is %s.%s", w.source, w.name, w.name, w.name, valueName, w.name)
 }
 
 // notes collect hints about mistakes in a query: fields that no record has, and examples of values with the wrong
@@ -340,11 +340,11 @@ type site struct {
 }
 
 var (
-	notObject = &site{is: "the value is no JSON object"}
+	notObject = &site{is: "the value is not a JSON object"}
 	tooShort  = &site{is: "the value has too few bytes for it"}
-	noNumber  = &site{is: "it is no number"}
-	noInteger = &site{is: "it is no number"} // for int(), which reads less than float()
-	notList   = &site{is: "it is no list"}
+	noNumber  = &site{is: "it is not a number"}
+	noInteger = &site{is: "it is not a number"} // for int(), which reads less than float()
+	notList   = &site{is: "it is not a list"}
 	aBool     = &site{condition: true}
 	aNumber   = &site{number: true}
 	aScalar   = &site{number: true, text: true}
@@ -384,7 +384,7 @@ func (r *record) reason(expression string) string {
 	case v.isNumeric() && s.text && !s.number:
 		cure = "; a number is written without quotes"
 	case s.condition:
-		cure = "; a condition says what it has to be, as in " + operand + " == " + v.example()
+		cure = "; a condition needs a comparison, as in " + operand + " == " + v.example()
 	}
 	return operand + " is " + v.kind.article() + example + r.place() + cure
 }
@@ -408,7 +408,7 @@ func (k kind) article() string {
 	case kindInt, kindFloat:
 		return "a number"
 	case kindText:
-		return "a text"
+		return "a string"
 	}
 	return "an object or a list"
 }

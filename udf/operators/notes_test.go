@@ -45,17 +45,17 @@ func TestRemarks(t *testing.T) {
 	}{
 		"texts that look like numbers": {
 			Query{Aggregates: []string{"max(price)", "min(price) as least"}}, []string{`{"price":"9.5"}`, `{"price":"10"}`},
-			[]string{`price is a text in some records, for example "9.5", and texts are compared byte by byte; float(price) compares numbers`},
+			[]string{`price is a string in some records, for example "9.5", and strings are compared byte by byte; float(price) compares numbers`},
 		},
-		"numbers and such a text": {
+		"numbers and such a string": {
 			Query{Aggregates: []string{"min(n)"}}, []string{`{"n":7}`, `{"n":"3"}`},
-			[]string{`n is a text in some records, for example "3", and texts are compared byte by byte; float(n) compares numbers`},
+			[]string{`n is a string in some records, for example "3", and strings are compared byte by byte; float(n) compares numbers`},
 		},
 		"numbers":       {Query{Aggregates: []string{"max(n)"}}, []string{`{"n":7}`, `{"n":12}`}, nil},
 		"leading zeros": {Query{Aggregates: []string{"max(plz)"}}, []string{`{"plz":"01067"}`, `{"plz":"04109"}`}, nil},
 		"parts of the key that have moved": {
 			Query{Key: "day/shop", GroupBy: []string{"shop"}}, []string{`{"day":"k/0","shop":"A"}`, `{"day":"k/1","shop":"B"}`},
-			[]string{"shop: shop is a part of the key, and in some records not what their field value.shop has: a part that contains the delimiter moves the others"},
+			[]string{"shop: shop is a part of the key, and in some records differs from their field value.shop: a part that contains the delimiter shifts the later parts"},
 		},
 		"parts of the key as they are":    {Query{Key: "kind/n", GroupBy: []string{"kind", "n"}}, []string{`{"kind":"k","n":0}`, `{"kind":"k","n":1}`}, nil},
 		"the beginning of a field as key": {Query{Key: "kind:1/n", GroupBy: []string{"kind"}}, []string{`{"kind":"kiosk","n":0}`}, nil},
@@ -157,19 +157,19 @@ func TestReasons(t *testing.T) {
 		values []string
 		want   string
 	}{
-		"numbers as texts":   {Query{Aggregates: []string{"sum(a)"}}, []string{`{"a":1}`, `{"a":"33"}`, `{"a":"n/a"}`}, `a is a text, for example "33" (key k/1); float(a) reads it`},
+		"numbers as texts":   {Query{Aggregates: []string{"sum(a)"}}, []string{`{"a":1}`, `{"a":"33"}`, `{"a":"n/a"}`}, `a is a string, for example "33" (key k/1); float(a) reads it`},
 		"an exponent":        {Query{Aggregates: []string{"sum(int(a))"}}, []string{`{"a":"12"}`, `{"a":"1e2"}`}, `int() can't read it, for example "1e2"; float() can (key k/1)`},
-		"no integer":         {Query{Aggregates: []string{"sum(int(a))"}}, []string{`{"a":"x"}`}, `it is no number, for example "x" (key k/0)`},
-		"texts":              {Query{Aggregates: []string{"sum(a)"}}, []string{`{"a":1}`, `{"a":"n/a"}`, `{"a":"33"}`}, `a is a text, for example "n/a" (key k/1)`},
+		"no integer":         {Query{Aggregates: []string{"sum(int(a))"}}, []string{`{"a":"x"}`}, `it is not a number, for example "x" (key k/0)`},
+		"texts":              {Query{Aggregates: []string{"sum(a)"}}, []string{`{"a":1}`, `{"a":"n/a"}`, `{"a":"33"}`}, `a is a string, for example "n/a" (key k/1)`},
 		"a number in where":  {Query{Where: "b == 1 and plz == '80331'"}, []string{`{"b":1,"plz":80331}`}, `plz is a number, for example 80331 (key k/0); a number is written without quotes`},
-		"a text in where":    {Query{Where: "a * 2 > 3"}, []string{`{"a":"2"}`}, `a is a text, for example "2" (key k/0); float(a) reads it`},
+		"a string in where":  {Query{Where: "a * 2 > 3"}, []string{`{"a":"2"}`}, `a is a string, for example "2" (key k/0); float(a) reads it`},
 		"two fields":         {Query{Where: "a < b"}, []string{`{"a":1,"b":"x"}`}, `a is a number, for example 1 (key k/0)`},
 		"an object":          {Query{GroupBy: []string{"a"}}, []string{`{"a":{"b":1}}`}, `a is an object or a list, for example {\"b\":1} (key k/0)`},
 		"text in a list":     {Query{Where: "a contains 'b'"}, []string{`{"a":["b"]}`}, `a is an object or a list, for example [\"b\"] (key k/0); 'a' in a looks for an item of a list`},
-		"no condition":       {Query{Where: "a"}, []string{`{"a":1}`}, `a is a number, for example 1 (key k/0); a condition says what it has to be, as in a == 1`},
-		"no object":          {Query{Aggregates: []string{"sum(a)"}}, []string{"hello"}, `the value is no JSON object, for example "hello" (key k/0)`},
-		"a number alone":     {Query{Aggregates: []string{"sum(a)"}}, []string{"17"}, `the value is no JSON object, for example "17"; float(value) reads it (key k/0)`},
-		"long":               {Query{Aggregates: []string{"sum(a)"}}, []string{`{"a":"` + strings.Repeat("ä", 100) + `"}`}, `a is a text, for example "` + strings.Repeat("ä", 20) + `"... (key k/0)`},
+		"no condition":       {Query{Where: "a"}, []string{`{"a":1}`}, `a is a number, for example 1 (key k/0); a condition needs a comparison, as in a == 1`},
+		"no object":          {Query{Aggregates: []string{"sum(a)"}}, []string{"hello"}, `the value is not a JSON object, for example "hello" (key k/0)`},
+		"a number alone":     {Query{Aggregates: []string{"sum(a)"}}, []string{"17"}, `the value is not a JSON object, for example "17"; float(value) reads it (key k/0)`},
+		"long":               {Query{Aggregates: []string{"sum(a)"}}, []string{`{"a":"` + strings.Repeat("ä", 100) + `"}`}, `a is a string, for example "` + strings.Repeat("ä", 20) + `"... (key k/0)`},
 		"short for a layout": {Query{Layout: "a:i32@0", Aggregates: []string{"sum(a)"}}, []string{"xy"}, `the value has too few bytes for it (key k/0)`},
 	} {
 		c.q.Notes = true
@@ -191,8 +191,8 @@ func TestValueAndKey(t *testing.T) {
 	r = answerOf(t, Query{Notes: true, Aggregates: []string{"max(value)", "distinct(key)"}}, 2, values...)
 	require.Contains(t, string(r.Rows[0][0]), "region", "as ever")
 	require.Equal(t, []string{
-		"value: value is the record's value as a text; its field value is value.value",
-		"key: key is the record's key as a text; its field key is value.key",
+		"value: value is the record's value as a string; its field value is value.value",
+		"key: key is the record's key as a string; its field key is value.key",
 	}, r.Notes)
 	require.Empty(t, answerOf(t, Query{Notes: true, Aggregates: []string{"max(value), max(key)"}}, 1, `{"a":1}`, "text", `{"key":"k/2"}`).Notes)
 }

@@ -143,7 +143,7 @@ func (k *compiler) comparison(n *ast.BinaryNode) (eval, types) {
 	}
 	if isNull(right) {
 		if op != "==" && op != "!=" {
-			k.fail(n, "null can be compared by == and != alone")
+			k.fail(n, "null can only be compared with == and !=")
 		}
 		x, _ := k.node(left)
 		if isNull(left) {
@@ -266,7 +266,7 @@ func (k *compiler) in(n *ast.BinaryNode) (eval, types) {
 		}
 		v, ok := literal(item)
 		if !ok {
-			k.fail(item, "a list holds constants alone; a field that is a list has no parentheses or brackets around it")
+			k.fail(item, "a list can only contain constants; a field that is a list has no parentheses or brackets around it")
 		}
 		classes |= 1 << v.kind.class()
 		set = append(set, v)

@@ -64,7 +64,7 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	p := &Pipeline{grouped: groups || !columns && m.Into == 0, top: m.Top}
 	switch {
 	case groups && columns:
-		err = errors.New("a projection goes with no groups and no aggregates")
+		err = errors.New("a projection can't be combined with groups or aggregates")
 	case p.grouped:
 		p.plan, err = s.aggregation(q)
 	default:
@@ -83,7 +83,7 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 		s.remark("key is empty: the outputs of a map function have no keys")
 	}
 	if len(m.Joins) > 0 && !p.grouped && selectsAll(split(m.Select)) {
-		s.remark("the rows have the record alone, and nothing of its partners: select their fields, as in %s.key", m.Joins[0].As)
+		s.remark("the rows contain only the record, not the joined records: select their fields, as in %s.key", m.Joins[0].As)
 	}
 	p.plan.takeNotes(s)
 	for _, j := range s.joins {
@@ -114,7 +114,7 @@ func (p *Pipeline) column(name string, s *schema) (int, error) {
 	}
 	c, err := compileNamed(name, s)
 	if err == nil && c.constants.whole { // in SQL it would be the position or the name of a column
-		hint := "; a column is named, not numbered"
+		hint := "; use a column name, not a number"
 		if c.constants.name != "" {
 			hint = s.written(c.constants.name)
 		}
@@ -129,7 +129,7 @@ var nullsFirst, nullsLast = regexp.MustCompile(`(?i)\snulls\s+first\s*$`), regex
 func (p *Pipeline) addOrder(by string, s *schema) error {
 	list := split([]string{by})
 	if len(list) > MaxExpressions {
-		return fmt.Errorf("order by: %d columns are more than %d", len(list), MaxExpressions)
+		return fmt.Errorf("order by: %d columns exceed the limit of %d", len(list), MaxExpressions)
 	}
 	if len(list) == 0 && p.grouped && p.top > 0 {
 		list = []string{p.plan.columns[0].name + " desc"}
@@ -153,7 +153,7 @@ func (p *Pipeline) addOrder(by string, s *schema) error {
 
 func (p *Pipeline) addTarget(m *locuspb.Pipeline, s *schema) (err error) {
 	if p.order != nil && p.top == 0 {
-		return errors.New("a keyspace keeps rows in the order of their keys; an order only says which are the top ones")
+		return errors.New("a keyspace keeps rows in the order of their keys; an order can only be used to select the top rows")
 	}
 	if p.key, err = p.plan.parseTemplate(m.IntoKey, func(name string) (int, error) { return p.column(name, s) }); err != nil {
 		return fmt.Errorf("the key of the rows, %.80q: %w", m.IntoKey, err)
@@ -164,7 +164,7 @@ func (p *Pipeline) addTarget(m *locuspb.Pipeline, s *schema) (err error) {
 	names := p.plan.columnNames()
 	for i, name := range names {
 		if slices.Contains(names[:i], name) {
-			return fmt.Errorf("two columns have the name %q: give one of them another with \"as\"", name)
+			return fmt.Errorf("two columns have the name %q: rename one of them with \"as\"", name)
 		}
 		p.members = append(p.members, append(gjson.AppendJSONString([]byte{','}, name), ':'))
 	}
@@ -228,7 +228,7 @@ func (j *join) addNotes(out *api.QueryResult, side api.QueryResult, n *notes) {
 	}
 	out.Skipped = append(out.Skipped, side.Skipped...)
 	if side.Matched == 0 {
-		side.Notes = append(side.Notes, "it has no record that could be a partner")
+		side.Notes = append(side.Notes, "it has no record that could match")
 	}
 	for _, note := range side.Notes {
 		out.Notes = append(out.Notes, "join "+j.name+": "+note)

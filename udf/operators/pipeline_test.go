@@ -150,11 +150,11 @@ func TestJoinNotes(t *testing.T) {
 	got, s, err := runStages(writing("{key}/{s.odd name}", selecting("*", joinShops("key == s.name", false))), packed.Append(nil, []byte("north"), nil, 1, 2), someShops)
 	require.NoError(t, err)
 	require.Equal(t, []string{"north/1 "}, got)
-	require.Regexp(t, "(?s)nothing of its partners.*have a time to live", s.Notes)
+	require.Regexp(t, "(?s)not the joined records.*have a time to live", s.Notes)
 
 	_, s, err = runStages(selecting("key", joinShops("shop == s.key", false)), someSales, nil)
 	require.NoError(t, err)
-	require.Equal(t, []string{"join s: it has no record that could be a partner"}, s.Notes)
+	require.Equal(t, []string{"join s: it has no record that could match"}, s.Notes)
 }
 
 // TestLargeIntegersInPipelines: identifiers of 64 bits without a sign are ordered and joined by their digits, not by their floats.
@@ -206,33 +206,33 @@ func TestWrongPipelines(t *testing.T) {
 		return &locuspb.Pipeline{GroupBy: []string{"shop"}, Aggregates: []string{"sum(n) as n, topk(n, 1) as most"}}
 	}
 	for want, def := range map[string]*locuspb.Pipeline{
-		"needs an equality with only s":            selecting("key", joinShops("shop == s.name or n > 1", false)),
-		"needs an equality":                        selecting("key", joinShops("s.city == s.name and s.city == 'Oslo'", false)),
-		"on: expression \"\": it is empty":         selecting("key", joinShops("", false)),
-		"s is a joined keyspace":                   selecting("s", joinShops("shop == s.name", false)),
-		"the name s is taken":                      selecting("key", joinShops("shop == s.name", false), joinShops("shop == s.name", false)),
-		"the name value is taken":                  selecting("key", &locuspb.Join{As: "value", On: "a == b"}),
-		`the name "my-shops" is not a word`:        selecting("key", &locuspb.Join{As: "my-shops", On: "a == b"}),
-		"joins of a query":                         selecting("key", make([]*locuspb.Join, MaxJoins+1)...),
-		"goes with no groups":                      {Select: []string{"key"}, GroupBy: []string{"shop"}},
-		"the columns are count()":                  {By: "n"},
-		"that is a list":                           {Aggregates: []string{"topk(n, 1)"}, Top: 1},
-		"only says which are the top ones":         writing("{key}", &locuspb.Pipeline{By: "n"}),
-		"it is empty; names in braces":             writing("", sums()),
-		"bytes, more than 4096":                    writing(strings.Repeat("{{", MaxSource), sums()),
-		"longer than 4096 bytes":                   writing(strings.Repeat("{value}", 500), selecting("*")),
-		"a column is named, not numbered":          {Select: []string{"key, n"}, By: "2 desc"},
-		`is written value["a b"]`:                  writing(`{"a b"}/{key}`, selecting("n")),
-		"by {n:06}, and a text is cut by {n[0:6]}": writing("{n:6}", selecting("n")),
-		"nulls come last":                          {By: "count() NULLS FIRST"},
-		"a { has no partner":                       writing("{shop", sums()),
-		"a } has no partner":                       writing("shop}", sums()),
-		"{item}: there is no such column":          writing("{item}", sums()),
-		`two columns have the name "n"`:            writing("{key}", selecting("n, item as n")),
-		`[null, 3, `:                               writing("{shop}", sums()),
-		"n is computed with floats":                writing("{n}", sums()),
-		"most is an object or a list":              writing("{most}", sums()),
-		"n must be a whole number that is not":     writing("{n:02}", selecting("n")),
+		"needs an equality with only s":              selecting("key", joinShops("shop == s.name or n > 1", false)),
+		"needs an equality":                          selecting("key", joinShops("s.city == s.name and s.city == 'Oslo'", false)),
+		"on: expression \"\": it is empty":           selecting("key", joinShops("", false)),
+		"s is a joined keyspace":                     selecting("s", joinShops("shop == s.name", false)),
+		"the name s is taken":                        selecting("key", joinShops("shop == s.name", false), joinShops("shop == s.name", false)),
+		"the name value is taken":                    selecting("key", &locuspb.Join{As: "value", On: "a == b"}),
+		`the name "my-shops" is not a word`:          selecting("key", &locuspb.Join{As: "my-shops", On: "a == b"}),
+		"joins of a query":                           selecting("key", make([]*locuspb.Join, MaxJoins+1)...),
+		"can't be combined with groups":              {Select: []string{"key"}, GroupBy: []string{"shop"}},
+		"the columns are count()":                    {By: "n"},
+		"that is a list":                             {Aggregates: []string{"topk(n, 1)"}, Top: 1},
+		"can only be used to select the top rows":    writing("{key}", &locuspb.Pipeline{By: "n"}),
+		"it is empty; names in braces":               writing("", sums()),
+		"bytes, more than 4096":                      writing(strings.Repeat("{{", MaxSource), sums()),
+		"longer than 4096 bytes":                     writing(strings.Repeat("{value}", 500), selecting("*")),
+		"use a column name, not a number":            {Select: []string{"key, n"}, By: "2 desc"},
+		`is written value["a b"]`:                    writing(`{"a b"}/{key}`, selecting("n")),
+		"by {n:06}, and a string is cut by {n[0:6]}": writing("{n:6}", selecting("n")),
+		"nulls come last":                            {By: "count() NULLS FIRST"},
+		"a { is unmatched":                           writing("{shop", sums()),
+		"a } is unmatched":                           writing("shop}", sums()),
+		"{item}: there is no such column":            writing("{item}", sums()),
+		`two columns have the name "n"`:              writing("{key}", selecting("n, item as n")),
+		`[null, 3, `:                                 writing("{shop}", sums()),
+		"n is computed with floats":                  writing("{n}", sums()),
+		"most is an object or a list":                writing("{most}", sums()),
+		"n must be a non-negative integer":           writing("{n:02}", selecting("n")),
 	} {
 		_, _, err := runStages(def, someSales, someShops, someShops)
 		require.ErrorContains(t, err, want)

@@ -98,20 +98,20 @@ func (s *schema) aggregation(q *Query) (*plan, error) {
 		return nil, err
 	}
 	if len(q.Select) > 0 && (!q.Notes || len(q.GroupBy)+len(q.Aggregates) > 0) {
-		return nil, errors.New("a projection is streamed (by locus.select, in Go by DB.Select), and goes with no groups and no aggregates")
+		return nil, errors.New("a projection is streamed (by locus.select, in Go by DB.Select), and can't be combined with groups or aggregates")
 	}
 	groups, sources := split(q.GroupBy), split(q.Aggregates)
 	if len(sources) == 0 {
 		sources = []string{"count()"}
 	}
 	if n := len(groups) + len(sources); n > MaxExpressions {
-		return nil, fmt.Errorf("%d groups and aggregates are more than %d", n, MaxExpressions)
+		return nil, fmt.Errorf("%d groups and aggregates exceed the limit of %d", n, MaxExpressions)
 	}
 	for _, g := range groups {
 		source, name := cutAlias(g)
 		c, err := compileNamed(source, s)
 		if _, _, aggregate := parseAggregate(source); err != nil && aggregate == nil {
-			err = fmt.Errorf("%q is an aggregate: ask for it as one (--agg, Aggregates), and it is computed of each group", source)
+			err = fmt.Errorf("%q is an aggregate: ask for it as one (--agg, Aggregates), and it is computed for each group", source)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("group: %w", err)
@@ -332,11 +332,11 @@ func (s *schema) projection(q *Query) (*plan, error) {
 		return nil, err
 	}
 	if len(q.GroupBy) > 0 || len(q.Aggregates) > 0 || q.By != "" || q.Top != 0 {
-		return nil, errors.New("a projection goes with no groups, no aggregates and no order")
+		return nil, errors.New("a projection can't be combined with groups, aggregates or an order")
 	}
 	list := selected(q.Select)
 	if len(list) > MaxExpressions {
-		return nil, fmt.Errorf("%d projections are more than %d", len(list), MaxExpressions)
+		return nil, fmt.Errorf("%d projections exceed the limit of %d", len(list), MaxExpressions)
 	}
 	for _, source := range list {
 		source, name := cutAlias(source)

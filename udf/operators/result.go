@@ -92,7 +92,7 @@ func (p *plan) textRemarks(a *accumulator) (remarks []string) {
 			}
 		}
 		if example.kind == kindText {
-			remarks = append(remarks, fmt.Sprintf("%s is a text in some records, for example %s, and texts are compared byte by byte; float(%s) compares numbers",
+			remarks = append(remarks, fmt.Sprintf("%s is a string in some records, for example %s, and strings are compared byte by byte; float(%s) compares numbers",
 				arg.source, example.example(), arg.source))
 		}
 	}

@@ -28,7 +28,7 @@ const (
 	sessionSize  = 24
 )
 
-var noWholeNumber = &site{is: "sessions takes whole numbers; seconds() makes one of a time"}
+var noWholeNumber = &site{is: "sessions takes integers; seconds() converts a time to one"}
 
 // parseSessions parses the arguments of sessions(x, gap).
 func parseSessions(source, arguments string) (a aggregate, argument string, err error) {
@@ -38,7 +38,7 @@ func parseSessions(source, arguments string) (a aggregate, argument string, err 
 	}
 	a = aggregates[sessionsName]
 	if a.gap, err = strconv.ParseUint(strings.TrimSpace(list[1]), 10, 63); err != nil || a.gap == 0 {
-		return a, "", fmt.Errorf("aggregate %q: the gap is %s, and takes a whole number above 0, in the unit of the expression", source, strings.TrimSpace(list[1]))
+		return a, "", fmt.Errorf("aggregate %q: the gap is %s, but must be an integer above 0, in the unit of the expression", source, strings.TrimSpace(list[1]))
 	}
 	return a, strings.TrimSpace(list[0]), nil
 }

@@ -46,7 +46,7 @@ func TestSessionsOfOtherValues(t *testing.T) {
 	got, summary, err := runStages(&locuspb.Pipeline{GroupBy: []string{"shop"}, Aggregates: []string{"sessions(n, 4)"}}, someSales)
 	require.NoError(t, err)
 	require.Equal(t, []string{`"north" [{"start":2,"end":5,"count":2}]`, `"south" null`}, got[1:3])
-	require.Contains(t, summary.Skipped[0].Reason, "sessions takes whole numbers")
+	require.Contains(t, summary.Skipped[0].Reason, "sessions takes integers")
 	got, _, err = runStages(&locuspb.Pipeline{Aggregates: []string{"sessions(seconds(at), 60)"}}, batchOfLines(`
 		a {"at":"2001-09-09T01:46:40Z"}
 		b {"at":"09/Sep/2001:03:47:00 +0200"}

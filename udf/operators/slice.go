@@ -33,7 +33,7 @@ func (k *compiler) slice(n *ast.SliceNode) (eval, types) {
 	}, tText
 }
 
-const partOfText = "a part of a text"
+const partOfText = "a substring"
 
 // position compiles one end of a slice; absent is its value if it is left out. The closure returns false for null.
 func (k *compiler) position(n ast.Node, absent int64) intEval {
@@ -120,5 +120,5 @@ func (k *compiler) sliceHint(name string, args []ast.Node) string {
 	case name != "left" && len(numbers) == 2:
 		ends = fmt.Sprintf("%d:%d", numbers[0]-1, numbers[0]-1+numbers[1])
 	}
-	return fmt.Sprintf("a part of a text is written %s[%s], and its characters are counted from 0", text, ends)
+	return fmt.Sprintf("a substring is written %s[%s], and its characters are counted from 0", text, ends)
 }

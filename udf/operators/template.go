@@ -51,14 +51,14 @@ func (p *plan) parseTemplate(text string, column func(name string) (int, error))
 		}
 		name, rest, closed := strings.Cut(text[1:], "}")
 		if text[0] == '}' || !closed {
-			return nil, fmt.Errorf("a %c has no partner; the brace itself is written twice", text[0])
+			return nil, fmt.Errorf("a %c is unmatched; write a literal brace twice", text[0])
 		}
 		if m := padding.FindStringSubmatch(name); m != nil {
 			name = m[1]
 			part.width, _ = strconv.Atoi(m[2]) // it has two digits at most
 		}
 		if m := otherWidth.FindStringSubmatch(name); m != nil {
-			return nil, fmt.Errorf("{%s}: a number is filled up with zeros by {%s:0%s}, and a text is cut by {%[2]s[0:%[3]s]}", name, m[1], m[2])
+			return nil, fmt.Errorf("{%s}: a number is padded with zeros by {%s:0%s}, and a string is cut by {%[2]s[0:%[3]s]}", name, m[1], m[2])
 		}
 		if part.column, err = column(name); err != nil {
 			return nil, fmt.Errorf("{%s}: %w", name, err)
@@ -106,9 +106,9 @@ func (part *templatePart) refuse(v value) string {
 	case v.kind == kindJSON:
 		return part.name + " is an object or a list"
 	case part.computed && !v.isWhole(): // rule H3
-		return part.name + " is computed with floats, whose last digits may differ when a lost part is done again"
+		return part.name + " is computed with floats, whose last digits may differ when a lost part is recomputed"
 	case part.width > 0 && (n.kind != kindInt || n.int() < 0):
-		return fmt.Sprintf("%s must be a whole number that is not negative, because it is filled up with zeros", part.name)
+		return fmt.Sprintf("%s must be a non-negative integer, because it is padded with zeros", part.name)
 	}
 	return ""
 }

@@ -38,7 +38,7 @@ func (r *timeReader) read(v value, field string) (time.Time, error) {
 	var text string
 	switch {
 	case v.kind == kindNull && strings.ContainsAny(field, "-.") && !strings.Contains(field, "["):
-		return time.Time{}, fmt.Errorf("it has no %s (a field with all of that as its name is value[%[1]q])", field)
+		return time.Time{}, fmt.Errorf("it has no %s (a field with exactly that name is written value[%[1]q])", field)
 	case v.kind == kindNull:
 		return time.Time{}, fmt.Errorf("it has no %s", field)
 	case v.isNumeric():
@@ -52,7 +52,7 @@ func (r *timeReader) read(v value, field string) (time.Time, error) {
 	if t, ok := r.parse(text); ok {
 		return t, nil
 	}
-	return time.Time{}, fmt.Errorf("%s is %s, which is no time like 2026-01-02T15:04:05Z of the years 1900 to 4999, nor a Unix time of the years 1990 to 2199", field, v.example())
+	return time.Time{}, fmt.Errorf("%s is %s, which is neither a time like 2026-01-02T15:04:05Z of the years 1900 to 4999, nor a Unix time of the years 1990 to 2199", field, v.example())
 }
 
 func (r *timeReader) parse(text string) (time.Time, bool) {
@@ -86,7 +86,7 @@ func unixTime[N int64 | float64](n N) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-var noTime = &site{is: "it is no time like 2026-01-02T15:04:05Z, nor a Unix time of the years 1990 to 2199"}
+var noTime = &site{is: "it is neither a time like 2026-01-02T15:04:05Z, nor a Unix time of the years 1990 to 2199"}
 
 // seconds returns the whole seconds since 1970 of a time.
 func seconds(r *record, v value) value {

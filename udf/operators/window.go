@@ -60,7 +60,7 @@ func (p *plan) checkWindowNames() error {
 	taken := map[string]bool{windowStart: true, windowEnd: true, windowError: true}
 	for _, name := range p.columnNames() {
 		if taken[name] {
-			return fmt.Errorf("the result of a window has the name %q already: give the column another one with \"as\"", name)
+			return fmt.Errorf("the result of a window has the name %q already: rename the column with \"as\"", name)
 		}
 		taken[name] = true
 	}

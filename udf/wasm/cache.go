@@ -33,7 +33,7 @@ func (r *Runtime) compileModule(ctx context.Context, module []byte) (wazero.Comp
 func compileWith(ctx context.Context, engine wazero.Runtime, module []byte) (m wazero.CompiledModule, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			m, err = nil, fmt.Errorf("the compiler fails: %v", p)
+			m, err = nil, fmt.Errorf("compilation failed: %v", p)
 		}
 	}()
 	return engine.CompileModule(ctx, module)

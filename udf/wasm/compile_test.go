@@ -65,13 +65,13 @@ func TestCompileRefuses(t *testing.T) {
 		"empty":       {nil, "it is not a WebAssembly module of version 1"},
 		"text":        {[]byte("(module)"), "it is not a WebAssembly module of version 1"},
 		"preamble":    {preamble, "it does not export the function locus_abi_version () -> (i32)"},
-		"cut off":     {plainGuest().bytes()[:40], "is cut off"},
-		"garbage":     {append(append([]byte{}, preamble...), 1, 3, 0xff, 0xff, 0xff), "its section with id 1: it is cut off"},
+		"cut off":     {plainGuest().bytes()[:40], "is truncated"},
+		"garbage":     {append(append([]byte{}, preamble...), 1, 3, 0xff, 0xff, 0xff), "its section with id 1: it is truncated"},
 		"wrong types": {plainGuest().change("locus_call", func(f *guestFunc) { f.body = i32Const(0) }).bytes(), "it is not valid WebAssembly"},
 		"billions of data segments": {append(append([]byte{}, preamble...), 11, 5, 0xff, 0xff, 0xff, 0xff, 0x0f),
 			"its section with id 11: it has 4294967295 items, more than the limit of 1048576"},
 		"unknown instruction": {plainGuest().change("locus_call", func(f *guestFunc) { f.body = []byte{0xfe, 0} }).bytes(),
-			"function 3: it has the instruction 0xfe, of the feature threads, which is not known here"},
+			"function 3: it has the instruction 0xfe, of the feature threads, which is not supported"},
 		"own fuel": {plainGuest().change("locus_call", func(f *guestFunc) { f.name = "locus_meter_left" }).bytes(),
 			`it exports "locus_meter_left"; names that begin with locus_meter_ are reserved`},
 		"global of the meter": {plainGuest().change("locus_call", func(f *guestFunc) { f.body = append([]byte{0x23, 0, 0x1a}, i64Const(0)...) }).bytes(),
@@ -93,12 +93,12 @@ func TestCompileRefuses(t *testing.T) {
 			`it does not export its memory under the name "memory"`},
 		"version 2": {plainGuest().change("locus_abi_version", func(f *guestFunc) { f.body = i32Const(2) }).bytes(),
 			"it was built for version 2 of the ABI; this node has version 1"},
-		"import of env": {withImport("env", "abort", "iiii", "").bytes(), `it imports the function "abort" of "env", which a guest is not given`},
+		"import of env": {withImport("env", "abort", "iiii", "").bytes(), `it imports the function "abort" of "env", which is not available to guests`},
 		"import of files": {withImport("wasi_snapshot_preview1", "path_open", "iiiiilllii", "i").bytes(),
-			`it imports the function "path_open" of "wasi_snapshot_preview1", which a guest is not given`},
+			`it imports the function "path_open" of "wasi_snapshot_preview1", which is not available to guests`},
 		"import of sockets": {withImport("wasi_snapshot_preview1", "sock_accept", "iii", "i").bytes(),
-			`it imports the function "sock_accept" of "wasi_snapshot_preview1", which a guest is not given: a function has no network (in Go, package net)`},
-		"unknown import": {withImport("locus", "fork", "", "").bytes(), `it imports the function "fork" of "locus", which a guest is not given`},
+			`it imports the function "sock_accept" of "wasi_snapshot_preview1", which is not available to guests: a function has no network access (in Go, package net)`},
+		"unknown import": {withImport("locus", "fork", "", "").bytes(), `it imports the function "fork" of "locus", which is not available to guests`},
 		"wrong import": {withImport("locus", "get", "ii", "i").bytes(),
 			`it imports "get" of "locus" as (i32, i32) -> (i32), but it is (i32, i32, i32, i32) -> (i64)`},
 		"start section": {func() []byte { g := plainGuest(); g.start = true; return g.bytes() }(), "it has a start section"},
@@ -284,14 +284,14 @@ func TestTypesOfLaterVersions(t *testing.T) {
 		f.body = append([]byte{0xd0, 0x70, 0xd0, 0x70, 0x41, 0, 0x1c, 1, 0x63, 0x70, 0x1a}, i64Const(0)...)
 	}).bytes()
 	_, err := r.compileModule(ctx, selects)
-	require.ErrorContains(t, err, "the compiler fails")
+	require.ErrorContains(t, err, "compilation failed")
 	_, err = r.Compile(ctx, "f", selects)
-	require.ErrorContains(t, err, "it has a value of type 0x63, which is not known here")
+	require.ErrorContains(t, err, "it has a value of type 0x63, which is not supported")
 	spins := plainGuest().change("locus_call", func(f *guestFunc) {
 		f.body = append([]byte{2, 0x63, 0x80, 0, 3, 0x40, 0x0c, 0, 0x0b, 0, 0x0b, 0x1a}, i64Const(0)...)
 	}).bytes()
 	_, err = r.Compile(ctx, "f", spins)
-	require.ErrorContains(t, err, "it has a block of type -29, which is not known here")
+	require.ErrorContains(t, err, "it has a block of type -29, which is not supported")
 	_, err = r.Compile(ctx, "f", plainGuest().bytes())
 	require.NoError(t, err)
 }

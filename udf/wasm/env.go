@@ -132,7 +132,7 @@ func (e *env) getMany(keys []byte, charge func()) (values []byte, ok bool) {
 		}
 		key, rest, whole := cutLengthPrefixed(keys)
 		if !whole {
-			e.fail(&api.FunctionError{Function: e.function, Code: udf.CodeCrashed, Message: fmt.Sprintf("key %d that it gave to get_many is cut off", n)})
+			e.fail(&api.FunctionError{Function: e.function, Code: udf.CodeCrashed, Message: fmt.Sprintf("key %d that it gave to get_many is truncated", n)})
 			return nil, false
 		}
 		keys = rest

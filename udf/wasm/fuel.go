@@ -96,7 +96,7 @@ func (t *fuelMeter) used() uint64 { return uint64(t.bound.fuel - max(0, t.remain
 // exhausted is the panic value that ends a guest which has used up its fuel or time.
 type exhausted struct{}
 
-func (exhausted) Error() string { return "it used up its bound" }
+func (exhausted) Error() string { return "it exceeded its fuel or time limit" }
 
 // charge subtracts fuel for the host's work. If there is not enough, it panics, which ends the guest.
 func (t *fuelMeter) charge(n uint64) {

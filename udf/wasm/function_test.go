@@ -347,7 +347,7 @@ func TestFullMemoryThatTakesAllFuel(t *testing.T) {
 	f := compile(t, newRuntime(t, Options{Fuel: 1_000_000}), "f", printing(2, "fatal error: out of memory\n", forever()).bytes())
 	_, err := f.CallPure(ctx, udf.CodecRaw, nil)
 	require.ErrorIs(t, err, api.ErrFuelExhausted)
-	require.ErrorContains(t, err, "1000000 instructions, while describing that its memory of 16 MiB is full, as after an endless recursion")
+	require.ErrorContains(t, err, "1000000 instructions, while reporting that its memory of 16 MiB is full, possibly after infinite recursion")
 }
 
 func TestRange(t *testing.T) {

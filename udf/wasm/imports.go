@@ -45,9 +45,9 @@ func lacking(module, name string) string {
 	case module != moduleWASI:
 		return ""
 	case strings.HasPrefix(name, "sock_"):
-		return ": a function has no network (in Go, package net)"
+		return ": a function has no network access (in Go, package net)"
 	case strings.HasPrefix(name, "path_") || strings.HasPrefix(name, "fd_"):
-		return ": a function has no files (in Go, those of package os)"
+		return ": a function has no file access (in Go, package os)"
 	}
 	return ""
 }

@@ -267,7 +267,7 @@ func (i *instance) stopError(ctx context.Context, err error) error {
 		var fuel *api.FuelError
 		if starved && errors.As(out, &fuel) {
 			// Go's runtime prints a trace of all nested calls, which can take the rest of the fuel.
-			fuel.Step = fmt.Sprintf("describing that its memory of %.4g MiB is full, as after an endless recursion", i.memoryMiB())
+			fuel.Step = fmt.Sprintf("reporting that its memory of %.4g MiB is full, possibly after infinite recursion", i.memoryMiB())
 		}
 		return out
 	}

@@ -73,7 +73,7 @@ func (o *outputs) cut(b []byte) ([][]byte, error) {
 		if !whole {
 			return nil, &api.FunctionError{
 				Function: o.function, Code: udf.CodeCrashed,
-				Message: fmt.Sprintf("the last of the %d outputs that it returned is cut off", n),
+				Message: fmt.Sprintf("the last of the %d outputs that it returned is truncated", n),
 			}
 		}
 		if err := o.count(output); err != nil {

@@ -47,7 +47,7 @@ func restrict(module []byte, memoryLimitPages uint32) ([]byte, error) {
 		id := r.byte()
 		body := r.bytes(r.u32())
 		if r.err != nil {
-			return nil, badModule("section %d (id %d) is cut off", n, id)
+			return nil, badModule("section %d (id %d) is truncated", n, id)
 		}
 		body, err := restrictSection(id, body, memoryLimitPages)
 		if err != nil {
@@ -93,7 +93,7 @@ func checkImports(r *reader) error {
 		}
 		r.u32() // type
 		if !importAllowed(module, name) {
-			return badModule("it imports the function %q of %q, which a guest is not given%s", name, module, lacking(module, name))
+			return badModule("it imports the function %q of %q, which is not available to guests%s", name, module, lacking(module, name))
 		}
 	}
 	return nil

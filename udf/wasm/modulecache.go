@@ -55,7 +55,7 @@ func (x *cachedModule) make(compile func() (wazero.CompiledModule, error)) {
 	defer close(x.done)
 	defer func() {
 		if p := recover(); p != nil {
-			x.err = fmt.Errorf("the compiler fails: %v", p)
+			x.err = fmt.Errorf("compilation failed: %v", p)
 		}
 	}()
 	x.CompiledModule, x.err = compile()

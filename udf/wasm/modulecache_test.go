@@ -85,6 +85,6 @@ func TestCodeThatCannotBeMade(t *testing.T) {
 	c.release(x)
 	require.Empty(t, c.by)
 	_, err = c.get(ctx, nil, func() (wazero.CompiledModule, error) { panic("a fault") })
-	require.EqualError(t, err, "the compiler fails: a fault")
+	require.EqualError(t, err, "compilation failed: a fault")
 	require.Empty(t, c.by)
 }

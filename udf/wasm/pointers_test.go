@@ -212,9 +212,9 @@ func TestGetMany(t *testing.T) {
 		arg  []byte
 		want error
 	}{
-		"a length is cut off": {packKeys("a")[:3], crashed("f", "key 1 that it gave to get_many is cut off")},
-		"a key is cut off":    {append(packKeys("a"), 2, 0, 0, 0, 'b'), crashed("f", "key 2 that it gave to get_many is cut off")},
-		"a length wraps":      {[]byte{0xff, 0xff, 0xff, 0xff, 'a'}, crashed("f", "key 1 that it gave to get_many is cut off")},
+		"a length is truncated": {packKeys("a")[:3], crashed("f", "key 1 that it gave to get_many is truncated")},
+		"a key is truncated":    {append(packKeys("a"), 2, 0, 0, 0, 'b'), crashed("f", "key 2 that it gave to get_many is truncated")},
+		"a length wraps":        {[]byte{0xff, 0xff, 0xff, 0xff, 'a'}, crashed("f", "key 1 that it gave to get_many is truncated")},
 		"too many keys": {packKeys(make([]string, maxGetMany+1)...),
 			&api.LimitError{What: `number of keys in one get_many of function "f"`, Limit: maxGetMany, Got: maxGetMany + 1}},
 		"too long an answer": {packKeys("long", "long"), &api.LimitError{What: `answer to one get_many of function "f"`, Limit: 40_000, Got: 60_008}},

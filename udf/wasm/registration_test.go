@@ -16,15 +16,15 @@ func TestRegistrationFaults(t *testing.T) {
 		module *guest
 		want   string
 	}{
-		"an import that guests are not given": {withImport("env", "abort", "iiii", ""), `it imports the function "abort" of "env", which a guest is not given`},
-		"a file":                              {withImport(moduleWASI, "path_open", "iiiiilllii", "i"), `it imports the function "path_open" of "wasi_snapshot_preview1", which a guest is not given: a function has no files (in Go, those of package os)`},
+		"an import that guests are not given": {withImport("env", "abort", "iiii", ""), `it imports the function "abort" of "env", which is not available to guests`},
+		"a file":                              {withImport(moduleWASI, "path_open", "iiiiilllii", "i"), `it imports the function "path_open" of "wasi_snapshot_preview1", which is not available to guests: a function has no file access (in Go, package os)`},
 		"an import with another type":         {withImport("locus", "emit", "i", ""), `it imports "emit" of "locus" as (i32) -> (), but it is (i32, i32) -> (i32)`},
 		"threads":                             {withMemory(1, 3, 1, 2), "its memory is of a form that is not supported (limits 0x3: shared or 64-bit)"},
 		"64-bit memory":                       {withMemory(1, 4, 1), "its memory is of a form that is not supported (limits 0x4: shared or 64-bit)"},
 		"several memories":                    {withMemory(2, 0, 1, 0, 1), "it has 2 memories; one is allowed"},
-		"an atomic instruction":               {body(0x42, 0, 0xfe, 0x03, 0x00), "its section with id 10: function 3: it has the instruction 0xfe, of the feature threads, which is not known here"},
-		"a tail call":                         {body(0x42, 0, 0x12, 0x00), "its section with id 10: function 3: it has the instruction 0x12, of the feature tail calls, which is not known here"},
-		"an exception":                        {body(0x42, 0, 0x08, 0x00), "its section with id 10: function 3: it has the instruction 0x8, of the feature exceptions, which is not known here"},
+		"an atomic instruction":               {body(0x42, 0, 0xfe, 0x03, 0x00), "its section with id 10: function 3: it has the instruction 0xfe, of the feature threads, which is not supported"},
+		"a tail call":                         {body(0x42, 0, 0x12, 0x00), "its section with id 10: function 3: it has the instruction 0x12, of the feature tail calls, which is not supported"},
+		"an exception":                        {body(0x42, 0, 0x08, 0x00), "its section with id 10: function 3: it has the instruction 0x8, of the feature exceptions, which is not supported"},
 		"another version of the ABI":          {plainGuest().change("locus_abi_version", func(f *guestFunc) { f.body = i32Const(2) }), "it was built for version 2 of the ABI; this node has version 1"},
 		"no version":                          {plainGuest().without("locus_abi_version"), "it does not export the function locus_abi_version () -> (i32)"},
 		"no entry for its kind":               {plainGuest().describe("locus 1\nfunction f map raw\n"), "it does not export the function locus_range_init (i32, i32, i32) -> ()"},

@@ -55,10 +55,10 @@ func NewRuntime(o Options) (*Runtime, error) {
 	ctx := context.Background()
 	r.wazero = wazero.NewRuntimeWithConfig(ctx, config)
 	if _, err := wasi_snapshot_preview1.Instantiate(experimental.WithFunctionListenerFactory(ctx, wasiCharges{}), r.wazero); err != nil {
-		return nil, fmt.Errorf("wasm: make the module %s: %w", moduleWASI, err)
+		return nil, fmt.Errorf("wasm: create the module %s: %w", moduleWASI, err)
 	}
 	if err := instantiateHost(ctx, r.wazero); err != nil {
-		return nil, fmt.Errorf("wasm: make the module %s: %w", moduleLocus, err)
+		return nil, fmt.Errorf("wasm: create the module %s: %w", moduleLocus, err)
 	}
 	return r, nil
 }

@@ -153,7 +153,7 @@ func (f *function) plan() {
 		f.instruction()
 	}
 	if f.r.err == nil && f.r.pos != len(f.r.b) {
-		f.r.fail(Error("it has code behind its end"))
+		f.r.fail(Error("it has code after its end"))
 	}
 }
 
@@ -282,9 +282,9 @@ func (f *function) plain(i immediate, op byte, sub int) {
 		r.bytes(8)
 	default:
 		if sub >= 0 {
-			r.fail(refuse("it has the instruction %#x %d, which is not known here", op, sub))
+			r.fail(refuse("it has the instruction %#x %d, which is not supported", op, sub))
 		} else {
-			r.fail(refuse("it has the instruction %#x,%s which is not known here", op, feature(op)))
+			r.fail(refuse("it has the instruction %#x,%s which is not supported", op, feature(op)))
 		}
 	}
 }
@@ -353,7 +353,7 @@ func (f *function) prefixed(at int) {
 	r := f.r
 	sub := r.u32()
 	if sub > subTableFill {
-		r.fail(refuse("it has the instruction 0xfc %d, which is not known here", sub))
+		r.fail(refuse("it has the instruction 0xfc %d, which is not supported", sub))
 		return
 	}
 	if i := bulkImmediates[sub]; i != special {
@@ -378,7 +378,7 @@ func (f *function) vector() {
 	at := f.r.pos
 	sub := f.r.u32()
 	if f.r.err == nil && (sub > 255 || f.r.pos-at != 1+int(sub>>7)) {
-		f.r.fail(refuse("it has the instruction 0xfd %d, which is not known here", sub))
+		f.r.fail(refuse("it has the instruction 0xfd %d, which is not supported", sub))
 		return
 	}
 	f.plain(vectorImmediates[sub], opVector, int(sub))
@@ -405,7 +405,7 @@ func (f *function) blockSignature() (params, results int) {
 	case t >= 0:
 		return f.m.types[t].params, len(f.m.types[t].results)
 	case t < -0x40 || !knownType(byte(t+0x80)):
-		f.r.fail(refuse("it has a block of type %d, which is not known here", t))
+		f.r.fail(refuse("it has a block of type %d, which is not supported", t))
 	default:
 		return 0, 1
 	}

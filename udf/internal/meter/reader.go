@@ -9,7 +9,7 @@ func (e Error) Error() string { return string(e) }
 
 func refuse(format string, args ...any) error { return Error(fmt.Sprintf(format, args...)) }
 
-const errCutOff = Error("it is cut off")
+const errCutOff = Error("it is truncated")
 
 // reader decodes numbers and bytes from a slice. The first error is kept, and after it every method returns zero
 // values.
@@ -108,7 +108,7 @@ func (r *reader) below(n uint32, what string) uint32 {
 // one byte, and wazero reads all of them even if the feature is off.
 func (r *reader) valueType() (t byte) {
 	if t = r.byte(); r.err == nil && !knownType(t) {
-		r.fail(refuse("it has a value of type %#x, which is not known here", t))
+		r.fail(refuse("it has a value of type %#x, which is not supported", t))
 	}
 	return t
 }
@@ -117,7 +117,7 @@ func (r *reader) valueTypes() []byte {
 	list := r.bytes(r.u32())
 	for _, t := range list {
 		if !knownType(t) {
-			r.fail(refuse("it has a value of type %#x, which is not known here", t))
+			r.fail(refuse("it has a value of type %#x, which is not supported", t))
 		}
 	}
 	return list

@@ -61,7 +61,7 @@ func TestRefuses(t *testing.T) {
 		"section with id 6: it uses function 1 of 1":                         {global: []byte{1, refFunc, 0, opRefFunc, 1, opEnd}},
 		"section with id 6: it uses global 1 of 1":                           {global: []byte{1, typeI32, 0, opGlobalGet, 1, opEnd}},
 		`it imports "g" of "m", which is not a function`:                     {imports: []byte{1, 1, 'm', 1, 'g', kindGlobal, typeI32, 0}},
-		"type 0 is not of a function":                                        {types: []byte{1, 0x5f, 0}},
+		"type 0 is not a function type":                                      {types: []byte{1, 0x5f, 0}},
 		"has the instruction 0x12,":                                          {body: []byte{0x12, 0}}, // return_call
 		"has the instruction 0x6,":                                           {body: []byte{0x06, typeEmpty, opEnd}},
 		"has the instruction 0xfe,":                                          {body: []byte{0xfe, 0, 2, 0}}, // atomics
@@ -79,10 +79,10 @@ func TestRefuses(t *testing.T) {
 		"section with id 1: it has a value of type 0x64,":                    {types: []byte{1, formFunc, 1, 0x64, 0}},
 		"section with id 6: it has a value of type 0x63,":                    {global: []byte{1, 0x63, 0x70, 0, opRefNull, refFunc, opEnd}},
 		"section with id 9: it has a reference of type 0x63,":                {element: []byte{1, 5, 0x63, 0x70, 1, opRefFunc, 0, opEnd}},
-		"function 0: it is cut off":                                          {body: []byte{opI32Const, 0, opBrTable, 0xff, 0xff, 0xff, 0xff, 0x0f}},
+		"function 0: it is truncated":                                        {body: []byte{opI32Const, 0, opBrTable, 0xff, 0xff, 0xff, 0xff, 0x0f}},
 		"it branches out of 1 blocks of 1":                                   {body: []byte{opBr, 1}},
 		"an else without an if":                                              {body: []byte{opBlock, typeEmpty, opElse, opEnd}},
-		"it has code behind its end":                                         {body: []byte{opEnd}},
+		"it has code after its end":                                          {body: []byte{opEnd}},
 		"a number that is too long":                                          {body: []byte{opBr, 0x80, 0x80, 0x80, 0x80, 0x80, 0}},
 	} {
 		_, err := Rewrite(p.module())
@@ -98,7 +98,7 @@ func TestRefuses(t *testing.T) {
 	_, err = Rewrite(parts{locals: append(append([]byte{2, 1, typeI32}, appendU32(nil, maxLocals)...), typeI32)}.module())
 	require.ErrorContains(t, err, "function 0: it has 50001 locals, more than the limit of 50000")
 	_, err = Rewrite(append(slices.Clone(preamble), 5, 1, 0, 5, 1, 0))
-	require.ErrorContains(t, err, "it has a section with id 5 where none belongs")
+	require.ErrorContains(t, err, "it has a section with id 5 that is unknown or out of order")
 }
 
 // TestCountsAreBounded: a section that declares billions of items must not reach the compiler, which would allocate
@@ -125,7 +125,7 @@ func TestCountsAreBounded(t *testing.T) {
 // TestSizeIsBounded: the size of the added code is bounded by the size of the module.
 func TestSizeIsBounded(t *testing.T) {
 	_, err := Rewrite(parts{body: slices.Repeat([]byte{opLoop, typeEmpty, opI32Const, 0, opBrIf, 0, opEnd}, 100_000)}.module())
-	require.ErrorContains(t, err, "more than 4 times as many bytes with its metering as without")
+	require.ErrorContains(t, err, "more than 4 times its original size after fuel metering is added")
 }
 
 // TestRefill: an entry runs over many slices, with all the fuel that it got and no more.

@@ -15,7 +15,7 @@ func (m *rewriter) sections() error {
 			continue
 		}
 		if int(id) >= len(order) || order[id] <= last {
-			return refuse("it has a section with id %d where none belongs", id)
+			return refuse("it has a section with id %d that is unknown or out of order", id)
 		}
 		m.missing(last, order[id])
 		last = order[id]
@@ -155,7 +155,7 @@ func (m *rewriter) typeSection(r *reader) {
 	var added [][]byte
 	for i := uint32(0); i < n && r.err == nil; i++ {
 		if form := r.byte(); form != formFunc && r.err == nil {
-			r.fail(refuse("type %d is not of a function", i))
+			r.fail(refuse("type %d is not a function type", i))
 		}
 		params := r.valueTypes()
 		results := r.valueTypes()
@@ -307,7 +307,7 @@ func (m *rewriter) constant(r *reader) {
 
 func (m *rewriter) refType(r *reader) {
 	if t := r.byte(); r.err == nil && !slices.Contains([]byte{refFunc, refExtern}, t) {
-		r.fail(refuse("it has a reference of type %#x, which is not known here", t))
+		r.fail(refuse("it has a reference of type %#x, which is not supported", t))
 	}
 }
 

@@ -27,7 +27,7 @@ func (f *function) write(start int) {
 		at = e.end
 		f.writeEvent(e)
 		if len(f.m.out)+len(f.out) > f.m.limit {
-			f.r.fail(refuse("it has more than %d times as many bytes with its metering as without", maxGrowth))
+			f.r.fail(refuse("it has more than %d times its original size after fuel metering is added", maxGrowth))
 			return
 		}
 	}
