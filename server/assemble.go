@@ -129,7 +129,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 		Options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter},
 		Announce: func(term ids.Term) {
 			if err := n.gossip.SetDriver(term); err != nil {
-				n.log.Debug("gossiping where the driver runs failed", "error", err)
+				n.log.Debug("gossiping the placement driver's location failed", "error", err)
 			}
 			n.reporter.Refresh()
 		},

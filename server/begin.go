@@ -39,7 +39,7 @@ func (n *Node) listenForOldCluster(ctx context.Context) error {
 	}
 	guard := &rpc.Guard{TLS: !n.o.Insecure, NodeName: n.o.TLSNodeName}
 	others := make(chan error, 1)
-	answer := api.ToStatus(&api.UnavailableError{Reason: "this node checks whether its old cluster still exists before it begins a new one"})
+	answer := api.ToStatus(&api.UnavailableError{Reason: "this node checks whether its old cluster still exists before it creates a new one"})
 	s := grpc.NewServer(append(rpc.ServerOptions(n.creds.server), grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		if cluster := clusterOf(guard, stream); cluster != "" {
 			select {
@@ -52,7 +52,7 @@ func (n *Node) listenForOldCluster(ctx context.Context) error {
 	l := &reusableListener{TCPListener: n.listener.(*net.TCPListener)}
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
-	n.log.Info("listening for an old cluster before a new one begins", "address", n.address, "time", bootstrapListenTime)
+	n.log.Info("listening for an old cluster before creating a new one", "address", n.address, "time", bootstrapListenTime)
 
 	t := time.NewTimer(bootstrapListenTime)
 	defer t.Stop()

@@ -122,7 +122,7 @@ func (c *checks) ask(store ids.StoreID, req *locuspb.DigestRangeRequest) (*locus
 	})
 }
 
-var errChecksUnknown = errors.New("its node is of an earlier release, which does not compare replicas")
+var errChecksUnknown = errors.New("its node runs an earlier release, which does not compare replicas")
 
 // digest passes a request to this node's store.
 func (c *checks) digest(ctx context.Context, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {

@@ -38,7 +38,7 @@ func (n *Node) confirmMembership(ctx context.Context) error {
 	if known, _ := n.confirmMembershipAt(ctx, n.members()); !known {
 		return err
 	}
-	n.log.Warn("a node to join is of another cluster; if that cluster began by mistake, because a node had lost its data: "+lostDataAdvice,
+	n.log.Warn("a node to join belongs to another cluster; if that cluster was created by mistake, because a node had lost its data: "+lostDataAdvice,
 		"address", other.Address, "cluster", other.Contacts)
 	return nil
 }
@@ -55,7 +55,7 @@ func (n *Node) confirmMembershipAt(ctx context.Context, addresses []string) (kno
 	case err != nil && permanent(err):
 		return false, fmt.Errorf("server: joining again: %w", err)
 	case err != nil:
-		n.log.Info("no known node of the cluster answers; this one goes on without them", "nodes", addresses, "error", err)
+		n.log.Info("no known node of the cluster answers; this one continues without them", "nodes", addresses, "error", err)
 		return false, nil
 	}
 	n.cmap.UpdateNodes(resp.Nodes)

@@ -216,7 +216,7 @@ func (d *dispatcher) admit(ctx context.Context, finish func(*locuspb.Response), 
 func (d *dispatcher) layout(ctx context.Context, key []byte, wait bool) (l keys.Layout, ready bool, err error) {
 	id, ok := keys.KeyspaceOf(key)
 	if !ok {
-		return l, false, &api.InvalidArgumentError{Reason: "a key names no keyspace"}
+		return l, false, &api.InvalidArgumentError{Reason: "a key has no keyspace ID"}
 	}
 	if l, ok := d.cmap.Layout(id); ok {
 		return l, true, nil

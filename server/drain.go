@@ -88,14 +88,14 @@ func (n *Node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no store %d, or it has left: see locus node list", store)}
 	case info.State == stateDead || info.State == stateSuspect && time.Duration(info.SinceHeartbeatMs)*time.Millisecond > mostHeartbeat:
 		// A node that has only just joined, or that a new driver has not heard yet, is suspect too.
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the node of store %d is silent, and can't be drained: others take over its leases", store)}
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the node of store %d is unresponsive, and can't be drained: others take over its leases", store)}
 	}
 	limited, cancel := context.WithTimeout(ctx, drainCallTime)
 	defer cancel()
 	resp, err := askStore(limited, n, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DrainNodeResponse, error) {
 		resp, err := locuspb.NewLocusClient(conn).DrainNode(ctx, req)
 		if status.Code(err) == codes.Unimplemented {
-			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the node of store %d is of an earlier release, which can't be drained: "+
+			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the node of store %d runs an earlier release, which can't be drained: "+
 				"stop it with SIGTERM, and it hands over its leases", store)}
 		}
 		return resp, err
@@ -124,7 +124,7 @@ func (n *Node) drainWhenAsked(ctx context.Context) {
 			return
 		case <-n.drain.wake:
 		}
-		h := n.newHandOver("the node drains", drainRetry)
+		h := n.newHandOver("the node is draining", drainRetry)
 		var ranges []raftstore.RangeInfo
 		for n.drain.asked.Load() && !n.drain.stopping.Load() && ctx.Err() == nil {
 			ranges = n.store.AppendRanges(ranges[:0])
@@ -148,7 +148,7 @@ func (n *Node) handOverToStop(ctx context.Context) {
 		// The answer also says which other nodes drain. The last one may be from before a neighbour's restart.
 		n.reporter.AwaitReport(ctx, announceWait)
 	}
-	h := n.newHandOver("the node stops", handOverTime)
+	h := n.newHandOver("the node is stopping", handOverTime)
 	for h.step(time.Now(), n.store.Ranges()) && retry.Sleep(ctx, handOverPoll) == nil {
 	}
 }

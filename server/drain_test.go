@@ -63,7 +63,7 @@ func TestDrain(t *testing.T) {
 		log, err = via.PlacementLog(t.Context(), &locuspb.PlacementLogRequest{RangeId: uint64(ids.SystemRange)})
 		require.NoError(t, err)
 		for _, e := range log.Operators {
-			if e.StoreId == drained.StoreID() && e.Reason == "the node drains" && e.Refused == "" {
+			if e.StoreId == drained.StoreID() && e.Reason == "the node is draining" && e.Refused == "" {
 				n++
 			}
 		}
@@ -133,6 +133,6 @@ func TestStoresThatCannotBeDrained(t *testing.T) {
 	defer earlier.Stop()
 	eventually(t, "the refusal names the release", func() bool { // a heartbeat may bring a map without the store
 		n.cmap.AddNodes([]*locuspb.NodeInfo{{StoreId: 7, Address: listener.Addr().String()}})
-		return strings.Contains(drain(7).Error(), "store 7 is of an earlier release")
+		return strings.Contains(drain(7).Error(), "store 7 runs an earlier release")
 	})
 }

@@ -49,7 +49,7 @@ func (e *OtherClusterError) Error() string {
 	if e.Address != "" {
 		at = " at " + e.Address
 	}
-	return fmt.Sprintf("server: data directory %s belongs to cluster %s, but the nodes to join%s are of cluster %s. If that cluster began by "+
+	return fmt.Sprintf("server: data directory %s belongs to cluster %s, but the nodes to join%s belong to cluster %s. If that cluster was created by "+
 		"mistake, because a node had lost its data: %s", e.Path, e.Have, at, e.Contacts, lostDataAdvice)
 }
 
@@ -65,7 +65,7 @@ type OldClusterError struct {
 }
 
 func (e *OldClusterError) Error() string {
-	return fmt.Sprintf("server: no new cluster begins at %s: a node at %s of cluster %s still looks for a member here, and the data directory is "+
+	return fmt.Sprintf("server: refusing to create a new cluster at %s: a node at %s of cluster %s still looks for a member here, and the data directory is "+
 		"empty. If that member lost its data, start it with --join and the address of one of that cluster's nodes, and the cluster copies it back. "+
 		"If this is to be another cluster, start it once with --new-cluster", e.Address, e.Caller, e.Cluster)
 }

@@ -149,7 +149,7 @@ func (s *locusService) rollback(ctx context.Context, req *locuspb.ActivateFuncti
 	case len(versions) == 0:
 		return nil, &api.FunctionNotFoundError{Name: req.Name, Node: s.n.ident.NodeID}
 	case out.Version == 0:
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q has no other version that was active before", req.Name)}
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q has no previously active version", req.Name)}
 	case req.Instead != 0 && req.Instead != out.Instead:
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("version %d of function %q is active, not %d", out.Instead, req.Name, req.Instead)}
 	}

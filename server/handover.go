@@ -56,7 +56,7 @@ type transfer struct {
 }
 
 var (
-	errSuccessorGone = &api.UnavailableError{Reason: "the other node has gone"}
+	errSuccessorGone = &api.UnavailableError{Reason: "the other node is unavailable"}
 	errNotTakenOver  = &api.UnavailableError{Reason: "the other replica did not take over"}
 )
 

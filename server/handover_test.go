@@ -39,7 +39,7 @@ func newHandOverRig(ranges int) *handOverRig {
 		r.ranges = append(r.ranges, info)
 	}
 	r.handOver = &handOver{
-		self: 1, reason: "the node drains", retry: time.Minute, patience: time.Second, note: r.log.Add,
+		self: 1, reason: "the node is draining", retry: time.Minute, patience: time.Second, note: r.log.Add,
 		run: func(op *locuspb.Operator, done func(error)) {
 			r.asked = append(r.asked, ids.StoreID(op.GetTransfer().StoreId))
 			done(r.refusal)
@@ -70,7 +70,7 @@ func TestLeasesAreHandedOverEvenly(t *testing.T) {
 	require.False(t, r.after(time.Millisecond))
 	logged := r.log.List(&locuspb.PlacementLogRequest{RangeId: 2})
 	require.Len(t, logged, 1)
-	require.Equal(t, []string{"move the lease to s3", "the node drains", ""}, []string{logged[0].Step, logged[0].Reason, logged[0].Refused})
+	require.Equal(t, []string{"move the lease to s3", "the node is draining", ""}, []string{logged[0].Step, logged[0].Reason, logged[0].Refused})
 }
 
 // TestNoLeaseGoesToADrainingNode: s1 and s2 drain while s3 lags, and would hand the same lease to each other for ever

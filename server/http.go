@@ -79,7 +79,7 @@ func (n *Node) answerWhileJoining() (stop func()) {
 			n.healthz(w, r)
 			return
 		}
-		http.Error(w, "the node waits to join its cluster; its log says why", http.StatusServiceUnavailable)
+		http.Error(w, "the node is waiting to join its cluster; its log says why", http.StatusServiceUnavailable)
 	})}
 	server.SetKeepAlivesEnabled(false)
 	listener := net.Listener(lentListener{port})

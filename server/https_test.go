@@ -95,7 +95,7 @@ func TestHTTPForOtherMachines(t *testing.T) {
 			require.Equal(t, want, code, "%s for %s: %s", path, name, body)
 		}
 	}
-	require.NotContains(t, log.String(), "could pass for a node's", "the node's own doors have its certificate")
+	require.NotContains(t, log.String(), "could be accepted as a node certificate", "the node's own doors have its certificate")
 	// A certificate that TLS does not take from a client makes no client, and a handshake fails with it.
 	for name, files := range map[string]TLSFiles{"of another authority": eve, "for servers": server} {
 		_, _, err := ask(browser(t, ca, &files), http.MethodGet, "/healthz", "")

@@ -107,9 +107,9 @@ func (n *Node) bootstrap() error {
 		return err
 	}
 	if err := raftstore.Bootstrap(n.engine, n.raftLog, n.ident, hlc.FromTime(time.Now())); err != nil {
-		return fmt.Errorf("server: beginning a cluster: %w", err)
+		return fmt.Errorf("server: creating a cluster: %w", err)
 	}
-	n.log.Info("a new cluster begins", "cluster", n.ident.ClusterID)
+	n.log.Info("creating a new cluster", "cluster", n.ident.ClusterID)
 	return n.completed()
 }
 
@@ -136,7 +136,7 @@ func (n *Node) join(ctx context.Context) error {
 			return n.joined(nodeID, resp)
 		}
 		if errors.Is(err, api.ErrPermission) {
-			return fmt.Errorf("server: joining: the cluster takes this node's certificate for a client's; a node's names a host, is good "+
+			return fmt.Errorf("server: joining: the cluster treats this node's certificate as a client certificate; a node certificate names a host, is valid "+
 				"for serverAuth, and has the name that the other nodes are given with --tls-node-name, if any: %w", err)
 		}
 		if permanent(err) {

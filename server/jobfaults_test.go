@@ -102,7 +102,7 @@ func TestTheKeyspaceOfAJobIsDropped(t *testing.T) {
 		require.Equal(t, "gone", missing.Name)
 		status, err := job.Status(ctx)
 		require.NoError(t, err)
-		require.Contains(t, strings.Join(status.WaitsFor, "\n"), "the numbers are not known")
+		require.Contains(t, strings.Join(status.WaitsFor, "\n"), "the counts are unknown")
 	}
 	require.Equal(t, zeroCounters(3), valuesOf(t, other))
 }
@@ -127,7 +127,7 @@ func TestJ3AJobThatIsCanceledAfterADrop(t *testing.T) {
 	require.NotEmpty(t, status().WaitsFor)
 	require.NoError(t, job.Cancel(ctx))
 	require.Equal(t, client.JobCanceled, status().State)
-	require.Contains(t, strings.Join(status().WaitsFor, "\n"), "the numbers are not known")
+	require.Contains(t, strings.Join(status().WaitsFor, "\n"), "the counts are unknown")
 }
 
 // While a member does not support version 2, a node that does begins no job and no task.

@@ -66,9 +66,9 @@ var histogramTable = []struct {
 	name, help string
 	value      func(s *sample) *histogram.Snapshot
 }{
-	{"locus_evaluate_duration_seconds", "How long commands waited in their range's sequencer and were evaluated.", func(s *sample) *histogram.Snapshot { return &s.store.Evaluate }},
+	{"locus_evaluate_duration_seconds", "Time that commands spent queued and being evaluated in their range's sequencer.", func(s *sample) *histogram.Snapshot { return &s.store.Evaluate }},
 	{"locus_append_duration_seconds", "How long it took to write a frame to the Raft log and to sync it.", func(s *sample) *histogram.Snapshot { return &s.store.Append }},
-	{"locus_commit_duration_seconds", "How long it took until a quorum had an entry that was proposed here on disk.", func(s *sample) *histogram.Snapshot { return &s.store.Commit }},
+	{"locus_commit_duration_seconds", "Time from proposing an entry on this node until a quorum had it on disk.", func(s *sample) *histogram.Snapshot { return &s.store.Commit }},
 	{"locus_apply_duration_seconds", "How long it took from an entry's commit until readers here saw it.", func(s *sample) *histogram.Snapshot { return &s.store.Apply }},
 }
 

@@ -130,7 +130,7 @@ func TestLifeCycle(t *testing.T) {
 	runs("2", 2)
 	require.NoError(t, db.RemoveFunctionVersion(ctx, "vcall", 3))
 	_, _, err = db.RollbackFunction(ctx, "vcall")
-	require.ErrorContains(t, err, "has no other version")
+	require.ErrorContains(t, err, "has no previously active version")
 
 	// Requests that are refused.
 	var invalid *client.InvalidArgumentError

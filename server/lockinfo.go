@@ -48,7 +48,7 @@ func (n *Node) findOldTransactions(ctx context.Context) {
 		old := summarizeOld(found)
 		switch before := n.oldTransactions.Swap(old); {
 		case before == nil && old != nil:
-			n.log.Warn("transactions do not end, and keep keys locked: see locus range explain", "ranges", old.Ranges)
+			n.log.Warn("transactions are stuck and keep keys locked: see locus range explain", "ranges", old.Ranges)
 		case before != nil && old == nil && ctx.Err() == nil:
 			n.log.Info("no range that is led here has an old transaction any more")
 		}
@@ -132,7 +132,7 @@ func (n *Node) logLostWrites(lock []byte) {
 			names = append(names, api.Quote(k.Key)+" of "+k.Keyspace)
 		}
 		if len(names) > 0 {
-			n.log.Warn("a lock ends without its transaction's writes, because the anchor's range is lost for good; other ranges may have theirs",
+			n.log.Warn("a lock is released without applying its transaction's writes, because the anchor's range is permanently lost; other ranges may have applied theirs",
 				"transaction", hex.EncodeToString(p.Attempt), "writes", len(p.Writes), "keys", strings.Join(names, ", "))
 		}
 	}

@@ -120,7 +120,7 @@ func (s *locusService) LookupKeyspace(ctx context.Context, req *locuspb.LookupKe
 
 func (s *locusService) CreateKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRequest) (*locuspb.CreateKeyspaceResponse, error) {
 	if placement.IsOwn(req.Name) && !s.n.guard.FromNode(ctx) {
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("keyspace name %q is for the cluster itself", req.Name)}
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("keyspace name %q is reserved for internal use", req.Name)}
 	}
 	return s.n.createKeyspace(ctx, req)
 }
@@ -214,7 +214,7 @@ func explainOlderDriver(ctx context.Context, conn grpc.ClientConnInterface, err 
 	if _, err := locuspb.NewLocusClient(conn).ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{}); err != nil {
 		return err
 	}
-	return &api.InvalidArgumentError{Reason: "the node that runs the placement driver is of an earlier release, which " + lacks +
+	return &api.InvalidArgumentError{Reason: "the node that runs the placement driver runs an earlier release, which " + lacks +
 		": upgrade it, and repeat the request"}
 }
 
@@ -226,7 +226,7 @@ func (s *locusService) FinishUpgrade(ctx context.Context, req *locuspb.FinishUpg
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.FinishUpgradeResponse, error) {
 			resp, err := locuspb.NewLocusClient(conn).FinishUpgrade(ctx, req)
-			return resp, explainOlderDriver(ctx, conn, err, "has no cluster versions")
+			return resp, explainOlderDriver(ctx, conn, err, "does not support cluster versions")
 		})
 }
 

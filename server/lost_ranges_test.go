@@ -243,7 +243,7 @@ func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 	require.NoError(t, db.DecommissionNode(ctx, store))
 	_, err := ks.Put(ctx, k, k)
 	require.NoError(t, err)
-	require.Regexp(t, `a lock ends without its transaction.* writes=1 keys="\\"k\\" of default"`, log.String())
+	require.Regexp(t, `a lock is released without applying its transaction.* writes=1 keys="\\"k\\" of default"`, log.String())
 	require.NotContains(t, log.String(), "majority of their replicas again")
 	eventually(t, "a list of ranges without the lost one", func() bool {
 		ranges, err := db.Ranges(ctx)

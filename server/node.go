@@ -313,7 +313,7 @@ func (n *Node) warnAmbiguousCertificate(c *x509.Certificate) {
 	if slices.ContainsFunc(n.cmap.Nodes(), func(i *locuspb.NodeInfo) bool { return bytes.Equal(i.GetCertificate().GetHash(), hash[:]) }) {
 		return
 	}
-	n.log.Warn("a client's certificate could pass for a node's; limit it to clientAuth, or see --tls-node-name",
+	n.log.Warn("a client certificate could be accepted as a node certificate; limit it to clientAuth, or see --tls-node-name",
 		"subject", c.Subject.String(), "serial", c.SerialNumber.Text(16), "hosts", c.DNSNames, "ips", c.IPAddresses)
 }
 

@@ -83,7 +83,7 @@ func (n *Node) admitGossip(req *locuspb.JoinRequest) error {
 		return err
 	}
 	if !hmac.Equal(want, req.GossipMac) {
-		return &api.InvalidArgumentError{Reason: "the --gossip-key is not the one that " + n.address + " has: all nodes have the same, or none"}
+		return &api.InvalidArgumentError{Reason: "the --gossip-key is not the one that " + n.address + " has: all nodes must have the same key, or none"}
 	}
 	return nil
 }

@@ -311,10 +311,10 @@ func (o Options) Validate() error {
 		}
 	}
 	if o.NewCluster && len(o.Join) > 0 {
-		return optionError("--new-cluster", "it contradicts --join: a node with --join never begins a cluster")
+		return optionError("--new-cluster", "it conflicts with --join: a node with --join never creates a cluster")
 	}
 	if o.Insecure && o.exposesHTTP() {
-		return optionError("--http-listen", "%q is not on loopback, and with --insecure everybody there could read and write all data; give --tls-ca, --tls-cert and --tls-key instead", o.HTTPListen)
+		return optionError("--http-listen", "%q is not on loopback, and with --insecure anyone who can reach it could read and write all data; give --tls-ca, --tls-cert and --tls-key instead", o.HTTPListen)
 	}
 	if o.RedisKeyspace != "" {
 		if err := keys.CheckName(o.RedisKeyspace); err != nil {
@@ -349,7 +349,7 @@ func (o Options) validateSecurity() error {
 	}
 	if o.Insecure {
 		if !o.TLS.empty() || o.TLSNodeName != "" {
-			return optionError("--insecure", "it contradicts --tls-ca, --tls-cert, --tls-key and --tls-node-name: give one or the other")
+			return optionError("--insecure", "it conflicts with --tls-ca, --tls-cert, --tls-key and --tls-node-name: give one or the other")
 		}
 		if o.RedisListen != "" {
 			exposed = append(exposed, struct{ name, value string }{"--redis-listen", o.RedisListen})

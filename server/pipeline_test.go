@@ -259,7 +259,7 @@ func TestPipelinesOnOneNode(t *testing.T) {
 		require.NoError(t, job.Pause(ctx))
 		n.pipelines.Worker.Expire(time.Now())
 		require.NoError(t, job.Resume(ctx))
-		require.ErrorContains(t, job.Wait(ctx), "other keys the second time")
+		require.ErrorContains(t, job.Wait(ctx), "recomputed with different keys")
 	})
 
 	t.Run("a keyspace is dropped", func(t *testing.T) {

@@ -39,7 +39,7 @@ func (s *locusService) DecommissionNode(ctx context.Context, req *locuspb.Decomm
 }
 
 func (s *locusService) NodeStatus(ctx context.Context, req *locuspb.NodeStatusRequest) (*locuspb.NodeStatusResponse, error) {
-	return driverRPC(ctx, s.n, req, "can't tell the status of a node", locuspb.LocusClient.NodeStatus,
+	return driverRPC(ctx, s.n, req, "can't report the status of a node", locuspb.LocusClient.NodeStatus,
 		func(_ context.Context, d *placement.Driver) (*locuspb.NodeStatusResponse, error) {
 			return d.NodeStatus(ids.StoreID(req.StoreId))
 		})

@@ -94,7 +94,7 @@ func (s *storeProber) logOtherCluster(n *locuspb.NodeInfo, cluster string) {
 	s.mu.otherClusters[store] = cluster
 	s.mu.Unlock()
 	if !known {
-		s.log.Warn("a node of another cluster is at the address of a silent store; if that store lost its data, "+lostDataAdvice,
+		s.log.Warn("a node of another cluster is at the address of an unresponsive store; if that store lost its data, "+lostDataAdvice,
 			"store", store, "address", n.Address, "cluster", cluster)
 	}
 }

@@ -233,7 +233,7 @@ func TestUnusableFilesAreLogged(t *testing.T) {
 			s.replace(c.files)
 			eventually(t, "it is logged", func() bool { creds.own.Files.Current(); return log.String() != "" })
 			require.Contains(t, log.String(), c.want)
-			require.Contains(t, log.String(), "goes on with the old ones")
+			require.Contains(t, log.String(), "keeps using the old ones")
 			now := creds.own.Files.Current()
 			require.Equal(t, before.Certificate.Certificate, now.Certificate.Certificate)
 			require.Equal(t, before.Authorities, now.Authorities)

@@ -95,7 +95,7 @@ func (n *Node) sizesOn(ctx context.Context, store ids.StoreID, span keys.Span) [
 		return api.RoutesFromProto(m.GetRoutes()), err
 	})
 	if err != nil {
-		n.log.Debug("a leaseholder did not tell the sizes of its ranges", "store", store, "error", err)
+		n.log.Debug("a leaseholder did not report the sizes of its ranges", "store", store, "error", err)
 	}
 	return led
 }

@@ -269,13 +269,13 @@ func TestNodeName(t *testing.T) {
 		require.ErrorIs(t, err, api.ErrPermission, method)
 	}
 	o = secure("c", service, b.Addr())
-	require.ErrorContains(t, tryStart(t, o), "takes this node's certificate for a client's")
+	require.ErrorContains(t, tryStart(t, o), "treats this node's certificate as a client certificate")
 	o.TLSNodeName = name
 	var bad *OptionError
 	require.ErrorAs(t, tryStart(t, o), &bad)
 	require.Equal(t, "--tls-node-name", bad.Option)
 	require.ErrorContains(t, bad, "service.pem")
-	require.NotContains(t, log.String(), "could pass for a node's")
+	require.NotContains(t, log.String(), "could be accepted as a node certificate")
 
 	// A node logs once that a client has a certificate that a node could use.
 	for range 2 {
@@ -283,7 +283,7 @@ func TestNodeName(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, db.Close())
 	}
-	require.Equal(t, 1, strings.Count(log.String(), "could pass for a node's"), log.String())
+	require.Equal(t, 1, strings.Count(log.String(), "could be accepted as a node certificate"), log.String())
 	require.Contains(t, log.String(), "CN=service")
 }
 

@@ -131,7 +131,7 @@ func (k *check) tell(r *round, resp *locuspb.CheckRangeResponse) {
 	askAll(k.o.Host, r.desc.Voters(), request, func(answers []answer) {
 		for i, a := range answers {
 			if rep := resp.Replicas[i]; rep.Damaged && a.err != nil {
-				rep.Failure = fmt.Sprintf("it could not be told: %v", a.err)
+				rep.Failure = fmt.Sprintf("it could not be notified: %v", a.err)
 			}
 		}
 		k.done(resp)

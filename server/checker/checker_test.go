@@ -276,7 +276,7 @@ func TestTheSearchIsBounded(t *testing.T) {
 	}
 	for want, prepare := range map[string]func(*fakeCluster){
 		"more than 1000 records": func(f *fakeCluster) { f.saveErr = errors.New("the disk is full") },
-		"ended after 20s":        listing(func(f *fakeCluster) error { f.now += 5 * time.Second; return nil }),
+		"stopped after 20s":      listing(func(f *fakeCluster) error { f.now += 5 * time.Second; return nil }),
 		"has not listed":         listing(func(*fakeCluster) error { return errors.New("too old") }),
 	} {
 		f := newFake(0, three)

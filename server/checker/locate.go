@@ -133,7 +133,7 @@ func (l *locator) next() {
 		l.done(l.report)
 		return
 	case l.o.Now() >= l.deadline:
-		l.report.Incomplete = "the search has ended after " + locateTime.String()
+		l.report.Incomplete = "the search stopped after " + locateTime.String()
 		l.done(l.report)
 		return
 	}

@@ -85,7 +85,7 @@ func (f *follower) read(ctx context.Context, wait time.Duration) (*locuspb.Chang
 }
 
 // gapReason is why a job pauses whose next changes are not kept any more (rule Y4).
-const gapReason = "the job has not read the changes from there on, and they are not kept any more; " +
+const gapReason = "the changes that the job has not read yet are no longer retained; " +
 	"resume it without them (--from-now), or let a trigger run for all records first (--existing)"
 
 // Reader is the part of Range that reads changes.

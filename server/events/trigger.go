@@ -114,7 +114,7 @@ func (t *trigger) failed(err error) {
 	}
 	t.failures++
 	t.calls.Bury = t.failures >= raftstore.TriggerAttempts-1
-	t.Pause(attemptPause, fmt.Errorf("the next attempt for a change, after: %w", err))
+	t.Pause(attemptPause, fmt.Errorf("trigger call failed, will retry: %w", err))
 }
 
 // RetriedChange returns the argument of a trigger's function for the change of a dead task. It is raftstore.Options.RetriedChange.

@@ -129,7 +129,7 @@ func (g *Gateway) resume(ctx context.Context, req *locuspb.RunRequest) (*continu
 		return nil, refuse("it can't be read: %v", err)
 	}
 	if expires := hlc.Timestamp(m.Expires); g.o.Clock.Now() >= expires {
-		return nil, refuse("it could be used until %s", expires.Time().UTC().Format(time.RFC3339))
+		return nil, refuse("it expired at %s", expires.Time().UTC().Format(time.RFC3339))
 	}
 	if err := checkRequest(m, ts, req); err != nil {
 		return nil, err
@@ -145,17 +145,17 @@ func checkRequest(m *locuspb.RunState, ts hlc.Timestamp, req *locuspb.RunRequest
 	sum := sha256.Sum256(req.Argument)
 	switch {
 	case m.Function != req.Function:
-		return refuse("it is of function %q, not %q", m.Function, req.Function)
+		return refuse("it was created for function %q, not %q", m.Function, req.Function)
 	case req.Version != 0 && m.Version != req.Version:
-		return refuse("it is of version %d of the function, not %d", m.Version, req.Version)
+		return refuse("it was created for version %d of the function, not %d", m.Version, req.Version)
 	case !bytes.Equal(m.ArgumentSha256, sum[:]) || m.Codec != uint32(req.Codec):
-		return refuse("it is of another argument of the function")
+		return refuse("it was created for a different function argument")
 	case !api.SpanFromProto(m.Span).Equal(api.SpanFromProto(req.Span)):
-		return refuse("it is of another span")
+		return refuse("it was created for a different span")
 	case m.Stream != req.Stream || m.KeyOrder != req.KeyOrder:
-		return refuse("it is of a run whose results come in another way")
+		return refuse("it was created for a different result delivery mode")
 	case req.Timestamp != 0 && ts != hlc.Timestamp(req.Timestamp):
-		return refuse("it is of timestamp %s, not %s", ts, hlc.Timestamp(req.Timestamp))
+		return refuse("it was created for timestamp %s, not %s", ts, hlc.Timestamp(req.Timestamp))
 	}
 	return nil
 }
@@ -168,7 +168,7 @@ func checkDone(m *locuspb.RunState) error {
 	for _, p := range m.Done {
 		s := api.SpanFromProto(p.Span)
 		if at == nil || s.Empty() || !span.ContainsSpan(s) || bytes.Compare(s.Start, at) < 0 { // nil: the end of all keys
-			return refuse("what it says is done is not in key order, or not of its span")
+			return refuse("its completed spans are out of key order or outside its span")
 		}
 		at = s.End
 	}
@@ -201,7 +201,7 @@ func (c *continuation) checkFunction(f Reducer) error {
 	if c == nil || f.Version() == c.state.Version && f.Hash() == c.state.Hash {
 		return nil
 	}
-	return refuse("function %q is not the one that it was made with", c.state.Function)
+	return refuse("function %q has changed since it was created", c.state.Function)
 }
 
 // segments returns the parts that are done, as segments.

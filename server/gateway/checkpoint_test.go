@@ -209,24 +209,24 @@ func TestContinuationsAreRefused(t *testing.T) {
 		"body":                  {func(r *locuspb.RunRequest, _ *Options) { r.Continuation = flip(-40) }, nil, "altered"},
 		"tag":                   {func(r *locuspb.RunRequest, _ *Options) { r.Continuation = flip(-1) }, nil, "altered"},
 		"cut off":               {func(r *locuspb.RunRequest, _ *Options) { r.Continuation = good[:len(good)-1] }, nil, "altered"},
-		"cut off in the header": {func(r *locuspb.RunRequest, _ *Options) { r.Continuation = good[:20] }, nil, "cut off"},
+		"cut off in the header": {func(r *locuspb.RunRequest, _ *Options) { r.Continuation = good[:20] }, nil, "truncated"},
 		"another format":        {func(r *locuspb.RunRequest, _ *Options) { r.Continuation = flip(0) }, nil, "format"},
 		"another cluster":       {func(_ *locuspb.RunRequest, o *Options) { o.Keys = newRing(2) }, nil, "key 0000000000000001, which"},
 		"a forged key": {func(_ *locuspb.RunRequest, o *Options) {
 			o.Keys = ring{{ID: 1, Secret: bytes.Repeat([]byte{9}, 32)}}
 		}, nil, "altered"},
-		"no keys":          {func(_ *locuspb.RunRequest, o *Options) { o.Keys = nil }, nil, "takes none"},
-		"another function": {func(r *locuspb.RunRequest, _ *Options) { r.Function = "other" }, nil, `of function "keys", not "other"`},
+		"no keys":          {func(_ *locuspb.RunRequest, o *Options) { o.Keys = nil }, nil, "does not accept tokens"},
+		"another function": {func(r *locuspb.RunRequest, _ *Options) { r.Function = "other" }, nil, `for function "keys", not "other"`},
 		"another version":  {func(r *locuspb.RunRequest, _ *Options) { r.Version = 4 }, nil, "version 3"},
 		"another argument": {func(r *locuspb.RunRequest, _ *Options) { r.Argument = []byte("y") }, nil, "argument"},
 		"another codec":    {func(r *locuspb.RunRequest, _ *Options) { r.Codec = locuspb.Codec_RAW }, nil, "argument"},
 		"another span":     {func(r *locuspb.RunRequest, _ *Options) { r.Span = api.SpanToProto(kspan("a", "")) }, nil, "span"},
-		"a stream":         {func(r *locuspb.RunRequest, _ *Options) { r.Stream = true }, nil, "another way"},
+		"a stream":         {func(r *locuspb.RunRequest, _ *Options) { r.Stream = true }, nil, "different result delivery mode"},
 		"another time":     {func(r *locuspb.RunRequest, _ *Options) { r.Timestamp = 43 }, nil, "timestamp"},
-		"another module":   {func(*locuspb.RunRequest, *Options) {}, &otherModule{}, "not the one"},
+		"another module":   {func(*locuspb.RunRequest, *Options) {}, &otherModule{}, "has changed since"},
 		"expired": {func(_ *locuspb.RunRequest, o *Options) {
 			o.Clock = hlc.NewClock(func() time.Time { return time.Now().Add(2 * time.Hour) }, 0)
-		}, nil, "could be used until"},
+		}, nil, "expired at"},
 	} {
 		req, o := request(), Options{Keys: newRing(1)}
 		req.Timestamp, req.Continuation = 0, good

@@ -74,11 +74,11 @@ func unseal(ctx context.Context, keys Keyring, token []byte) (ts hlc.Timestamp, 
 	case len(token) > maxToken:
 		return 0, nil, &api.LimitError{What: "continuation", Limit: maxToken, Got: int64(len(token))}
 	case len(token) < 1 || token[0] != tokenFormat:
-		return 0, nil, refuse("it is not one of format %d", tokenFormat)
+		return 0, nil, refuse("it is not in format %d", tokenFormat)
 	case len(token) < tokenHeader+tokenSalt:
-		return 0, nil, refuse("it is cut off")
+		return 0, nil, refuse("it is truncated")
 	case keys == nil:
-		return 0, nil, refuse("this node takes none")
+		return 0, nil, refuse("this node does not accept tokens")
 	}
 	id := binary.BigEndian.Uint64(token[1:])
 	k, ok, err := keys.Find(ctx, id)

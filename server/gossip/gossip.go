@@ -325,7 +325,7 @@ type merge struct{ cluster string }
 func (m merge) NotifyMerge(members []*serf.Member) error {
 	for _, o := range members {
 		if c := o.Tags[tagCluster]; c != m.cluster {
-			return fmt.Errorf("gossip: member %s is of cluster %s, not of %s", o.Name, c, m.cluster)
+			return fmt.Errorf("gossip: member %s belongs to cluster %s, not %s", o.Name, c, m.cluster)
 		}
 	}
 	return nil

@@ -270,7 +270,7 @@ func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
 		case a := <-answers:
 			waiting--
 			if a.err != nil {
-				s.log.Debug("a node does not work on a job", "job", s.id, "store", a.from, "order", o.Kind, "error", a.err)
+				s.log.Debug("a node is not running its part of a job", "job", s.id, "store", a.from, "order", o.Kind, "error", a.err)
 				if s.c.Unreached(o, a.from) {
 					return true
 				}

@@ -36,7 +36,7 @@ func (r *Rows) totals() (n, keySum uint64) {
 }
 
 // errOtherRows fails a job that would write the beginning of one set of rows and the end of another (rule H3).
-var errOtherRows = &api.InvalidArgumentError{Reason: "rows that were lost have other keys the second time: " +
+var errOtherRows = &api.InvalidArgumentError{Reason: "lost rows were recomputed with different keys: " +
 	"a map function is not deterministic, or the last of the top rows are ordered by floats that are nearly equal"}
 
 func hasPipeline(j *locuspb.Job) bool { return api.JobPipeline(j.Work) != nil }
@@ -83,7 +83,7 @@ func (s *shell) makeRows(ctx context.Context, lost ids.StoreID) bool {
 				err = &api.RetryError{Reason: "the job was interrupted"}
 			}
 			if err != nil {
-				s.log.Debug("making the rows of a job failed", "job", s.id, "error", err)
+				s.log.Debug("computing the rows of a job failed", "job", s.id, "error", err)
 			}
 			return s.c.Made(rows, err)
 		}

@@ -80,7 +80,7 @@ func (r *Run) addRead(s *stage, page []byte, use func(*locuspb.Output) error) er
 	}
 	if s.kind == locuspb.Stage_STAGE_JOINED && s.bytes()+o.Bytes > MaxJoined {
 		return &api.LimitError{
-			What:  fmt.Sprintf("bytes of the records of join %s, after its own condition (the larger keyspace belongs first)", r.def.Joins[s.join].As),
+			What:  fmt.Sprintf("bytes of the records of join %s, after its own condition (put the larger keyspace first)", r.def.Joins[s.join].As),
 			Limit: MaxJoined, Got: int64(s.bytes() + o.Bytes),
 		}
 	}
@@ -143,7 +143,7 @@ func (r *Run) shuffle(ctx context.Context, s *stage) error {
 	for !s.done() {
 		if len(stores) == 0 {
 			if len(s.outputs) == before {
-				return &api.UnavailableError{Reason: "no node can do a part of the pipeline"}
+				return &api.UnavailableError{Reason: "no node can run a part of the pipeline"}
 			}
 			stores, before = slices.Clone(all), len(s.outputs)
 		}

@@ -219,7 +219,7 @@ func (p *work) piece(ctx context.Context) error {
 	case locuspb.Stage_STAGE_COMPACT:
 		return merge(func(key, value []byte) (bool, error) { return true, p.emit(key, value) })
 	}
-	return &api.InvalidArgumentError{Reason: "the part of a pipeline is of no known stage"}
+	return &api.InvalidArgumentError{Reason: "the pipeline part refers to an unknown stage"}
 }
 
 func (p *work) inputs(outputs []*locuspb.Output) shuffle.Inputs {

@@ -206,7 +206,7 @@ func (r *Reader) advance(l *lane) bool {
 	}
 	var size int
 	if l.key, l.value, size = cutRow(l.rows); size == 0 {
-		r.err = &api.InternalError{Reason: "a node answered with bytes that are no rows"}
+		r.err = &api.InternalError{Reason: "a node answered with invalid row data"}
 	}
 	l.rows = l.rows[size:]
 	return size > 0

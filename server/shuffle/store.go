@@ -139,7 +139,7 @@ func (s *Store) Read(req *locuspb.ReadOutputRequest) *locuspb.ReadOutputResponse
 	}
 	s.mu.Unlock()
 	if o == nil {
-		return &locuspb.ReadOutputResponse{Lost: "the node does not have them any more"}
+		return &locuspb.ReadOutputResponse{Lost: "the node no longer has them"}
 	}
 	rows, next, err := o.read(api.SpanFromProto(req.Span), req.Position, int(min(req.MaxBytes, mostFetched)))
 	if err != nil {

@@ -69,7 +69,7 @@ func (r *Receiver) Raft(stream grpc.ClientStreamingServer[locuspb.RaftFrame, loc
 // check refuses messages for another cluster or store, which arrive after an address was reused, for example.
 func (r *Receiver) check(cluster string, to uint64) error {
 	if cluster != r.ClusterID {
-		return status.Errorf(codes.FailedPrecondition, "this node is of cluster %s, not of %s", r.ClusterID, cluster)
+		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %s, not %s", r.ClusterID, cluster)
 	}
 	if to != uint64(r.Self) {
 		return status.Errorf(codes.FailedPrecondition, "this is store %d, not %d", r.Self, to)
@@ -81,7 +81,7 @@ func (r *Receiver) check(cluster string, to uint64) error {
 func (r *Receiver) Snapshot(stream grpc.ClientStreamingServer[locuspb.SnapshotChunk, locuspb.SnapshotAck]) error {
 	if r.incoming.Add(1) > maxIncoming {
 		r.incoming.Add(-1)
-		return stream.SendAndClose(&locuspb.SnapshotAck{Reason: "the store is taking other snapshots; try later"})
+		return stream.SendAndClose(&locuspb.SnapshotAck{Reason: "the store is receiving other snapshots; try later"})
 	}
 	defer r.incoming.Add(-1)
 	if err := r.takeSnapshot(stream); err != nil {

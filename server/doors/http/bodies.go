@@ -61,7 +61,7 @@ func (b *bodies) read(w http.ResponseWriter, r *http.Request, limit int64) (body
 		case err == io.EOF:
 			return body, release, nil // net/http ends the deadline with the body
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return nil, release, &problem{http.StatusRequestTimeout, "body_timeout", "the body stopped to arrive"}
+			return nil, release, &problem{http.StatusRequestTimeout, "body_timeout", "timeout while reading the request body"}
 		case err != nil:
 			return nil, release, invalid("the body can't be read: %v", err)
 		}
@@ -79,7 +79,7 @@ func checkWhole(h http.Header) error {
 		return &problem{http.StatusUnsupportedMediaType, "unsupported_type", "the body is compressed: send it without Content-Encoding"}
 	}
 	if h.Get("Content-Range") != "" {
-		return invalid("the body is a part of a value: a PUT writes a whole one")
+		return invalid("partial updates are not supported: a PUT writes the whole value")
 	}
 	if kind, _, _ := mime.ParseMediaType(h.Get("Content-Type")); strings.HasPrefix(kind, "multipart/") {
 		return &problem{http.StatusUnsupportedMediaType, "unsupported_type", "the body is a form: send the value alone, with curl by --data-binary @FILE or -T FILE"}
@@ -94,7 +94,7 @@ func checkJSON(h http.Header) error {
 	kind, parameters, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	charset := parameters["charset"]
 	if !slices.Contains(jsonTypes, kind) && !strings.HasSuffix(kind, "+json") || charset != "" && !strings.EqualFold(charset, "utf-8") {
-		return &problem{http.StatusUnsupportedMediaType, "unsupported_type", "the argument of a function is JSON in UTF-8: send it as application/json"}
+		return &problem{http.StatusUnsupportedMediaType, "unsupported_type", "the argument of a function must be JSON in UTF-8: send it as application/json"}
 	}
 	return checkWhole(h)
 }

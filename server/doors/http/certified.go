@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-var errNoCertificate = &problem{http.StatusForbidden, "certificate_required", "this needs a client's certificate of the cluster's authority: curl --cert FILE --key FILE"}
+var errNoCertificate = &problem{http.StatusForbidden, "certificate_required", "a client certificate signed by the cluster's CA is required: curl --cert FILE --key FILE"}
 
 // OnlyCertified returns a handler for a port with TLS that other machines can reach: clients with a certificate get all,
 // and others only the paths that are open. REQUIRES: the server verifies the certificates that it is shown.

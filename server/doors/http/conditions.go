@@ -54,7 +54,7 @@ const writeTime = 10 * time.Second
 // unmatched is the answer to an If-Match with none of the record's ETag. The cause says what the record has instead.
 type unmatched struct{ cause error }
 
-var errNoMatch = &problem{http.StatusPreconditionFailed, "condition_failed", "the record has another ETag than those of If-Match"}
+var errNoMatch = &problem{http.StatusPreconditionFailed, "condition_failed", "the record's ETag does not match If-Match"}
 
 // errNoRecord is the answer to an If-Match for a key without a record.
 var errNoRecord = &problem{http.StatusPreconditionFailed, "condition_failed", "the key does not exist, and If-Match asks for a record"}
@@ -90,7 +90,7 @@ func (d *Door) write(r *http.Request, what [][]byte, do func(context.Context, ..
 	}
 	switch {
 	case match.given && none.given:
-		return 0, invalid("If-Match and If-None-Match exclude each other")
+		return 0, invalid("If-Match and If-None-Match are mutually exclusive")
 	case none.given && !none.any:
 		return 0, invalid("a write takes If-None-Match: * only, for a key that must not exist")
 	case none.given:
@@ -98,7 +98,7 @@ func (d *Door) write(r *http.Request, what [][]byte, do func(context.Context, ..
 	case match.given && len(match.list) == 1:
 		opts = append(opts, client.IfTimestamp(match.list[0]))
 	case match.given && id != nil:
-		return 0, invalid("with an Idempotency-Key, If-Match takes one ETag of Locus")
+		return 0, invalid("with an Idempotency-Key, If-Match takes one ETag returned by Locus")
 	case match.given:
 		return writeIfAny(ctx, match, do)
 	}
@@ -131,7 +131,7 @@ func idempotencyKey(h http.Header) (*client.RequestID, error) {
 	}
 	id, err := client.ParseRequestID(strings.Trim(h.Get("Idempotency-Key"), `"`)) // the draft standard of this header wants quotes
 	if err != nil {
-		return nil, invalid("an Idempotency-Key is an id that POST /v1/request-id has returned")
+		return nil, invalid("an Idempotency-Key must be an id that POST /v1/request-id has returned")
 	}
 	return &id, nil
 }

@@ -266,7 +266,7 @@ func TestRefusals(t *testing.T) {
 		"GET /v1/kv/default?key=a;b":                      {status: 400, code: "invalid", says: "%3B"},
 		"GET /v1/kv/default?key=100%":                     {status: 400, code: "invalid", says: "%25"},
 		"GET /v1/kv/default?key_base64=!":                 {status: 400, code: "invalid", says: "base64"},
-		"GET /v1/kv/default?prefix=a&start=b":             {status: 400, code: "invalid", says: "prefix excludes start and end"},
+		"GET /v1/kv/default?prefix=a&start=b":             {status: 400, code: "invalid", says: "prefix can't be combined with start or end"},
 		"GET /v1/kv/hashed?prefix=a":                      {status: 400, code: "invalid", says: "hash-partitioned"},
 		"PUT /v1/kv/default?key=a&ttl=soon":               {status: 400, code: "invalid", says: "ttl"},
 		"PUT /v1/kv/default?key=a&ttl=-5s":                {status: 400, code: "invalid", says: "ttl"},

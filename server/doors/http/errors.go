@@ -25,7 +25,7 @@ func (p *problem) Error() string { return p.message }
 // Errors of the door itself, before the cluster is asked.
 var (
 	errNoPath = &problem{http.StatusNotFound, "no_such_path", "the paths are /v1/kv/KEYSPACE, /v1/call/FUNCTION, /v1/run/FUNCTION and /v1/request-id"}
-	errBusy   = &problem{http.StatusServiceUnavailable, "overloaded", "the node serves as many HTTP requests as it can; nothing was done"}
+	errBusy   = &problem{http.StatusServiceUnavailable, "overloaded", "too many concurrent HTTP requests on this node; nothing was done"}
 )
 
 // statuses are those of the codes that doors.Code returns.

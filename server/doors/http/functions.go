@@ -153,7 +153,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	if isRaw(r.Header) {
-		return invalid("stream=true sends lines of JSON, which raw outputs are not")
+		return invalid("stream=true sends JSON lines and does not support raw outputs")
 	}
 	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](r.PathValue("function"))
 	out := &lines{w: w, r: r}

@@ -59,7 +59,7 @@ func spanOf(ks *client.Keyspace, p *parameters) client.Span {
 		span = ks.Span(start, end)
 	}
 	if begins && (from || to) {
-		p.fail("prefix excludes start and end")
+		p.fail("prefix can't be combined with start or end")
 	}
 	return span.After(after).Before(before)
 }

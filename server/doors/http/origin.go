@@ -18,7 +18,7 @@ func (d *Door) checkOrigin(r *http.Request) error {
 		return &problem{http.StatusForbidden, "foreign_host", foreignHost}
 	}
 	if err := d.others.Check(r); err != nil {
-		return &problem{http.StatusForbidden, "cross_origin", "a browser made this request for the page of another website"}
+		return &problem{http.StatusForbidden, "cross_origin", "cross-origin browser requests are not allowed"}
 	}
 	return nil
 }

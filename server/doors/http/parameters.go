@@ -58,7 +58,7 @@ func (p *parameters) bytes(name string) (value []byte, given bool) {
 		return []byte(text), plain
 	}
 	if plain {
-		p.fail("%s and %[1]s_base64 exclude each other", name)
+		p.fail("%s and %[1]s_base64 are mutually exclusive", name)
 	}
 	value, err := base64.RawStdEncoding.DecodeString(standard.Replace(strings.TrimRight(coded, "=")))
 	if err != nil {
@@ -79,7 +79,7 @@ func (p *parameters) duration(name string) time.Duration {
 	}
 	d, err := duration.Parse(text)
 	if err != nil || d <= 0 {
-		p.fail("%s=%q is not a time such as 30m or 1h30m", name, text)
+		p.fail("%s=%q is not a duration such as 30m or 1h30m", name, text)
 	}
 	return d
 }
@@ -92,7 +92,7 @@ func (p *parameters) count(name string) int {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
-		p.fail("%s=%q is not a number from 1 on", name, text)
+		p.fail("%s=%q is not a positive integer", name, text)
 	}
 	return n
 }

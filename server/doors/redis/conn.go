@@ -82,7 +82,7 @@ type source struct {
 	limited bool // the socket has a deadline
 }
 
-var errEnded = errors.New("redis: the node stops")
+var errEnded = errors.New("redis: the node is stopping")
 
 func (s *source) Read(b []byte) (int, error) {
 	switch {

@@ -30,7 +30,7 @@ func errorOf(err error) redis.Error {
 		return own
 	}
 	if missing := (*client.FunctionNotFoundError)(nil); errors.As(err, &missing) && missing.Name == redis.Function {
-		return redis.Error(fmt.Sprintf("ERR node %s has an older program, which does not know this command: upgrade it", missing.Node))
+		return redis.Error(fmt.Sprintf("ERR node %s runs an older release, which does not support this command: upgrade it", missing.Node))
 	}
 	word, ok := words[doors.Code(err)]
 	if !ok {

@@ -24,7 +24,7 @@ func TestErrors(t *testing.T) {
 		{&client.DiskFullError{}, "OOM "},
 		{&client.NotOneGroupError{}, "CROSSSLOT "},
 		{client.ErrResultNotKept, "ERR "},
-		{&client.FunctionNotFoundError{Name: redis.Function, Node: "n2"}, "ERR node n2 has an older program"},
+		{&client.FunctionNotFoundError{Name: redis.Function, Node: "n2"}, "ERR node n2 runs an older release"},
 		{errLongAnswer, string(errLongAnswer)},
 	} {
 		require.Regexp(t, "^"+c.want, string(errorOf(c.err)))

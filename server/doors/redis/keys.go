@@ -133,7 +133,7 @@ func recordOf(item client.Item) redis.Record {
 	return r
 }
 
-var errReadOnly = errors.New("redis: a command that only reads wrote")
+var errReadOnly = errors.New("redis: a read-only command attempted a write")
 
 func (records) Put(_, _ []byte, _ int64) error { return errReadOnly }
 func (records) Delete([]byte) error            { return errReadOnly }

@@ -103,7 +103,7 @@ func scan(c *conn, args [][]byte, a *redis.Answer) error {
 	}
 	after, known := c.d.cursors.find(id)
 	if id != 0 && !known {
-		return redis.Error("ERR invalid cursor: a node remembers its own for 10 minutes; begin again with 0")
+		return redis.Error("ERR invalid cursor: cursors are valid on one node for 10 minutes; start again with 0")
 	}
 	found, last, err := c.d.scan(context.Background(), after, o)
 	if err != nil {

@@ -82,7 +82,7 @@ func watch(c *conn, args [][]byte, a *redis.Answer) error {
 		return redis.Error("ERR WATCH inside MULTI is not allowed")
 	}
 	if len(c.watched)+len(args)-1 > maxWatched {
-		return redis.Error(fmt.Sprintf("ERR a connection can watch %d keys", maxWatched))
+		return redis.Error(fmt.Sprintf("ERR a connection can watch at most %d keys", maxWatched))
 	}
 	ctx := context.Background()
 	_, ks, err := c.d.keyspace(ctx)

@@ -27,13 +27,13 @@ func Open(paths tlsfiles.Paths, host, nodeName string, log *slog.Logger) (*Certi
 	c := &Certificate{file: paths.Cert, nodeName: nodeName}
 	files, err := tlsfiles.Open(paths, tlsfiles.Options{
 		Uses: []tlsfiles.Use{
-			{By: "those who connect to this node", Usage: x509.ExtKeyUsageServerAuth, Host: host},
+			{By: "clients and nodes that connect to this node", Usage: x509.ExtKeyUsageServerAuth, Host: host},
 			{By: "nodes that this node connects to", Usage: x509.ExtKeyUsageClientAuth},
 		},
 		Check: c.check,
 		Changed: func(problem error) {
 			if problem != nil {
-				log.Warn("the files of this node's certificate have changed and can't be used; the node goes on with the old ones", "error", problem)
+				log.Warn("the files of this node's certificate have changed and can't be used; the node keeps using the old ones", "error", problem)
 				return
 			}
 			log.Info("changed certificate files are in use", "file", paths.Cert)
@@ -118,7 +118,7 @@ func (c *Certificate) Expired() string {
 		return "the node's certificate expired at " + at.Format(time.RFC3339)
 	}
 	if at := c.CAExpires(); !at.IsZero() && now.After(at) {
-		return "the authority of the node's certificate expired at " + at.Format(time.RFC3339)
+		return "the CA of the node's certificate expired at " + at.Format(time.RFC3339)
 	}
 	return ""
 }
@@ -145,7 +145,7 @@ const watchInterval = 20 * time.Second
 func (c *Certificate) Watch(ctx context.Context, log *slog.Logger) {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
-	own, authority := expiryLog{what: "this node's certificate"}, expiryLog{what: "the authority of this node's certificate"}
+	own, authority := expiryLog{what: "this node's certificate"}, expiryLog{what: "the CA of this node's certificate"}
 	for {
 		own.check(c.leaf(), time.Now(), log)
 		if a := c.Files.Current().Signer(); a != nil {

@@ -95,7 +95,7 @@ func (d *Dir) inspect() (version.Number, error) {
 	if !slices.Contains(names, FormatFile) {
 		for _, n := range names {
 			if !slices.Contains([]string{lockName, beginsFile, beginsFile + ".tmp", FormatFile + ".tmp"}, n) {
-				return 0, fmt.Errorf("it is not empty and not Locus's (it holds %q)", n)
+				return 0, fmt.Errorf("it is not empty and not a Locus data directory (it holds %q)", n)
 			}
 		}
 		return 0, nil
@@ -107,7 +107,7 @@ func (d *Dir) inspect() (version.Number, error) {
 	number, ok := strings.CutPrefix(strings.TrimSpace(string(text)), FormatPrefix)
 	format, err := strconv.ParseUint(number, 10, 32)
 	if !ok || err != nil || format < 1 {
-		return 0, fmt.Errorf("its file %s is not Locus's", FormatFile)
+		return 0, fmt.Errorf("its file %s was not written by Locus", FormatFile)
 	}
 	if format > uint64(d.supports) {
 		return 0, &NewerFormatError{Have: int(format)}

@@ -153,7 +153,7 @@ func (d *Disk) update() (changed bool) {
 	case now.NearlyFull && !was.NearlyFull:
 		d.log.Warn("the disk is nearly full: puts are refused", "available", units.Bytes(available), "--min-free-bytes", units.Bytes(now.Limit))
 	case was.NearlyFull && !now.NearlyFull:
-		d.log.Info("the disk has room again", "available", units.Bytes(available), "--min-free-bytes", units.Bytes(now.Limit))
+		d.log.Info("the disk has free space again", "available", units.Bytes(available), "--min-free-bytes", units.Bytes(now.Limit))
 	}
 	return now.NearlyFull != was.NearlyFull
 }

@@ -46,7 +46,7 @@ func (a *missingKeyspaces) of(name string) error {
 		a.asking[name] = true
 		go a.ask(name)
 	}
-	return &api.RetryError{Reason: fmt.Sprintf("the node looks for keyspace %q", name)}
+	return &api.RetryError{Reason: fmt.Sprintf("the node is looking up keyspace %q", name)}
 }
 
 func (a *missingKeyspaces) ask(name string) {

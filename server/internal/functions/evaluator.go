@@ -76,7 +76,7 @@ func (e *evaluator) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 	}
 	if ended := ctx.Err(); ended != nil && errors.Is(err, ended) {
 		// The function itself has not failed, so a retry must not get this error as the result of its command.
-		return nil, &api.RetryError{Reason: "the caller of function " + call.Function + " has gone, or has run out of time"}
+		return nil, &api.RetryError{Reason: "the caller of function " + call.Function + " has disconnected or timed out"}
 	}
 	if err != nil {
 		return nil, WithLog(err, &c.Log)

@@ -21,7 +21,7 @@ import (
 )
 
 // errClosing makes the caller retry on another node.
-var errClosing = &api.RetryError{Reason: "the node stops"}
+var errClosing = &api.RetryError{Reason: "the node is stopping"}
 
 // Config holds the dependencies of a Manager.
 type Config struct {

@@ -21,12 +21,12 @@ var (
 	functionErrors = prometheus.NewDesc("locus_function_errors_total", "Calls and runs that failed, by kind of error.",
 		append([]string{"kind"}, functionLabels...), nil)
 	functionMetrics = []functionMetric{
-		newFunctionMetric("locus_function_calls_total", "Calls that ran here, and runs of range functions that this node was the gateway of.",
+		newFunctionMetric("locus_function_calls_total", "Function calls executed on this node, plus range function runs that it coordinated as the gateway.",
 			func(s *locuspb.FunctionStats) float64 { return float64(s.Calls) }),
-		newFunctionMetric("locus_function_parts_total", "Parts of runs of range functions, each on one range.",
+		newFunctionMetric("locus_function_parts_total", "Parts of range function runs executed, each on one range.",
 			func(s *locuspb.FunctionStats) float64 { return float64(s.Parts) }),
 		newFunctionMetric("locus_function_fuel_total", "Fuel used.", func(s *locuspb.FunctionStats) float64 { return float64(s.Fuel) }),
-		newFunctionMetric("locus_function_seconds_total", "Time that functions ran, with their reads.",
+		newFunctionMetric("locus_function_seconds_total", "Function execution time, including reads.",
 			func(s *locuspb.FunctionStats) float64 { return time.Duration(s.Nanoseconds).Seconds() }),
 		newFunctionMetric("locus_function_records_read_total", "Records that functions read.",
 			func(s *locuspb.FunctionStats) float64 { return float64(s.RecordsRead) }),
@@ -34,7 +34,7 @@ var (
 			func(s *locuspb.FunctionStats) float64 { return float64(s.BytesRead) }),
 		newFunctionMetric("locus_function_records_written_total", "Puts and deletes of calls that succeeded.",
 			func(s *locuspb.FunctionStats) float64 { return float64(s.RecordsWritten) }),
-		newFunctionMetric("locus_function_bytes_written_total", "Bytes of keys and values that calls wrote which succeeded.",
+		newFunctionMetric("locus_function_bytes_written_total", "Bytes of keys and values written by successful calls.",
 			func(s *locuspb.FunctionStats) float64 { return float64(s.BytesWritten) }),
 	}
 )

@@ -198,7 +198,7 @@ func (p *Preparer) saveRecords() {
 		}
 	}
 	if err != nil {
-		p.log.Debug("keeping what functions are ready", "error", err)
+		p.log.Debug("saving the list of ready functions failed", "error", err)
 	}
 }
 
@@ -264,7 +264,7 @@ const PrepareWait = time.Second
 // PrepareFor compiles a function that another node is about to activate.
 func (f *Manager) PrepareFor(ctx context.Context, req *locuspb.PrepareFunctionRequest) (*locuspb.PrepareFunctionResponse, error) {
 	if len(req.Module) > 0 && HashOf(req.Module) != req.Hash {
-		return nil, &api.InvalidArgumentError{Reason: "the module has another hash than the request says"}
+		return nil, &api.InvalidArgumentError{Reason: "the module's hash does not match the request"}
 	}
 	info := &locuspb.FunctionInfo{Name: req.Name, Hash: req.Hash}
 	if _, native := f.Native.Lookup(req.Name); native || f.IsCompiled(info) || f.full() {

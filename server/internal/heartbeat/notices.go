@@ -41,9 +41,9 @@ func logNotice(log *slog.Logger, n placement.Notice) {
 	stores := storeNames(n.Stores, n.More)
 	switch n.Kind {
 	case placement.StoresDead:
-		log.Warn("stores are silent and taken for dead; their replicas are made anew on others where possible", "stores", stores)
+		log.Warn("stores are unresponsive and considered dead; their replicas are rebuilt on other stores where possible", "stores", stores)
 	case placement.StoresBack:
-		log.Warn("stores that were taken for dead are heard again", "stores", stores)
+		log.Warn("stores that were considered dead are responding again", "stores", stores)
 	case placement.LostMajority:
 		log.Warn("ranges have lost the majority of their replicas and take no requests; start the stores again",
 			"ranges", n.Ranges, "lost", n.Lost, "of", n.All, "stores", stores)

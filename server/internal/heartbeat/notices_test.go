@@ -18,8 +18,8 @@ func TestNoticesAreLogged(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	stores := []*locuspb.NodeInfo{{StoreId: 1, Address: "a:1"}, {StoreId: 7}}
 	for kind, want := range map[placement.NoticeKind]string{
-		placement.StoresDead:       `taken for dead.* stores="s1 \(a:1\), s7 \(address not known\) and 90 more"`,
-		placement.StoresBack:       `heard again" stores="s1 \(a:1\)`,
+		placement.StoresDead:       `considered dead.* stores="s1 \(a:1\), s7 \(address not known\) and 90 more"`,
+		placement.StoresBack:       `responding again" stores="s1 \(a:1\)`,
 		placement.LostMajority:     `lost the majority.* ranges=2 lost=5 of=9 stores="s1 \(a:1\)`,
 		placement.RegainedMajority: `a majority of their replicas again" ranges=2 lost=5 of=9`,
 	} {

@@ -44,7 +44,7 @@ func (h *Host) checkContinuous(ctx context.Context, w *locuspb.JobWork, l keys.L
 	calls := o.Trigger != nil || o.Schedule != nil
 	switch {
 	case kinds > 1:
-		return 0, invalid("a job is one of a trigger, a schedule, a window job and a sink, and has no options of other jobs")
+		return 0, invalid("a continuous job must be exactly one of trigger, schedule, window job or sink, without options of other job types")
 	case calls != (o.Function != ""):
 		return 0, invalid("triggers and schedules need a function, and window jobs and sinks have none")
 	}
@@ -85,13 +85,13 @@ func (h *Host) checkWindow(ctx context.Context, o *locuspb.JobOptions, on keys.L
 	case into.ID == kvclient.SystemKeyspace || h.Map.Own(into.ID):
 		return api.ErrPermission
 	case into.ID == on.ID:
-		return invalid("the results of a window job need another keyspace than its puts")
+		return invalid("the results of a window job need a keyspace other than its source")
 	case max(w.SizeMs, w.SlideMs, w.LatenessMs) > longestWindow.Milliseconds() || min(w.SizeMs, w.SlideMs, w.LatenessMs) < 0:
 		return invalid("the size, the slide and the lateness of a window must be between 0 and 100 years")
 	case size == 0 || size%time.Second != 0 || slide%time.Second != 0:
-		return invalid("the size and the slide of a window are whole seconds, and the size is at least one")
+		return invalid("the size and the slide of a window must be whole seconds, and the size at least 1s")
 	case slide > size:
-		return invalid("windows of %s that begin every %s would leave puts out", size, slide)
+		return invalid("windows of %s that begin every %s would leave gaps", size, slide)
 	case slide > 0 && w.SizeMs > events.MaxOverlap*w.SlideMs:
 		return &api.LimitError{What: "windows that overlap (size / slide)", Limit: events.MaxOverlap, Got: (w.SizeMs + w.SlideMs - 1) / w.SlideMs}
 	case w.Time == "" && w.LatenessMs > 0:
@@ -120,7 +120,7 @@ func (h *Host) checkResume(ctx context.Context, j *locuspb.Job, req *locuspb.Cha
 	case req.RestartExisting && o.Window != nil:
 		return invalid("a window job can't be resumed with the existing records: it would count some twice")
 	case api.Code(j.Reason.GetCode()) != api.CodeTimestampUnavailable:
-		return invalid("job %q has not said that it has lost changes: resume it without this option. To begin anew, cancel it and create it again", j.Id)
+		return invalid("job %q has not reported lost changes: resume it without this option. To start over, cancel it and create it again", j.Id)
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func checkKnownWork(w *locuspb.JobWork) error {
 		return &api.InvalidArgumentError{Reason: "the job has an option that a node does not know: upgrade all nodes first"}
 	}
 	if (w.Options != nil) != (w.Function == api.FunctionJob) {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("a job has options exactly if it names the function %q", api.FunctionJob)}
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("a job must have options if and only if it names the function %q", api.FunctionJob)}
 	}
 	return nil
 }
@@ -38,15 +38,15 @@ func checkJobOptions(w *locuspb.JobWork, l keys.Layout) error {
 	case o == nil:
 		return nil
 	case o.Function == "" && (o.ByGroup || o.MaxErrors > 0):
-		return &api.InvalidArgumentError{Reason: "only a job that calls a function can go by group, or skip errors"}
+		return &api.InvalidArgumentError{Reason: "only a job that calls a function can run by group, or skip errors"}
 	case o.ByGroup && o.Where != "":
-		return &api.InvalidArgumentError{Reason: "a job that goes by group can't have a condition, which selects single records"}
+		return &api.InvalidArgumentError{Reason: "a job that runs by group can't have a condition, which selects single records"}
 	}
 	if o.ByGroup {
 		for _, bound := range [][]byte{w.Span.Start, w.Span.End} {
 			if group := l.GroupOf(bound); len(group) < len(bound) {
 				return &api.InvalidArgumentError{Reason: fmt.Sprintf(
-					"a job that goes by group needs whole groups, and its span divides the group %s", api.Quote(group[l.HeaderLen():]))}
+					"a job that runs by group needs whole groups, and its span divides the group %s", api.Quote(group[l.HeaderLen():]))}
 			}
 		}
 	}

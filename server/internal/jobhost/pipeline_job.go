@@ -34,7 +34,7 @@ func (h *Host) checkPipelineJob(ctx context.Context, w *locuspb.JobWork, into ke
 	def := api.JobPipeline(w)
 	alone := &locuspb.JobWork{Span: api.SpanToProto(into.All())}
 	if api.SetJobOptions(alone, &locuspb.JobOptions{Pipeline: def}); !proto.Equal(w, alone) || ids.KeyspaceID(def.Into) != into.ID {
-		return 0, &api.InvalidArgumentError{Reason: "the job of a query has the whole keyspace of its rows as its span, and no other options"}
+		return 0, &api.InvalidArgumentError{Reason: "a query job must span its whole output keyspace and takes no other options"}
 	}
 	return h.Pipelines.check(ctx, def)
 }
@@ -143,7 +143,7 @@ func (r *jobRun) rowsFor(i raftstore.RangeInfo) func(next []byte) (_ *raftstore.
 		case errors.As(err, &lost):
 			r.end(&locuspb.JobReport{Lost: &locuspb.LostOutputs{Store: uint64(lost.Store), Reason: lost.Reason}})
 		case errors.As(err, &twice):
-			r.fail(twice.Key, &api.InvalidArgumentError{Reason: "two rows have this key: the template of the keys needs a further column"})
+			r.fail(twice.Key, &api.InvalidArgumentError{Reason: "two rows have this key: the key template needs another column"})
 		case err != nil:
 			r.fail(nil, err)
 		}

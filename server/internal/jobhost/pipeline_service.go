@@ -28,11 +28,11 @@ const (
 func (p *Pipelines) QueryRows(ctx context.Context, req *locuspb.QueryRowsRequest, send func(*locuspb.QueryRowsResponse) error) (err error) {
 	defer p.Streams.Add(-1)
 	if n := p.Streams.Add(1); n > maxPipelines {
-		return &api.LimitError{What: "pipelines that a node runs for clients at the same time", Limit: maxPipelines, Got: n}
+		return &api.LimitError{What: "concurrent client pipelines per node", Limit: maxPipelines, Got: n}
 	}
 	def := req.Pipeline
 	if def.GetInto() != 0 {
-		return &api.InvalidArgumentError{Reason: "a query that writes into a keyspace is a job"}
+		return &api.InvalidArgumentError{Reason: "a query that writes into a keyspace must run as a job"}
 	}
 	mapVersion, err := p.check(ctx, def)
 	if err != nil {

@@ -122,11 +122,11 @@ func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 
 // checkRoom returns an error if there are too many jobs beside which one would begin.
 func checkRoom(all []*locuspb.Job, w *locuspb.JobWork) error {
-	limit := &api.LimitError{What: "jobs that have not ended", Limit: maxJobs, Got: 1}
+	limit := &api.LimitError{What: "unfinished jobs", Limit: maxJobs, Got: 1}
 	if api.Standing(w) {
 		limit.What, limit.Limit = "triggers, schedules, windows and sinks of a keyspace", maxContinuous
 	}
-	pipelines := &api.LimitError{What: "jobs of queries that have not ended", Limit: maxPipelines, Got: 1}
+	pipelines := &api.LimitError{What: "unfinished query jobs", Limit: maxPipelines, Got: 1}
 	keyspace, _ := keys.KeyspaceOf(w.Span.Start)
 	for _, j := range all {
 		if !jobs.Ended(j.State) && api.JobPipeline(j.Work) != nil && api.JobPipeline(w) != nil {
@@ -174,7 +174,7 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 		}
 	}
 	if kinds != 1 || w.ExpireMs < 0 {
-		return 0, &api.InvalidArgumentError{Reason: "a job calls a function, deletes records, or gives them a positive time to live"}
+		return 0, &api.InvalidArgumentError{Reason: "a job must call a function, delete records, or give them a positive time to live"}
 	}
 	if err := checkJobOptions(w, l); err != nil || function == "" {
 		return 0, err
@@ -287,9 +287,9 @@ func (h *Host) ListJobs(ctx context.Context, req *locuspb.ListJobsRequest) (*loc
 		}
 		switch {
 		case j.PartlyCounted && j.Forgotten:
-			j.WaitsFor = append(j.WaitsFor, "the numbers are not known: they were dropped with the keyspace")
+			j.WaitsFor = append(j.WaitsFor, "the counts are unknown: they were dropped with the keyspace")
 		case j.PartlyCounted:
-			j.WaitsFor = append(j.WaitsFor, "the numbers lack a part: a range has not answered yet")
+			j.WaitsFor = append(j.WaitsFor, "the counts are incomplete: a range has not answered yet")
 		}
 		h.present(j)
 	}
@@ -382,7 +382,7 @@ func (h *Host) addProgress(ctx context.Context, j *locuspb.Job) {
 		err = lost.Cause // the span is in global keys
 	}
 	if err != nil {
-		j.WaitsFor = append(j.WaitsFor, "the numbers lack a part: "+strings.TrimPrefix(err.Error(), "locus: "))
+		j.WaitsFor = append(j.WaitsFor, "the counts are incomplete: "+strings.TrimPrefix(err.Error(), "locus: "))
 	}
 }
 
@@ -500,7 +500,7 @@ func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJ
 	case req.Wanted == 0:
 	case req.Wanted == running && j.State == running && j.Wanted == running:
 		if req.Version != 0 && req.Version != j.Version {
-			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q is running: pause it before it gets another version of its function", j.Id)}
+			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q is running: pause it before changing its function version", j.Id)}
 		}
 	case req.Wanted == running && j.State == running:
 		return nil, nil // the pause comes first (rule R12)

@@ -75,7 +75,7 @@ type jobLease struct {
 	unsure hlc.Timestamp
 }
 
-var errOldOrder = &api.InvalidArgumentError{Reason: "the order is older than the job's record"}
+var errOldOrder = &api.InvalidArgumentError{Reason: "the coordinator's request is older than the job's record"}
 
 // order carries out an order.
 func (w *jobWorker) order(ctx context.Context, o *locuspb.JobOrder) (*locuspb.JobReport, error) {
@@ -97,7 +97,7 @@ func (w *jobWorker) order(ctx context.Context, o *locuspb.JobOrder) (*locuspb.Jo
 		}
 		return w.work(ctx, g, o)
 	}
-	return nil, &api.InvalidArgumentError{Reason: "unknown order of a job"}
+	return nil, &api.InvalidArgumentError{Reason: "unknown job coordinator request"}
 }
 
 // lease returns what is known of a job. When this node first hears of it, it reads the record: the order may come from a

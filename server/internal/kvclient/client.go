@@ -70,7 +70,7 @@ func (s *Client) Do(ctx context.Context, key []byte, req *locuspb.Request) (*loc
 		s.refresh()
 		if ended := backoff.Wait(ctx); ended != nil {
 			if req.GetGet() != nil || req.GetScan() != nil { // it had no effect, so a client may ask another node
-				return nil, &api.UnavailableError{Reason: "a record of the cluster could not be read in time: " + strings.TrimPrefix(err.Error(), "locus: ")}
+				return nil, &api.UnavailableError{Reason: "timeout reading cluster metadata: " + strings.TrimPrefix(err.Error(), "locus: ")}
 			}
 			// Commands carry a session, but it is unknown here whether this one took effect.
 			return nil, &api.AmbiguousError{Cause: errors.Join(ended, err)}

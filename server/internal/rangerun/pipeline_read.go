@@ -66,7 +66,7 @@ func (r *Runner) open(ctx context.Context, req *locuspb.RunRangeRequest) (_ *wor
 		w.view, err = openView(limited, r.store, req, hlc.Timestamp(req.Timestamp))
 	}
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
-		err = &api.UnavailableError{Reason: fmt.Sprintf("range %d could not be read in time", req.RangeId)}
+		err = &api.UnavailableError{Reason: fmt.Sprintf("timeout reading range %d", req.RangeId)}
 	}
 	return w, err
 }

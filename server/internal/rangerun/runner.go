@@ -164,7 +164,7 @@ const (
 )
 
 // errExpired ends work on the newest data, because a record may have expired.
-var errExpired = errors.New("a record has expired, by the clock and not by the log")
+var errExpired = errors.New("a record has expired according to the clock, but not yet according to the Raft log")
 
 // tooLargeForNewest reports whether the work is on a whole range that has more than newestBytes for which no result is
 // remembered.

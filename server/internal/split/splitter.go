@@ -133,7 +133,7 @@ func (s *Splitter) measured(i raftstore.RangeInfo, m raftstore.Measure, err erro
 }
 
 // errNotDivisible says that the keyspace was dropped during the measurement.
-var errNotDivisible = &api.InvalidArgumentError{Reason: "the range lies in no keyspace any more"}
+var errNotDivisible = &api.InvalidArgumentError{Reason: "the range no longer belongs to a keyspace"}
 
 // candidate is a key where a range could be split, and the part of the range that the split would cut off, which must
 // hold a record.
