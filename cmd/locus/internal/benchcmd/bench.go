@@ -60,13 +60,13 @@ type benchTarget struct {
 }
 
 func (t *benchTarget) flags(c *cobra.Command) {
-	c.Flags().StringVar(&t.name, "target", targetLocus, "store to work on: locus or etcd")
-	c.Flags().StringVar(&t.helper, "peers-bin", "", "built helper for etcd; default: built from the folder's source of Locus")
+	c.Flags().StringVar(&t.name, "target", targetLocus, "store to benchmark: locus or etcd")
+	c.Flags().StringVar(&t.helper, "peers-bin", "", "path of the etcd helper binary; default: built from the Locus checkout in the working directory")
 }
 
 func (t *benchTarget) validate() error {
 	if t.name != targetLocus && t.name != targetEtcd {
-		return fmt.Errorf("--target %q is neither locus nor etcd", t.name)
+		return fmt.Errorf("invalid --target %q: must be locus or etcd", t.name)
 	}
 	return nil
 }

@@ -22,15 +22,15 @@ func benchCost(env *cli.Env) *cobra.Command {
 hardly depend on the machine or on what else runs there, so they show a change of a few percent that times would hide.
 
 The command starts three nodes on loopback with their data in a temporary directory, and does --operations operations
-of each kind. All numbers are of the three nodes together, for one operation; the client is not counted.
+of each kind. All numbers are per operation, summed over the three nodes; the client is not counted.
 
-With --against FILE, the table also has the difference to the run whose JSON output is in that file, in percent.`,
+With --against FILE, the table also shows the difference from the run whose JSON output is in that file, in percent.`,
 		Example: "  locus bench cost\n  locus bench cost --output json > before.json\n  locus bench cost --against before.json",
 		Args:    cli.ExactArgs(0),
 	}
 	f := c.Flags()
-	f.IntVar(&o.Operations, "operations", o.Operations, "how many operations each kind of load has; with one client a fiftieth")
-	f.StringVar(&o.Parent, "dir", "", "where the temporary directory is made (default: the system's)")
+	f.IntVar(&o.Operations, "operations", o.Operations, "number of operations per workload; single-client workloads run 1/50 as many")
+	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory (default: the system's)")
 	f.StringVar(&against, "against", "", "compare with the run whose JSON output is in this `FILE`")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := o.Validate(); err != nil {

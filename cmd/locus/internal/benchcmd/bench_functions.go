@@ -36,12 +36,12 @@ highest of each. --file takes the first --records flights from a CSV file (gzipp
 	f := c.Flags()
 	f.IntVar(&o.Records, "records", o.Records, "how many flights are stored, in each layout")
 	f.StringVar(&o.Flights, "file", "", "take the flights from this file (CSV, gzipped or not)")
-	f.IntVar(&o.Rounds, "rounds", o.Rounds, "how often each alternative is measured")
-	f.DurationVar(&o.Duration, "duration", o.Duration, "how long calls are measured at a time; an aggregate runs once")
+	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of measurements per alternative")
+	f.DurationVar(&o.Duration, "duration", o.Duration, "duration of each measurement of calls; an aggregate runs once")
 	f.DurationVar(&o.Limit, "limit", o.Limit, "stop after this time; the report says what is missing")
 	f.StringSliceVar(&o.Rows, "rows", nil, "measure these rows only: NAME,...")
 	f.BoolVar(&o.Quick, "quick", false, "reduce everything, to check that the benchmark works; the numbers mean nothing")
-	f.StringVar(&o.Parent, "dir", "", "where the temporary directory is made (default: the system's)")
+	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory (default: the system's)")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.Quick {
 			for flag, take := range map[string]func(){

@@ -29,8 +29,8 @@ No client reads or writes during that time. At the end, all processes and files 
 	f := c.Flags()
 	f.IntVar(&o.Ranges, "ranges", o.Ranges, "how many ranges the keyspace has")
 	f.DurationVar(&o.Duration, "duration", o.Duration, "how long the nodes are measured")
-	f.StringVar(&o.Parent, "dir", "", "where the temporary directory is made (default: the system's)")
-	f.StringVar(&o.Profile, "profile", "", "directory that gets a CPU profile of each node, taken afterwards")
+	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory (default: the system's)")
+	f.StringVar(&o.Profile, "profile", "", "directory for a CPU profile of each node, taken after the measurement")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := o.Validate(); err != nil {
 			return err

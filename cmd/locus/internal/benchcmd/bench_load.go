@@ -53,7 +53,7 @@ and is an error after ten minutes. Without --ranges, the keyspace must exist.`,
 			}
 			var l loadgen.Loaded
 			if err := json.Unmarshal(out, &l); err != nil {
-				return fmt.Errorf("the helper's report: %w", err)
+				return fmt.Errorf("parsing the helper's report: %w", err)
 			}
 			return printLoaded(env, l, t.name)
 		}

@@ -38,16 +38,16 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 		Args: cli.ExactArgs(0),
 	}
 	f := c.Flags()
-	f.IntVar(&o.Rounds, "rounds", o.Rounds, "how often each row is measured")
-	f.DurationVar(&o.Duration, "duration", o.Duration, "how long a store is measured at a time")
-	f.DurationVar(&o.Warmup, "warmup", o.Warmup, "how long it is worked on before, unmeasured")
+	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of measurements per row")
+	f.DurationVar(&o.Duration, "duration", o.Duration, "duration of each measurement")
+	f.DurationVar(&o.Warmup, "warmup", o.Warmup, "warm-up time before each measurement")
 	f.IntVar(&o.Keys, "keys", o.Keys, "how many keys are loaded and chosen from")
 	f.IntVar(&o.ValueSize, "value-size", o.ValueSize, "length of a value in bytes")
-	f.IntVar(&clients, "clients", 256, "clients of the busy rows; the mix has a quarter")
-	f.IntSliceVar(&o.Ranges, "ranges", o.Ranges, "numbers of ranges that Locus has its keys in; each is measured for itself")
-	f.StringVar(&rows, "rows", "", "rows instead of the usual ones, WORKLOAD/CLIENTS,...")
-	f.StringVar(&o.Parent, "dir", "", "where the temporary directory is made; its disk is measured (default: the system's)")
-	f.StringVar(&o.Helper, "peers-bin", "", "built helper for etcd; default: built from the folder's source of Locus")
+	f.IntVar(&clients, "clients", 256, "number of clients in the high-concurrency rows; the mix workload uses a quarter")
+	f.IntSliceVar(&o.Ranges, "ranges", o.Ranges, "range counts for the Locus keyspace; each is measured separately")
+	f.StringVar(&rows, "rows", "", "rows to measure instead of the defaults: WORKLOAD/CLIENTS,...")
+	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory; its disk is measured (default: the system's)")
+	f.StringVar(&o.Helper, "peers-bin", "", "path of the etcd helper binary; default: built from the Locus checkout in the working directory")
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		o.Rows = sidebyside.DefaultRows(clients)
 		if rows != "" {
@@ -69,7 +69,7 @@ func comparePeers(ctx context.Context, env *cli.Env, o sidebyside.Options) (err 
 	}
 	return withProgress(ctx, env, func(ctx context.Context, report func(string)) error {
 		o.Log = report
-		o.Log(fmt.Sprintf("%d turns of %s and %s of warm-up: about %s, and the loading", o.Turns(), o.Duration, o.Warmup,
+		o.Log(fmt.Sprintf("%d measurements of %s with %s of warm-up: about %s, plus loading", o.Turns(), o.Duration, o.Warmup,
 			(time.Duration(o.Turns()) * (o.Duration + o.Warmup + turnTime)).Round(time.Second)))
 		c, err := sidebyside.Run(ctx, o)
 		if err != nil {
@@ -90,7 +90,7 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "locus %s: %s\netcd %s: %s\n", c.Locus.Version, c.Locus.Durability, c.Etcd.Version, c.Etcd.Durability)
 	if c.InMemory {
-		fmt.Fprintln(&b, "NB: the data lay in memory, where fsync costs nothing; --dir takes a directory on a disk")
+		fmt.Fprintln(&b, "NB: the data was in memory, where fsync costs nothing; set --dir to a directory on a disk")
 	}
 	fmt.Fprintf(&b, "%s, %d CPUs, for three nodes of each and the clients; began %s, took %s\n", c.System, c.CPUs,
 		c.Begun.Format(time.RFC3339), seconds(c.Took))

@@ -31,7 +31,7 @@ func benchRun(env *cli.Env) *cobra.Command {
 
 Workloads: put and get (one kind of operation, keys chosen uniformly), mix (95% get, 5% put), counter (all clients
 increment one key: a function on Locus, compare and swap on etcd), transfer (a transaction reads two keys and writes both;
-with an even number of ranges they are in two), and YCSB's core workloads ycsb-a to ycsb-f.
+with an even number of ranges the keys are in different ranges), and YCSB's core workloads ycsb-a to ycsb-f.
 
 Each client starts an operation when its previous one has ended. With --rate, operations are due at a fixed rate instead,
 and their latency is measured from the time when they were due. Operations that are in progress at the end are completed,
@@ -57,7 +57,7 @@ and their latency is included. Failed operations are counted by kind, and are no
 			}
 			var r loadgen.Report
 			if err := json.Unmarshal(out, &r); err != nil {
-				return fmt.Errorf("the helper's report: %w", err)
+				return fmt.Errorf("parsing the helper's report: %w", err)
 			}
 			return printReport(env, &r)
 		}

@@ -18,12 +18,12 @@ import (
 func benchWatch(env *cli.Env) *cobra.Command {
 	o := watchbench.Defaults()
 	c := &cobra.Command{
-		Use: "watch", Short: "Measure watchers, triggers, tasks and messages on this machine, with etcd's watches beside them",
-		Long: `Measure watchers, triggers, tasks and messages on this machine, with etcd's watches beside them. The command starts three
-nodes of each on loopback with their data in one temporary directory, and measures the rows in turns, --rounds times.
+		Use: "watch", Short: "Measure watchers, triggers, tasks and messages on this machine, and compare with etcd's watches",
+		Long: `Measure watchers, triggers, tasks and messages on this machine, and compare with etcd's watches. The command starts three
+nodes of each on loopback with their data in one temporary directory, and measures the rows alternately, --rounds times.
 Each number is the median of the rounds. With the defaults this takes about 4 minutes. See docs/internals/benchmarks.md.
 
-An operation that fails, or a change that is not delivered, ends the command with an error. The helper for etcd is that of
+An operation that fails, or a change that is not delivered, ends the command with an error. The etcd helper is the same as for
 "locus bench peers". At the end, all processes and files are removed.`,
 		Example: "  locus bench watch\n  locus bench watch --rounds 1 --duration 1s --no-etcd\n" +
 			"  locus bench watch --rows delay,triggers --ranges 12 --output json",
@@ -32,12 +32,12 @@ An operation that fails, or a change that is not delivered, ends the command wit
 	f, shared := c.Flags(), flag.NewFlagSet("", flag.ContinueOnError)
 	o.Flags(shared)
 	f.AddGoFlagSet(shared)
-	f.IntVar(&o.Rounds, "rounds", o.Rounds, "how often each row is measured")
-	f.StringSliceVar(&o.Rows, "rows", o.Rows, "rows to measure, beside those that they are compared with")
+	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of measurements per row")
+	f.StringSliceVar(&o.Rows, "rows", o.Rows, "rows to measure, in addition to their baselines")
 	f.IntVar(&o.Ranges, "ranges", o.Ranges, "how many ranges each keyspace has")
 	f.BoolVar(&o.NoEtcd, "no-etcd", false, "measure Locus alone")
-	f.StringVar(&o.Parent, "dir", "", "where the temporary directory is made; its disk is measured (default: the system's)")
-	f.StringVar(&o.Helper, "peers-bin", "", "built helper for etcd; default: built from the folder's source of Locus")
+	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory; its disk is measured (default: the system's)")
+	f.StringVar(&o.Helper, "peers-bin", "", "path of the etcd helper binary; default: built from the Locus checkout in the working directory")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := o.Validate(); err != nil {
 			return cli.Usage(err)
@@ -72,7 +72,7 @@ func PrintWatchReport(env *cli.Env, r *watchbench.Report) error {
 	}
 	fmt.Fprintf(&b, "; %s, %d CPUs; began %s, took %s\n", r.System, r.CPUs, r.Begun.Format(time.RFC3339), seconds(r.Took))
 	if r.InMemory {
-		fmt.Fprintln(&b, "NB: the data lay in memory, where fsync costs nothing; --dir takes a directory on a disk")
+		fmt.Fprintln(&b, "NB: the data was in memory, where fsync costs nothing; set --dir to a directory on a disk")
 	}
 	fmt.Fprintf(&b, "%s of %s in turns; %s, %s; many watchers are %s, the fixed rate is %s puts/s\n\n", output.Quantity(r.Rounds, "round"),
 		seconds(r.Duration), output.Quantity(r.Ranges, "range"), output.Quantity(r.Clients, "client"), output.Count(r.Watchers), output.Count(r.Rate))

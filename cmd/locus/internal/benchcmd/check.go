@@ -39,7 +39,7 @@ other while clients still reach all of them, transfer leases and split ranges. T
 - snapshots of all ranges have exactly the writes at or below their timestamp, are fresh, and never change
 - a timestamp names one version of a key; timestamps agree with real time on each key, and with each client's order
 - watchers that stop and resume get each change once and in order, and a trigger and its messages count each change once
-- a schedule never runs twice for one second, and the results of a window job are those of what the watchers saw
+- a schedule never runs twice for one second, and the results of a window job match what the watchers saw
 - transfers between accounts keep their sum, and transactions that append to lists are strictly serializable
 - all replicas are equal
 - every range accepts writes again after each fault
@@ -58,11 +58,11 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	}
 	d := check.Options{}.WithDefaults()
 	f := c.Flags()
-	f.DurationVar(&o.Time, "time", d.Time, "how long clients work and faults happen; up to 1h")
+	f.DurationVar(&o.Time, "time", d.Time, "how long to run clients and inject faults; at most 1h")
 	f.StringSliceVar(&o.nemesis, "nemesis", all, "faults to inject, or none")
-	f.IntVar(&o.Clients, "clients", d.Clients, "clients, each with six operations under way, one or two for events and two for transactions")
+	f.IntVar(&o.Clients, "clients", d.Clients, "number of clients; each runs six concurrent operations, one or two for events and two for transactions")
 	f.IntVar(&o.Nodes, "nodes", d.Nodes, "nodes to start")
-	f.Uint64Var(&o.Seed, "seed", 0, "seed of the choice of faults; 0: a random one")
+	f.Uint64Var(&o.Seed, "seed", 0, "random seed for choosing faults; 0 picks one")
 	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows and the webhook")
 	f.BoolVar(&o.NoTransactions, "no-transactions", false, "leave out the transactions on accounts and lists")
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation")

@@ -38,7 +38,7 @@ func SimCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "sim", Short: "Simulate clusters with faults from random seeds, and check their guarantees",
 		Long: `Simulate whole clusters of 3 to 7 stores with their clients, networks, disks and clocks. Each cluster runs in one goroutine
-and is determined by one seed. Messages are lost or late; stores are partitioned, stand still, crash and lose data that was
+and is determined by one seed. Messages are lost or late; stores are partitioned, stall, crash and lose data that was
 not synced; disks fail and return corrupt data; clocks are wrong; and ranges are split and moved meanwhile. The guarantees of
 Locus are checked after each step, and on all that the clients saw.
 
@@ -50,12 +50,12 @@ seeds and their rate. To continue after an earlier run, begin at its first seed 
 	}
 	c.Flags().Uint64Var(&o.first, "first-seed", 1, "the first seed; the others follow it")
 	c.Flags().IntVar(&o.seeds, "seeds", 100, "how many seeds to simulate")
-	c.Flags().IntVar(&o.steps, "steps", defaultSteps, "client operations a seed; the simulated time is 5 minutes per 2,000")
-	c.Flags().IntVar(&o.parallel, "parallel", 0, "seeds that run at once; 0: as many as there are processors")
+	c.Flags().IntVar(&o.steps, "steps", defaultSteps, "client operations per seed; the simulated time is 5 minutes per 2,000")
+	c.Flags().IntVar(&o.parallel, "parallel", 0, "number of seeds to run in parallel; 0: one per CPU")
 	c.Flags().BoolVar(&o.verbose, "verbose", false, "print the log of the stores")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.seeds < 1 || o.steps < 1 || o.parallel < 0 {
-			return cli.Usage(fmt.Errorf("--seeds %d, --steps %d and --parallel %d: the first two must be at least 1, the last not negative", o.seeds, o.steps, o.parallel))
+			return cli.Usage(fmt.Errorf("--seeds %d, --steps %d and --parallel %d: the first two must be at least 1, and the last must not be negative", o.seeds, o.steps, o.parallel))
 		}
 		const grace = time.Hour // the summary needs the seeds in progress
 		return cli.Interruptible(cmd.Context(), grace, func(ctx context.Context) error { return simulate(ctx, env, o) })

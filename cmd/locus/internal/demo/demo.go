@@ -178,7 +178,7 @@ func (d *demo) awaitHealthy(ctx context.Context, name string) (client.Status, er
 func (d *demo) summary(begun time.Time, peak int64) error {
 	disk, err := diskUsage(d.cluster.Dir())
 	if err != nil {
-		return fmt.Errorf("looking at the disk: %w", err)
+		return fmt.Errorf("measuring disk usage: %w", err)
 	}
 	d.printf("\n")
 	if peak > 0 {

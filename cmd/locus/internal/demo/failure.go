@@ -109,7 +109,7 @@ func (d *demo) firstRecords(ctx context.Context, places []place) ([]record, erro
 			found = true
 		}
 		if !found {
-			return nil, fmt.Errorf("the range from %q on is empty", s.start)
+			return nil, fmt.Errorf("the range starting at %q is empty", s.start)
 		}
 	}
 	return out, nil
@@ -123,7 +123,7 @@ func (d *demo) awaitWrites(ctx context.Context, w *prober) error {
 	defer cancel()
 	err := w.awaitAcks(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("a range took no write for %s after the kill", stepTimeout)
+		return fmt.Errorf("a range accepted no write for %s after the kill", stepTimeout)
 	}
 	return err
 }
@@ -201,7 +201,7 @@ func (d *demo) transfer(ctx context.Context, id client.RangeID, to client.StoreI
 			}
 		}
 		if retry.Sleep(ctx, transferEvery) != nil {
-			return errors.Join(fmt.Errorf("range %d was not given back to store %d", id, to), err)
+			return errors.Join(fmt.Errorf("the lease of range %d was not transferred back to store %d", id, to), err)
 		}
 	}
 }

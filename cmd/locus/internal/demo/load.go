@@ -102,7 +102,7 @@ func (d *demo) makeKeyspace(ctx context.Context) error {
 	err = d.db.CreateKeyspace(ctx, keyspace, client.KeyspaceOptions{SplitAt: splits})
 	step.Done()
 	if err != nil {
-		return fmt.Errorf("making keyspace %s: %w", keyspace, err)
+		return fmt.Errorf("creating keyspace %s: %w", keyspace, err)
 	}
 	d.say("keyspace %s: %d ranges, each with %d replicas (%s)", keyspace, len(d.spans), nodes, output.Duration(time.Since(begun)))
 	return nil

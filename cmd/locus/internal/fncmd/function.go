@@ -35,8 +35,8 @@ func functionCall(env *cli.Env) *cobra.Command {
 		opt bool
 	)
 	c := &cobra.Command{
-		Use: "call NAME[@VERSION] [ARG]", Short: "Call a function, on no key, on one or on several",
-		Long: "Call a function and print its result. Without --key it can access no key, and any node runs it. With --key\n" +
+		Use: "call NAME[@VERSION] [ARG]", Short: "Call a function without a key, on one key or on several keys",
+		Long: "Call a function and print its result. Without --key it cannot access keys, and any node runs it. With --key\n" +
 			"it reads and writes that key's group, atomically and exactly once. The argument is JSON; without one it is null.\n" +
 			"\"-\" takes it from standard input.\n\n" +
 			"With --key more than once the call is a transaction: the function gets, puts and deletes exactly these keys, in whatever\n" +
@@ -48,13 +48,13 @@ func functionCall(env *cli.Env) *cobra.Command {
 	f.Register(c)
 	c.Flags().Var(&on, "key", "the key, in --keyspace, that the function is called on, or the prefix that names a group; repeat it for several keys")
 	c.Flags().BoolVar(&dry, "dry-run", false, "print what the function would write, and write nothing")
-	c.Flags().BoolVar(&opt, "optimistic", false, "run concurrently with other writes, and again if they changed what it read: for long calls")
+	c.Flags().BoolVar(&opt, "optimistic", false, "run concurrently with other writes, and retry on a conflict; for long-running calls")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		name, err0 := f.Name(args[0])
 		argument, err1 := f.Argument(env, args[1:])
 		list, err2 := on.parse(env)
 		if len(on) > 1 && (dry || opt) {
-			err2 = errors.New("--dry-run and --optimistic go with one --key, not with several")
+			err2 = errors.New("--dry-run and --optimistic cannot be used with more than one --key")
 		}
 		var opts []client.CallOption
 		if dry {

@@ -26,7 +26,7 @@ type trialData struct {
 func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
 	if o.data == "" {
 		if o.dataKey != "" || o.format != "" || o.encoding != "" {
-			err = errors.New("--data-key, --format and --encoding are about the records of --data")
+			err = errors.New("--data-key, --format and --encoding require --data")
 		}
 		return d, err
 	}
@@ -58,7 +58,7 @@ func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
 		}
 	}
 	if expired > 0 {
-		fmt.Fprintf(env.Err, "%s of %s expired before now, and is left out\n", output.Quantity(expired, "record"), o.data)
+		fmt.Fprintf(env.Err, "%s of %s has already expired and is skipped\n", output.Quantity(expired, "record"), o.data)
 	}
 	return d, nil
 }
@@ -98,7 +98,7 @@ func (d trialData) scanned(r importer.Record) (local.Record, error) {
 	if text, ok := r.Text("expires"); ok && text != "" {
 		at, err := time.Parse(time.RFC3339Nano, text)
 		if err != nil {
-			return local.Record{}, fmt.Errorf("record %d: field \"expires\" is not a time as in 2030-01-31T15:04:05Z", r.Number)
+			return local.Record{}, fmt.Errorf("record %d: field \"expires\" is not a time such as 2030-01-31T15:04:05Z", r.Number)
 		}
 		d.expires[string(key)] = at
 	}

@@ -62,19 +62,19 @@ func FunctionTest(env *cli.Env) *cobra.Command {
 	var o trial
 	c := &cobra.Command{
 		Use: "test FILE.wasm [ARG]", Short: "Run a function of a module on the records of a file, without a cluster",
-		Long: `Run a function of a module here, without a cluster, with the same limits and capabilities as on a node. The command prints
+		Long: `Run a function of a module locally, without a cluster, with the same limits and capabilities as on a node. The command prints
 the function's result, its writes and log lines, and the fuel that it used. Nothing is stored.
 
 A function on a key needs --key, or --group with the prefix of a group. Range and map functions get all records. The compiled
-module is kept, so that the next run starts sooner: in the directory that LOCUS_COMPILED_DIR names, or else in the user's
+module is cached, so that the next run starts sooner: in the directory that LOCUS_COMPILED_DIR names, or else in the user's
 cache (locus/compiled), where the oldest are deleted beyond 512 MiB.
 
 The records come from --data: any file that "locus import" reads; "-" is standard input.
 With --data-key, records are made as "locus import" makes them. Without it, they are records of "locus scan --output json", or
 any others with a field "key" and a field "value". The value is the text of a JSON string, or any other JSON as it is written.
-Bytes that are no text are in "key_hex" and "value_hex", or "key_base64" and "value_base64".
+Binary data is in "key_hex" and "value_hex", or "key_base64" and "value_base64".
 
-The argument is JSON, and null if it is missing. For a function with another codec it is the bytes as they are.`,
+The argument is JSON, and null if it is missing. For a function with another codec it is passed as raw bytes.`,
 		Example: "  locus fn test square.wasm 5\n" +
 			"  locus fn test counter.wasm --key visits --data records.jsonl 5\n" +
 			"  locus fn test flights.wasm --data flights.csv.gz --data-key origin/date:10/seq",
@@ -90,10 +90,10 @@ The argument is JSON, and null if it is missing. For a function with another cod
 	f.Var(&o.keys, "key", "the key that the function is called on; repeat it for several keys")
 	f.StringVar(&o.group, "group", "", "the prefix of a group that the function is called on")
 	f.StringVar(&o.data, "data", "", "file of records")
-	f.StringVar(&o.dataKey, "data-key", "", "how a record's key is made of its fields, as import's --key")
-	f.StringVar(&o.format, "format", "", "csv, json or lines; default: by the file's beginning")
-	f.StringVar(&o.encoding, "encoding", "", "of the file of records, for example windows-1252; default: UTF-8 or UTF-16, found out")
-	f.IntVar(&o.ranges, "ranges", 3, "how many ranges a range function's records are in")
+	f.StringVar(&o.dataKey, "data-key", "", "the fields that form a record's key, like --key of import")
+	f.StringVar(&o.format, "format", "", "csv, json or lines; default: detected from the start of the file")
+	f.StringVar(&o.encoding, "encoding", "", "character encoding of --data, for example windows-1252; default: detect UTF-8 or UTF-16")
+	f.IntVar(&o.ranges, "ranges", 3, "number of ranges to split the records into, for a range function")
 	c.RunE = func(cmd *cobra.Command, args []string) error { return tryFunction(env, cmd, o, args) }
 	return c
 }
@@ -109,7 +109,7 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error
 		return fmt.Errorf("--ranges %d is less than 1", o.ranges)
 	}
 	if len(o.keys) > 0 && o.group != "" {
-		return errors.New("--key and --group don't go together")
+		return errors.New("--key and --group cannot be used together")
 	}
 	module, err := os.ReadFile(args[0])
 	if err != nil {
@@ -145,7 +145,7 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error
 	if err != nil {
 		printLog(env, report.Logs)
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
-			return fmt.Errorf("%s was not done within --timeout %s", cmd.CommandPath(), env.Timeout)
+			return fmt.Errorf("%s did not finish within --timeout %s", cmd.CommandPath(), env.Timeout)
 		}
 		return err
 	}

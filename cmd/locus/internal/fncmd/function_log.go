@@ -25,13 +25,13 @@ func functionLogs(env *cli.Env) *cobra.Command {
 		Use: "logs NAME[@VERSION]", Short: "Print what the latest calls of a function have logged, on all nodes",
 		Long: "Print what the latest calls of a function have logged, on all nodes: for each line the time, the node's store, the version,\n" +
 			"the keyspace and key that it was called on, or the range that a part of a run was on, and the call's id. A call that\n" +
-			"failed ends with its error, and is there even if it logged nothing. Each node keeps the latest 256 KiB of each\n" +
+			"failed ends with its error, and is listed even if it logged nothing. Each node keeps the latest 256 KiB of each\n" +
 			"function, in memory, until it stops; half of that is for calls that failed.",
 		Example: "  locus fn logs transfer\n  locus fn logs transfer@3 --follow\n  locus fn logs transfer --output json",
 		Args:    cli.ExactArgs(1),
 	}
 	c.Flags().BoolVar(&failed, "failed", false, "only calls that failed")
-	c.Flags().BoolVarP(&follow, "follow", "f", false, "go on with what is logged from now on, until Ctrl-C")
+	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new log lines until Ctrl-C")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		name, version, err := cli.NameAndVersion(args[0])
 		return func(ctx context.Context, db *client.DB) error {
@@ -121,7 +121,7 @@ func (l *logReader) read(ctx context.Context, db *client.DB) error {
 				}
 			}
 		}
-		_, silent := cli.StoreList(log.Silent, "nodes that did not answer, whose part is missing:%s")
+		_, silent := cli.StoreList(log.Silent, "results are missing from unresponsive nodes:%s")
 		l.warn(silent)
 		if !log.More {
 			return l.checkVersion(ctx, db)

@@ -36,7 +36,7 @@ func functionRun(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "run NAME[@VERSION] [ARG]", Short: "Run a range or map function over a keyspace or a part of it",
 		Long: "Run a range function over --keyspace, or a part of it, and print its result; or, with --stream, a map function,\n" +
-			"and print its outputs as they come, each on a line. It runs where the data lies, at one timestamp. The argument\n" +
+			"and print its outputs as they arrive, one per line. It runs on the nodes that store the data, at one timestamp. The argument\n" +
 			"is JSON; without one it is null, and \"-\" takes it from standard input.\n\n" +
 			"With --resume FILE, the run stores its position in the file. If it is interrupted, the same command continues from there, at\n" +
 			"the same timestamp, within an hour and as long as that timestamp can be read (--hold). Outputs of the last page may be\n" +
@@ -53,7 +53,7 @@ func functionRun(env *cli.Env) *cobra.Command {
 	c.Flags().BoolVar(&f.ordered, "key-order", false, "print outputs in the order of the keys; with --stream")
 	c.Flags().DurationVar(&f.hold, "hold", 0, "keep the run's timestamp readable for this long, at most 1h; 0: 10 minutes")
 	c.Flags().StringVar(&f.resume, "resume", "", "store the position of the run in this file, and continue from there")
-	c.Flags().BoolVar(&f.explain, "explain", false, "print what the run will read, and what each range took")
+	c.Flags().BoolVar(&f.explain, "explain", false, "print what the run will read, and the time and data used per range")
 	c.RunE = env.WithChosenDeadline(func(args []string) (cli.Action, error) {
 		name, err0 := f.Name(args[0])
 		argument, err1 := f.Argument(env, args[1:])
@@ -61,7 +61,7 @@ func functionRun(env *cli.Env) *cobra.Command {
 		from, err3 := readContinuation(f.resume)
 		var err4 error
 		if f.ordered && !f.stream {
-			err4 = errors.New("--key-order goes with --stream")
+			err4 = errors.New("--key-order requires --stream")
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			err := runFunction(ctx, env, &f, name, span(db.Keyspace(env.Keyspace)), argument, from)
@@ -120,7 +120,7 @@ func readContinuation(name string) (client.Continuation, error) {
 		return nil, nil
 	}
 	if err == nil && client.Continuation(c).Timestamp() == 0 {
-		err = fmt.Errorf("%s is no file that --resume has written: name another file, or remove it", name)
+		err = fmt.Errorf("%s is not a file written by --resume: choose another file, or remove it", name)
 	}
 	return c, err
 }

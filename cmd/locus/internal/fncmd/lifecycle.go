@@ -55,8 +55,8 @@ func functionRegister(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "register NAME FILE.wasm", Short: "Store a WebAssembly module as the next version of a function",
 		Long: "Store a WebAssembly module as the next version of a function, and make it the active one: calls that begin afterwards\n" +
-			"run it, on every node. If the function already has this module, no version is added. A warning says so if the module is of\n" +
-			"another kind or codec than the version that it replaces; \"locus fn rollback NAME\" goes back.",
+			"run it, on every node. If the function already has this module, no version is added. A warning is printed if the module has\n" +
+			"a different kind or codec than the version that it replaces; \"locus fn rollback NAME\" reverts the change.",
 		Example: "  locus fn register flights-delays examples/flights/flights.wasm\n  locus fn register --inactive total total.wasm", Args: cli.ExactArgs(2),
 	}
 	c.Flags().BoolVar(&inactive, "inactive", false, "keep the active version; the new one runs only for calls that name it")
@@ -308,7 +308,7 @@ func functionRemove(env *cli.Env) *cobra.Command {
 				return j.Work == name && j.Version != 0 && (version == 0 || j.Version == version)
 			})
 			if len(ids) > 0 {
-				env.Progress().Note("these jobs use it, and pause at their next call: " + strings.Join(ids, ", "))
+				env.Progress().Note("these jobs use it, and will pause at their next call: " + strings.Join(ids, ", "))
 			}
 			return nil
 		}, err

@@ -34,8 +34,8 @@ type statsJSON struct {
 func functionStats(env *cli.Env) *cobra.Command {
 	var ranges bool
 	c := &cobra.Command{
-		Use: "stats [NAME]", Short: "Print what functions have done: calls, errors, fuel, time, data read and written",
-		Long: "Print what functions have done on all nodes since these were started, for each version: calls (of range functions, runs), parts of runs\n" +
+		Use: "stats [NAME]", Short: "Print function statistics: calls, errors, fuel, time, data read and written",
+		Long: "Print function statistics of all nodes since they started, for each version: calls (runs, for range functions), parts of runs\n" +
 			"(each on one range), errors by kind, fuel, time, and records and bytes that were read and written.",
 		Example: "  locus fn stats\n  locus fn stats flights-delays --by-range\n  locus fn stats --output json",
 		Args:    atMostOneName,
@@ -70,7 +70,7 @@ func atMostOneName(cmd *cobra.Command, args []string) error {
 }
 
 func printStats(env *cli.Env, r client.FunctionReport, ranges bool) error {
-	silent, warning := cli.StoreList(r.Silent, "nodes that did not answer, whose part is missing:%s\n")
+	silent, warning := cli.StoreList(r.Silent, "results are missing from unresponsive nodes:%s\n")
 	if env.JSON() {
 		out := make([]statsJSON, 0, len(r.Functions))
 		for _, f := range r.Functions {

@@ -20,7 +20,7 @@ const (
 	// maxFile is more than the position of a million ranges with ordinary keys.
 	maxFile = 64 << 20
 	// beginAnew is the advice for a position that is of no use.
-	beginAnew = "remove the file to begin anew (--existing then prints the records that are there first)"
+	beginAnew = "remove the file to start over (--existing then prints the existing records first)"
 )
 
 // File is a file with the bytes of a client.Position.
@@ -39,7 +39,7 @@ func Open(name string) (*File, error) {
 	case err != nil:
 		return nil, err
 	case !info.Mode().IsRegular() || info.Size() > maxFile:
-		return nil, &fs.PathError{Op: "read", Path: name, Err: errors.New("this is not a file with a position")}
+		return nil, &fs.PathError{Op: "read", Path: name, Err: errors.New("not a valid position file")}
 	case info.Size() == 0: // to take it for a first start would skip changes silently
 		return nil, &fs.PathError{Op: "read", Path: name, Err: errors.New("the file is empty, and has no position; " + beginAnew)}
 	}

@@ -76,7 +76,7 @@ func (o Options) begin(ctx context.Context, ks *client.Keyspace, span client.Spa
 		// The position is the cause unless the watch is refused without it, too.
 		if w, err = ks.Watch(ctx, span, opts...); err == nil {
 			w.Close()
-			return nil, fmt.Errorf("%s: %s; name the file of this watch, or %s", o.File.name, invalid.Reason, beginAnew)
+			return nil, fmt.Errorf("%s: %s; specify this watch's position file, or %s", o.File.name, invalid.Reason, beginAnew)
 		}
 	}
 	return w, o.File.explain(err)

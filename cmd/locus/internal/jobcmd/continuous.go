@@ -17,7 +17,7 @@ import (
 func standingGroup(use, short string, create *cobra.Command) *cobra.Command {
 	c := cli.CommandGroup(use, short, create.Example, create)
 	c.Long = short + ".\n\nIt is a job whose id is its name: \"locus job list|show|pause|resume|cancel\" work on it."
-	create.Long += "\n\nThe same command again does nothing. For another definition under the same name, \"locus job cancel NAME\" comes first."
+	create.Long += "\n\nRepeating the command has no effect. To change the definition under the same name, run \"locus job cancel NAME\" first."
 	return c
 }
 
@@ -27,7 +27,7 @@ func createStanding(env *cli.Env, create func(context.Context, *client.DB) (*cli
 		job, err := create(ctx, db)
 		switch {
 		case errors.As(err, new(*client.AmbiguousError)):
-			return cli.WithAdvice(err, "the same command again goes on with it, and never creates a second one")
+			return cli.WithAdvice(err, "repeat the command to continue; it never creates a duplicate")
 		case errors.As(err, new(*client.JobExistsError)):
 			return cli.WithAdvice(err, fmt.Sprintf(`see "locus job show %[1]s"; "locus job cancel %[1]s" frees the name of a trigger, schedule or window`, job.ID()))
 		case err != nil:
@@ -48,12 +48,12 @@ type changeFlags struct {
 func (f *changeFlags) register(c *cobra.Command) {
 	f.SpanFlags.Register(c)
 	registerWhere(c, &f.where)
-	c.Flags().BoolVar(&f.existing, "existing", false, "begin with the records that are there")
+	c.Flags().BoolVar(&f.existing, "existing", false, "process the existing records first")
 }
 
 func (f *changeFlags) check() error {
 	if f.where.Given && f.where.expression == "" {
-		return errors.New("--where is empty: leave it out for all records")
+		return errors.New("--where is empty: omit it to match all records")
 	}
 	return nil
 }
@@ -71,9 +71,9 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 		Args:    cli.ExactArgs(2),
 	}
 	on.register(c)
-	c.Flags().BoolVar(&t.Previous, "previous", false, "pass the value that a change has replaced")
+	c.Flags().BoolVar(&t.Previous, "previous", false, "pass the previous value with each change")
 	c.Flags().BoolVar(&t.Recursive, "recursive", false, "call the function for its own writes, too")
-	c.Flags().BoolVar(&t.Optimistic, "optimistic", false, "run the function beside the range's other commands: for functions that take long")
+	c.Flags().BoolVar(&t.Optimistic, "optimistic", false, "run the function concurrently with the range's other commands; for long-running functions")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		span, err0 := on.Span(env)
 		name, version, err1 := cli.NameAndVersion(args[1])
@@ -91,8 +91,8 @@ func ScheduleCommand(env *cli.Env) *cobra.Command {
 	var cron, key string
 	c := &cobra.Command{
 		Use: "create NAME FUNCTION[@VERSION] [ARG]", Short: "Call a function on a key at the times of a cron expression",
-		Long: "Call a read-write function on --key once for each time of --cron, whichever node leads the key. After an outage it runs once\n" +
-			"for all the times that it has missed. Times are UTC, unless the expression begins with a zone.",
+		Long: "Call a read-write function on --key once at each time that matches --cron, on the key's leaseholder. After an outage it runs once\n" +
+			"for all the times that it has missed. Times are UTC, unless the expression begins with a time zone.",
 		Example: "  locus schedule create ticks counter 1 --key ticks --cron '@every 10s'\n" +
 			"  locus schedule create nightly tidy -k users --key tidy --cron 'CRON_TZ=Europe/Berlin 30 2 * * *'",
 		Args: func(c *cobra.Command, args []string) error {
@@ -143,9 +143,9 @@ func WindowCommand(env *cli.Env) *cobra.Command {
 	flags.StringArrayVar(&w.Query.GroupBy, "group", nil, "expressions to group by, as in \"locus query\"")
 	flags.StringArrayVar(&w.Query.Aggregates, "agg", nil, "aggregates, as in \"locus query\"; without any, count()")
 	flags.DurationVar(&w.Size, "size", 0, "length of a window: 30 (seconds), 5m, 1d")
-	flags.DurationVar(&w.Slide, "slide", 0, "time between the beginnings of two windows, which then overlap; 0: --size")
+	flags.DurationVar(&w.Slide, "slide", 0, "interval between the starts of overlapping windows; 0: same as --size")
 	flags.StringVar(&w.Time, "time", "", "field with a put's time: 2026-01-02T15:04:05Z, or seconds or milliseconds since 1970")
-	flags.DurationVar(&w.Lateness, "lateness", 0, "with --time: a put that comes so long after the end of its window still counts; default: 1h")
+	flags.DurationVar(&w.Lateness, "lateness", 0, "with --time: how long after the end of its window a late put is still counted; default: 1h")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		span, err := on.Span(env)
 		if into == "" || w.Size == 0 {

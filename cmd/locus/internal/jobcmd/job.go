@@ -48,9 +48,9 @@ func (f *Flags) Register(c *cobra.Command) {
 }
 
 func (f *Flags) RegisterWithoutWhere(c *cobra.Command) {
-	c.Flags().StringVar(&f.id, "job", "", "id of the job: the same command with the same id begins it only once")
+	c.Flags().StringVar(&f.id, "job", "", "job id; repeating a command with the same id starts the job only once")
 	c.Flags().Uint64Var(&f.rate, "rate", 0, "keys per second; 0: no limit (\"locus job rate\" changes it)")
-	c.Flags().BoolVar(&f.detach, "detach", false, "print the job's id, and don't wait for its end")
+	c.Flags().BoolVar(&f.detach, "detach", false, "print the job's id without waiting for the job to finish")
 }
 
 // registerWhere adds --where to a command that begins a job, and has the flags of a span. None of these may be repeated or empty.
@@ -72,7 +72,7 @@ type onceValue struct {
 
 func (v *onceValue) Set(text string) error {
 	if v.set {
-		return errors.New("it is given twice, and a job takes one")
+		return errors.New("the flag is given twice, but a job accepts only one")
 	}
 	v.set = true
 	return v.Value.Set(text)
@@ -83,7 +83,7 @@ func (v *onceValue) Set(text string) error {
 func refuseEmptyFlags(c *cobra.Command, _ []string) error {
 	for _, name := range []string{"prefix", "start", "end", "job"} {
 		if f := c.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
-			return cli.Usage(fmt.Errorf("--%s is empty: leave it out if the job needs none", name))
+			return cli.Usage(fmt.Errorf("--%s is empty: omit it if the job does not need it", name))
 		}
 	}
 	return nil
@@ -119,10 +119,10 @@ func FunctionApply(env *cli.Env) *cobra.Command {
 	var maxErrors int
 	c := &cobra.Command{
 		Use: "apply NAME[@VERSION] [ARG]", Short: "Call a function on every key of a keyspace or a part of it, as a job",
-		Long: "Call a function on every key of --keyspace, or a part of it, each exactly once, also if nodes fail. The function may read\n" +
+		Long: "Call a function on every key of --keyspace, or a part of it, each exactly once, even if nodes fail. The function may read\n" +
 			"the key's group, and write only the key. With --by-group it is called once for each group, and may write all of it.\n\n" +
-			"The command waits for the end of the job, which goes on if the command is interrupted. If the function fails, the job\n" +
-			"pauses at that key, and \"locus job resume\" goes on there. With --max-errors it first skips about so many keys.",
+			"The command waits for the end of the job, which continues if the command is interrupted. If the function fails, the job\n" +
+			"pauses at that key, and \"locus job resume\" continues from there. With --max-errors it first skips about that many keys.",
 		Example: "  locus fn apply migrate -k users --prefix eu/ --job users-v2\n  locus fn apply migrate -k users --where 'format == 1' --max-errors 100",
 		Args:    cli.NameAndArgument,
 	}
@@ -130,7 +130,7 @@ func FunctionApply(env *cli.Env) *cobra.Command {
 	part.Register(c)
 	j.Register(c)
 	c.Flags().BoolVar(&byGroup, "by-group", false, "call the function once for each group, with the group's prefix as its key")
-	c.Flags().IntVar(&maxErrors, "max-errors", 0, "skip about so many keys on which the function fails before the job pauses")
+	c.Flags().IntVar(&maxErrors, "max-errors", 0, "approximate number of failing keys to skip before the job pauses")
 	c.RunE = env.WithChosenDeadline(func(args []string) (cli.Action, error) {
 		name, err0 := f.Name(args[0])
 		argument, err1 := f.Argument(env, args[1:])
@@ -158,16 +158,16 @@ func ExpireCommand(env *cli.Env) *cobra.Command {
 	var ttl time.Duration
 	var force bool
 	c := &cobra.Command{
-		Use: "expire", Short: "Let the records of a keyspace or a part of it expire, as a job",
-		Long: "Let all records that --keyspace, or a part of it, has now expire after --ttl, which replaces the time that they have.\n" +
-			"Records that are written later are spared. The job goes on if the command is interrupted.\n\n" +
-			"Each record is put again. If triggers or window jobs would handle it once more, that needs --force.",
+		Use: "expire", Short: "Set a TTL on the records of a keyspace or a part of it, as a job",
+		Long: "Make all existing records of --keyspace, or a part of it, expire after --ttl, replacing their current expiry time.\n" +
+			"Records that are written later are not affected. The job continues if the command is interrupted.\n\n" +
+			"Each record is rewritten. If triggers or window jobs would process it again, --force is required.",
 		Example: "  locus expire -k sessions --prefix eu/ --ttl 24h\n  locus expire -k sessions --where 'user == null' --ttl 1h", Args: cli.ExactArgs(0),
 	}
 	part.Register(c)
 	j.Register(c)
 	c.Flags().DurationVar(&ttl, "ttl", 0, "time to live from now on: 30 (seconds), 5m, 7d")
-	c.Flags().BoolVar(&force, "force", false, "even if triggers run for the records again, and window jobs count them again")
+	c.Flags().BoolVar(&force, "force", false, "proceed even if triggers run for the records again, and window jobs count them again")
 	describe := func(ctx context.Context, db *client.DB, _ []string) (cli.Removal, error) {
 		r, err := j.removal(env, db, "expire", &part)
 		if err == nil && !force {
@@ -213,7 +213,7 @@ func DeleteSpan(env *cli.Env, c *cobra.Command, part *cli.SpanFlags, j *Flags) c
 func WatchJob(ctx context.Context, env *cli.Env, db *client.DB, f *Flags, begin func(...client.JobOption) (*client.Job, error)) error {
 	job, err := begin(f.options()...)
 	if errors.As(err, new(*client.AmbiguousError)) {
-		return cli.WithAdvice(err, fmt.Sprintf(`"locus job show %s" says whether the job has begun`, job.ID()))
+		return cli.WithAdvice(err, fmt.Sprintf(`"locus job show %s" shows whether the job has started`, job.ID()))
 	}
 	if err != nil {
 		return err
@@ -235,7 +235,7 @@ func WatchJob(ctx context.Context, env *cli.Env, db *client.DB, f *Flags, begin 
 	if errors.As(err, new(*client.JobError)) {
 		return err
 	}
-	advice := fmt.Sprintf(`the job goes on: see "locus job show %[1]s", or "locus job cancel %[1]s"`, job.ID())
+	advice := fmt.Sprintf(`the job is still running: see "locus job show %[1]s", or "locus job cancel %[1]s"`, job.ID())
 	if errors.Is(ctx.Err(), context.Canceled) {
 		env.Progress().Note(advice) // the error of an interrupted command is not printed
 		return err
@@ -279,10 +279,10 @@ func JobCommand(env *cli.Env) *cobra.Command {
 	return cli.CommandGroup("job", "List, pause, resume and cancel jobs",
 		"  locus job list\n  locus job resume users-v2 --version 3",
 		jobList(env),
-		simple("show", "Print what a job does and how far it is", func(j *client.Job, ctx context.Context) error { return showJob(ctx, env, j) }),
+		simple("show", "Print a job's definition and progress", func(j *client.Job, ctx context.Context) error { return showJob(ctx, env, j) }),
 		simple("pause", "Stop a job until it is resumed", func(j *client.Job, ctx context.Context) error { return j.Pause(ctx) }),
 		jobResume(env),
-		simple("cancel", "End a job; what it has done stays", func(j *client.Job, ctx context.Context) error { return j.Cancel(ctx) }),
+		simple("cancel", "Cancel a job; its completed work is not undone", func(j *client.Job, ctx context.Context) error { return j.Cancel(ctx) }),
 		jobRate(env))
 }
 
@@ -290,20 +290,20 @@ func jobResume(env *cli.Env) *cobra.Command {
 	var version uint32
 	var fromNow, existing bool
 	c := &cobra.Command{
-		Use: "resume ID", Short: "Let a paused job go on where it stopped",
-		Long: "Let a paused job go on where it stopped.\n\n" +
+		Use: "resume ID", Short: "Resume a paused job from where it stopped",
+		Long: "Resume a paused job from where it stopped.\n\n" +
 			"The changes that a trigger, a window job or a sink has not read are kept for an hour. After that it needs --from-now or\n" +
-			"--existing. A trigger or a window job applies them only in the ranges where changes were lost.",
+			"--existing. A trigger or a window job applies these flags only in the ranges where changes were lost.",
 		Example: "  locus job resume users-v2\n  locus job resume users-v2 --version 3", Args: cli.ExactArgs(1),
 	}
-	c.Flags().Uint32Var(&version, "version", 0, "version of the function from here on; 0 the one that the job has")
-	c.Flags().BoolVar(&fromNow, "from-now", false, "go on without the changes that were lost")
-	c.Flags().BoolVar(&existing, "existing", false, "handle all records in place of the changes that were lost")
+	c.Flags().Uint32Var(&version, "version", 0, "function version to use from now on; 0 keeps the current one")
+	c.Flags().BoolVar(&fromNow, "from-now", false, "skip the changes that were lost")
+	c.Flags().BoolVar(&existing, "existing", false, "process all existing records to make up for the changes that were lost")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		opts := []client.FuncOption{client.Version(version)}
 		switch {
 		case fromNow && existing:
-			return nil, errors.New("--from-now and --existing exclude each other")
+			return nil, errors.New("--from-now and --existing cannot be used together")
 		case fromNow:
 			opts = append(opts, client.FromNow())
 		case existing:

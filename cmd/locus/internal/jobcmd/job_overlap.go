@@ -23,8 +23,8 @@ func refuseHandlingAgain(ctx context.Context, env *cli.Env, db *client.DB, part 
 			bounds.Overlaps(keys.Span{Start: j.Start, End: j.End})
 	})
 	if len(ids) > 0 {
-		return fmt.Errorf("expire puts each record again, and these triggers or window jobs would take that for new data: %s; "+
-			"give --force if that does no harm", strings.Join(ids, ", "))
+		return fmt.Errorf("expire rewrites each record, and these triggers or window jobs would treat that as new data: %s; "+
+			"use --force if that is acceptable", strings.Join(ids, ", "))
 	}
 	return err
 }
@@ -67,10 +67,10 @@ func disturbance(writer, other client.JobStatus) string {
 	switch {
 	case writer.Kind != client.JobOnKeys || writer.Work == "delete":
 	case spares(other):
-		return fmt.Sprintf("job %s (%s) spares the records that job %s writes from now on; when both have ended, begin a new job for them",
+		return fmt.Sprintf("job %s (%s) skips the records that job %s writes from now on; when both have finished, start a new job for them",
 			other.ID, other.Work, writer.ID)
 	case writer.Work == "expire" && (other.Kind == client.JobTrigger || other.Kind == client.JobWindow):
-		return fmt.Sprintf("job %s (expire) puts records again, and job %s takes them for new data", writer.ID, other.ID)
+		return fmt.Sprintf("job %s (expire) rewrites records, and job %s treats them as new data", writer.ID, other.ID)
 	}
 	return ""
 }

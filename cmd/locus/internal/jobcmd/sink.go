@@ -39,25 +39,25 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use: "webhook NAME", Short: "Post changes to a URL",
-		Long: "Post the lines that \"locus watch\" prints to a URL, in batches (application/x-ndjson). A batch is repeated until the\n" +
-			"answer has a status 2xx; redirects are not followed. Each change arrives at least once. A receiver that ignores what\n" +
+		Long: "Post the lines that \"locus watch\" prints to a URL, in batches (application/x-ndjson). A batch is retried until the\n" +
+			"response has a 2xx status; redirects are not followed. Each change arrives at least once. A receiver that ignores what\n" +
 			"is not newer than the last timestamp of the key gets each exactly once.\n\n" +
 			"The sink is the job NAME: \"locus job\" shows, pauses and cancels it. The cluster keeps its position, so the same command\n" +
-			"goes on there, on any machine, within an hour. A second process stands by, and takes over if the first is silent.\n" +
+			"resumes from it, on any machine, within an hour. A second process stands by, and takes over if the first is unresponsive.\n" +
 			"Only the scheme and the host of the URL are stored or printed. Other users of a machine can read command lines: pass\n" +
-			"secrets by LOCUS_WEBHOOK_URL and --header-file.",
+			"secrets with LOCUS_WEBHOOK_URL and --header-file.",
 		Example: "  locus sink webhook crm -k users --url https://example.org/hook --header-file token.txt\n" +
 			"  locus sink webhook search -k products --prefix eu/ --existing --url http://127.0.0.1:8080/changes",
 		Args: cli.ExactArgs(1),
 	}
 	feed.register(c)
-	c.Flags().StringVar(&hook.url, "url", "", "where to post (LOCUS_WEBHOOK_URL)")
-	c.Flags().StringArrayVar(&hook.headers, "header", nil, "a header of each request, 'Name: value'; may be repeated")
-	c.Flags().StringVar(&hook.headerFile, "header-file", "", "a file with such headers, one a line")
-	c.Flags().StringVar(&hook.ca, "receiver-ca", "", "PEM file of the authority that signed the receiver's certificate, instead of the system's")
-	c.Flags().DurationVar(&hook.timeout, "request-timeout", sink.DefaultRequestTimeout, "repeat a request that has no answer after this long")
+	c.Flags().StringVar(&hook.url, "url", "", "URL to post to (LOCUS_WEBHOOK_URL)")
+	c.Flags().StringArrayVar(&hook.headers, "header", nil, "HTTP header for each request, 'Name: value'; may be repeated")
+	c.Flags().StringVar(&hook.headerFile, "header-file", "", "file with HTTP headers, one per line")
+	c.Flags().StringVar(&hook.ca, "receiver-ca", "", "PEM file of the CA that signed the receiver's certificate, instead of the system CAs")
+	c.Flags().DurationVar(&hook.timeout, "request-timeout", sink.DefaultRequestTimeout, "timeout after which a request is retried")
 	c.Flags().IntVar(&o.Batch, "batch", sink.DefaultBatch, "at most this many changes in a request")
-	c.Flags().DurationVar(&o.Takeover, "takeover", sink.DefaultTakeover, "another process takes over if this one is silent for this long")
+	c.Flags().DurationVar(&o.Takeover, "takeover", sink.DefaultTakeover, "another process takes over if this one is unresponsive for this long")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		o.Name, o.Where, o.Existing, o.Previous, o.Resolved = args[0], feed.where.expression, feed.existing, feed.previous, feed.resolved
 		o.Note = func(text string) {
@@ -70,7 +70,7 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 			ks := db.Keyspace(env.Keyspace)
 			err := sink.Run(ctx, ks, span(ks), to, o)
 			if errors.As(err, new(*client.JobExistsError)) {
-				return cli.WithAdvice(err, "a sink keeps its keyspace, keys, --where and host (see \"locus job show "+o.Name+"\"): cancel that job, or choose another name")
+				return cli.WithAdvice(err, "a sink's keyspace, keys, --where and host cannot be changed (see \"locus job show "+o.Name+"\"): cancel that job, or choose another name")
 			}
 			return err
 		}, cmp.Or(err1, err2, feed.validate(), o.Validate())
@@ -94,7 +94,7 @@ func (f *webhookFlags) webhook(env *cli.Env) (*sink.Webhook, error) {
 			return nil, err
 		}
 		if o.RootCAs = x509.NewCertPool(); !o.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--receiver-ca %s has no certificate in PEM form", f.ca)
+			return nil, fmt.Errorf("--receiver-ca %s contains no PEM certificate", f.ca)
 		}
 	}
 	return sink.NewWebhook(o)

@@ -15,7 +15,7 @@ import (
 
 // TaskCommand returns "locus task".
 func TaskCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("task", "List the calls that run later, cancel them, and retry or discard those that failed",
+	return cli.CommandGroup("task", "List and cancel deferred calls, and retry or discard failed ones",
 		"  locus task list -k images --dead\n  locus task retry ID", taskList(env), taskCancel(env), taskRetry(env), taskDiscard(env))
 }
 
@@ -75,13 +75,13 @@ func toTaskJSON(t client.TaskInfo, keys output.Keys) TaskJSON {
 }
 
 func taskCancel(env *cli.Env) *cobra.Command {
-	return taskChange(env, "cancel", "Delete a task that waits", client.TaskWaiting, func(db *client.DB, ctx context.Context, id string) (bool, error) {
+	return taskChange(env, "cancel", "Delete a waiting task", client.TaskWaiting, func(db *client.DB, ctx context.Context, id string) (bool, error) {
 		return client.NewFunc[any, any]("").Ticket(db, id).Cancel(ctx) // the id alone names the task
 	})
 }
 
 func taskRetry(env *cli.Env) *cobra.Command {
-	return taskChange(env, "retry", "Let a dead task run again, with 10 new attempts", client.TaskDead, (*client.DB).RetryTask)
+	return taskChange(env, "retry", "Retry a dead task, with 10 new attempts", client.TaskDead, (*client.DB).RetryTask)
 }
 
 func taskDiscard(env *cli.Env) *cobra.Command {

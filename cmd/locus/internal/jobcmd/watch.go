@@ -28,10 +28,10 @@ type feedFlags struct {
 
 func (f *feedFlags) register(c *cobra.Command) {
 	f.part.Register(c)
-	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\"; one that stops to fit comes as a delete")
-	c.Flags().BoolVar(&f.existing, "existing", false, "at the first start, begin with a put for each record that is there")
-	c.Flags().BoolVar(&f.previous, "previous", false, "add the value that a change has replaced")
-	c.Flags().DurationVar(&f.resolved, "resolved", 0, "this often, a line which says that all changes up to its timestamp have come")
+	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\"; a record that stops matching is reported as a delete")
+	c.Flags().BoolVar(&f.existing, "existing", false, "at the first start, begin with a put for each existing record")
+	c.Flags().BoolVar(&f.previous, "previous", false, "include the previous value with each change")
+	c.Flags().DurationVar(&f.resolved, "resolved", 0, "interval between resolved lines, which confirm that all changes up to their timestamp were delivered")
 }
 
 func (f *feedFlags) validate() error {
@@ -57,11 +57,11 @@ func WatchCommand(env *cli.Env) *cobra.Command {
 	var f watchFlags
 	c := &cobra.Command{
 		Use: "watch [KEY]", Short: "Print changes as they happen",
-		Long: "Print the changes of a key, of a part of the keyspace or of all of it, one JSON object a line: kind (put, delete or\n" +
+		Long: "Print the changes of a key, of a part of the keyspace or of all of it, one JSON object per line: kind (put, delete or\n" +
 			"resolved), key, value, previous, timestamp and expires. Keys and values are written as by \"scan -o json\". Timestamps\n" +
 			"compare as strings. The changes of a key come in order, and each comes once.\n\n" +
 			"A line on standard error says when the watch has begun: every later write is printed. It runs until Ctrl-C or --limit;\n" +
-			"--timeout bounds only its beginning. With --position the next run goes on behind the last line, if it starts within\n" +
+			"--timeout applies only to its startup. With --position the next run resumes after the last line, if it starts within\n" +
 			"the retention window (10 minutes by default) or within --hold.",
 		Example: "  locus watch -k users --prefix eu/\n  locus watch config/mode --existing\n  locus watch -k users --from '5m ago' --previous\n" +
 			"  locus watch -k orders --where 'total > 100' --position orders.position --hold 1h >> large.jsonl",
@@ -74,9 +74,9 @@ func WatchCommand(env *cli.Env) *cobra.Command {
 	}
 	f.register(c)
 	c.Flags().StringVar(&f.from, "from", "", "at the first start, begin after this timestamp, at a time (2026-01-02T15:04:05Z), or '5m ago'")
-	c.Flags().StringVar(&f.position, "position", "", "go on where this file says, and keep the position there")
+	c.Flags().StringVar(&f.position, "position", "", "save the position in this file, and resume from it")
 	c.Flags().DurationVar(&f.hold, "hold", 0, "keep the position usable for this long, at most 1h")
-	c.Flags().IntVar(&f.limit, "limit", 0, "end after this many changes; 0 never")
+	c.Flags().IntVar(&f.limit, "limit", 0, "exit after this many changes; 0: no limit")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		for _, name := range []string{"from", "position"} { // as from a variable that is not set
 			if flag := c.Flag(name); flag.Changed && flag.Value.String() == "" {
@@ -98,7 +98,7 @@ func (f *watchFlags) span(env *cli.Env, args []string) (func(*client.Keyspace) c
 	case len(args) == 0:
 		return f.part.Span(env)
 	case f.part != cli.SpanFlags{}:
-		return nil, errors.New("a key goes with none of --prefix, --start and --end")
+		return nil, errors.New("a key cannot be combined with --prefix, --start or --end")
 	case args[0] == "":
 		return nil, errors.New("the key is empty")
 	}

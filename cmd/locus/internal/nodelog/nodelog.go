@@ -28,7 +28,7 @@ func New(w io.Writer, format Format, least slog.Level) (*slog.Logger, error) {
 		o.ReplaceAttr = asText
 		return slog.New(slog.NewJSONHandler(w, o)), nil
 	}
-	return nil, fmt.Errorf("%q is neither text nor json", format)
+	return nil, fmt.Errorf("%q is invalid: must be text or json", format)
 }
 
 // asText lets ids, durations and errors be the same in JSON as in text, and not the numbers or objects that Go makes of

@@ -83,5 +83,5 @@ func TestLibraries(t *testing.T) {
 
 func TestUnknownFormat(t *testing.T) {
 	_, err := New(nil, "xml", slog.LevelInfo)
-	require.EqualError(t, err, `"xml" is neither text nor json`)
+	require.EqualError(t, err, `"xml" is invalid: must be text or json`)
 }

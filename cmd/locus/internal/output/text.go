@@ -42,7 +42,7 @@ func (k Keys) ParseLine(line string) ([]byte, error) {
 		return k.Parse(line)
 	}
 	if strings.ContainsRune(line, '\t') {
-		return nil, errors.New("a tab, which a key is never written with: does a value follow it?")
+		return nil, errors.New("unexpected tab in a key: does a value follow it?")
 	}
 	return recordtext.Unescape(line)
 }
@@ -54,12 +54,12 @@ func (k Keys) ParseRecord(line string) (key, value []byte, err error) {
 	case !ok:
 		return nil, nil, errNoTab
 	case strings.ContainsRune(text, '\t'):
-		return nil, nil, errors.New(`a second tab: one in a value is written \x09, --raw takes it as it is, and "locus import" reads tables`)
+		return nil, nil, errors.New(`unexpected second tab: write a tab in a value as \x09; --raw accepts it unescaped, and "locus import" reads tables`)
 	}
 	key, err1 := k.ParseLine(name)
 	value, err2 := recordtext.Unescape(text)
 	if err := cmp.Or(err1, err2); err != nil {
-		return nil, nil, fmt.Errorf("%w; --raw takes lines as they are", err)
+		return nil, nil, fmt.Errorf("%w; --raw reads lines without unescaping", err)
 	}
 	return key, value, nil
 }

@@ -16,10 +16,10 @@ func KeyspaceDescribe(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe NAME", Short: "Print which fields the records have, with their types and examples",
 		Long: `Print what a keyspace contains: the parts of its keys, the fields of its values, how many records have each, their types,
-the least and the greatest value, and examples. Names are printed as the expressions of "locus query" expect them.
+their minimum and maximum, and examples. Names are printed as the expressions of "locus query" expect them.
 
 The nodes examine about 10,000 records, at places that are spread over all ranges. If there are more, the output says so:
-counts are then shares of the sample, and a rare field may be missing.`,
+counts are then fractions of the sample, and a rare field may be missing.`,
 		Example: "  locus keyspace describe flights\n  locus keyspace describe flights -o json", Args: cli.ExactArgs(1),
 	}
 	cli.WithCSV(c)
@@ -44,7 +44,7 @@ counts are then shares of the sample, and a rare field may be missing.`,
 const describedRows = 100
 
 func printDescription(env *cli.Env, name string, d *client.Description) error {
-	about, looked := "about ", fmt.Sprintf("looked at %s of them, at %s places: what follows is of this sample", output.Count(d.Sampled), output.Count(d.Places))
+	about, looked := "about ", fmt.Sprintf("looked at %s of them, at %s places: the figures below describe this sample", output.Count(d.Sampled), output.Count(d.Places))
 	if d.Complete {
 		about, looked = "", "looked at all of them"
 	}
@@ -77,7 +77,7 @@ func printDescription(env *cli.Env, name string, d *client.Description) error {
 		notes = append(notes, fmt.Sprintf("there are about %s different fields; --output json has the %d most frequent", output.Count(d.FieldNames), len(d.Fields)))
 	}
 	if d.Delimiter != '/' {
-		notes = append(notes, fmt.Sprintf("parts of keys are between %q: locus query --delimiter %q", d.Delimiter, string([]byte{d.Delimiter})))
+		notes = append(notes, fmt.Sprintf("key parts are separated by %q: locus query --delimiter %q", d.Delimiter, string([]byte{d.Delimiter})))
 	}
 	if len(notes) == 0 {
 		return nil

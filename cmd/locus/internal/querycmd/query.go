@@ -46,28 +46,28 @@ func QueryCommand(env *cli.Env) *cobra.Command {
 		Long: `Filter, group and aggregate the records of --keyspace, or of a part of it, on the nodes that have them, at one timestamp.
 
 Expressions consist of the fields of the value, which is a JSON object (delay, address.city, tags[0]) or has a --layout; the parts
-of the key that --key names, or key[0], key[1] and so on; key and value; numbers, 'texts', true, false and null; the operators
+of the key that --key names, or key[0], key[1] and so on; key and value; numbers, 'strings', true, false and null; the operators
   == != < <= > >=  and or not  + - * / %  in [...]  contains startsWith endsWith matches  ??  ?:
-the functions abs, ceil, float, floor, int, len, lower, round, seconds, size and upper; date[0:7] for a part of a text, and 'b' in tags for
+the functions abs, ceil, float, floor, int, len, lower, round, seconds, size and upper; date[0:7] for a substring, and 'b' in tags for
 a list. A missing value is null: aggregates skip it, and comparisons with it are never true. A value of the wrong type counts
 as missing. The command reports how many there were, and which fields no record has.
 
-A field whose name is not a plain word is written value["unit-price"]; "unit-price" is a text. A name with spaces can also
+A field whose name is not a plain word is written value["unit-price"]; "unit-price" is a string. A name with spaces can also
 stand alone: --group 'first name'. value and key mean the record's own; fields with these names are value.value and value.key.
 
 Aggregates are count() and count, sum, mean, variance, stddev, min, max, median, p0 to p100 and distinct of an expression,
-topk(x, 10): the 10 most frequent values of x, and sessions(time, 1800): the runs of times with no pause of 1800.
+topk(x, 10): the 10 most frequent values of x, and sessions(time, 1800): the sessions, separated by gaps of 1800.
 Approximate columns state their error. "AS" names a column: --agg 'mean(delay) as late'.
 
 A --layout names the fields of binary values, NAME:TYPE@OFFSET: i8 to i64, u8 to u64, f32, f64 (little endian; i16be and so
-on are big endian), bool, and s3 for a text of 3 bytes.
+on are big endian), bool, and s3 for a string of 3 bytes.
 
-With --select, the matching records are printed as they arrive, one a line, instead of aggregates; with --by or --top they are
+With --select, the matching records are printed as they arrive, one per line, instead of aggregates; with --by or --top they are
 ordered first. Standard output has only the result; notes about it go to standard error.
 
---join gives each record its partners in a small keyspace, whose fields are a.city and a.key. With --map the records are the outputs
-of a function. --into writes the rows into a keyspace, each exactly once, as a job that goes on if the command is interrupted. The nodes
-sort what does not fit into their memory on their disks. See docs/guide/dataflow.md.`,
+--join matches each record with the records of a small keyspace, whose fields are a.city and a.key. With --map the records are the outputs
+of a function. --into writes the rows into a keyspace, each exactly once, as a job that continues if the command is interrupted. The nodes
+spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.`,
 		Example: "  locus query -k flights --key origin/date/seq --group origin --agg 'count(), mean(delay), p95(delay)' --top 10\n" +
 			"  locus query -k flights --where 'delay > 15 and destination in [\"JFK\", \"LAX\"]' --group destination --top 10 --by 'count()'\n" +
 			"  locus query -k flights --prefix LAS/ --agg 'count(), distinct(destination), max(delay)'\n" +
@@ -96,15 +96,15 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.StringArrayVar(&f.group, "group", nil, "the fields or expressions by which records are grouped: 'origin, destination'")
 	flags.StringArrayVar(&f.agg, "agg", nil, "the values to compute for each group: 'count(), mean(delay)' (default count())")
 	flags.IntVar(&f.q.Top, "top", 0, "print at most this many rows, those with the greatest value of --by or else of the first aggregate; 0: all, in order")
-	flags.StringVar(&f.q.By, "by", "", "the columns that rows are ordered by, the greatest first; with asc behind it, the least")
-	flags.StringArrayVar(&f.selects, "select", nil, "print these of each record instead: 'key, delay'; several with commas")
-	flags.IntVar(&f.limit, "limit", 0, "with --select: only so many records; 0: all")
+	flags.StringVar(&f.q.By, "by", "", "columns to sort rows by, in descending order; add asc after a column for ascending order")
+	flags.StringArrayVar(&f.selects, "select", nil, "comma-separated expressions to print for each record instead of aggregates: 'key, delay'")
+	flags.IntVar(&f.limit, "limit", 0, "with --select: maximum number of records; 0: all")
 	flags.BoolVar(&f.ordered, "key-order", false, "with --select: in the order of the keys")
-	flags.StringVar(&f.q.Key, "key", "", "names of the key's parts, as import has them: origin/date:10/seq")
+	flags.StringVar(&f.q.Key, "key", "", "names of the key's parts, as for import: origin/date:10/seq")
 	flags.StringVar(&f.q.Delimiter, "delimiter", "/", "the byte between the key's parts")
 	flags.StringVar(&f.q.Layout, "layout", "", "values are binary, with these fields: 'delay:i16@0,distance:u32@4'")
 	flags.DurationVar(&f.hold, "hold", 0, "keep the query's timestamp readable for this long, at most 1h; 0: 10 minutes")
-	flags.BoolVar(&f.explain, "explain", false, "print what the query will read, and what each range took")
+	flags.BoolVar(&f.explain, "explain", false, "print what the query will read, and the time and data used per range")
 	f.part.Register(c)
 	f.pipelineFlags.register(c)
 }
@@ -115,12 +115,12 @@ func (f *queryFlags) complete(c *cobra.Command) error {
 	changed := c.Flags().Changed
 	for _, with := range []string{"group", "agg"} {
 		if changed("select") && changed(with) {
-			return fmt.Errorf("--select and --%s don't go together", with)
+			return fmt.Errorf("--select and --%s cannot be used together", with)
 		}
 	}
 	for _, with := range []string{"limit", "key-order"} {
 		if !changed("select") && changed(with) {
-			return fmt.Errorf("--%s goes with --select", with)
+			return fmt.Errorf("--%s requires --select", with)
 		}
 	}
 	switch {
@@ -131,11 +131,11 @@ func (f *queryFlags) complete(c *cobra.Command) error {
 	case len(f.q.Delimiter) != 1:
 		return fmt.Errorf("--delimiter %q is not one byte", f.q.Delimiter)
 	case f.q.Top > 0 && f.q.By == "" && len(f.group)+len(f.agg) == 0 && (len(f.selects) > 0 || f.into != ""):
-		return errors.New("--top of records needs --by, which says what is top; --limit takes any")
+		return errors.New("--top with --select requires --by to rank the records; use --limit for unordered records")
 	case f.ordered && f.q.By != "":
-		return errors.New("--key-order and --by don't go together")
+		return errors.New("--key-order and --by cannot be used together")
 	case f.explain && f.needsPipeline():
-		return errors.New("--explain is not for a query with --join, --map or --into, or with --select in an order")
+		return errors.New("--explain is not supported with --join, --map, --into or an ordered --select")
 	}
 	return f.pipelineFlags.complete(c, &f.q)
 }
@@ -342,7 +342,7 @@ func errorNotes(columns []client.Column) (notes []string) {
 		notes = append(notes, "distinct counts have a standard error of "+percent(standard)+": 95% are within "+percent(2*standard))
 	}
 	if count > 0 {
-		notes = append(notes, "counts of topk may be too small, by at most the +n behind them, which is at most "+percent(count)+" of the values of the group; without it they are exact")
+		notes = append(notes, "counts of topk may be too small, by at most the +n after them, which is at most "+percent(count)+" of the values of the group; without it they are exact")
 	}
 	return notes
 }

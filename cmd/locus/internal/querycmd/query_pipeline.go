@@ -49,7 +49,7 @@ func (f *pipelineFlags) register(c *cobra.Command) {
 	ofJoin := func(field func(*client.Join) *string) listFlag {
 		return func(text string) error {
 			if len(f.joins) == 0 {
-				return errors.New("it belongs behind a --join or --left-join")
+				return errors.New("it must follow a --join or --left-join")
 			}
 			to := field(&f.joins[len(f.joins)-1].Join)
 			if *to != "" {
@@ -59,14 +59,14 @@ func (f *pipelineFlags) register(c *cobra.Command) {
 			return nil
 		}
 	}
-	flags.Var(f.addJoin(false), "join", "a small keyspace whose records are partners of these, and their name in expressions: 'airports a'")
-	flags.Var(f.addJoin(true), "left-join", "as --join, but a record without a partner stays")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.On }), "on", "the condition of the join before it: 'destination == a.key'")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Where }), "join-where", "only these records of the joined keyspace; at most 32 MiB may be left")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Key }), "join-key", "as --key, for the joined keyspace")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Layout }), "join-layout", "as --layout, for the joined keyspace")
+	flags.Var(f.addJoin(false), "join", "a small keyspace to join with, and its alias in expressions: 'airports a'")
+	flags.Var(f.addJoin(true), "left-join", "like --join, but keep records without a match")
+	flags.Var(ofJoin(func(j *client.Join) *string { return &j.On }), "on", "the condition of the preceding join: 'destination == a.key'")
+	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Where }), "join-where", "filter for the joined keyspace; at most 32 MiB of records may match")
+	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Key }), "join-key", "like --key, for the joined keyspace")
+	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Layout }), "join-layout", "like --layout, for the joined keyspace")
 	flags.StringVar(&f.mapName, "map", "", "a map function, NAME[@VERSION], whose outputs are the records of the query")
-	flags.StringVar(&f.mapArgument, "map-arg", "", "its argument: JSON, or the bytes for a raw function")
+	flags.StringVar(&f.mapArgument, "map-arg", "", "argument of the --map function: JSON, or the bytes for a raw function")
 	flags.StringVar(&f.into, "into", "", "write the rows into this keyspace, as a job")
 	flags.StringVar(&f.intoKey, "into-key", "", "with --into: the key of a row, with columns in braces: 'city/{a.city}'")
 	f.job.RegisterWithoutWhere(c)
@@ -79,7 +79,7 @@ func (f *pipelineFlags) addJoin(left bool) listFlag {
 			words = slices.Delete(words, 1, 2)
 		}
 		if len(words) == 0 || len(words) > 2 {
-			return errors.New("it is not a keyspace and a name for it, as in 'airports a'")
+			return errors.New("expected a keyspace and an alias, as in 'airports a'")
 		}
 		f.joins = append(f.joins, joinFlags{client.Join{As: words[len(words)-1], Left: left}, words[0]})
 		return nil
@@ -91,7 +91,7 @@ func (f *pipelineFlags) complete(c *cobra.Command, q *client.Query) (err error) 
 	changed := c.Flags().Changed
 	for _, pair := range [][2]string{{"map-arg", "map"}, {"into-key", "into"}, {"into", "into-key"}, {"job", "into"}, {"rate", "into"}, {"detach", "into"}} {
 		if changed(pair[0]) && !changed(pair[1]) {
-			return fmt.Errorf("--%s goes with --%s", pair[0], pair[1])
+			return fmt.Errorf("--%s requires --%s", pair[0], pair[1])
 		}
 	}
 	for _, name := range []string{"map", "into", "job"} {
@@ -101,12 +101,12 @@ func (f *pipelineFlags) complete(c *cobra.Command, q *client.Query) (err error) 
 	}
 	for _, name := range []string{"limit", "key-order"} {
 		if changed("into") && changed(name) {
-			return fmt.Errorf("--into and --%s don't go together; --top limits the rows", name)
+			return fmt.Errorf("--into and --%s cannot be used together; --top limits the rows", name)
 		}
 	}
 	for _, j := range f.joins {
 		if j.On == "" {
-			return fmt.Errorf("the join of %s needs a condition behind it, as in --on 'id == %s.key'", j.keyspace, j.As)
+			return fmt.Errorf("the join of %s needs a condition after it, as in --on 'id == %s.key'", j.keyspace, j.As)
 		}
 	}
 	if changed("map-arg") {

@@ -35,7 +35,7 @@ func CheckName(name string) error {
 	for i := range len(name) {
 		c := name[i]
 		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || i > 0 && (c == '-' || c == '_')) {
-			return fmt.Errorf("the name %q may hold letters, digits, '-' and '_' only, and begins with a letter or digit", name)
+			return fmt.Errorf("the name %q may contain only letters, digits, '-' and '_', and must begin with a letter or digit", name)
 		}
 	}
 	return nil
@@ -44,7 +44,7 @@ func CheckName(name string) error {
 // Write creates a project in a directory that does not exist yet or is empty, and returns the names of its files.
 func Write(dir, language, name string) (files []string, err error) {
 	if !slices.Contains(Languages, language) {
-		return nil, fmt.Errorf("language %q is none of %s", language, strings.Join(Languages, ", "))
+		return nil, fmt.Errorf("unknown language %q: must be one of %s", language, strings.Join(Languages, ", "))
 	}
 	if err := CheckName(name); err != nil {
 		return nil, err

@@ -169,10 +169,10 @@ func TestWriteRefuses(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(full, "there"), nil, 0o600))
 	file := filepath.Join(full, "there")
 	for _, c := range []struct{ dir, language, name, want string }{
-		{t.TempDir(), "zig", "f", `language "zig" is none of go, rust, c`},
+		{t.TempDir(), "zig", "f", `unknown language "zig": must be one of go, rust, c`},
 		{t.TempDir(), "go", "", "the name is empty"},
-		{t.TempDir(), "go", "a/b", `the name "a/b" may hold letters, digits, '-' and '_' only, and begins with a letter or digit`},
-		{t.TempDir(), "go", "-a", `the name "-a" may hold`},
+		{t.TempDir(), "go", "a/b", `the name "a/b" may contain only letters, digits, '-' and '_', and must begin with a letter or digit`},
+		{t.TempDir(), "go", "-a", `the name "-a" may contain only`},
 		{t.TempDir(), "go", strings.Repeat("n", 101), "the name has 101 bytes, more than the limit of 100"},
 		{full, "go", "f", full + " exists and is not empty"},
 		{file, "go", "f", file},
