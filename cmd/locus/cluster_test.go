@@ -322,7 +322,7 @@ node s1: version 1, 2, 3 compiled
 	do("fn stats sum").is(t, "name  version  calls  parts  errors  fuel  time  records read  bytes read  records written  bytes written\n")
 	do("put k {\"delay\":2}").is(t, "")
 	locus(t, env, "fn", "run", "sum@3", `"delay"`).is(t, `{"count":1,"sum":2}`+"\n")
-	locus(t, env, "fn", "run", "sum@3", `"delay"`, "--version", "2").fails(t, `"sum@3" and --version 2 name two versions`)
+	locus(t, env, "fn", "run", "sum@3", `"delay"`, "--version", "2").fails(t, `"sum@3" and --version 2 specify different versions`)
 	locus(t, env, "fn", "run", "sum@3", `7`).fails(t, "sum")
 	// On a slow machine a part of the run may be split, or its records may be read twice. So only calls and errors are
 	// exact.
@@ -345,11 +345,11 @@ node s1: version 1, 2, 3 compiled
 	require.NotNil(t, stats.Silent_Stores)
 	do("fn stats a b").fails(t, "takes at most one name, not 2")
 	do("fn run sum@4 1").fails(t, `function "sum" version 4 not found`)
-	do("fn run sum@x 1").fails(t, `"x" is no version of a function`)
+	do("fn run sum@x 1").fails(t, `"x" is not a valid function version`)
 	do("fn activate sum 3").is(t, "version 3 of sum is active instead of 2\n")
 	do("fn activate sum 3").is(t, "version 3 of sum is active\n")
 	do("fn activate sum 4").fails(t, `function "sum" version 4 not found`)
-	do("fn activate sum 0").fails(t, `"0" is no version of a function`)
+	do("fn activate sum 0").fails(t, `"0" is not a valid function version`)
 	do("fn logs sum@1").is(t, "")
 	do("fn logs sum@4").fails(t, `function "sum" version 4 not found`)
 	do("fn logs sun@1").fails(t, `function "sun" not found`)

@@ -63,7 +63,7 @@ func TestScriptEndsAfterWrongLineOrFailedSetting(t *testing.T) {
 		"use none", "USE users;", "locus use", "set keyspace", "set hex perhaps", "--timeout 5 use none", "-o json set timeout x",
 		"--timeout x use default", "uses users", "get a; use users",
 	} {
-		require.Contains(t, locusWith(t, line+"\ndelete a", env, "shell", "--keep-going").err, "the lines behind line 1 were not run")
+		require.Contains(t, locusWith(t, line+"\ndelete a", env, "shell", "--keep-going").err, "the lines after line 1 were not run")
 	}
 	locus(t, env, "scan").is(t, "a\t1\n")
 }

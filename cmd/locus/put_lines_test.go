@@ -65,8 +65,8 @@ func TestPutRecordsRefusesOtherLines(t *testing.T) {
 	// With --raw, text is taken without unescaping it.
 	locusWith(t, "raw\t"+`{"re":"\\x1b\x41"}`+"\t\n", env, "put", "-", "--raw").is(t, "")
 	locus(t, env, "get", "raw").is(t, `{"re":"\\x1b\x41"}`+"\t\n")
-	locus(t, env, "put", "a", "1", "--raw").fails(t, `--raw goes with "put -"`)
+	locus(t, env, "put", "a", "1", "--raw").fails(t, `--raw requires "put -"`)
 
 	a := locusWith(t, "a\t1\n", env, "put", "-", "--if-absent")
-	require.Equal(t, answer{err: "\"put -\" takes no conditions: they are for one key\n", code: cli.StatusUsage}, a)
+	require.Equal(t, answer{err: "\"put -\" takes no conditions: they apply to a single key\n", code: cli.StatusUsage}, a)
 }

@@ -91,7 +91,7 @@ distinct counts have a standard error of 0.81%: 95% are within 1.6%\n$`, a.err)
 	require.Zero(t, a.code, a.err)
 	require.Regexp(t, `^sum\(destination\)  min\(destination\)  all  mean\(missing\)\n +null +[A-Z]{3} +-?\d+ +null\n$`, a.out)
 	require.Regexp(t, `^(\d+) records; at .*\nno record has a field missing\n`+
-		`destination: in (\d+) records of the wrong type, taken for missing: destination is a text, for example "[A-Z]{3}" \(key LAS/2001-01-01/0000\)\n$`, a.err)
+		`destination: in (\d+) records of the wrong type, treated as missing: destination is a text, for example "[A-Z]{3}" \(key LAS/2001-01-01/0000\)\n$`, a.err)
 
 	// A projection (--select) in key order, and its first rows.
 	q := []string{"query", "--where", "delay > 600", "--select", "key, delay * 60, destination"}
@@ -164,7 +164,7 @@ func TestQueryOfSpreadsheets(t *testing.T) {
 		{"a column called value", []string{"--agg", "sum(value) as s", "--where", "value > 3"}, " s\n12\n", ""},
 		{"leading zeros", []string{"--where", `plz == "01067"`, "--agg", "count(), max(plz) as p"}, "count()      p\n      1  01067\n", ""},
 		{"missing values", []string{"--agg", "count(paid) as n, max(paid) as m"}, "n  m\n2  5\n", ""},
-		{"mixed types", []string{"--agg", "sum(mixed) as s"}, "s\n1\n", "mixed: in 2 records of the wrong type, taken for missing: mixed is a text, for example \"12\" (key b); float(mixed) reads it\n"},
+		{"mixed types", []string{"--agg", "sum(mixed) as s"}, "s\n1\n", "mixed: in 2 records of the wrong type, treated as missing: mixed is a text, for example \"12\" (key b); float(mixed) reads it\n"},
 		{"SQL", []string{"--where", "paid IS NOT NULL AND shop <> 'y'", "--agg", "COUNT(*) AS n, SUM(paid) AS s"}, "n  s\n2  8\n", ""},
 		{"a name in quotes", []string{"--group", `"unit-price"`}, "\"unit-price\"  count()\nunit-price          3\n", "\"unit-price\" is a text, the same for all records; a field of that name is written value[\"unit-price\"]\n"},
 		{"CSV", []string{"--group", "shop", "--agg", "max(raw)", "-o", "csv"}, "shop,max(raw)\n\"x, y\",0.1234567890123\ny,\n\"z\n\",\n", ""},
@@ -186,7 +186,7 @@ func TestQueryOfSpreadsheets(t *testing.T) {
 	require.Equal(t, answer{}, a, "all fields are there")
 	a = locus(t, env, "query", "--select", "shop", "--where", "mixed > 0")
 	require.Equal(t, "x, y\n", a.out)
-	require.Contains(t, a.err, "in 2 records of the wrong type, taken for missing: mixed is a text")
+	require.Contains(t, a.err, "in 2 records of the wrong type, treated as missing: mixed is a text")
 	a = locus(t, env, "query", "--select", `"unit price", key`, "--limit", "1", "--key-order")
 	require.Equal(t, answer{out: "unit price\ta\n", err: "\"unit price\" is a text, the same for all records; a field of that name is written value[\"unit price\"]\n"}, a)
 

@@ -32,8 +32,8 @@ func TestRangeCheckOnOneNode(t *testing.T) {
 	got := locus(t, env, "range", "check", "1")
 	require.Equal(t, answer{"range 1: unchecked: the range has only one voter\n", "ranges: 1 unchecked\n", cli.StatusUnavailable}, got)
 	locus(t, env, "range", "check", "99").fails(t, "the cluster has no range 99")
-	locus(t, env, "range", "check", "x").fails(t, `"x" is not the number of a range`)
-	locus(t, env, "range", "check", "1", "-k", "default").fails(t, "either numbers of ranges or --keyspace")
+	locus(t, env, "range", "check", "x").fails(t, `"x" is not a valid range ID`)
+	locus(t, env, "range", "check", "1", "-k", "default").fails(t, "either range IDs or --keyspace")
 	locus(t, env, "range", "check", "-k", "missing").fails(t, "missing")
 }
 

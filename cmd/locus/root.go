@@ -31,7 +31,7 @@ func newRoot(env *cli.Env) *cobra.Command {
 		Short: "A distributed ordered key-value store that runs functions where the data lives",
 		Long: "Locus is a distributed ordered key-value store that runs functions where the data lives.\n" +
 			"Begin with \"locus demo\", or with \"locus start --insecure\" and \"locus put hello world\".\n\n" +
-			"Answers are on standard output, everything else is on standard error. For names and flags on Tab, run\n" +
+			"Results go to standard output, everything else to standard error. For tab completion of names and flags, run\n" +
 			"  source <(locus completion bash)      or see locus completion --help for zsh, fish and PowerShell\n\n" + cli.ExitHelp,
 		Example: "  locus demo\n  locus start --insecure\n  locus put greeting hello && locus get greeting",
 		Version: version().line(),

@@ -310,7 +310,7 @@ func TestShellWrapsLongLines(t *testing.T) {
 	p.types(long)
 	p.shows(shown)
 	p.types(home + enter)
-	p.shows(shown + "\ntiming is on or off, not \"" + long[11:65] + "\n" + long[65:] + "\"\ndefault>")
+	p.shows(shown + "\ntiming must be on or off, not \"" + long[11:65] + "\n" + long[65:] + "\"\ndefault>")
 }
 
 // TestShellsShareTheirHistory: the history has the lines of all shells that run at the same time, without those that
@@ -365,7 +365,7 @@ func TestShellScript(t *testing.T) {
 		"put a\u200b 2 --if-absent":            `"a\u200b" contains the typographic or invisible character`,
 		`put a {"n":1}`:                        "within a word",
 		"put a O'Brien":                        "within a word",
-		"put a 'tis\ndelete b\n'":              "goes on into",
+		"put a 'tis\ndelete b\n'":              "continues into",
 		"put c | 'x\ndelete b\n'":              "were not run",
 		"put c “x\ndelete b\n”":                "character U+201C",
 		"put a O'Brien\nput c 'x\ndelete b\n'": "within a word",
@@ -385,14 +385,14 @@ func TestShellScript(t *testing.T) {
 		"| less":             "only at a terminal",
 		"start --insecure":   `with "locus start"`,
 		"demo":               `with "locus demo"`,
-		"shell":              "this is the shell already",
-		"completion bash":    "Tab completes here",
+		"shell":              "already in the shell",
+		"completion bash":    "tab completion is built in",
 		"set a b":            "to write a key: put a b",
 		"set output loud":    "loud",
 		"set -- timeout -1s": "--timeout -1s is negative",
-		"set timing maybe":   "timing is on or off",
+		"set timing maybe":   "timing must be on or off",
 		"use nowhere":        "nowhere",
-		"import - --key id":  "standard input is where the shell reads its commands",
+		"import - --key id":  "the shell reads its commands from standard input",
 	} {
 		t.Run(line, func(t *testing.T) {
 			a := locusWith(t, line, env, "shell")

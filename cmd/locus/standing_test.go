@@ -110,7 +110,7 @@ func TestWindowCommand(t *testing.T) {
 	locus(t, env, "job", "resume", "w", "--from-now").fails(t, "has not said that it has lost changes")
 	repository := t.TempDir()
 	locus(t, env, "backup", "create", repository, "--init", "-k", "stats")
-	require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace").err, "job w does not go on")
+	require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace").err, "job w does not continue")
 	require.Eventually(t, func() bool {
 		return strings.Contains(locus(t, env, "job", "resume", "w").err, "cancel the job, and create it again")
 	}, time.Minute, 50*time.Millisecond)

@@ -28,12 +28,12 @@ func TestTimeoutsSayWhatToDo(t *testing.T) {
 		if words[0] == "keyspace" || words[0] == "range" || words[0] == "node" {
 			name += " " + words[1]
 		}
-		a.fails(t, name+" has not ended within 300ms (--timeout)")
-		a.fails(t, `"locus status" says how the cluster is`)
+		a.fails(t, name+" did not finish within 300ms (--timeout)")
+		a.fails(t, `"locus status" shows the state of the cluster`)
 		require.NotContains(t, a.err, "context deadline exceeded")
 	}
 	a := locus(t, nil, "status", "--timeout", "300ms", "--addr", silent.Addr().String())
-	a.fails(t, "locus status has not ended within 300ms (--timeout)")
+	a.fails(t, "locus status did not finish within 300ms (--timeout)")
 	a.fails(t, "no node answers at "+silent.Addr().String())
 }
 

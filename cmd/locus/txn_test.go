@@ -58,7 +58,7 @@ func TestTxn(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("put f 1\n"), 0o600))
 	locusWith(t, "use users\ntxn "+file+"\nget f\n", env, "shell").is(t, "1\n")
 
-	txn("\xff\xfep\x00u\x00t\x00 \x00a\x00 \x00b\x00c").fails(t, "cut off")
+	txn("\xff\xfep\x00u\x00t\x00 \x00a\x00 \x00b\x00c").fails(t, "truncated")
 
 	for _, empty := range []string{"", "\ufeff\r\n", "# nothing\n"} {
 		require.Equal(t, answer{err: "the input has no command, so nothing was written\n"}, txn(empty))
@@ -79,7 +79,7 @@ func TestTxnWrongLines(t *testing.T) {
 		line, want string
 		status     int
 	}{
-		{"get a", `a transaction has put and delete commands, not "get"`, cli.StatusUsage},
+		{"get a", `a transaction supports only put and delete commands, not "get"`, cli.StatusUsage},
 		{"SET a 1", `did you mean "put"?`, cli.StatusUsage},
 		{"COMMIT;", "it begins and ends with the input", cli.StatusUsage},
 		{"locus", `not "locus"`, cli.StatusUsage},
@@ -89,7 +89,7 @@ func TestTxnWrongLines(t *testing.T) {
 		{"put '' 1", "the key is empty", cli.StatusUsage},
 		{"put a 'open\nput b 1", "a quote is not closed", cli.StatusUsage},
 		{"put a 'open" + strings.Repeat("\nput b 1", 100_000), "not closed within 1000 lines", cli.StatusUsage},
-		{"put a 'tis\ndelete c\nput b 'twas", `goes on into "delete c"`, cli.StatusUsage},
+		{"put a 'tis\ndelete c\nput b 'twas", `continues into "delete c"`, cli.StatusUsage},
 		{"put a O'Brien\n# it's", "within a word", cli.StatusUsage},
 		{"put a 'O''Brien'", "within a word", cli.StatusUsage},
 		{`put a "say ""hi"""`, "within a word", cli.StatusUsage},
@@ -112,12 +112,12 @@ func TestTxnWrongLines(t *testing.T) {
 		{"put a -", "standard input", cli.StatusUsage},
 		{"put a --file -", "standard input", cli.StatusUsage},
 		{"delete -", "standard input", cli.StatusUsage},
-		{"put a 1 --raw", "--raw goes with", cli.StatusUsage},
+		{"put a 1 --raw", "--raw requires", cli.StatusUsage},
 		{"put a 1 --ttl soon", "--ttl", cli.StatusUsage},
 		{"put a 1 --if-absnt", "did you mean --if-absent?", cli.StatusUsage},
-		{"put a 1 --if-absent --if-exists", "don't go together", cli.StatusUsage},
+		{"put a 1 --if-absent --if-exists", "cannot be combined", cli.StatusUsage},
 		{"delete a --if-absent", "unknown flag", cli.StatusUsage},
-		{"put a 1 --help", "--help is no flag", cli.StatusUsage},
+		{"put a 1 --help", "--help is not allowed", cli.StatusUsage},
 		{"put --hex xyz 1", "not hexadecimal", cli.StatusUsage},
 		{"put -k '' a 1", "name", cli.StatusUsage},
 		{"put a 1 --timeout 5", "give it to locus txn", cli.StatusUsage},

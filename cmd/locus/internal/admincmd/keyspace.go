@@ -56,8 +56,8 @@ key is a group.`,
 	c.Flags().StringVar(&f.delimiter, "group-delim", "", "delimiter that ends a group's prefix, one byte")
 	c.Flags().IntVar(&f.depth, "group-depth", 0, "how many delimiters a group's prefix has")
 	c.Flags().IntVar(&f.length, "group-len", 0, "length of a group's prefix in bytes")
-	c.Flags().StringSliceVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... (range partition)")
-	c.Flags().IntVar(&f.splitInto, "split-into", 0, "number of ranges to begin with (hash partition)")
+	c.Flags().StringSliceVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... (range partitioning)")
+	c.Flags().IntVar(&f.splitInto, "split-into", 0, "initial number of ranges (hash partitioning)")
 	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		o, err := f.options(env.Keys())
@@ -106,7 +106,7 @@ func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error
 	case f.delimiter == "" && f.depth != 0:
 		return o, errors.New("--group-depth needs --group-delim")
 	case f.delimiter != "" && f.length != 0:
-		return o, errors.New("--group-len goes with neither --group-delim nor --group-depth")
+		return o, errors.New("--group-len cannot be combined with --group-delim or --group-depth")
 	case f.delimiter != "":
 		if len(f.delimiter) != 1 {
 			return o, fmt.Errorf("--group-delim %q is not one byte", f.delimiter)
@@ -182,16 +182,16 @@ func keyspaceShow(env *cli.Env) *cobra.Command {
 func keyspaceRename(env *cli.Env) *cobra.Command {
 	var replace bool
 	c := &cobra.Command{
-		Use: "rename FROM TO", Short: "Give a restored keyspace its name",
-		Long: `Give a restored keyspace its name. Only keyspaces whose names begin with "restored-" can be renamed, and nothing may
-write to them any more: programs that use a keyspace go on to use it under its new name. Those that begin with "restoring-"
+		Use: "rename FROM TO", Short: "Rename a restored keyspace",
+		Long: `Rename a restored keyspace. Only keyspaces whose names begin with "restored-" can be renamed, and nothing may
+write to them any more: programs that use a keyspace continue to use it under its new name. Those that begin with "restoring-"
 may lack records, because a restore is filling them or was interrupted: if none is running, drop them, and restore again.
 
-With --replace, the keyspace that has the name is dropped with all its data in the same step, also if it is "default".
-Programs that use that one go on with the restored one.`,
+With --replace, the keyspace that has the name is dropped with all its data in the same step, even if it is "default".
+Programs that use it switch to the restored one.`,
 		Example: "  locus keyspace rename restored-7c1e-orders orders --replace", Args: cli.ExactArgs(2),
 	}
-	c.Flags().BoolVar(&replace, "replace", false, "drop the keyspace that has the name")
+	c.Flags().BoolVar(&replace, "replace", false, "drop the existing keyspace with the new name")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		if strings.HasPrefix(args[0], backup.Unfinished) {
 			return nil, fmt.Errorf("keyspace %s may lack records: a restore is filling it, or was interrupted. If none is running, drop it, and restore again", args[0])

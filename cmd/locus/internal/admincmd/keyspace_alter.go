@@ -26,18 +26,18 @@ func keyspaceAlter(env *cli.Env) *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use: "alter NAME", Short: "Change the number of a keyspace's replicas, their zones, or the zone of its leases",
-		Long: `Change where the replicas and leases of a keyspace should be. What is not given stays as it is. The command returns when the
+		Long: `Change where the replicas and leases of a keyspace should be. Omitted settings are unchanged. The command returns when the
 change is recorded. The ranges then follow, each by adding replicas before it removes any; "locus status" counts those that
 have not yet, and "locus range explain" says what one waits for.
 
-A range has a replica outside --zones only while it would have too few otherwise, and is led from outside --lease-zone only
+A range has a replica outside --zones only while it would have too few otherwise, and has its lease outside --lease-zone only
 while no replica there can lead. An empty value allows all zones again.`,
 		Example: "  locus keyspace alter orders --replicas 5 --zones a,b,c --lease-zone a\n  locus keyspace alter orders --zones '' --lease-zone ''",
 		Args:    cli.ExactArgs(1),
 	}
 	c.Flags().IntVar(&replicas, "replicas", 0, "replicas of each range, up to 7; an even number survives no more failures than the odd one below it")
 	c.Flags().StringSliceVar(&zones, "zones", nil, "zones over which the replicas are spread, ZONE,...")
-	c.Flags().StringVar(&leaseZone, "lease-zone", "", "zone whose replicas lead the ranges")
+	c.Flags().StringVar(&leaseZone, "lease-zone", "", "preferred zone for leaseholders")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		change := client.KeyspaceChange{Replicas: replicas}
 		if c.Flags().Changed("replicas") && replicas < 1 {

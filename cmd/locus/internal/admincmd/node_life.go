@@ -38,7 +38,7 @@ func onStore(f func(context.Context, *client.DB, client.StoreID) error) cli.Prep
 
 func nodeStatus(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "status STORE", Short: "Say whether a node can be stopped, and how far its decommission is",
+		Use: "status STORE", Short: "Show whether a node is safe to stop, and its decommission progress",
 		Example: "  locus node status 3", Args: cli.ExactArgs(1),
 	}
 	c.RunE = env.WithDeadline(onStore(func(ctx context.Context, db *client.DB, id client.StoreID) error {
@@ -49,11 +49,11 @@ func nodeStatus(env *cli.Env) *cobra.Command {
 
 func nodeDrain(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "drain STORE", Short: "Move all leases off a node, and say whether it can be stopped",
+		Use: "drain STORE", Short: "Move all leases off a node, and report whether it is safe to stop",
 		Long: `Move all leases off a node. It gets no new ones until it is restarted or recommissioned, and keeps its replicas.
 
 The exit status is 0 if the node is safe to stop: every range with a voter there has a majority of caught-up voters without
-it. Otherwise it is 1, and the node goes on draining.`,
+it. Otherwise it is 1, and the node keeps draining.`,
 		Example: "  locus node drain 3 && systemctl restart locus && locus status --wait", Args: cli.ExactArgs(1),
 	}
 	c.RunE = env.WithDeadline(onStore(func(ctx context.Context, db *client.DB, id client.StoreID) error {
@@ -78,13 +78,13 @@ it. Otherwise it is 1, and the node goes on draining.`,
 func nodeDecommission(env *cli.Env) *cobra.Command {
 	var detach bool
 	c := &cobra.Command{
-		Use: "decommission STORE", Short: "Move everything off a node, after which it leaves the cluster for good",
-		Long: `Move all leases and replicas off a node, which may be dead. Each replica is made anew elsewhere before it is removed.
-Then the node has left for good, its process ends with status 0, and its directory can be deleted.
+		Use: "decommission STORE", Short: "Move all data off a node and remove it from the cluster permanently",
+		Long: `Move all leases and replicas off a node, which may be dead. Each replica is rebuilt elsewhere before it is removed.
+Then the node has left permanently, its process exits with status 0, and its directory can be deleted.
 
-The command waits for that, without a limit unless --timeout is given. The decommission goes on without it, until
+The command waits for that, without a limit unless --timeout is given. The decommission continues without it, until
 "locus node recommission". A range keeps its last replica that can be read ten minutes back, so in a cluster that is younger
-than that, or has just moved replicas, the last ones wait for so long.`,
+than that, or has just moved replicas, the last ones wait up to ten minutes.`,
 		Example: "  locus node decommission 3\n  locus node decommission 3 --detach && locus node status 3", Args: cli.ExactArgs(1),
 	}
 	c.Flags().BoolVar(&detach, "detach", false, "return once the decommission has begun")
@@ -105,7 +105,7 @@ than that, or has just moved replicas, the last ones wait for so long.`,
 		stop()
 		<-told
 		if errors.Is(err, context.DeadlineExceeded) {
-			return cli.WithAdvice(err, fmt.Sprintf(`the decommission goes on: see "locus node status %d"`, id))
+			return cli.WithAdvice(err, fmt.Sprintf(`the decommission continues: see "locus node status %d"`, id))
 		}
 		if err != nil {
 			return err
@@ -137,7 +137,7 @@ func tellDecommission(ctx context.Context, env *cli.Env, db *client.DB, id clien
 
 func nodeRecommission(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "recommission STORE", Short: "End the drain or the decommission of a node that has not left yet",
+		Use: "recommission STORE", Short: "Cancel the drain or the decommission of a node that has not left yet",
 		Example: "  locus node recommission 3", Args: cli.ExactArgs(1),
 	}
 	c.RunE = env.WithDeadline(onStore(func(ctx context.Context, db *client.DB, id client.StoreID) error {

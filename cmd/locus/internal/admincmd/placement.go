@@ -21,7 +21,7 @@ const explainedSteps = 3
 
 // PlacementCommand returns "locus placement".
 func PlacementCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("placement", "Show what was moved and why, and what would be",
+	return cli.CommandGroup("placement", "Show and simulate replica and lease movements",
 		"  locus placement log\n  locus placement simulate --add 2", placementLog(env), placementSimulate(env))
 }
 
@@ -33,7 +33,7 @@ func placementLog(env *cli.Env) *cobra.Command {
 the last 1,000 steps of the ranges that it led. They are lost when it restarts.`,
 		Example: "  locus placement log\n  locus placement log 17 --limit 10", Args: cobra.MaximumNArgs(1),
 	}
-	c.Flags().IntVar(&limit, "limit", 100, "the newest so many steps")
+	c.Flags().IntVar(&limit, "limit", 100, "number of most recent steps to list")
 	c.RunE = env.WithDeadline(func(args []string) (_ cli.Action, err error) {
 		var id uint64
 		if len(args) > 0 {
@@ -101,7 +101,7 @@ type explanationJSON struct {
 
 func rangeExplain(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "explain RANGE", Short: "Say where a range's replicas should be, what happens next, and why",
+		Use: "explain RANGE", Short: "Explain where a range's replicas should be, what happens next, and why",
 		Long: "Run the placement driver's planner for a range, and print what it does, or what it waits for, and the last steps.\n" +
 			"Then list the oldest locks that transactions hold in the range, and the writes that it has committed for other ranges and\n" +
 			"not delivered yet, if there are any.",

@@ -38,20 +38,20 @@ type whatIf struct {
 func placementSimulate(env *cli.Env) *cobra.Command {
 	var f whatIf
 	c := &cobra.Command{
-		Use: "simulate", Short: "Say what would move if nodes were added or lost",
-		Long: `Play the placement driver's planner on a model of the cluster, and print what would move, how long that takes, and which
-rules can't be kept. Nothing is changed. Nodes that are silent count as dead.
+		Use: "simulate", Short: "Simulate what would move if nodes were added or lost",
+		Long: `Run the placement driver's planner on a model of the cluster, and print what would move, how long that takes, and which
+rules can't be satisfied. Nothing is changed. Unresponsive nodes count as dead.
 
-The time begins when stopped nodes count as dead (--dead-after). It leaves out that a range may wait for up to ten minutes
+The time begins when stopped nodes count as dead (--dead-after). It ignores that a range may wait for up to ten minutes
 before it removes the last replica that can be read that far back.`,
 		Example: "  locus placement simulate --add 2 --stop-zone b\n  locus placement simulate --save cluster.json\n" +
 			"  locus placement simulate --view cluster.json --decommission 3",
 		Args: cli.ExactArgs(0),
 	}
-	c.Flags().StringVar(&f.view, "view", "", "begin with a cluster that --save has written, and ask no node")
+	c.Flags().StringVar(&f.view, "view", "", "load the cluster from a file written by --save instead of contacting a node")
 	c.Flags().StringVar(&f.save, "save", "", "write the cluster to a new file, as it is before the other flags change it")
-	c.Flags().IntVar(&f.add, "add", 0, "add so many empty nodes, each in the zone with the fewest")
-	c.Flags().StringVar(&f.addZone, "add-zone", "", "the zone of the nodes of --add")
+	c.Flags().IntVar(&f.add, "add", 0, "number of empty nodes to add, each in the zone with the fewest nodes")
+	c.Flags().StringVar(&f.addZone, "add-zone", "", "zone of the nodes added by --add")
 	c.Flags().StringSliceVar(&f.stop, "stop", nil, "stores that are lost, STORE,...")
 	c.Flags().StringSliceVar(&f.stopZones, "stop-zone", nil, "zones that are lost, ZONE,...")
 	c.Flags().StringSliceVar(&f.decommission, "decommission", nil, "stores that are decommissioned, STORE,...")
@@ -174,19 +174,19 @@ func readCluster(path string) (*simulate.Cluster, error) {
 	var wrongType *json.UnmarshalTypeError
 	switch err = d.Decode(c); {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		err = errors.New("it is empty, or cut off")
+		err = errors.New("it is empty or truncated")
 	case errors.As(err, &syntax):
 		err = fmt.Errorf("line %d: %w", line(syntax.Offset), err)
 	case errors.As(err, &wrongType):
-		err = fmt.Errorf("line %d: %s does not fit %s", line(wrongType.Offset), wrongType.Value, cmp.Or(wrongType.Field, "a cluster"))
+		err = fmt.Errorf("line %d: %s is invalid for %s", line(wrongType.Offset), wrongType.Value, cmp.Or(wrongType.Field, "a cluster"))
 	case err != nil:
 	case len(bytes.TrimSpace(text[d.InputOffset():])) > 0:
-		err = fmt.Errorf("more follows its end in line %d", line(d.InputOffset()))
+		err = fmt.Errorf("unexpected trailing data in line %d", line(d.InputOffset()))
 	default:
 		err = c.Validate()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s is not a cluster as --save writes it, in JSON and UTF-8: %w", path, err)
+		return nil, fmt.Errorf("%s is not a valid cluster file from --save (JSON in UTF-8): %w", path, err)
 	}
 	return c, nil
 }

@@ -30,14 +30,14 @@ func rangeCheck(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "check [RANGE...]", Short: "Compare the replicas of ranges, and replace damaged ones",
 		Long: `Compare the replicas of the given ranges, or of those of --keyspace if it is given, or else of all, one after another. The
-nodes also do that by themselves, once a day. No write waits, and a range takes some seconds. The results are:
+nodes also do that automatically, once a day. Writes are not blocked, and a range takes a few seconds. The results are:
 
   equal      all voters have the same data
   damaged    a majority agree, and a replica differs; it serves nothing from then on
   unclear    replicas differ, and no majority agrees; nothing is changed
   unchecked  there is no verdict, for the reason that is given
 
-By itself the cluster replaces damaged replicas only on one store in a day. --repair replaces them on any, waits for that,
+The cluster automatically replaces damaged replicas on at most one store per day. --repair replaces them on any, waits for that,
 and compares again. The exit status is 1 if a range is left damaged or unclear, and else 5 if one is unchecked.`,
 		Example: "  locus range check\n  locus range check -k flights\n  locus range check 17 --repair", Args: cobra.ArbitraryArgs,
 	}
@@ -46,7 +46,7 @@ and compares again. The exit status is 1 if a range is left damaged or unclear, 
 		named := cmd.Flags().Changed("keyspace")
 		return env.WithChosenDeadline(func(args []string) (cli.Action, error) {
 			if named && len(args) > 0 {
-				return nil, errors.New("locus range check takes either numbers of ranges or --keyspace")
+				return nil, errors.New("locus range check takes either range IDs or --keyspace")
 			}
 			var ranges []client.RangeID
 			for _, arg := range args {
@@ -181,7 +181,7 @@ func (k *rangeChecker) outcome() error {
 	summary := "ranges: " + strings.Join(parts, ", ")
 	switch {
 	case k.results[client.CheckDamaged] > 0 && !k.repair:
-		return fmt.Errorf(`%s; "locus status" says whether the cluster replaces the damaged replicas by itself, and --repair does so`, summary)
+		return fmt.Errorf(`%s; "locus status" says whether the cluster replaces the damaged replicas automatically, and --repair does so`, summary)
 	case k.results[client.CheckDamaged]+k.results[client.CheckUnclear] > 0:
 		return errors.New(summary)
 	case k.results[client.CheckUnchecked] > 0:

@@ -19,13 +19,13 @@ import (
 func rangeHot(env *cli.Env) *cobra.Command {
 	var limit int
 	c := &cobra.Command{
-		Use: "hot", Short: "List the ranges that cost most",
+		Use: "hot", Short: "List the ranges with the highest CPU load",
 		Long: "List the ranges that need most CPU time on their leaseholders, averaged over about 30 s: those of --keyspace\n" +
 			"if it is given, else of all keyspaces. A group that causes more than half of a range's work is named,\n" +
 			"because no split can help then.",
 		Example: "  locus range hot\n  locus range hot -k flights --limit 3", Args: cli.ExactArgs(0),
 	}
-	c.Flags().IntVar(&limit, "limit", 10, "list at most so many ranges; 0: all that have work")
+	c.Flags().IntVar(&limit, "limit", 10, "maximum number of ranges; 0 lists all that have load")
 	c.RunE = env.WithDeadline(func([]string) (cli.Action, error) {
 		if limit < 0 {
 			return nil, errors.New("--limit must not be negative")

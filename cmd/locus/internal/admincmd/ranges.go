@@ -144,7 +144,7 @@ func rangeSplit(env *cli.Env) *cobra.Command {
 		Example: "  locus range split 7\n  locus range split -k flights --at LAS",
 		Args:    cobra.ArbitraryArgs,
 	}
-	c.Flags().StringVar(&at, "at", "", "key at which the right part begins")
+	c.Flags().StringVar(&at, "at", "", "first key of the right-hand range")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		split, err := prepareSplit(env, args, at)
 		return func(ctx context.Context, db *client.DB) error {
@@ -173,7 +173,7 @@ type splitJSON struct {
 // prepareSplit returns the function that splits the range with the given number, or the range that holds the key --at.
 func prepareSplit(env *cli.Env, args []string, at string) (func(context.Context, *client.DB) (client.Split, error), error) {
 	if (len(args) == 1) == (at != "") || len(args) > 1 {
-		return nil, errors.New("locus range split takes either the number of a range or --at KEY")
+		return nil, errors.New("locus range split takes either a range ID or --at KEY")
 	}
 	if at == "" {
 		id, err := number("range", args[0])
@@ -219,7 +219,7 @@ type transferJSON struct {
 func number(what, text string) (uint64, error) {
 	n, err := strconv.ParseUint(strings.TrimLeft(text, "rs"), 10, 64)
 	if err != nil || n == 0 {
-		return 0, fmt.Errorf("%q is not the number of a %s", text, what)
+		return 0, fmt.Errorf("%q is not a valid %s ID", text, what)
 	}
 	return n, nil
 }

@@ -93,8 +93,8 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 		Long: "Print the state of the cluster. With --wait, first wait until every range has its replicas on live nodes, and\n" +
 			"a leaseholder, until every node has reported or is known to be dead, and until a node answers at all, for up to 6 minutes, or\n" +
 			"--timeout if it is given. " +
-			"So a node that was stopped just before is not taken for live, and it is safe to stop the next one afterwards.\n\n" +
-			"Any living node answers. Without a placement driver, which needs a majority of the replicas of range 1, it says what\n" +
+			"A node that was just stopped is therefore not counted as live, and it is safe to stop the next one afterwards.\n\n" +
+			"Any live node answers. Without a placement driver, which needs a majority of the replicas of range 1, it says what\n" +
 			"it knows itself, and how old that is. The exit status is 5 then.",
 		Example: "  locus status\n  locus status --wait --timeout 1m\n  locus status --output json",
 		Args:    cli.ExactArgs(0),
@@ -149,7 +149,7 @@ func ownCertificate(env *cli.Env) []health.Warning {
 		return nil
 	}
 	return []health.Warning{{About: "yours", Lines: []string{
-		fmt.Sprintf("the certificate in %s ends at %s: replace it", env.TLS.Cert, set.Certificate.Leaf.NotAfter.UTC().Format(time.RFC3339)),
+		fmt.Sprintf("the certificate in %s expires at %s: replace it", env.TLS.Cert, set.Certificate.Leaf.NotAfter.UTC().Format(time.RFC3339)),
 	}}}
 }
 

@@ -27,12 +27,12 @@ func UpgradeCommand(env *cli.Env) *cobra.Command {
 		return showUpgrade(ctx, env, db)
 	}))
 	finish := &cobra.Command{
-		Use: "finish", Short: "Begin the latest cluster version that all nodes support",
-		Long: `Begin the latest cluster version that all nodes support, after all nodes run the new release. What is new in the
-release and needs all nodes works from then on. No node can go back to an earlier release.
+		Use: "finish", Short: "Activate the latest cluster version that all nodes support",
+		Long: `Activate the latest cluster version that all nodes support, after all nodes run the new release. This enables the
+new features that need support on all nodes. No node can be downgraded to an earlier release.
 
-The command waits until the cluster is at the version. If a node is down meanwhile, the cluster goes on working at the
-old version, and begins the new one by itself when the node is back or replaced.`,
+The command waits until the cluster is at the version. If a node is down meanwhile, the cluster keeps working at the
+old version, and activates the new one automatically when the node is back or replaced.`,
 		Example: "  locus upgrade status\n  locus upgrade finish", Args: cli.ExactArgs(0),
 	}
 	finish.RunE = env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
@@ -84,7 +84,7 @@ func showUpgrade(ctx context.Context, env *cli.Env, db *client.DB) error {
 	u := st.Upgrade
 	switch {
 	case st.LocalView != nil:
-		return &client.UnavailableError{Reason: "no placement driver answers, which knows the state of the upgrade: see locus status"}
+		return &client.UnavailableError{Reason: "no placement driver answers, so the state of the upgrade is unknown: see locus status"}
 	case u.Version == 0:
 		return errors.New("the placement driver runs on a node of an earlier release, which has no cluster versions: upgrade all nodes first")
 	case env.JSON():

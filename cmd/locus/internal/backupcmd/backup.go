@@ -20,7 +20,7 @@ import (
 
 // BackupCommand returns "locus backup".
 func BackupCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("backup", "Make, list, check and delete backups of the cluster",
+	return cli.CommandGroup("backup", "Create, list, verify and delete backups of the cluster",
 		"  locus backup create /mnt/backups/locus\n  locus backup list /mnt/backups/locus",
 		backupCreate(env), backupList(env), backupVerify(env), backupDelete(env))
 }
@@ -29,7 +29,7 @@ func BackupCommand(env *cli.Env) *cobra.Command {
 type repositoryFlags struct{ keyFile string }
 
 func (f *repositoryFlags) register(c *cobra.Command) {
-	c.Flags().StringVar(&f.keyFile, "key-file", "", "file with at least 32 random bytes that encrypts the backups")
+	c.Flags().StringVar(&f.keyFile, "key-file", "", "encryption key file for the backups, with at least 32 random bytes")
 }
 
 func (f *repositoryFlags) open(name string) (*backup.Repository, error) {
@@ -49,17 +49,17 @@ type backupOptions struct {
 func backupCreate(env *cli.Env) *cobra.Command {
 	var o backupOptions
 	c := &cobra.Command{
-		Use: "create REPO", Short: "Save all keyspaces, as they are at one timestamp",
-		Long: `Save all keyspaces, or with -k one or several (-k orders,users), as they are at one timestamp: their records with times of
-expiry, their options, and the active WebAssembly functions. Writes go on meanwhile.
+		Use: "create REPO", Short: "Back up all keyspaces at one timestamp",
+		Long: `Save all keyspaces, or with -k one or several (-k orders,users), as they are at one timestamp: their records with expiry
+times, their options, and the active WebAssembly functions. Writes continue meanwhile.
 
 REPO is a directory, or s3://BUCKET/FOLDER with credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and a server other
-than Amazon's in AWS_ENDPOINT_URL. The first backup makes it with --init. Leave that out of later ones: then a disk that is
+than Amazon's in AWS_ENDPOINT_URL. The first backup creates it with --init. Leave that out of later ones: then a disk that is
 not mounted is noticed.
 
-A backup that fails or is interrupted does not count. --resume goes on with it, within about an hour. With --keep 14 a
+A backup that fails or is interrupted does not count. --resume continues it, within about an hour. With --keep 14 a
 successful backup deletes older ones until 14 are left, of those that were made of the same keyspaces. --exclude leaves out
-keyspaces that tests drop and create again, by which a backup would fail.`,
+keyspaces that tests drop and create again, which would make a backup fail.`,
 		Example: "  locus backup create /mnt/backups/locus --init\n" +
 			"  locus backup create /mnt/backups/locus --keep 14\n" +
 			"  locus backup create s3://backups/locus -k orders --key-file backup.key\n" +
@@ -69,10 +69,10 @@ keyspaces that tests drop and create again, by which a backup would fail.`,
 	o.register(c)
 	chosen := keyspacesFlag(c)
 	c.Flags().IntVar(&o.keep, "keep", 0, "delete older backups of the same keyspaces beyond this number; default: none")
-	c.Flags().BoolVar(&o.init, "init", false, "make the repository, for its first backup")
-	c.Flags().StringSliceVar(&o.leave, "exclude", nil, "keyspaces that a backup of all leaves out: NAME,...")
-	c.Flags().StringVar(&o.resume, "resume", "", "go on with this incomplete backup")
-	c.Flags().Float64Var(&o.rate, "rate", 0, "read at most so many MB a second, to leave more to others; default: no limit")
+	c.Flags().BoolVar(&o.init, "init", false, "create the repository for its first backup")
+	c.Flags().StringSliceVar(&o.leave, "exclude", nil, "keyspaces to exclude from a backup of all keyspaces: NAME,...")
+	c.Flags().StringVar(&o.resume, "resume", "", "resume this incomplete backup")
+	c.Flags().Float64Var(&o.rate, "rate", 0, "read rate limit in MB per second; default: no limit")
 	_ = c.RegisterFlagCompletionFunc("resume", env.BackupIDs) // the flag exists
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
@@ -143,7 +143,7 @@ func createBackup(ctx context.Context, env *cli.Env, db *client.DB, repo *backup
 	})
 	bar.done()
 	if incomplete := (*backup.IncompleteError)(nil); errors.As(err, &incomplete) && incomplete.Resumable {
-		reporter.Note(fmt.Sprintf("backup %s is incomplete; --resume %[1]s goes on with it, within an hour", incomplete.ID))
+		reporter.Note(fmt.Sprintf("backup %s is incomplete; --resume %[1]s continues it within an hour", incomplete.ID))
 		err = incomplete.Cause
 	}
 	if err != nil {

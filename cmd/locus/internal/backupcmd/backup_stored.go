@@ -81,7 +81,7 @@ func backupVerify(env *cli.Env) *cobra.Command {
 	var flags repositoryFlags
 	c := &cobra.Command{
 		Use: "verify REPO [ID]", Short: "Read a whole backup, and check that nothing is missing or damaged",
-		Long: `Read a whole backup, and check that it has each file with the content that was written, and each record in its place. No
+		Long: `Read a whole backup, and check that every file is present and intact, and every record is in the right place. No
 cluster is needed. Without an ID it is the newest complete backup, or with -k the newest that has these keyspaces.`,
 		Example: "  locus backup verify /mnt/backups/locus\n  locus backup verify /mnt/backups/locus 20261218T035700Z-7c1e09ab",
 		Args:    repositoryAndBackup,
@@ -98,7 +98,7 @@ cluster is needed. Without an ID it is the newest complete backup, or with -k th
 		}
 		took := time.Since(begun)
 		if len(info.Selected) > 0 && strings.Join(args, "") == "" && len(chosen()) == 0 {
-			fmt.Fprintf(env.Err, "the newest backup has %s only, so a restore of all keyspaces does not take it; -k or an ID chooses another\n",
+			fmt.Fprintf(env.Err, "the newest backup has %s only, so a restore of all keyspaces does not use it; -k or an ID chooses another\n",
 				strings.Join(info.Keyspaces, ", "))
 		}
 		if env.JSON() {
@@ -127,14 +127,14 @@ func backupDelete(env *cli.Env) *cobra.Command {
 	}
 	flags.register(c)
 	var alone bool
-	c.Flags().BoolVar(&alone, "without-cluster", false, "delete incomplete backups although their cluster can't be reached, and keeps old data for them for up to an hour")
+	c.Flags().BoolVar(&alone, "without-cluster", false, "delete incomplete backups even if their cluster is unreachable; it then retains their old versions for up to an hour")
 	c.RunE = inRepository(env, &flags, func(ctx context.Context, repo *backup.Repository, ids []string) error {
 		var failed []error
 		for _, id := range ids {
 			cluster, hold, _ := repo.Hold(ctx, id) // Delete returns the same error, if there is one
 			if hold != nil && !alone {
 				if err := releaseHold(ctx, env, cluster, hold); err != nil {
-					failed = append(failed, fmt.Errorf("backup %s is incomplete, and cluster %s keeps what is overwritten for it: %w: "+
+					failed = append(failed, fmt.Errorf("backup %s is incomplete, and cluster %s retains old versions for it: %w: "+
 						"name a node of that cluster with --addr, or delete the backup with --without-cluster", id, cluster, err))
 					continue
 				}
@@ -154,7 +154,7 @@ func releaseHold(ctx context.Context, env *cli.Env, cluster string, hold []byte)
 	return env.WithClient(ctx, func(ctx context.Context, db *client.DB) error {
 		st, err := db.Status(ctx)
 		if err == nil && st.ClusterID != cluster {
-			err = fmt.Errorf("cluster %s answers", st.ClusterID)
+			err = fmt.Errorf("connected to cluster %s instead", st.ClusterID)
 		}
 		if err != nil {
 			return err

@@ -27,8 +27,8 @@ type restoreFlags struct {
 func RestoreCommand(env *cli.Env) *cobra.Command {
 	var f restoreFlags
 	c := &cobra.Command{
-		Use: "restore REPO [ID]", Short: "Write the keyspaces of a backup to this cluster",
-		Long: `Write the keyspaces of a backup to this cluster, which may be another than the one that was backed up: all, or with -k one
+		Use: "restore REPO [ID]", Short: "Restore the keyspaces of a backup to this cluster",
+		Long: `Restore the keyspaces of a backup to this cluster, which may differ from the one that was backed up: all, or with -k one
 or several. Without an ID, the newest complete backup that has them is restored.
 
 A keyspace gets its name when all of its records are there and were read back. --as gives it another one: try a backup with
@@ -45,7 +45,7 @@ the cluster has none of its name; it gets a new number. Triggers, schedules and 
 	f.register(c)
 	chosen := keyspacesFlag(c)
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
-	c.Flags().BoolVar(&f.replace, "replace", false, "drop the keyspaces that have the names")
+	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
 			o, err := f.options(chosen())
@@ -106,7 +106,7 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 	checking.done()
 	for _, j := range jobs {
 		if j.Ended.IsZero() && slices.ContainsFunc(done.Keyspaces, func(k backup.RestoredKeyspace) bool { return k.Name == j.Keyspace || k.Name == j.Into }) {
-			reporter.Note(fmt.Sprintf(`job %[1]s does not go on with a restored keyspace: see "locus job show %[1]s", cancel it if it has not ended, and create it again`, j.ID))
+			reporter.Note(fmt.Sprintf(`job %[1]s does not continue with a restored keyspace: see "locus job show %[1]s", cancel it if it has not ended, and create it again`, j.ID))
 		}
 	}
 	if len(done.Keyspaces) > 0 {

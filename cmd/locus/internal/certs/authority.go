@@ -58,7 +58,7 @@ func CreateAuthority(dir string, lifetime time.Duration) (Created, error) {
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	})
 	if errors.Is(err, fs.ErrExist) {
-		return made, fmt.Errorf("%w; to replace an authority, make the new one in another directory, because nodes and clients need both for a while", err)
+		return made, fmt.Errorf("%w; to replace a CA, create the new one in another directory, because nodes and clients need both for a while", err)
 	}
 	return made, err
 }
@@ -67,10 +67,10 @@ func CreateAuthority(dir string, lifetime time.Duration) (Created, error) {
 func Open(dir string) (*Authority, error) {
 	cert, key := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca.key")
 	if _, err := os.Stat(cert); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("there is no authority in %s: make one with \"locus cert create-ca\", or name its directory with --dir", dir)
+		return nil, fmt.Errorf("there is no CA in %s: create one with \"locus cert create-ca\", or name its directory with --dir", dir)
 	}
 	if _, err := os.Stat(key); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s is missing: certificates are made where the key of the authority is", key)
+		return nil, fmt.Errorf("%s is missing: creating certificates requires the CA key", key)
 	}
 	list, err := tlsfiles.ReadCertificates(cert)
 	if err != nil {
@@ -82,17 +82,17 @@ func Open(dir string) (*Authority, error) {
 	}
 	at := tlsfiles.Owner(list, a.key) // while an authority is replaced, ca.pem has two
 	if at < 0 {
-		return nil, fmt.Errorf("the key in %s is not that of an authority in %s", key, cert)
+		return nil, fmt.Errorf("the key in %s does not match any CA certificate in %s", key, cert)
 	}
 	a.cert = list[at]
 	switch now := time.Now(); {
 	case !a.cert.IsCA:
-		return nil, fmt.Errorf("%s is no authority: others would refuse what it signs", cert)
+		return nil, fmt.Errorf("%s is not a CA certificate: certificates signed with it would be rejected", cert)
 	case now.After(a.cert.NotAfter):
-		return nil, fmt.Errorf("the authority in %s expired at %s: make a new one in another directory, and give all nodes and clients its ca.pem",
+		return nil, fmt.Errorf("the CA in %s expired at %s: create a new one in another directory, and give all nodes and clients its ca.pem",
 			cert, a.cert.NotAfter.Format(time.RFC3339))
 	case now.Before(a.cert.NotBefore):
-		return nil, fmt.Errorf("the authority in %s is valid from %s on, and the clock here says %s: set it right",
+		return nil, fmt.Errorf("the CA in %s is not valid before %s, but the local time is %s: check the clock",
 			cert, a.cert.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	}
 	return a, nil

@@ -44,14 +44,14 @@ func TestHosts(t *testing.T) {
 		"münchen.example":        "xn--mnchen-3ya.example localhost 127.0.0.1 ::1",
 		"*.db.example.com":       "*.db.example.com localhost 127.0.0.1 ::1",
 		"":                       "at least one",
-		"*":                      "a * stands for",
-		"*.com":                  "a * stands for",
-		"n*.example.com":         "a * stands for",
-		"a.*.example.com":        "a * stands for",
+		"*":                      "a * must be",
+		"*.com":                  "a * must be",
+		"n*.example.com":         "a * must be",
+		"a.*.example.com":        "a * must be",
 		"n1:7400":                "give n1,",
 		"[::1]:7400":             "give ::1,",
-		"0.0.0.0":                "where a node listens",
-		"::":                     "where a node listens",
+		"0.0.0.0":                "is a listen address",
+		"::":                     "is a listen address",
 		"fe80::1%eth0":           "give fe80::1",
 		"10.0.0.300":             "neither a host name nor an IP address",
 		"10.0.0.0/8":             "neither",
@@ -122,7 +122,7 @@ func TestNoAuthority(t *testing.T) {
 	parent := t.TempDir()
 	dir := filepath.Join(parent, "certs")
 	_, err := Open(dir)
-	require.ErrorContains(t, err, "there is no authority in "+dir)
+	require.ErrorContains(t, err, "there is no CA in "+dir)
 	authorityIn(t, dir)
 	other := filepath.Join(parent, "other")
 	authorityIn(t, other)
@@ -133,7 +133,7 @@ func TestNoAuthority(t *testing.T) {
 	require.ErrorContains(t, err, "ca.key is missing")
 	require.NoError(t, os.Rename(filepath.Join(other, "ca.key"), key))
 	_, err = Open(dir)
-	require.ErrorContains(t, err, "is not that of an authority in")
+	require.ErrorContains(t, err, "does not match any CA certificate in")
 
 	ended := filepath.Join(parent, "ended")
 	_, err = CreateAuthority(ended, -hour)
@@ -171,7 +171,7 @@ func TestExamine(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, list[0].Problems, 2)
 	require.Contains(t, list[0].Problems[0], "unknown authority")
-	require.Contains(t, list[0].Problems[1], "is that of another certificate")
+	require.Contains(t, list[0].Problems[1], "belongs to another certificate")
 }
 
 // TestExamineDespiteBrokenFile: a file that can't be read does not hide the others.

@@ -53,7 +53,7 @@ func Examine(files []string) (out []Shown, err error) {
 		}
 	}
 	if len(out) == 0 && len(failed) == 0 {
-		return nil, errors.New("these files have keys only: name the certificates, too")
+		return nil, errors.New("these files contain only keys: specify the certificates too")
 	}
 	return out, errors.Join(failed...)
 }
@@ -114,7 +114,7 @@ func (s *Shown) findKey(c *x509.Certificate, keys []string, first bool) {
 			s.Key = file
 			return
 		case err == nil && first && file == beside:
-			s.Problems = append(s.Problems, "the key in "+file+" is that of another certificate")
+			s.Problems = append(s.Problems, "the key in "+file+" belongs to another certificate")
 		case err != nil && first && file == beside && !errors.Is(err, fs.ErrNotExist):
 			s.Problems = append(s.Problems, err.Error())
 		}

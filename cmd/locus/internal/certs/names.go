@@ -40,7 +40,7 @@ func ParseHosts(typed []string) (Hosts, error) {
 		}
 	}
 	if h.first == "" {
-		return h, errors.New("a node's certificate names the hosts by which others call it: give at least one name or IP address")
+		return h, errors.New("a node's certificate lists the hosts at which others reach it: give at least one name or IP address")
 	}
 	for _, text := range local {
 		_ = h.add(text) // they are valid
@@ -57,7 +57,7 @@ func (h *Hosts) add(text string) error {
 		return h.addIP(text, ip.Unmap())
 	}
 	if name, port, err := net.SplitHostPort(text); err == nil && name != "" && strings.Trim(port, "0123456789") == "" {
-		return fmt.Errorf("%q has a port, and certificates name hosts only: give %s, which is good for every port, not only %s", text, name, port)
+		return fmt.Errorf("%q has a port, and certificates name hosts only: give %s, which is valid for every port, not only %s", text, name, port)
 	}
 	name, err := dnsName(host)
 	if err != nil {
@@ -65,7 +65,7 @@ func (h *Hosts) add(text string) error {
 	}
 	switch {
 	case strings.HasPrefix(name, "*."):
-		h.note("%s is for one name in the place of the *: it is valid for a%s, not for a.b%s and not for %s", name, name[1:], name[1:], name[2:])
+		h.note("%s matches exactly one label in place of the *: it is valid for a%s, not for a.b%s and not for %s", name, name[1:], name[1:], name[2:])
 	case name != strings.ToLower(strings.TrimSuffix(host, ".")):
 		h.note("%s is %s on the network: nodes and clients must use that form, in --advertise and --addr too", host, name)
 	}
@@ -79,9 +79,9 @@ func (h *Hosts) add(text string) error {
 func (h *Hosts) addIP(text string, ip netip.Addr) error {
 	switch {
 	case ip.IsUnspecified():
-		return fmt.Errorf("%s is where a node listens, and nobody can call it there: give the address or name that others use", text)
+		return fmt.Errorf("%s is a listen address that others cannot connect to: give the address or name that others use", text)
 	case ip.Zone() != "":
-		return fmt.Errorf("%s has a zone, which only this machine knows: give %s", text, ip.WithZone(""))
+		return fmt.Errorf("%s has an IPv6 zone, which is local to this machine: give %s", text, ip.WithZone(""))
 	}
 	h.begin(ip.String())
 	if !slices.ContainsFunc(h.ips, net.IP(ip.AsSlice()).Equal) {
@@ -109,7 +109,7 @@ func dnsName(host string) (string, error) {
 	if !isASCII(name) {
 		var err error
 		if name, err = idna.New(idna.MapForLookup(), idna.StrictDomainName(false)).ToASCII(name); err != nil {
-			return "", fmt.Errorf("%q is no host name: %w", host, err)
+			return "", fmt.Errorf("%q is not a valid host name: %w", host, err)
 		}
 	}
 	labels := strings.Split(name, ".")
@@ -121,7 +121,7 @@ func dnsName(host string) (string, error) {
 	bad := slices.ContainsFunc(bare, func(l string) bool { return !label.MatchString(l) })
 	switch {
 	case strings.Contains(name, "*") && (bad || len(bare) == len(labels)):
-		return "", fmt.Errorf("%q: a * stands for the whole first part of a name, as in *.db.example.com", host)
+		return "", fmt.Errorf("%q: a * must be the whole first label of a name, as in *.db.example.com", host)
 	case bad || len(name) > 253 || strings.Trim(last, "0123456789") == "":
 		return "", fmt.Errorf("%q is neither a host name nor an IP address", host)
 	}
@@ -141,7 +141,7 @@ func CheckClient(name string) error {
 	case strings.TrimSpace(name) == "":
 		return errors.New("a client needs a name, such as alice or billing")
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return fmt.Errorf("the name %q has characters that can't be seen", name)
+		return fmt.Errorf("the name %q contains invisible characters", name)
 	case name != strings.TrimSpace(name):
 		return fmt.Errorf("the name %q begins or ends with a space", name)
 	case utf8.RuneCountInString(name) > maxClient:

@@ -98,9 +98,9 @@ func TestTimeoutOfRegister(t *testing.T) {
 	}
 	s := &Env{Timeout: time.Second}
 	err := s.explainTimeout(&cobra.Command{Use: "register"}, time.Time{}, &client.AmbiguousError{Cause: context.DeadlineExceeded})
-	require.ErrorContains(t, err, "may have had its effect; repeat it: a module that is stored already gets no second version")
+	require.ErrorContains(t, err, "may have taken effect; retrying is safe: uploading the same module again does not create a new version")
 	locked := &client.AmbiguousError{Cause: errors.Join(context.DeadlineExceeded, errors.New("the key is locked"))}
-	require.ErrorContains(t, s.explainTimeout(&cobra.Command{Use: "put"}, time.Time{}, locked), "may have had its effect: the key is locked; ")
+	require.ErrorContains(t, s.explainTimeout(&cobra.Command{Use: "put"}, time.Time{}, locked), "may have taken effect: the key is locked; ")
 
 	s.Timeout = time.Hour
 	require.NotContains(t, s.explainTimeout(&cobra.Command{Use: "register"}, time.Now(), context.DeadlineExceeded).Error(), "--timeout")

@@ -99,12 +99,12 @@ func (env *Env) Bind(root *cobra.Command) *cobra.Command {
 
 func (env *Env) rootFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
-	f.StringSliceVar(&env.Addrs, "addr", []string{defaultAddress}, "nodes to talk to, HOST:PORT,... (LOCUS_ADDR)")
+	f.StringSliceVar(&env.Addrs, "addr", []string{defaultAddress}, "nodes to connect to, HOST:PORT,... (LOCUS_ADDR)")
 	f.StringVarP(&env.Keyspace, "keyspace", "k", "default", "keyspace of the keys (LOCUS_KEYSPACE)")
-	f.StringVarP(&env.Output, "output", "o", "text", "form of the answer: text, json or, where it is a list of records, csv")
+	f.StringVarP(&env.Output, "output", "o", "text", "output format: text, json or, for lists of records, csv")
 	f.BoolVar(&env.Hex, "hex", false, "read and write keys in hexadecimal")
-	f.DurationVar(&env.Timeout, "timeout", DefaultTimeout, "give up after this long: 5 (seconds), 500ms, 2m; 0 never")
-	f.StringVar(&env.TLS.CA, "tls-ca", "", "PEM file of the authority that signed the nodes' and clients' certificates (LOCUS_TLS_CA)")
+	f.DurationVar(&env.Timeout, "timeout", DefaultTimeout, "timeout, such as 5 (seconds), 500ms or 2m; 0 disables it")
+	f.StringVar(&env.TLS.CA, "tls-ca", "", "PEM file of the CA that signed the nodes' and clients' certificates (LOCUS_TLS_CA)")
 	f.StringVar(&env.TLS.Cert, "tls-cert", "", "PEM file of this node's or client's certificate (LOCUS_TLS_CERT)")
 	f.StringVar(&env.TLS.Key, "tls-key", "", "PEM file of this node's or client's key (LOCUS_TLS_KEY)")
 }
@@ -130,10 +130,10 @@ func (env *Env) Validate(cmd *cobra.Command) error {
 	case "text", "json":
 	case "csv":
 		if _, ok := cmd.Annotations[AnswersCSV]; !ok {
-			return fmt.Errorf("%s has no --output csv: there are text and json", cmd.CommandPath())
+			return fmt.Errorf("%s does not support --output csv: use text or json", cmd.CommandPath())
 		}
 	default:
-		return fmt.Errorf("--output %q is none of text, json and csv", env.Output)
+		return fmt.Errorf("--output %q must be text, json or csv", env.Output)
 	}
 	if env.Timeout < 0 {
 		return fmt.Errorf("--timeout %s is negative", env.Timeout)

@@ -26,11 +26,11 @@ const (
 const ExitHelp = `Exit status:
   0    done
   1    failed, for a reason that has no status of its own
-  2    the command line is wrong; nothing was asked of a node
+  2    invalid command line; no request was sent
   3    a key was not found
   4    a condition failed (--if-absent, --if-value and so on); nothing was written
-  5    no node answers, or not in time; what was asked for was not done
-  6    the outcome is unknown: it may have been done, or not
+  5    unavailable or timed out; the operation was not performed
+  6    the outcome is unknown: the operation may or may not have taken effect
   130  interrupted by Ctrl-C (143: by SIGTERM)`
 
 // usageError marks an error in the command line.

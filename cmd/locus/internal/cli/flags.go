@@ -49,8 +49,8 @@ type FunctionFlags struct {
 }
 
 func (f *FunctionFlags) Register(c *cobra.Command) {
-	c.Flags().Uint32Var(&f.Version, "version", 0, "version to run; 0 the active one")
-	c.Flags().BoolVar(&f.Raw, "raw", false, "argument and result are bytes as they are, not JSON")
+	c.Flags().Uint32Var(&f.Version, "version", 0, "version to run; 0 means the active version")
+	c.Flags().BoolVar(&f.Raw, "raw", false, "treat the argument and result as raw bytes, not JSON")
 }
 
 // Name splits NAME@VERSION, keeps the version in f, and returns the name.
@@ -60,7 +60,7 @@ func (f *FunctionFlags) Name(arg string) (string, error) {
 	case err != nil:
 		return "", err
 	case version != 0 && f.Version != 0 && version != f.Version:
-		return "", fmt.Errorf("%q and --version %d name two versions", arg, f.Version)
+		return "", fmt.Errorf("%q and --version %d specify different versions", arg, f.Version)
 	case version != 0:
 		f.Version = version
 	}
@@ -80,7 +80,7 @@ func NameAndVersion(arg string) (name string, version uint32, err error) {
 func ParseVersion(text string) (uint32, error) {
 	v, err := strconv.ParseUint(text, 10, 32)
 	if err != nil || v == 0 {
-		return 0, fmt.Errorf("%q is no version of a function: versions are 1, 2 and so on", text)
+		return 0, fmt.Errorf("%q is not a valid function version: versions are 1, 2 and so on", text)
 	}
 	return uint32(v), nil
 }
@@ -100,7 +100,7 @@ func (f *FunctionFlags) Argument(env *Env, args []string) (json.RawMessage, erro
 	case len(args) > 0 && args[0] == FromInput:
 		text, err := ReadInput(env.In, "standard input", api.MaxArgument, "an argument")
 		if err == nil && !f.Raw && !json.Valid(text) {
-			err = &inputError{errors.New("standard input is not one JSON value; --raw takes bytes as they are")}
+			err = &inputError{errors.New("standard input is not one JSON value; use --raw for raw bytes")}
 		}
 		return text, err
 	case len(args) == 0 && f.Raw:
@@ -108,7 +108,7 @@ func (f *FunctionFlags) Argument(env *Env, args []string) (json.RawMessage, erro
 	case len(args) == 0:
 		return json.RawMessage("null"), nil
 	case !f.Raw && !json.Valid([]byte(args[0])):
-		return nil, fmt.Errorf("argument %q is not JSON; a text wants quotes, as in '\"text\"', and --raw takes bytes as they are", args[0])
+		return nil, fmt.Errorf("argument %q is not JSON; a string needs quotes, as in '\"text\"'; use --raw for raw bytes", args[0])
 	}
 	return json.RawMessage(args[0]), nil
 }
@@ -157,7 +157,7 @@ func (f *FunctionFlags) SuggestUse(ctx context.Context, db *client.DB, name stri
 type SpanFlags struct{ prefix, start, end string }
 
 func (f *SpanFlags) Register(c *cobra.Command) {
-	c.Flags().StringVar(&f.prefix, "prefix", "", "only keys that begin with this")
+	c.Flags().StringVar(&f.prefix, "prefix", "", "only keys with this prefix")
 	c.Flags().StringVar(&f.start, "start", "", "only keys from this one on")
 	c.Flags().StringVar(&f.end, "end", "", "only keys before this one")
 }
@@ -193,7 +193,7 @@ func (f *SpanFlags) Parse(env *Env) (prefix []byte, bounds keys.Span, err error)
 		return env.Keys().Parse(text)
 	}
 	if f.prefix != "" && (f.start != "" || f.end != "") {
-		return nil, bounds, errors.New("--prefix goes with neither --start nor --end")
+		return nil, bounds, errors.New("--prefix cannot be combined with --start or --end")
 	}
 	prefix, err1 := parse(f.prefix)
 	start, err2 := parse(f.start)

@@ -44,7 +44,7 @@ func ReadCommand(next func() (string, error)) (line prompt.Line, err error) {
 	}
 	// Two apostrophes, as in 'tis and 'twas, would make a value of all commands between them.
 	if i := slices.IndexFunc(lines[1:], likeCommand.MatchString); i >= 0 {
-		return line, Usage(fmt.Errorf("a quote or backslash goes on into %.40q, which looks like a command: put a word with an apostrophe into "+
+		return line, Usage(fmt.Errorf("a quote or backslash continues into %.40q, which looks like a command: put a word with an apostrophe into "+
 			"double quotes, or use --file for such a value", lines[1+i]))
 	}
 	return line, CheckWords(line)
@@ -59,7 +59,7 @@ func checkEncoding(line string) error {
 	case strings.Contains(line, "\x00"):
 		return errors.New("the text has a zero byte: save the commands in UTF-8; " + other)
 	case strings.Contains(line, "\r"): // it counts as a space: "delete a\rdelete b" would delete the key "delete"
-		return errors.New("a carriage return is within the line: end lines with LF or CRLF; " + other)
+		return errors.New("the line contains a carriage return: end lines with LF or CRLF; " + other)
 	}
 	return nil
 }
@@ -84,12 +84,12 @@ func lookalikeError(l *prompt.Lookalike, remedy string) error {
 // OperatorError says what to write instead of an operator of other shells. Such a word is not taken for text: otherwise
 // "delete a # b" would delete three keys.
 func OperatorError(word string) error {
-	cure := "write one command a line"
+	cure := "write one command per line"
 	switch {
 	case strings.HasPrefix(word, "#"):
 		cure = `begin a comment with "# "`
 	case strings.ContainsAny(word, "<>"):
-		cure = `write an answer to a file with "| cat > FILE", at a terminal`
+		cure = `write output to a file with "| cat > FILE", at a terminal`
 	}
 	return Usage(fmt.Errorf("%q needs quotes to be text: %s, or write %s", word, cure, prompt.Quote(word)))
 }

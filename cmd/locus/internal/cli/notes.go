@@ -40,7 +40,7 @@ func skippedNotes(skipped []client.Skipped) (notes []string) {
 		if x.Records != 1 {
 			where = output.Count(x.Records) + " records"
 		}
-		note := fmt.Sprintf("%s: in %s of the wrong type, taken for missing", x.Expression, where)
+		note := fmt.Sprintf("%s: in %s of the wrong type, treated as missing", x.Expression, where)
 		if x.Reason != "" {
 			note += ": " + x.Reason
 		}

@@ -22,10 +22,10 @@ type timeoutError struct {
 }
 
 func (e *timeoutError) Error() string {
-	text := fmt.Sprintf("%s has not ended within %s (--timeout)", e.command, e.after)
+	text := fmt.Sprintf("%s did not finish within %s (--timeout)", e.command, e.after)
 	cause := e.cause
 	if unknown, ok := errors.AsType[*client.AmbiguousError](cause); ok {
-		text, cause = text+", and may have had its effect", unknown.Cause
+		text, cause = text+", and may have taken effect", unknown.Cause
 	}
 	if why := reasons(cause); why != "" {
 		text += ": " + why
@@ -76,12 +76,12 @@ func (env *Env) explainTimeout(cmd *cobra.Command, begun time.Time, err error) e
 	if !errors.Is(err, context.DeadlineExceeded) || errors.As(err, &waited) || errors.As(err, &write) {
 		return err
 	}
-	advice := `"locus status" says how the cluster is`
+	advice := `"locus status" shows the state of the cluster`
 	switch cmd.Name() {
 	case "status":
 		advice = "no node answers at " + strings.Join(env.Addrs, ", ")
 	case "register":
-		advice = "repeat it: a module that is stored already gets no second version"
+		advice = "retrying is safe: uploading the same module again does not create a new version"
 	}
 	if advised, ok := errors.AsType[*advisedError](err); ok {
 		advice, err = advised.advice, advised.cause

@@ -18,7 +18,7 @@ type consistencyFlag struct{ text string }
 
 func (f *consistencyFlag) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.text, "consistency", cli.LevelLinearizable,
-		"what is read: linearizable, the newest; snapshot[=TIMESTAMP], all at one timestamp; stale=DURATION, at most so old, from any replica; eventual, whatever a replica has")
+		"read consistency: linearizable (latest data), snapshot[=TIMESTAMP] (one timestamp), stale=DURATION (bounded staleness, any replica) or eventual (any replica)")
 }
 
 // readOptions returns the options of a read. It asks the cluster for a timestamp if the level needs one.
@@ -47,7 +47,7 @@ func (f *consistencyFlag) parse() (readOptions, error) {
 		}
 		return always(client.MaxStaleness(d)), nil
 	}
-	return nil, fmt.Errorf("--consistency %q is none of linearizable, snapshot, snapshot=TIMESTAMP, stale=DURATION and eventual", f.text)
+	return nil, fmt.Errorf("--consistency %q must be linearizable, snapshot, snapshot=TIMESTAMP, stale=DURATION or eventual", f.text)
 }
 
 // fresh returns the options to read at a timestamp that is above every write acknowledged before, in all keyspaces.

@@ -44,9 +44,9 @@ func GetCommand(env *cli.Env) *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use: "get KEY...", Short: "Print the values of keys",
-		Long: "Print the value of a key, alone, and a line feed; with --raw the value's bytes and nothing else.\n\n" +
-			"Of several keys the records are printed in the order of the arguments, as scan does: key, tab, value. They are read at one\n" +
-			"timestamp. \"-\" stands for the keys on standard input, one a line, as scan writes them; up to 512 of them are read at one\n" +
+		Long: "Print the value of a key, followed by a newline. With --raw, print only the value's bytes.\n\n" +
+			"With several keys, the records are printed in the order of the arguments, as scan does: key, tab, value. They are read at one\n" +
+			"timestamp. \"-\" stands for the keys on standard input, one per line, as scan writes them; up to 512 of them are read at one\n" +
 			"timestamp. Keys that do not exist are reported on standard error, and the status is 3.",
 		Example: "  locus get greeting\n" +
 			"  locus get greeting --output json\n" +
@@ -57,10 +57,10 @@ func GetCommand(env *cli.Env) *cobra.Command {
 		Args: atLeastOne,
 	}
 	level.register(c)
-	c.Flags().BoolVar(&raw, "raw", false, "print the values' bytes as they are, and nothing between or behind them")
+	c.Flags().BoolVar(&raw, "raw", false, "print the raw bytes of the values, without separators or a trailing newline")
 	c.RunE = overKeys(env, func(args []string) (cli.Action, error) {
 		if raw && env.Output != "text" {
-			return nil, fmt.Errorf("--raw and --output %s don't go together", env.Output)
+			return nil, fmt.Errorf("--raw and --output %s cannot be combined", env.Output)
 		}
 		options, err := level.parse()
 		one := len(args) == 1 && args[0] != cli.FromInput

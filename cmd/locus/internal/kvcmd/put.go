@@ -44,7 +44,7 @@ func (f *conditionFlags) register(c *cobra.Command, deletes bool) {
 	}
 	c.Flags().BoolVar(&f.exists, "if-exists", false, "only if the key exists")
 	c.Flags().StringVar(&f.value, "if-value", "", "only if the key has this value")
-	c.Flags().StringVar(&f.timestamp, "if-timestamp", "", "only if the key was last written then, as \"get -o json\" prints it")
+	c.Flags().StringVar(&f.timestamp, "if-timestamp", "", "only if the key was last written at this timestamp, as \"get -o json\" prints it")
 }
 
 // options returns the write option for the condition, if there is one. --if-exists has none: see ifExists.
@@ -56,7 +56,7 @@ func (f *conditionFlags) options(c *cobra.Command) (opts []client.WriteOption, e
 		}
 	}
 	if n > 1 {
-		return nil, errors.New("--if-absent, --if-exists, --if-value and --if-timestamp don't go together")
+		return nil, errors.New("--if-absent, --if-exists, --if-value and --if-timestamp cannot be combined")
 	}
 	switch {
 	case f.absent:
@@ -82,9 +82,9 @@ type putFlags struct {
 }
 
 func (f *putFlags) register(c *cobra.Command) {
-	c.Flags().DurationVar(&f.ttl, "ttl", 0, "let the key expire after this long; 0 never")
+	c.Flags().DurationVar(&f.ttl, "ttl", 0, "time to live of the key; 0 means no expiry")
 	c.Flags().StringVar(&f.file, "file", "", "take the value from this file")
-	c.Flags().BoolVar(&f.raw, "raw", false, "with \"put -\": take text as it is, without escapes such as \\x09")
+	c.Flags().BoolVar(&f.raw, "raw", false, "with \"put -\": read text literally, without escapes such as \\x09")
 	f.cond.register(c, false)
 }
 
@@ -108,7 +108,7 @@ func PutCommand(env *cli.Env) *cobra.Command {
 		Use: "put KEY VALUE", Short: "Write a key",
 		Long: "Write a key. The value is an argument, the bytes of a file (--file), or with \"-\" those of standard input.\n" +
 			"A condition that fails writes nothing, and ends the command with status 4.\n\n" +
-			"\"put -\" alone writes the records on standard input, one a line, as scan and get write them: key, tab, value. They are written\n" +
+			"\"put -\" alone writes the records on standard input, one per line, as scan and get write them: key, tab, value. They are written\n" +
 			"many at a time and not atomically: after a failure some of them exist, and writing them again writes the rest.",
 		Example: "  locus put greeting hello\n  locus put session/42 active --ttl 30m\n  locus put --hex 00ff value\n" +
 			"  locus put logo --file logo.png\n  date | locus put now -\n  locus put lock/a $HOSTNAME --if-absent --ttl 30s\n" +
@@ -128,7 +128,7 @@ func PutCommand(env *cli.Env) *cobra.Command {
 	records := env.WithoutDeadline(func([]string) (cli.Action, error) {
 		opts, conditional, err := f.options(c)
 		if conditional {
-			err = cmp.Or(err, errors.New("\"put -\" takes no conditions: they are for one key"))
+			err = cmp.Or(err, errors.New("\"put -\" takes no conditions: they apply to a single key"))
 		}
 		parse := env.Keys().ParseRecord
 		if f.raw {
@@ -140,7 +140,7 @@ func PutCommand(env *cli.Env) *cobra.Command {
 	})
 	one := env.WithDeadline(func(args []string) (cli.Action, error) {
 		if f.raw {
-			return nil, errors.New("--raw goes with \"put -\": a single value is always taken as it is")
+			return nil, errors.New("--raw requires \"put -\": a single value is always taken literally")
 		}
 		key, err1 := keyArgument(env, args[0])
 		opts, _, err2 := f.options(c)
@@ -208,12 +208,12 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 	var job jobcmd.Flags
 	asJob := func() bool { return part != (cli.SpanFlags{}) || job.Where.Given }
 	c := &cobra.Command{
-		Use: "delete KEY...", Short: "Delete keys; one that does not exist is no error", Annotations: map[string]string{cli.DeletesKeys: ""},
-		Long: "Delete keys; one that does not exist is no error. \"-\" stands for the keys on standard input, one a line, as scan writes them.\n" +
-			"Each key is deleted by itself: after a failure some are gone, and deleting again deletes the rest.\n\n" +
-			"With --prefix, or --start and --end, and no key, all records that this part of the keyspace has now are deleted by a job,\n" +
-			"which goes on if the command is interrupted. Records that are written later are spared. --where selects among\n" +
-			"the records of this part, or of the whole keyspace.",
+		Use: "delete KEY...", Short: "Delete keys; a missing key is not an error", Annotations: map[string]string{cli.DeletesKeys: ""},
+		Long: "Delete keys; a missing key is not an error. \"-\" stands for the keys on standard input, one per line, as scan writes them.\n" +
+			"Each key is deleted separately: after a failure some are gone, and deleting again deletes the rest.\n\n" +
+			"With --prefix, or --start and --end, and no key, all records currently in that span are deleted by a job,\n" +
+			"which continues if the command is interrupted. Records that are written later are kept. --where selects among\n" +
+			"the records of the span, or of the whole keyspace.",
 		Example: "  locus delete greeting\n  locus delete -k users --prefix tmp/\n  locus delete -k users --where 'status == \"old\"'\n  locus delete a b c\n  locus delete job/7 --if-exists && echo it is mine\n  locus scan --prefix session/ --keys-only | locus delete -",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if asJob() && len(args) > 0 {
@@ -246,14 +246,14 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case !asJob() && job != (jobcmd.Flags{}):
-			return cli.Usage(errors.New("--job, --rate and --detach go with --prefix, --start, --end or --where"))
+			return cli.Usage(errors.New("--job, --rate and --detach require --prefix, --start, --end or --where"))
 		case !asJob() && cmd.Flags().Changed("dry-run"):
 			return cli.Usage(errors.New("--dry-run requires --prefix, --start, --end or --where instead of keys"))
 		case !asJob():
 			return list(cmd, args)
 		}
 		if opts, err := cond.options(c); err != nil || len(opts) > 0 || cond.exists {
-			return cli.Usage(cmp.Or(err, errors.New("conditions go with keys, not with --prefix, --start, --end or --where")))
+			return cli.Usage(cmp.Or(err, errors.New("conditions require keys and cannot be combined with --prefix, --start, --end or --where")))
 		}
 		return span(cmd, args)
 	}

@@ -25,9 +25,9 @@ func ScanCommand(env *cli.Env) *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use: "scan", Short: "Print keys and values in key order",
-		Long: "Print keys and values in key order, one record a line: key, tab, value. All of them are read at one timestamp,\n" +
-			"unless --consistency stale or eventual lets each part be of its own time. With --output json: one JSON object a line.\n\n" +
-			"A line is text as it was stored, but for bytes that would break it: control characters and what is no UTF-8 are written as\n" +
+		Long: "Print keys and values in key order, one record per line: key, tab, value. All of them are read at one timestamp,\n" +
+			"unless --consistency stale or eventual lets each part be read at a different time. With --output json: one JSON object per line.\n\n" +
+			"Text is printed as stored, except for bytes that would break the line: control characters and invalid UTF-8 are written as\n" +
 			"\\x and two digits, a tab as \\x09. \"get -\" and \"delete -\" read keys in that form. A scan at one timestamp can take up to an hour.",
 		Example: "  locus scan --prefix session/\n  locus scan --start a --end b --limit 10\n  locus scan --reverse --limit 1\n" +
 			"  locus scan --prefix user/ --after user/100 --limit 100\n" +
@@ -38,9 +38,9 @@ func ScanCommand(env *cli.Env) *cobra.Command {
 	part.Register(c)
 	level.register(c)
 	c.Flags().BoolVar(&reverse, "reverse", false, "from the last key to the first")
-	c.Flags().BoolVar(&keysOnly, "keys-only", false, "print keys alone")
-	c.Flags().IntVar(&limit, "limit", 0, "at most this many records; 0 all")
-	c.Flags().StringVar(&after, "after", "", "go on behind this key, the last that another scan printed; with --reverse too")
+	c.Flags().BoolVar(&keysOnly, "keys-only", false, "print only the keys")
+	c.Flags().IntVar(&limit, "limit", 0, "maximum number of records; 0 means no limit")
+	c.Flags().StringVar(&after, "after", "", "resume after this key, the last one of a previous scan; also works with --reverse")
 	c.RunE = env.WithoutDeadline(func([]string) (cli.Action, error) {
 		if limit < 0 {
 			return nil, fmt.Errorf("--limit %d is negative", limit)

@@ -35,12 +35,12 @@ type txnWrite struct {
 // TxnCommand returns "locus txn".
 func TxnCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "txn [FILE]", Short: "Put and delete keys of any keyspaces, all together or not at all",
-		Long: `Read put and delete commands from standard input or a file, one a line, and do all of them or none. The lines are written as for
+		Use: "txn [FILE]", Short: "Put and delete keys atomically, across keyspaces",
+		Long: `Read put and delete commands from standard input or a file, one per line, and do all of them or none. The lines are written as for
 "locus shell", with or without "locus" in front. They take --keyspace, --hex, --ttl, --file and the conditions. The --keyspace and
 --hex of txn itself are their defaults.
 
-Nothing is written before the input has ended and all lines are understood. A condition is about its key as it was before the
+Nothing is written before the input has ended and all lines are parsed. A condition applies to its key as it was before the
 transaction. If one fails, nothing is written, the message names its line, and the status is 4.`,
 		Example: "  printf '%s\\n' 'put -k users ann 7 --if-absent' 'put -k ids 7 ann' | locus txn\n  locus txn changes.txt -k users",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -73,7 +73,7 @@ func txnInput(env *cli.Env, args []string) ([]byte, error) {
 		defer f.Close()
 		in, from = f, args[0]
 	} else if in == io.Reader(os.Stdin) && cwriter.IsTerminal(int(os.Stdin.Fd())) {
-		fmt.Fprintln(env.Err, "type put and delete commands, one a line; Ctrl-D commits them, Ctrl-C writes nothing")
+		fmt.Fprintln(env.Err, "type put and delete commands, one per line; Ctrl-D commits them, Ctrl-C writes nothing")
 	}
 	return cli.ReadInput(in, from, maxTxnInput, "the commands of a transaction")
 }

@@ -67,7 +67,7 @@ func txnLines(input []byte) ([]string, error) {
 			return nil, fmt.Errorf("reading UTF-16: %w", err)
 		}
 		if bytes.ContainsRune(input, utf8.RuneError) { // the decoder writes it for what it can't read
-			return nil, errors.New("the commands are in UTF-16, and are cut off or have a broken character (U+FFFD)")
+			return nil, errors.New("the commands are in UTF-16, and are truncated or contain an invalid character (U+FFFD)")
 		}
 	}
 	text, end := string(input), "\n"
@@ -104,7 +104,7 @@ func parseTxnLine(env *cli.Env, line prompt.Line) ([]txnWrite, error) {
 		return nil, notInTxn(words[0])
 	}
 	if err := c.ParseFlags(rest); errors.Is(err, pflag.ErrHelp) {
-		return nil, errors.New("--help is no flag of a transaction's line (" + cli.DashAdvice + ")")
+		return nil, errors.New("--help is not allowed inside a transaction (" + cli.DashAdvice + ")")
 	} else if err != nil {
 		return nil, txnFlagError(c, err)
 	}
@@ -119,7 +119,7 @@ func parseTxnLine(env *cli.Env, line prompt.Line) ([]txnWrite, error) {
 
 // notInTxn returns the error for a line that begins with another word than put and delete.
 func notInTxn(word string) error {
-	text := fmt.Sprintf("a transaction has put and delete commands, not %.40q", word)
+	text := fmt.Sprintf("a transaction supports only put and delete commands, not %.40q", word)
 	near := cli.Nearest(word, []string{"put", "delete"})
 	for _, name := range cli.Synonyms[word] {
 		if name == "put" || name == "delete" {
@@ -175,7 +175,7 @@ func (l *txnLine) put(c *cobra.Command, args []string) ([]txnWrite, error) {
 	file := l.flags.file
 	switch {
 	case l.flags.raw:
-		return nil, errors.New("--raw goes with \"put -\": a single value is always taken as it is")
+		return nil, errors.New("--raw requires \"put -\": a single value is always taken literally")
 	case file == cli.FromInput, file == "" && len(args) > 0 && len(args) <= 2 && args[len(args)-1] == cli.FromInput:
 		return nil, errors.New(`"-" stands for standard input, which a line of a transaction can't read: use --file FILE`)
 	case file != "" && len(args) != 1:

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrAborted reports that the user abandoned a line with Ctrl-C.
-var ErrAborted = errors.New("prompt: the line was given up")
+var ErrAborted = errors.New("prompt: the line was discarded")
 
 // Input reads the lines of a session. Between two calls of Line, commands may use the terminal.
 type Input struct {

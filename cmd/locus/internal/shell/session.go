@@ -128,16 +128,16 @@ func (p *session) tree(out io.Writer) (*cli.Env, *cobra.Command) {
 type noInput struct{}
 
 func (noInput) Read([]byte) (int, error) {
-	return 0, errors.New("the standard input is where the shell reads its commands; name a file instead")
+	return 0, errors.New("the shell reads its commands from standard input; name a file instead")
 }
 
 // notInShell lists the commands that are not available in a session, and why.
 var notInShell = map[string]string{
-	"start":      "a node runs until it is ended: start it in a terminal of its own",
-	"demo":       "the demonstration brings nodes of its own: start it in a terminal of its own",
-	"sink":       "a sink runs until it is ended: start it in a terminal of its own",
-	"shell":      "this is the shell already",
-	"completion": "Tab completes here; the scripts are for other shells",
+	"start":      "a node runs until it is stopped: start it in a terminal of its own",
+	"demo":       "the demo runs its own nodes: start it in a terminal of its own",
+	"sink":       "a sink runs until it is stopped: start it in a terminal of its own",
+	"shell":      "already in the shell",
+	"completion": "tab completion is built in; the scripts are for other shells",
 }
 
 func disable(c *cobra.Command, why string) {
@@ -197,7 +197,7 @@ func (p *session) copySettings(to *pflag.FlagSet) {
 			return // --help, which cobra adds when it parses a line
 		}
 		if err := copyValue(g.Value, f.Value); err != nil {
-			panic(fmt.Sprintf("--%s does not take its own value: %v", f.Name, err))
+			panic(fmt.Sprintf("--%s rejects its own value: %v", f.Name, err))
 		}
 		g.DefValue, g.Changed = f.Value.String(), f.Changed
 	})
@@ -224,16 +224,16 @@ func overview(root *cobra.Command, w io.Writer) error {
 		return err
 	}
 	_, err := fmt.Fprint(w, `
-"help COMMAND" or "COMMAND --help" tells more.
+"help COMMAND" or "COMMAND --help" shows details.
 Words with spaces are quoted: put greeting 'hello world'
-Answers can go to a program: scan | less
+Output can be piped to a program: scan | less
 `)
 	return err
 }
 
 func exitCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "exit", Aliases: []string{"quit", "q", ".quit", ".exit", "exit;", "quit;"}, Short: "End the shell, as Ctrl-D does",
+		Use: "exit", Aliases: []string{"quit", "q", ".quit", ".exit", "exit;", "quit;"}, Short: "Exit the shell, as Ctrl-D does",
 		Args: cli.ExactArgs(0), PersistentPreRunE: skipValidation, RunE: func(*cobra.Command, []string) error { return errExit },
 	}
 }
@@ -322,7 +322,7 @@ func (p *session) settings(w io.Writer) error {
 			t.Row(f.Name, strings.Trim(f.Value.String(), "[]"), f.Usage)
 		}
 	})
-	t.Row(timingSetting, strconv.FormatBool(p.timing), "say how long each command took")
+	t.Row(timingSetting, strconv.FormatBool(p.timing), "print how long each command took")
 	return t.Write(w, "")
 }
 
@@ -337,14 +337,14 @@ func (p *session) set(name, value string) error {
 	if name == timingSetting {
 		on, err := strconv.ParseBool(value)
 		if err != nil {
-			return fmt.Errorf("%s is on or off, not %q", name, value)
+			return fmt.Errorf("%s must be on or off, not %q", name, value)
 		}
 		p.timing = on
 		return nil
 	}
 	f := p.flags.Lookup(name)
 	if f == nil || name == "help" {
-		return fmt.Errorf("%q is no setting (\"set\" lists them); to write a key: put %s %s", name, prompt.Quote(name), prompt.Quote(value))
+		return fmt.Errorf("%q is not a setting (\"set\" lists them); to write a key: put %s %s", name, prompt.Quote(name), prompt.Quote(value))
 	}
 	// The value is first tried on a separate command tree, so that a wrong one is reported here and not by every later
 	// command.

@@ -182,7 +182,7 @@ func (p *session) script(ctx context.Context, keepGoing bool) error {
 		// After a failed "use" the next lines would run in the wrong keyspace, and any wrong line may have been meant as one.
 		mustEnd := unreadable || cli.ExitStatus(err) == cli.StatusUsage || errors.As(err, new(*settingError))
 		if failed.(*scriptError).count++; mustEnd {
-			return fmt.Errorf("%w; the lines behind line %d were not run", failed, begun)
+			return fmt.Errorf("%w; the lines after line %d were not run", failed, begun)
 		}
 	}
 }

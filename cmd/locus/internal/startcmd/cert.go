@@ -23,11 +23,11 @@ const (
 
 // CertCommand returns "locus cert".
 func CertCommand(env *cli.Env) *cobra.Command {
-	c := cli.CommandGroup("cert", "Make certificates for TLS, and show what certificates are for",
+	c := cli.CommandGroup("cert", "Create and inspect TLS certificates",
 		"  locus cert create-ca\n  locus cert create-node n1.example.com 10.0.0.1\n  locus cert create-client alice",
 		certAuthority(env), certNode(env), certClient(env), certShow(env))
-	c.Long = `Make the certificates of a cluster that runs with TLS: first an authority, then one certificate for each node and client.
-Nodes and clients trust whatever the authority has signed, so keep its key, ca.key, away from them.`
+	c.Long = `Create the certificates of a cluster that runs with TLS: first a CA, then one certificate for each node and client.
+Nodes and clients trust whatever the CA (certificate authority) has signed, so keep its key, ca.key, away from them.`
 	return c
 }
 
@@ -39,13 +39,13 @@ type certFlags struct {
 }
 
 func (f *certFlags) register(c *cobra.Command, lifetime time.Duration) {
-	c.Flags().StringVar(&f.dir, "dir", "certs", "directory of the certificates and of the authority's key")
-	c.Flags().DurationVar(&f.lifetime, "valid-for", 0, fmt.Sprintf("how long it is valid: 90d, 12h (default %dd)", lifetime/day))
+	c.Flags().StringVar(&f.dir, "dir", "certs", "directory of the certificates and of the CA key")
+	c.Flags().DurationVar(&f.lifetime, "valid-for", 0, fmt.Sprintf("validity period: 90d, 12h (default %dd)", lifetime/day))
 	run := c.RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case f.lifetime < 0 || f.lifetime == 0 && cmd.Flag("valid-for").Changed:
-			return cli.Usage(fmt.Errorf("--valid-for %s: a certificate must be valid for some time", f.lifetime))
+			return cli.Usage(fmt.Errorf("--valid-for %s: the validity period must be positive", f.lifetime))
 		case f.lifetime == 0:
 			f.lifetime = lifetime
 		}
@@ -60,9 +60,9 @@ func (f *certFlags) registerReplace(c *cobra.Command) {
 func certAuthority(env *cli.Env) *cobra.Command {
 	var f certFlags
 	c := &cobra.Command{
-		Use: "create-ca", Short: "Make an authority, which signs the certificates of nodes and clients",
-		Long: `Make an authority: ca.pem, which every node and client needs, and ca.key, which signs certificates. Existing files are never
-overwritten, because all certificates of the old authority would be refused.`,
+		Use: "create-ca", Short: "Create a certificate authority (CA) that signs node and client certificates",
+		Long: `Create a CA: ca.pem, which every node and client needs, and ca.key, which signs certificates. Existing files are never
+overwritten, because all certificates of the old CA would be rejected.`,
 		Example: "  locus cert create-ca\n  locus cert create-ca --dir /secure/locus --valid-for 1825d", Args: cli.ExactArgs(0),
 	}
 	c.RunE = func(*cobra.Command, []string) error {
@@ -79,8 +79,8 @@ overwritten, because all certificates of the old authority would be refused.`,
 func certNode(env *cli.Env) *cobra.Command {
 	var f certFlags
 	c := &cobra.Command{
-		Use: "create-node HOST...", Short: "Make the certificate of a node",
-		Long: `Make the certificate of a node. It is valid for the names and IP addresses by which clients and other nodes call it, and for
+		Use: "create-node HOST...", Short: "Create a node certificate",
+		Long: `Create a node certificate. It is valid for the names and IP addresses by which clients and other nodes reach it, and for
 localhost. It also has the name ` + certs.NodeName + `, for "locus start --tls-node-name".`,
 		Example: "  locus cert create-node n1.example.com 10.0.0.1\n  locus cert create-node n1.example.com 10.0.0.1 --replace", Args: cobra.ArbitraryArgs,
 	}
@@ -113,8 +113,8 @@ localhost. It also has the name ` + certs.NodeName + `, for "locus start --tls-n
 func certClient(env *cli.Env) *cobra.Command {
 	var f certFlags
 	c := &cobra.Command{
-		Use: "create-client NAME", Short: "Make the certificate of a client",
-		Long:    "Make the certificate of a client: a person, a service or a team. It is good for clients only.",
+		Use: "create-client NAME", Short: "Create a client certificate",
+		Long:    "Create a client certificate for a person, a service or a team. It is valid for client authentication only.",
 		Example: "  locus cert create-client alice", Args: cli.ExactArgs(1),
 	}
 	c.RunE = func(_ *cobra.Command, args []string) error {
@@ -146,7 +146,7 @@ func explainExists(err error) error {
 // printSigned prints what was created, and notes that the authority ends before the certificate would.
 func printSigned(env *cli.Env, c certs.Created, ca *certs.Authority, lifetime time.Duration) error {
 	if time.Until(ca.Ends()) < lifetime {
-		fmt.Fprintf(env.Err, "it ends with its authority, at %s\n", endText(ca.Ends()))
+		fmt.Fprintf(env.Err, "it expires with its CA, at %s\n", endText(ca.Ends()))
 	}
 	return printCreated(env, c, "its key")
 }
@@ -186,9 +186,9 @@ func endText(t time.Time) string {
 
 func certShow(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "show FILE...", Short: "Show what certificates are for, when they end, and what is wrong with them",
-		Long: `Show what certificates are for, and when they end. The key of a.pem is looked for in a.key and in the files that are given,
-its authority in ca.pem beside it and in the files that are given. What is wrong is on standard error, and the status is 1 then.`,
+		Use: "show FILE...", Short: "Show the purpose, expiry time and problems of certificates",
+		Long: `Show what certificates are for, and when they expire. The key of a.pem is looked for in a.key and in the files that are given,
+its CA in ca.pem beside it and in the files that are given. Problems are reported on standard error, with exit status 1.`,
 		Example: "  locus cert show certs/*.pem", Args: cobra.MinimumNArgs(1),
 	}
 	c.RunE = func(_ *cobra.Command, args []string) error {

@@ -24,9 +24,9 @@ At the end, all processes and files are removed, unless --keep leaves the cluste
 		Example: "  locus demo\n  locus demo --keep\n  locus demo --file flights-3m.csv.gz",
 		Args:    cli.ExactArgs(0),
 	}
-	c.Flags().BoolVar(&o.Keep, "keep", false, "leave the cluster running, and print how to use and to end it")
+	c.Flags().BoolVar(&o.Keep, "keep", false, "leave the cluster running, and print how to use and stop it")
 	c.Flags().StringVar(&o.File, "file", "", "load this file of flights instead of the bundled sample (CSV, gzipped or not)")
-	c.Flags().Int64Var(&o.Rows, "rows", 0, "load at most so many flights; 0 all")
+	c.Flags().Int64Var(&o.Rows, "rows", 0, "maximum number of flights to load; 0 loads all")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.Rows < 0 {
 			return cli.Usage(fmt.Errorf("--rows %d is negative", o.Rows))

@@ -43,7 +43,7 @@ Without --join, a node with an empty directory creates a new cluster. On address
 cluster, but asks the given nodes to add it. So give --join to every node, also to the first one as soon as there is a second.
 A directory remembers its cluster, so the flags may stay the same at every start.
 
-SIGINT or SIGTERM, or the end of its terminal, stops the node in order: it transfers its leases, and needs no recovery at
+SIGINT or SIGTERM, or closing its terminal, stops the node gracefully: it transfers its leases, and needs no recovery at
 the next start. A second signal ends it at once. Acknowledged writes are safe in both cases.`,
 		Example: "  locus start --insecure\n" +
 			"  locus start --insecure --data n2 --listen 127.0.0.1:7401 --join 127.0.0.1:7400\n" +
@@ -52,33 +52,33 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	}
 	f := c.Flags()
 	f.BoolVar(&o.Insecure, "insecure", false, "accept connections without certificates, and gossip without a key; only on loopback")
-	f.StringVar(&o.Data, "data", server.DefaultData, "the node's directory; made if missing")
-	f.StringVar(&o.CompiledDir, "compiled-dir", "", "where compiled functions are kept; nodes of one machine may share it (default: in --data; LOCUS_COMPILED_DIR)")
+	f.StringVar(&o.Data, "data", server.DefaultData, "data directory; created if missing")
+	f.StringVar(&o.CompiledDir, "compiled-dir", "", "cache directory for compiled functions; nodes on one machine may share it (default: in --data; LOCUS_COMPILED_DIR)")
 	f.StringVar(&o.Listen, "listen", server.DefaultListen, "HOST:PORT for clients and nodes; port 0 takes a free one")
 	f.StringVar(&o.Advertise, "advertise", "", "HOST or HOST:PORT at which others reach this node (default: where it listens)")
-	f.StringVar(&o.DialFrom, "dial-from", "", "IP address that connections to other nodes come from")
+	f.StringVar(&o.DialFrom, "dial-from", "", "source IP address for connections to other nodes")
 	_ = f.MarkHidden("dial-from") // for tests that cut the connections between nodes on one machine
 	f.StringVar(&o.GossipListen, "gossip-listen", "", "HOST:PORT of membership gossip, TCP and UDP (default: the port of --listen + 10000)")
-	f.StringVar(&o.HTTPListen, "http-listen", "", "HOST:PORT of health checks, metrics and, with --insecure, data by HTTP and a page about the cluster; all with TLS if it is not on loopback (default: the port of --listen + 20000 on loopback)")
-	f.StringVar(&o.RedisListen, "redis-listen", "", "HOST:PORT for programs that speak Redis's protocol, with TLS unless --insecure (default: none)")
-	f.StringVar(&o.RedisKeyspace, "redis-keyspace", "default", "the keyspace that these programs see")
+	f.StringVar(&o.HTTPListen, "http-listen", "", "HOST:PORT of health checks, metrics and, with --insecure, the HTTP API and the dashboard; uses TLS if it is not on loopback (default: the port of --listen + 20000 on loopback)")
+	f.StringVar(&o.RedisListen, "redis-listen", "", "HOST:PORT of the Redis protocol frontend, with TLS unless --insecure (default: none)")
+	f.StringVar(&o.RedisKeyspace, "redis-keyspace", "default", "keyspace that Redis clients use")
 	f.StringSliceVar(&o.Join, "join", nil, "nodes of the cluster to join, HOST:PORT,...")
-	f.StringVar(&o.Zone, "zone", "", "what fails together with this node, such as its rack or data center; once all nodes have one, replicas are spread over the zones")
-	f.DurationVar(&o.DeadAfter, "dead-after", server.DefaultDeadAfter, "silence after which a node's replicas are made anew on others; the same on all nodes")
-	f.DurationVar(&o.CheckPeriod, "check-period", server.DefaultCheckPeriod, "time between two comparisons of the replicas of a range; below 0 only \"locus range check\" compares them")
-	f.StringVar(&o.TLSNodeName, "tls-node-name", "", "a DNS name that only certificates of nodes have; needed if clients' certificates name hosts, too")
-	f.BoolVar(&o.NewCluster, "new-cluster", false, "begin a new cluster at once, without listening for an old cluster that this node may belong to; only for a start by hand")
-	f.StringVar(&o.GossipKey, "gossip-key", "", "base64 of 16, 24 or 32 bytes that encrypt gossip (LOCUS_GOSSIP_KEY)")
+	f.StringVar(&o.Zone, "zone", "", "failure domain of this node, such as its rack or data center; once all nodes have one, replicas are spread over the zones")
+	f.DurationVar(&o.DeadAfter, "dead-after", server.DefaultDeadAfter, "how long a node may be unresponsive before its replicas are rebuilt elsewhere; the same on all nodes")
+	f.DurationVar(&o.CheckPeriod, "check-period", server.DefaultCheckPeriod, "interval between consistency checks of a range's replicas; if negative, only \"locus range check\" runs them")
+	f.StringVar(&o.TLSNodeName, "tls-node-name", "", "DNS name that identifies node certificates; required if client certificates also contain host names")
+	f.BoolVar(&o.NewCluster, "new-cluster", false, "create a new cluster immediately, without listening for an old cluster that this node may belong to; only for manual starts")
+	f.StringVar(&o.GossipKey, "gossip-key", "", "gossip encryption key: 16, 24 or 32 bytes in base64 (LOCUS_GOSSIP_KEY)")
 	f.StringVar(&o.Reads, "reads", "lease", "how reads are confirmed: lease, or index, which asks a quorum each time; choose index if virtual machines are paused or migrated while they run")
 	f.Uint64Var(&o.MaxRangeBytes, "range-max-bytes", server.DefaultMaxRangeBytes, "bytes of keys and values above which a range is split, at least 32768; the same on all nodes")
 	f.Uint64Var(&o.MaxRangeRequests, "range-max-requests", server.DefaultMaxRangeRequests, "requests per second above which a range on a busy node is split, at least 10; the same on all nodes")
-	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "bytes of the disk below which ranges with a replica here take no puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")
+	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "free disk space in bytes below which ranges with a replica here reject puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")
 	f.Var((*cli.SizeFlag)(&o.Memory), "memory", "memory budget that sizes all caches and queues, such as 4GiB; the page cache comes on top (default: half of the container's limit, or a quarter of the machine; at least 768MiB)")
-	f.Int64Var(&o.ShuffleMemory, "shuffle-memory", 0, "bytes of memory in which queries sort and join; the rest goes to the disk (default: a share of --memory, at least 128 MiB)")
-	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory that keep what functions have scanned, and their results (default: a share of --memory; below 0 nothing is kept)")
-	f.BoolVar(&bench, "bench-functions", false, "offer the native functions of \"locus bench functions\" too")
+	f.Int64Var(&o.ShuffleMemory, "shuffle-memory", 0, "bytes of memory for query sorts and joins; the rest spills to disk (default: a share of --memory, at least 128 MiB)")
+	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory for caching the scanned data and results of functions (default: a share of --memory; negative disables the cache)")
+	f.BoolVar(&bench, "bench-functions", false, "also register the native functions of \"locus bench functions\"")
 	_ = f.MarkHidden("bench-functions")
-	f.StringVar(&level, "log-level", "warn", "what is logged on standard error: debug, info, warn or error")
+	f.StringVar(&level, "log-level", "warn", "level of the log on standard error: debug, info, warn or error")
 	f.StringVar(&format, "log-format", "text", "text, or json: each line on standard error and standard output is a JSON object")
 	run := func(ctx context.Context) error {
 		o.TLS = server.TLSFiles{CA: env.TLS.CA, Cert: env.TLS.Cert, Key: env.TLS.Key}
@@ -131,7 +131,7 @@ const nodeGCPercent = 40
 func newNodeLog(w io.Writer, level, format string) (*slog.Logger, error) {
 	var least slog.Level
 	if err := least.UnmarshalText([]byte(level)); err != nil {
-		return nil, fmt.Errorf("--log-level %q is none of debug, info, warn and error", level)
+		return nil, fmt.Errorf("--log-level %q must be debug, info, warn or error", level)
 	}
 	l, err := nodelog.New(w, nodelog.Format(format), least)
 	if err != nil {
@@ -186,7 +186,7 @@ func runNode(ctx context.Context, env *cli.Env, o server.Options) error {
 			_ = announceLeft(env, node, o)
 			return err
 		}
-		return fmt.Errorf("the node can't go on: %w", err)
+		return fmt.Errorf("the node cannot continue: %w", err)
 	case <-signals:
 	case <-ctx.Done():
 	}
@@ -210,7 +210,7 @@ func takeHangups(env *cli.Env, signals chan<- os.Signal, log *slog.Logger) (stop
 	signal.Notify(hangups, syscall.SIGHUP)
 	go func() {
 		for range hangups {
-			log.Info("SIGHUP has no effect: certificates are read again by themselves, and logs go to standard error")
+			log.Info("SIGHUP has no effect: certificates are reloaded automatically, and logs go to standard error")
 		}
 	}()
 	return func() {
@@ -284,7 +284,7 @@ func announce(env *cli.Env, n *server.Node, o server.Options) error {
 // announceLeft prints that the node has been decommissioned.
 func announceLeft(env *cli.Env, n *server.Node, o server.Options) error {
 	text := fmt.Sprintf("store %d has been decommissioned and has left the cluster; its directory %s can be deleted. "+
-		"The next start needs --join: without it, the node would begin another cluster", n.StoreID(), o.Data)
+		"The next start needs --join: without it, the node would create a new cluster", n.StoreID(), o.Data)
 	if env.JSON() {
 		return output.JSONLine(env.Out, map[string]any{"msg": text, "store": n.StoreID(), "left": true})
 	}
