@@ -60,10 +60,10 @@ var (
 	// ErrNotFound: the key does not exist.
 	ErrNotFound = errors.New("locus: key not found")
 	// ErrNotOneGroup: a batch or a read-write call touched keys of more than one group.
-	ErrNotOneGroup = errors.New("locus: the keys are not of one group")
+	ErrNotOneGroup = errors.New("locus: the keys are not in the same group")
 	// ErrSessionExpired: the command was sent again more than the session window after its first attempt, so the
 	// range can't say whether it took effect.
-	ErrSessionExpired = errors.New("locus: the command was sent again too long after its first attempt: it is not known whether it took effect")
+	ErrSessionExpired = errors.New("locus: the command was retried too long after its first attempt: it is not known whether it took effect")
 	// ErrPermission: the caller or the function is not allowed to do this.
 	ErrPermission = errors.New("locus: permission denied")
 	// ErrFuelExhausted: a function reached its limit of instructions or time and was stopped. Nothing that it did
@@ -82,7 +82,7 @@ type NotOneGroupError struct {
 }
 
 func (e *NotOneGroupError) Error() string {
-	text := fmt.Sprintf("locus: the keys are not of one group: %s is not of the group of %s", Quote(e.Key), Quote(e.Group))
+	text := fmt.Sprintf("locus: the keys are not in the same group: %s is not in the group of %s", Quote(e.Key), Quote(e.Group))
 	if e.Rule != "" {
 		text += "; " + e.Rule
 	}
@@ -143,7 +143,7 @@ func (e *ConditionError) Error() string {
 	if !e.Exists {
 		return fmt.Sprintf("locus: condition failed: key %q does not exist", e.Key)
 	}
-	return fmt.Sprintf("locus: condition failed: key %q has another value, written at %s", e.Key, e.Timestamp)
+	return fmt.Sprintf("locus: condition failed: key %q has a different value, written at %s", e.Key, e.Timestamp)
 }
 
 // ConflictError says that a key was written after a transaction had read it. The transaction did nothing.
@@ -269,7 +269,7 @@ func calls(functions [][]byte) string {
 	if len(functions) == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("those of %q only", functions)
+	return fmt.Sprintf("calls of %q only", functions)
 }
 
 // Is makes errors.Is(err, ErrPermission) hold.
@@ -357,7 +357,7 @@ type EpochMismatchError struct {
 }
 
 func (e *EpochMismatchError) Error() string {
-	return fmt.Sprintf("locus: range %s has other bounds now", e.Range)
+	return fmt.Sprintf("locus: the bounds of range %s have changed", e.Range)
 }
 
 // NotLeaseholderError says that a replica is not the leaseholder. Leaseholder is the store that is, if it is known.
@@ -388,14 +388,14 @@ func (e *KeyspaceNotFoundError) Error() string {
 type KeyspaceExistsError struct{ Name string }
 
 func (e *KeyspaceExistsError) Error() string {
-	return fmt.Sprintf("locus: keyspace %q exists already", e.Name)
+	return fmt.Sprintf("locus: keyspace %q already exists", e.Name)
 }
 
 // JobExistsError names a job that exists with another definition.
 type JobExistsError struct{ ID string }
 
 func (e *JobExistsError) Error() string {
-	return fmt.Sprintf("locus: job %q exists already, and does something else", e.ID)
+	return fmt.Sprintf("locus: job %q already exists with a different definition", e.ID)
 }
 
 // JobNotFoundError names a job that does not exist.
@@ -410,7 +410,7 @@ type ClusterMismatchError struct {
 }
 
 func (e *ClusterMismatchError) Error() string {
-	return fmt.Sprintf("locus: node is of cluster %s, not of %s", e.Want, e.Got)
+	return fmt.Sprintf("locus: node belongs to cluster %s, not %s", e.Want, e.Got)
 }
 
 // ClockOffsetError says that a timestamp was refused because it is too far ahead of the node's clock.

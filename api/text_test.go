@@ -101,5 +101,5 @@ func TestEveryTextOfAnError(t *testing.T) {
 
 func TestClusterMismatchNamesTheNodesClusterFirst(t *testing.T) {
 	err := &ClusterMismatchError{Want: "one", Got: "other"}
-	require.EqualError(t, err, "locus: node is of cluster one, not of other")
+	require.EqualError(t, err, "locus: node belongs to cluster one, not other")
 }

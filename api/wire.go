@@ -278,7 +278,7 @@ func fromProto(m *locuspb.Error, causes int) error {
 	}
 	cause := func() error {
 		if causes == 0 && m.Cause != nil {
-			return &InternalError{Reason: "the causes of the error are too deep"}
+			return &InternalError{Reason: "the error's causes are nested too deeply"}
 		}
 		return fromProto(m.Cause, causes-1)
 	}

@@ -370,9 +370,9 @@ func (w *BulkWriter) setOptions(m *writeMessages, opts []WriteOption) error {
 	o := writeOptionsOf(opts)
 	switch {
 	case o.id != nil:
-		return &InvalidArgumentError{Reason: "a bulk writer names its requests itself"}
+		return &InvalidArgumentError{Reason: "a bulk writer assigns its own request ids"}
 	case o.condition != nil && w.events.Refused == nil:
-		return &InvalidArgumentError{Reason: "of the options of a write a bulk writer takes only a time to live, and conditions if it has BulkEvents.Refused"}
+		return &InvalidArgumentError{Reason: "the only write options that a bulk writer accepts are a time to live and, if BulkEvents.Refused is set, conditions"}
 	}
 	if err := o.check(m.mutation.Delete); err != nil {
 		return err

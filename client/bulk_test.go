@@ -29,7 +29,7 @@ func TestBulkWriterEndsWithARefusedWrite(t *testing.T) {
 		"no key":         {func(w *BulkWriter) error { return w.Put(nil, []byte("v")) }, new(*InvalidArgumentError), "the key is empty"},
 		"long key":       {func(w *BulkWriter) error { return w.Put(make([]byte, keys.MaxKeyLen+1), nil) }, new(*LimitError), "key length is 4097"},
 		"long value":     {func(w *BulkWriter) error { return w.Put([]byte("k"), make([]byte, keys.MaxValueLen+1)) }, new(*LimitError), `writing the key "k": value length is 524289`},
-		"condition":      {func(w *BulkWriter) error { return w.Put([]byte("k"), nil, IfAbsent()) }, new(*InvalidArgumentError), "only a time to live"},
+		"condition":      {func(w *BulkWriter) error { return w.Put([]byte("k"), nil, IfAbsent()) }, new(*InvalidArgumentError), "the only write options that a bulk writer accepts are a time to live"},
 		"time to live":   {func(w *BulkWriter) error { return w.Put([]byte("k"), nil, TTL(1)) }, new(*InvalidArgumentError), "at least a millisecond"},
 		"deletes no key": {func(w *BulkWriter) error { return w.Delete(nil) }, new(*InvalidArgumentError), "the key is empty"},
 	} {

@@ -17,7 +17,7 @@ func TestCanceledBefore(t *testing.T) {
 	cancel()
 	expired, expire := context.WithDeadline(ctx, time.Now().Add(-time.Second))
 	defer expire()
-	const late = "locus: deadline exceeded: no node did it by the context's deadline or, without one, within Options.Timeout"
+	const late = "locus: deadline exceeded: no node completed the request before the context's deadline or, without one, within Options.Timeout"
 	for name, addrs := range map[string][]string{"one address": {f.nodes[0].addr}, "two addresses": {f.nodes[0].addr, f.nodes[1].addr}} {
 		for _, c := range []struct {
 			ctx  context.Context

@@ -92,9 +92,9 @@ func TestWhatIsRefusedBeforeItIsSent(t *testing.T) {
 	b.Put([]byte("u2/a"), []byte("1"))
 	_, err = grouped.Apply(ctx, grouped.Group([]byte("u1/")), &b)
 	require.ErrorIs(t, err, ErrNotOneGroup)
-	require.ErrorContains(t, err, `"u2/a" is not of the group of "u1/"; in this keyspace a group is the keys that are alike up to`)
+	require.ErrorContains(t, err, `"u2/a" is not in the group of "u1/"; in this keyspace a group consists of the keys with the same prefix up to`)
 	_, err = ks.Apply(ctx, ks.Group([]byte("u1/a")), &b)
-	require.ErrorContains(t, err, `"u2/a" is not of the group of "u1/a"; this keyspace has no group rule, so each key is a group`)
+	require.ErrorContains(t, err, `"u2/a" is not in the group of "u1/a"; this keyspace has no group rule, so each key is a group`)
 	_, err = ks.Apply(ctx, grouped.Group([]byte("u1/")), &b)
 	require.ErrorAs(t, err, &invalid)
 	_, err = NewFunc[int, int]("").Call(ctx, db, 1)
@@ -186,7 +186,7 @@ func TestSplitRange(t *testing.T) {
 	first := of()[0].ID
 	_, err := db.SplitRange(ctx, first)
 	require.ErrorAs(t, err, &invalid)
-	require.ErrorContains(t, err, "has no two groups of keys to split between")
+	require.ErrorContains(t, err, "can't be split: it has fewer than two groups of keys")
 	_, err = db.SplitRange(ctx, 99)
 	require.ErrorContains(t, err, "range r99 is not known")
 	for i := range 10 {
@@ -204,7 +204,7 @@ func TestSplitRange(t *testing.T) {
 	all, err := db.Ranges(ctx)
 	require.NoError(t, err)
 	_, err = db.SplitRange(ctx, all[len(all)-1].ID)
-	require.ErrorContains(t, err, "is of no keyspace and can't be split")
+	require.ErrorContains(t, err, "does not belong to a keyspace and can't be split")
 }
 
 func TestSampleFindsTheMiddle(t *testing.T) {
@@ -856,7 +856,7 @@ func TestOpenWithTheWrongTLS(t *testing.T) {
 		short, cancel := context.WithTimeout(ctx, opening)
 		defer cancel()
 		_, err = Open(short, Options{Addrs: []string{closing.Addr().String()}})
-		require.ErrorContains(t, err, "does it want TLS, or another certificate?")
+		require.ErrorContains(t, err, "does it require TLS, or a different certificate?")
 	})
 	t.Run("silent", func(t *testing.T) {
 		t.Parallel()
@@ -866,7 +866,7 @@ func TestOpenWithTheWrongTLS(t *testing.T) {
 		short, cancel := context.WithTimeout(ctx, opening)
 		defer cancel()
 		_, err = Open(short, Options{Addrs: []string{silent.Addr().String()}})
-		require.ErrorContains(t, err, "takes connections and does not answer")
+		require.ErrorContains(t, err, "accepts connections but does not answer")
 	})
 }
 

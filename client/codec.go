@@ -42,7 +42,7 @@ func encode[T any](c Codec, v T) ([]byte, error) {
 	case Proto:
 		m, ok := any(v).(proto.Message)
 		if !ok {
-			return nil, &InvalidArgumentError{Reason: fmt.Sprintf("%T is no protobuf message", v)}
+			return nil, &InvalidArgumentError{Reason: fmt.Sprintf("%T is not a protobuf message", v)}
 		}
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -74,12 +74,12 @@ func decode[T any](c Codec, b []byte) (T, error) {
 	case Proto:
 		t := reflect.TypeFor[T]()
 		if t.Kind() != reflect.Pointer {
-			return v, &ResultError{Cause: fmt.Errorf("%s is no pointer to a protobuf message", t)}
+			return v, &ResultError{Cause: fmt.Errorf("%s is not a pointer to a protobuf message", t)}
 		}
 		v, _ = reflect.New(t.Elem()).Interface().(T)
 		m, ok := any(v).(proto.Message)
 		if !ok {
-			return v, &ResultError{Cause: fmt.Errorf("%s is no protobuf message", t)}
+			return v, &ResultError{Cause: fmt.Errorf("%s is not a protobuf message", t)}
 		}
 		if err := proto.Unmarshal(b, m); err != nil {
 			return v, &ResultError{Cause: err}

@@ -361,17 +361,17 @@ func cause(ctx context.Context, cc *grpc.ClientConn) (text string, security bool
 	case found:
 		return tlsfiles.Refused + refused, true
 	case strings.Contains(text, "does not look like a TLS handshake"):
-		return text + " (the node takes no TLS: does it run with --insecure?)", true
+		return text + " (the node does not use TLS: does it run with --insecure?)", true
 	case strings.Contains(text, "looked like an HTTP/1.1 header"):
 		return "it is an HTTP server's address, not that of a node's --listen", false
 	case strings.Contains(text, errRedis.Error()):
 		return errRedis.Error(), true
 	case strings.Contains(text, "use of closed network connection"): // this client closed it after dialTimeout
-		return "it takes connections and does not answer: a node that starts, or a process that stands still", false
+		return "it accepts connections but does not answer: the node is starting or unresponsive", false
 	case strings.HasPrefix(text, "dial "):
 		return text, false
 	case strings.HasPrefix(text, "authentication handshake failed"):
 		return text, true
 	}
-	return text + " (the node closed the connection: does it want TLS, or another certificate?)", true
+	return text + " (the node closed the connection: does it require TLS, or a different certificate?)", true
 }

@@ -101,7 +101,7 @@ func (k *Keyspace) Describe(ctx context.Context) (*Description, error) {
 	p, err := s.describe(ctx, places, d.Delimiter)
 	if err != nil {
 		if errors.As(err, new(*FunctionNotFoundError)) {
-			return nil, fmt.Errorf("a node is of an earlier version, which can't describe keyspaces; it works when all nodes are upgraded: %w", err)
+			return nil, fmt.Errorf("a node runs an earlier version, which can't describe keyspaces; upgrade all nodes first: %w", err)
 		}
 		return nil, err
 	}

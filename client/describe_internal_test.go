@@ -56,7 +56,7 @@ func TestDescribeByOldNodes(t *testing.T) {
 	_, err := ks.Describe(ctx)
 	var unknown *FunctionNotFoundError
 	require.ErrorAs(t, err, &unknown)
-	require.ErrorContains(t, err, "a node is of an earlier version, which can't describe keyspaces")
+	require.ErrorContains(t, err, "a node runs an earlier version, which can't describe keyspaces")
 }
 
 // TestFailsWithNotes: a query is repeated without notes only after an error that a node of an earlier version may

@@ -58,7 +58,7 @@ func (db *DB) findNamed(ctx context.Context) (*locuspb.RoutesResponse, error) {
 				return m, nil
 			case errors.As(err, &other):
 				others++
-				last = &InvalidArgumentError{Reason: fmt.Sprintf("the node at %s is of cluster %s, not of %s, which the client options name", addr, other.Want, db.o.ClusterID)}
+				last = &InvalidArgumentError{Reason: fmt.Sprintf("the node at %s belongs to cluster %s, but the client options specify %s", addr, other.Want, db.o.ClusterID)}
 			case !retryable(err):
 				return nil, err
 			default:
@@ -114,8 +114,8 @@ func (db *DB) largest(ctx context.Context, first *locuspb.RoutesResponse) (*locu
 		}
 	}
 	if tie != nil {
-		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("the addresses are of different clusters: %s of %s, and %s of %s; name one of them in ClusterID, "+
-			"or leave the addresses of the other out", at, best.ClusterId, tie.addr, tie.routes.ClusterId)}
+		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("the addresses belong to different clusters: %s to %s, and %s to %s; set ClusterID to one of them, "+
+			"or remove the addresses of the other", at, best.ClusterId, tie.addr, tie.routes.ClusterId)}
 	}
 	return best, nil
 }

@@ -133,20 +133,20 @@ func TestOptionsThatMakeNoSense(t *testing.T) {
 		return err
 	}
 	for text, err := range map[string]error{
-		"a write has one condition, not 2":                   put(IfAbsent(), IfValue(nil)),
-		"a write has one condition, not 3":                   apply(func(b *Batch) { b.Delete(k, IfValue(nil), IfValue(nil), IfAbsent()) }),
-		"is not one that DB.NewRequestID has made":           put(WithRequestID(RequestID{})),
-		"not one that DB.NewRequestID has made: it is empty": call(ks.Key(k), WithRequestID(RequestID{})),
-		"DB.NewRequestID has made":                           apply(nothing, WithRequestID(RequestID{})),
-		"are of one write":                                   apply(nothing, IfAbsent()),
-		"a time to live and a condition are of one write":    apply(nothing, TTL(1e9)),
-		"a request id is of a whole batch":                   apply(func(b *Batch) { b.Put(k, nil, WithRequestID(id)) }),
-		`what the batch requires of the key "k"`:             apply(func(b *Batch) { b.Require(k, TTL(1e9)) }),
-		"is no condition":                                    apply(func(b *Batch) { b.Require(k, nil) }),
-		"the call has no target: it is":                      call(nil),
-		"the call has no target":                             call((*Key)(nil)),
-		"zero value: make it":                                call((*DB)(nil)),
-		"a time to live is at least a millisecond, not -1ns": put(TTL(-1)),
+		"a write accepts one condition, not 2":                    put(IfAbsent(), IfValue(nil)),
+		"a write accepts one condition, not 3":                    apply(func(b *Batch) { b.Delete(k, IfValue(nil), IfValue(nil), IfAbsent()) }),
+		"the request id is empty":                                 put(WithRequestID(RequestID{})),
+		"is empty: create one with DB.NewRequestID":               call(ks.Key(k), WithRequestID(RequestID{})),
+		"create one with DB.NewRequestID":                         apply(nothing, WithRequestID(RequestID{})),
+		"apply to a single write":                                 apply(nothing, IfAbsent()),
+		"a time to live and a condition apply to a single write":  apply(nothing, TTL(1e9)),
+		"a request id applies to a whole batch":                   apply(func(b *Batch) { b.Put(k, nil, WithRequestID(id)) }),
+		`the option passed to Require for key "k"`:                apply(func(b *Batch) { b.Require(k, TTL(1e9)) }),
+		"is not a condition":                                      apply(func(b *Batch) { b.Require(k, nil) }),
+		"the call has no target: pass":                            call(nil),
+		"the call has no target":                                  call((*Key)(nil)),
+		"zero value: make it":                                     call((*DB)(nil)),
+		"a time to live must be at least a millisecond, not -1ns": put(TTL(-1)),
 	} {
 		var invalid *InvalidArgumentError
 		require.ErrorAs(t, err, &invalid, text)

@@ -216,7 +216,7 @@ func ExampleParseRequestID() {
 	fmt.Println(err)
 	// Output:
 	// 000102030405060708090a0b0c0d0e0f0000018f00000001 <nil>
-	// locus: a request id has 48 hexadecimal digits
+	// locus: a request id must have 48 hexadecimal digits
 }
 
 // A request id can be a field of what a program stores as JSON.

@@ -230,7 +230,7 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 		return nil, nil, err
 	}
 	if noTarget(t) {
-		return nil, nil, &InvalidArgumentError{Reason: "the call has no target: it is a *DB, a Key or a Group"}
+		return nil, nil, &InvalidArgumentError{Reason: "the call has no target: pass a *DB, a Key or a Group"}
 	}
 	db, ks, key := t.target()
 	if db == nil {

@@ -58,7 +58,7 @@ func (db *DB) FunctionLog(ctx context.Context, name string, after *FunctionLog) 
 	m, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.FunctionLogResponse, error) {
 		m, err := c.FunctionLog(ctx, req)
 		if status.Code(err) == codes.Unimplemented {
-			err = &InvalidArgumentError{Reason: "the node that was asked is of an older version, which does not keep the logs of functions"}
+			err = &InvalidArgumentError{Reason: "the node that was asked runs an older version, which does not keep the logs of functions"}
 		}
 		return m, err
 	})

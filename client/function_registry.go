@@ -83,7 +83,7 @@ func (db *DB) RegisterFunction(ctx context.Context, name string, module []byte, 
 // the version again to be sure.
 func (db *DB) ActivateFunction(ctx context.Context, name string, version uint32) (before uint32, err error) {
 	if version == 0 {
-		return 0, &InvalidArgumentError{Reason: "versions of functions begin with 1"}
+		return 0, &InvalidArgumentError{Reason: "function versions start at 1"}
 	}
 	_, before, err = db.activate(ctx, name, version)
 	return before, err
@@ -119,7 +119,7 @@ func (db *DB) RemoveFunction(ctx context.Context, name string) ([]FunctionInfo, 
 // for the effect on calls.
 func (db *DB) RemoveFunctionVersion(ctx context.Context, name string, version uint32) error {
 	if version == 0 {
-		return &InvalidArgumentError{Reason: "versions of functions begin with 1"}
+		return &InvalidArgumentError{Reason: "function versions start at 1"}
 	}
 	_, err := db.remove(ctx, name, version)
 	return err

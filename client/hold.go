@@ -123,7 +123,7 @@ func (h *hold) renew(ctx context.Context, at Timestamp, d time.Duration) error {
 	}
 	err = public(err, nil)
 	if !h.renewable && time.Since(h.made) >= scanHoldMax {
-		return fmt.Errorf("the cluster has nodes of an earlier release, which hold a timestamp for an hour in all: %w", err)
+		return fmt.Errorf("the cluster has nodes of an earlier release, which hold a timestamp for at most an hour: %w", err)
 	}
 	return err
 }

@@ -177,7 +177,7 @@ func TestRenewOfAnEarlierRelease(t *testing.T) {
 		f.noHolds = c.refusal
 		err = s.Renew(ctx, time.Minute)
 		require.True(t, errors.As(err, new(*TimestampUnavailableError)) || errors.As(err, new(*LimitError)), "%v", err)
-		require.Equal(t, c.earlier, strings.Contains(err.Error(), "the cluster has nodes of an earlier release, which hold a timestamp for an hour in all"), "%v", err)
+		require.Equal(t, c.earlier, strings.Contains(err.Error(), "the cluster has nodes of an earlier release, which hold a timestamp for at most an hour"), "%v", err)
 		require.NoError(t, s.Close())
 	}
 }

@@ -331,7 +331,7 @@ func jobStatus(j *locuspb.Job) JobStatus {
 type notOwnKeyError struct{}
 
 func (notOwnKeyError) Error() string {
-	return "locus: the function wrote another key than the one that it was called on, which only a job that goes by group may"
+	return "locus: the function wrote a key other than the one it was called on, which is only allowed in a job that runs by group"
 }
 func (notOwnKeyError) Unwrap() error { return ErrNotOneGroup }
 

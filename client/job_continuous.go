@@ -74,7 +74,7 @@ type Schedule struct {
 // CreateSchedule begins a schedule. Its name and its errors are as for CreateTrigger.
 func (db *DB) CreateSchedule(ctx context.Context, name string, s Schedule) (*Job, error) {
 	if s.Key.ks == nil || s.Key.ks.db != db {
-		return nil, &InvalidArgumentError{Reason: "the schedule has no key of this DB: make it with Keyspace.Key"}
+		return nil, &InvalidArgumentError{Reason: "the schedule needs a key from this DB: make it with Keyspace.Key"}
 	}
 	argument, err := encode(s.Codec, s.Argument)
 	if err = cmp.Or(err, checkFunction(s.Run), checkKey(s.Key.key), checkTexts(s.Cron)); err != nil {
@@ -118,11 +118,11 @@ func (db *DB) CreateWindow(ctx context.Context, name string, w Window) (*Job, er
 	q := w.Query
 	switch {
 	case w.Into == nil || w.Into.db != db:
-		return nil, &InvalidArgumentError{Reason: "the window job has no keyspace of this DB for its results"}
+		return nil, &InvalidArgumentError{Reason: "the window job needs a keyspace from this DB for its results"}
 	case !reflect.DeepEqual(q, Query{Where: q.Where, GroupBy: q.GroupBy, Aggregates: q.Aggregates}):
-		return nil, &InvalidArgumentError{Reason: "the query of a window job has only a condition, groups and aggregates; parts of keys are key[0], key[1] and so on"}
+		return nil, &InvalidArgumentError{Reason: "the query of a window job may have only a condition, groups and aggregates; parts of keys are key[0], key[1] and so on"}
 	case w.Size%time.Second != 0 || w.Slide%time.Second != 0:
-		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("the size and the slide of a window are whole seconds, not %s and %s", w.Size, w.Slide)}
+		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("the size and the slide of a window must be whole seconds, not %s and %s", w.Size, w.Slide)}
 	case w.Time != "" && w.Lateness == 0:
 		w.Lateness = defaultLateness
 	}

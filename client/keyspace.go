@@ -438,9 +438,9 @@ func (db *DB) RenameKeyspace(ctx context.Context, from, to string, o RenameOptio
 		resp, err := c.RenameKeyspace(ctx, req)
 		if status.Code(err) == codes.Unimplemented {
 			if untried--; untried > 0 {
-				return nil, &UnavailableError{Reason: "the node is of an earlier release, which can't rename keyspaces"}
+				return nil, &UnavailableError{Reason: "the node runs an earlier release, which can't rename keyspaces"}
 			}
-			err = &InvalidArgumentError{Reason: "the cluster is of an earlier release, which can't rename keyspaces: upgrade it, and repeat the request"}
+			err = &InvalidArgumentError{Reason: "the cluster runs an earlier release, which can't rename keyspaces: upgrade it, and repeat the request"}
 		}
 		return resp, err
 	})

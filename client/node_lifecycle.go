@@ -47,7 +47,7 @@ type Obstacle struct {
 // NodeStatus returns the status of the node with a store. It needs a placement driver.
 func (db *DB) NodeStatus(ctx context.Context, store StoreID) (NodeStatus, error) {
 	req := &locuspb.NodeStatusRequest{StoreId: uint64(store)}
-	m, err := callNew(ctx, db, "status of nodes", rpc(service.NodeStatus, req))
+	m, err := callNew(ctx, db, "node status", rpc(service.NodeStatus, req))
 	if err != nil {
 		return NodeStatus{}, public(err, nil)
 	}
@@ -77,7 +77,7 @@ func (db *DB) DrainNode(ctx context.Context, store StoreID) error {
 	began := time.Now()
 	return db.awaitNode(ctx, store, func(s NodeStatus) (bool, error) {
 		if s.State != "up" || !s.Draining && time.Since(began) > drainHeard {
-			return false, &UnavailableError{Reason: fmt.Sprintf("store %d does not drain: its node was stopped or recommissioned meanwhile", store)}
+			return false, &UnavailableError{Reason: fmt.Sprintf("store %d is no longer draining: its node was stopped or recommissioned meanwhile", store)}
 		}
 		return s.Draining && s.Leases == s.KeptLeases, nil
 	})
@@ -110,7 +110,7 @@ func (db *DB) DecommissionNode(ctx context.Context, store StoreID) error {
 		return s.State == "left", nil
 	})
 	if err != nil && ctx.Err() != nil && len(last.Waits) > 0 {
-		return fmt.Errorf("%w; the decommission waits, because %s", err, last.Waits[0].Reason)
+		return fmt.Errorf("%w; the decommission is blocked because %s", err, last.Waits[0].Reason)
 	}
 	return err
 }

@@ -103,7 +103,7 @@ const defaultTimeout = 10 * time.Second
 // calls it.
 func (o *Options) Validate() error {
 	if len(o.Addrs) == 0 {
-		return &InvalidArgumentError{Reason: "client options name no address"}
+		return &InvalidArgumentError{Reason: "client options have no address"}
 	}
 	for _, a := range o.Addrs {
 		host, port, err := net.SplitHostPort(a)
@@ -114,7 +114,7 @@ func (o *Options) Validate() error {
 		}
 	}
 	if o.ClusterID != "" && uuid.Validate(o.ClusterID) != nil {
-		return &InvalidArgumentError{Reason: fmt.Sprintf("cluster id %q is not a whole one, such as \"locus status\" shows", o.ClusterID)}
+		return &InvalidArgumentError{Reason: fmt.Sprintf("cluster id %q is invalid: use the full id that \"locus status\" shows", o.ClusterID)}
 	}
 	for _, d := range []time.Duration{o.Timeout, o.Retry.Min, o.Retry.Max, o.Retry.Attempt} {
 		if d < 0 {
@@ -122,7 +122,7 @@ func (o *Options) Validate() error {
 		}
 	}
 	if o.Retry.Max != 0 && o.Retry.Min > o.Retry.Max {
-		return &InvalidArgumentError{Reason: "client options have a shortest pause above the longest"}
+		return &InvalidArgumentError{Reason: "client options have a minimum backoff above the maximum"}
 	}
 	if o.Balance.Policy > RoundRobin {
 		return &InvalidArgumentError{Reason: fmt.Sprintf("balance policy %d is unknown", o.Balance.Policy)}

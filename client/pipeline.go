@@ -84,9 +84,9 @@ func (db *DB) QueryInto(ctx context.Context, span Span, q Query, into *Keyspace,
 	case err != nil:
 		return nil, err
 	case into == nil || into.db != db:
-		return nil, &InvalidArgumentError{Reason: "the query has no keyspace of this DB for its rows"}
+		return nil, &InvalidArgumentError{Reason: "the query needs a keyspace from this DB for its rows"}
 	case span.at != 0:
-		return nil, &InvalidArgumentError{Reason: "the job of a query reads the present, not the span of a snapshot"}
+		return nil, &InvalidArgumentError{Reason: "a query job reads current data and can't use the span of a snapshot"}
 	case o.where != nil || o.byGroup || o.maxErrors != 0:
 		return nil, &InvalidArgumentError{Reason: "the job of a query takes only the options JobID and JobRate; its condition is Query.Where"}
 	}
@@ -137,7 +137,7 @@ func (db *DB) pipeline(ctx context.Context, span Span, q Query) (def *locuspb.Pi
 			return nil, errNoKeyspace
 		}
 		if j.Span.at != 0 && j.Span.at != span.at {
-			return nil, &InvalidArgumentError{Reason: "the span of join " + j.As + " is of a snapshot, and the query's own span is not of the same one"}
+			return nil, &InvalidArgumentError{Reason: "the span of join " + j.As + " belongs to a snapshot, but the query's own span does not belong to the same one"}
 		}
 		if err := cmp.Or(db.owns(j.Span), checkTexts(j.As, j.On, j.Where, j.Key, j.Delimiter, j.Layout)); err != nil {
 			return nil, err
@@ -212,10 +212,10 @@ func (s *rowStream) run(ctx context.Context, def *locuspb.Pipeline) error {
 			return bad == nil && !s.left
 		})
 		if status.Code(err) == codes.Unimplemented {
-			return false, &InvalidArgumentError{Reason: "the node " + addr + " is of an earlier release, which has no pipelines: upgrade all nodes first"}
+			return false, &InvalidArgumentError{Reason: "the node " + addr + " runs an earlier release, which does not support pipelines: upgrade all nodes first"}
 		}
 		if _, transport := status.FromError(err); s.begun && transport && retryable(err) {
-			err = &UnavailableError{Reason: "the node " + addr + " failed in the middle of the rows"}
+			err = &UnavailableError{Reason: "the node " + addr + " failed while sending rows"}
 		}
 		return !s.begun, err
 	})
@@ -263,7 +263,7 @@ func (s *rowStream) cutRow(cells []byte) (row []any, rest []byte, err error) {
 	for i := range row {
 		size, n := binary.Uvarint(cells)
 		if n <= 0 || size > uint64(len(cells)-n) {
-			return nil, nil, badStream("a row that is cut off")
+			return nil, nil, badStream("a truncated row")
 		}
 		end := n + int(size)
 		if row[i], err = cellOf(cells[n:end:end]); err != nil {

@@ -54,7 +54,7 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 	if err := keys.CheckZone(req.LeaseZone); err != nil && req.LeaseZone != "" {
 		return &InvalidArgumentError{Reason: err.Error()}
 	}
-	_, err := callNew(ctx, db, "rules of keyspaces", rpc(service.AlterKeyspace, req))
+	_, err := callNew(ctx, db, "keyspace placement rules", rpc(service.AlterKeyspace, req))
 	return public(err, nil)
 }
 
@@ -73,7 +73,7 @@ type RangeExplanation struct {
 // done before.
 func (db *DB) ExplainRange(ctx context.Context, id RangeID) (RangeExplanation, error) {
 	req := &locuspb.ExplainRangeRequest{RangeId: uint64(id)}
-	m, err := callNew(ctx, db, "explanations of ranges", rpc(service.ExplainRange, req))
+	m, err := callNew(ctx, db, "range explanations", rpc(service.ExplainRange, req))
 	var route api.Route
 	if err == nil {
 		route, err = api.RouteFromProto(m.Route)
@@ -113,7 +113,7 @@ func (db *DB) PlacementLog(ctx context.Context, o PlacementLogOptions) (steps []
 		return nil, nil, &InvalidArgumentError{Reason: "the limit is negative"}
 	}
 	req := &locuspb.PlacementLogRequest{RangeId: uint64(o.Range), Limit: uint64(o.Limit)}
-	m, err := callNew(ctx, db, "log of placement", rpc(service.PlacementLog, req))
+	m, err := callNew(ctx, db, "the placement log", rpc(service.PlacementLog, req))
 	if err != nil {
 		return nil, nil, public(err, nil)
 	}

@@ -243,7 +243,7 @@ func readTopValues(row []any) error {
 
 func (db *DB) owns(span Span) error {
 	if span.ks != nil && span.ks.db != db {
-		return &InvalidArgumentError{Reason: "the span is of another DB"}
+		return &InvalidArgumentError{Reason: "the span belongs to another DB"}
 	}
 	return nil
 }
@@ -299,5 +299,5 @@ func numberOf(s string) (any, error) {
 	if i, ok := new(big.Int).SetString(s, 10); ok {
 		return i, nil
 	}
-	return nil, fmt.Errorf("%s is no JSON value", s)
+	return nil, fmt.Errorf("%s is not a JSON value", s)
 }

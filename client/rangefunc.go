@@ -125,7 +125,7 @@ func (f RangeFunc[In, Out]) do(ctx context.Context, span Span, in In, newest boo
 	return r, err
 }
 
-var errNoKeyspace = &InvalidArgumentError{Reason: "the span is of no keyspace"}
+var errNoKeyspace = &InvalidArgumentError{Reason: "the span has no keyspace"}
 
 // request makes the request for a run, and returns the span in global keys.
 func (f RangeFunc[In, Out]) request(l *keys.Layout, span Span, argument []byte) (*locuspb.RunRequest, keys.Span, error) {
@@ -172,10 +172,10 @@ func runWithFailover(ctx context.Context, db *DB, req *locuspb.RunRequest, span 
 	if len(o.from) > 0 {
 		at, ok := api.ContinuationTimestamp(o.from)
 		if !ok {
-			return &ContinuationError{Reason: "it is none"}
+			return &ContinuationError{Reason: "it is not a valid continuation token"}
 		}
 		if o.at != 0 && o.at != Timestamp(at) {
-			return &ContinuationError{Reason: fmt.Sprintf("it is of timestamp %s, not %s", at, o.at)}
+			return &ContinuationError{Reason: fmt.Sprintf("it is for timestamp %s, not %s", at, o.at)}
 		}
 		o.at, req.Continuation = Timestamp(at), o.from
 	}
@@ -316,7 +316,7 @@ func streamFrom[M any, R runResponse[M]](
 		heard.Store(true)
 		switch {
 		case err != nil && context.Cause(ctx) == errSilent:
-			return &UnavailableError{Reason: "the node " + addr + " fell silent in the middle of a run"}
+			return &UnavailableError{Reason: "the node " + addr + " became unresponsive in the middle of a run"}
 		case errors.Is(err, io.EOF):
 			return &UnavailableError{Reason: "the node " + addr + " ended a run before it was done"}
 		case err != nil:

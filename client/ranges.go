@@ -114,7 +114,7 @@ func (k *Keyspace) RangeSpan(r RangeInfo) Span {
 	s := Span{ks: k, part: &part{start: bytes.Clone(r.Start), end: bytes.Clone(r.End)}}
 	if r.Keyspace != k.name {
 		s.part.err = &InvalidArgumentError{
-			Reason: fmt.Sprintf("the range is of keyspace %s, not of %s", api.Quote([]byte(r.Keyspace)), api.Quote([]byte(k.name))),
+			Reason: fmt.Sprintf("the range belongs to keyspace %s, not %s", api.Quote([]byte(r.Keyspace)), api.Quote([]byte(k.name))),
 		}
 	}
 	return s

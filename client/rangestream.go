@@ -109,7 +109,7 @@ func (s *mapStream[Out]) take(ctx context.Context, db *DB, m *locuspb.RunRespons
 	}
 	if m.Covered == nil {
 		if len(m.Outputs) > 0 {
-			return false, badStream("outputs of no span")
+			return false, badStream("outputs without a span")
 		}
 		return true, nil
 	}

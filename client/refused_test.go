@@ -51,18 +51,18 @@ func TestWrongArguments(t *testing.T) {
 		err  error
 		want string
 	}{
-		{scan(Span{}), "the span is of no keyspace: make it with a method of Keyspace"},
-		{scan(other.All()), `the span is of keyspace "other", not of "default"`},
-		{scan(ks.RangeSpan(RangeInfo{Keyspace: "other"})), `the range is of keyspace "other", not of "default"`},
-		{apply(Group{}, func(b *Batch) { b.Put(k, k) }), "the group is of no keyspace: make it with a method of Keyspace"},
-		{apply(other.Group(k), func(b *Batch) { b.Put(k, k) }), `the group is of keyspace "other", not of "default"`},
-		{apply(ks.Group(k), func(b *Batch) { b.Require(k, IfAbsent()) }), "the batch has conditions alone: add a Put or a Delete"},
-		{apply(ks.Group(k), func(b *Batch) { b.Put(k, k, IfTimestamp(0)) }), "for a key that must not exist there is IfAbsent"},
-		{put(IfTimestamp(0)), "for a key that must not exist there is IfAbsent"},
+		{scan(Span{}), "the span has no keyspace: make it with a method of Keyspace"},
+		{scan(other.All()), `the span belongs to keyspace "other", not "default"`},
+		{scan(ks.RangeSpan(RangeInfo{Keyspace: "other"})), `the range belongs to keyspace "other", not "default"`},
+		{apply(Group{}, func(b *Batch) { b.Put(k, k) }), "the group has no keyspace: make it with a method of Keyspace"},
+		{apply(other.Group(k), func(b *Batch) { b.Put(k, k) }), `the group belongs to keyspace "other", not "default"`},
+		{apply(ks.Group(k), func(b *Batch) { b.Require(k, IfAbsent()) }), "the batch has only conditions: add a Put or a Delete"},
+		{apply(ks.Group(k), func(b *Batch) { b.Put(k, k, IfTimestamp(0)) }), "use IfAbsent for a key that must not exist"},
+		{put(IfTimestamp(0)), "use IfAbsent for a key that must not exist"},
 		{open(Options{Addrs: []string{" 127.0.0.1:7400"}}), `address " 127.0.0.1:7400" is not host:port, such as 127.0.0.1:7400`},
 		{open(Options{Addrs: []string{"127.0.0.1:0"}}), `address "127.0.0.1:0" is not host:port`},
-		{open(Options{ClusterID: "5f0c2a1e"}), `cluster id "5f0c2a1e" is not a whole one, such as "locus status" shows`},
-		{open(Options{ClusterID: "\xff"}), `cluster id "\xff" is not a whole one`},
+		{open(Options{ClusterID: "5f0c2a1e"}), `cluster id "5f0c2a1e" is invalid: use the full id that "locus status" shows`},
+		{open(Options{ClusterID: "\xff"}), `cluster id "\xff" is invalid: use the full id`},
 	} {
 		var invalid *InvalidArgumentError
 		require.ErrorAs(t, c.err, &invalid, c.want)
@@ -79,7 +79,7 @@ func TestEndedCalls(t *testing.T) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	var unavailable *UnavailableError
 	require.ErrorAs(t, err, &unavailable)
-	require.Regexp(t, `^locus: deadline exceeded: no node did it by the context's deadline or, without one, within Options.Timeout; `+
+	require.Regexp(t, `^locus: deadline exceeded: no node completed the request before the context's deadline or, without one, within Options.Timeout; `+
 		`the last error was: locus: unavailable: no connection to .*: connection refused$`, err.Error())
 
 	db := newFake(t, 1).open()
@@ -99,7 +99,7 @@ func TestEndedCalls(t *testing.T) {
 	expired, expire := context.WithTimeout(ctx, 0)
 	defer expire()
 	require.EqualError(t, db.CreateKeyspace(expired, "new", KeyspaceOptions{}),
-		"locus: deadline exceeded: no node did it by the context's deadline or, without one, within Options.Timeout")
+		"locus: deadline exceeded: no node completed the request before the context's deadline or, without one, within Options.Timeout")
 }
 
 // TestWrongKindOfAddress: if something else listens at the address than the options say, the error names the mistake.
@@ -111,7 +111,7 @@ func TestWrongKindOfAddress(t *testing.T) {
 		tls  *tls.Config
 		want string
 	}{
-		{newFake(t, 1).nodes[0].addr, &tls.Config{}, "the node takes no TLS: does it run with --insecure?"},
+		{newFake(t, 1).nodes[0].addr, &tls.Config{}, "the node does not use TLS: does it run with --insecure?"},
 		{web.Listener.Addr().String(), nil, "it is an HTTP server's address, not that of a node's --listen"},
 	} {
 		conns := newConns((&Options{TLS: c.tls}).credentials(), nil)
@@ -132,6 +132,6 @@ func TestOpenWithoutTheRightTLS(t *testing.T) {
 	_, err := Open(ctx, Options{Addrs: []string{newFake(t, 1).nodes[0].addr}, TLS: &tls.Config{}, Timeout: 10 * time.Minute})
 	var unavailable *UnavailableError
 	require.ErrorAs(t, err, &unavailable)
-	require.ErrorContains(t, err, "the node takes no TLS")
+	require.ErrorContains(t, err, "the node does not use TLS")
 	require.Less(t, time.Since(begun), 5*time.Minute)
 }

@@ -134,7 +134,7 @@ func TestRenameNeedsTheRelease(t *testing.T) {
 	began := time.Now()
 	err := rename()
 	require.ErrorAs(t, err, new(*InvalidArgumentError))
-	require.ErrorContains(t, err, "the cluster is of an earlier release, which can't rename keyspaces")
+	require.ErrorContains(t, err, "the cluster runs an earlier release, which can't rename keyspaces")
 	require.Less(t, time.Since(began), db.o.Timeout)
 	f.nodes[1].old = false
 	require.NoError(t, rename())

@@ -60,7 +60,7 @@ func (db *DB) CheckRange(ctx context.Context, id RangeID) (RangeCheck, error) {
 	ctx, cancel := db.limitedTo(ctx, max(db.o.Timeout, checkTimeout))
 	defer cancel()
 	// A check takes longer than the context of one attempt allows.
-	m, err := callNew(ctx, db, "checks of replicas", func(_ context.Context, c service) (*locuspb.CheckRangeResponse, error) {
+	m, err := callNew(ctx, db, "replica checks", func(_ context.Context, c service) (*locuspb.CheckRangeResponse, error) {
 		return c.CheckRange(ctx, &locuspb.CheckRangeRequest{RangeId: uint64(id)})
 	})
 	if err != nil {
@@ -89,7 +89,7 @@ func (db *DB) CheckRange(ctx context.Context, id RangeID) (RangeCheck, error) {
 // gone from the range.
 func (db *DB) RepairRange(ctx context.Context, id RangeID) ([]StoreID, error) {
 	req := &locuspb.RepairRangeRequest{RangeId: uint64(id)}
-	m, err := callNew(ctx, db, "repair of replicas", rpc(service.RepairRange, req))
+	m, err := callNew(ctx, db, "replica repair", rpc(service.RepairRange, req))
 	if err != nil {
 		return nil, public(err, nil)
 	}

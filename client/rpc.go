@@ -177,7 +177,7 @@ func endError(ctx context.Context, last error) error {
 		return last
 	}
 	if why == context.DeadlineExceeded {
-		why = &DeadlineError{Reason: "no node did it by the context's deadline or, without one, within Options.Timeout"}
+		why = &DeadlineError{Reason: "no node completed the request before the context's deadline or, without one, within Options.Timeout"}
 	}
 	if end, ok := errors.AsType[*api.DeadlineError](last); ok && end.Reason == ctx.Err().Error() {
 		return why // the last error only says that the context ended
@@ -193,9 +193,9 @@ func callNew[T any](ctx context.Context, db *DB, what string, f func(context.Con
 		resp, err := f(ctx, c)
 		if status.Code(err) == codes.Unimplemented {
 			if untried--; untried > 0 {
-				return resp, &UnavailableError{Reason: "the node is of an earlier release, which has no " + what}
+				return resp, &UnavailableError{Reason: "the node runs an earlier release, which does not support " + what}
 			}
-			err = &InvalidArgumentError{Reason: "the cluster is of an earlier release, which has no " + what + ": upgrade all nodes first"}
+			err = &InvalidArgumentError{Reason: "the cluster runs an earlier release, which does not support " + what + ": upgrade all nodes first"}
 		}
 		return resp, err
 	})

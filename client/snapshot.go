@@ -52,7 +52,7 @@ func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, erro
 	case locuspb.ConsistencyLevel_LINEARIZABLE:
 		s.at, err = db.freshOfAll(ctx, all)
 	default:
-		err = &InvalidArgumentError{Reason: "a snapshot is fresh or at a timestamp"}
+		err = &InvalidArgumentError{Reason: "a snapshot must be fresh or at a timestamp"}
 	}
 	if err == nil {
 		_, s.hold, err = db.hold(ctx, s.at, all, o.hold, snapshotOwner)
@@ -169,7 +169,7 @@ func (s *Snapshot) HoldID() []byte { return bytes.Clone(s.hold.id) }
 // no error. If the Snapshot still exists, its Renew makes the hold again.
 func (db *DB) ReleaseHold(ctx context.Context, id []byte) error {
 	if len(id) != len(uuid.UUID{}) {
-		return &InvalidArgumentError{Reason: "the id of a hold has 16 bytes"}
+		return &InvalidArgumentError{Reason: "a hold id must be 16 bytes long"}
 	}
 	return public(hold{db: db, id: id}.release(ctx), nil)
 }

@@ -52,7 +52,7 @@ func (db *DB) SplitRange(ctx context.Context, id RangeID) (Split, error) {
 		return Split{}, &InvalidArgumentError{Reason: fmt.Sprintf("range %s is not known", ids.RangeID(id))}
 	}
 	if ranges[i].Keyspace == "" || ranges[i].Keyspace == systemName {
-		return Split{}, &InvalidArgumentError{Reason: fmt.Sprintf("range %s is of no keyspace and can't be split", ids.RangeID(id))}
+		return Split{}, &InvalidArgumentError{Reason: fmt.Sprintf("range %s does not belong to a keyspace and can't be split", ids.RangeID(id))}
 	}
 	ks := db.Keyspace(ranges[i].Keyspace)
 	key, err := ks.middle(ctx, ranges[i])
@@ -77,7 +77,7 @@ func (k *Keyspace) middle(ctx context.Context, r RangeInfo) ([]byte, error) {
 		s.add(item.Key, bytes.Compare(l.SplitKey(l.Encode(item.Key)), start) > 0)
 	}
 	if len(s.keys) == 0 {
-		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("range %s has no two groups of keys to split between", ids.RangeID(r.ID))}
+		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("range %s can't be split: it has fewer than two groups of keys", ids.RangeID(r.ID))}
 	}
 	return s.middle(), nil
 }

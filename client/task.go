@@ -72,7 +72,7 @@ func later(ctx context.Context, t Target, task *locuspb.Task, opts []CallOption)
 		return nil, "", &InvalidArgumentError{Reason: "the delay of a task must not be negative"}
 	}
 	if noTarget(t) {
-		return nil, "", &InvalidArgumentError{Reason: "the task has no target: it is a Key or a Group"}
+		return nil, "", &InvalidArgumentError{Reason: "the task has no target: pass a Key or a Group"}
 	}
 	db, ks, key := t.target()
 	if _, several := severalKeys(t); ks == nil || several {
@@ -90,7 +90,7 @@ func later(ctx context.Context, t Target, task *locuspb.Task, opts []CallOption)
 			return err
 		}
 		if id, err = ticketID(req.Key, resp); err != nil && o.id != nil { // the answer is the one that the id has got before
-			return &InvalidArgumentError{Reason: "the request id was used for another command, which was no task"}
+			return &InvalidArgumentError{Reason: "the request id was used for another command, which was not a task"}
 		}
 		return err
 	})
@@ -156,7 +156,7 @@ const (
 )
 
 // errNoPlace says that waiters for tasks have their whole share of Options.MaxInFlight.
-var errNoPlace = errors.New("no place for the request")
+var errNoPlace = errors.New("too many requests in flight")
 
 // askForTask asks for a task once. A request keeps its place among Options.MaxInFlight, so only half of these places are for
 // requests that may be parked, and a quarter for the others.

@@ -83,7 +83,7 @@ func (e *ConflictError) Error() string {
 	if e.Tries == 1 {
 		tries = "one try"
 	}
-	return fmt.Sprintf("locus: the transaction did nothing: in %s others wrote what it had read, last the key %s of keyspace %s; then: %s",
+	return fmt.Sprintf("locus: the transaction did not commit: in %s it conflicted with other writes, most recently on key %s of keyspace %s; then: %s",
 		tries, api.Quote(e.Key), api.Quote([]byte(e.Keyspace)), e.Cause)
 }
 

@@ -290,7 +290,7 @@ func TestTransactGivesUpAmongConflicts(t *testing.T) {
 		conflict := errorAs[*client.ConflictError](t, err)
 		require.Equal(t, &client.ConflictError{Keyspace: "a", Key: []byte(key), Tries: 3, Cause: conflict.Cause}, conflict)
 		require.ErrorIs(t, err, context.Canceled)
-		require.ErrorContains(t, err, fmt.Sprintf(`in 3 tries others wrote what it had read, last the key %q of keyspace "a"`, key))
+		require.ErrorContains(t, err, fmt.Sprintf(`in 3 tries it conflicted with other writes, most recently on key %q of keyspace "a"`, key))
 	}
 	hasty := n.open(time.Second)
 	_, err := hasty.Transact(ctx, conflicting(hasty.Keyspace("a"), "x", func() {}))
@@ -407,15 +407,15 @@ func TestTransactRefusesWrongArguments(t *testing.T) {
 		want string
 		f    func(*client.Tx) error
 	}{
-		{"the key is of no keyspace", put(client.Key{})},
-		{"the key is of another DB", put(keyIn(foreign, "k"))},
+		{"the key has no keyspace", put(client.Key{})},
+		{"the key belongs to a different DB", put(keyIn(foreign, "k"))},
 		{"the key is empty", put(ks.Key(nil))},
 		{"the key is empty", func(tx *client.Tx) error { return second(tx.Get(ks.Key(nil))) }},
-		{"has no request id", put(k, client.WithRequestID(must(n.NewRequestID(ctx))))},
+		{"does not accept a request id", put(k, client.WithRequestID(must(n.NewRequestID(ctx))))},
 		{"time to live", put(k, client.TTL(-time.Second))},
 		{"", func(tx *client.Tx) error { tx.Delete(k, client.TTL(time.Second)); return nil }},
-		{"the span is of no keyspace", scan(client.Span{})},
-		{"the span is of another DB", scan(foreign.All())},
+		{"the span has no keyspace", scan(client.Span{})},
+		{"the span belongs to a different DB", scan(foreign.All())},
 		{"reads the newest data", scan(ks.All(), client.Eventual())},
 		{"reads the newest data", scan(ks.All(), client.AtTimestamp(1))},
 	} {

@@ -234,7 +234,7 @@ func (tx *Tx) write(key Key, m *locuspb.Mutation, opts []WriteOption) (err error
 	}
 	o := writeOptionsOf(opts)
 	if o.id != nil {
-		return &InvalidArgumentError{Reason: "a transaction has no request id: to repeat it safely, let it put a key of your own with IfAbsent"}
+		return &InvalidArgumentError{Reason: "a transaction does not accept a request id: to repeat it safely, let it put a key of your own with IfAbsent"}
 	}
 	if err := o.check(m.Delete); err != nil {
 		return err
@@ -278,9 +278,9 @@ func (tx *Tx) encode(key Key) ([]byte, error) {
 func (tx *Tx) keyspace(what string, ks *Keyspace) (txKeyspace, error) {
 	switch tx.checkOpen(); {
 	case ks == nil:
-		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s is of no keyspace: make it with a method of Keyspace", what)}
+		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s has no keyspace: make it with a method of Keyspace", what)}
 	case ks.db != tx.db:
-		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s is of another DB than the transaction", what)}
+		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s belongs to a different DB than the transaction", what)}
 	}
 	for _, k := range tx.keyspaces {
 		if k.name == ks.name {

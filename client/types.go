@@ -79,9 +79,9 @@ func (k *Keyspace) owns(what string, ks *Keyspace) error {
 	case k:
 		return nil
 	case nil:
-		return &InvalidArgumentError{Reason: fmt.Sprintf("the %s is of no keyspace: make it with a method of Keyspace", what)}
+		return &InvalidArgumentError{Reason: fmt.Sprintf("the %s has no keyspace: make it with a method of Keyspace", what)}
 	}
-	return &InvalidArgumentError{Reason: fmt.Sprintf("the %s is of keyspace %s, not of %s", what, api.Quote([]byte(ks.name)), api.Quote([]byte(k.name)))}
+	return &InvalidArgumentError{Reason: fmt.Sprintf("the %s belongs to keyspace %s, not %s", what, api.Quote([]byte(ks.name)), api.Quote([]byte(k.name)))}
 }
 
 // Key returns a key of the keyspace as a target for Func.Call.

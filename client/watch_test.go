@@ -195,5 +195,5 @@ func TestWatchOnAReleasedNode(t *testing.T) {
 	f.mu.Unlock()
 	_, err = ks.watchAll()
 	require.ErrorAs(t, err, new(*UnavailableError))
-	require.ErrorContains(t, err, "the node of store s1 is of an earlier release")
+	require.ErrorContains(t, err, "the node of store s1 runs an earlier release")
 }

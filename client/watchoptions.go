@@ -61,7 +61,7 @@ func watchOptionsOf(opts []WatchOption) (o watchOptions, err error) {
 	case o.resolved != nil && *o.resolved < minResolved:
 		err = &InvalidArgumentError{Reason: fmt.Sprintf("the interval of resolved marks must be at least %s, not %s", minResolved, *o.resolved)}
 	case o.hold < 0:
-		err = &InvalidArgumentError{Reason: "the time of a hold must not be negative"}
+		err = &InvalidArgumentError{Reason: "the duration of a hold must not be negative"}
 	}
 	return o, err
 }
@@ -98,14 +98,14 @@ func (p Position) of(cluster string, span keys.Span) (frontier.Frontier, error) 
 		return nil, &InvalidArgumentError{Reason: "the position can't be used: " + err.Error()}
 	}
 	if named != "" && named != cluster {
-		return nil, &InvalidArgumentError{Reason: "the position is of another cluster; one that was restored from its backup has other changes"}
+		return nil, &InvalidArgumentError{Reason: "the position belongs to another cluster; a cluster restored from a backup has its own change history"}
 	}
 	was, _ := keys.KeyspaceOf(f.Span().Start)
 	if is, _ := keys.KeyspaceOf(span.Start); was != is {
-		return nil, &InvalidArgumentError{Reason: "the position is of another keyspace, or of one with this name that was dropped or replaced since"}
+		return nil, &InvalidArgumentError{Reason: "the position belongs to another keyspace, or to one with this name that has since been dropped or replaced"}
 	}
 	if !f.Span().Equal(span) {
-		return nil, &InvalidArgumentError{Reason: "the position is of a watch of other keys"}
+		return nil, &InvalidArgumentError{Reason: "the position belongs to a watch on different keys"}
 	}
 	return f, nil
 }

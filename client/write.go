@@ -141,11 +141,11 @@ func (r RequestID) String() string {
 func ParseRequestID(s string) (RequestID, error) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != 24 {
-		return RequestID{}, &InvalidArgumentError{Reason: "a request id has 48 hexadecimal digits"}
+		return RequestID{}, &InvalidArgumentError{Reason: "a request id must have 48 hexadecimal digits"}
 	}
 	r := RequestID{clientcore.SessionID(b[:16]), hlc.Timestamp(binary.BigEndian.Uint64(b[16:]))}
 	if r.firstAttempt == 0 {
-		return RequestID{}, &InvalidArgumentError{Reason: "the request id names no time"}
+		return RequestID{}, &InvalidArgumentError{Reason: "the request id has no timestamp"}
 	}
 	return r, nil
 }
@@ -171,7 +171,7 @@ func (r *RequestID) UnmarshalText(text []byte) (err error) {
 // share it.
 func (r *RequestID) check() error {
 	if r != nil && (r.firstAttempt == 0 || r.session == clientcore.SessionID{}) {
-		return &InvalidArgumentError{Reason: "the request id is not one that DB.NewRequestID has made: it is empty"}
+		return &InvalidArgumentError{Reason: "the request id is empty: create one with DB.NewRequestID"}
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (o RequestIDOption) applyWrite(w *writeOptions) { w.id = &o.id }
 // checkCondition returns an error for a value or a timestamp that no record can have.
 func checkCondition(c *locuspb.Condition) error {
 	if c.GetKind() == locuspb.Condition_TIMESTAMP && c.GetTimestamp() == 0 {
-		return &InvalidArgumentError{Reason: "no record was written at the timestamp 0 of IfTimestamp; for a key that must not exist there is IfAbsent"}
+		return &InvalidArgumentError{Reason: "IfTimestamp needs a nonzero timestamp; use IfAbsent for a key that must not exist"}
 	}
 	if n := len(c.GetValue()); n > keys.MaxValueLen {
 		return &LimitError{What: "length of a condition's value", Limit: keys.MaxValueLen, Got: int64(n)}
@@ -279,11 +279,11 @@ func (o *writeOptions) expiring() bool { return o.ttl != 0 || !o.expires.IsZero(
 func (o *writeOptions) check(deletion bool) error {
 	switch {
 	case o.ttl != 0 && o.ttl < time.Millisecond:
-		return &InvalidArgumentError{Reason: fmt.Sprintf("a time to live is at least a millisecond, not %s", o.ttl)}
+		return &InvalidArgumentError{Reason: fmt.Sprintf("a time to live must be at least a millisecond, not %s", o.ttl)}
 	case o.expiring() && deletion:
-		return &InvalidArgumentError{Reason: "a deletion has no time to live"}
+		return &InvalidArgumentError{Reason: "a deletion can't have a time to live"}
 	case o.conditions > 1:
-		return &InvalidArgumentError{Reason: fmt.Sprintf("a write has one condition, not %d; a Batch takes further ones with Require", o.conditions)}
+		return &InvalidArgumentError{Reason: fmt.Sprintf("a write accepts one condition, not %d; for more, use a Batch with Require", o.conditions)}
 	}
 	if err := checkCondition(o.condition); err != nil {
 		return err
@@ -376,7 +376,7 @@ func (k *Keyspace) Apply(ctx context.Context, g Group, b *Batch, opts ...WriteOp
 	}
 	o := writeOptionsOf(opts)
 	if o.expiring() || o.conditions > 0 {
-		return 0, &InvalidArgumentError{Reason: "a time to live and a condition are of one write: give them to the batch's Put, Delete and Require"}
+		return 0, &InvalidArgumentError{Reason: "a time to live and a condition apply to a single write: pass them to the batch's Put, Delete and Require"}
 	}
 	if err := o.id.check(); err != nil {
 		return 0, err
@@ -399,7 +399,7 @@ func (k *Keyspace) Apply(ctx context.Context, g Group, b *Batch, opts ...WriteOp
 // check returns an error for a batch that is invalid in every keyspace.
 func (b *Batch) check() error {
 	if !slices.ContainsFunc(b.writes, func(x batchWrite) bool { return x.m != nil }) {
-		return &InvalidArgumentError{Reason: "the batch has conditions alone: add a Put or a Delete"}
+		return &InvalidArgumentError{Reason: "the batch has only conditions: add a Put or a Delete"}
 	}
 	for i := range b.writes {
 		x := &b.writes[i]
@@ -411,9 +411,9 @@ func (b *Batch) check() error {
 		}
 		switch {
 		case x.opts.id != nil:
-			return &InvalidArgumentError{Reason: "a request id is of a whole batch: give it to Apply"}
+			return &InvalidArgumentError{Reason: "a request id applies to a whole batch: pass it to Apply"}
 		case x.m == nil && (x.opts.conditions == 0 || x.opts.expiring()):
-			return &InvalidArgumentError{Reason: fmt.Sprintf("what the batch requires of the key %s is no condition", api.Quote(x.key))}
+			return &InvalidArgumentError{Reason: fmt.Sprintf("the option passed to Require for key %s is not a condition", api.Quote(x.key))}
 		}
 	}
 	return nil

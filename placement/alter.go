@@ -85,7 +85,7 @@ func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 		}
 	}
 	if ks.LeaseZone != "" && len(ks.Zones) > 0 && !slices.Contains(ks.Zones, ks.LeaseZone) {
-		return invalid("keyspace %s would be led from zone %s, and have replicas only in %s: alter --lease-zone or --zones too",
+		return invalid("keyspace %s would have its leases in zone %s, but replicas only in %s: alter --lease-zone or --zones too",
 			ks.Name, ks.LeaseZone, english.WordSeries(ks.Zones, "and"))
 	}
 	replicas, hosts := d.replicasOf(ks), len(inZones(nodes, ks.Zones))

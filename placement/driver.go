@@ -198,7 +198,7 @@ func Await[T any](ctx context.Context, start func(done func(T, error))) (T, erro
 // Depose ends the term. The owner calls it when it has seen that another driver has claimed a later term.
 func (d *Driver) Depose() { d.step(func(c *core) { c.lose(errReplaced) }) }
 
-var errReplaced = errors.New("placement: another driver has begun its term")
+var errReplaced = errors.New("placement: another driver has taken over")
 
 // ready returns the reason why the driver can't answer, or nil.
 func (d *core) ready() error {

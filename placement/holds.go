@@ -99,13 +99,13 @@ func validateHold(req *locuspb.HoldRequest) error {
 	d := time.Duration(req.DurationMs) * time.Millisecond
 	switch {
 	case len(req.Id) != holdIDLen:
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the id of a hold has %d bytes, not %d", holdIDLen, len(req.Id))}
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("a hold id must be %d bytes long, not %d", holdIDLen, len(req.Id))}
 	case req.Timestamp == 0:
 		return &api.InvalidArgumentError{Reason: "a hold needs a timestamp"}
 	case req.DurationMs <= 0:
 		return &api.InvalidArgumentError{Reason: "a hold needs a duration"}
 	case req.DurationMs > maxHoldTime.Milliseconds():
-		return &api.LimitError{What: "seconds of a hold", Limit: int64(maxHoldTime.Seconds()), Got: int64(d.Seconds())}
+		return &api.LimitError{What: "duration of a hold in seconds", Limit: int64(maxHoldTime.Seconds()), Got: int64(d.Seconds())}
 	case len(req.Owner) > maxOwnerLen:
 		return &api.LimitError{What: "length of a hold's owner", Limit: maxOwnerLen, Got: int64(len(req.Owner))}
 	case !utf8.ValidString(req.Owner):
@@ -119,7 +119,7 @@ func (d *core) holdRecord(req *locuspb.HoldRequest) (*locuspb.Hold, error) {
 	rec := &locuspb.Hold{Id: req.Id, Timestamp: req.Timestamp, Created: uint64(d.clock), Owner: req.Owner}
 	if old := d.cat.holds[string(req.Id)]; old != nil {
 		if old.Timestamp != req.Timestamp {
-			return nil, &api.InvalidArgumentError{Reason: "a hold with this id is of another timestamp"}
+			return nil, &api.InvalidArgumentError{Reason: "a hold with this id already exists for a different timestamp"}
 		}
 		if d.unconfirmed[string(req.Id)] != nil {
 			return nil, nil
@@ -264,7 +264,7 @@ func (d *core) finishHoldPropagations(now time.Duration) {
 			case n.holdsVersion < p.version:
 				all = false
 			case n.readableFrom > ts && late == nil:
-				late = &api.TimestampUnavailableError{Timestamp: ts, Oldest: n.readableFrom, Reason: fmt.Sprintf("store %s may have let it go", s)}
+				late = &api.TimestampUnavailableError{Timestamp: ts, Oldest: n.readableFrom, Reason: fmt.Sprintf("store %s may have garbage-collected it", s)}
 			}
 		}
 		switch {

@@ -167,7 +167,7 @@ func TestHoldOfLostTimestamp(t *testing.T) {
 	b.ask(b.request(1, b.clock-11, time.Minute))
 	b.ask(b.request(2, b.clock-10, time.Minute))
 	b.confirm()
-	b.wantAnswers("one is too old", "store s2 may have let it go", "1m0s")
+	b.wantAnswers("one is too old", "store s2 may have garbage-collected it", "1m0s")
 	if b.records() != 1 {
 		t.Errorf("%d records", b.records())
 	}
@@ -314,7 +314,7 @@ func TestHoldRefuses(t *testing.T) {
 	b.ask(b.request(maxHolds, ts, time.Minute))
 	b.wantAnswers("one too many", "number of holds")
 	b.ask(b.request(1, ts+1, time.Minute))
-	b.wantAnswers("another timestamp under the same id", "another timestamp")
+	b.wantAnswers("another timestamp under the same id", "a different timestamp")
 	for range 2 {
 		if err := b.release(1); err != nil {
 			t.Errorf("a release is not repeatable: %v", err)
@@ -348,7 +348,7 @@ func TestALateRenewalEndsNoHold(t *testing.T) {
 	b.readable[3] = ts + 1
 	b.ask(b.request(1, ts, 2*time.Minute))
 	b.confirm()
-	b.wantAnswers("renewed too late", "may have let it go")
+	b.wantAnswers("renewed too late", "may have garbage-collected it")
 	if n := b.records(); n != 1 {
 		t.Fatalf("%d holds are left", n)
 	}

@@ -147,7 +147,7 @@ func validateCreate(req *locuspb.CreateKeyspaceRequest) error {
 	}
 	g := req.GetGroup()
 	if g.GetDelimiter() > math.MaxUint8 || g.GetDepth() > keys.MaxKeyLen || g.GetLength() > keys.MaxKeyLen {
-		return invalid("a group rule's delimiter is one byte, its depth and length are at most %d", keys.MaxKeyLen)
+		return invalid("a group rule's delimiter must be one byte, and its depth and length at most %d", keys.MaxKeyLen)
 	}
 	if err := message.Layout(&locuspb.Keyspace{Group: g}).Group.Validate(); err != nil {
 		return invalid("%v", err)
@@ -163,7 +163,7 @@ func validateCreate(req *locuspb.CreateKeyspaceRequest) error {
 			return invalid("a hash-partitioned keyspace is split into a number of ranges, not at keys")
 		}
 		if req.SplitInto > maxSplits {
-			return &api.LimitError{What: "number of first ranges", Limit: maxSplits, Got: int64(req.SplitInto)}
+			return &api.LimitError{What: "number of initial ranges", Limit: maxSplits, Got: int64(req.SplitInto)}
 		}
 		return nil
 	}
@@ -175,7 +175,7 @@ func validateSplitAt(req *locuspb.CreateKeyspaceRequest) error {
 		return &api.InvalidArgumentError{Reason: "a range-partitioned keyspace is split at keys, not into a number of ranges"}
 	}
 	if len(req.SplitAt) >= maxSplits {
-		return &api.LimitError{What: "number of first ranges", Limit: maxSplits, Got: int64(len(req.SplitAt)) + 1}
+		return &api.LimitError{What: "number of initial ranges", Limit: maxSplits, Got: int64(len(req.SplitAt)) + 1}
 	}
 	for _, k := range req.SplitAt {
 		if len(k) == 0 {

@@ -78,7 +78,7 @@ func (d *core) prepareLeave(id ids.StoreID, undo bool) (*locuspb.Leave, error) {
 	ranges := d.rangesOn(id)
 	for _, r := range ranges {
 		if d.cl.nodes[id].state != Up && !r.desc.Quorum(func(rep topology.Replica) bool { return rep.Store != id }) {
-			return nil, invalid("%s is silent, and range %d of keyspace %s has no majority without it, so its replica can't be replaced: "+
+			return nil, invalid("%s is unresponsive, and range %d of keyspace %s has no majority without it, so its replica can't be replaced: "+
 				"start the node again, or drop the keyspace", id, r.id, cmp.Or(d.keyspaceOf(r).GetName(), "(none)"))
 		}
 	}
@@ -114,7 +114,7 @@ func (d *core) mayLeave(id ids.StoreID) error {
 			return invalid("keyspace %s has %d replicas and %s would be left%s: add a node, or alter it to --replicas %d",
 				ks.Name, replicas, english.Plural(hosts, "node", ""), where, hosts-1+hosts%2)
 		case ks.LeaseZone != "" && len(inZones(staying, []string{ks.LeaseZone})) == 0 && d.cl.nodes[id].info.Zone == ks.LeaseZone:
-			return invalid("no node would be left in zone %s, which leads keyspace %s: add one, or alter its --lease-zone", ks.LeaseZone, ks.Name)
+			return invalid("no node would be left in zone %s, the lease zone of keyspace %s: add one, or alter its --lease-zone", ks.LeaseZone, ks.Name)
 		}
 	}
 	return nil
@@ -259,7 +259,7 @@ func unknownStore(id ids.StoreID) error {
 }
 
 func hasLeft(id ids.StoreID) error {
-	return invalid("store %s has been decommissioned and has left for good: start the node with an empty directory and --join", id)
+	return invalid("store %s has been decommissioned and permanently removed: start the node with an empty directory and --join", id)
 }
 
 func invalid(format string, args ...any) error {

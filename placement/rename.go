@@ -99,9 +99,9 @@ func validateRename(req *locuspb.RenameKeyspaceRequest) error {
 	case strings.HasPrefix(req.From, keys.RestoringPrefix):
 		return invalid("keyspace %q can't be renamed, because it may lack records: a restore is filling it, or was interrupted. If none is running, drop it, and restore again", req.From)
 	case !strings.HasPrefix(req.From, keys.RestoredPrefix):
-		return invalid("keyspace %q can't be renamed: only a restored one can, whose name begins with %q", req.From, keys.RestoredPrefix)
+		return invalid("keyspace %q can't be renamed: only a restored one, whose name begins with %q, can be", req.From, keys.RestoredPrefix)
 	case keys.ForRestores(req.To):
-		return invalid("a keyspace can't be renamed to %q: such names are for restores, and backups leave them out", req.To)
+		return invalid("a keyspace can't be renamed to %q: such names are reserved for restores, and backups leave them out", req.To)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (d *core) requestSplit(req *locuspb.SplitRangeRequest, done func(*locuspb.S
 	}}
 	w.try = func(now time.Duration, r *rangeState) (bool, error) {
 		if !r.desc.Span.Contains(key) || equalKey(r.desc.Span.Start, key) {
-			return false, &api.RetryError{Reason: "the range was split by another meanwhile"}
+			return false, &api.RetryError{Reason: "the range was split concurrently"}
 		}
 		begun := d.split(now, r, key, "asked for", w.done)
 		if begun {
@@ -66,7 +66,7 @@ func (d *core) splitPoint(req *locuspb.SplitRangeRequest) (*rangeState, []byte, 
 	id, ok := keys.KeyspaceOf(req.Key)
 	ks := d.cat.byID[id]
 	if !ok || ks == nil {
-		return nil, nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("key %q is of no keyspace that can be split", req.Key)}
+		return nil, nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("key %q is not in a keyspace that can be split", req.Key)}
 	}
 	l := message.Layout(ks)
 	key := slices.Clone(l.SplitKey(req.Key))
@@ -129,19 +129,19 @@ func (d *core) mayTransfer(r *rangeState, req *locuspb.TransferRangeRequest) err
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("store %s is not up", to)}
 	}
 	if n.info.Draining || n.leaving {
-		return invalid("store %s is being drained or decommissioned, and takes no lease before locus node recommission %d", to, to)
+		return invalid("store %s is being drained or decommissioned, and accepts no leases until you run locus node recommission %d", to, to)
 	}
 	if zone := d.keyspaceOf(r).GetLeaseZone(); zone != "" && zone != n.info.Zone && r.leader != to {
-		return invalid("store %s is not in zone %s, where the keyspace of range %s wants its leases", to, zone, r.id)
+		return invalid("store %s is not in zone %s, the lease zone of the keyspace of range %s", to, zone, r.id)
 	}
 	if n.info.ClockOff {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the clock of store %s is off: it leads no range", to)}
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the clock of store %s is out of sync: it can't hold leases", to)}
 	}
 	if !slices.ContainsFunc(r.desc.Voters(), onStore(to)) {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("store %s has no voter of range %s", to, r.id)}
 	}
 	if slices.ContainsFunc(d.cl.damages(), func(x damage) bool { return x.r == r && x.Store == to }) {
-		return invalid("the replica of range %s on store %s is damaged: it serves nothing", r.id, to)
+		return invalid("the replica of range %s on store %s is damaged: it can't serve requests", r.id, to)
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func (d *Driver) CheckNodesReported() (err error) {
 func (d *core) nodesReported() error {
 	err := d.ready()
 	if err == nil && !d.cl.allAccountedFor(d.o.SuspectAfter) && d.o.Now()-d.since < d.o.SuspectAfter {
-		return &api.UnavailableError{Reason: "the placement driver has just begun, and waits for the nodes to report"}
+		return &api.UnavailableError{Reason: "the placement driver has just started and is waiting for the nodes to report"}
 	}
 	return err
 }

@@ -110,11 +110,11 @@ func (d *core) nextVersion() (version.Number, error) {
 		case n.heardFrom:
 			lacking = append(lacking, fmt.Sprintf("s%d (%s) runs an earlier release", n.id, n.info.Address))
 		default:
-			lacking = append(lacking, fmt.Sprintf("s%d (%s) is silent", n.id, n.info.Address))
+			lacking = append(lacking, fmt.Sprintf("s%d (%s) is unresponsive", n.id, n.info.Address))
 		}
 	}
 	if len(lacking) > 0 {
-		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("cluster version %d needs all nodes, and %s: upgrade or replace what is named",
+		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("cluster version %d needs all nodes, but %s: upgrade or replace these nodes",
 			next, strings.Join(lacking, ", "))}
 	}
 	return next, nil

@@ -156,7 +156,7 @@ func TestUpgradeToVersion3(t *testing.T) {
 		report(later, earlier)
 		b.is(from, 0, 3, 2)
 		_, _, err := b.finish()
-		require.ErrorContains(t, err, "cluster version 3 needs all nodes, and s2 (a2) runs an earlier release")
+		require.ErrorContains(t, err, "cluster version 3 needs all nodes, but s2 (a2) runs an earlier release")
 
 		report(later, later)
 		_, _, err = b.finish()

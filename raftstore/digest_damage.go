@@ -61,7 +61,7 @@ func (r *Replica) markDamaged(bounds uint64, ts hlc.Timestamp, done func(error))
 
 // withdraw ends the work of a replica that was just marked as damaged. s is its state before that.
 func (r *Replica) withdraw(s *replicaState) {
-	r.store.logger.Error("this store's replica differs from the majority: it serves nothing until it is replaced", "range", r.id, "replica", r.self)
+	r.store.logger.Error("this store's replica differs from the majority: it serves no requests until it is replaced", "range", r.id, "replica", r.self)
 	if !s.isLeader {
 		r.queryMembership(s) // a quiesced leader answers with a heartbeat, and the response tells it of the damage
 		return

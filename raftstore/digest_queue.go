@@ -48,7 +48,7 @@ func (s *Store) addDigest(d *digesting) {
 	}
 	q.mu.Unlock()
 	if full {
-		d.finish(&api.OverloadedError{What: "the check of replicas", RetryAfter: time.Second})
+		d.finish(&api.OverloadedError{What: "the replica check queue", RetryAfter: time.Second})
 		return
 	}
 	s.exec.Go(QueueRead, func() { s.openDigest(d) })

@@ -82,7 +82,7 @@ func (q *sequencer) evaluateTimed(b *batch, c *command, began time.Duration) (no
 		limited = outOfFuel || outOfTime && ran == now-began
 	}
 	if q.slow.Evaluated(c.req, now, ran, limited) {
-		q.r.store.logger.Warn("a function's calls keep ending at their limit and are slowed down", "function", message.Call(c.req).Function, "range", q.r.id)
+		q.r.store.logger.Warn("a function's calls are throttled because they keep exceeding their limit", "function", message.Call(c.req).Function, "range", q.r.id)
 	}
 	return now
 }
@@ -94,7 +94,7 @@ func (q *sequencer) roundDue() bool {
 	}
 	now := q.timer.Elapsed()
 	q.slow.Expire(now, func(c *command, function string) {
-		what := fmt.Sprintf("function %q (slowed down because its calls keep ending at their limit)", function)
+		what := fmt.Sprintf("function %q (throttled because its calls keep exceeding their limit)", function)
 		c.fail(&api.OverloadedError{What: what, RetryAfter: retryAfter})
 	})
 	if q.slow.Len() == 0 || q.slow.NextRound() > now {

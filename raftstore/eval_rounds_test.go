@@ -195,7 +195,7 @@ func TestLoopingCallsLeaveTimeToOthers(t *testing.T) {
 			}
 			told := 0
 			for _, u := range loops {
-				if u.refused != nil && strings.Contains(u.refused.Error(), `"loop 20ms" (slowed down because`) {
+				if u.refused != nil && strings.Contains(u.refused.Error(), `"loop 20ms" (throttled because`) {
 					told++
 				}
 			}

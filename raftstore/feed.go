@@ -89,7 +89,7 @@ func (s *Store) ReadChanges(req *locuspb.Request, f Feed, done func(*locuspb.Res
 func checkChanges(op *locuspb.ChangesRequest, span keys.Span) error {
 	switch {
 	case span.Empty():
-		return &api.InvalidArgumentError{Reason: "the span's start is not below its end"}
+		return &api.InvalidArgumentError{Reason: "the span's start must be before its end"}
 	case op.Kind < 0 || op.Kind > locuspb.ChangesRequest_BEGIN:
 		return &api.InvalidArgumentError{Reason: "the request for changes is of an unknown kind"}
 	case op.From == 0 && (op.Kind != locuspb.ChangesRequest_BEGIN || op.AnyReplica):

@@ -97,7 +97,7 @@ type StepResult struct {
 }
 
 // ErrGrantEnded refuses a step after the deadline of its grant.
-var ErrGrantEnded = &api.UnavailableError{Reason: "the job's permission to work in this range has ended"}
+var ErrGrantEnded = &api.UnavailableError{Reason: "the job's lease on this range has expired"}
 
 // Step takes one step of a job. It calls done exactly once, on an arbitrary worker: with the result once the step is
 // applied, or with an error. After an error the step may still be applied later, which the next step finds out.

@@ -75,7 +75,7 @@ func (e jobEval) sendParts(parts []Part, after hlc.Timestamp) error {
 	size := 0
 	for i := range parts {
 		if size += parts[i].Size(); size > MaxPartsBytes || parts[i].Size() > keys.MaxValueLen || !e.desc.Span.Contains(parts[i].From) {
-			return &api.InternalError{Reason: "the parts of a window job are too large, or of another range"}
+			return &api.InternalError{Reason: "the parts of a window job are too large, or belong to another range"}
 		}
 	}
 	if err := e.r.roomFor(false); err != nil {
@@ -141,7 +141,7 @@ func atMillis(ms int64) hlc.Timestamp { return max(1, hlc.Timestamp(0).AddMillis
 // It merges at least the first, and returns how many are left.
 func (e jobEval) mergeParts(key []byte, parts []*locuspb.WindowPart) (left int, err error) {
 	if e.r.store.opts.Windows == nil {
-		return 0, &api.UnavailableError{Reason: "this store computes no windows"}
+		return 0, &api.UnavailableError{Reason: "this store does not support window jobs"}
 	}
 	for i, part := range parts {
 		if i > 0 {

@@ -239,7 +239,7 @@ func (o *Options) setDefaults() {
 	}
 	if o.Carry == nil {
 		o.Carry = func(_ *locuspb.Request, done func(*locuspb.Response)) {
-			done(&locuspb.Response{Error: api.ToProto(&api.UnavailableError{Reason: "this store reaches no other range"})})
+			done(&locuspb.Response{Error: api.ToProto(&api.UnavailableError{Reason: "this store can't reach other ranges"})})
 		}
 	}
 	if o.DiskNearlyFull == nil {

@@ -17,7 +17,7 @@ var errOlderCopy = errors.New("the log lacks entries that this node has acknowle
 // a leader's entries for known ones, so the replicas would differ for good, and nobody would hear of the loss.
 var errOverruled = errors.New("the cluster has lost acknowledged writes, which this node still has: the others elected a leader without them, " +
 	"because one was started from an older copy of its data directory, or has lost synced data. Nothing is deleted here. " +
-	"To go on without those writes, start this node with an empty directory and --join")
+	"To continue without those writes, start this node with an empty directory and --join")
 
 // overrules reports whether a message from the range's leader shows that entries which were committed and applied here are
 // not in the leader's log. Every leader has all committed entries as long as no disk forgets what was synced.

@@ -52,7 +52,7 @@ func (r *Replica) tickPendingTransfer() {
 		r.transfer(s.replica.ID)
 		s.finish(nil)
 	case now-s.requested >= r.store.opts.electionTimeout():
-		s.finish(&api.RetryError{Reason: "the replica is not heard"})
+		s.finish(&api.RetryError{Reason: "the replica is unresponsive"})
 	}
 }
 
@@ -86,11 +86,11 @@ func (r *Replica) transferTo(store ids.StoreID, done func(error)) {
 				continue
 			}
 			if p.Snapshotting || !p.Active {
-				done(&api.RetryError{Reason: "the replica is waiting for a snapshot, or is not heard"})
+				done(&api.RetryError{Reason: "the replica is waiting for a snapshot, or is unresponsive"})
 				return
 			}
 		}
-		r.raft.pendingTransfer.finish(&api.RetryError{Reason: "another transfer was asked for"})
+		r.raft.pendingTransfer.finish(&api.RetryError{Reason: "another transfer was requested"})
 		if r.recentlyHeard(store) {
 			r.transfer(rep.ID)
 			done(nil)

@@ -65,7 +65,7 @@ func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestam
 	v := r.newView(s)
 	if ts == 0 || ts >= s.applied.TS {
 		if ts > s.applied.Closed {
-			return nil, &api.TimestampUnavailableError{Timestamp: ts, Oldest: r.history.Oldest(), Reason: "it is not closed here yet"}
+			return nil, &api.TimestampUnavailableError{Timestamp: ts, Oldest: r.history.Oldest(), Reason: "it is above this replica's closed timestamp"}
 		}
 		v.at = max(v.at, ts)
 		v.seq, v.rows, v.count = r.store.holds.Acquire(s.visible), s.rowsAt(published), s.applied.Count
@@ -308,7 +308,7 @@ const (
 func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hlc.Timestamp, read keys.Span, _ error) {
 	span := api.SpanFromProto(op.Span)
 	if span.Empty() {
-		return nil, 0, read, &api.InvalidArgumentError{Reason: "the span's start is not below its end"}
+		return nil, 0, read, &api.InvalidArgumentError{Reason: "the span's start must be before its end"}
 	}
 	if !v.desc.Span.ContainsSpan(span) {
 		return nil, 0, read, &api.EpochMismatchError{Range: v.r.id, Routes: v.r.store.routesOf(v.desc)}

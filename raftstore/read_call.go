@@ -10,7 +10,7 @@ import (
 )
 
 // errReading is the error for writes of a read-only call. The Evaluator should refuse them earlier.
-var errReading = &api.InvalidArgumentError{Reason: "a function that only reads can't write"}
+var errReading = &api.InvalidArgumentError{Reason: "a read-only function can't write"}
 
 // maxReadCalls bounds the read-only calls of a store that wait or run.
 const maxReadCalls = 4096

@@ -103,7 +103,7 @@ func (s *Store) BeginSnapshot(h *locuspb.SnapshotHeader) (SnapshotSink, error) {
 // Write implements SnapshotSink.
 func (k *snapshotSink) Write(chunk []byte) error {
 	if len(chunk) == 0 || k.ended {
-		return &api.InvalidArgumentError{Reason: "snapshot chunk out of place"}
+		return &api.InvalidArgumentError{Reason: "snapshot chunk out of order"}
 	}
 	switch {
 	case k.head == nil:
@@ -124,7 +124,7 @@ func (k *snapshotSink) Write(chunk []byte) error {
 		}
 		err := eachRecord(chunk[1:], func(key, _ []byte) error {
 			if !slices.ContainsFunc(allowed, func(s keys.Span) bool { return s.Contains(key) }) {
-				return &api.InvalidArgumentError{Reason: fmt.Sprintf("snapshot of range %s has a record of another: %q", k.r.id, key)}
+				return &api.InvalidArgumentError{Reason: fmt.Sprintf("snapshot of range %s has a record of another range: %q", k.r.id, key)}
 			}
 			k.count++
 			return nil

@@ -27,7 +27,7 @@ const (
 // Crash: the store's identity is written last, so a store with an identity is complete.
 func Bootstrap(e engine.Engine, l raftlog.Log, id Ident, now hlc.Timestamp) error {
 	if e.MaxSeq() != 0 {
-		return errors.New("raftstore: a cluster is bootstrapped on an empty engine")
+		return errors.New("raftstore: a cluster can only be bootstrapped on an empty engine")
 	}
 	descs := []*topology.Descriptor{
 		{ID: ids.SystemRange, Span: keys.KeyspaceSpan(0)},

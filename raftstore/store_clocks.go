@@ -286,9 +286,9 @@ func (s *Store) updateStatusLocked(off, waited bool, others int) func() {
 		case statusUnconfirmed:
 			s.logger.Info("this store waits for another to confirm its wall clock: until then it leads no range", attrs[:2]...)
 		case statusDiffers:
-			s.logger.Warn("this store's wall clock and that of the only other store it hears are too far apart, and either may be wrong: this store leads no range until it hears a third one or the two agree", attrs...)
+			s.logger.Warn("clock skew between this store and the only other reachable store is too large, and either wall clock may be wrong: this store leads no range until it reaches a third store or the two agree", attrs...)
 		case statusWrong:
-			s.logger.Error("this store's wall clock is too far from the others': it gives up leadership of its ranges and proposes nothing", attrs...)
+			s.logger.Error("this store's wall clock is too far from the others': it gives up leadership of its ranges and accepts no writes until the clock skew is corrected", attrs...)
 		}
 	}
 }

@@ -176,7 +176,7 @@ func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
 		case n > api.MaxCallKeys:
 			return 0, &api.LimitError{What: "keys of one call", Limit: api.MaxCallKeys, Got: int64(n)}
 		case n == 0 || !bytes.Equal(call.Keys[0], call.Key) || len(t.Mutations)+len(t.Conditions)+len(t.Reads) > 0:
-			return 0, &api.InvalidArgumentError{Reason: "a transaction with a call needs the call's keys, and has nothing else"}
+			return 0, &api.InvalidArgumentError{Reason: "a transaction with a call needs the call's keys, and must contain nothing else"}
 		case call.DryRun || call.Optimistic:
 			return 0, &api.InvalidArgumentError{Reason: "a call on several keys can't be a dry run, nor optimistic"}
 		}

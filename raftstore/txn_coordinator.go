@@ -235,7 +235,7 @@ func (a *try) drop(refused ...*part) {
 func (t *transaction) again() {
 	t.r.store.metrics.transactionsRepeated.Add(1)
 	if t.r.store.opts.Monotonic() >= t.until {
-		t.fail(&api.OverloadedError{What: "a range of the transaction, in which keys are locked or nobody answers,", RetryAfter: retryAfter})
+		t.fail(&api.OverloadedError{What: "a range of the transaction, which has locked keys or is unresponsive,", RetryAfter: retryAfter})
 		return
 	}
 	t.after(t.pause, t.begin)
@@ -309,7 +309,7 @@ func (t *transaction) awaitUnlocked(resp *locuspb.Response) {
 		t.reply(resp)
 	case err != nil || t.r.store.opts.Monotonic() >= t.until:
 		// NB: other errors would tell the client that nothing was done.
-		t.fail(&api.RetryError{Reason: "the transaction has committed, and not all of its ranges have heard of it yet"})
+		t.fail(&api.RetryError{Reason: "the transaction has committed, but not all of its ranges have been notified yet"})
 	default:
 		t.after(t.pause, func() { t.awaitUnlocked(resp) })
 		t.pause = min(2*t.pause, longestAttemptPause)

@@ -122,7 +122,7 @@ func (p *Process) Ready(ctx context.Context, v any) error {
 		<-said            // so that nobody writes to v any more
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return &lateError{fmt.Sprintf("%s does not serve after %s: %s", p.spec.Name, time.Since(began).Round(time.Millisecond), p.LastLogLine())}
+		return &lateError{fmt.Sprintf("%s is not ready after %s: %s", p.spec.Name, time.Since(began).Round(time.Millisecond), p.LastLogLine())}
 	}
 	return ctx.Err()
 }
@@ -208,5 +208,5 @@ func Tail(text string, n int) string {
 	if last := strings.Join(lines[max(0, len(lines)-n):], "\n"); last != "" {
 		return last
 	}
-	return "it said nothing"
+	return "its log is empty"
 }

@@ -120,7 +120,7 @@ func TestServerIsLate(t *testing.T) {
 	defer cancel()
 	err = p.Ready(ctx, new(any))
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.ErrorContains(t, err, "mute does not serve")
+	require.ErrorContains(t, err, "mute is not ready")
 	require.ErrorContains(t, err, "waiting for the others")
 }
 
@@ -134,7 +134,7 @@ func TestSilentServer(t *testing.T) {
 
 func TestLastLines(t *testing.T) {
 	require.Equal(t, "it left no log", LastLines(filepath.Join(t.TempDir(), "none"), 1))
-	require.Equal(t, "it said nothing", Tail(" \n\n", 3))
+	require.Equal(t, "its log is empty", Tail(" \n\n", 3))
 	require.Equal(t, "b\nc", Tail("a\nb\nc\n", 2))
 	require.Equal(t, "a", Tail("a", 2))
 }

@@ -167,7 +167,7 @@ func New(o Options) *Core {
 func (c *Core) Submit(now Instant, in Op) (OpID, error) {
 	o := &op{slot: -1, tmpl: in.Request, deadline: in.Deadline, identity: in.Identity, token: in.Token, tag: in.Tag}
 	if !classify(o, &in) {
-		return 0, &api.InvalidArgumentError{Reason: "the operation names no key, or none at all"}
+		return 0, &api.InvalidArgumentError{Reason: "the operation is missing or has no key"}
 	}
 	if o.feeds() {
 		if c.feedOps >= maxFeedOps {
@@ -396,7 +396,7 @@ func deadlineError(o *op) error {
 	}
 	if o.refusals.Any() {
 		return fmt.Errorf("%w; not all replicas could be asked: %w; of the others: %w",
-			&api.DeadlineError{Reason: "the operation's time is over"}, o.lastErr, o.refusals.Err())
+			&api.DeadlineError{Reason: "the operation timed out"}, o.lastErr, o.refusals.Err())
 	}
-	return fmt.Errorf("%w; the last error was: %w", &api.DeadlineError{Reason: "the operation's time is over"}, o.lastErr)
+	return fmt.Errorf("%w; the last error was: %w", &api.DeadlineError{Reason: "the operation timed out"}, o.lastErr)
 }

@@ -190,7 +190,7 @@ func (c *Core) handleResponse(m *locuspb.Response) {
 		}
 	case !current && o.kind != kindCommand:
 	case !matches(o, m):
-		o.lastErr = &api.InternalError{Reason: "a node answered with another kind of result than was asked for"}
+		o.lastErr = &api.InternalError{Reason: "a node answered with an unexpected kind of result"}
 		c.end(o, o.lastErr)
 	default:
 		if current {
@@ -337,7 +337,7 @@ func (c *Core) reject(o *op, m *locuspb.Error) {
 		if o.feeds() {
 			what = "change feeds"
 		}
-		err = &api.UnavailableError{Reason: "the node of store " + o.store.id.String() + " is of an earlier release, which has no " + what}
+		err = &api.UnavailableError{Reason: "the node of store " + o.store.id.String() + " runs an earlier release, which does not support " + what}
 		if o.route != nil { // it may not even lead the range, and does not say who does
 			o.route.clearLeaseholder(o.store.id)
 		}
@@ -362,7 +362,7 @@ func (c *Core) renumber(o *op, current bool) {
 	o.refused = true
 	c.dropNumber(o)
 	if current {
-		o.lastErr = &api.UnavailableError{Reason: "the command's time was over when it arrived, by the cluster's clock"}
+		o.lastErr = &api.UnavailableError{Reason: "the command's deadline had passed when it arrived, by the cluster's clock"}
 		o.fixedDelay = false
 		c.backOff(o, 0)
 	}

@@ -167,7 +167,7 @@ func checkPage(r *locuspb.ChangesRequest, page *locuspb.ChangesResponse) error {
 	ok := bytes.Equal(span.Start, asked.Start) && asked.ContainsSpan(span) && !span.Empty() && page.GetTo() >= max(r.From, 1) &&
 		!slices.ContainsFunc(page.Changes, func(c *locuspb.Change) bool { return !span.Contains(c.GetKey()) })
 	if !ok {
-		return &api.InternalError{Reason: "a node answered with other changes than were asked for"}
+		return &api.InternalError{Reason: "a node answered with changes that were not requested"}
 	}
 	return nil
 }

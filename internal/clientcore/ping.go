@@ -85,7 +85,7 @@ func (c *Core) waited(o *op) {
 func (c *Core) fellSilent(s *store) {
 	if s.downUntil != never {
 		s.downUntil = never
-		s.lastErr = &api.UnavailableError{Reason: "store " + s.id.String() + " answers nothing"}
+		s.lastErr = &api.UnavailableError{Reason: "store " + s.id.String() + " is unresponsive"}
 		c.silent = append(c.silent, s)
 	}
 	c.leave(s)

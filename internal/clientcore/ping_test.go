@@ -225,5 +225,5 @@ func TestTheErrorNamesTheSilentStore(t *testing.T) {
 		}
 	}
 	t.Log(b.done[0].Err)
-	require.ErrorContains(t, b.done[0].Err, "answers nothing")
+	require.ErrorContains(t, b.done[0].Err, "is unresponsive")
 }

@@ -86,9 +86,9 @@ func TestDaysOfTheWeek(t *testing.T) {
 
 var refused = map[string]string{
 	"":                               "it needs 5 fields",
-	"* * * *":                        "and has 4",
-	"* * * * * * *":                  "and has 7",
-	"TZ=UTC":                         "and has 0",
+	"* * * *":                        "but has 4",
+	"* * * * * * *":                  "but has 7",
+	"TZ=UTC":                         "but has 0",
 	"60 * * * *":                     `minute: "60" is not one of 0 to 59`,
 	"60 * * * * *":                   `second: "60" is not one of 0 to 59`,
 	"0 1-24 * * *":                   `hour: "24" is not one of 0 to 23`,
@@ -98,8 +98,8 @@ var refused = map[string]string{
 	"0 0 * * 8":                      `day of week: "8" is not one of 0 to 7`,
 	"0 0 * * 7-2":                    "runs backwards",
 	"0 22-2 * * *":                   `hour: the range "22-2" runs backwards`,
-	"*/0 * * * *":                    "the step 0 is not one of 1 to 60",
-	"*/90 * * * *":                   "the step 90 is not one of 1 to 60",
+	"*/0 * * * *":                    "the step 0 must be between 1 and 60",
+	"*/90 * * * *":                   "the step 90 must be between 1 and 60",
 	"*/99999999999999999999 * * * *": "the step 9999",
 	"1,,2 * * * *":                   `"" is not a value`,
 	"*-5 * * * *":                    `"*-5" is not a value`,

@@ -22,7 +22,7 @@ const maxLength = 1024
 // cause, and is meant for the user who wrote the expression.
 func Parse(expr string) (*Schedule, error) {
 	if len(expr) > maxLength {
-		return nil, fmt.Errorf("cron: the expression has %d bytes, and may have %d", len(expr), maxLength)
+		return nil, fmt.Errorf("cron: the expression has %d bytes, more than the limit of %d", len(expr), maxLength)
 	}
 	s, err := parse(strings.Fields(expr))
 	if err != nil {
@@ -104,7 +104,7 @@ func parseFields(words []string, zone *time.Location) (*Schedule, error) {
 	}
 	if len(words) != len(fields) {
 		return nil, fmt.Errorf("it needs 5 fields (minute, hour, day of month, month, day of week), or 6 with the second in front, "+
-			"and has %d", len(words))
+			"but has %d", len(words))
 	}
 	s := &Schedule{zone: zone, eitherDay: !beginsWithStar(words[3]) && !beginsWithStar(words[5])}
 	for i, values := range []*set{&s.second, &s.minute, &s.hour, &s.dayOfMonth, &s.month, &s.dayOfWeek} {
@@ -161,7 +161,7 @@ func (f field) parseItem(item string) (set, error) {
 	if m[3] != "" {
 		var err error
 		if step, err = strconv.Atoi(m[3]); err != nil || step < 1 || step > f.maxStep {
-			return 0, fmt.Errorf("the step %s is not one of 1 to %d", m[3], f.maxStep)
+			return 0, fmt.Errorf("the step %s must be between 1 and %d", m[3], f.maxStep)
 		}
 	}
 	if f.option == robfig.Dow && first != "" {

@@ -12,7 +12,7 @@ import (
 func Parse(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(withUnit(text))
 	if err != nil {
-		return 0, fmt.Errorf("%q is no duration such as 90 (seconds), 500ms, 1h30m or 7d, of at most 292 years", text)
+		return 0, fmt.Errorf("%q is not a duration such as 90 (seconds), 500ms, 1h30m or 7d, of at most 292 years", text)
 	}
 	return d, nil
 }

@@ -65,9 +65,9 @@ func (g GroupRule) Validate() error {
 func (g GroupRule) Describe() string {
 	switch {
 	case g.Depth > 0:
-		return fmt.Sprintf("in this keyspace a group is the keys that are alike up to and including delimiter %q number %d", g.Delimiter, g.Depth)
+		return fmt.Sprintf("in this keyspace a group consists of the keys with the same prefix up to and including delimiter %q number %d", g.Delimiter, g.Depth)
 	case g.Length > 0:
-		return fmt.Sprintf("in this keyspace a group is the keys whose first %d bytes are alike", g.Length)
+		return fmt.Sprintf("in this keyspace a group consists of the keys with the same first %d bytes", g.Length)
 	}
 	return "this keyspace has no group rule, so each key is a group of its own"
 }

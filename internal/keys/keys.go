@@ -36,7 +36,7 @@ var (
 	// ErrNotInKeyspace says that a global key does not belong to the layout it was decoded with.
 	ErrNotInKeyspace = errors.New("keys: key does not belong to the keyspace")
 	// ErrBucket says that a global key of a hash-partitioned keyspace lies in a bucket that is not its own.
-	ErrBucket = errors.New("keys: key lies in a bucket that is not its own")
+	ErrBucket = errors.New("keys: key is in the wrong hash bucket")
 )
 
 // KeyspacePrefix is the global prefix of every key of a keyspace.

@@ -71,7 +71,7 @@ func Unescape(s string) ([]byte, error) {
 		}
 		b, _ := hex.DecodeString(s[2:4]) // both are hexadecimal digits
 		if c := b[0]; c != '\\' && plain(rune(c), 1) && c < utf8.RuneSelf || strings.ToLower(s[:4]) != s[:4] {
-			return nil, fmt.Errorf(`%s is no escape that scan writes (a backslash before an x and two digits is \x5c)`, s[:4])
+			return nil, fmt.Errorf(`%s is not an escape sequence that scan writes (a backslash before an x and two digits is \x5c)`, s[:4])
 		}
 		out, s = append(out, b...), s[4:]
 	}

@@ -31,7 +31,7 @@ const MaxRequestBytes = 2 * keys.MaxWriteBytes
 const flagV3 = 1
 
 // ErrRequest says that a request has another form than this program knows.
-var ErrRequest = errors.New("redis: the request can't be read: its sender may have a newer program")
+var ErrRequest = errors.New("redis: the request can't be read: its sender may run a newer release")
 
 // Encode encodes the request: the flags, then lists and byte strings, each after its length.
 func (r *Request) Encode() []byte {
@@ -185,7 +185,7 @@ func Answers(result []byte, commands int) (answers [][]byte, ok bool, err error)
 		answers = append(answers, d.bytes())
 	}
 	if d.bad || len(d.rest) > 0 {
-		return nil, false, errors.New("redis: a node answered with something else than the results of the commands")
+		return nil, false, errors.New("redis: a node answered with something other than the results of the commands")
 	}
 	return answers[:commands], true, nil
 }

@@ -38,11 +38,11 @@ func explain(err error, now time.Time) string {
 	case errors.As(err, &host):
 		names := Names(host.Certificate)
 		if len(names) == 0 {
-			return fmt.Sprintf("the certificate of %q names no host, so it is not good for %s: make one with \"locus cert create-node %s\"", nameOf(host.Certificate), host.Host, host.Host)
+			return fmt.Sprintf("the certificate of %q names no host, so it is not valid for %s: make one with \"locus cert create-node %s\"", nameOf(host.Certificate), host.Host, host.Host)
 		}
 		return fmt.Sprintf("the certificate is valid for %s, not for %s: use one of these names, or make a new certificate that names %s too", strings.Join(names, ", "), host.Host, host.Host)
 	case errors.As(err, &authority) && authority.Cert != nil:
-		return fmt.Sprintf("the certificate of %q is signed by unknown authority %q: that one is not in the file of --tls-ca", nameOf(authority.Cert), issuerOf(authority.Cert))
+		return fmt.Sprintf("the certificate of %q is signed by unknown authority %q: that CA is not in the --tls-ca file", nameOf(authority.Cert), issuerOf(authority.Cert))
 	case errors.As(err, &invalid) && invalid.Cert != nil:
 		return explainInvalid(invalid, now)
 	}
@@ -50,7 +50,7 @@ func explain(err error, now time.Time) string {
 }
 
 // Refused begins the explanation of an error by which the other end of a connection refuses the certificate of this one.
-const Refused = "the other end refuses this connection: "
+const Refused = "the peer rejected the connection: "
 
 // refused explains the other end's reason; empty if err is another error. Package tls has no type for it, but its texts
 // are those of the protocol's alerts.
@@ -61,13 +61,13 @@ func refused(err error) string {
 	}
 	switch remote.Err.Error() {
 	case "tls: certificate required":
-		return Refused + "it wants a certificate; give --tls-cert and --tls-key"
+		return Refused + "it requires a client certificate; set --tls-cert and --tls-key"
 	case "tls: unknown certificate authority":
-		return Refused + "the authority that signed the certificate in --tls-cert is not in the file of its --tls-ca"
+		return Refused + "the CA that signed the certificate in --tls-cert is not in its --tls-ca file"
 	case "tls: expired certificate":
-		return Refused + "the certificate in --tls-cert has expired, or is not yet valid by the clock there"
+		return Refused + "the certificate in --tls-cert has expired, or is not yet valid by the peer's clock"
 	case "tls: bad certificate":
-		return Refused + "the certificate in --tls-cert is not good for it; \"locus cert show\" tells what it is for"
+		return Refused + "it does not accept the certificate in --tls-cert; check the certificate's usage with \"locus cert show\""
 	}
 	return ""
 }
@@ -76,18 +76,18 @@ func explainInvalid(invalid x509.CertificateInvalidError, now time.Time) string 
 	c := invalid.Cert
 	who := fmt.Sprintf("the certificate of %q", nameOf(c))
 	if c.IsCA {
-		who = fmt.Sprintf("the authority %q", nameOf(c))
+		who = fmt.Sprintf("the CA %q", nameOf(c))
 	}
 	switch {
 	case invalid.Reason == x509.Expired && now.Before(c.NotBefore):
-		return fmt.Sprintf("%s is not yet valid: it is from %s on, and the clock here says %s; set the clock that is wrong",
+		return fmt.Sprintf("%s is not yet valid: it is valid from %s, but the local time is %s; correct the clock that is wrong",
 			who, c.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	case invalid.Reason == x509.Expired:
-		return fmt.Sprintf("%s expired at %s: make a new one, or set the clock here if it is wrong", who, c.NotAfter.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("%s expired at %s: make a new one, or correct the local clock if it is wrong", who, c.NotAfter.UTC().Format(time.RFC3339))
 	case invalid.Reason == x509.IncompatibleUsage:
-		return fmt.Sprintf("%s is not for this end of a connection (incompatible key usage): nodes need serverAuth and clientAuth, clients clientAuth", who)
+		return fmt.Sprintf("%s is not valid for this end of a connection (incompatible key usage): nodes need serverAuth and clientAuth, clients clientAuth", who)
 	case invalid.Reason == x509.NotAuthorizedToSign:
-		return fmt.Sprintf("%s has signed another certificate and is none of an authority (CA:TRUE)", who)
+		return fmt.Sprintf("%s has signed another certificate but is not a CA certificate (CA:TRUE)", who)
 	}
 	return ""
 }

@@ -87,7 +87,7 @@ func (p Paths) readPair() (*tls.Certificate, error) {
 	case p.Cert == "":
 		return nil, wrong(flagCert, "it is missing: %s is the key of a certificate", p.Key)
 	case p.Key == "":
-		return nil, wrong(flagKey, "it is missing: %s is a certificate, and only its key makes it one's own", p.Cert)
+		return nil, wrong(flagKey, "it is missing: %s is a certificate, which can't be used without its private key", p.Cert)
 	}
 	certs, err := ReadCertificates(p.Cert)
 	if err != nil {
@@ -102,9 +102,9 @@ func (p Paths) readPair() (*tls.Certificate, error) {
 	}
 	switch at := Owner(certs, key); {
 	case at < 0:
-		return nil, wrong(flagPair, "the key in %s is not that of the certificate in %s: take the two that were made together", p.Key, p.Cert)
+		return nil, wrong(flagPair, "the key in %s does not match the certificate in %s: use the pair that was created together", p.Key, p.Cert)
 	case at > 0:
-		return nil, wrong(flagCert, "%s begins with the certificate of %q: put the one that belongs to %s first, and those of authorities behind it",
+		return nil, wrong(flagCert, "%s begins with the certificate of %q: put the one that belongs to %s first, followed by the CA certificates",
 			p.Cert, nameOf(certs[0]), p.Key)
 	}
 	out := &tls.Certificate{PrivateKey: key, Leaf: certs[0]}
@@ -144,7 +144,7 @@ func ReadCertificates(file string) (out []*x509.Certificate, err error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s holds a damaged certificate: %w", file, err)
 	case len(blocks) > 0:
-		return nil, fmt.Errorf("%s holds no certificate, but: %s", file, strings.ToLower(blocks[0].Type))
+		return nil, fmt.Errorf("%s holds no certificate, only: %s", file, strings.ToLower(blocks[0].Type))
 	}
 	return nil, fmt.Errorf("%s holds no certificate", file)
 }
@@ -161,7 +161,7 @@ func ReadKey(file string) (crypto.Signer, error) {
 	}
 	b := blocks[at]
 	if b.Type == "ENCRYPTED PRIVATE KEY" || b.Headers["DEK-Info"] != "" {
-		return nil, fmt.Errorf("the key in %s is encrypted with a password; \"openssl pkey -in %s -out FILE\" writes it without", file, file)
+		return nil, fmt.Errorf("the key in %s is encrypted with a password; \"openssl pkey -in %s -out FILE\" decrypts it", file, file)
 	}
 	key, err := parseKey(b.Bytes)
 	if err != nil {
@@ -206,7 +206,7 @@ func readBlocks(file string) (out []*pem.Block, err error) {
 	}
 	switch {
 	case bytes.Contains(text, []byte("-----BEGIN ")):
-		return nil, fmt.Errorf("%s ends in the middle: it is being written, or was cut off", file)
+		return nil, fmt.Errorf("%s is truncated: it is still being written, or was cut off", file)
 	case len(out) > 0:
 		return out, nil
 	case len(text) == 0:
@@ -219,7 +219,7 @@ func readBlocks(file string) (out []*pem.Block, err error) {
 
 func readFile(file string) ([]byte, error) {
 	if info, err := os.Stat(file); err == nil && info.Size() > maxFile {
-		return nil, fmt.Errorf("%s has %d bytes: it is no PEM file with certificates", file, info.Size())
+		return nil, fmt.Errorf("%s has %d bytes: too large for a PEM certificate file", file, info.Size())
 	}
 	text, err := os.ReadFile(file)
 	switch dir := filepath.Dir(file); {

@@ -166,8 +166,8 @@ func (f *Files) worse(old, next *Set) error {
 			return fmt.Errorf("the certificate in %s: %w", f.paths.Cert, err)
 		}
 		if next.trusting(old).fault(u) != nil {
-			return fmt.Errorf("the certificate in %s is of authority %q, which was not in %s before, so others may not trust it yet: "+
-				"first give all nodes and clients a file with the old and the new authority, and a minute later the new certificates",
+			return fmt.Errorf("the certificate in %s is signed by CA %q, which was not in %s before, so others may not trust it yet: "+
+				"first give all nodes and clients a file with the old and the new CA, and a minute later the new certificates",
 				f.paths.Cert, issuerOf(next.Certificate.Leaf), f.paths.CA)
 		}
 	}

@@ -19,7 +19,7 @@ type FullError struct {
 }
 
 func (e *FullError) Error() string {
-	return fmt.Sprintf("the disk is full (%v): %s has %d MiB free, and needs %d MiB to go on", syscall.ENOSPC, e.Dir, e.Free>>20, (e.Need+1<<20-1)>>20)
+	return fmt.Sprintf("the disk is full (%v): %s has %d MiB free, and needs %d MiB to continue", syscall.ENOSPC, e.Dir, e.Free>>20, (e.Need+1<<20-1)>>20)
 }
 
 // Unwrap returns ENOSPC.
