@@ -13,8 +13,8 @@ import (
 	"github.com/locuskv/locus/internal/tlsfiles"
 )
 
-// Certificate holds the TLS certificate of a node and the CAs that it trusts. Renewed files are loaded
-// without a restart. Those that can't be used are logged, and the node goes on with the old ones.
+// Certificate holds the TLS certificate of a node and the CAs that it trusts. Renewed files are loaded without a
+// restart. Invalid files are logged, and the node keeps using the old ones.
 type Certificate struct {
 	Files    *tlsfiles.Files
 	file     string
@@ -87,7 +87,7 @@ func (c *Certificate) Expires() time.Time {
 	return c.leaf().NotAfter
 }
 
-// Lifetime returns for how long the current certificate is valid, from its beginning to its end; 0 without TLS.
+// Lifetime returns the total validity period of the current certificate; 0 without TLS.
 func (c *Certificate) Lifetime() time.Duration {
 	if c == nil {
 		return 0
@@ -123,7 +123,7 @@ func (c *Certificate) Expired() string {
 	return ""
 }
 
-// Info is what the other nodes and the clients are told; nil without TLS.
+// Info describes the certificate for other nodes and clients; nil without TLS.
 func (c *Certificate) Info() *locuspb.CertificateInfo {
 	if c == nil {
 		return nil
@@ -137,11 +137,11 @@ func (c *Certificate) Info() *locuspb.CertificateInfo {
 	return out
 }
 
-// watchInterval is how often a node looks at its files and at the time when its certificate expires. A problem is logged
-// if a second look finds it too, which has to be within a minute.
+// watchInterval is how often a node checks its certificate files and their expiry. A problem is logged once a second
+// check confirms it, which must happen within a minute.
 const watchInterval = 20 * time.Second
 
-// Watch takes changed files and logs the expiry of the certificate and of its authority, until ctx ends.
+// Watch reloads changed files and logs the expiry of the certificate and its CA, until ctx ends.
 func (c *Certificate) Watch(ctx context.Context, log *slog.Logger) {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()

@@ -233,7 +233,7 @@ func (d *Dir) WritePeers(nodes []*locuspb.NodeInfo, self uint64) error {
 	return nil
 }
 
-// ReadPeers returns what writePeers saved: the other nodes, and the former address of this one, if it is known. A
+// ReadPeers returns what WritePeers saved: the other nodes, and the former address of this one, if it is known. A
 // missing or damaged file counts as an empty one.
 func (d *Dir) ReadPeers() (nodes []*locuspb.NodeInfo, formerAddress string) {
 	text, err := vfs.ReadFile(d.FS, d.File(peersFile))

@@ -10,9 +10,9 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
-// missingKeyspaces knows for a moment which keyspaces don't exist. A function that names an unknown one can't wait until its node has
-// asked the driver: all writes of the range would wait, too. So the call fails with an error after which it is repeated,
-// until the driver has answered. A node that has just started knows no keyspace at all.
+// missingKeyspaces briefly caches which keyspaces don't exist. A function that names an unknown one can't wait for a
+// lookup at the placement driver, because that would block all writes to the range. So the call fails with a retryable
+// error until the driver has answered. A node that has just started knows no keyspaces.
 type missingKeyspaces struct {
 	// refetch asks the driver for the keyspaces.
 	refetch func(context.Context) error
@@ -24,10 +24,10 @@ type missingKeyspaces struct {
 	asking map[string]bool
 }
 
-// AbsentFor is how long an answer of the driver counts.
+// AbsentFor is how long the driver's answer is cached.
 const AbsentFor = time.Second
 
-// maxAbsences bounds the names that are remembered. They are those of users' mistakes.
+// maxAbsences bounds the cached names, which come from user errors.
 const maxAbsences = 1000
 
 // of returns the error for a call to a keyspace that this node does not know.

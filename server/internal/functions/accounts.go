@@ -44,7 +44,7 @@ var failureNames = [failures]string{
 	"function", "trap", "fuel", "limit", "permission", "group", "argument", "deadline", "other",
 }
 
-// trapCode is the code of a *api.FunctionError that the host made of a guest's crash.
+// trapCode is the code of a *api.FunctionError with which the host reports a guest crash.
 const trapCode = -1
 
 func failureOf(err error) failure {

@@ -36,7 +36,7 @@ func (c *Callers) Add(ctx context.Context, call *locuspb.CallRequest, timeout ti
 	return func() { c.calls.Delete(call) }
 }
 
-// contextOf returns the context of a call that begins. It has ended if the call must not begin.
+// contextOf returns the context for a call that is about to start. It is already done if the call must not start.
 func (c *Callers) contextOf(call *locuspb.CallRequest) context.Context {
 	if !call.GetOptimistic() {
 		return context.Background()

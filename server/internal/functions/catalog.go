@@ -73,7 +73,7 @@ type confirmation struct {
 // Records is access to the system keyspace.
 type Records interface {
 	Scan(ctx context.Context, span keys.Span) ([]placement.Record, error)
-	// ScanKeys is scan without the values.
+	// ScanKeys is Scan without the values.
 	ScanKeys(ctx context.Context, span keys.Span) ([]placement.Record, error)
 	Write(ctx context.Context, key []byte, w *locuspb.WriteRequest) (more bool, err error)
 }
@@ -206,8 +206,8 @@ func (c *Catalog) withLock(ctx context.Context, term *locuspb.Condition, f func(
 	}
 }
 
-// reread starts to read the records. REQUIRES: the lock, until the result is there. The reading goes on when its
-// caller has gone: all nodes wait for the first list, so an aborted reading would only have to start again.
+// reread starts reloading the records. REQUIRES: the lock, until the result arrives. The read outlives a canceled
+// caller: all nodes wait for the first list, so an aborted read would only have to start again.
 func (c *Catalog) reread(term *locuspb.Condition) <-chan error {
 	read := make(chan error, 1)
 	c.mu.Lock()

@@ -17,8 +17,8 @@ import (
 	"github.com/locuskv/locus/udf/host"
 )
 
-// evaluator runs function calls for the store: on the sequencers of ranges, and beside them those that are optimistic
-// or only read.
+// evaluator runs function calls for the store. Optimistic and read-only calls run outside the range's sequencer, and
+// all others on it.
 type evaluator struct {
 	functions *Manager
 	loads     *load.Tracker

@@ -22,7 +22,7 @@ const (
 	maxFunctionLog = 256 << 10
 	// maxFunctionLogs bounds the logs of all functions. When it is exceeded, the largest log is cut.
 	maxFunctionLogs = 8 << 20
-	// loggedCallOverhead is added to the size of a call's texts, and lineOverhead to that of each line.
+	// loggedCallOverhead is added to the size of a call's strings, and lineOverhead to that of each line.
 	loggedCallOverhead = 256
 	lineOverhead       = 16
 )
@@ -116,7 +116,7 @@ func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err erro
 	}
 }
 
-// maxErrorLog bounds the log that an error carries, and errorBytes the log together with the error's own texts. A
+// maxErrorLog bounds the log that an error carries, and errorBytes the log together with the error's own strings. A
 // range keeps the answer to a refused command for a retry only if it is no larger than 4 KiB (raftstore/evaluate.go).
 const (
 	maxErrorLog = 2 << 10
@@ -156,7 +156,7 @@ func WithLog(err error, l *host.Log) error {
 	return err
 }
 
-// lastLines returns the last lines of a log, as many as an error has room for whose own texts have size bytes.
+// lastLines returns as many trailing log lines as fit into an error whose own strings take size bytes.
 func lastLines(l *host.Log, size int) string {
 	room := min(maxErrorLog, errorBytes-size)
 	lines := l.Lines()

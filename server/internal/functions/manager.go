@@ -59,7 +59,7 @@ type Manager struct {
 	accounts *accounts
 	// Logs keep what the functions have logged here.
 	Logs Logs
-	// Callers are those of the optimistic calls that run here.
+	// Callers holds the contexts of the optimistic calls that run here.
 	Callers Callers
 
 	loads   singleflight.Group // by name and hash: names with the same hash share the machine code, not the function
@@ -153,7 +153,7 @@ func (f *Manager) Pinned(name string, version uint32) (Function, bool) {
 	return f.use(c, version), true
 }
 
-// ResolvePinned is like pinned, but fetches and compiles the function if necessary.
+// ResolvePinned is like Pinned, but fetches and compiles the function if necessary.
 func (f *Manager) ResolvePinned(ctx context.Context, name string, version uint32) (Function, error) {
 	if fn, ok := f.Pinned(name, version); ok {
 		return fn, nil

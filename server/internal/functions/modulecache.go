@@ -99,7 +99,7 @@ func (f *Manager) start(ctx context.Context, info *locuspb.FunctionInfo, module 
 	return func() bool { return mine }, loaded
 }
 
-// compileTimeout bounds the compilation of a module. One in Go takes seconds, and on a busy node more than a request may.
+// compileTimeout bounds the compilation of a module. A Go guest takes seconds, and on a busy node longer than a request timeout.
 const compileTimeout = 5 * time.Minute
 
 // compile fetches a module if necessary and compiles it. It returns nil if the module is compiled already.

@@ -100,8 +100,8 @@ func (p *Preparer) Run(ctx context.Context) {
 	}
 }
 
-// choose takes over a list, and determines what is wanted: first what has become active, the latest first, then what
-// was wanted before and is still active.
+// choose updates the set of functions to precompile from a list: first the newly activated ones, newest first, then
+// those that were chosen before and are still active.
 func (p *Preparer) choose(list []*locuspb.FunctionInfo) {
 	before, now := cacheKeys(p.active), make(map[string]bool)
 	var active, wanted []*locuspb.FunctionInfo
@@ -244,7 +244,7 @@ func (f *Manager) forgetUnused(wanted map[string]bool) {
 	}
 }
 
-// lastUsed returns those of a list that are compiled, the last used first.
+// lastUsed returns the compiled functions in a list, most recently used first.
 func (f *Manager) lastUsed(list []*locuspb.FunctionInfo) (out []*locuspb.FunctionInfo) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -35,7 +35,7 @@ type DriverHost struct {
 	KnownRanges    func() []*topology.Descriptor
 	AskForRanges   func(ctx context.Context)
 	askedForRanges time.Time // used by Run only
-	// Awaited has a signal if a caller has begun to wait for the heartbeats of all nodes.
+	// Awaited is signaled when a caller starts waiting for the heartbeats of all nodes.
 	Awaited chan struct{}
 	Log     *slog.Logger
 
@@ -147,7 +147,7 @@ func (t *term) End() {
 	t.cancel()
 }
 
-// close stops the driver for good, and waits for its work under way.
+// close stops the driver permanently, and waits for its in-flight work.
 func (h *DriverHost) close() {
 	h.mu.Lock()
 	t := h.mu.term
@@ -243,8 +243,8 @@ func (h *DriverHost) ConfirmDriver(ctx context.Context, d *placement.Driver) err
 // confirmTermTimeout bounds how long a report waits for the term to be confirmed.
 const confirmTermTimeout = 500 * time.Millisecond
 
-// askRangesEvery is the time between two attempts to learn more. They go on for as long as there are ranges without
-// a leader, which may be days, and each gets the whole map of every node.
+// askRangesEvery is the interval between requests for other nodes' descriptors. They continue while any range has no
+// leader, which may be days, and each fetches every node's whole map.
 const askRangesEvery = 10 * time.Second
 
 // findRanges gives the driver the descriptors of the other nodes, if no leader has reported some ranges.

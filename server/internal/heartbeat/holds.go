@@ -38,7 +38,7 @@ func (h *holdTracker) answered(s holdStore, sent time.Duration) {
 	}
 }
 
-// update takes over the holds in an answer; nil: no change.
+// update applies the holds in an answer; nil: no change.
 func (h *holdTracker) update(s holdStore, m *locuspb.Holds) {
 	if m == nil || m.Version < h.seen {
 		return

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/placement"
 )
 
-// loggedOperators is how many operators a node remembers, and how many a request gets that names no limit.
+// loggedOperators is how many operators a node keeps, and the default limit of a request.
 const loggedOperators = 1000
 
 // OperatorLog has the last operators that this node has run, in memory. The nodes keep them and not the driver, so that

@@ -10,8 +10,8 @@ import (
 	"github.com/locuskv/locus/raftstore"
 )
 
-// fullReportEvery is the number of heartbeats of which at least one is a full report, so that an error in incremental
-// reports does not last.
+// fullReportEvery forces a full report at least once in this many heartbeats, so that an error in incremental reports
+// does not persist.
 const fullReportEvery = 32
 
 // reportBuilder makes heartbeats that report only what has changed since the last report that the placement driver
@@ -76,7 +76,7 @@ func (l *reportBuilder) build(req *locuspb.HeartbeatRequest, ranges []raftstore.
 	return changed
 }
 
-// handleAnswer takes the answer to the last report that was built; nil: there was none.
+// handleAnswer processes the response to the last report built; nil means there was none.
 func (l *reportBuilder) handleAnswer(req *locuspb.HeartbeatRequest, resp *locuspb.HeartbeatResponse) {
 	switch {
 	case resp == nil:
@@ -92,8 +92,8 @@ func sameRange(t replicaReport, info raftstore.RangeInfo) bool {
 	return t.info.Descriptor.ID == info.Descriptor.ID
 }
 
-// same reports whether a heartbeat, and a route, would say the same of both. Descriptors are never changed, so
-// comparing their pointers suffices.
+// same reports whether both would produce the same heartbeat and route. Descriptors are never changed, so comparing
+// their pointers suffices.
 func (t replicaReport) same(o replicaReport) bool {
 	a, b := &t.info, &o.info
 	return a.Descriptor == b.Descriptor && a.Term == b.Term && a.Leader == b.Leader && a.Leaseholder == b.Leaseholder &&

@@ -70,14 +70,14 @@ type Config struct {
 }
 
 // Reporter sends this node's heartbeats to the placement driver, wherever that runs, and acts on the answers: it
-// takes over the cluster map, runs operators, and removes replicas that the driver has declared gone.
+// applies the cluster map, runs operators, and removes replicas that the driver has declared gone.
 type Reporter struct {
 	Config
 	holder        holdTracker
 	reportBuilder reportBuilder // used by Run only
 	// heartbeatFailures is used by Run only.
 	heartbeatFailures heartbeatFailures
-	// silences are what the last driver said about silent nodes, to be passed on to the next one; used by Run only.
+	// silences lists the unresponsive nodes reported by the last driver, to pass on to the next; used by Run only.
 	silences *locuspb.Silences
 	// OperatorLog has the operators that were run here.
 	OperatorLog OperatorLog
@@ -204,7 +204,7 @@ func (r *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// changeDetector finds out whether something that other nodes route by has changed since the last heartbeat.
+// changeDetector detects whether routing information has changed since the last heartbeat.
 type changeDetector struct {
 	ranges  func() []raftstore.RangeInfo
 	changes func() uint64 // Config.Changes
@@ -311,8 +311,8 @@ func reportOf(i raftstore.RangeInfo) *locuspb.RangeReport {
 	return out
 }
 
-// keepSilences keeps what a driver says about silent nodes. A driver of an earlier release says nothing. It may have
-// received heartbeats from those nodes since, so the old information is dropped then.
+// keepSilences keeps what a driver says about unresponsive nodes. A driver of an earlier release says nothing. It may
+// have received heartbeats from those nodes since, so the old information is dropped then.
 func (r *Reporter) keepSilences(told *locuspb.Silences) {
 	if r.silences = placement.LaterSilences(r.silences, told); told == nil {
 		r.silences = nil
@@ -330,7 +330,7 @@ func RoutesOf(ranges []raftstore.RangeInfo) []api.Route {
 	return out
 }
 
-// handleAnswer carries out what an answer says.
+// handleAnswer applies a heartbeat response.
 func (r *Reporter) handleAnswer(began time.Duration, resp *locuspb.HeartbeatResponse) {
 	if r.Map.Apply(resp) {
 		if !resp.FunctionsUnconfirmed {
@@ -399,7 +399,7 @@ func (r *Reporter) takeRefusals() []*locuspb.RefusedOperator {
 	return out
 }
 
-// digestOf returns a hash of what other nodes route by: descriptors, terms and leaders.
+// digestOf returns a hash of the routing information: descriptors, terms and leaders.
 func digestOf(ranges []raftstore.RangeInfo) uint64 {
 	const prime = 1099511628211 // FNV-1a, over words
 	h := uint64(14695981039346656037)

@@ -70,7 +70,7 @@ func (s *continuousRange) Fire(t *raftstore.Tick) (hlc.Timestamp, error) {
 	return awaitStep(s.run, t.Deadline, func(done func(hlc.Timestamp, error)) { s.w.Store.Fire(s.desc.ID, t, done) })
 }
 
-// awaitStep takes a step, and waits until it is known what became of it, even after the run was canceled (rule R12).
+// awaitStep runs a job step and waits for its outcome, even if the run is canceled (rule R12).
 func awaitStep[T any](r *jobRun, deadline hlc.Timestamp, take func(done func(T, error))) (out T, err error) {
 	type answer struct {
 		out T
@@ -214,11 +214,11 @@ func (r *rangeReader) elsewhere(ctx context.Context, req *locuspb.Request, tooOl
 	return nil, failure
 }
 
-// unreadPages bounds the pages without a change for the job that are read to find out how far it is.
+// unreadPages bounds how many pages without a relevant change are read to determine a job's progress.
 const unreadPages = 4
 
-// addUnread sets the frontier and the oldest unread change in a part of a count. The saved frontier does not say enough: it is
-// old while the job has nothing to do.
+// addUnread sets the frontier and the oldest unread change in a partial count. The saved frontier is not enough,
+// because it goes stale while the job is idle.
 func (w *jobWorker) addUnread(ctx context.Context, o *locuspb.JobOrder, i raftstore.RangeInfo, p *raftstore.Progress, part *locuspb.JobPart) {
 	done, at := p.Frontier, hlc.Timestamp(o.Timestamp)
 	l, err := w.Layout(ctx, p.Span.Start)

@@ -23,7 +23,7 @@ import (
 // maxContinuous bounds the continuous jobs of a keyspace that have not ended.
 const maxContinuous = 64
 
-// longestWindow keeps the times of windows far from the end of timestamps.
+// longestWindow keeps window times far from timestamp overflow.
 const longestWindow = 100 * 365 * 24 * time.Hour
 
 func invalid(format string, args ...any) error {
@@ -146,7 +146,7 @@ func (h *Host) awaitBeginning(ctx context.Context, j *locuspb.Job) error {
 	}
 }
 
-// setContinuousProgress adds to a job's record how far it is, by a sum as of now.
+// setContinuousProgress adds a job's progress to its record, from totals as of now.
 func setContinuousProgress(j *locuspb.Job, sum jobs.Total, now hlc.Timestamp) {
 	if j.Frontier = uint64(sum.Frontier); sum.Unread != 0 {
 		j.LagMs = max(1, now.Sub(sum.Unread).Milliseconds())

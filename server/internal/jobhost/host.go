@@ -28,13 +28,13 @@ import (
 )
 
 const (
-	// jobScan is how often a node looks for changed records of jobs, and noJobScan how often it looks whether the cluster
-	// has a keyspace for them. An idle node should wake up seldom.
+	// jobScan is how often a node polls for changed job records, and noJobScan how often it checks whether the job keyspace
+	// exists. An idle node should rarely wake up.
 	jobScan   = 100 * time.Millisecond
 	noJobScan = time.Second
-	// quickOrder bounds the answer to an order that needs no time of its own.
+	// quickOrder is the timeout for orders that do not block.
 	quickOrder = 3 * time.Second
-	// Jobs that have ended are kept for keepJobs, the last maxEndedJobs of them.
+	// Finished jobs are kept for keepJobs, up to the latest maxEndedJobs.
 	keepJobs     = 7 * 24 * time.Hour
 	maxEndedJobs = 10_000
 )
@@ -109,8 +109,8 @@ type HoldService interface {
 	Release(context.Context, *locuspb.ReleaseRequest) (*locuspb.ReleaseResponse, error)
 }
 
-// Host runs the coordinators of the jobs whose records lie in ranges that this node leads. So after a failure the
-// next leaseholder goes on.
+// Host runs the coordinators of the jobs whose records lie in ranges that this node leads. So after a failure the next
+// leaseholder takes over.
 type Host struct {
 	Config
 	life         context.Context
@@ -246,7 +246,7 @@ func (h *Host) scan(ctx context.Context, l keys.Layout, span keys.Span) (map[str
 	return records, nil
 }
 
-// jobBuckets is the number of first ranges of the jobs' keyspace, so that coordinators spread over the nodes.
+// jobBuckets is the initial number of ranges of the jobs' keyspace, so that coordinators spread over the nodes.
 const jobBuckets = 16
 
 // EnsureJobKeyspace creates the jobs' keyspace for the first job. Clusters without jobs don't pay for its ranges.

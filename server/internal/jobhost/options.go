@@ -16,8 +16,8 @@ import (
 	"github.com/locuskv/locus/server/internal/rangerun"
 )
 
-// checkKnownWork refuses work that this node does not understand completely. A field that it would ignore may be one that
-// spares records (rule R3).
+// checkKnownWork refuses work that this node does not understand completely. A field that it would ignore may exclude
+// records from the job (rule R3).
 func checkKnownWork(w *locuspb.JobWork) error {
 	o := w.GetOptions()
 	if slices.ContainsFunc([]proto.Message{w, o, o.GetTrigger(), o.GetSchedule(), o.GetWindow(), o.GetSink()}, func(m proto.Message) bool {
@@ -74,24 +74,24 @@ func workOf(j *locuspb.Job, l keys.Layout) (raftstore.Work, error) {
 	return work, err
 }
 
-// skipShares: the nodes together take one in skipShares of the errors that a job has left, before they count again.
+// skipShares: together, the nodes reserve 1/skipShares of a job's remaining error budget between counts.
 const skipShares = 10
 
 // skipBudget is a node's share of the failing keys that a job may skip. Only the ranges know how many were skipped (rule
 // J3). So a node that meets a failing key counts them in the whole span, and takes a small share of what is left.
 //
-// A job therefore never pauses before it has skipped as many keys as it may. It skips more by the shares that other nodes
-// hold at the last count: at most a tenth, and one for each of these nodes.
+// So a job never pauses before its budget is used up. It may overshoot by the shares that other nodes hold at the last
+// count: at most a tenth, plus one key for each of these nodes.
 type skipBudget struct {
 	most uint64
-	// count returns the number of keys that the job has skipped in the whole span, and that of the nodes.
+	// count returns the number of keys that the job has skipped in the whole span, and the number of nodes.
 	count func(context.Context) (skipped uint64, nodes int, err error)
 
 	mu   sync.Mutex // held during a step that may skip keys
 	left uint64
 }
 
-// spend takes a step that may skip keys. It is called with 0 if the job has no errors left.
+// spend runs a step that may skip keys. It is called with 0 if the job has no errors left.
 func (b *skipBudget) spend(ctx context.Context, step func(most uint64) (raftstore.StepResult, error)) (raftstore.StepResult, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -52,7 +52,7 @@ func (h *Host) presentPipeline(j *locuspb.Job, def *locuspb.Pipeline) {
 	}
 }
 
-// jobPipeline makes the rows of a job for its coordinator.
+// jobPipeline computes the rows of a job for its coordinator.
 type jobPipeline struct {
 	run  *pipeline.Run
 	host *Host
@@ -111,7 +111,7 @@ func (p *jobPipeline) Make(ctx context.Context, lost ids.StoreID) (rows jobs.Row
 	return rows, err
 }
 
-// hold holds the job's timestamp, once the job is old enough to need it. It tries until it succeeds or ctx ends.
+// hold protects the job's timestamp from GC once the job is old enough to need it. It retries until ctx ends.
 func (p *jobPipeline) hold(ctx context.Context) {
 	created := hlc.Timestamp(p.job.Created)
 	age := func() time.Duration { return p.host.Clock.Now().Sub(created) }
@@ -123,8 +123,8 @@ func (p *jobPipeline) hold(ctx context.Context) {
 	}
 }
 
-// rowsFor returns what gives the steps in one range their rows; nil if the job has no pipeline. If that function fails, the
-// visit has to end.
+// rowsFor returns the function that supplies rows to the steps in one range; nil if the job has no pipeline. If that
+// function fails, visit must return.
 func (r *jobRun) rowsFor(i raftstore.RangeInfo) func(next []byte) (_ *raftstore.Rows, ok bool) {
 	if api.JobPipeline(r.job.Work) == nil {
 		return nil

@@ -44,7 +44,7 @@ func (p *Pipelines) Read(ctx context.Context, req *locuspb.RunRangeRequest, each
 	return p.host.Runner.Read(ctx, req, each)
 }
 
-// Run deletes orphaned outputs until ctx ends, and then all.
+// Run deletes orphaned outputs until ctx ends, and then deletes all outputs.
 func (p *Pipelines) Run(ctx context.Context) {
 	ticker := time.NewTicker(time.Minute)
 	defer ticker.Stop()

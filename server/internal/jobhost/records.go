@@ -88,8 +88,8 @@ func (r Records) Replace(ctx context.Context, id string, old, next []byte) error
 	return err
 }
 
-// setAside copies the record of a job that has ended to an id that no user can name, because another job is going to take its
-// place. There a coordinator removes its progress (rule R13).
+// setAside copies a finished job's record to an internal id, because a new job is about to reuse its id. A coordinator
+// then deletes the old job's progress (rule R13).
 func (r Records) setAside(ctx context.Context, j *locuspb.Job, raw []byte) error {
 	if j.Forgotten {
 		return nil

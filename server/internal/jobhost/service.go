@@ -120,7 +120,7 @@ func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 	return job, err
 }
 
-// checkRoom returns an error if there are too many jobs beside which one would begin.
+// checkRoom returns an error if a new job would exceed a limit on unfinished jobs.
 func checkRoom(all []*locuspb.Job, w *locuspb.JobWork) error {
 	limit := &api.LimitError{What: "unfinished jobs", Limit: maxJobs, Got: 1}
 	if api.Standing(w) {
@@ -296,7 +296,7 @@ func (h *Host) ListJobs(ctx context.Context, req *locuspb.ListJobsRequest) (*loc
 	return &locuspb.ListJobsResponse{Jobs: out}, nil
 }
 
-// jobLook is the pause between two reads of the record of a job that a client waits for.
+// jobLook is the polling interval for the record of a job that a client waits for.
 const jobLook = 25 * time.Millisecond
 
 // oneJob reads the record of a job. If the request asks for it, it waits until the job has ended or is stuck, but answers
@@ -359,7 +359,7 @@ func userBounds(l keys.Layout, span *locuspb.Span) *locuspb.Span {
 	return &locuspb.Span{Start: start, End: end}
 }
 
-// progressWait is how long the question how far a job is waits for ranges that have no leaseholder at the moment.
+// progressWait is how long a progress request waits for ranges that have no leaseholder.
 const progressWait = 2 * time.Second
 
 // addProgress adds what a job has done by now, as far as its ranges answer before ctx ends.
@@ -437,7 +437,7 @@ func (h *Host) CountJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (
 // JobAnswer is how long a client waits for an answer about a job. Then it asks again.
 const JobAnswer = 2 * time.Second
 
-// ChangeJob changes what is wanted of a job, and waits until it is so, for JobAnswer at most.
+// ChangeJob sets a job's desired state, and waits up to JobAnswer for the job to reach it.
 func (h *Host) ChangeJob(ctx context.Context, req *locuspb.ChangeJobRequest) (*locuspb.ChangeJobResponse, error) {
 	if exists, err := h.hasJobs(ctx); err != nil || !exists {
 		return nil, cmp.Or(err, error(&api.JobNotFoundError{ID: req.Id}))
@@ -508,7 +508,7 @@ func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJ
 		if j.Wanted == running {
 			break
 		}
-		// The permission to skip changes is for one Resume. A range that was at rest has a frontier below an earlier one's time.
+		// Permission to skip changes applies to one Resume only. An idle range's frontier is below the time of an earlier Resume.
 		next.Wanted, next.Restart, next.RestartExisting = running, 0, false
 		if err := h.checkResume(ctx, j, req); err != nil {
 			return nil, err

@@ -97,7 +97,7 @@ func (r *sinkRecords) take(req *locuspb.ReportSinkRequest, now hlc.Timestamp) {
 	}
 }
 
-// want changes what is wanted of the job. Its coordinator lets the state follow.
+// want sets the job's desired state. Its coordinator then updates the actual state.
 func (r *sinkRecords) want(state locuspb.JobState, reason *locuspb.Error) {
 	r.job.Wanted, r.job.Reason = state, reason
 	r.job.Revision++
@@ -165,7 +165,7 @@ func (h *Host) loadSink(ctx context.Context, id string, created uint64) (*sinkRe
 	return r, err
 }
 
-// loadSinkState returns the state of a sink, and the value of its record, which may be absent or of an earlier job.
+// loadSinkState returns the state of a sink, and the value of its record, which may be absent or from an earlier job.
 func (h *Host) loadSinkState(ctx context.Context, j *locuspb.Job) (*locuspb.SinkState, []byte, error) {
 	l, err := h.Records.Layout()
 	if err != nil {
@@ -229,7 +229,7 @@ func (h *Host) addSinkProgress(ctx context.Context, j *locuspb.Job) {
 		return
 	}
 	now := h.Clock.Now()
-	// All changes up to the position were sent. Only a process that is at work knows whether there are any behind it.
+	// All changes up to the position were sent. Only a running process knows whether there are any after it.
 	behind := hlc.Timestamp(j.Created)
 	if f, err := frontier.Decode(state.Position); err == nil {
 		behind, j.Frontier = f.Oldest(), uint64(f.Resolved())

@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 )
 
-// visit takes steps in one range until nothing is left to do there, or until another node leads it.
+// visit runs job steps in one range until nothing is left to do there, or until another node leads it.
 func (r *jobRun) visit(i raftstore.RangeInfo) {
 	id := i.Descriptor.ID
 	defer r.change(func() { delete(r.mu.active, id) })
@@ -62,7 +62,7 @@ func (r *jobRun) visit(i raftstore.RangeInfo) {
 	}
 }
 
-// deadline returns the end of the newest grant.
+// deadline returns the expiry of the newest job lease.
 func (r *jobRun) deadline() hlc.Timestamp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,7 +118,7 @@ func (r *jobRun) checkFunction() error {
 	return err
 }
 
-// stepOrSkip takes some steps. If it begins at a key on which the function has failed, it takes one, which may skip keys.
+// stepOrSkip runs several steps. If it starts at a key on which the function has failed, it runs one, which may skip keys.
 func (r *jobRun) stepOrSkip(id ids.RangeID, s raftstore.Step, failing bool) (raftstore.StepResult, error) {
 	switch {
 	case failing:
@@ -132,18 +132,18 @@ func (r *jobRun) stepOrSkip(id ids.RangeID, s raftstore.Step, failing bool) (raf
 	return r.steps(id, s, stepsInARow)
 }
 
-// stepsInARow bounds the steps that are taken without a look at the grant, the rate and the disk.
+// stepsInARow bounds the steps that run without rechecking the job lease, the rate limit and the disk.
 const stepsInARow = 32
 
-// stepAnswer is what became of a step.
+// stepAnswer is the outcome of a step.
 type stepAnswer struct {
 	out raftstore.StepResult
 	err error
 }
 
-// steps takes up to most steps, and returns the result of the last one. Where the store allows it, a step is evaluated
-// while the one before it is replicated and applied. steps waits until it is known what became of all, even after the run
-// was canceled (rule R12).
+// steps runs up to most steps, and returns the result of the last one. Where the store allows it, a step is evaluated
+// while the one before it is replicated and applied. steps waits for all outcomes, even after the run was canceled
+// (rule R12).
 func (r *jobRun) steps(id ids.RangeID, next raftstore.Step, most int) (raftstore.StepResult, error) {
 	var before chan stepAnswer // of the step before the newest
 	for taken := 1; ; taken++ {

@@ -23,13 +23,13 @@ import (
 )
 
 const (
-	// jobPoll is how long a node keeps an order to work before it answers that it is still working.
+	// jobPoll is how long a node blocks on a work order before it responds that it is still working.
 	jobPoll = 8 * time.Second
-	// jobRanges bounds the ranges of one job in which a node takes steps at the same time.
+	// jobRanges bounds the ranges of one job in which a node runs steps concurrently.
 	jobRanges = 4
-	// jobPause is the pause between two looks at the ranges that this node leads.
+	// jobPause is the polling interval for the ranges that this node leads.
 	jobPause = 50 * time.Millisecond
-	// continuousPause replaces it for the jobs that never end.
+	// continuousPause replaces jobPause for continuous jobs.
 	continuousPause = 250 * time.Millisecond
 )
 
@@ -71,7 +71,7 @@ type jobLease struct {
 	mu       sync.Mutex
 	revision uint64 // of the newest record that this node has heard of
 	run      *jobRun
-	// unsure is the deadline of the last step of which it is not known whether it will still be applied.
+	// unsure is the deadline of the last step with an ambiguous outcome, which may still be applied.
 	unsure hlc.Timestamp
 }
 
@@ -128,7 +128,7 @@ func (w *jobWorker) lease(ctx context.Context, j *locuspb.Job) (*jobLease, error
 	return g, nil
 }
 
-// hear notes a job's record, unless a newer one is known.
+// hear stores a job's record, unless a newer one is known.
 func (g *jobLease) hear(j *locuspb.Job) bool {
 	if j.Revision < g.revision {
 		return false
@@ -211,8 +211,8 @@ func (w *jobWorker) led(span keys.Span) (out []raftstore.RangeInfo) {
 	return out
 }
 
-// each calls f for each range of a span that this node leads, some at the same time, and collects the parts. A range
-// for which f returns nil is left out.
+// each calls f for each range of a span that this node leads, several concurrently, and collects the parts. A range for
+// which f returns nil is left out.
 func (w *jobWorker) each(ctx context.Context, o *locuspb.JobOrder, f func(raftstore.RangeInfo, func(*locuspb.JobPart))) *locuspb.JobReport {
 	report := &locuspb.JobReport{}
 	var mu sync.Mutex
@@ -307,7 +307,7 @@ func (w *jobWorker) forget(ctx context.Context, o *locuspb.JobOrder) *locuspb.Jo
 	return report
 }
 
-// jobRun is the work of this node on one job, under one or more grants.
+// jobRun is the work of this node on one job, under one or more job leases.
 type jobRun struct {
 	w       *jobWorker
 	g       *jobLease
@@ -348,7 +348,7 @@ func newJobRun(w *jobWorker, g *jobLease, j *locuspb.Job) *jobRun {
 
 func (r *jobRun) over() bool { return r.ctx.Err() != nil }
 
-// renew takes over the deadline and the rate of an order.
+// renew applies the deadline and the rate of an order.
 func (r *jobRun) renew(o *locuspb.JobOrder) {
 	r.mu.Lock()
 	r.mu.deadline = max(r.mu.deadline, hlc.Timestamp(o.Job.Deadline))
@@ -370,7 +370,7 @@ func (r *jobRun) change(f func()) {
 	r.mu.news = make(chan struct{})
 }
 
-// report waits until there is something to say.
+// report waits until there is something to report.
 func (r *jobRun) report(ctx context.Context, revision uint64) *locuspb.JobReport {
 	timer := time.NewTimer(jobPoll)
 	defer timer.Stop()
@@ -500,7 +500,7 @@ func (r *jobRun) fail(key []byte, err error) {
 	r.end(&locuspb.JobReport{Error: api.ToProto(err), FailedKey: key})
 }
 
-// end ends the run with a report of why it can't go on, unless it is over.
+// end stops the run and reports why it can't continue, unless it has already ended.
 func (r *jobRun) end(why *locuspb.JobReport) {
 	if !r.over() {
 		r.change(func() { r.mu.failure = why })
@@ -508,7 +508,7 @@ func (r *jobRun) end(why *locuspb.JobReport) {
 	}
 }
 
-// pause waits in a range, and meanwhile says why.
+// pause suspends work on a range, and reports the reason while it waits.
 func (r *jobRun) pause(id ids.RangeID, d time.Duration, why error) {
 	r.mu.Lock()
 	r.mu.waitsFor[id] = strings.TrimPrefix(why.Error(), "locus: ")

@@ -52,7 +52,7 @@ func New(life context.Context, p *Peers, store Store, refresh func()) *Client {
 func (s *Client) Wait() { s.batcher.wait() }
 
 // Do sends a request to the leaseholder of the range that holds key. It repeats the request after routing errors and
-// others that a retry may cure, until ctx ends. It sets the range and its epoch in the request.
+// others that a retry may fix, until ctx ends. It sets the range and its epoch in the request.
 func (s *Client) Do(ctx context.Context, key []byte, req *locuspb.Request) (*locuspb.Response, error) {
 	backoff := NewBackoff()
 	for attempt := 0; ; attempt++ {
@@ -121,7 +121,7 @@ func (s *Client) Scan(ctx context.Context, span keys.Span) ([]placement.Record, 
 	return s.scanAll(ctx, span, false)
 }
 
-// ScanKeys is scan without the values.
+// ScanKeys is Scan without the values.
 func (s *Client) ScanKeys(ctx context.Context, span keys.Span) ([]placement.Record, error) {
 	return s.scanAll(ctx, span, true)
 }

@@ -24,10 +24,10 @@ const (
 	maxFrameBytes = 4 << 20
 )
 
-// txnBatcher carries the requests of transactions to other stores. Each transaction has several, so they share streams that stay
-// open, and a frame has all that came while the one before was being sent.
+// txnBatcher carries the requests of transactions to other stores. Each transaction has several, so they share streams
+// that stay open, and a frame batches all requests that arrived while the previous one was being sent.
 //
-// Its frames have no clock. A store refuses a frame whose clock is too far ahead, but must take the message that ends a lock.
+// Its frames have no clock. A store refuses a frame whose clock is too far ahead, but must accept the message that releases a lock.
 type txnBatcher struct {
 	peers *Peers
 	life  context.Context
@@ -37,8 +37,8 @@ type txnBatcher struct {
 	running sync.WaitGroup // the streams; none is opened once life has ended
 }
 
-// streamID names a stream. Requests for locks have their own: they may wait, and use up the stream's slots, until requests that end
-// locks have arrived.
+// streamID identifies a stream. Lock requests use a separate one: they may block, and use up the stream's slots, until
+// the requests that release locks arrive.
 type streamID struct {
 	store ids.StoreID
 	locks bool
@@ -63,7 +63,7 @@ func (c *txnBatcher) wait() {
 	}
 }
 
-// do sends a request, which it takes over, and returns the answer. The error is an *api.RetryError if none has come.
+// do takes ownership of a request, sends it, and returns the response, or an *api.RetryError if none arrives.
 func (c *txnBatcher) do(ctx context.Context, to ids.StoreID, req *locuspb.Request) (*locuspb.Response, error) {
 	answer := make(chan *locuspb.Response, 1)
 	if to == c.peers.Self {
@@ -117,7 +117,7 @@ func (c *txnBatcher) queue(id streamID, req *locuspb.Request, answer chan<- *loc
 	}, nil
 }
 
-// run runs a stream until its stream breaks or the node stops, and then fails what has not been answered.
+// run runs a stream until it breaks or the node stops, and then fails what has not been answered.
 func (c *txnBatcher) run(id streamID, l *txnStream) {
 	err := c.stream(id.store, l)
 	c.mu.Lock()

@@ -15,15 +15,15 @@ const (
 	leastLoadKeys = 64
 )
 
-// keySample has the keys of a range's latest work. Each element stands for the same amount of work, so a key appears as
-// often as its cost says, and to halve the sample is to halve the work. The zero value takes no keys.
+// keySample holds the keys of a range's recent work. Each element represents the same amount of work, so keys appear in
+// proportion to their cost, and halving the sample halves the work. The zero value accepts no keys.
 type keySample struct {
 	step   time.Duration // the work that one element stands for
 	ring   [][]byte      // keys are never changed
 	oldest int           // index in ring
 }
 
-// add adds a key for some work, as many times as that has steps. A fraction of a step is rounded at random.
+// add adds a key once per step of work. A fraction of a step is rounded at random.
 func (s *keySample) add(key []byte, cost time.Duration) {
 	if s.step == 0 {
 		return
@@ -42,7 +42,7 @@ func (s *keySample) add(key []byte, cost time.Duration) {
 	}
 }
 
-// cover sets the step so that the sample covers about so much time of a range with this work in a second.
+// cover sets the step so that the sample spans about the given time, at the given work per second.
 func (s *keySample) cover(d, work time.Duration) {
 	s.step = max(1, time.Duration(float64(work)*d.Seconds()/loadKeys))
 }
@@ -74,7 +74,7 @@ func leadingGroup(sorted [][]byte, layout keys.Layout) (group []byte, n int) {
 }
 
 // evenSplit returns the start of the group that divides the sampled keys most evenly. It returns nil if there are too
-// few keys, if more than half are of one group, which no split relieves, or if one side would get more than five
+// few keys, if more than half belong to one group, which no split relieves, or if one side would get more than five
 // eighths. It sorts the sample.
 func evenSplit(sampled [][]byte, span keys.Span, layout keys.Layout) []byte {
 	sampled = slices.DeleteFunc(sampled, func(k []byte) bool { return !span.Contains(k) })

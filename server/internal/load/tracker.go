@@ -25,14 +25,14 @@ const (
 	// DefaultSampling: one of this many requests is sampled; the others only cost a random number. It is a power of two.
 	// A range at DefaultMaxRequests gets 39 samples a second.
 	DefaultSampling = 64
-	// loadQuantum is the measured work from which each piece is counted. Smaller pieces are sampled in proportion to their
-	// cost, so that a core's work takes the lock at most 2,000 times a second.
+	// loadQuantum is the cost from which a piece of work is always counted. Smaller pieces are sampled in proportion to
+	// their cost, so that a core's work takes the lock at most 2,000 times a second.
 	loadQuantum = 500 * time.Microsecond
 	// DefaultMinBusy is how long a range must be busy before it is split for its load. A shorter peak is over before a
 	// split could help.
 	DefaultMinBusy = 10 * time.Second
-	// busyWork is the work in a second from which a range is busy, however few its requests are: a quarter of a core.
-	// It rises with a limit of requests above the default, because whoever raises that wants busy ranges to stay whole.
+	// busyWork is the CPU time per second at which a range is busy regardless of its request rate: a quarter of a core. It
+	// scales with a request limit above the default, since raising that limit is meant to prevent splits.
 	busyWork = 250 * time.Millisecond
 	// hotWork is the work in a second from which a range's keys are sampled, to find a hot group. Below it the range's
 	// lease weighs no more than an idle one.
@@ -43,8 +43,8 @@ const (
 	loadWindow = time.Second
 	// loadRanges bounds the ranges that are tracked at a time.
 	loadRanges = 1 << 14
-	// loadMemory is how long a window counts for the average rate of a range, which people see. At 100 requests a second
-	// ten seconds have 16 samples, so that such a rate is right to within a quarter.
+	// loadMemory is the averaging period for a range's displayed request rate. At 100 requests per second, ten seconds
+	// yield 16 samples, so the rate is accurate to within a quarter.
 	loadMemory = 5 * time.Second
 )
 
@@ -52,8 +52,8 @@ const (
 // in a second (cost.go). For ranges with much work it keeps some keys, to find a split key that halves the work, or a
 // group that has most of it.
 //
-// Work on a span, which is that of runs and of the records of scans, has no key. It counts for the weight of the lease, and
-// is no reason to split.
+// Work on a span (function runs and scanned records) has no key. It counts toward the lease's weight, but never causes
+// a split.
 type Tracker struct {
 	limit    uint64 // requests per second of one range
 	sampling uint32
@@ -276,7 +276,7 @@ func (l *Tracker) busy(info raftstore.RangeInfo) (wish *locuspb.SplitWish, sampl
 	switch r := l.mu.ranges[info.Descriptor.ID]; {
 	case !r.of(info.Term, info.Descriptor):
 	case r.muchWork >= l.minBusy:
-		// Drivers that don't know ForWork take a proposal without requests for one of size, and would always follow it.
+		// Drivers that predate ForWork treat a proposal without requests as size-based, and would always accept it.
 		return &locuspb.SplitWish{Reason: "more than a quarter of a core", Requests: max(r.rate, 1), ForWork: true}, slices.Clone(r.keys.ring)
 	case r.manyRequests >= l.minBusy:
 		return &locuspb.SplitWish{Reason: "more than " + strconv.FormatUint(l.limit, 10) + " requests per second", Requests: r.rate}, slices.Clone(r.keys.ring)

@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	// MinRemembered is the smallest amount of work for one answer in which results are remembered. With less, an answer
-	// could not reach the end of a cell.
+	// MinRemembered is the smallest amount of work for one answer in which results are cached. With less, an answer could
+	// not reach the end of a cell.
 	MinRemembered = 1 << 20
 	// maxAccumulators bounds the accumulators that wait to be merged at the end of an answer.
 	maxAccumulators = 8 << 20
-	// An accumulator above smallAccumulator is remembered only if it is at most 1/accumulatorShare as large as the
-	// records that it was made of. To merge it with others would cost about as much as to read them again.
+	// An accumulator above smallAccumulator is cached only if it is at most 1/accumulatorShare the size of its input
+	// records. Merging a larger one would cost about as much as rereading them.
 	smallAccumulator, accumulatorShare = 4 << 10, 16
-	// tried is after how many bytes of records it is decided that a function's results are too large in general.
+	// tried is how many bytes of records are read before deciding that a function's results are too large to cache.
 	tried = 4 << 20
-	// maxArgument is the size of the largest argument with which results are remembered. Each cell needs an accumulator
-	// of its own, which decodes the argument.
+	// maxArgument is the size of the largest argument with which results are cached. Each cell needs an accumulator of its
+	// own, which decodes the argument.
 	maxArgument = 64 << 10
 )
 
@@ -36,11 +36,11 @@ const (
 // end of the smallest cell, because the next run would find nothing otherwise.
 const cellTime = 2 * time.Second
 
-// forgetFor is how long a function whose results can't be remembered runs without an accumulator for each cell, which
-// would only cost time.
+// forgetFor is how long a function whose results can't be cached runs without an accumulator for each cell, which would
+// only cost time.
 const forgetFor = time.Minute
 
-// unsuitable has the names of such results.
+// unsuitable holds the names of results that can't be cached.
 type unsuitable struct {
 	mu    sync.Mutex
 	until map[string]time.Time
@@ -61,11 +61,11 @@ func (u *unsuitable) add(name string) {
 	u.until[name] = time.Now().Add(forgetFor)
 }
 
-// Repeatable is a range function that may say that it makes equal accumulators of equal records and arguments.
+// Repeatable is a range function that can declare that equal records and arguments yield equal accumulators.
 type Repeatable interface{ Deterministic() bool }
 
-// resultName returns the name under which the store remembers what a function makes of parts of the data: everything
-// that can make a difference. It returns "" if nothing is to be remembered.
+// resultName returns the cache key for a function's partial results. It includes everything that can affect them. It
+// returns "" if the results are not to be cached.
 func resultName(f functions.Function, req *locuspb.RunRangeRequest) string {
 	if r, ok := f.Runnable.(Repeatable); !ok || !r.Deterministic() || req.PageBytes > 0 || req.WorkBytes < MinRemembered || len(req.Argument) > maxArgument {
 		return ""
@@ -83,8 +83,8 @@ func resultName(f functions.Function, req *locuspb.RunRangeRequest) string {
 }
 
 // accumulation is the work of a range function for one answer. Each cell gets an accumulator of its own, which the
-// store remembers. In the end they are merged. Even with 300 groups in each that is 8 times as fast as reading the
-// records, so the store does not also remember the results of larger parts.
+// store caches. In the end they are merged. Even with 300 groups in each that is 8 times as fast as reading the
+// records, so the store does not also cache the results of larger parts.
 type accumulation struct {
 	*work
 	log    *host.Log
@@ -95,8 +95,7 @@ type accumulation struct {
 	open udf.Accumulator // has records that are not in done yet; or nil
 	done [][]byte        // accumulators in key order
 	size int             // of done
-	// single: one accumulator takes everything that is read from here on, because the function's results can't be
-	// remembered.
+	// single: one accumulator takes everything that is read from here on, because the function's results can't be cached.
 	single bool
 	// read and made are the sizes of the records that had to be read, and of the accumulators made of them.
 	read, made int
@@ -125,7 +124,7 @@ func (w *work) accumulate(log *host.Log, f udf.Runnable) error {
 	return a.finish()
 }
 
-// take adds a remembered result.
+// take adds a cached result.
 func (a *accumulation) take(known raftstore.Result) (full bool, err error) {
 	if a.mayHaveExpired(known.Expires) { // rule K5
 		return false, errExpired
@@ -145,8 +144,8 @@ func (a *accumulation) take(known raftstore.Result) (full bool, err error) {
 	return a.size > maxAccumulators || a.enough(read), nil
 }
 
-// add adds the records of a cell, and has the result remembered. A part ends at the end of a cell, unless the function
-// is slow or the work is on the newest data: that may not take long, and is repeated if it has not reached the end.
+// add adds the records of a cell, and caches the result. A part ends at the end of a cell, unless the function is slow
+// or the work is on the newest data: that must not take long, and is repeated if it has not reached the end.
 func (a *accumulation) add() (full bool, err error) {
 	if a.open == nil {
 		asked := time.Now()

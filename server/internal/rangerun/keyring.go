@@ -43,8 +43,8 @@ func CheckSecret(span keys.Span) error {
 
 const (
 	runKeyLen = 32
-	// reloadEvery is the shortest time between two readings of the keys because of an unknown key id: any client may
-	// name one.
+	// reloadEvery is the shortest time between two reloads of the keys because of an unknown key id: any client may name
+	// one.
 	reloadEvery = time.Second
 	loadTimeout = 10 * time.Second
 )

@@ -19,8 +19,8 @@ import (
 	"github.com/locuskv/locus/udf/host"
 )
 
-// partTime is the time after which a part of a pipeline reads no further batch. So a slow function loses little with a failure, and
-// other pipelines get the part's memory.
+// partTime is the time after which a pipeline part stops reading batches. This bounds the work that a slow function
+// loses in a failure, and frees the part's memory for other pipelines.
 const partTime = 2 * time.Second
 
 // Read reads a part of a range at the timestamp of the request. It takes none of the runner's slots: it may hold one for much

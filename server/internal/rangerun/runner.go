@@ -39,7 +39,7 @@ type Runner struct {
 	layout    kvclient.LayoutFunc
 	// Slots bound how many requests work at a time, because functions need CPU, as does everything else on the node.
 	Slots chan struct{}
-	// unsuitable functions make results that can't be remembered.
+	// unsuitable functions make results that can't be cached.
 	unsuitable unsuitable
 
 	mu struct {
@@ -167,7 +167,7 @@ const (
 var errExpired = errors.New("a record has expired according to the clock, but not yet according to the Raft log")
 
 // tooLargeForNewest reports whether the work is on a whole range that has more than newestBytes for which no result is
-// remembered.
+// cached.
 func (r *Runner) tooLargeForNewest(w *work) bool {
 	info, ok := r.store.Range(ids.RangeID(w.req.RangeId))
 	if !ok || info.Descriptor == nil || !w.span.ContainsSpan(info.Descriptor.Span) {
@@ -223,7 +223,7 @@ type work struct {
 	minExpiry hlc.Timestamp // a record that expires by then ends the work with errExpired; 0: the view judges expiry
 }
 
-// fold runs the function over a view of a range. resp has what it used, also if it fails.
+// fold runs the function over a view of a range. resp reports the resources used, even on failure.
 func (w *work) fold(log *host.Log, f udf.Runnable) error {
 	if w.req.PageBytes > 0 {
 		return w.mapPage(log, f)
@@ -345,8 +345,7 @@ func openView(ctx context.Context, s Store, req *locuspb.RunRangeRequest, ts hlc
 	}
 }
 
-// mayHaveExpired says whether a record that expires at the given timestamp at the earliest ends the work with
-// errExpired.
+// mayHaveExpired reports whether the given earliest expiry time must abort the work with errExpired.
 func (w *work) mayHaveExpired(expires hlc.Timestamp) bool {
 	return w.minExpiry != 0 && expires != 0 && expires <= w.minExpiry
 }

@@ -17,8 +17,8 @@ import (
 // measurePause is how long a range is left alone after it could not be measured.
 const measurePause = 10 * time.Second
 
-// Splitter finds out which of the ranges that this store leads are too large or too busy (see load.Tracker), and where they
-// should be split. The reporter passes its proposals to the placement driver, which makes operators of them. The
+// Splitter finds out which of the ranges that this store leads are too large or too busy (see load.Tracker), and where
+// they should be split. The reporter passes its proposals to the placement driver, which turns them into operators. The
 // store's count of a range's size drifts upwards with overwrites. So a range is measured before a split is proposed,
 // one range at a time, and again only after the count has grown by a tenth.
 //
