@@ -158,6 +158,8 @@ func (p *Pool) NewQueue(kind QueueKind) Queue { return p.groups[kind].NewQueue()
 // Go implements Executor.
 func (p *Pool) Go(kind QueueKind, step func()) { p.groups[kind].NewQueue().Post(step) }
 
+func (p *Pool) turns(kind QueueKind) uint64 { return p.groups[kind].Turns() }
+
 // Elapsed implements Timer.
 func (p *Pool) Elapsed() time.Duration { return time.Since(p.started) }
 

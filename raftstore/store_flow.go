@@ -55,6 +55,8 @@ type flowControl struct {
 
 	log, apply, read *stall.Stage
 	backlogs         map[*stall.Stage]int64 // for stages that hold entries: received when their probe was posted
+	readTurns        uint64                 // of the read workers, at the last check
+	readBusy         time.Duration          // how long the probe of reads had waited when they last made progress
 	health           flow.Health
 	shedFrom         int // index of the replica at which shedLeases goes on
 }
@@ -110,7 +112,7 @@ func (s *Store) tickFlow() {
 	if e, ok := s.engine.(engine.Pressured); ok {
 		pressure = max(pressure, e.Pressure())
 	}
-	was, wait := f.health, max(f.log.Wait(), f.apply.Wait(), f.read.Wait())
+	was, wait := f.health, max(f.log.Wait(), f.apply.Wait(), f.readsBlocked(s.exec))
 	f.health = flow.Health{Pressure: was.Pressure + pressureGain*(pressure-was.Pressure), Stalled: wait >= stall.Threshold}
 	if pressure == 0 && f.health.Pressure < 0.01 {
 		f.health.Pressure = 0
@@ -122,6 +124,17 @@ func (s *Store) tickFlow() {
 	if wait >= shedAfter {
 		s.shedLeases(f.log.Wait() < stall.Threshold)
 	}
+}
+
+// readsBlocked returns for how long reads have waited without any progress. A long queue that advances is overload, which
+// would follow the leases: stores would pass them around for ever, each adding the work of taking over.
+func (f *flowControl) readsBlocked(exec Executor) time.Duration {
+	if pool, ok := exec.(interface{ turns(QueueKind) uint64 }); ok {
+		if turns := pool.turns(QueueRead); turns != f.readTurns || f.read.Wait() == 0 {
+			f.readTurns, f.readBusy = turns, f.read.Wait()
+		}
+	}
+	return f.read.Wait() - f.readBusy
 }
 
 // updateBacklog returns the bytes of entries that have arrived behind a probe which is overdue.

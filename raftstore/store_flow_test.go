@@ -57,6 +57,31 @@ func TestAStalledStoreHandsOverItsLeases(t *testing.T) {
 	}
 }
 
+// advancing is an executor whose workers take other queues, as far as its counter says.
+type advancing struct {
+	Executor
+	taken uint64
+}
+
+func (a *advancing) turns(QueueKind) uint64 { return a.taken }
+
+// TestOverloadedReadsKeepTheirLeases: the reads would follow the leases, and the stores would pass those around for ever.
+func TestOverloadedReadsKeepTheirLeases(t *testing.T) {
+	c := quiescedCluster(t)
+	old := c.leaseholder(testRange)
+	workers := &advancing{Executor: old.Store.exec}
+	old.Store.exec = workers
+	old.exec.hold(true, QueueRead)
+	for range 20 {
+		workers.taken++
+		c.tick(5)
+	}
+	require.Equal(t, []string{"read"}, ongoingStalls(old))
+	require.Equal(t, old.id, c.leaseholder(testRange).id)
+	c.tick(30)
+	require.NotEqual(t, old.id, c.leaseholder(testRange).id, "now no read makes progress")
+}
+
 // TestLeasesStayUnlessAMajorityIsWell: no successor could be elected.
 func TestLeasesStayUnlessAMajorityIsWell(t *testing.T) {
 	c := newTestCluster(t, 3)

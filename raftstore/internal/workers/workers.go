@@ -19,6 +19,7 @@ type Group struct {
 	mu     struct {
 		sync.Mutex
 		ready  []*Queue
+		turns  uint64
 		closed bool
 	}
 	wake *sync.Cond
@@ -38,6 +39,13 @@ func Start(n int) *Group {
 // NewQueue returns an empty queue. A queue needs no closing.
 func (g *Group) NewQueue() *Queue { return &Queue{g: g} }
 
+// Turns returns how often a worker has taken a queue. It stands still while all workers are idle or blocked.
+func (g *Group) Turns() uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.mu.turns
+}
+
 // stepsPerTurn bounds the consecutive steps of one queue while other queues wait.
 const stepsPerTurn = 16
 
@@ -55,6 +63,7 @@ func (g *Group) run() {
 		q := g.mu.ready[0]
 		g.mu.ready[0] = nil
 		g.mu.ready = g.mu.ready[1:]
+		g.mu.turns++
 		g.mu.Unlock()
 		for range stepsPerTurn {
 			step := q.pop()
