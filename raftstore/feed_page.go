@@ -250,6 +250,8 @@ type versions struct {
 // release the view. REQUIRES: the range has applied the timestamps of the request.
 func (p *page) acquireVersions() (*versions, error) {
 	q, r, holds := p.q, p.q.r, p.store.holds
+	var failure error
+	defer func() { _ = p.damaged(failure) }() // after the unlock: stopping the store takes locks that come before r.mu
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	s := &r.mu.state
@@ -282,7 +284,7 @@ func (p *page) acquireVersions() (*versions, error) {
 		v.upTo, ok, err = r.history.At(states, p.to, oldest, s.visible)
 	}
 	if err != nil {
-		r.store.fatal(err)
+		failure = err
 		return nil, err
 	}
 	if !ok || !holds.AcquireOld(after) {
