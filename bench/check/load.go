@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -225,9 +226,21 @@ func (l *Load) Failure(err error) error {
 func (l *Load) AwaitWrites(ctx context.Context, since time.Time, within time.Duration) error {
 	err := Poll(ctx, within, func() (bool, error) { return l.acks.silent(since) < 0, nil })
 	if err != nil {
+		l.saveGoroutines(ctx)
 		return fmt.Errorf("prefix %c takes no write: %w", prefix(max(0, l.acks.silent(since))), err)
 	}
 	return nil
+}
+
+// saveGoroutines saves the stacks of each node that answers next to its log, to explain a stall.
+func (l *Load) saveGoroutines(ctx context.Context) {
+	for _, n := range l.cluster.Nodes() {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		if stacks, err := n.Goroutines(ctx); err == nil {
+			_ = os.WriteFile(n.Log()+".goroutines", stacks, 0o600) // the stall is the error to report
+		}
+		cancel()
+	}
 }
 
 // ResetPauses starts a new measurement of the pauses of writes.
