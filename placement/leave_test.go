@@ -590,3 +590,14 @@ func TestRepairIsNotRepeated(t *testing.T) {
 	require.NotEqual(t, first, second)
 	require.Equal(t, second, now.ID)
 }
+
+// A single refusal, such as that of a leader which has not heard its followers yet, must not stall a decommission for keptFor.
+func TestDecommissionRetriesARefusedRemovalSoon(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "", "")
+		w.refusals = 1
+		require.NoError(t, w.decommission(4, false))
+		w.awaitLeft(4, keptFor*3/4, 3)
+		require.Zero(t, w.refusals)
+	})
+}

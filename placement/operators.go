@@ -86,8 +86,8 @@ func (d *core) refuse(now time.Duration, n *node, refused []*locuspb.RefusedOper
 		r.op = nil
 		delete(d.running, r.id)
 		err := api.FromProto(m.Error)
-		r.keepReplicas(now, f.op, err)
 		r.backOff(now, f.op)
+		d.keepReplicas(now, r, f.op, err)
 		r.backoffUntil = min(r.backoffUntil, now+maxRefusal)
 		if err == nil || err.Error() == r.refused {
 			continue
@@ -110,12 +110,19 @@ func (r *rangeState) backOff(now time.Duration, failed *locuspb.Operator) {
 }
 
 // keepReplicas notes that the replicas which a refused operator was to remove stay for a while.
-func (r *rangeState) keepReplicas(now time.Duration, op *locuspb.Operator, why error) {
+func (d *core) keepReplicas(now time.Duration, r *rangeState, op *locuspb.Operator, why error) {
 	for _, id := range removedBy(op) {
 		if r.kept == nil {
 			r.kept = make(map[ids.ReplicaID]time.Duration)
 		}
 		r.kept[ids.ReplicaID(id)] = now + keptFor
+		// A new leader also refuses until its followers have reported their history, which takes a Raft heartbeat. A
+		// decommission runs into that, because it removes a replica right after moving the lease away from it. No other
+		// replica can be removed instead, so the first retries come sooner.
+		rep, _ := r.desc.Replica(ids.ReplicaID(id))
+		if n := d.cl.nodes[rep.Store]; n != nil && n.leaving {
+			r.kept[rep.ID] = now + backoff(r.failures)
+		}
 		r.moveCooldownUntil = now + moveCooldown
 		if retry, ok := errors.AsType[*api.RetryError](why); ok {
 			r.keptBecause = retry.Reason

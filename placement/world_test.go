@@ -49,6 +49,8 @@ type world struct {
 	lastPlan time.Duration                  // when the current driver planned its last operator
 	lastAdd  time.Duration                  // when it last planned a learner
 	trace    []string
+	// refusals is how many of the next removals are refused, whatever the history.
+	refusals int
 	// window is the retention window; 0: ranges refuse no removals for their history. founded has the times at which
 	// keyspaces were recorded first.
 	window  time.Duration
@@ -517,7 +519,8 @@ func (w *world) execute(on ids.StoreID, op *locuspb.Operator) {
 			return // as if no other replica could be read as far back (rule C9)
 		}
 	}
-	if w.window > 0 && len(removedBy(op)) > 0 && !w.keepsHistory(r, op) {
+	if len(removedBy(op)) > 0 && (w.refusals > 0 || w.window > 0 && !w.keepsHistory(r, op)) {
+		w.refusals--
 		w.note("refuse %v", op)
 		w.stores[on].refused = append(w.stores[on].refused, &locuspb.RefusedOperator{
 			RangeId: op.RangeId, ConfEpoch: op.ConfEpoch, BoundsEpoch: op.BoundsEpoch, Error: api.ToProto(&api.RetryError{Reason: "history"}),
