@@ -3,6 +3,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,14 +33,14 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.Cause }
 
 // Missing says what a cluster lacks. It is empty if the cluster is healthy: every range has its replicas, a leaseholder
-// and room on its disks, no replicas are known to differ, no node is suspected to be dead, and all live ones take new
+// and room on its disks, no replicas are known to differ, no node is stalled or suspected to be dead, and all live ones take new
 // connections. nodes may be nil; without them nothing is said about certificates and unclear ranges.
 func Missing(s client.Status, nodes []client.NodeInfo) string {
 	out := append(incomplete(s), damageText(s, nodes)...)
 	if len(s.NearlyFull) > 0 {
 		out = append(out, fmt.Sprintf("the disk of %s is nearly full", stores(s.NearlyFull)))
 	}
-	if text := endedText(nodes); text != "" {
+	if text := cmp.Or(endedText(nodes), cannotWrite(nodes)); text != "" {
 		out = append(out, text)
 	}
 	return strings.Join(out, ", ")
@@ -110,7 +111,7 @@ func WithHeartbeats(status func(context.Context) (client.Status, error), nodes f
 		if err != nil {
 			return s, err
 		}
-		if text := endedText(list); text != "" {
+		if text := cmp.Or(endedText(list), cannotWrite(list)); text != "" {
 			return s, errors.New(text)
 		}
 		for _, n := range list {

@@ -2,10 +2,27 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/client"
 )
+
+// cannotWrite names the live nodes whose writes are stalled, and which therefore add nothing to a range's fault
+// tolerance. It is empty if there are none.
+func cannotWrite(nodes []client.NodeInfo) string {
+	writes := func(s client.Stall) bool { return s.Ongoing && (s.Stage == "log" || s.Stage == "apply") }
+	var list []client.StoreID
+	for _, n := range nodes {
+		if n.State == "up" && n.Flow != nil && slices.ContainsFunc(n.Flow.Stalls, writes) {
+			list = append(list, n.Store)
+		}
+	}
+	if len(list) == 0 {
+		return ""
+	}
+	return "writes are stalled on " + stores(list)
+}
 
 // stalls warns of nodes that are stalled or were recently, and of those that slow their writers.
 func stalls(nodes []client.NodeInfo) []Warning {

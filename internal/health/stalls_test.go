@@ -1,6 +1,7 @@
 package health
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -8,6 +9,18 @@ import (
 
 	"github.com/locuskv/locus/client"
 )
+
+// A rolling restart waits for health. With one disk frozen, stopping another node would cost the majority.
+func TestAStalledNodeIsNotHealthy(t *testing.T) {
+	s, flow := client.Status{Ranges: 1, LiveNodes: 3}, &client.NodeFlow{Stalls: []client.Stall{{Stage: "log", Ongoing: true}}}
+	nodes := []client.NodeInfo{{Store: 3, State: "up", Flow: flow}}
+	require.Equal(t, "writes are stalled on s3", Missing(s, nodes))
+	_, err := WithHeartbeats(func(context.Context) (client.Status, error) { return s, nil },
+		func(context.Context) ([]client.NodeInfo, error) { return nodes, nil })(t.Context())
+	require.EqualError(t, err, "writes are stalled on s3")
+	flow.Stalls[0].Ongoing = false
+	require.Empty(t, Missing(s, nodes))
+}
 
 func TestStallWarnings(t *testing.T) {
 	flow := &client.NodeFlow{Pressure: 0.3, Stalls: []client.Stall{
