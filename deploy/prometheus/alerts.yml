@@ -77,19 +77,19 @@ groups:
           unless locus_tls_certificate_expires_timestamp_seconds - time() > locus_tls_certificate_lifetime_seconds / 3
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}{{ else }}has ended{{ end }}"
+          summary: "The certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}"
       - alert: LocusCertificateEndsSoon
         expr: |
           (locus_tls_certificate_expires_timestamp_seconds > 0) - time() < 3 * 86400
           unless locus_tls_certificate_expires_timestamp_seconds - time() > locus_tls_certificate_lifetime_seconds / 6
         labels: {severity: critical}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}; then nobody can connect to it{{ else }}has ended: nobody can connect to it{{ end }}"
+          summary: "The certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}; then nobody can connect to it{{ else }}has expired: nobody can connect to it{{ end }}"
       - alert: LocusAuthorityEnds
         expr: (locus_tls_authority_expires_timestamp_seconds > 0) - time() < 30 * 86400
         labels: {severity: critical}
         annotations:
-          summary: "The authority of the certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}; then nobody can connect to it{{ else }}has ended: nobody can connect to it{{ end }}"
+          summary: "The CA certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}; then nobody can connect to it{{ else }}has expired: nobody can connect to it{{ end }}"
       - alert: LocusCertificateFilesRefused
         expr: locus_tls_files_refused == 1
         for: 5m

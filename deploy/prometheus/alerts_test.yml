@@ -129,19 +129,19 @@ tests:
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: critical, instance: soon}
-            exp_annotations: {summary: "The authority of the certificate of soon ends in 2d 0h 0m 0s; then nobody can connect to it"}
+            exp_annotations: {summary: "The CA certificate of soon expires in 2d 0h 0m 0s; then nobody can connect to it"}
       - alertname: LocusCertificateEnds
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: warning, instance: soon}
-            exp_annotations: {summary: "The certificate of soon ends in 2d 0h 0m 0s"}
+            exp_annotations: {summary: "The certificate of soon expires in 2d 0h 0m 0s"}
           - exp_labels: {severity: warning, instance: later}
-            exp_annotations: {summary: "The certificate of later ends in 20d 0h 0m 0s"}
+            exp_annotations: {summary: "The certificate of later expires in 20d 0h 0m 0s"}
       - alertname: LocusCertificateEndsSoon
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: critical, instance: soon}
-            exp_annotations: {summary: "The certificate of soon ends in 2d 0h 0m 0s; then nobody can connect to it"}
+            exp_annotations: {summary: "The certificate of soon expires in 2d 0h 0m 0s; then nobody can connect to it"}
 
   - name: a certificate for 12 hours, which is not renewed
     interval: 10m
@@ -155,17 +155,17 @@ tests:
         eval_time: 9h
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "The certificate of a ends in 3h 0m 0s"}
+            exp_annotations: {summary: "The certificate of a expires in 3h 0m 0s"}
       - alertname: LocusCertificateEndsSoon
         eval_time: 11h
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "The certificate of a ends in 1h 0m 0s; then nobody can connect to it"}
+            exp_annotations: {summary: "The certificate of a expires in 1h 0m 0s; then nobody can connect to it"}
       - alertname: LocusCertificateEndsSoon
         eval_time: 13h
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "The certificate of a has ended: nobody can connect to it"}
+            exp_annotations: {summary: "The certificate of a has expired: nobody can connect to it"}
 
   - name: busy nodes
     interval: 1m

@@ -98,7 +98,7 @@ func WithoutRoom(s client.Status) string {
 // WithHeartbeats wraps status so that a node counts as suspect until the placement driver has heard it after the call
 // of WithHeartbeats. The driver itself suspects a node only after some seconds of silence. Until then a node that was
 // just stopped counts as live, and an operator who stops the next one may take the majority from a range. If the
-// certificate of a live node has ended, nodes that start can't connect to it, so there is no status until it has a new one.
+// certificate of a live node has expired, nodes that start can't connect to it, so there is no status until it has a new one.
 func WithHeartbeats(status func(context.Context) (client.Status, error), nodes func(context.Context) ([]client.NodeInfo, error)) func(context.Context) (client.Status, error) {
 	begun := time.Now()
 	return func(ctx context.Context) (client.Status, error) {

@@ -99,7 +99,7 @@ func TestOldHeartbeatsDoNotCount(t *testing.T) {
 	_, err := WithHeartbeats(script(is(healthy)), func(context.Context) ([]client.NodeInfo, error) {
 		return []client.NodeInfo{fresh, fresh, expired}, nil
 	})(t.Context())
-	require.ErrorContains(t, err, "the certificate of s0 has ended", "nodes that start can't connect to it")
+	require.ErrorContains(t, err, "the certificate of s0 has expired", "nodes that start can't connect to it")
 	for name, c := range map[string]struct {
 		last    client.NodeInfo
 		suspect uint64

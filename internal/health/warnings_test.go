@@ -96,12 +96,12 @@ func TestEndingCertificates(t *testing.T) {
 	}
 	require.Equal(t, []client.StoreID{1, 3, 5}, Ending(nodes))
 	require.Equal(t, []Warning{{"certs", []string{
-		"the authority of s5 ends at 2030-01-02T03:04:05Z, and no new connection works after that: replace it on all nodes and clients",
-		"those of s1 s3 end at 2030-01-02T03:04:05Z: replace the files, no restart is needed",
+		"the CA certificate of s5 expires at 2030-01-02T03:04:05Z, and no new connection works after that: replace it on all nodes and clients",
+		"the certificates of s1 s3 expire at 2030-01-02T03:04:05Z: replace the files, no restart is needed",
 	}}, {"stores", []string{lifeOf(nodes[3])}}}, Warnings(client.Status{}, nil, nodes))
 }
 
-// TestEndedCertificate: a live node whose certificate has ended takes no new connection, so the cluster is not healthy.
+// TestEndedCertificate: a live node whose certificate has expired takes no new connection, so the cluster is not healthy.
 func TestEndedCertificate(t *testing.T) {
 	past, later := time.Now().Add(-time.Hour).Truncate(time.Second), time.Now().Add(time.Hour)
 	nodes := []client.NodeInfo{
@@ -111,11 +111,11 @@ func TestEndedCertificate(t *testing.T) {
 		{Store: 4, State: "dead", Certificate: &client.CertificateInfo{Expires: past, ExpiresSoon: true}},
 		{Store: 5, State: "up", Certificate: &client.CertificateInfo{Expires: later, AuthorityExpires: past, AuthorityExpiresSoon: true}},
 	}
-	require.Equal(t, "the certificate of s3 and s5 has ended", Missing(healthy, nodes))
+	require.Equal(t, "the certificate of s3 and s5 has expired", Missing(healthy, nodes))
 	at := past.UTC().Format(time.RFC3339)
 	lines := endingCertificates(nodes)
-	require.Equal(t, "the authority of s5 ended at "+at+", and no new connection works: replace it on all nodes and clients", lines[0])
-	require.Equal(t, "those of s3 ended at "+at+", and no new connection to them works: replace the files, no restart is needed", lines[1])
+	require.Equal(t, "the CA certificate of s5 expired at "+at+", and no new connection works: replace it on all nodes and clients", lines[0])
+	require.Equal(t, "the certificates of s3 expired at "+at+", and no new connection to them works: replace the files, no restart is needed", lines[1])
 }
 
 // TestTimestampsAhead: a cluster whose records don't expire must not look as if nothing were wrong. A single clock that is behind has
