@@ -122,19 +122,23 @@ var components = []component{
 		because: "the operators are functions like others: they know how functions are declared, and no server",
 	},
 	{
-		path: "docs", knows: nil,
-		because: "the tests of the documentation read files and run nothing",
+		path: "docs", knows: nil, tests: []string{"client", "examples", "locustest"},
+		because: "the tests of the documentation read files, and run its examples through the public packages",
+	},
+	{
+		path: "locustest", knows: with("client", "internal/health", "server", "udf"),
+		because: "test clusters are embedded nodes, as any program can start them",
 	},
 	{
 		path: "udf/guest", knows: []string{"udf/internal", "internal/packed"},
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
 	{
-		path: "client", knows: with("api", "internal/clientcore", "internal/frontier", "internal/message"), tests: []string{"server", "udf", "examples"},
+		path: "client", knows: with("api", "internal/clientcore", "internal/frontier", "internal/message"), tests: []string{"locustest", "server", "udf", "examples"},
 		because: "programs that call a cluster must not link a node",
 	},
 	{
-		path: "backup", knows: with("client"), tests: []string{"server"},
+		path: "backup", knows: with("client"), tests: []string{"locustest", "server"},
 		because: "a backup reads the cluster as every program can, with its user's rights",
 	},
 	{
@@ -146,7 +150,7 @@ var components = []component{
 		because: "the server of the tests is a program like any other",
 	},
 	{
-		path: "sink", knows: with("client"), tests: []string{"server"},
+		path: "sink", knows: with("client"), tests: []string{"locustest", "server"},
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
@@ -175,31 +179,33 @@ var components = []component{
 		because: "triggers, schedules and windows see their range through an interface; package server connects it",
 	},
 	{
-		path: "server/doors", knows: with("client"), tests: []string{"server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
+		path: "server/doors", knows: with("client"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
 		because: "a door is a client and can do only what any program can: with a node's own connections, everybody with curl would be a node (U2)",
 	},
 	{
-		path: "server/doors/doorstest", knows: with("client", "examples", "server", "udf"),
+		path: "server/doors/doorstest", knows: with("client", "examples", "locustest", "server", "udf"),
 		because: "the tests of doors share a node",
 	},
 	{
-		path: "server/web", knows: with("client", "internal/health"), tests: []string{"server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
+		path: "server/web", knows: with("client", "internal/health"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{
 		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "placement/simulate", "raftstore/storesim", "server", "sink", "udf"),
+		tests:   []string{"locustest"},
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},
 	{
-		path: "deploy", knows: nil, tests: []string{"client", "internal/testport", "server", "udf"},
+		path: "deploy", knows: nil, tests: []string{"client", "internal/testport", "locustest", "server", "udf"},
 		because: "deploy has files for other programs; its tests compare them with a node",
 	},
 	{
-		path: "examples", knows: []string{"client", "server", "udf"}, tests: []string{"internal/packed"},
+		path: "examples", knows: []string{"client", "locustest", "server", "udf"}, tests: []string{"internal/packed"},
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
 		path: "bench", knows: with("api", "client", "examples", "internal/health", "internal/version", "server", "sink", "udf"),
+		tests:   []string{"locustest"},
 		because: "load generators and checkers see a cluster from outside",
 	},
 	{
@@ -216,7 +222,7 @@ var components = []component{
 		because: "the load generator drives any store through its Target: it knows leaf packages, and does no I/O",
 	},
 	{
-		path: "bench/load/locusload", knows: []string{"client", "bench/load"}, tests: []string{"server", "udf", "examples"},
+		path: "bench/load/locusload", knows: []string{"client", "bench/cluster", "bench/load"}, tests: []string{"internal/testflag", "locustest", "server", "udf", "examples"},
 		because: "Locus is measured through the client that users have",
 	},
 	{
@@ -224,7 +230,7 @@ var components = []component{
 		because: "a child process is one process, whatever it serves",
 	},
 	{
-		path: "bench/load/sidebyside", knows: with("client", "bench/load", "internal/health"),
+		path: "bench/load/sidebyside", knows: with("client", "bench/cluster", "bench/load", "internal/health"),
 		because: "both stores are driven as processes, in the same way",
 	},
 }
