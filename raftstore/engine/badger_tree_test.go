@@ -3,7 +3,6 @@ package engine
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -122,12 +121,13 @@ func TestReadAheadIsForScans(t *testing.T) {
 		t.Skip(err)
 	}
 	e := grownTree(t)
-	mapping := regexp.MustCompile(`(?s)` + regexp.QuoteMeta(e.dir) + `/\d+\.sst\n.*?VmFlags:([^\n]*)`)
 	withReadAhead := func() (n int) {
 		smaps, err := os.ReadFile("/proc/self/smaps")
 		require.NoError(t, err)
-		for _, m := range mapping.FindAllStringSubmatch(string(smaps), -1) {
-			if !strings.Contains(m[1], " rr") {
+		for _, mapping := range strings.Split(string(smaps), e.dir+"/")[1:] {
+			head, flags, _ := strings.Cut(mapping, "VmFlags:")
+			flags, _, _ = strings.Cut(flags, "\n")
+			if strings.Contains(head, ".sst\n") && !strings.Contains(flags, " rr") {
 				n++
 			}
 		}
@@ -137,10 +137,14 @@ func TestReadAheadIsForScans(t *testing.T) {
 	require.Eventually(t, none, time.Minute, 100*time.Millisecond)
 	countKeys(t, e, IterOptions{Seq: e.MaxSeq(), Span: keys.Span{Start: treeKey(100), End: treeKey(110)}})
 	require.True(t, none(), "a short scan")
-	require.Eventually(t, func() bool { // the advice lasts for a second only
-		countKeys(t, e, IterOptions{Seq: e.MaxSeq()})
-		return withReadAhead() > 100
-	}, time.Minute, time.Millisecond)
+	// The advice lasts for a second only, so it is counted in short scans, of which each crosses several tables.
+	for i := 0; i < treeRecords; i += treeRecords / 4 {
+		require.Eventually(t, func() bool {
+			before := withReadAhead()
+			countKeys(t, e, IterOptions{Seq: e.MaxSeq(), Span: keys.Span{Start: treeKey(i), End: treeKey(i + 2000)}})
+			return withReadAhead() >= before+6 // of eight tables
+		}, time.Minute, 100*time.Millisecond)
+	}
 	require.Eventually(t, none, time.Minute, 100*time.Millisecond)
 }
 

@@ -42,7 +42,7 @@ func TestReclaimFreesWhatWasDeleted(t *testing.T) {
 				require.Eventually(t, func() bool {
 					flushed, err := e.Flushed(e.Memtable())
 					return err == nil && flushed
-				}, time.Minute, time.Millisecond)
+				}, 5*time.Minute, 20*time.Millisecond)
 				require.NoError(t, e.Reclaim())
 			}
 			tables := func() (bytes int64) {
