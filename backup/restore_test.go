@@ -105,13 +105,13 @@ func TestRestoreChecksNamesFirst(t *testing.T) {
 	require.NoError(t, err)
 	fill(t, db.Keyspace("default"), 1)
 	for want, o := range map[string]RestoreOptions{
-		`"orders" exists already`:            {},
+		`"orders" already exists`:            {},
 		`has no keyspace "none"`:             {Keyspaces: []string{"none"}},
 		`has no keyspace "other"`:            {As: map[string]string{"other": "x"}},
 		"has a character other than letters": {As: map[string]string{"orders": "x y"}},
 		`can't be restored as "restored-x"`:  {As: map[string]string{"orders": "restored-x"}},
 		`would be restored as "x"`:           {Keyspaces: []string{"orders", "default"}, As: map[string]string{"orders": "x", "default": "x"}},
-		`keyspace "default" exists already`:  {Keyspaces: []string{"default"}},
+		`keyspace "default" already exists`:  {Keyspaces: []string{"default"}},
 	} {
 		_, err := Restore(t.Context(), db, r, info.ID, o)
 		require.ErrorContains(t, err, want)
@@ -147,7 +147,7 @@ func TestRestoreReplacesAnEmptyDefault(t *testing.T) {
 	info, err := Create(t.Context(), db, r, CreateOptions{})
 	require.NoError(t, err)
 	_, err = Restore(t.Context(), db, r, info.ID, RestoreOptions{})
-	require.ErrorContains(t, err, `keyspace "default" exists already: --as (RestoreOptions.As) restores under another name`)
+	require.ErrorContains(t, err, `keyspace "default" already exists: --as (RestoreOptions.As) restores under another name`)
 	exists := (*client.KeyspaceExistsError)(nil)
 	require.ErrorAs(t, err, &exists)
 

@@ -142,11 +142,11 @@ func TestL3DecommissionOutlivesDrivers(t *testing.T) {
 		w.awaitLeft(id, 2*time.Minute, 3)
 		w.must(time.Minute, "its process to end", func() bool { return !w.stores[id].up })
 		require.Equal(t, "left", w.nodeStatus(id).Node.State)
-		require.ErrorContains(t, w.decommission(id, true), "has left for good")
+		require.ErrorContains(t, w.decommission(id, true), "permanently removed")
 		require.NoError(t, w.decommission(id, false), "the request can be repeated")
 		require.ErrorContains(t, w.ask(func(d *Driver, done func(error)) {
 			d.Join(&locuspb.JoinRequest{Node: w.stores[id].info}, func(_ *locuspb.JoinResponse, err error) { done(err) })
-		}), "has left for good")
+		}), "permanently removed")
 
 		w.depose()
 		w.joinLatest("node-5", "")
@@ -460,7 +460,7 @@ func TestAlterKeyspace(t *testing.T) {
 			`no node is in zone "e": the zones are a, b, c and d`: {Name: "k", Changes: all, Zones: []string{"a", "e"}},
 			`no node is in zone "A"`:                              {Name: "k", Changes: all, LeaseZone: "A"},
 			"its zones have 2 nodes":                              {Name: "k", Changes: all, Zones: []string{"a"}},
-			"led from zone d, and have replicas only in a and b":  {Name: "k", Changes: all, Zones: []string{"b", "a"}, LeaseZone: "d"},
+			"its leases in zone d, but replicas only in a and b":  {Name: "k", Changes: all, Zones: []string{"b", "a"}, LeaseZone: "d"},
 			"number of replicas":                                  {Name: "k", Changes: all, Replicas: 8},
 			`can't alter "merge"`:                                 {Name: "k", Changes: []string{"merge"}},
 			"nothing":                                             {Name: "nothing"},

@@ -39,7 +39,7 @@ func TestEvaluate(t *testing.T) {
 
 	_, err := call("stray", grouped.Encode([]byte("a/n")))
 	require.ErrorIs(t, err, api.ErrNotOneGroup)
-	require.ErrorContains(t, err, `"elsewhere" is not of the group of "a/"; in this keyspace a group is the keys that are alike up to`)
+	require.ErrorContains(t, err, `"elsewhere" is not in the group of "a/"; in this keyspace a group consists of the keys with the same prefix up to`)
 	var notFound *api.FunctionNotFoundError
 	_, err = call("nothing", grouped.Encode([]byte("a/n")))
 	require.ErrorAs(t, err, &notFound)

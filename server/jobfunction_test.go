@@ -76,7 +76,7 @@ func TestAJobSaysWhichKeysItMayWrite(t *testing.T) {
 	require.NoError(t, err)
 	err = job.Wait(t.Context())
 	require.ErrorIs(t, err, client.ErrNotOneGroup)
-	require.ErrorContains(t, err, "only a job that goes by group may")
+	require.ErrorContains(t, err, "only allowed in a job that runs by group")
 }
 
 // A job that is told to pause is running until all nodes have confirmed, or its grant has ended. Resume took that for

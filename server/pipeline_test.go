@@ -182,9 +182,9 @@ func TestPipelinesOnOneNode(t *testing.T) {
 		require.Equal(t, []any{"[new][new] <nil>", uint64(1)}, []any{got, r.Records})
 		q.Joins[0].Span = old
 		_, err = rowsOf(ctx, db, numbers.All(), q)
-		require.ErrorContains(t, err, "is of a snapshot")
+		require.ErrorContains(t, err, "belongs to a snapshot")
 		_, err = db.QueryInto(ctx, old, client.Query{}, target, "{key}")
-		require.ErrorContains(t, err, "reads the present")
+		require.ErrorContains(t, err, "reads current data")
 	})
 
 	t.Run("a batch with too many outputs", func(t *testing.T) {

@@ -215,8 +215,8 @@ func TestUnusableFilesAreLogged(t *testing.T) {
 		files map[string]string
 		want  string
 	}{
-		{"half written", secretFiles(ours.file, TLSFiles{Cert: half, Key: good.Key}), "ends in the middle"},
-		{"a key of another certificate", secretFiles(ours.file, TLSFiles{Cert: good.Cert, Key: foreign.Key}), "is not that of the certificate"},
+		{"half written", secretFiles(ours.file, TLSFiles{Cert: half, Key: good.Key}), "is truncated"},
+		{"a key of another certificate", secretFiles(ours.file, TLSFiles{Cert: good.Cert, Key: foreign.Key}), "does not match the certificate"},
 		{"an authority that nobody trusts", secretFiles(ours.file, foreign), "signed by unknown authority"},
 		{"an authority that did not sign the certificate", secretFiles(theirs.file, good), "signed by unknown authority"},
 		{"all files of another authority", secretFiles(theirs.file, foreign), "others may not trust it yet"},

@@ -51,7 +51,7 @@ func TestClientBelievesTheLargerCluster(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, s.ClusterID(), got)
 	_, err = open(client.Options{Addrs: []string{s.Addr()}, ClusterID: a.ClusterID()})
-	require.ErrorContains(t, err, "is of cluster "+s.ClusterID()+", not of "+a.ClusterID())
+	require.ErrorContains(t, err, "belongs to cluster "+s.ClusterID()+", but the client options specify "+a.ClusterID())
 
 	second := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "second")))
 	_, err = open(client.Options{Addrs: []string{s.Addr(), second.Addr()}})

@@ -201,8 +201,8 @@ func (s *fullDisk) requireStopped(wait func(context.Context) (int, error), reaso
 	text := s.node.LastLines(1000)
 	s.t.Logf("%s ended with %d: %.500s", s.node.Name(), status, s.node.LastLines(1))
 	require.Equal(s.t, 1, status)
-	require.Equal(s.t, 1, strings.Count(text, "can't go on"), text)
-	require.Contains(s.t, s.node.LastLines(1), "can't go on")
+	require.Equal(s.t, 1, strings.Count(text, "the node cannot continue"), text)
+	require.Contains(s.t, s.node.LastLines(1), "the node cannot continue")
 	require.Contains(s.t, s.node.LastLines(1), reason.Error())
 	require.NotContains(s.t, text, "goroutine ")
 }

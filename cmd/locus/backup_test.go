@@ -126,7 +126,7 @@ func TestWrongRepositories(t *testing.T) {
 		want string
 	}{
 		{"create " + dir, 1, "there is no repository in " + dir + ": mount its disk or, for the first backup, use --init"},
-		{"create " + dir + "/none/repo --init", 1, "there is no directory " + dir + "/none: mount its disk, or make it"},
+		{"create " + dir + "/none/repo --init", 1, "there is no directory " + dir + "/none: mount its disk, or create it"},
 		{"create " + file + " --init", 1, "the repository " + file + ": not a directory"},
 		{"create " + dir + " -k none --init", 1, `keyspace "none" does not exist`},
 		{"create " + dir + " --keep 0", 2, "--keep 0 is less than 1"},

@@ -87,7 +87,7 @@ func TestKeyspacesAndRanges(t *testing.T) {
 	a := do("keyspace create flights --split-at K,D")
 	require.Zero(t, a.code, a.err)
 	require.Contains(t, a.out, "keyspace   flights\npartition  range\ngroup      each key\nranges     3\n")
-	do("keyspace create flights").fails(t, `keyspace "flights" exists already`)
+	do("keyspace create flights").fails(t, `keyspace "flights" already exists`)
 	require.Zero(t, do("keyspace create orders --group-delim / --group-depth 1").code)
 	require.Zero(t, do("keyspace create users --group-len 4").code)
 	require.Zero(t, do("keyspace create sessions --partition hash --split-into 4").code)
@@ -266,7 +266,7 @@ func TestResume(t *testing.T) {
 	require.FileExists(t, file)
 	require.Zero(t, locus(t, env, "put", "f", "some text", "-k", "r").code)
 
-	locus(t, env, "fn", "run", "find", `"other"`, "--stream", "--key-order", "-k", "r", "--resume", file).fails(t, "of another argument")
+	locus(t, env, "fn", "run", "find", `"other"`, "--stream", "--key-order", "-k", "r", "--resume", file).fails(t, "for a different function argument")
 	var rest bytes.Buffer
 	code, errs = again(&rest)
 	require.Zero(t, code, errs)
@@ -279,8 +279,8 @@ func TestResume(t *testing.T) {
 	require.NoFileExists(t, file)
 
 	require.NoError(t, os.WriteFile(file, []byte("junk"), 0o600))
-	locus(t, env, "fn", "run", "find", `"text"`, "--stream", "-k", "r", "--resume", file).fails(t, "is no file that --resume has written")
-	locus(t, env, "fn", "run", "find", "--key-order").fails(t, "--key-order goes with --stream")
+	locus(t, env, "fn", "run", "find", `"text"`, "--stream", "-k", "r", "--resume", file).fails(t, "is not a file written by --resume")
+	locus(t, env, "fn", "run", "find", "--key-order").fails(t, "--key-order requires --stream")
 }
 
 // brokenPipe accepts three lines and fails then.

@@ -38,7 +38,7 @@ tags                   33%  list                                      \["new","r
 tags\[0\]                33%  text                     new    new
 paid                   33%  null
 
-parts of keys are between ':': locus query --delimiter ":"
+key parts are separated by ':': locus query --delimiter ":"
 $`, a.out)
 	require.Empty(t, a.err)
 	require.Contains(t, locus(t, env, "keyspace", "describe", "default", "-o", "csv").out, "\"value[\"\"unit-price\"\"]\",2,\"integer 50%, number 50%\",3,4.5\n")
@@ -79,7 +79,7 @@ func TestDescribeSample(t *testing.T) {
 		require.Equal(t, map[string]uint64{"integer": d.Sampled}, n.Types, "no record is looked at twice, and none left out of its place")
 		require.Less(t, n.Least, 1_000.0, name)
 		require.Greater(t, n.Greatest, 14_000.0, name)
-		require.Regexp(t, `^`+name+`: about 1\d,\d{3} records, \S+ kB, in 3 ranges\nlooked at [\d,]+ of them, at \d+ places: what follows is of this sample\n`,
+		require.Regexp(t, `^`+name+`: about 1\d,\d{3} records, \S+ kB, in 3 ranges\nlooked at [\d,]+ of them, at \d+ places: the figures below describe this sample\n`,
 			locus(t, env, "keyspace", "describe", name).out)
 	}
 }

@@ -18,6 +18,6 @@ func TestFnTestExpiry(t *testing.T) {
 	require.Regexp(t, `wrote    n = 6, expires after \d+h`, a.out)
 	a = test("2020-01-01T00:00:00Z")
 	require.Contains(t, a.out, "result   5\n", "it has expired")
-	require.Regexp(t, `^1 record of \S+ expired before now, and is left out\n$`, a.err)
+	require.Regexp(t, `^1 record of \S+ has already expired and is skipped\n$`, a.err)
 	require.Contains(t, test("soon").err, `record 1: field "expires" is not a time`)
 }

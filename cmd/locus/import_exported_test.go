@@ -99,7 +99,7 @@ func TestImportLeavesOutExpired(t *testing.T) {
 	line := `{"key":"%s","value":"1","timestamp":"1.00000","expires":"%s"}` + "\n"
 	in := fmt.Sprintf(line, "old", "2020-01-01T00:00:00Z") + fmt.Sprintf(line, "new", time.Now().Add(time.Hour).Format(time.RFC3339)) + fmt.Sprintf(line, "new", "2020-01-01T00:00:00Z")
 	got := locusWith(t, in, env, "import", "-", "-o", "json")
-	require.Equal(t, "2 records left out, because the time to live was over\n", got.err)
+	require.Equal(t, "2 records left out, because the time to live had expired\n", got.err)
 	var sum importcmd.ImportedJSON
 	require.NoError(t, json.Unmarshal([]byte(got.out), &sum))
 	require.EqualValues(t, 1, sum.Records)

@@ -18,14 +18,14 @@ func TestRenameKeyspace(t *testing.T) {
 	}
 	do("keyspace rename restored-1 orders").is(t, "")
 	do("get k -k orders").is(t, "restored-1\n")
-	do("keyspace rename restored-2 orders").fails(t, `keyspace "orders" exists already; --replace drops it`)
+	do("keyspace rename restored-2 orders").fails(t, `keyspace "orders" already exists; --replace drops it`)
 	do("keyspace rename restored-2 orders --replace").is(t, "")
 	do("get k -k orders").is(t, "restored-2\n")
 	do("put k old").is(t, "")
 	do("keyspace rename restored-3 default --replace").is(t, "")
 	do("get k").is(t, "restored-3\n")
 
-	do("keyspace rename orders sales").fails(t, `only a restored one can, whose name begins with "restored-"`)
+	do("keyspace rename orders sales").fails(t, `only a restored one, whose name begins with "restored-", can be`)
 	do("keyspace rename restored-4 sales --replace").fails(t, `keyspace "restored-4" does not exist`)
 	do("keyspace rename restored-4 a/b").fails(t, `keyspace name "a/b" has a character other than`)
 	require.Zero(t, do("keyspace create restoring-5").code)

@@ -96,7 +96,7 @@ func TestLifeOfNodes(t *testing.T) {
 	require.NoError(t, nodes[3].Wait())
 	require.True(t, nodes[3].Left())
 	require.NotContains(t, locus(t, env, "node", "list").out, nodes[3].Addr())
-	locus(t, env, "node", "recommission", "4").fails(t, "has left for good")
+	locus(t, env, "node", "recommission", "4").fails(t, "permanently removed")
 	locus(t, env, "node", "decommission", "3").fails(t, "has 3 replicas and 2 nodes would be left")
 	prints(t, env, `state +healthy\nnodes +3 live, 0 suspect, 0 dead`, "status", "--wait")
 	locus(t, env, "get", "-k", "orders", "e").is(t, "1\n")

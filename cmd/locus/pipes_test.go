@@ -115,7 +115,7 @@ func TestTextInPipes(t *testing.T) {
 		}
 		require.Equal(t, want, got)
 	}
-	locusWith(t, scan.out, env, "delete", "-").fails(t, "line 1 of standard input: a tab, which a key is never written with")
+	locusWith(t, scan.out, env, "delete", "-").fails(t, "line 1 of standard input: unexpected tab in a key")
 	locusWith(t, strings.Join(first, "\n"), env, "delete", "-").is(t, "")
 	locus(t, env, "scan").is(t, "")
 }

@@ -46,9 +46,9 @@ func TestPutRecordsRefusesOtherLines(t *testing.T) {
 	env := node(t)
 	for i, c := range []struct{ line, want string }{
 		{"alone", "line 2 of standard input: there is no tab between a key and its value"},
-		{"a\t1\t2", "line 2 of standard input: a second tab"},
-		{"a\t" + `GET /\x22`, `line 2 of standard input: \x22 is no escape that scan writes`},
-		{"a\t" + `\xE2\x80`, `\xE2 is no escape`},
+		{"a\t1\t2", "line 2 of standard input: unexpected second tab"},
+		{"a\t" + `GET /\x22`, `line 2 of standard input: \x22 is not an escape sequence that scan writes`},
+		{"a\t" + `\xE2\x80`, `\xE2 is not an escape sequence`},
 		{"\t1", "the key is empty"},
 		{"a\t" + strings.Repeat("x", kvcmd.MaxRecordLine), "line 2 of standard input is longer than any record"},
 		{"a\t" + strings.Repeat("x", keys.MaxValueLen+1), `"a"`},

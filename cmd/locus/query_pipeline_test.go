@@ -46,17 +46,17 @@ func TestQueryWithManyGroups(t *testing.T) {
 func TestWrongPipelineFlags(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{
-		"belongs behind a --join":             {"--on", "a == b", "--join", "x"},
+		"must follow a --join":                {"--on", "a == b", "--join", "x"},
 		"given twice for one join":            {"--join", "x", "--on", "a == x.b", "--on", "c"},
-		"not a keyspace and a name":           {"--join", "x on a"},
-		"needs a condition behind it":         {"--join", "x"},
-		"--into goes with --into-key":         {"--into", "x"},
-		"--rate goes with --into":             {"--rate", "5"},
+		"expected a keyspace and an alias":    {"--join", "x on a"},
+		"needs a condition after it":          {"--join", "x"},
+		"--into requires --into-key":          {"--into", "x"},
+		"--rate requires --into":              {"--rate", "5"},
 		"--into is empty":                     {"--into", "", "--into-key", "{key}"},
-		"--into and --limit don't":            {"--into", "x", "--into-key", "{key}", "--select", "key", "--limit", "1"},
-		"--top of records needs --by":         {"--select", "key", "--top", "1"},
-		"--explain is not for":                {"--map", "f", "--explain"},
-		"--key-order and --by don't":          {"--select", "key", "--by", "n", "--key-order"},
+		"--into and --limit cannot":           {"--into", "x", "--into-key", "{key}", "--select", "key", "--limit", "1"},
+		"--top with --select requires --by":   {"--select", "key", "--top", "1"},
+		"--explain is not supported with":     {"--map", "f", "--explain"},
+		"--key-order and --by cannot":         {"--select", "key", "--by", "n", "--key-order"},
 		`"x" is not a valid function version`: {"--map", "f@x"},
 	} {
 		locus(t, nil, append([]string{"query"}, args...)...).fails(t, want)

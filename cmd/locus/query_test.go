@@ -80,7 +80,7 @@ distinct counts have a standard error of 0.81%: 95% are within 1.6%\n$`, a.err)
 	lines = strings.Split(a.out, "\n")
 	require.Equal(t, "origin  count()  topk(destination, 2) ±0.1%  max(delay)", lines[0])
 	require.Regexp(t, `^ORD +1362  [A-Z]{3} \d+, [A-Z]{3} \d+ +\d+$`, lines[1])
-	require.Contains(t, a.err, "\ncounts of topk may be too small, by at most the +n behind them, which is at most 0.1% of the values of the group; without it they are exact\n")
+	require.Contains(t, a.err, "\ncounts of topk may be too small, by at most the +n after them, which is at most 0.1% of the values of the group; without it they are exact\n")
 	a = locus(t, env, "query", "--agg", "topk(delay < 0 ? destination : key, 2)")
 	require.Zero(t, a.code, a.err)
 	require.Regexp(t, `\n[A-Z]{3} \d+\+\d+, [A-Z]{3} \d+\+\d+\n`, a.out)
@@ -91,7 +91,7 @@ distinct counts have a standard error of 0.81%: 95% are within 1.6%\n$`, a.err)
 	require.Zero(t, a.code, a.err)
 	require.Regexp(t, `^sum\(destination\)  min\(destination\)  all  mean\(missing\)\n +null +[A-Z]{3} +-?\d+ +null\n$`, a.out)
 	require.Regexp(t, `^(\d+) records; at .*\nno record has a field missing\n`+
-		`destination: in (\d+) records of the wrong type, treated as missing: destination is a text, for example "[A-Z]{3}" \(key LAS/2001-01-01/0000\)\n$`, a.err)
+		`destination: in (\d+) records of the wrong type, treated as missing: destination is a string, for example "[A-Z]{3}" \(key LAS/2001-01-01/0000\)\n$`, a.err)
 
 	// A projection (--select) in key order, and its first rows.
 	q := []string{"query", "--where", "delay > 600", "--select", "key, delay * 60, destination"}
@@ -111,7 +111,7 @@ distinct counts have a standard error of 0.81%: 95% are within 1.6%\n$`, a.err)
 	require.Regexp(t, `(?s)^plan: 3 ranges .*took:.* all +100,000 `, explained.err)
 	require.Contains(t, explained.out, "count()\n 100000\n")
 
-	locus(t, env, "query", "--where", "delay > 'a' + 1").fails(t, `where: expression "delay > 'a' + 1", column 9: + takes a number, and this is a text`)
+	locus(t, env, "query", "--where", "delay > 'a' + 1").fails(t, `where: expression "delay > 'a' + 1", column 9: + takes a number, and this is a string`)
 	locus(t, env, "query", "--select", "foo(key)").fails(t, `column 1: there is no function foo()`)
 	locus(t, env, "query", "--layout", "x").fails(t, `is not name:type@offset`)
 	locus(t, env, "query", "--agg", "mean").fails(t, `is not name(expression)`)
@@ -164,9 +164,9 @@ func TestQueryOfSpreadsheets(t *testing.T) {
 		{"a column called value", []string{"--agg", "sum(value) as s", "--where", "value > 3"}, " s\n12\n", ""},
 		{"leading zeros", []string{"--where", `plz == "01067"`, "--agg", "count(), max(plz) as p"}, "count()      p\n      1  01067\n", ""},
 		{"missing values", []string{"--agg", "count(paid) as n, max(paid) as m"}, "n  m\n2  5\n", ""},
-		{"mixed types", []string{"--agg", "sum(mixed) as s"}, "s\n1\n", "mixed: in 2 records of the wrong type, treated as missing: mixed is a text, for example \"12\" (key b); float(mixed) reads it\n"},
+		{"mixed types", []string{"--agg", "sum(mixed) as s"}, "s\n1\n", "mixed: in 2 records of the wrong type, treated as missing: mixed is a string, for example \"12\" (key b); float(mixed) reads it\n"},
 		{"SQL", []string{"--where", "paid IS NOT NULL AND shop <> 'y'", "--agg", "COUNT(*) AS n, SUM(paid) AS s"}, "n  s\n2  8\n", ""},
-		{"a name in quotes", []string{"--group", `"unit-price"`}, "\"unit-price\"  count()\nunit-price          3\n", "\"unit-price\" is a text, the same for all records; a field of that name is written value[\"unit-price\"]\n"},
+		{"a name in quotes", []string{"--group", `"unit-price"`}, "\"unit-price\"  count()\nunit-price          3\n", "\"unit-price\" is a string, the same for all records; a field of that name is written value[\"unit-price\"]\n"},
 		{"CSV", []string{"--group", "shop", "--agg", "max(raw)", "-o", "csv"}, "shop,max(raw)\n\"x, y\",0.1234567890123\ny,\n\"z\n\",\n", ""},
 	} {
 		a := locus(t, env, append([]string{"query"}, c.args...)...)
@@ -186,9 +186,9 @@ func TestQueryOfSpreadsheets(t *testing.T) {
 	require.Equal(t, answer{}, a, "all fields are there")
 	a = locus(t, env, "query", "--select", "shop", "--where", "mixed > 0")
 	require.Equal(t, "x, y\n", a.out)
-	require.Contains(t, a.err, "in 2 records of the wrong type, treated as missing: mixed is a text")
+	require.Contains(t, a.err, "in 2 records of the wrong type, treated as missing: mixed is a string")
 	a = locus(t, env, "query", "--select", `"unit price", key`, "--limit", "1", "--key-order")
-	require.Equal(t, answer{out: "unit price\ta\n", err: "\"unit price\" is a text, the same for all records; a field of that name is written value[\"unit price\"]\n"}, a)
+	require.Equal(t, answer{out: "unit price\ta\n", err: "\"unit price\" is a string, the same for all records; a field of that name is written value[\"unit price\"]\n"}, a)
 
 	// With JSON output, standard error has only what may be wrong.
 	a = locus(t, env, "query", "--where", "pad > 3", "-o", "json")

@@ -122,7 +122,7 @@ func TestRangeCheckBesideAReleasedNode(t *testing.T) {
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
 			locus(t, env, "range", "transfer", "2", store)
 			got := locus(t, env, "range", "check", "2")
-			require.Equal(c, "range 2: unchecked: "+reason+"its node is of an earlier release, which does not compare replicas\n", got.out)
+			require.Equal(c, "range 2: unchecked: "+reason+"its node runs an earlier release, which does not compare replicas\n", got.out)
 		}, 2*time.Minute, 100*time.Millisecond)
 	}
 }

@@ -28,7 +28,7 @@ func TestRestoreCommand(t *testing.T) {
 	made := strings.Fields(locus(t, env, "backup", "create", repo, "--init").out)[1]
 	locus(t, env, "put", "b", "2", "-k", "orders").is(t, "")
 
-	locus(t, env, "restore", repo).fails(t, `keyspace "orders" exists already`)
+	locus(t, env, "restore", repo).fails(t, `keyspace "orders" already exists`)
 	locus(t, env, "restore", repo, "-k", "none").fails(t, "has no complete backup of none")
 	locus(t, env, "restore", repo, made, "-k", "none").fails(t, `has no keyspace "none"`)
 	for _, wrong := range [][]string{{"--as", "x"}, {"-k", "orders", "--as", "x,y"}} {

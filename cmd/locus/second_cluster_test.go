@@ -132,7 +132,7 @@ func TestLostDirectoryBeginsNoCluster(t *testing.T) {
 		block, err := readiness.Read(wiped.out)
 		require.Error(t, err, "wipe %d: it began cluster %s", wipes, block.ClusterID)
 		require.Equal(t, 1, wiped.ends(t))
-		require.Contains(t, wiped.err.String(), "no new cluster begins at "+o.address(1)+": a node at 10.0.0.")
+		require.Contains(t, wiped.err.String(), "refusing to create a new cluster at "+o.address(1)+": a node at 10.0.0.")
 		require.Contains(t, wiped.err.String(), " of cluster "+cluster+" still looks for a member here")
 		require.NoError(t, os.RemoveAll(o.data(1)))
 		require.NoError(t, os.Rename(kept, o.data(1)))

@@ -67,7 +67,7 @@ func TestSinkProcesses(t *testing.T) {
 	}
 
 	a := start("a", "is sending changes to "+receiver.URL+"\n")
-	b := start("b", "stands by")
+	b := start("b", "is on standby")
 	write()
 	arrives()
 	require.NoError(t, a.Process.Kill())
@@ -83,7 +83,7 @@ func TestSinkProcesses(t *testing.T) {
 	before := posts["b"]
 	mu.Unlock()
 	require.NoError(t, b.Process.Signal(syscall.SIGCONT))
-	said := b.says(t, "was taken over") + b.says(t, "stands by")
+	said := b.says(t, "was taken over") + b.says(t, "is on standby")
 	mu.Lock()
 	assert.Equal(t, before, posts["b"], "a process that was replaced has posted")
 	mu.Unlock()
@@ -94,7 +94,7 @@ func TestSinkProcesses(t *testing.T) {
 	write()
 	arrives()
 	require.NotContains(t, said+locus(t, env, "job", "show", "crm", "-o", "json").out+locus(t, env, "job", "show", "crm").out, "secret")
-	locus(t, env, "sink", "webhook", "crm", "--prefix", "other").fails(t, "a sink keeps its keyspace, keys, --where and host")
+	locus(t, env, "sink", "webhook", "crm", "--prefix", "other").fails(t, "a sink's keyspace, keys, --where and host cannot be changed")
 
 	require.Zero(t, locus(t, env, "job", "cancel", "crm").code)
 	status, errs = b.ends()

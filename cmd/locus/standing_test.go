@@ -70,7 +70,7 @@ func TestCommandsKnowOfStandingJobs(t *testing.T) {
 	env := node(t)
 	require.Zero(t, locus(t, env, "fn", "register", "sum", "../../examples/guests/go/counter.wasm").code)
 	require.Zero(t, locus(t, env, "trigger", "create", "t", "sum", "--prefix", "eu/").code)
-	locus(t, env, "expire", "--ttl", "1h").fails(t, "would take that for new data: t;")
+	locus(t, env, "expire", "--ttl", "1h").fails(t, "would treat that as new data: t;")
 	locus(t, env, "expire", "--ttl", "1h", "--prefix", "eu/de/").fails(t, "new data")
 	require.Zero(t, locus(t, env, "expire", "--ttl", "1h", "--prefix", "us/").code)
 	require.Zero(t, locus(t, env, "expire", "--ttl", "1h", "--force").code)
@@ -92,7 +92,7 @@ func TestWindowCommand(t *testing.T) {
 	create("--size", "1h").fails(t, "--into and --size")
 	create("--size", "1h", "--into", "stats").fails(t, "stats")
 	locus(t, env, "keyspace", "create", "stats")
-	create("--size", "1h", "--into", "default").fails(t, "another keyspace")
+	create("--size", "1h", "--into", "default").fails(t, "a keyspace other than its source")
 	create("--size", "1500ms", "--into", "stats").fails(t, "whole seconds")
 	create("--size", "1h", "--slide", "1s", "--into", "stats").fails(t, "overlap")
 	create("--size", "1h", "--lateness", "1h", "--into", "stats").fails(t, "by a field")
@@ -107,7 +107,7 @@ func TestWindowCommand(t *testing.T) {
 	require.Contains(t, locus(t, env, "job", "show", "w").out, "into      stats\noptions   existing, lateness 876000h0m0s\n")
 
 	locus(t, env, "job", "pause", "w").is(t, "")
-	locus(t, env, "job", "resume", "w", "--from-now").fails(t, "has not said that it has lost changes")
+	locus(t, env, "job", "resume", "w", "--from-now").fails(t, "has not reported lost changes")
 	repository := t.TempDir()
 	locus(t, env, "backup", "create", repository, "--init", "-k", "stats")
 	require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace").err, "job w does not continue")
@@ -129,7 +129,7 @@ func TestWindowCommandNamesMistakes(t *testing.T) {
 			assert.Contains(c, got.err, note)
 		}
 		assert.Contains(c, got.out, "lateness 1ms")
-		assert.Contains(c, got.out, `its name is value["order-date"]`)
+		assert.Contains(c, got.out, `that name is written value["order-date"]`)
 	}, time.Minute, 50*time.Millisecond)
 }
 
@@ -147,8 +147,8 @@ func TestJobsOnTheSameKeys(t *testing.T) {
 		return locus(t, env, append(args, "--prefix", "a/", "--job", id, "--rate", "1", "--detach")...)
 	}
 	require.Empty(t, begin("e", "expire", "--ttl", "1h").err)
-	require.Contains(t, begin("d", "delete").err, "job d (delete) spares the records that job e writes")
-	require.Contains(t, locus(t, env, "window", "create", "w", "--into", "stats", "--size", "1h").err, "job w takes them for new data")
+	require.Contains(t, begin("d", "delete").err, "job d (delete) skips the records that job e writes")
+	require.Contains(t, locus(t, env, "window", "create", "w", "--into", "stats", "--size", "1h").err, "job w treats them as new data")
 	require.NotContains(t, locus(t, env, "delete", "--prefix", "b/").err, "warning")
 
 	locus(t, env, "job", "pause", "d").is(t, "")

@@ -243,7 +243,7 @@ func TestJoinWaitsForItsCluster(t *testing.T) {
 	require.NoError(t, p.Process.Signal(os.Interrupt))
 	require.Equal(t, 130, p.ends(t))
 	require.True(t, strings.HasSuffix(p.err.String(), "interrupted\n"), p.err.String())
-	require.NotContains(t, p.err.String(), "a new cluster begins")
+	require.NotContains(t, p.err.String(), "creating a new cluster")
 }
 
 // TestCompiledDir: compiled functions are kept in the directory of the flag, or else of the environment variable.

@@ -163,6 +163,6 @@ func TestCallOnSeveralKeys(t *testing.T) {
 	do("fn call number --key z --key a,b").is(t, "2\n")
 	do("fn call number --hex --key 62 --key 79").is(t, "2\n")
 	do("scan").is(t, "a,b\t1\nb\t0\ny\t1\nz\t0\n")
-	do("fn call number --key a --key z --dry-run").fails(t, "go with one --key")
+	do("fn call number --key a --key z --dry-run").fails(t, "cannot be used with more than one --key")
 	do("fn call number --key a --key=").fails(t, "the key is empty")
 }

@@ -28,5 +28,5 @@ func TestUpgradeOfReleasedNodes(t *testing.T) {
 	old := spawnIn(t, nil, clustertest.Released(t), nil, "start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", t.TempDir())
 	env := map[string]string{"LOCUS_ADDR": old.serves(t).Address}
 	locus(t, env, "upgrade", "status").fails(t, "upgrade all nodes first")
-	locus(t, env, "upgrade", "finish").fails(t, "the cluster is of an earlier release, which has no cluster versions: upgrade all nodes first")
+	locus(t, env, "upgrade", "finish").fails(t, "the cluster runs an earlier release, which does not support cluster versions: upgrade all nodes first")
 }

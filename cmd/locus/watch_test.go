@@ -26,11 +26,11 @@ import (
 func TestWrongUseOfFeeds(t *testing.T) {
 	for line, want := range map[string]string{
 		"watch a b":                         "locus watch takes at most 1 argument, not 2: locus watch [KEY]",
-		"watch a --prefix b":                "a key goes with none of --prefix, --start and --end",
+		"watch a --prefix b":                "a key cannot be combined with --prefix, --start or --end",
 		"watch --from yesterday":            `--from "yesterday" is not a timestamp`,
 		"watch --from 2999-01-01T00:00:00Z": "is in the future",
 		"watch --position=":                 "--position is empty",
-		"watch --position .":                "this is not a file with a position",
+		"watch --position .":                "not a valid position file",
 		"watch --position /nonexistent/p":   "/nonexistent: no such file or directory",
 		"watch --where=":                    "--where is empty",
 		"watch --hold 2h":                   "--hold 2h0m0s is not between 0 and 1h",
@@ -187,7 +187,7 @@ func TestWatch(t *testing.T) {
 		write(5)
 		require.Equal(t, line(4), watch(t, append(args, "--limit", "1")...), "a line that was not written comes again")
 
-		locus(t, env, "watch", "--position", file).fails(t, "the position is of a watch of other keys; name the file of this watch, or remove")
+		locus(t, env, "watch", "--position", file).fails(t, "the position belongs to a watch on different keys; specify this watch's position file, or remove")
 		a := locus(t, env, "watch", "--prefix", "p/", "--position", file, "--where", "n >")
 		a.fails(t, "where")
 		require.NotContains(t, a.err, "remove")
@@ -195,7 +195,7 @@ func TestWatch(t *testing.T) {
 			require.NoError(t, os.WriteFile(file, []byte(content), 0o600))
 			a := locus(t, env, "watch", "--position", file)
 			a.fails(t, want)
-			require.Contains(t, a.err, "remove the file to begin anew")
+			require.Contains(t, a.err, "remove the file to start over")
 			kept, err := os.ReadFile(file)
 			require.NoError(t, err)
 			require.Equal(t, content, string(kept))

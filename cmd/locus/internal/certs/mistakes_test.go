@@ -49,20 +49,20 @@ func TestWrongFiles(t *testing.T) {
 		return text
 	}
 	for want, change := range map[string]func(*tlsfiles.Paths){
-		"in the wrong order":                            func(p *tlsfiles.Paths) { p.Cert, p.Key = p.Key, p.Cert },
-		"is not that of the certificate in":             func(p *tlsfiles.Paths) { p.Key = bob.Key },
-		`begins with the certificate of "locus ca`:      func(p *tlsfiles.Paths) { p.Cert = write("reversed", read(good.CA), read(alice.Cert)) },
-		"--tls-key: it is missing":                      func(p *tlsfiles.Paths) { p.Key = "" },
-		"--tls-cert: it is missing":                     func(p *tlsfiles.Paths) { p.Cert = "" },
-		"there is no directory " + dir + "/nowhere":     func(p *tlsfiles.Paths) { p.CA = filepath.Join(dir, "nowhere", "ca.pem") },
-		"gone.pem: no such file":                        func(p *tlsfiles.Paths) { p.CA = filepath.Join(dir, "gone.pem") },
-		"half ends in the middle":                       func(p *tlsfiles.Paths) { p.Cert = write("half", read(alice.Cert)[:300]) },
-		"second ends in the middle":                     func(p *tlsfiles.Paths) { p.CA = write("second", read(good.CA), read(good.CA)[:300]) },
-		"empty is empty":                                func(p *tlsfiles.Paths) { p.CA = write("empty") },
-		"binary is in binary form":                      func(p *tlsfiles.Paths) { p.CA = write("binary", alice.Leaf.Raw) },
-		"text is not a PEM file":                        func(p *tlsfiles.Paths) { p.CA = write("text", []byte("hello\n")) },
-		"ca.key holds no certificate, but: private key": func(p *tlsfiles.Paths) { p.CA = filepath.Join(dir, "ca.key") },
-		"ended.pem expired at":                          func(p *tlsfiles.Paths) { p.Cert, p.Key = ended.Cert, ended.Key },
+		"in the wrong order":                             func(p *tlsfiles.Paths) { p.Cert, p.Key = p.Key, p.Cert },
+		"does not match the certificate in":              func(p *tlsfiles.Paths) { p.Key = bob.Key },
+		`begins with the certificate of "locus ca`:       func(p *tlsfiles.Paths) { p.Cert = write("reversed", read(good.CA), read(alice.Cert)) },
+		"--tls-key: it is missing":                       func(p *tlsfiles.Paths) { p.Key = "" },
+		"--tls-cert: it is missing":                      func(p *tlsfiles.Paths) { p.Cert = "" },
+		"there is no directory " + dir + "/nowhere":      func(p *tlsfiles.Paths) { p.CA = filepath.Join(dir, "nowhere", "ca.pem") },
+		"gone.pem: no such file":                         func(p *tlsfiles.Paths) { p.CA = filepath.Join(dir, "gone.pem") },
+		"half is truncated":                              func(p *tlsfiles.Paths) { p.Cert = write("half", read(alice.Cert)[:300]) },
+		"second is truncated":                            func(p *tlsfiles.Paths) { p.CA = write("second", read(good.CA), read(good.CA)[:300]) },
+		"empty is empty":                                 func(p *tlsfiles.Paths) { p.CA = write("empty") },
+		"binary is in binary form":                       func(p *tlsfiles.Paths) { p.CA = write("binary", alice.Leaf.Raw) },
+		"text is not a PEM file":                         func(p *tlsfiles.Paths) { p.CA = write("text", []byte("hello\n")) },
+		"ca.key holds no certificate, only: private key": func(p *tlsfiles.Paths) { p.CA = filepath.Join(dir, "ca.key") },
+		"ended.pem expired at":                           func(p *tlsfiles.Paths) { p.Cert, p.Key = ended.Cert, ended.Key },
 		"encrypted with a password": func(p *tlsfiles.Paths) {
 			p.Key = write("encrypted", []byte("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n"))
 		},
@@ -150,15 +150,15 @@ func TestRefusedCertificates(t *testing.T) {
 	}{
 		{"right", config(alice, a), config(made, a), "n1", "", ""},
 		{"by address", config(alice, a), config(made, a), "127.0.0.1", "", ""},
-		{"another name", config(alice, a), config(made, a), "n2", "valid for n1, localhost, node.locus.internal, 127.0.0.1, ::1, not for n2", "not good for it"},
+		{"another name", config(alice, a), config(made, a), "n2", "valid for n1, localhost, node.locus.internal, 127.0.0.1, ::1, not for n2", "it does not accept the certificate"},
 		{"an address in place of a name", config(alice, a), config(made, a), "10.0.0.1", "not for 10.0.0.1", ""},
-		{"a client's certificate at a node", config(alice, a), config(alice, a), "n1", "names no host", "not good for it"},
+		{"a client's certificate at a node", config(alice, a), config(alice, a), "n1", "names no host", "it does not accept the certificate"},
 		{"an ended certificate", config(alice, a), config(old, a), "old", `the certificate of "old" expired at`, ""},
-		{"an ended authority", config(alice, &past), config(late, a), "late", "the authority", ""},
+		{"an ended authority", config(alice, &past), config(late, a), "late", "the CA", ""},
 		{"another authority at the client", config(eve, b), config(made, a), "n1", "signed by unknown authority \"locus ca", ""},
-		{"another authority at the node", config(eve, a), config(made, a), "n1", "not in the file of its --tls-ca", `the certificate of "eve" is signed by unknown authority`},
+		{"another authority at the node", config(eve, a), config(made, a), "n1", "not in its --tls-ca file", `the certificate of "eve" is signed by unknown authority`},
 		{"an ended client", config(ended, a), config(made, a), "n1", "has expired", `the certificate of "ended" expired at`},
-		{"no certificate", &tls.Config{RootCAs: config(alice, a).RootCAs}, config(made, a), "n1", "it wants a certificate", ""},
+		{"no certificate", &tls.Config{RootCAs: config(alice, a).RootCAs}, config(made, a), "n1", "it requires a client certificate", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			atClient, atNode := meet(t, c.client, c.node, c.host)
@@ -176,5 +176,5 @@ func TestRefusedCertificates(t *testing.T) {
 // TestClockSkew: a certificate that is not valid yet points to a wrong clock, not to the certificate.
 func TestClockSkew(t *testing.T) {
 	c := &x509.Certificate{NotBefore: time.Now().Add(hour), NotAfter: time.Now().Add(2 * hour)}
-	require.ErrorContains(t, tlsfiles.Explain(x509.CertificateInvalidError{Cert: c, Reason: x509.Expired}), "set the clock that is wrong")
+	require.ErrorContains(t, tlsfiles.Explain(x509.CertificateInvalidError{Cert: c, Reason: x509.Expired}), "correct the clock that is wrong")
 }
