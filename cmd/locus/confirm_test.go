@@ -53,6 +53,7 @@ func TestScriptsAreNotAsked(t *testing.T) {
 	require.NotContains(t, a.out+a.err, "would")
 	locus(t, env, "scan", "--keys-only").is(t, "b\nc\n")
 	locus(t, env, "scan", "-k", "old").fails(t, "old")
+	locus(t, env, "keyspace", "drop", "default", "--dry-run").fails(t, "can't be dropped")
 }
 
 func TestShellAsksBeforeRemoving(t *testing.T) {
@@ -80,7 +81,8 @@ func TestShellAsksBeforeRemoving(t *testing.T) {
 					return state()
 				}
 				before := state()
-				for _, no := range []string{enter, "n" + enter, "delete b" + enter, ctrlC, ctrlD} {
+				pasted := "use old" + enter + enter + "delete b" + enter // no line of it may run
+				for _, no := range []string{enter, "n" + enter, pasted + "n" + enter, ctrlC, ctrlD} {
 					require.Equal(t, before, answer(no), "%s: %q", line, no)
 				}
 				require.NotEqual(t, before, answer("Y"+enter), line)

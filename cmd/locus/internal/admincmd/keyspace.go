@@ -223,6 +223,9 @@ func keyspaceDrop(env *cli.Env) *cobra.Command {
 		Example: "  locus keyspace drop flights", Args: cli.ExactArgs(1),
 	}
 	describe := func(_ context.Context, db *client.DB, args []string) (cli.Removal, error) {
+		if args[0] == "default" {
+			return cli.Removal{}, &client.InvalidArgumentError{Reason: `keyspace "default" always exists and can't be dropped`}
+		}
 		return cli.Removal{Action: "drop", Keyspace: args[0], Span: db.Keyspace(args[0]).Span(nil, nil)}, nil
 	}
 	c.RunE = env.Guard(c, describe, env.WithDeadline, func(args []string) (cli.Action, error) {

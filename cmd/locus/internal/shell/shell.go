@@ -66,14 +66,7 @@ func (p *session) interactive(ctx context.Context) (err error) {
 		in = prompt.NewTyped(os.Stdin, p.env.Err)
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
-	p.env.Confirm = func(ctx context.Context) bool {
-		answer, err := in.Line(ctx, "Proceed? [y/N] ")
-		if errors.Is(err, io.EOF) {
-			_, _ = fmt.Fprintln(p.env.Err) // Ctrl-D does not end the line
-		}
-		answer = strings.ToLower(strings.TrimSpace(answer))
-		return err == nil && (answer == "y" || answer == "yes")
-	}
+	p.env.Confirm = func(ctx context.Context) bool { return p.confirm(ctx, in) }
 	p.greet(ctx)
 	for {
 		line, err := p.read(ctx, in)
@@ -102,6 +95,25 @@ func (p *session) interactive(ctx context.Context) (err error) {
 		}
 		if ctx.Err() != nil {
 			return cli.ErrInterrupted
+		}
+	}
+}
+
+// confirm asks until the answer is yes or no. Any other line is probably the next command of a pasted block. If it were
+// taken for a no, the rest of the block would run without it, for example in the wrong keyspace.
+func (p *session) confirm(ctx context.Context, in *prompt.Input) bool {
+	for question, first := "Proceed? [y/N] ", true; ; question, first = "Type y or n: ", false {
+		line, err := in.Line(ctx, question)
+		if errors.Is(err, io.EOF) {
+			_, _ = fmt.Fprintln(p.env.Err) // Ctrl-D does not end the line
+		}
+		switch answer := strings.ToLower(strings.TrimSpace(line)); {
+		case err != nil, answer == "n", answer == "no", answer == "" && first:
+			return false
+		case answer == "y", answer == "yes":
+			return true
+		case answer != "":
+			_, _ = fmt.Fprintf(p.env.Err, "%.60q was not run\n", line)
 		}
 	}
 }
