@@ -51,8 +51,8 @@ func ExampleDB_Query() {
 	// DEN 2 22.5 40 2
 	// JFK 1 -3 -3 1
 	// LAX 3 20 20 2
-	// 6 [{delay 1 delay is a text, for example "late" (key LAX/2001-01-03/0001)}]
-	// true locus: where: expression "delay > 'late' + 1", column 9: + takes a number, and this is a text
+	// 6 [{delay 1 delay is a string, for example "late" (key LAX/2001-01-03/0001)}]
+	// true locus: where: expression "delay > 'late' + 1", column 9: + takes a number, and this is a string
 }
 
 // Without GroupBy the result has one row. With Top the rows are sorted by a column.

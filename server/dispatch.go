@@ -45,7 +45,7 @@ type dispatcher struct {
 	needRecords func() error
 	// pure bounds how many pure calls run at a time.
 	pure chan struct{}
-	// datadir.Admission refuses requests that add data while a disk is nearly full.
+	// diskAdmission refuses requests that add data while a disk is nearly full.
 	diskAdmission *datadir.Admission
 	// loads counts the requests and the work of each range, by sampling.
 	loads *load.Tracker

@@ -153,7 +153,7 @@ type Options struct {
 	// node has more requests than the average of all. So is one that needs a quarter of a core, or more in proportion if
 	// this limit is raised. Default 2,500.
 	MaxRangeRequests uint64
-	// load.DefaultSampling and load.DefaultMinBusy stand in for the constants in tests.
+	// loadSampling and loadMinBusy stand in for the constants in tests.
 	loadSampling uint32
 	loadMinBusy  time.Duration
 	// retention, unreadKept and checkpointTicks stand in for the store's defaults in tests.

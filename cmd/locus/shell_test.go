@@ -176,7 +176,7 @@ func TestShellAtATerminal(t *testing.T) {
 	p.types("get greeting | tr a-z A-Z" + enter)
 	p.shows("default> get greeting | tr a-z A-Z\nHELLO\nWORLD\ndefault>")
 	p.types("?" + enter)
-	p.shows("Answers can go to a program: scan | less" + "\ndefault>")
+	p.shows("Output can be piped to a program: scan | less" + "\ndefault>")
 	p.types(ctrlD)
 	require.Zero(t, p.ends())
 }
@@ -310,7 +310,7 @@ func TestShellWrapsLongLines(t *testing.T) {
 	p.types(long)
 	p.shows(shown)
 	p.types(home + enter)
-	p.shows(shown + "\ntiming must be on or off, not \"" + long[11:65] + "\n" + long[65:] + "\"\ndefault>")
+	p.shows(shown + "\ntiming must be on or off, not \"" + long[11:60] + "\n" + long[60:] + "\"\ndefault>")
 }
 
 // TestShellsShareTheirHistory: the history has the lines of all shells that run at the same time, without those that

@@ -44,7 +44,7 @@ type streamID struct {
 	locks bool
 }
 
-// stream is one stream. Its fields are guarded by the batcher's mu.
+// txnStream is one stream. Its fields are guarded by the batcher's mu.
 type txnStream struct {
 	wake    chan struct{}
 	unsent  []*locuspb.Request
