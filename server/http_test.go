@@ -149,7 +149,7 @@ func TestANodeAnswersWhileItWaitsToJoin(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	failed := make(chan error, 1)
 	go func() { _, err := Start(ctx, o); failed <- err }()
-	eventually(t, "the node says that it waits", func() bool { return strings.HasPrefix(ask("/readyz"), "503 Service Unavailable the node waits") })
+	eventually(t, "the node says that it waits", func() bool { return strings.HasPrefix(ask("/readyz"), "503 Service Unavailable the node is waiting") })
 	eventually(t, "it needs no restart", func() bool { return ask("/healthz") == "200 OK ok\n" })
 	cancel()
 	err := <-failed

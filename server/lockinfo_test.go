@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -40,10 +41,13 @@ func TestStuckTransactionIsShown(t *testing.T) {
 	require.NoError(t, db.CreateKeyspace(ctx, "one", client.KeyspaceOptions{Replicas: 1, SplitAt: [][]byte{{'b'}, {'c'}, {'d'}}}))
 	ks := db.Keyspace("one")
 	var from, to client.RangeInfo
+	explained := map[client.RangeID]string{}
+	t.Cleanup(func() { t.Log("last placement:", explained) })
 	eventually(t, "two ranges with one replica each, on different stores", func() bool {
 		ranges, _ := ks.Ranges(ctx)
 		ranges = slices.DeleteFunc(ranges, func(r client.RangeInfo) bool {
 			e, err := db.ExplainRange(ctx, r.ID)
+			explained[r.ID] = fmt.Sprintf("%v, next: %q, error: %v", r.Replicas, e.Next, err)
 			return err != nil || e.Next != "" || len(r.Replicas) != 1 || r.Leaseholder == 0
 		})
 		i := slices.IndexFunc(ranges, func(r client.RangeInfo) bool { return r.Leaseholder != ranges[0].Leaseholder })

@@ -17,6 +17,6 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	testflag.Parallel(16)
+	testflag.Parallel(6)
 	os.Exit(m.Run())
 }
