@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -30,6 +31,9 @@ import (
 // memLogs allocates the logs of Badger's memtables. Its fields belong to the goroutine that calls Apply; Badger calls
 // onRotate while Apply waits for it.
 type memLogs struct {
+	// rotating orders onRotate and claimLastTable: after a failure, Apply returns while Badger may still be writing.
+	rotating sync.Mutex
+
 	dir       string
 	full      int64 // size in bytes at which Badger rotates to the next memtable
 	log       *badgerLogger
@@ -129,6 +133,8 @@ func (m *memLogs) allocate(id int, bytes, keep int64) (allocated int64, err erro
 // returns. Apply has already made sure of the next log and of the space for the table. If one of them is missing,
 // another process has used up the disk since.
 func (m *memLogs) onRotate() {
+	m.rotating.Lock()
+	defer m.rotating.Unlock()
 	m.active++
 	m.filled, m.allocated, m.next = m.call, m.next, 0 // only a part of the current call can come after the rotation
 	err := m.tables.claim(tableBytes(m.full), 0)
@@ -188,6 +194,8 @@ func (m *memLogs) remove(id int) error {
 // that space Badger must not be closed, because it would end the process. Nothing is lost then: the memtable's log
 // remains, and the store recovers as after a crash.
 func (m *memLogs) claimLastTable() error {
+	m.rotating.Lock()
+	defer m.rotating.Unlock()
 	if m.filled == 0 {
 		return nil
 	}

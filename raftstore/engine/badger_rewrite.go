@@ -102,8 +102,10 @@ func (b *Badger) writeMarkers(ops []Op) (memtable int, err error) {
 	batch := Batch{Seq: markerSeq, Ops: ops}
 	b.writing.Lock()
 	defer b.writing.Unlock()
-	err = b.write([]Batch{batch}, batch.Bytes(), int64(len(ops)))
-	return b.logs.active, err
+	if err := b.write([]Batch{batch}, batch.Bytes(), int64(len(ops))); err != nil {
+		return 0, err
+	}
+	return b.logs.active, nil
 }
 
 // compactLevel0 compacts the tables that are in level 0 now, however few they are.
