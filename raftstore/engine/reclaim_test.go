@@ -17,6 +17,9 @@ import (
 // applied.
 func TestReclaimFreesWhatWasDeleted(t *testing.T) {
 	t.Parallel()
+	if testing.Short() {
+		t.Skip("it writes much, in one goroutine")
+	}
 	for name, early := range map[string]bool{"tombstones in the memtable": false, "tombstones in the last level": true} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
