@@ -28,22 +28,27 @@ type Badger struct {
 	tables *tableWatcher
 	limits Limits
 
-	damage    *damageState
-	synced    *syncedLogs
-	scrubber  *scrub.Scrubber
-	stopScrub func() // returns when the scrub has ended
+	damage   *damageState
+	synced   *syncedLogs
+	scrubber *scrub.Scrubber
+	hooks    *hooks
 
 	writing   sync.Mutex // orders Apply and the writes of Rewrite
 	maxSeq    atomic.Uint64
 	iterators atomic.Int64
 
 	flattening  sync.Mutex    // held while Badger's Flatten runs
-	flattened   func() bool   // says when the running Flatten is to end
 	reclaimEnds chan struct{} // closed by EndReclaim
 	endReclaim  sync.Once
 
 	discarding sync.Mutex // keeps Badger's discard sequence in step with discard
 	discard    atomic.Uint64
+}
+
+// hooks has the function fields of Badger, which must remain a comparable type.
+type hooks struct {
+	stopScrub func()      // returns when the scrub has ended
+	flattened func() bool // says when the running Flatten is to end
 }
 
 var _ Engine = (*Badger)(nil)
@@ -319,7 +324,7 @@ func (b *Badger) Close() error {
 		return nil
 	}
 	b.EndReclaim()
-	b.stopScrub()
+	b.hooks.stopScrub()
 	b.tables.detach()
 	if err := b.logs.claimLastTable(); err != nil {
 		return fmt.Errorf("engine: close: %w", &BackgroundError{Err: err})

@@ -22,7 +22,7 @@ func (b *Badger) flatten(enough func() bool) error {
 	b.flattening.Lock()
 	go func() {
 		defer b.flattening.Unlock()
-		b.flattened = enough
+		b.hooks.flattened = enough
 		done <- b.runFlatten()
 	}()
 	var err error
@@ -63,7 +63,7 @@ func (b *Badger) runFlatten() (err error) {
 // other way to be cancelled. The panic is safe: no step is running then, and Flatten restarts normal compactions in a
 // deferred call.
 func (b *Badger) checkFlatten() {
-	if b.reclaimEnded() || b.flattened() {
+	if b.reclaimEnded() || b.hooks.flattened() {
 		panic(flattenStopped{})
 	}
 }

@@ -59,7 +59,7 @@ func openLocked(o BadgerOptions, lock *dirLock) (*Badger, error) {
 	if err != nil {
 		return nil, openError(o.Dir, err)
 	}
-	b := &Badger{dir: o.Dir, lock: lock, log: newBadgerLogger(o.Logger), reclaimEnds: make(chan struct{})}
+	b := &Badger{hooks: &hooks{}, dir: o.Dir, lock: lock, log: newBadgerLogger(o.Logger), reclaimEnds: make(chan struct{})}
 	b.damage = &damageState{dir: o.Dir, log: b.log}
 	if b.synced, err = openSyncedLogs(o.Dir, flushed); err != nil {
 		return nil, openError(o.Dir, err)

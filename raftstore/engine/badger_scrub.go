@@ -37,7 +37,7 @@ func (b *Badger) startScrub(o BadgerOptions) {
 	if !o.SkipVerify {
 		running.Go(func() { b.scrubber.Run(ctx) })
 	}
-	b.stopScrub = func() {
+	b.hooks.stopScrub = func() {
 		cancel()
 		running.Wait()
 	}

@@ -50,7 +50,7 @@ func BeforeFailure(b *Badger, f func()) {
 
 // Scrub makes one pass of the scrub, and ends the scrub in the background.
 func (b *Badger) Scrub(t testing.TB) error {
-	b.stopScrub()
+	b.hooks.stopScrub()
 	return b.scrubber.Pass(t.Context())
 }
 
