@@ -140,12 +140,11 @@ func TestReadAheadIsForScans(t *testing.T) {
 	// The advice lasts for a second only, so it is counted in short scans, of which each crosses several tables.
 	for i := 0; i < treeRecords; i += treeRecords / 4 {
 		require.Eventually(t, func() bool {
-			before := withReadAhead()
 			countKeys(t, e, IterOptions{Seq: e.MaxSeq(), Span: keys.Span{Start: treeKey(i), End: treeKey(i + 2000)}})
-			return withReadAhead() >= before+6 // of eight tables
+			return withReadAhead() >= 6 // of eight tables
 		}, time.Minute, 100*time.Millisecond)
+		require.Eventually(t, none, time.Minute, 100*time.Millisecond)
 	}
-	require.Eventually(t, none, time.Minute, 100*time.Millisecond)
 }
 
 func TestDebtAndPace(t *testing.T) {
