@@ -27,7 +27,7 @@ type draft struct {
 func NewBuilder(fields []Field) *Builder {
 	b := &Builder{extractor: NewExtractor(fields), drafts: make([]draft, len(fields))}
 	for i := range b.drafts {
-		b.drafts[i].unique = fields[i] == WholeKey()
+		b.drafts[i].unique = fields[i] == WholeKey() || fields[i] == WholeValue()
 		b.views = append(b.views, &b.drafts[i].view)
 	}
 	b.Reset()
@@ -103,7 +103,7 @@ const (
 // dictionary assigns codes to texts. Its hash table has a fixed size, and forgets a text when it needs the slot. That
 // bounds the time and memory for a column of unique texts, and only costs a second code if the text appears again.
 type dictionary struct {
-	unique  bool // no text is repeated
+	unique  bool // repetitions are too unlikely to search for them
 	texts   []byte
 	offsets []uint32
 	slots   []slot

@@ -7,9 +7,8 @@ import (
 	"math/bits"
 	"strconv"
 	"strings"
-	"unsafe"
-
-	"github.com/tidwall/gjson"
+	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // Parse returns the JSON value with which b begins, such as an element of an array. It may alias b.
@@ -32,8 +31,7 @@ func parseValue(v *Value, b []byte, at int) (end int) {
 		case verbatim:
 			v.Kind, v.Text = String, b[at+1:end-1]
 		case escaped:
-			text := gjson.Parse(stringOf(b[at:end])).Str
-			v.Kind, v.Text = String, unsafe.Slice(unsafe.StringData(text), len(text))
+			v.Kind, v.Text = String, unescape(b[at+1:end-1])
 		}
 		return end
 	case '{', '[':
@@ -202,4 +200,40 @@ func skipLongString(b []byte, from int) (int, stringForm) {
 		}
 		return at + 1, verbatim
 	}
+}
+
+// unescape resolves the escapes in the content of a string, up to the first invalid one. Unlike encoding/json, it keeps
+// bytes that are not UTF-8, as they are kept in a string without escapes.
+func unescape(b []byte) []byte {
+	out := make([]byte, 0, len(b))
+	for {
+		at := bytes.IndexByte(b, '\\')
+		if at < 0 || at == len(b)-1 {
+			return append(out, b...)
+		}
+		out, b = append(out, b[:at]...), b[at:]
+		if i := strings.IndexByte(`"\/bfnrt`, b[1]); i >= 0 {
+			out, b = append(out, "\"\\/\b\f\n\r\t"[i]), b[2:]
+			continue
+		}
+		r, rest, ok := cutCodeUnit(b)
+		if !ok {
+			return out
+		}
+		if b = rest; utf16.IsSurrogate(r) {
+			if low, rest, ok := cutCodeUnit(b); ok {
+				r, b = utf16.DecodeRune(r, low), rest
+			}
+		}
+		out = utf8.AppendRune(out, r)
+	}
+}
+
+// cutCodeUnit removes an escape such as \u00fc from the beginning of b.
+func cutCodeUnit(b []byte) (unit rune, rest []byte, ok bool) {
+	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
+		return 0, b, false
+	}
+	n, err := strconv.ParseUint(stringOf(b[2:6]), 16, 16)
+	return rune(n), b[6:], err == nil
 }

@@ -253,10 +253,9 @@ var owners = []owner{
 	{imports: []string{"github.com/hashicorp"}, components: []string{"server"}},
 	{imports: []string{"github.com/tetratelabs/wazero"}, components: []string{"udf"}},
 	{
-		imports:    []string{"github.com/expr-lang/expr", "github.com/DataDog/sketches-go", "github.com/axiomhq/hyperloglog"},
+		imports:    []string{"github.com/expr-lang/expr", "github.com/tidwall/gjson", "github.com/DataDog/sketches-go", "github.com/axiomhq/hyperloglog"},
 		components: []string{"udf/operators"},
 	},
-	{imports: []string{"github.com/tidwall/gjson"}, components: []string{"internal/columns", "udf/operators"}},
 	{imports: []string{"google.golang.org/grpc"}, components: []string{"api", "client", "server", "cmd", "bench", "internal/tlsfiles"}},
 	{imports: []string{"github.com/minio"}, components: []string{"backup/s3"}},
 	{imports: []string{"github.com/robfig/cron"}, components: []string{"internal/cron"}},
