@@ -2,6 +2,7 @@ package wasm
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -54,6 +55,10 @@ type fuelMeter struct {
 	// bound and deadline are the limits of the current entry.
 	bound    bound
 	deadline time.Time
+	// checked is when the entry last read the clock, and worked is the time up to then, without long pauses. fuelTime is
+	// a generous estimate of the time of one instruction. See wasStarved.
+	checked          time.Time
+	worked, fuelTime time.Duration
 	// callerLimit is the time at which the context of the entry ends; zero if watch notices its end.
 	callerLimit time.Time
 	// deadlinePassed and cancelled say why the guest was stopped: at its deadline, or because its caller's context
@@ -80,7 +85,8 @@ func (t *fuelMeter) overflowed(m wasm.Memory) bool {
 
 // startEntry sets the fuel and the deadline of an entry.
 func (t *fuelMeter) startEntry(b bound) {
-	t.bound, t.deadline, t.deadlinePassed, t.cancelled = b, time.Now().Add(b.time), false, false
+	t.checked, t.worked = time.Now(), 0
+	t.bound, t.deadline, t.deadlinePassed, t.cancelled = b, t.checked.Add(b.time), false, false
 	first := min(b.fuel, meter.Slice)
 	t.left.Set(uint64(first))
 	t.rest.Set(uint64(b.fuel - first))
@@ -109,6 +115,8 @@ func (t *fuelMeter) charge(n uint64) {
 // checkDeadline panics, which ends the guest, if the deadline has passed or the caller's context has ended.
 func (t *fuelMeter) checkDeadline() {
 	now := time.Now()
+	t.worked += min(now.Sub(t.checked), t.bound.time/pauseShare)
+	t.checked = now
 	t.deadlinePassed = now.After(t.deadline)
 	t.cancelled = !t.deadlinePassed && !t.callerLimit.IsZero() && now.After(t.callerLimit)
 	if t.deadlinePassed || t.cancelled || t.callerGone.Load() {
@@ -139,9 +147,22 @@ func (t *fuelMeter) watch(ctx context.Context) (unwatch func()) {
 	}
 }
 
+// wasStarved reports whether an entry that reached its deadline spent most of its time waiting, for a processor or in a
+// stalled read. Go does not measure the CPU time of a goroutine, so there are two estimates of the entry's own work, and
+// both must be below half of the time limit. The fuel reveals a guest that computes. The time between its calls of the
+// host reveals one that makes the store work; each interval counts only up to a cap, because a pause falls into a single
+// interval while a runaway has many.
+func (t *fuelMeter) wasStarved() bool {
+	half := t.bound.time / 2
+	return t.remaining() >= 0 && t.worked < half && t.used() < uint64(half/t.fuelTime)
+}
+
 // limitError returns the error for an entry that has exceeded its fuel or time, or nil.
 func (t *fuelMeter) limitError(function string, at step) error {
 	switch {
+	case t.deadlinePassed && t.wasStarved():
+		what := fmt.Sprintf("the node, on which function %q hardly ran for %s,", function, t.bound.time)
+		return &api.OverloadedError{What: what, RetryAfter: starvedRetry}
 	case t.deadlinePassed:
 		return &api.FuelError{Function: function, Bound: t.bound.time, Step: at.String()}
 	case t.remaining() < 0:

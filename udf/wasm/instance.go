@@ -54,6 +54,9 @@ func (f *Function) instantiate(outer context.Context) (*instance, error) {
 	}
 	defer release()
 	i := &instance{f: f, exports: make(map[string]wasm.Function)}
+	if i.fuelTime = interpretedFuelTime; f.runtime.compiles {
+		i.fuelTime = compiledFuelTime
+	}
 	i.reset(env{})
 	config := wazero.NewModuleConfig().WithName("").WithStartFunctions().
 		WithStdout(&i.stdout).WithStderr(&i.stderr).

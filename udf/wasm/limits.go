@@ -27,3 +27,13 @@ const (
 	randomFuel   = 4   // for a random byte
 	itemFuel     = 100 // for an element of a list that is passed to a WASI function
 )
+
+// These distinguish a guest on a busy machine from a runaway (see fuelMeter.wasStarved).
+const (
+	// An interval between two calls of the host counts for at most 1/pauseShare of the time limit.
+	pauseShare = 20
+	// The time of an instruction is estimated at about ten times that of slow code.
+	compiledFuelTime    = 10 * time.Nanosecond
+	interpretedFuelTime = 200 * time.Nanosecond
+	starvedRetry        = 20 * time.Millisecond
+)
