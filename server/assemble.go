@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
@@ -62,7 +63,8 @@ func (n *Node) assemble(context.Context) error {
 		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), NeedRecords: n.needRecords,
-		List: n.registered, Clock: boottime.Now, Refresh: n.refreshMap,
+		NeedColumns: func() error { return n.gate.Refuse(version.Columns) },
+		List:        n.registered, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
 	})
 	n.preparer = functions.NewPreparer(n.functions, n.dir.File(datadir.PreparedFile), n.log)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/udf/internal/shape"
 )
 
 // MapBatch computes the outputs of one packed batch and passes each to emit.
@@ -15,21 +16,16 @@ type MapBatch func(ctx context.Context, packed []byte, emit func([]byte) error) 
 type BeginMap func(arg []byte) (MapBatch, error)
 
 // newMapping wraps a typed map function into one that takes and returns bytes.
-func newMapping[In, Out any](n *native, f func(context.Context, In, Batch, func(Out) error) error) BeginMap {
-	n.refuseNil(f == nil)
+func newMapping[In, Out any](n *native, f func(context.Context, In, []byte, func(Out) error) error) BeginMap {
 	in, out := argumentOf[In](n), resultOf[Out](n, "output")
 	return func(arg []byte) (MapBatch, error) {
 		v, err := decodeArgument(n, in, arg)
 		if err != nil {
 			return nil, err
 		}
-		return func(ctx context.Context, packed []byte, emit func([]byte) error) error {
-			b, err := newBatch(packed)
-			if err != nil {
-				return DamagedBatch(n.name, err)
-			}
+		return func(ctx context.Context, batch []byte, emit func([]byte) error) error {
 			var failed error
-			err = f(ctx, v, b, func(o Out) error {
+			err := f(ctx, v, batch, func(o Out) error {
 				if failed != nil {
 					return failed
 				}
@@ -51,6 +47,7 @@ func newMapping[In, Out any](n *native, f func(context.Context, In, Batch, func(
 type nativeMapping struct {
 	nativeRun
 	mapBatch MapBatch
+	blocks   BlockMapper // nil unless MapOfBlocks declared the function
 }
 
 // NewMapping begins a page of outputs.
@@ -61,7 +58,11 @@ func (n *native) NewMapping(ctx context.Context, codec Codec, arg []byte) (Mappi
 	m := &nativeMapping{nativeRun: nativeRun{n: n}}
 	_, err := m.step(ctx, func() (_ []byte, err error) {
 		// The function may retain parts of the argument until the page ends.
-		m.mapBatch, err = n.mapping(bytes.Clone(arg))
+		if n.blockMapping == nil {
+			m.mapBatch, err = n.mapping(bytes.Clone(arg))
+		} else if m.blocks, err = n.blockMapping(bytes.Clone(arg)); err == nil {
+			m.mapBatch = m.blocks.Map
+		}
 		return nil, err
 	})
 	if err != nil {
@@ -74,8 +75,15 @@ func (m *nativeMapping) Map(ctx context.Context, b []byte) ([][]byte, error) {
 	if err := CheckBatch(m.n.name, &m.n.can, b); err != nil {
 		return nil, err
 	}
+	return m.collect(ctx, func(emit func([]byte) error) error {
+		return m.n.schema.Batch(shape.LogOf(ctx), b, func(input []byte) error { return m.mapBatch(ctx, input, emit) })
+	})
+}
+
+// collect runs one step of the function, and returns what it emits.
+func (m *nativeMapping) collect(ctx context.Context, f func(emit func([]byte) error) error) ([][]byte, error) {
 	out := outputs{ctx: ctx, name: m.n.name, can: &m.n.can}
-	_, err := m.step(ctx, func() ([]byte, error) { return nil, m.mapBatch(ctx, b, out.emit) })
+	_, err := m.step(ctx, func() ([]byte, error) { return nil, f(out.emit) })
 	if out.failed != nil {
 		return nil, out.failed // even if the function ignored the error
 	}

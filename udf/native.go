@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/udf/internal/coder"
+	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/gotrace"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -39,6 +40,10 @@ type native struct {
 	call    func(ctx context.Context, tx *storeTx, arg []byte) ([]byte, error)
 	begin   beginFold
 	mapping BeginMap
+	// blockMapping replaces mapping in a function that MapOfBlocks declared.
+	blockMapping func(arg []byte) (BlockMapper, error)
+	// schema is nil unless the function has a row type. Its Fold or MapBatch then takes column batches.
+	schema *colbatch.Schema
 }
 
 func declare(name string, kind Kind, options []Option) *native {

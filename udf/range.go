@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/udf/internal/coder"
+	"github.com/locuskv/locus/udf/internal/shape"
 )
 
 // beginFold decodes the argument of a range function and returns the neutral accumulator.
@@ -29,19 +30,21 @@ type Fold interface {
 type typedAggregate[In, Acc, Out any] struct {
 	n   *native
 	a   Aggregate[In, Acc, Out]
+	add func(context.Context, Acc, []byte) (Acc, error)
 	in  coder.Coder[In]
 	acc coder.AccumulatorCoder[Acc]
 	out coder.Coder[Out]
 }
 
-func newAggregate[In, Acc, Out any](n *native, a Aggregate[In, Acc, Out]) beginFold {
-	if a.Init == nil || a.Add == nil || a.Merge == nil || a.Result == nil {
+// newAggregate wraps a typed range function, whose batches go to add instead of a.Add.
+func newAggregate[In, Acc, Out any](n *native, a Aggregate[In, Acc, Out], hasAdd bool, add func(context.Context, Acc, []byte) (Acc, error)) beginFold {
+	if a.Init == nil || !hasAdd || a.Merge == nil || a.Result == nil {
 		n.refuse("aggregate", errors.New("functions Init, Add, Merge and Result must all be set"))
 	}
 	in, out := argumentOf[In](n), resultOf[Out](n, "result")
 	acc, err := coder.Accumulator[Acc]()
 	n.refuse("accumulator", err)
-	t := &typedAggregate[In, Acc, Out]{n: n, a: a, in: in, acc: acc, out: out}
+	t := &typedAggregate[In, Acc, Out]{n: n, a: a, add: add, in: in, acc: acc, out: out}
 	return t.begin
 }
 
@@ -62,13 +65,9 @@ type typedFold[In, Acc, Out any] struct {
 	used bool
 }
 
-func (f *typedFold[In, Acc, Out]) Add(ctx context.Context, packed []byte) error {
-	b, err := newBatch(packed)
-	if err != nil {
-		return DamagedBatch(f.t.n.name, err)
-	}
+func (f *typedFold[In, Acc, Out]) Add(ctx context.Context, batch []byte) (err error) {
 	f.used = true
-	f.acc, err = f.t.a.Add(ctx, f.acc, b)
+	f.acc, err = f.t.add(ctx, f.acc, batch)
 	return err
 }
 
@@ -145,7 +144,9 @@ func (a *nativeAccumulator) Add(ctx context.Context, b []byte) error {
 	if err := CheckBatch(a.n.name, &a.n.can, b); err != nil {
 		return err
 	}
-	_, err := a.step(ctx, func() ([]byte, error) { return nil, a.fold.Add(ctx, b) })
+	_, err := a.step(ctx, func() ([]byte, error) {
+		return nil, a.n.schema.Batch(shape.LogOf(ctx), b, func(input []byte) error { return a.fold.Add(ctx, input) })
+	})
 	return err
 }
 

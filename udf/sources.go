@@ -5,11 +5,11 @@ import (
 	"io/fs"
 )
 
-//go:embed guest internal/shape internal/coder internal/memstore
+//go:embed guest internal/shape internal/coder internal/memstore internal/rows internal/colbatch
 var sources embed.FS
 
 // GuestSources returns the source code of the guest SDKs, with paths relative to this directory: guest (which
 // includes guest/c, guest/rust and guest/guesttest) and the internal packages in this directory that it imports. The
 // sources are embedded in the binary, so that "locus fn new" can create a project without a copy of the Locus repository.
-// That of internal/exactjson, which the guest SDK imports too, is exactjson.Source.
+// The shared packages that the Go SDK also imports are in internal.Sources.
 func GuestSources() fs.FS { return sources }

@@ -124,7 +124,7 @@ func Proto() Option { return func(o *shape.Options) { o.Codec = CodecProto } }
 // code and the message as an *api.FunctionError. A function chooses its own codes; by convention they are above 0.
 func Error(code int, msg string) error { return &shape.Error{Code: code, Message: msg} }
 
-// Function is a native function, made by Pure, ReadOnly, ReadWrite, Range or Map.
+// Function is a native function, made by Pure, ReadOnly, ReadWrite, Range, RangeRows, Map or MapRows.
 type Function interface{ native() *native }
 
 // Pure declares a function that accesses no data. Any node may run it, any number of times.
@@ -168,7 +168,13 @@ func ReadWriteOf(name string, f func(ctx context.Context, tx StoreTx, info Info,
 // as JSON otherwise.
 func Range[In, Acc, Out any](name string, a Aggregate[In, Acc, Out], options ...Option) Function {
 	n := declare(name, KindRange, options)
-	n.begin = newAggregate(n, a)
+	n.begin = newAggregate(n, a, a.Add != nil, func(ctx context.Context, acc Acc, packed []byte) (Acc, error) {
+		b, err := newBatch(packed)
+		if err != nil {
+			return acc, DamagedBatch(name, err)
+		}
+		return a.Add(ctx, acc, b)
+	})
 	return n
 }
 
@@ -191,7 +197,14 @@ func Range[In, Acc, Out any](name string, a Aggregate[In, Acc, Out], options ...
 //	})
 func Map[In, Out any](name string, f func(ctx context.Context, in In, b Batch, emit func(Out) error) error, options ...Option) Function {
 	n := declare(name, KindMap, options)
-	n.mapping = newMapping(n, f)
+	n.refuseNil(f == nil)
+	n.mapping = newMapping(n, func(ctx context.Context, in In, packed []byte, emit func(Out) error) error {
+		b, err := newBatch(packed)
+		if err != nil {
+			return DamagedBatch(name, err)
+		}
+		return f(ctx, in, b, emit)
+	})
 	return n
 }
 

@@ -43,6 +43,8 @@ const (
 	Transactions Number = 6
 	// Expiry adds the entries that delete expired records, and format 2 of the applied state.
 	Expiry Number = 7
+	// Columns adds modules whose functions declare columns. Every release that supports Expiry can run them.
+	Columns = Expiry
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster

@@ -179,7 +179,17 @@ func handle[In, Out any](name string, kind shape.Kind, options []Option, f func(
 // JSON. That takes about ten times the fuel, and a text that is not UTF-8 fails the run: keep such bytes in a []byte, or
 // write them in hex.
 func Range[In, Acc, Out any](name string, a Aggregate[In, Acc, Out], options ...Option) {
-	if a.Init == nil || a.Add == nil || a.Merge == nil || a.Result == nil {
+	handleRange(name, a, a.Add != nil, options, func(acc Acc, batch []byte) (Acc, error) {
+		b := &bare.Visited{Batch: batch}
+		acc, err := a.Add(context.Background(), acc, b)
+		logRecord(b, err)
+		return acc, err
+	})
+}
+
+// handleRange registers a range function whose batches go to add instead of a.Add.
+func handleRange[In, Acc, Out any](name string, a Aggregate[In, Acc, Out], hasAdd bool, options []Option, add func(Acc, []byte) (Acc, error)) {
+	if a.Init == nil || !hasAdd || a.Merge == nil || a.Result == nil {
 		panic("locus guest: function " + name + ": Init, Add, Merge and Result must all be set")
 	}
 	codec := shape.Collect(options).Codec
@@ -198,13 +208,14 @@ func Range[In, Acc, Out any](name string, a Aggregate[In, Acc, Out], options ...
 		if err != nil {
 			return nil, err
 		}
-		return &fold[In, Acc, Out]{a: a, acc: first, begin: begin, code: acc, out: out}, nil
+		return &fold[In, Acc, Out]{a: a, add: add, acc: first, begin: begin, code: acc, out: out}, nil
 	}, options...)
 }
 
 // fold is one accumulator of a running range function.
 type fold[In, Acc, Out any] struct {
 	a   Aggregate[In, Acc, Out]
+	add func(Acc, []byte) (Acc, error)
 	acc Acc
 	// begin returns a new neutral accumulator.
 	begin func() (Acc, error)
@@ -216,9 +227,7 @@ type fold[In, Acc, Out any] struct {
 
 func (f *fold[In, Acc, Out]) Add(batch []byte) (err error) {
 	f.used = true
-	b := &bare.Visited{Batch: batch}
-	f.acc, err = f.a.Add(context.Background(), f.acc, b)
-	logRecord(b, err)
+	f.acc, err = f.add(f.acc, batch)
 	return err
 }
 
@@ -265,6 +274,15 @@ func (f *fold[In, Acc, Out]) Result() ([]byte, error) {
 // MiB.
 func Map[In, Out any](name string, f func(ctx context.Context, in In, b Batch, emit func(Out) error) error, options ...Option) {
 	refuseNil(name, f == nil)
+	handleMap(name, options, func(in In, batch []byte, emit func(Out) error) error {
+		b := &bare.Visited{Batch: batch}
+		err := f(context.Background(), in, b, emit)
+		logRecord(b, err)
+		return err
+	})
+}
+
+func handleMap[In, Out any](name string, options []Option, f func(in In, batch []byte, emit func(Out) error) error) {
 	codec := shape.Collect(options).Codec
 	in, out := argumentOf[In](name, codec), resultOf[Out](name, codec)
 	bare.HandleMap(name, codec, func(arg []byte) (bare.MapFunc, error) {
@@ -274,8 +292,7 @@ func Map[In, Out any](name string, f func(ctx context.Context, in In, b Batch, e
 		}
 		return func(batch []byte, emit func([]byte)) error {
 			var failed error
-			b := &bare.Visited{Batch: batch}
-			err := f(context.Background(), v, b, func(o Out) error {
+			err := f(v, batch, func(o Out) error {
 				if failed != nil {
 					return failed
 				}
@@ -288,7 +305,6 @@ func Map[In, Out any](name string, f func(ctx context.Context, in In, b Batch, e
 			if err == nil {
 				err = failed // the function ignored it, and an output is missing
 			}
-			logRecord(b, err)
 			return err
 		}, nil
 	}, options...)

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/guestcache"
 	"github.com/locuskv/locus/udf/internal/memstore"
@@ -289,8 +290,8 @@ func TestFlightsRefusesOtherRecords(t *testing.T) {
 	a, err := f.NewAccumulator(ctx, udf.CodecJSON, nil)
 	require.NoError(t, err)
 	defer a.Close()
-	s := memstore.New(map[string]string{"LAS/x": `{"delay":"late"}`})
-	require.Equal(t, &api.FunctionError{Function: flights.FunctionName, Message: "flights: the value of LAS/x has no delay in whole minutes"},
+	s := memstore.New(map[string]string{"LAS/x": `{"origin":"LAS","delay":"late"}`})
+	require.Equal(t, &api.FunctionError{Function: flights.FunctionName, Message: "flights: a flight from LAS has no delay in whole minutes"},
 		a.Add(ctx, s.Batches(udf.Span{})[0]))
 }
 
@@ -350,6 +351,7 @@ func BenchmarkFlights(b *testing.B) {
 		defer a.Close()
 		run(b, func(batch []byte) error { return a.Add(ctx, batch) })
 	})
+	b.Run("guest-cached", func(b *testing.B) { benchmarkCells(b, example(b, flights.FunctionName, flights.Module), batches) })
 	b.Run("native", func(b *testing.B) {
 		var acc flights.Accumulator
 		run(b, acc.AddBatch)
@@ -360,6 +362,39 @@ func BenchmarkFlights(b *testing.B) {
 		defer a.Close()
 		run(b, func(batch []byte) error { return a.Add(ctx, batch) })
 	})
+}
+
+// benchmarkCells runs a function as a node does over cached columns: with an accumulator for each MiB of records.
+func benchmarkCells(b *testing.B, f *Function, batches [][]byte) {
+	var blocks []*columns.Block
+	for cell := range slices.Chunk(batches, 16) {
+		blocks = append(blocks, blockOf(b, f.schema, slices.Concat(cell...)))
+	}
+	var records, fuel float64
+	var adding, encoding, reducing time.Duration
+	for b.Loop() {
+		var accs [][]byte
+		for _, block := range blocks {
+			began := time.Now()
+			a, err := f.begin(ctx, udf.KindRange, udf.CodecJSON, nil)
+			require.NoError(b, err)
+			require.NoError(b, a.AddBlock(ctx, block))
+			adding, began = adding+time.Since(began), time.Now()
+			records, fuel = records+float64(block.Len), fuel+float64(a.Fuel())
+			encoded, err := a.Encode(ctx)
+			require.NoError(b, err)
+			a.Close()
+			accs, encoding = append(accs, encoded), encoding+time.Since(began)
+		}
+		began := time.Now()
+		_, err := f.Result(ctx, udf.CodecJSON, nil, accs)
+		require.NoError(b, err)
+		reducing += time.Since(began)
+	}
+	b.ReportMetric(float64(adding)/records, "add-ns/record")
+	b.ReportMetric(fuel/records, "add-fuel/record")
+	b.ReportMetric(float64(encoding)/records, "encode-ns/record")
+	b.ReportMetric(float64(reducing)/records, "result-ns/record")
 }
 
 // BenchmarkCall measures the overhead of a call, with a function that does almost nothing.

@@ -7,7 +7,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
@@ -19,6 +21,9 @@ type Function struct {
 	entry    shape.Entry
 	index    int // position of the entry in the manifest
 	pool     *pool
+	schema   *colbatch.Schema // nil unless the entry declares columns
+	// hasColumns says that some entry of the manifest declares columns.
+	hasColumns bool
 }
 
 // Name returns the name that the function was compiled under.
@@ -45,6 +50,9 @@ func (f *Function) Sends() bool {
 	}
 	return f.entry.Sends.Restricted
 }
+
+// HasColumns reports whether any function of the module declares columns. Older nodes refuse such a module.
+func (f *Function) HasColumns() bool { return f.hasColumns }
 
 // Deterministic reports that equal records and arguments give equal accumulators: guests have no clock and no random
 // numbers of their own, and may keep nothing from one run to the next.
@@ -145,7 +153,7 @@ func (f *Function) begin(ctx context.Context, as udf.Kind, codec udf.Codec, arg 
 	if err != nil {
 		return nil, f.noInstanceError(ctx, err)
 	}
-	a := &accumulator{instance: i}
+	a := &accumulator{instance: i, schema: f.schema}
 	if _, err := a.feed(ctx, &exportInit, arg, uint64(f.index)); err != nil {
 		a.Close()
 		return nil, err
@@ -193,6 +201,7 @@ func (f *Function) reduce(ctx context.Context, codec udf.Codec, arg []byte, accs
 // accumulator is a run of a range or map function on one instance.
 type accumulator struct {
 	instance *instance // nil once closed
+	schema   *colbatch.Schema
 	fuel     uint64
 	// failed is the first error. After it the guest's accumulator is incomplete, so all further steps return the same
 	// error.
@@ -203,7 +212,22 @@ func (a *accumulator) Add(ctx context.Context, batch []byte) error {
 	if err := a.check(batch); err != nil {
 		return err
 	}
-	_, err := a.feed(ctx, &exportAdd, batch)
+	return a.schema.Batch(shape.LogOf(ctx), batch, func(input []byte) error { return a.add(ctx, input) })
+}
+
+var _ columns.Accumulator = (*accumulator)(nil)
+
+func (a *accumulator) Needs() (columns.Needs, bool) { return a.schema.Needs() }
+
+func (a *accumulator) AddBlock(ctx context.Context, b *columns.Block) error {
+	if err := a.check(a.schema.Denied(b)); err != nil {
+		return err
+	}
+	return a.schema.Parts(shape.LogOf(ctx), b, func(input []byte) error { return a.add(ctx, input) })
+}
+
+func (a *accumulator) add(ctx context.Context, input []byte) error {
+	_, err := a.feed(ctx, &exportAdd, input)
 	return err
 }
 

@@ -7,18 +7,41 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/shape"
 )
 
 // mapping computes one page of outputs of a map function, on one instance.
 type mapping struct{ *accumulator }
 
-// Map passes a batch to the guest and returns its outputs: first those that the guest emitted, then those in the
-// bytes that it returned.
+var _ columns.Mapping = (*mapping)(nil)
+
 func (m *mapping) Map(ctx context.Context, batch []byte) (list [][]byte, err error) {
 	if err := m.check(batch); err != nil {
 		return nil, err
 	}
+	err = m.schema.Batch(shape.LogOf(ctx), batch, func(input []byte) (err error) {
+		list, err = m.run(ctx, input)
+		return err
+	})
+	return list, err
+}
+
+func (m *mapping) MapBlock(ctx context.Context, b *columns.Block) (list [][]byte, err error) {
+	if err := m.check(m.schema.Denied(b)); err != nil {
+		return nil, err
+	}
+	err = m.schema.Block(shape.LogOf(ctx), b, func(input []byte) (err error) {
+		list, err = m.run(ctx, input)
+		return err
+	})
+	return list, err
+}
+
+// run passes a batch to the guest and returns its outputs: first those that the guest emitted, then those in the
+// bytes that it returned.
+func (m *mapping) run(ctx context.Context, batch []byte) (list [][]byte, err error) {
 	err = m.enter(ctx, env{mapping: true}, func(ctx context.Context) error {
 		i := m.instance
 		ptr, n, err := i.copyIn(ctx, batch)

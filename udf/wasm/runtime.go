@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/experimental"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/meter"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -186,6 +188,8 @@ func (f *Function) inspect(ctx context.Context) error {
 		return err
 	}
 	f.entry = entries[f.index]
+	f.schema = colbatch.NewSchema(f.entry.Columns, f.entry.Reads)
+	f.hasColumns = slices.ContainsFunc(entries, func(e shape.Entry) bool { return len(e.Columns) > 0 })
 	if f.entry.Limits.Memory > 0 {
 		i.broken = true // it was created before the function's own memory limit was known
 		if err := f.checkOwnMemory(ctx, i.module.Memory().Size()); err != nil {

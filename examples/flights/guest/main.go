@@ -1,23 +1,29 @@
-// Command guest is the WebAssembly range function of the flights example: delays per origin airport,
-// exactly (package delays). It uses the bare SDK, which keeps it small, and the packed batches as they
-// come, which keeps it fast.
+// Command guest is the WebAssembly range function of the flights example: the exact delays of each origin airport. The
+// node extracts the fields that delays.Flight declares, so the guest parses no records.
 package main
 
 import (
+	"context"
+
 	"github.com/locuskv/locus/examples/flights/delays"
-	"github.com/locuskv/locus/udf/guest/bare"
+	"github.com/locuskv/locus/udf/guest"
 )
 
+type summary = *delays.Accumulator
+
 func init() {
-	bare.HandleRange("flights-delays", bare.CodecJSON, func([]byte) (bare.Fold, error) { return new(fold), nil })
+	guest.RangeRows("flights-delays", guest.RowAggregate[any, delays.Flight, summary, []delays.Airport]{
+		Init: func(any) (summary, error) { return new(delays.Accumulator), nil },
+		Add: func(_ context.Context, s summary, flights []delays.Flight) (summary, error) {
+			return s, s.AddFlights(flights)
+		},
+		Merge: func(a, b summary) (summary, error) {
+			a.Merge(b)
+			return a, nil
+		},
+		Result: func(s summary) ([]delays.Airport, error) { return s.Airports(), nil },
+	})
 }
-
-type fold struct{ acc delays.Accumulator }
-
-func (f *fold) Add(batch []byte) error     { return f.acc.AddBatch(batch) }
-func (f *fold) Merge(encoded []byte) error { return f.acc.MergeBinary(encoded) }
-func (f *fold) Encode() ([]byte, error)    { return f.acc.MarshalBinary() }
-func (f *fold) Result() ([]byte, error)    { return delays.AppendJSON(nil, f.acc.Airports()), nil }
 
 // main is never called: the host runs init functions only.
 func main() {}

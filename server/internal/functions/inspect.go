@@ -36,6 +36,11 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 			return nil, err
 		}
 	}
+	if c, ok := fn.Runnable.(interface{ HasColumns() bool }); ok && c.HasColumns() {
+		if err := f.NeedColumns(); err != nil {
+			return nil, err
+		}
+	}
 	info.Kind, info.Codec = fn.Runnable.Kind().String(), fn.Runnable.Codec().String()
 	return info, nil
 }

@@ -75,7 +75,7 @@ func (q *loggedCalls) after(n uint64) []numberedCall {
 // worthKeeping reports whether a call belongs in the log: it has logged something, or the function has failed. A
 // caller that has gone, or a range that has moved, is not a failure of the function.
 func worthKeeping(l *host.Log, err error) bool {
-	return l.Used() || err != nil && !errors.Is(err, context.Canceled) && failureOf(err) != failedOtherwise
+	return l.HasLines() || err != nil && !errors.Is(err, context.Canceled) && failureOf(err) != failedOtherwise
 }
 
 // Add adds a call to the log, if it is worth keeping. c says where the call ran.
@@ -127,7 +127,7 @@ const (
 // crash, a limit, or a key that it may not access. It changes a copy, because a native function may return the same
 // error value again.
 func WithLog(err error, l *host.Log) error {
-	if !l.Used() {
+	if !l.HasLines() {
 		return err
 	}
 	switch own := err.(type) {

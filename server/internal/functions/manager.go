@@ -37,6 +37,8 @@ type Config struct {
 	Fetch func(ctx context.Context, hash string) ([]byte, error)
 	// NeedRecords returns an error while older programs, which don't know the host call send, may be in the cluster.
 	NeedRecords func() error
+	// NeedColumns is the same for programs that refuse a manifest with columns.
+	NeedColumns func() error
 	Limit       int // of compiled modules; 0: maxCompiled
 	Store       ids.StoreID
 	// Clock is the monotonic clock of the lease; if it is nil, the lease never expires.

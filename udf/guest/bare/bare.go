@@ -89,7 +89,8 @@ func HandleMap(name string, codec Codec, begin BeginMapFunc, options ...Option) 
 
 // entryOf returns a function's entry in the manifest. codec is its codec, whatever codec the options set.
 func entryOf(name string, kind Kind, codec Codec, options []Option) shape.Entry {
-	return shape.Entry{Name: name, Kind: kind, Codec: codec, Capabilities: shape.Collect(options).Capabilities}
+	o := shape.Collect(options)
+	return shape.Entry{Name: name, Kind: kind, Codec: codec, Capabilities: o.Capabilities, Columns: o.Columns}
 }
 
 func register(f function) {
@@ -118,6 +119,15 @@ func Manifest() []byte {
 		entries[i] = f.Entry
 	}
 	return shape.AppendManifest(nil, entries)
+}
+
+// Columns returns the columns that a registered function declares. If there are any, it takes column batches instead of
+// packed batches. It is for tests.
+func Columns(name string) []shape.Column {
+	if f := lookup(name); f != nil {
+		return f.Columns
+	}
+	return nil
 }
 
 // Invoke calls a registered function with a Host, as the exported entry does in a guest. It is for tests.

@@ -169,6 +169,58 @@ static inline int locus_next(const unsigned char **at, const unsigned char *end,
     return 1;
 }
 
+/* A range or map function whose manifest has lines such as "column i64 delay\n" gets column batches instead of packed
+ * batches: the host has already extracted these fields from the JSON records.
+ *
+ *     locus_column delay = locus_column_at(batch, 0);
+ *     for (uint32_t row = 0, n = locus_rows(batch); row < n; row++)
+ *         if (locus_column_has(delay, row)) sum += locus_column_int(delay, row);
+ */
+typedef struct {
+    const unsigned char *batch, *values, *dictionary;
+    const unsigned char *states; /* for each row: 0 missing or null, 1 present, 2 of the wrong type */
+    uint32_t entries;            /* of the dictionary; codes are below this number */
+} locus_column;
+
+static inline uint32_t locus_column_load32(const unsigned char *p) {
+    uint32_t v;
+    __builtin_memcpy(&v, p, 4);
+    return v;
+}
+
+/* The number of rows of a column batch. */
+static inline uint32_t locus_rows(const unsigned char *batch) { return locus_column_load32(batch); }
+
+/* A column by its position among the function's columns, from 0. */
+static inline locus_column locus_column_at(const unsigned char *batch, uint32_t index) {
+    uint32_t h[4];
+    __builtin_memcpy(h, batch + 8 + 16 * index, sizeof h);
+    return (locus_column){batch, batch + h[1], batch + h[2], batch + h[0], h[3]};
+}
+
+/* Whether a row has a value. If not, the functions below return 0 or an empty string. */
+static inline int locus_column_has(locus_column c, uint32_t row) { return c.states[row] == 1; }
+
+/* The value of an integer or bool column. Cast it for u64. */
+static inline int64_t locus_column_int(locus_column c, uint32_t row) { return (int64_t)locus_load64(c.values + 8 * row); }
+
+/* The value of an f32 or f64 column. */
+static inline double locus_column_float(locus_column c, uint32_t row) {
+    double v;
+    __builtin_memcpy(&v, c.values + 8 * row, 8);
+    return v;
+}
+
+/* The code in a string, json or key column. Within a batch, rows with the same code have the same string. */
+static inline uint32_t locus_column_code(locus_column c, uint32_t row) { return locus_column_load32(c.values + 4 * row); }
+
+/* The value of a string, json or key column. It is not terminated, and is valid until the entry returns. */
+static inline const unsigned char *locus_column_string(locus_column c, uint32_t row, uint32_t *len) {
+    const unsigned char *entry = c.dictionary + 4 * locus_column_code(c, row);
+    *len = locus_column_load32(entry + 4) - locus_column_load32(entry);
+    return c.batch + locus_column_load32(entry);
+}
+
 /* Appends a key, which is the concatenation of a and b, to the keys of a get_many. Returns the place for the next key. */
 static inline unsigned char *locus_pack_key(unsigned char *at, const void *a, uint32_t a_len, const void *b, uint32_t b_len) {
     uint32_t n = a_len + b_len;

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/udf/guest/bare"
+	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/memstore"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -93,6 +94,7 @@ func (h *Host) Run(name, arg string, ranges int) (result string, err error) {
 	}
 	small := h.store.Clone()
 	small.BatchBytes = 1 // one record per batch, so that any number of ranges is possible
+	schema := colbatch.NewSchema(bare.Columns(name), shape.Access{})
 	batches := small.Batches(shape.Span{})
 	for i := range max(1, ranges) {
 		part, err := bare.Begin(name, []byte(arg))
@@ -101,7 +103,7 @@ func (h *Host) Run(name, arg string, ranges int) (result string, err error) {
 		}
 		lo, hi := len(batches)*i/max(1, ranges), len(batches)*(i+1)/max(1, ranges)
 		for _, b := range batches[lo:hi] {
-			if err := part.Add(b); err != nil {
+			if err := schema.Batch(nil, b, part.Add); err != nil {
 				return "", err
 			}
 		}
@@ -125,8 +127,10 @@ func (h *Host) Map(name, arg string) (outputs []string, err error) {
 	}
 	small := h.store.Clone()
 	small.BatchBytes = 1 // one record per batch: the outputs must not depend on how records are batched
+	schema := colbatch.NewSchema(bare.Columns(name), shape.Access{})
+	emit := func(o []byte) { outputs = append(outputs, string(o)) }
 	for _, b := range small.Batches(shape.Span{}) {
-		if err := f(b, func(o []byte) { outputs = append(outputs, string(o)) }); err != nil {
+		if err := schema.Batch(nil, b, func(input []byte) error { return f(input, emit) }); err != nil {
 			return nil, err
 		}
 	}

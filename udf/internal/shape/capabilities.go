@@ -163,6 +163,8 @@ func (e *Entry) capability(words []string) (reason string) {
 		return e.sends(words)
 	case "limit":
 		return e.limit(words)
+	case "column":
+		return e.column(words)
 	}
 	switch {
 	case len(words) != 1:

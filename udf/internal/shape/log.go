@@ -32,10 +32,37 @@ type CallLog struct {
 	context.Context
 
 	used    atomic.Bool
+	tallied atomic.Bool
 	mu      sync.Mutex
 	lines   []string // the first FirstLogLines lines, followed by a ring buffer of the last ones
 	written int
+	tallies []tally // at most one for each column
 }
+
+// tally is a remark of the host about some of the records.
+type tally struct {
+	id, records int
+	text        string
+}
+
+// Tally adds records to the remark with an ID, and calls describe for its text if it is new. Remarks precede the
+// function's lines, and do not count for Used, so they don't prevent the caching of results. On a nil log it does nothing.
+func (l *CallLog) Tally(id, records int, describe func() string) {
+	if l == nil {
+		return
+	}
+	l.tallied.Store(true)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.IndexFunc(l.tallies, func(t tally) bool { return t.id == id }); i >= 0 {
+		l.tallies[i].records += records
+	} else {
+		l.tallies = append(l.tallies, tally{id, records, describe()})
+	}
+}
+
+// HasLines reports whether Lines would return any.
+func (l *CallLog) HasLines() bool { return l.Used() || l.tallied.Load() }
 
 // Used reports whether anything was logged.
 func (l *CallLog) Used() bool { return l.used.Load() }
@@ -97,7 +124,7 @@ func (l *CallLog) add(line string) {
 // Lines returns the lines that the call has logged so far, in order. If lines were dropped, an extra line in their
 // place says how many.
 func (l *CallLog) Lines() []string {
-	if !l.Used() {
+	if !l.HasLines() {
 		return nil
 	}
 	l.mu.Lock()
@@ -110,7 +137,11 @@ func (l *CallLog) Lines() []string {
 		oldest := (l.written - FirstLogLines) % ring
 		last = slices.Concat(last[oldest:], last[:oldest])
 	}
-	lines := slices.Concat(first, gap, last)
+	var remarks []string
+	for _, t := range l.tallies {
+		remarks = append(remarks, fmt.Sprintf("in %d of the records, %s", t.records, t.text))
+	}
+	lines := slices.Concat(remarks, first, gap, last)
 	for i := range lines {
 		lines[i] = PlainLine(lines[i])
 	}

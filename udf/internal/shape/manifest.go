@@ -11,6 +11,7 @@ type Entry struct {
 	Kind  Kind
 	Codec Codec
 	Capabilities
+	Columns []Column
 }
 
 // Limits on the size of a manifest.
@@ -44,7 +45,7 @@ func AppendManifest(dst []byte, entries []Entry) []byte {
 		for _, part := range []string{"function ", e.Name, " ", e.Kind.String(), " ", e.Codec.String(), "\n"} {
 			dst = append(dst, part...)
 		}
-		dst = appendCapabilities(dst, e.Capabilities)
+		dst = appendColumns(appendCapabilities(dst, e.Capabilities), e.Columns)
 	}
 	return dst
 }
@@ -88,13 +89,13 @@ func parseLine(entries []Entry, s string) (_ []Entry, reason string) {
 			reason = "it declares more than 64 functions"
 		}
 		return append(entries, e), reason
-	case "reads", "writes", "sends", "limit", "commutative":
+	case "reads", "writes", "sends", "limit", "commutative", "column":
 		if len(entries) == 0 {
 			return nil, "it begins with " + words[0] + " and stands before the first function"
 		}
 		return entries, entries[len(entries)-1].capability(words)
 	}
-	return nil, "it begins with " + strconv.Quote(words[0]) + ", not with function, reads, writes, sends, limit or commutative"
+	return nil, "it begins with " + strconv.Quote(words[0]) + ", not with function, reads, writes, sends, limit, commutative or column"
 }
 
 func find(entries []Entry, name string) bool {

@@ -164,6 +164,7 @@ type Options struct {
 	// Deterministic says that a native range function makes equal accumulators of equal records and arguments.
 	Deterministic bool
 	Capabilities
+	Columns []Column
 }
 
 // Check returns what is wrong with the options of a function, or "". A function of a kind may have the options that a

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/internal/exactjson"
+	"github.com/locuskv/locus/internal"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -107,26 +107,44 @@ var sdk = map[string]map[string]string{
 	"go": {
 		"guest": "locus/udf/guest", "guest/bare": "locus/udf/guest/bare", "guest/guesttest": "locus/udf/guest/guesttest",
 		"internal/shape": "locus/udf/internal/shape", "internal/coder": "locus/udf/internal/coder",
-		"internal/memstore": "locus/udf/internal/memstore",
+		"internal/memstore": "locus/udf/internal/memstore", "internal/rows": "locus/udf/internal/rows",
+		"internal/colbatch": "locus/udf/internal/colbatch",
 	},
 }
 
 func addSDK(out map[string][]byte, language string) error {
-	if language == "go" {
-		out["locus/internal/exactjson/exactjson.go"] = exactjson.Source
-	}
 	for from, to := range sdk[language] {
-		entries, err := fs.ReadDir(udf.GuestSources(), from)
-		if err != nil {
+		if err := addDirectory(out, udf.GuestSources(), from, to); err != nil {
 			return err
 		}
-		for _, e := range entries {
-			if e.IsDir() || strings.HasSuffix(e.Name(), "_test.go") {
-				continue
-			}
-			if out[path.Join(to, e.Name())], err = fs.ReadFile(udf.GuestSources(), path.Join(from, e.Name())); err != nil {
-				return err
-			}
+	}
+	if language != "go" {
+		return nil
+	}
+	shared, err := internal.Sources.ReadDir(".")
+	if err != nil {
+		return err
+	}
+	for _, dir := range shared {
+		if err := addDirectory(out, internal.Sources, dir.Name(), "locus/internal/"+dir.Name()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addDirectory adds the files of a directory, without its tests and subdirectories.
+func addDirectory(out map[string][]byte, sources fs.FS, from, to string) error {
+	entries, err := fs.ReadDir(sources, from)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if e.IsDir() || strings.HasSuffix(e.Name(), "_test.go") {
+			continue
+		}
+		if out[path.Join(to, e.Name())], err = fs.ReadFile(sources, path.Join(from, e.Name())); err != nil {
+			return err
 		}
 	}
 	return nil

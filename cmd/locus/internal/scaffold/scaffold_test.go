@@ -74,7 +74,7 @@ func TestProjects(t *testing.T) {
 				}
 			}
 			if language == "go" {
-				cmd := exec.Command("go", "test", ".")
+				cmd := exec.Command("go", "test", "./...")
 				cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOPROXY=off", "GOFLAGS=-mod=mod", "GOWORK=off")
 				out, err := cmd.CombinedOutput()
 				require.NoError(t, err, "the project's own test, with the package that the SDK has for tests: %s", out)
@@ -110,8 +110,18 @@ func TestProjects(t *testing.T) {
 				"rust": {"src/lib.rs", "[0; 32]", "[0; 512 << 10]"},
 			}[language]
 			if !ok {
-				return // Go's stacks grow
+				return // Go's stacks grow, and its range function has a test of its own
 			}
+			totals, err := os.ReadFile(filepath.Join(dir, "totals", "totals.wasm"))
+			require.NoError(t, err)
+			var sales []local.Record
+			for i, amount := range []string{"50", "null", `"7"`, "-8"} {
+				sales = append(sales, local.Record{Key: fmt.Append(nil, i), Value: []byte(`{"amount":` + amount + "}")})
+			}
+			report, err = local.Run(t.Context(), totals, local.Options{Records: sales})
+			require.NoError(t, err)
+			require.Equal(t, "42", string(report.Result))
+
 			source := filepath.Join(dir, buffer.file)
 			text, err := os.ReadFile(source)
 			require.NoError(t, err)
@@ -127,28 +137,22 @@ func TestProjects(t *testing.T) {
 	}
 }
 
-// TestRangeFunctionInGo builds the range function of the README, and runs it with so many groups that encoding the
+// TestRangeFunctionInGo builds the range function of a new project, and runs it with so many groups that encoding the
 // accumulators as JSON would take more fuel than a function has.
 func TestRangeFunctionInGo(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	_, err := Write(dir, "go", "adder")
 	require.NoError(t, err)
-	readme, err := os.ReadFile(filepath.Join(dir, "README.md"))
+	file := filepath.Join(dir, "totals", "main.go")
+	source, err := os.ReadFile(file)
 	require.NoError(t, err)
-	var source strings.Builder
-	for line := range strings.Lines(string(readme)[strings.Index(string(readme), "    package main"):]) {
-		if line != "\n" && !strings.HasPrefix(line, "    ") {
-			break
-		}
-		source.WriteString(strings.TrimPrefix(line, "    "))
-	}
 	// The result is short here: the fuel is for the accumulators.
-	text := strings.NewReplacer("[any, totals, totals]", "[any, totals, [2]int]",
-		"(totals, error) { return sums, nil }", `([2]int, error) { return [2]int{len(sums), sums["LAS/2001-01-01/024999"]}, nil }`).Replace(source.String())
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "totals.go"), []byte(text), 0o600))
+	text := strings.NewReplacer("sale, totals, totals]", "sale, totals, [2]int]",
+		"(totals, error) { return sums, nil }", `([2]int, error) { return [2]int{len(sums), sums["LAS/2001-01-01/024999"]}, nil }`).Replace(string(source))
+	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 	build(t, dir, "go")
-	module, err := os.ReadFile(filepath.Join(dir, "adder.wasm"))
+	module, err := os.ReadFile(filepath.Join(dir, "totals", "totals.wasm"))
 	require.NoError(t, err)
 
 	const groups = 25_000

@@ -187,7 +187,7 @@ impl Drop for Scan {
     }
 }
 
-/// A run of records in key order: iterate over it.
+/// A run of records in key order: iterate over it or, if the function declares columns, call [`Batch::columns`].
 #[derive(Clone, Copy)]
 pub struct Batch<'a>(&'a [u8]);
 
@@ -790,3 +790,6 @@ fn find_quote(s: &[u8]) -> Option<usize> {
     let skipped = 8 * s.chunks_exact(8).take_while(has_none).count();
     s[skipped..].iter().position(|&c| c == b'"').map(|i| skipped + i)
 }
+
+mod columns;
+pub use columns::{Column, Columns};

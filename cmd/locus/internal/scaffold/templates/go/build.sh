@@ -1,5 +1,10 @@
 #!/bin/sh
-# Builds NAME.wasm. It needs Go, 1.25 or later, and no network.
+# Builds NAME.wasm and totals/totals.wasm.
+# It needs Go, 1.25 or later, and no network.
 set -eu
 cd "$(dirname "$0")"
-GOOS=wasip1 GOARCH=wasm CGO_ENABLED=0 GOWORK=off GOFLAGS= go build -buildmode=c-shared -trimpath -buildvcs=false -ldflags="-s -w" -o NAME.wasm .
+build() { # MODULE SOURCE
+	GOOS=wasip1 GOARCH=wasm CGO_ENABLED=0 GOWORK=off GOFLAGS= go build -buildmode=c-shared -trimpath -buildvcs=false -ldflags="-s -w" -o "$1" "$2"
+}
+build NAME.wasm .
+build totals/totals.wasm ./totals

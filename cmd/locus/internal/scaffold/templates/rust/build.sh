@@ -1,5 +1,6 @@
 #!/bin/sh
-# Builds NAME.wasm. It needs a rustc with the target wasm32-unknown-unknown: rustup target add
+# Builds NAME.wasm and totals/totals.wasm.
+# It needs a rustc with the target wasm32-unknown-unknown: rustup target add
 # wasm32-unknown-unknown, or Debian's packages rustc and libstd-rust-dev-wasm32. RUSTC names another one.
 # The stack has 1 MiB: the largest value fits in a local variable.
 set -eu
@@ -19,5 +20,9 @@ fi
 flags="--edition 2021 --target $target -C opt-level=3 -C panic=abort -C target-feature=+bulk-memory"
 mkdir -p build
 "$rustc" $flags --crate-type rlib --crate-name locus --out-dir build locus/src/lib.rs
-"$rustc" $flags --crate-type cdylib --crate-name guest --extern locus=build/liblocus.rlib -C lto -C strip=symbols \
-	-C link-arg=--stack-first -C link-arg=-zstack-size=1048576 -o NAME.wasm src/lib.rs
+build() { # MODULE SOURCE
+	"$rustc" $flags --crate-type cdylib --crate-name guest --extern locus=build/liblocus.rlib -C lto -C strip=symbols \
+		-C link-arg=--stack-first -C link-arg=-zstack-size=1048576 -o "$1" "$2"
+}
+build NAME.wasm src/lib.rs
+build totals/totals.wasm totals/totals.rs

@@ -1,0 +1,57 @@
+package guest
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/udf/internal/rows"
+	"github.com/locuskv/locus/udf/internal/shape"
+)
+
+// RowAggregate is an Aggregate over JSON records, which arrive as structs of the type Row:
+//
+//	Init   func(In) (Acc, error)
+//	Add    func(context.Context, Acc, []Row) (Acc, error)
+//	Merge  func(a, b Acc) (Acc, error)
+//	Result func(Acc) (Out, error)
+//
+// Row declares the fields that the function needs. The node extracts them, and caches them for later functions and
+// queries. Each exported field needs a tag with its exact name, and may be a number, bool, string or nested struct, or a
+// pointer to one:
+//
+//	type flight struct {
+//		Key    string `locus:"key"` // the key of the record
+//		Origin string `json:"origin"`
+//		Delay  *int   `json:"delay"`
+//	}
+//
+// A field that is missing, null, of another type or out of range has its zero value, which for a pointer is nil. Fields of
+// other types, such as slices, maps and time.Time, are decoded by encoding/json, which is much slower.
+//
+// The rows are in key order. The slice is reused after Add returns, so keep neither it nor the address of an element. A
+// copy of a row, and its strings and pointers, are safe to keep.
+type RowAggregate[In, Row, Acc, Out any] = shape.RowAggregate[In, Row, Acc, Out]
+
+// RangeRows is Range for a function that receives its records as structs. If Row is not supported, registering the module
+// fails with an error that names the field.
+func RangeRows[In, Row, Acc, Out any](name string, a RowAggregate[In, Row, Acc, Out], options ...Option) {
+	d, err := rows.NewDecoder[Row]()
+	refuse(name, err)
+	rest := Aggregate[In, Acc, Out]{Init: a.Init, Merge: a.Merge, Result: a.Result}
+	handleRange(name, rest, a.Add != nil, shape.WithColumns(options, d.Columns), func(acc Acc, batch []byte) (Acc, error) {
+		err := d.Decode(batch, func(rows []Row) (err error) {
+			acc, err = a.Add(context.Background(), acc, rows)
+			return err
+		})
+		return acc, err
+	})
+}
+
+// MapRows is Map for a function that receives its records as structs, as RowAggregate describes.
+func MapRows[In, Row, Out any](name string, f func(ctx context.Context, in In, rows []Row, emit func(Out) error) error, options ...Option) {
+	refuseNil(name, f == nil)
+	d, err := rows.NewDecoder[Row]()
+	refuse(name, err)
+	handleMap(name, shape.WithColumns(options, d.Columns), func(in In, batch []byte, emit func(Out) error) error {
+		return d.Decode(batch, func(rows []Row) error { return f(context.Background(), in, rows, emit) })
+	})
+}
