@@ -77,6 +77,12 @@ func Binary(typ string, offset int) (Field, error) {
 	return Field{source: fromBinary, format: name[0], bigEndian: big, at: offset, size: size}, nil
 }
 
+// OfKey returns the text of a KeyPart in a key, or nil if it is missing.
+func (f *Field) OfKey(key []byte) []byte {
+	_, part := f.readPart(key)
+	return part
+}
+
 // names returns the arguments of Path.
 func (f *Field) names() (names []string) {
 	for rest := []byte(f.path); len(rest) > 0; {

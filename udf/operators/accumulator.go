@@ -3,31 +3,30 @@ package operators
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
+	"math"
+	"slices"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/udf"
 )
 
 // accumulator is the state of a query over a part of the data.
 type accumulator struct {
 	plan   *plan
-	record record
 	index  map[string]*group
 	groups []*group // in order of first appearance
-	// last is the group of the previous record, and lastText the text that identifies it, if it is a single text.
-	// Records come in key order, so most belong to the same group as the previous one.
-	last     *group
-	lastText []byte
-	buf      []byte // scratch for the key of a group
+	buf    []byte   // scratch for the key of a group
 
 	records, matched uint64
 	mistyped         []uint64 // for each of plan.expressions, how many records had a value of the wrong type
 	memory           int
 
-	runs  *runs  // nil: the query has no fast path
+	// When memory exceeds limit within a chunk, spill is called to lower it. If spill is nil, the query fails.
+	limit int
+	spill func() error
+
 	notes *notes // nil: the query asks for none
 }
 
@@ -38,12 +37,9 @@ type group struct {
 }
 
 func newAccumulator(p *plan) *accumulator {
-	a := &accumulator{plan: p, index: map[string]*group{}, mistyped: make([]uint64, p.expressionCount())}
+	a := &accumulator{plan: p, limit: MaxMemory, index: map[string]*group{}, mistyped: make([]uint64, p.expressionCount())}
 	if len(p.groups) == 0 {
-		a.last = a.group(nil)
-	}
-	if p.canUseRuns() {
-		a.runs = new(runs)
+		a.group(nil)
 	}
 	if p.notes {
 		a.notes = newNotes(p)
@@ -51,147 +47,177 @@ func newAccumulator(p *plan) *accumulator {
 	return a
 }
 
-var _ udf.Fold = (*accumulator)(nil)
+// noLimit is the limit of an accumulator whose owner bounds its memory.
+const noLimit = math.MaxInt
+
+var (
+	_ udf.Fold            = (*accumulator)(nil)
+	_ columns.Accumulator = (*accumulator)(nil)
+)
+
+// Needs returns the fields of the query.
+func (a *accumulator) Needs() (columns.Needs, bool) { return a.plan.inputs.needs() }
 
 // Add adds the records of a packed batch.
 func (a *accumulator) Add(_ context.Context, batch []byte) error {
+	return a.plan.inputs.visitBatch(api.FunctionQuery, batch, a.addChunk)
+}
+
+// AddBlock adds the records of a block.
+func (a *accumulator) AddBlock(_ context.Context, b *columns.Block) error {
+	return visitBlock(b, a.addChunk)
+}
+
+func (a *accumulator) addChunk(f *frame) error {
+	a.observe(f)
+	return a.aggregate(f, a.filter(f))
+}
+
+// observe counts the records of a chunk, and takes notes about them.
+func (a *accumulator) observe(f *frame) {
+	a.records += uint64(f.n)
 	if a.notes != nil {
-		a.notes.observe(batch)
+		a.notes.observe(f)
 	}
-	if a.runs != nil {
-		err := a.addRuns(batch)
-		if errors.As(err, new(*packed.FormatError)) {
-			return udf.DamagedBatch(api.FunctionQuery, err)
-		}
+}
+
+// filter returns the rows that meet the condition.
+func (a *accumulator) filter(f *frame) selection {
+	rows := f.filter(a.plan.where)
+	a.countMistyped(f, 0)
+	return rows
+}
+
+// countMistyped counts the rows in which the expression that was evaluated last had a value of the wrong type.
+func (a *accumulator) countMistyped(f *frame, expression int) {
+	if f.mistypedRows == 0 {
+		return
+	}
+	if a.notes != nil && a.notes.reasons[expression] == "" {
+		a.notes.reasons[expression] = f.firstMismatch.reason(a.plan.expressions()[expression], f.key(f.firstRow))
+	}
+	a.mistyped[expression] += uint64(f.mistypedRows)
+	f.forgetMismatches()
+}
+
+// aggregate adds some rows to their groups.
+func (a *accumulator) aggregate(f *frame, rows selection) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	a.matched += uint64(len(rows))
+	if err := a.assignGroups(f, rows); err != nil {
 		return err
 	}
-	r := packed.NewReader(batch)
-	if a.plan.where == nil && len(a.plan.groups) == 0 && len(a.plan.arguments) == 0 {
-		n := uint64(0)
-		for r.Next() {
-			n++
+	return a.addArguments(f, rows)
+}
+
+// assignGroups sets the group of each row in the frame, and counts the row there.
+func (a *accumulator) assignGroups(f *frame, rows selection) error {
+	values := a.groupValues(f, rows)
+	leaders := rows[:1]
+	if slices.ContainsFunc(values, func(v *vector) bool { return !v.constant }) {
+		leaders = f.matcher.match(rows, values...)
+	}
+	for _, i := range leaders {
+		a.buf = a.buf[:0]
+		for _, v := range values {
+			a.buf = appendValue(a.buf, v.at(i).normal())
 		}
-		a.records, a.matched, a.last.rows = a.records+n, a.matched+n, a.last.rows+n
-	} else {
-		for r.Next() {
-			a.record.key, a.record.value = r.Key(), r.Value()
-			a.add()
-			if a.memory > MaxMemory || len(a.groups) > MaxGroups {
-				return a.checkSize()
-			}
+		f.groups[i] = a.group(a.buf)
+		if a.spill == nil && (a.memory > a.limit || len(a.groups) > MaxGroups) {
+			return a.checkSize()
 		}
 	}
-	if err := r.Err(); err != nil {
-		return udf.DamagedBatch(api.FunctionQuery, err)
+	if len(leaders) == 1 {
+		g := f.groups[rows[0]]
+		g.rows += uint64(len(rows))
+		fill(f.groups[:f.n], g)
+		return nil
+	}
+	for _, i := range rows {
+		g := f.groups[f.matcher.leader[i]]
+		g.rows++
+		f.groups[i] = g
 	}
 	return nil
 }
 
-// add adds the current record.
-func (a *accumulator) add() {
-	a.record.scratch = a.record.scratch[:0]
-	a.records++
-	if a.plan.where == nil || a.fits() {
-		a.addToGroup()
+// groupValues evaluates the expressions of the groups.
+func (a *accumulator) groupValues(f *frame, rows selection) []*vector {
+	first := f.depth
+	for i := range a.plan.groups {
+		f.groupValue(&a.plan.groups[i], rows)
+		a.countMistyped(f, 1+i)
 	}
+	return f.stack[first:f.depth]
 }
 
-// fits reports whether the condition is true of the current record. REQUIRES: there is one.
-func (a *accumulator) fits() bool {
-	r := &a.record
-	ok := a.plan.where.eval(r)
-	if ok.kind != kindBool && ok.kind != kindNull {
-		r.mismatch(ok, aBool)
+// groupValue evaluates the expression of a group. It is null where it is an object or a list, or has met a mismatch.
+func (f *frame) groupValue(c *compiled, rows selection) *vector {
+	v := f.evaluate(c.expr, rows)
+	if v.constant && v.value.kind != kindJSON && f.mistypedRows == 0 {
+		return v
 	}
-	if r.mistyped {
-		a.countMistyped(0)
+	v.spread(f.n)
+	v.constant = false
+	for _, i := range rows {
+		if v.kinds[i] == kindJSON || f.mistyped[i] {
+			f.mismatch(v.at(i), aScalar, i) // unless an operation has noted one
+			v.put(i, null)
+		}
 	}
-	return ok.isTrue()
+	return v
 }
 
-// addToGroup adds the current record to its group.
-func (a *accumulator) addToGroup() {
-	a.matched++
-	g := a.currentGroup()
-	g.rows++
+// addArguments adds the values of the arguments to the groups that the rows have in the frame.
+func (a *accumulator) addArguments(f *frame, rows selection) error {
 	for i := range a.plan.arguments {
-		a.addArgument(g, i)
+		v := f.evaluate(a.plan.arguments[i].expr, rows)
+		v.spread(f.n)
+		for rest := rows; len(rest) > 0; {
+			if rest = a.addValues(f, i, v, rest); a.memory <= a.limit {
+				continue
+			}
+			if a.spill == nil {
+				return a.checkSize()
+			}
+			if err := a.spill(); err != nil {
+				return err
+			}
+		}
+		f.depth--
+		a.countMistyped(f, 1+len(a.plan.groups)+i)
 	}
+	return nil
 }
 
-// addArgument adds the value that an argument has in the current record to a group.
-func (a *accumulator) addArgument(g *group, i int) {
-	arg, r := &a.plan.arguments[i], &a.record
-	if arg.useIntEval {
-		if x, ok := arg.intEval(r); ok {
-			a.memory += g.cells[i].addInteger(arg.features, x)
-			return
+// addValues adds the values of one argument until the memory exceeds its limit, and returns the remaining rows.
+func (a *accumulator) addValues(f *frame, argument int, v *vector, rows selection) selection {
+	features := a.plan.arguments[argument].features
+	for n, i := range rows {
+		c, grown := &f.groups[i].cells[argument], 0
+		switch k := v.kinds[i]; {
+		case k == kindInt && features == featNumbers:
+			c.values++
+			c.numbers.addInteger(v.words[i])
+		case k == kindInt && features&featLists == 0:
+			grown = c.addInteger(features, v.words[i])
+		case k == kindFloat && features == featNumbers:
+			c.values++
+			c.floats++
+			c.addFloat(math.Float64frombits(uint64(v.words[i])))
+		case k != kindNull:
+			grown = c.add(features, &f.state, v.at(i))
+			f.attribute(i)
+		}
+		if grown != 0 {
+			if a.memory += grown; a.memory > a.limit {
+				return rows[n+1:]
+			}
 		}
 	}
-	if v := arg.eval(r); v.kind != kindNull {
-		a.memory += g.cells[i].add(arg.features, r, v)
-	}
-	if r.mistyped {
-		a.countMistyped(1 + len(a.plan.groups) + i)
-	}
-}
-
-// countMistyped counts a record in which an expression had a value of the wrong type.
-func (a *accumulator) countMistyped(expression int) {
-	if a.notes != nil && a.notes.reasons[expression] == "" {
-		a.notes.reasons[expression] = a.record.reason(a.plan.expressions()[expression])
-	}
-	a.record.mistyped = false
-	a.mistyped[expression]++
-}
-
-// currentGroup returns the group of the current record.
-func (a *accumulator) currentGroup() *group {
-	p, r := a.plan, &a.record
-	switch len(p.groups) {
-	case 0:
-		return a.last
-	case 1:
-		if n := len(a.lastText); p.groups[0].part == 0 && a.last != nil && len(r.key) > n && r.key[n] == p.delimiter && string(r.key[:n]) == string(a.lastText) {
-			return a.last
-		}
-		v := p.groups[0].eval(r)
-		if v.kind == kindJSON || r.mistyped {
-			v = a.noGroup(0, v)
-		}
-		if v.kind != kindText {
-			a.buf = appendValue(a.buf[:0], v.normal())
-			return a.group(a.buf)
-		}
-		if a.last != nil && string(v.text) == string(a.lastText) {
-			return a.last
-		}
-		a.buf = appendValue(a.buf[:0], v)
-		a.last = a.group(a.buf)
-		a.lastText = append(a.lastText[:0], v.text...)
-		return a.last
-	}
-	a.buf = a.buf[:0]
-	for i := range p.groups {
-		a.buf = appendValue(a.buf, a.groupValue(i))
-	}
-	return a.group(a.buf)
-}
-
-// groupValue returns the normalized value that an expression of the groups has in the current record.
-func (a *accumulator) groupValue(i int) value {
-	v := a.plan.groups[i].eval(&a.record)
-	if v.kind == kindJSON || a.record.mistyped {
-		return a.noGroup(i, v)
-	}
-	return v.normal()
-}
-
-// noGroup counts a value of the wrong type in an expression of the groups, and returns null.
-func (a *accumulator) noGroup(i int, v value) value {
-	a.record.mismatch(v, aScalar) // unless an operation has noted one
-	a.countMistyped(1 + i)
-	return null
+	return nil
 }
 
 // group returns the group with a key, and creates it if it does not exist.

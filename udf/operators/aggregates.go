@@ -22,7 +22,6 @@ const (
 	featFrequent // topk
 	featSessions
 
-	featIntEval = featNumbers | featQuantiles // the features that addInteger supports
 	featNumeric = featNumbers | featSquares | featQuantiles
 	featLists   = featFrequent | featSessions // the features whose results are lists
 )
@@ -43,7 +42,7 @@ type cell struct {
 type extremes struct{ least, greatest value }
 
 // add adds a value, and returns by how many bytes the memory grew.
-func (c *cell) add(f features, r *record, v value) (grown int) {
+func (c *cell) add(f features, r *evalState, v value) (grown int) {
 	c.values++
 	if f&featNumeric != 0 {
 		if !v.isNumeric() {
@@ -85,7 +84,7 @@ func (c *cell) add(f features, r *record, v value) (grown int) {
 	return grown
 }
 
-// addInteger is a fast add for integers, if the cell keeps only sums and quantiles.
+// addInteger is a faster add for an integer. REQUIRES: f has none of featLists.
 func (c *cell) addInteger(f features, i int64) (grown int) {
 	c.values++
 	if f&featNumbers != 0 {
@@ -94,7 +93,21 @@ func (c *cell) addInteger(f features, i int64) (grown int) {
 	if f&featQuantiles != 0 {
 		grown = c.quantiles.addInteger(i)
 	}
+	if f&featSquares != 0 {
+		c.squares.add(integer(i))
+	}
+	if f&featExtremes != 0 && !c.extremes.enclose(i) {
+		grown += c.extremes.add(integer(i))
+	}
+	if f&featDistinct != 0 {
+		grown += c.distinct.add(integer(i))
+	}
 	return grown
+}
+
+// enclose reports whether the extremes are integers that adding i would not change.
+func (e *extremes) enclose(i int64) bool {
+	return e.least.kind == kindInt && e.greatest.kind == kindInt && i >= int64(e.least.bits) && i <= int64(e.greatest.bits)
 }
 
 func (e *extremes) add(v value) (grown int) {

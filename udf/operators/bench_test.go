@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/examples/flights"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/packed"
 )
 
@@ -59,36 +60,48 @@ func BenchmarkQuery(b *testing.B) {
 		{"fixed/where", Query{Key: "origin/date/seq", Layout: fixedLayout, Where: "delay > 15", GroupBy: origin, Aggregates: full}, fixed},
 		{"fixed/all", Query{Key: "origin/date/seq", Layout: fixedLayout, GroupBy: origin, Aggregates: []string{"variance(delay)", "min(delay)", "max(delay)", "distinct(distance)"}}, fixed},
 	} {
-		b.Run(c.name, func(b *testing.B) {
-			c.q.Notes = true // as clients do
-			p, err := newPlan(&c.q)
-			if err != nil {
-				b.Fatal(err)
+		c.q.Notes = true // as clients do
+		p, err := newPlan(&c.q)
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Run(c.name+"/records", func(b *testing.B) {
+			acc := newAccumulator(p)
+			timeBatches(b, len(c.batches), n, func(i int) error { return acc.Add(b.Context(), c.batches[i]) })
+		})
+		b.Run(c.name+"/columns", func(b *testing.B) {
+			var blocks []*columns.Block
+			for _, batch := range c.batches {
+				blocks = append(blocks, blockOf(b, p, batch))
 			}
 			acc := newAccumulator(p)
-			// A batch takes some ten microseconds, so other load on the machine rarely disturbs it. The sum of the
-			// shortest times of all batches is the cost of the query itself.
-			least := make([]time.Duration, len(c.batches))
-			b.ReportAllocs()
-			for b.Loop() {
-				for i, batch := range c.batches {
-					began := time.Now()
-					if err := acc.Add(b.Context(), batch); err != nil {
-						b.Fatal(err)
-					}
-					if took := time.Since(began); least[i] == 0 || took < least[i] {
-						least[i] = took
-					}
-				}
-			}
-			sum := time.Duration(0)
-			for _, d := range least {
-				sum += d
-			}
-			b.ReportMetric(float64(sum.Nanoseconds())/float64(n), "least-ns/record")
-			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/record")
+			timeBatches(b, len(blocks), n, func(i int) error { return acc.AddBlock(b.Context(), blocks[i]) })
 		})
 	}
+}
+
+// timeBatches reports the time per record. A batch takes some ten microseconds, so other load on the machine rarely
+// disturbs it. The sum of the shortest times of all batches is the cost of the query itself.
+func timeBatches(b *testing.B, batches, records int, add func(batch int) error) {
+	least := make([]time.Duration, batches)
+	b.ReportAllocs()
+	for b.Loop() {
+		for i := range batches {
+			began := time.Now()
+			if err := add(i); err != nil {
+				b.Fatal(err)
+			}
+			if took := time.Since(began); least[i] == 0 || took < least[i] {
+				least[i] = took
+			}
+		}
+	}
+	sum := time.Duration(0)
+	for _, d := range least {
+		sum += d
+	}
+	b.ReportMetric(float64(sum.Nanoseconds())/float64(records), "least-ns/record")
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(records), "ns/record")
 }
 
 func BenchmarkCompile(b *testing.B) {
@@ -134,39 +147,21 @@ func BenchmarkEncode(b *testing.B) {
 	})
 }
 
-// BenchmarkField compares the fast path to a JSON field with the general one.
-func BenchmarkField(b *testing.B) {
-	r := record{value: flights.Value(flights.Record{Date: "2001-01-01T00:01", Delay: 33, Distance: 2176, Origin: "LAS", Destination: "PHL"})}
-	for _, name := range []string{"delay", "destination"} {
-		short := jsonField([]string{name})
-		b.Run(name+"/short", func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				short(&r)
-			}
-		})
-		b.Run(name+"/gjson", func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				lookup(&r, name)
-			}
-		})
-	}
-}
-
 // BenchmarkList searches a list of 100 short texts to its end.
 func BenchmarkList(b *testing.B) {
-	r := record{value: []byte(`{"tags":["first"` + strings.Repeat(`,"other"`, 99) + `]}`)}
+	record := `{"tags":["first"` + strings.Repeat(`,"other"`, 99) + `]}`
 	for _, source := range []string{"'x' in tags", "size(tags)"} {
-		c, err := compile(source, new(schema))
+		s := new(schema)
+		c, err := compile(source, s)
 		if err != nil {
 			b.Fatal(err)
 		}
 		b.Run(source, func(b *testing.B) {
-			b.SetBytes(int64(len(r.value)))
+			f := frameOf(s, "", record)
+			b.SetBytes(int64(len(record)))
 			b.ReportAllocs()
 			for b.Loop() {
-				c.eval(&r)
+				f.single(c.expr)
 			}
 		})
 	}

@@ -14,17 +14,17 @@ import (
 // function is a function that expressions may call. It takes one value, which is not null.
 type function struct {
 	takes, gives types
-	of           func(r *record, v value) value
+	of           func(r *evalState, v value) value
 }
 
 var functions = map[string]function{
-	"lower":   {tText, tText, func(r *record, v value) value { return r.mapCase(v, bytes.ToLower, 'A', 'Z', 'a'-'A') }},
-	"upper":   {tText, tText, func(r *record, v value) value { return r.mapCase(v, bytes.ToUpper, 'a', 'z', -('a' - 'A')) }},
-	"len":     {tText, tNumber, func(_ *record, v value) value { return integer(int64(utf8.RuneCount(v.text))) }},
+	"lower":   {tText, tText, func(r *evalState, v value) value { return r.mapCase(v, bytes.ToLower, 'A', 'Z', 'a'-'A') }},
+	"upper":   {tText, tText, func(r *evalState, v value) value { return r.mapCase(v, bytes.ToUpper, 'a', 'z', -('a' - 'A')) }},
+	"len":     {tText, tNumber, func(_ *evalState, v value) value { return integer(int64(utf8.RuneCount(v.text))) }},
 	"abs":     {tNumber, tNumber, absolute},
-	"floor":   {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Floor) }},
-	"ceil":    {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Ceil) }},
-	"round":   {tNumber, tNumber, func(_ *record, v value) value { return rounded(v, math.Round) }},
+	"floor":   {tNumber, tNumber, func(_ *evalState, v value) value { return rounded(v, math.Floor) }},
+	"ceil":    {tNumber, tNumber, func(_ *evalState, v value) value { return rounded(v, math.Ceil) }},
+	"round":   {tNumber, tNumber, func(_ *evalState, v value) value { return rounded(v, math.Round) }},
 	"int":     {tNumber | tText, tNumber, toInteger},
 	"float":   {tNumber | tText, tNumber, toFloat},
 	"seconds": {tNumber | tText, tNumber, seconds},
@@ -36,7 +36,7 @@ var functions = map[string]function{
 // aggregateHint is appended to the error if an expression calls an aggregate.
 const aggregateHint = "; aggregates such as count, sum and mean can't be used inside expressions"
 
-func (k *compiler) call(n ast.Node, name string, args []ast.Node) (eval, types) {
+func (k *compiler) call(n ast.Node, name string, args []ast.Node) (expr, types) {
 	f, ok := functions[name]
 	if !ok {
 		if hint := k.sliceHint(name, args); hint != "" {
@@ -54,8 +54,7 @@ func (k *compiler) call(n ast.Node, name string, args []ast.Node) (eval, types) 
 	x, _ := k.operand(args[0], name+"()", f.takes)
 	at := siteOf(args[0], f.takes)
 	at.counts = name == "len"
-	return func(r *record) value {
-		v := x(r)
+	return unaryOf(x, func(r *evalState, v, _ value) value {
 		if v.kind == kindNull {
 			return null
 		}
@@ -63,11 +62,17 @@ func (k *compiler) call(n ast.Node, name string, args []ast.Node) (eval, types) 
 			return r.mismatch(v, at)
 		}
 		return f.of(r, v)
-	}, f.gives
+	}), f.gives
 }
 
-// mapCase changes the case of a text. Pure ASCII is converted in the record's scratch buffer, without an allocation.
-func (r *record) mapCase(v value, general func([]byte) []byte, first, last byte, shift int) value {
+// maxScratch is the size at which the scratch buffer is replaced, so that texts that are not in use can be freed.
+const maxScratch = 256 << 10
+
+// mapCase changes the case of a text. Pure ASCII is converted in the scratch buffer, without an allocation.
+func (r *evalState) mapCase(v value, general func([]byte) []byte, first, last byte, shift int) value {
+	if len(r.scratch) > maxScratch {
+		r.scratch = nil
+	}
 	from := len(r.scratch)
 	for _, c := range v.text {
 		if c >= utf8.RuneSelf {
@@ -82,7 +87,7 @@ func (r *record) mapCase(v value, general func([]byte) []byte, first, last byte,
 	return textOf(r.scratch[from:len(r.scratch):len(r.scratch)])
 }
 
-func absolute(_ *record, v value) value {
+func absolute(_ *evalState, v value) value {
 	if v.kind == kindInt && v.int() >= 0 || v.kind == kindFloat && v.float() >= 0 {
 		return v
 	}
@@ -98,7 +103,7 @@ func rounded(v value, f func(float64) float64) value {
 
 // toInteger parses the digits in a text, or drops the fraction of a float. It does not read "1e2" or "2.5", as the int()
 // of the expression language and SQL's casts don't. A text of digits is an exact integer or none.
-func toInteger(r *record, v value) value {
+func toInteger(r *evalState, v value) value {
 	if v.kind == kindText {
 		text := bytes.TrimSpace(v.text)
 		if i, err := strconv.ParseInt(stringOf(text), 10, 64); err == nil {
@@ -118,7 +123,7 @@ func toInteger(r *record, v value) value {
 	return rounded(v, math.Trunc)
 }
 
-func toFloat(r *record, v value) value {
+func toFloat(r *evalState, v value) value {
 	if v.kind != kindText {
 		return number(v.float())
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/expr-lang/expr/ast"
 	"github.com/expr-lang/expr/file"
 	"github.com/expr-lang/expr/parser"
+
+	"github.com/locuskv/locus/internal/columns"
 )
 
 // Limits of one expression. They bound its cost per record: every operation evaluates its operands once, and a
@@ -45,17 +47,14 @@ func (e *ExpressionError) Error() string {
 
 // compiled is a compiled expression.
 type compiled struct {
-	source  string
-	eval    eval
-	intEval intEval // fast path for integers; nil if there is none
-	run     readRun // fast path for many records at a time; nil if there is none
-	types   types
-	part    int // if the expression is just a part of the key, the number of that part; otherwise -1
+	source string
+	expr   expr
+	types  types
 
 	constants constants
 }
 
-// compile compiles an expression into closures. This happens once per query and node.
+// compile compiles an expression into a tree of nodes. This happens once per query and node.
 func compile(source string, s *schema) (compiled, error) { return compileAs(source, s, false, nil) }
 
 // compileNamed compiles the expression of a group, a column or an argument. If the text is not a valid expression but
@@ -112,14 +111,7 @@ func compileAs(source string, s *schema, named bool, inspect func(*compiler, ast
 	if inspect != nil {
 		inspect(&k, root)
 	}
-	var run readRun
-	if name, ok := root.(*ast.IdentifierNode); ok {
-		run = s.runs[name.Value]
-	}
-	return compiled{
-		source: source, eval: e, run: run, intEval: k.intEvalOf(root), types: t, part: k.keyPart(root),
-		constants: k.findConstants(root),
-	}, nil
+	return compiled{source: source, expr: e, types: t, constants: k.findConstants(root)}, nil
 }
 
 // nameOf returns the syntax node for a source text that is a plain name but not an expression. It returns nil if the
@@ -231,7 +223,7 @@ func (t types) String() string {
 }
 
 // operand compiles an operand, which must be able to have one of the wanted types.
-func (k *compiler) operand(n ast.Node, operation string, wanted types) (eval, types) {
+func (k *compiler) operand(n ast.Node, operation string, wanted types) (expr, types) {
 	x, t := k.node(n)
 	if f := k.jsonFieldIfMeant(n, t, wanted); f != nil {
 		return f, tAny
@@ -241,9 +233,9 @@ func (k *compiler) operand(n ast.Node, operation string, wanted types) (eval, ty
 }
 
 // jsonFieldIfMeant handles the name value, which stands for the record's value as a text. If an operation can't take
-// a text, the user must mean the JSON field named value, and jsonFieldIfMeant returns the closure that reads it.
+// a text, the user must mean the JSON field named value, and jsonFieldIfMeant returns the node that reads it.
 // Otherwise it returns nil. It does not do the same for the name key, because keys often are numbers written as text.
-func (k *compiler) jsonFieldIfMeant(n ast.Node, got, wanted types) eval {
+func (k *compiler) jsonFieldIfMeant(n ast.Node, got, wanted types) expr {
 	name, ok := n.(*ast.IdentifierNode)
 	if !ok || k.fixed || got != tText || wanted == tNothing || wanted&tText != 0 || name.Value != valueName {
 		return nil
@@ -253,15 +245,13 @@ func (k *compiler) jsonFieldIfMeant(n ast.Node, got, wanted types) eval {
 }
 
 // field compiles a JSON field, and registers its name for the notes of the query.
-func (k *compiler) field(n ast.Node, path []string) eval {
+func (k *compiler) field(n ast.Node, path []string) expr {
+	input := k.input(columns.Path(path...))
 	if !slices.ContainsFunc(k.namedFields, func(f namedField) bool { return slices.Equal(f.path, path) }) && len(k.namedFields) < maxNamedFields {
-		f := namedField{path: path, around: nameAround([]rune(k.source), k.column(n.Location().From)-1)}
-		if q := quote(path[0]); q != nil {
-			f.quoted = q[:len(q)-1]
-		}
+		f := namedField{path: path, input: input, around: nameAround([]rune(k.source), k.column(n.Location().From)-1)}
 		k.namedFields = append(k.namedFields, f)
 	}
-	return jsonField(path)
+	return input
 }
 
 // maybeText marks a field that is compared with something that is not a constant, as in origin == JFK. Probably JFK
@@ -301,7 +291,7 @@ func (k *compiler) want(n ast.Node, operation string, got, wanted types) {
 	k.fail(n, "%s takes %s, and this is %s%s", operation, wanted, got, hint)
 }
 
-func (k *compiler) node(n ast.Node) (eval, types) {
+func (k *compiler) node(n ast.Node) (expr, types) {
 	if n == nil {
 		panic(&ExpressionError{Expression: k.source, Reason: "a part of it is missing"})
 	}
@@ -376,8 +366,8 @@ func describe(n ast.Node) string {
 	return "this"
 }
 
-func (k *compiler) constant(v value) (eval, types) {
-	return func(*record) value { return v }, types(1<<v.kind) &^ (1 << kindNull)
+func (k *compiler) constant(v value) (expr, types) {
+	return &constantExpr{v}, types(1<<v.kind) &^ (1 << kindNull)
 }
 
 // literal returns the value of a constant.
@@ -416,7 +406,7 @@ const (
 	valueName = "value"
 )
 
-func (k *compiler) identifier(n *ast.IdentifierNode) (eval, types) {
+func (k *compiler) identifier(n *ast.IdentifierNode) (expr, types) {
 	if isNull(n) {
 		return k.constant(null)
 	}
@@ -429,42 +419,24 @@ func (k *compiler) identifier(n *ast.IdentifierNode) (eval, types) {
 	}
 	switch n.Value {
 	case keyName:
-		return func(r *record) value { return textOf(r.key) }, tText
+		return k.input(columns.WholeKey()), tText
 	case valueName:
-		return func(r *record) value { return textOf(r.value) }, tText
+		return k.input(columns.WholeValue()), tText
 	}
 	if i, ok := k.parts[n.Value]; ok {
-		part := partOf(i, k.delimiter)
+		part := columns.KeyPart(i, k.delimiter)
 		if !k.fixed && len(k.ambiguous) < MaxExpressions {
-			k.ambiguous = append(k.ambiguous, ambiguousName{name: n.Value, source: k.source, node: n, part: part})
+			k.ambiguous = append(k.ambiguous, ambiguousName{name: n.Value, source: k.source, node: n, part: &part})
 		}
-		return part, tText
+		return k.input(part), tText
 	}
 	if f, ok := k.layout[n.Value]; ok {
-		if t := types(1 << k.kinds[n.Value]); t&tNumber == 0 {
-			return f, t
-		}
-		return f, tNumber // a u64 may be too large for the fast path
+		return k.input(f.field), f.types
 	}
 	if k.fixed {
 		k.fail(n, "%s is neither a field of the layout nor a part of the key", n.Value)
 	}
 	return k.field(n, []string{n.Value}), tAny
-}
-
-// intEvalOf returns the fast path for a field that is an integer, or nil if there is none.
-func (k *compiler) intEvalOf(n ast.Node) intEval {
-	name, ok := n.(*ast.IdentifierNode)
-	if !ok || isNull(n) || name.Value == keyName || name.Value == valueName {
-		return nil
-	}
-	if _, part := k.parts[name.Value]; part {
-		return nil
-	}
-	if k.fixed {
-		return k.intEvals[name.Value]
-	}
-	return jsonIntEval(name.Value)
 }
 
 // maxPart bounds n in key[n]. Keys have at most 4 KiB.
@@ -488,7 +460,7 @@ func (k *compiler) keyPart(n ast.Node) int {
 }
 
 // member compiles key[2], or a JSON field within another one: a.b, a["b"], a[0], value.b.
-func (k *compiler) member(n *ast.MemberNode) (eval, types) {
+func (k *compiler) member(n *ast.MemberNode) (expr, types) {
 	if j := k.joinOf(n); j != nil {
 		return k.ofPartner(j, n)
 	}
@@ -497,7 +469,7 @@ func (k *compiler) member(n *ast.MemberNode) (eval, types) {
 		if i > maxPart {
 			k.fail(n.Property, "the part %d of a key is beyond %d", i, maxPart)
 		}
-		return partOf(i, k.delimiter), tText
+		return k.input(columns.KeyPart(i, k.delimiter)), tText
 	}
 	path := k.path(n, 0)
 	if k.fixed {
@@ -550,17 +522,10 @@ func (k *compiler) path(n ast.Node, depth int) []string {
 	return nil
 }
 
-func (k *compiler) conditional(n *ast.ConditionalNode) (eval, types) {
+func (k *compiler) conditional(n *ast.ConditionalNode) (expr, types) {
 	cond, _ := k.operand(n.Cond, "?:", tBool)
 	at := siteOf(n.Cond, tBool)
 	yes, t1 := k.node(n.Exp1)
 	no, t2 := k.node(n.Exp2)
-	return func(r *record) value {
-		if c := cond(r); c.isTrue() {
-			return yes(r)
-		} else if c.kind != kindBool && c.kind != kindNull {
-			return r.mismatch(c, at)
-		}
-		return no(r)
-	}, t1 | t2
+	return &conditionalExpr{cond: cond, yes: yes, no: no, site: at}, t1 | t2
 }

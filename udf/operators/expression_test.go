@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tidwall/gjson"
 
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/packed"
 )
@@ -23,12 +24,19 @@ func evaluate(t *testing.T, source string, q Query, key, value string) (string, 
 	require.NoError(t, err)
 	c, err := compile(source, s)
 	require.NoError(t, err, source)
-	r := record{key: []byte(key), value: []byte(value)}
-	v := c.eval(&r)
-	if v.kind != kindNull && !r.mistyped {
+	f := frameOf(s, key, value)
+	v := f.single(c.expr)
+	if v.kind != kindNull && f.mistypedRows == 0 {
 		require.NotZero(t, c.types&(1<<v.kind), "%s is %s, which its types %s don't have", source, v.kind, c.types)
 	}
-	return string(v.appendJSON(nil)), r.mistyped
+	return string(v.appendJSON(nil)), f.mistypedRows > 0
+}
+
+// frameOf returns a frame with one record, for the expressions that were compiled with a schema.
+func frameOf(s *schema, key, value string) *frame {
+	f := new(frame)
+	f.setRecord(columns.NewExtractor(s.fields).Extract([]byte(key), []byte(value)))
+	return f
 }
 
 func TestExpressions(t *testing.T) {
@@ -289,7 +297,7 @@ func TestKeyParts(t *testing.T) {
 		require.NoError(t, err)
 		c, err := compileNamed(source, s)
 		require.NoError(t, err)
-		require.Equal(t, want, string(c.eval(&record{key: []byte("90/0007/y")}).appendJSON(nil)), source)
+		require.Equal(t, want, string(frameOf(s, "90/0007/y", "").single(c.expr).appendJSON(nil)), source)
 	}
 	_, err := newSchema(&Query{Delimiter: "::"})
 	require.ErrorContains(t, err, "is not one byte")
@@ -310,25 +318,20 @@ func FuzzCompile(f *testing.F) {
 	require.NoError(f, err)
 	f.Fuzz(func(t *testing.T, source string, value []byte) {
 		for _, s := range []*schema{s, fixed} {
+			s.fields = nil
 			c, err := compile(source, s)
 			if err != nil {
 				_, own := err.(*ExpressionError)
 				require.True(t, own, "%T: %v", err, err)
 				continue
 			}
-			r := record{key: []byte("LAS/2001-01-01/0007"), value: value}
-			v := c.eval(&r)
-			if c.intEval != nil {
-				if i, ok := c.intEval(&r); ok {
-					require.Equal(t, integer(i), v, "intEval and eval must agree")
-				}
-			}
+			v := frameOf(s, "LAS/2001-01-01/0007", string(value)).single(c.expr)
 			require.True(t, json.Valid(v.appendJSON(nil)), "%s", v.appendJSON(nil))
 		}
 	})
 }
 
-// FuzzField: the fast path to a JSON field finds the same as gjson.
+// FuzzField: a JSON field is the one that gjson finds.
 func FuzzField(f *testing.F) {
 	for _, seed := range []string{
 		someValue, `{"a":{"delay":1},"delay":2}`, `{"x":",\"delay\":5","delay":6}`, `{"x":"{","delay":7}`, `{"delay" : 5}`, `{"delay": -5 }`, `{"delay":1.5}`,
@@ -338,18 +341,12 @@ func FuzzField(f *testing.F) {
 	} {
 		f.Add([]byte(seed))
 	}
-	eval := jsonField([]string{"delay"})
 	f.Fuzz(func(t *testing.T, value []byte) {
-		if !gjson.ValidBytes(value) {
+		if !gjson.ValidBytes(value) || !gjson.ParseBytes(value).IsObject() {
 			return
 		}
-		r, plain := record{value: value}, record{value: value}
-		got, want := eval(&r), lookup(&plain, "delay")
-		require.Equal(t, string(want.appendJSON(nil)), string(got.appendJSON(nil)))
-		require.Equal(t, plain.mistyped, r.mistyped)
-		if i, ok := jsonIntEval("delay")(&r); ok {
-			require.Equal(t, want, integer(i))
-		}
+		got, _ := evaluate(t, "delay", Query{}, "k", string(value))
+		require.Equal(t, string(itemValue(gjson.GetBytes(value, "delay")).appendJSON(nil)), got)
 	})
 }
 
@@ -374,7 +371,7 @@ func TestAllocations(t *testing.T) {
 		require.NoError(t, acc.Add(t.Context(), batch))
 		allocs := testing.AllocsPerRun(20, func() { require.NoError(t, acc.Add(t.Context(), batch)) })
 		if strings.Contains(q.Where, "esc") {
-			allocs -= 200 // a text with escapes allocates twice
+			allocs -= 100 // a text with escapes allocates
 		}
 		require.Less(t, allocs, 1.0, "%+v", q)
 	}

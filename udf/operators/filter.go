@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/columns"
 )
 
 // maxPatternWork bounds the bytes that the regular expressions of a condition examine in one record, times their
@@ -13,9 +14,10 @@ const maxPatternWork = 32 << 20
 
 // Filter selects the records that a job changes. It is not safe for concurrent use.
 type Filter struct {
-	where  *compiled
-	fields bool // the condition names a field of the value
-	record record
+	where     *compiled
+	fields    bool // the condition names a field of the value
+	extractor *columns.Extractor
+	frame     frame
 }
 
 // NewFilter compiles a condition, as Query.Where takes it. An invalid one is an *api.InvalidArgumentError. So is an empty
@@ -33,7 +35,7 @@ func NewFilter(where string) (*Filter, error) {
 	if len(s.remarks) > 0 {
 		return nil, &api.InvalidArgumentError{Reason: "where: " + s.remarks[0]}
 	}
-	return &Filter{where: p.where, fields: len(s.namedFields) > 0, record: record{patternLimit: maxPatternWork}}, nil
+	return &Filter{where: p.where, fields: len(s.namedFields) > 0, extractor: columns.NewExtractor(s.fields)}, nil
 }
 
 // Match reports whether the condition is true of a record with a user's key. It is false if any operation has met a value
@@ -42,13 +44,14 @@ func NewFilter(where string) (*Filter, error) {
 //
 // The error is an *api.LimitError: the record is too large for the condition's regular expressions.
 func (f *Filter) Match(key, value []byte) (bool, error) {
-	r := &f.record
-	r.key, r.value, r.scratch, r.mistyped, r.patternWork = key, value, r.scratch[:0], false, 0
-	fits := f.where.eval(r).isTrue()
+	r := &f.frame.state
+	r.patternWork, r.patternLimit = 0, maxPatternWork
+	f.frame.setRecord(f.extractor.Extract(key, value))
+	fits := f.frame.single(f.where.expr).isTrue()
 	if r.patternWork > maxPatternWork {
 		return false, &api.LimitError{What: "work of the condition's patterns on one record (bytes times instructions)", Limit: maxPatternWork, Got: r.patternWork}
 	}
-	return fits && !r.mistyped && !(f.fields && damaged(value)), nil
+	return fits && f.frame.mistypedRows == 0 && !(f.fields && damaged(value)), nil
 }
 
 // damaged reports whether a value begins as an object of JSON, but is none.

@@ -229,7 +229,7 @@ func TestTopKMemory(t *testing.T) {
 	acc := newAccumulator(p)
 	empty := acc.memory
 	require.NoError(t, acc.Add(t.Context(), wide(0, 50_000)))
-	require.Equal(t, empty+accounted(acc.last.cells[0].frequent), acc.memory)
+	require.Equal(t, empty+accounted(acc.groups[0].cells[0].frequent), acc.memory)
 	var top api.QueryTopValues
 	require.NoError(t, json.Unmarshal(resultOf(t, acc).Rows[0][0], &top))
 	require.LessOrEqual(t, top.Error, uint64(50))

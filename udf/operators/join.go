@@ -9,6 +9,7 @@ import (
 	"github.com/expr-lang/expr/ast"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/columns"
 )
 
 // MaxJoins bounds the joins of a pipeline.
@@ -18,7 +19,7 @@ const MaxJoins = 4
 // searched.
 type join struct {
 	name   string
-	index  int // in record.partners
+	index  int // in frame.partners
 	left   bool
 	schema *schema
 	source *plan // reads the joined source; its groups are that side of the equalities
@@ -26,6 +27,9 @@ type join struct {
 	on     compiled
 	// residual says that the condition is more than its equalities, and has to be evaluated for each pair.
 	residual bool
+
+	fields     []columns.Field // those of the source's inputs that expressions read
+	key, value expr            // the source's whole records
 }
 
 // probe is the side of an equality that does not read the joined source.
@@ -37,7 +41,7 @@ type probe struct {
 // partner is the record of a joined source that goes with the current one.
 type partner struct {
 	key, value []byte
-	found      bool // false: a left join has found none, and all its fields are null
+	found      bool
 }
 
 // sources is a set of records that an expression reads: the own one, and the partners.
@@ -77,6 +81,17 @@ func (s *schema) addJoin(m *locuspb.Join) (err error) {
 	return nil
 }
 
+// finish completes the plan of the joined source, once all expressions of the pipeline are compiled with s.
+func (j *join) finish(s *schema) {
+	j.fields = j.schema.fields
+	j.key, j.value = j.schema.input(columns.WholeKey()), j.schema.input(columns.WholeValue())
+	j.source.takeNotes(j.schema)
+	for _, f := range s.namedFields { // these may lack the name of the join
+		f.input = j.schema.input(columns.Path(f.path...))
+		j.source.namedFields = append(j.source.namedFields, f)
+	}
+}
+
 // addEqualities finds the equalities among the parts of the condition that "and" connects.
 func (j *join) addEqualities(k *compiler, n ast.Node) {
 	b, ok := n.(*ast.BinaryNode)
@@ -110,7 +125,7 @@ func (k *compiler) alone(n ast.Node) (compiled, sources) {
 	part := *k
 	part.nodes, part.read = 0, 0
 	e, t := part.node(n)
-	return compiled{source: n.String(), eval: e, types: t, part: -1}, part.read
+	return compiled{source: n.String(), expr: e, types: t}, part.read
 }
 
 func (s *schema) joinNamed(name string) *join {
@@ -136,22 +151,32 @@ func (k *compiler) joinOf(n *ast.MemberNode) *join {
 }
 
 // ofPartner compiles a.city, a.key[0] or a["odd name"] as the same without a, on the partner.
-func (k *compiler) ofPartner(j *join, n *ast.MemberNode) (eval, types) {
+func (k *compiler) ofPartner(j *join, n *ast.MemberNode) (expr, types) {
 	k.read |= j.bit()
 	side := *k
 	side.schema = j.schema
 	e, t := side.node(k.withoutJoin(n))
-	return func(r *record) value {
-		p := &r.partners[j.index]
-		if !p.found {
-			return null
-		}
-		key, value := r.key, r.value
-		r.key, r.value = p.key, p.value
-		v := e(r)
-		r.key, r.value = key, value
-		return v
-	}, t
+	if field, ok := e.(fieldExpr); ok { // otherwise the name of the join is repeated, and e reads the partner
+		e = &partnerExpr{join: j.index, field: field}
+	}
+	return e, t
+}
+
+// partnerExpr reads a field of the current partner in a join.
+type partnerExpr struct {
+	join  int
+	field fieldExpr // in the inputs of the join's source
+}
+
+func (e *partnerExpr) eval(f *frame, rows selection, out *vector) {
+	switch {
+	case f.partners == nil:
+		e.field.eval(f, rows, out)
+	case f.partners[e.join] == nil:
+		out.setConstant(null)
+	default:
+		out.setConstant(f.read(&f.partners[e.join][e.field], rows))
+	}
 }
 
 // withoutJoin removes the name of a join from the beginning of a path.
@@ -226,10 +251,11 @@ func (t *Table) partner(i int, key []byte) partner {
 
 // joinValue returns what an equality of a join compares; null if nothing is equal to it. An integer beyond 64 bits becomes its
 // nearest float.
-func (r *record) joinValue(c *compiled) value {
-	v := c.eval(r)
+func (f *frame) joinValue(c *compiled) value {
+	v := f.single(c.expr)
 	if v.kind == kindJSON {
-		return r.mismatch(v, aScalar)
+		f.mismatch(v, aScalar, 0)
+		return null
 	}
 	if v.kind == kindFloat {
 		v.text = nil
@@ -239,20 +265,20 @@ func (r *record) joinValue(c *compiled) value {
 
 // appendProbe appends the key by which the partners of a record are found. possible is false if there can't be any.
 // Unless it is exact, records with the key may not fit the condition.
-func (j *join) appendProbe(dst []byte, r *record, t *Table) (_ []byte, possible, exact bool) {
+func (j *join) appendProbe(dst []byte, f *frame, t *Table) (_ []byte, possible, exact bool) {
 	exact = !j.residual
 	for i := range j.probes {
 		p := &j.probes[i]
-		v := r.joinValue(&p.compiled)
+		v := f.joinValue(&p.compiled)
 		switch has := t.kinds[i]; {
 		case v.kind == kindNull:
 		case has&(1<<v.kind.class()) != 0:
 			dst, exact = appendValue(dst, v), exact && !v.isHuge()
 			continue
 		case v.kind == kindText && has != 0:
-			r.mismatch(v, p.isText)
+			f.mismatch(v, p.isText, 0)
 		case has&tText != 0:
-			r.mismatch(v, p.isOther)
+			f.mismatch(v, p.isOther, 0)
 		}
 		return dst, false, exact
 	}

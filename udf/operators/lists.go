@@ -2,14 +2,17 @@ package operators
 
 import (
 	"fmt"
+	"unsafe"
 
 	"github.com/expr-lang/expr/ast"
 	"github.com/tidwall/gjson"
+
+	"github.com/locuskv/locus/internal/columns"
 )
 
 // inField compiles x in tags, where tags is a list in the JSON value. As with a list of constants, it is a mismatch and
 // not just false if the list has items, but none of the type of x.
-func (k *compiler) inField(n *ast.BinaryNode, x eval) (eval, types) {
+func (k *compiler) inField(n *ast.BinaryNode, x expr) (expr, types) {
 	list, t := k.node(n.Right)
 	if f := k.jsonFieldIfMeant(n.Right, t, tJSON); f != nil {
 		list, t = f, tAny
@@ -23,9 +26,7 @@ func (k *compiler) inField(n *ast.BinaryNode, x eval) (eval, types) {
 		noList = &site{is: name + " is not a list"}
 		others.is = fmt.Sprintf("the items of %s have a different type than %s", name, item.operand)
 	}
-	return func(r *record) value {
-		v := x(r)
-		l := list(r)
+	return &operation{a: x, b: list, of: func(r *evalState, v, l value) value {
 		switch {
 		case v.kind == kindNull || l.kind == kindNull:
 			return null
@@ -39,7 +40,7 @@ func (k *compiler) inField(n *ast.BinaryNode, x eval) (eval, types) {
 			return r.mismatch(other, others)
 		}
 		return boolean(found)
-	}, tBool
+	}}, tBool
 }
 
 func (v value) isList() bool { return v.kind == kindJSON && len(v.text) > 0 && v.text[0] == '[' }
@@ -47,14 +48,13 @@ func (v value) isList() bool { return v.kind == kindJSON && len(v.text) > 0 && v
 // search looks for an item that equals v. If the list has items, but none of the type of v, it returns one of them as
 // other. REQUIRES: isList.
 func (v value) search(item value) (found bool, other value) {
-	var items record // a damaged item is no mistake of the query
 	same := false
 	v.items().ForEach(func(_, f gjson.Result) bool {
 		if f.Type == gjson.Number && item.isNumeric() && f.Num != item.float() {
 			same = true // equal numbers have equal floats, so there is no need to parse it exactly
 			return true
 		}
-		switch w := items.ofJSON(f); {
+		switch w := itemValue(f); {
 		case w.kind == kindNull:
 		case w.kind.class() != item.kind.class():
 			if other.kind == kindNull {
@@ -73,7 +73,7 @@ func (v value) search(item value) (found bool, other value) {
 }
 
 // size counts the items of a list.
-func size(r *record, v value) value {
+func size(r *evalState, v value) value {
 	if !v.isList() {
 		return r.mismatch(v, notList)
 	}
@@ -87,4 +87,13 @@ func size(r *record, v value) value {
 
 func (v value) items() gjson.Result {
 	return gjson.Result{Type: gjson.JSON, Raw: stringOf(v.text)}
+}
+
+// itemValue converts an item of a list. A damaged item is null, and not a mismatch.
+func itemValue(f gjson.Result) value {
+	if f.Type == gjson.String {
+		return textOf(unsafe.Slice(unsafe.StringData(f.Str), len(f.Str)))
+	}
+	v := columns.Parse(unsafe.Slice(unsafe.StringData(f.Raw), len(f.Raw)))
+	return fieldValue(&v)
 }

@@ -63,10 +63,11 @@ func TestListAllocations(t *testing.T) {
 	}
 	s, err := newSchema(&Query{})
 	require.NoError(t, err)
-	r := record{value: []byte(`{"tags":["a","b"` + strings.Repeat(`,"other"`, 1000) + `]}`)}
+	record := `{"tags":["a","b"` + strings.Repeat(`,"other"`, 1000) + `]}`
 	for _, source := range []string{"'x' in tags", "size(tags)"} {
 		c, err := compile(source, s)
 		require.NoError(t, err)
-		require.Zero(t, testing.AllocsPerRun(20, func() { c.eval(&r) }), source)
+		f := frameOf(s, "", record)
+		require.Zero(t, testing.AllocsPerRun(20, func() { f.single(c.expr) }), source)
 	}
 }

@@ -1,7 +1,6 @@
 package operators
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/packed"
 )
 
@@ -28,7 +28,7 @@ const (
 // namedField is a JSON field that a query names.
 type namedField struct {
 	path   []string
-	quoted []byte // its outermost name as it appears in JSON; nil: JSON may spell it in several ways
+	input  fieldExpr
 	around string // the text around it up to the next spaces, for example unit-price for unit
 	text   bool   // it may have been meant as a text, as JFK in origin == JFK
 }
@@ -38,7 +38,7 @@ type namedField struct {
 type ambiguousName struct {
 	name, source string
 	node         ast.Node
-	part         eval // the part of the key; nil: the name is key or value
+	part         *columns.Field // the part of the key; nil: the name is key or value
 }
 
 // clashes reports whether a record has a field of the name that differs from what the name means. A part of the key
@@ -49,8 +49,8 @@ func (w *ambiguousName) clashes(r *packed.Reader) bool {
 	case !f.Exists():
 		return false
 	case w.part != nil:
-		part := w.part(&record{key: r.Key()})
-		return f.Type != gjson.Null && !f.IsObject() && !f.IsArray() && !strings.HasPrefix(f.String(), string(part.text))
+		part := w.part.OfKey(r.Key())
+		return f.Type != gjson.Null && !f.IsObject() && !f.IsArray() && !strings.HasPrefix(f.String(), string(part))
 	}
 	return w.name != keyName || f.String() != string(r.Key())
 }
@@ -66,9 +66,8 @@ func (w *ambiguousName) note() string {
 // notes collect hints about mistakes in a query: fields that no record has, and examples of values with the wrong
 // type. An accumulator has notes if the query asks for them (api.Query.Notes).
 //
-// Whether a field exists is exact. Each batch is searched until one record has the field, so for fields that exist
-// the cost is a single search. The expressions can't tell: they may not be evaluated, or not to their end. The most
-// similar existing name is found in a sample: a few records of each batch.
+// Whether a field exists is exact, because its column tells. The most similar existing name is found in a sample: a few
+// records of each block.
 type notes struct {
 	plan    *plan
 	partial bool      // part of the data was processed by a node of an earlier version, which collects no notes
@@ -96,24 +95,22 @@ func newNotes(p *plan) *notes {
 	return n
 }
 
-// observe searches a batch for the fields that have not been found yet.
-func (n *notes) observe(batch []byte) {
-	if len(n.clashes) > 0 {
-		n.findClashes(batch)
+// observe examines a chunk for the fields that have not been found yet.
+func (n *notes) observe(f *frame) {
+	if len(n.clashes) > 0 && f.from == 0 && n.sampled < noteBatches {
+		n.sampled++
+		n.findClashes(f.sample())
 	}
-	if n.missing == 0 {
-		return
-	}
-	for i := range n.found {
-		if f := &n.plan.namedFields[i]; !n.found[i] && f.mayBeIn(batch) && f.isIn(batch) {
+	for i := 0; i < len(n.found) && n.missing > 0; i++ {
+		if !n.found[i] && f.has(int(n.plan.namedFields[i].input)) {
 			n.found[i] = true
 			n.missing--
 		}
 	}
-	if n.missing == 0 {
+	if n.missing == 0 || f.from > 0 {
 		return
 	}
-	r := packed.NewReader(batch)
+	r := packed.NewReader(f.sample())
 	for i := 0; i < noteRecords && r.Next(); i++ {
 		w := walk{notes: n}
 		w.object(gjson.ParseBytes(r.Value()), nil)
@@ -123,9 +120,6 @@ func (n *notes) observe(batch []byte) {
 // findClashes checks whether records have fields with the plan's ambiguous names. It examines only a few records,
 // because the result is just a hint.
 func (n *notes) findClashes(batch []byte) {
-	if n.sampled++; n.sampled > noteBatches {
-		return
-	}
 	r := packed.NewReader(batch)
 	for i := 0; i < noteRecords && r.Next(); i++ {
 		if len(r.Value()) == 0 || r.Value()[0] != '{' {
@@ -143,22 +137,6 @@ func (f *namedField) name() string {
 		return f.path[0]
 	}
 	return fieldName(f.path)
-}
-
-// mayBeIn returns false if certainly no record of a batch has the field. It is a fast filter before isIn.
-func (f *namedField) mayBeIn(batch []byte) bool {
-	return f.quoted == nil || bytes.Contains(batch, f.quoted) || bytes.Contains(batch, []byte(`\u`)) ||
-		bytes.IndexByte(f.quoted, '/') >= 0 && bytes.Contains(batch, []byte(`\/`))
-}
-
-func (f *namedField) isIn(batch []byte) bool {
-	path := gjsonPath(f.path)
-	for r := packed.NewReader(batch); r.Next(); {
-		if object := bytes.TrimLeft(r.Value(), " \t\r\n"); len(object) > 0 && object[0] == '{' && gjson.GetBytes(object, path).Exists() {
-			return true
-		}
-	}
-	return false
 }
 
 // walk compares the field names of one record with the missing ones.
@@ -350,9 +328,9 @@ var (
 	aScalar   = &site{number: true, text: true}
 )
 
-// reason explains to the user why the record's value was skipped.
-func (r *record) reason(expression string) string {
-	s, v := r.firstMismatch.site, r.firstMismatch.value
+// reason explains to the user why a value was skipped in the record with a key.
+func (m typeMismatch) reason(expression string, key []byte) string {
+	s, v := m.site, m.value
 	if s == nil {
 		s = &site{}
 	}
@@ -360,21 +338,21 @@ func (r *record) reason(expression string) string {
 	if v.kind != kindNull {
 		example = ", for example " + v.example()
 	}
-	if s == notObject && toFloat(&record{}, v).kind != kindNull {
+	if s == notObject && toFloat(&evalState{}, v).kind != kindNull {
 		example += "; float(" + valueName + ") reads it"
 	}
-	if s == noInteger && toFloat(&record{}, v).kind != kindNull {
-		return "int() can't read it" + example + "; float() can" + r.place()
+	if s == noInteger && toFloat(&evalState{}, v).kind != kindNull {
+		return "int() can't read it" + example + "; float() can" + place(key)
 	}
 	if s.is != "" {
-		return s.is + example + r.place()
+		return s.is + example + place(key)
 	}
 	operand := cmp.Or(s.operand, expression)
 	cure := ""
 	switch {
-	case v.kind == kindText && s.number && toFloat(&record{}, v).kind != kindNull:
+	case v.kind == kindText && s.number && toFloat(&evalState{}, v).kind != kindNull:
 		cure = "; float(" + operand + ") reads it"
-		if i := toInteger(&record{}, v); i.isWhole() && (i.kind == kindFloat || magnitude(i.int()) > 1<<53) {
+		if i := toInteger(&evalState{}, v); i.isWhole() && (i.kind == kindFloat || magnitude(i.int()) > 1<<53) {
 			cure = "; int(" + operand + ") reads it" // a float would not have all digits
 		}
 	case v.kind == kindJSON && s.counts:
@@ -386,14 +364,14 @@ func (r *record) reason(expression string) string {
 	case s.condition:
 		cure = "; a condition needs a comparison, as in " + operand + " == " + v.example()
 	}
-	return operand + " is " + v.kind.article() + example + r.place() + cure
+	return operand + " is " + v.kind.article() + example + place(key) + cure
 }
 
-func (r *record) place() string {
-	if len(r.key) == 0 || len(r.key) > maxNoteText {
+func place(key []byte) string {
+	if len(key) == 0 || len(key) > maxNoteText {
 		return ""
 	}
-	return " (key " + printable(r.key) + ")"
+	return " (key " + printable(key) + ")"
 }
 
 func printable(b []byte) string {

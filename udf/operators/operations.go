@@ -2,7 +2,6 @@ package operators
 
 import (
 	"bytes"
-	"cmp"
 	"math"
 	"math/bits"
 	"regexp"
@@ -12,13 +11,12 @@ import (
 	"github.com/expr-lang/expr/ast"
 )
 
-func (k *compiler) unary(n *ast.UnaryNode) (eval, types) {
+func (k *compiler) unary(n *ast.UnaryNode) (expr, types) {
 	switch n.Operator {
 	case "!", "not":
 		x, _ := k.operand(n.Node, n.Operator, tBool)
 		at := siteOf(n.Node, tBool)
-		return func(r *record) value {
-			v := x(r)
+		return unaryOf(x, func(r *evalState, v, _ value) value {
 			switch v.kind {
 			case kindBool:
 				return boolean(v.bits == 0)
@@ -26,13 +24,12 @@ func (k *compiler) unary(n *ast.UnaryNode) (eval, types) {
 				return null
 			}
 			return r.mismatch(v, at)
-		}, tBool
+		}), tBool
 	case "-", "+":
 		x, _ := k.operand(n.Node, n.Operator, tNumber)
 		at := siteOf(n.Node, tNumber)
 		plus := n.Operator == "+"
-		return func(r *record) value {
-			v := x(r)
+		return unaryOf(x, func(r *evalState, v, _ value) value {
 			switch {
 			case v.kind == kindNull:
 				return null
@@ -42,7 +39,7 @@ func (k *compiler) unary(n *ast.UnaryNode) (eval, types) {
 				return v
 			}
 			return negate(v)
-		}, tNumber
+		}), tNumber
 	}
 	k.fail(n, "the operator %s can't be used here", n.Operator)
 	return nil, 0
@@ -61,7 +58,7 @@ func negate(v value) value {
 // comparisons are the operators whose result is true or false, whatever their operands are.
 var comparisons = []string{"==", "!=", "<", "<=", ">", ">=", "in", "matches", "contains", "startsWith", "endsWith"}
 
-func (k *compiler) binary(n *ast.BinaryNode) (eval, types) {
+func (k *compiler) binary(n *ast.BinaryNode) (expr, types) {
 	switch n.Operator {
 	case "==", "!=", "<", "<=", ">", ">=":
 		return k.comparison(n)
@@ -70,7 +67,7 @@ func (k *compiler) binary(n *ast.BinaryNode) (eval, types) {
 	case "matches":
 		return k.matches(n)
 	}
-	both := func(t types) (a, b eval, sites [2]*site) {
+	both := func(t types) (a, b expr, sites [2]*site) {
 		a, _ = k.operand(n.Left, n.Operator, t)
 		b, _ = k.operand(n.Right, n.Operator, t)
 		return a, b, [2]*site{siteOf(n.Left, t), siteOf(n.Right, t)}
@@ -78,25 +75,19 @@ func (k *compiler) binary(n *ast.BinaryNode) (eval, types) {
 	switch n.Operator {
 	case "&&", "and", "||", "or":
 		a, b, sites := both(tBool)
-		return logic(a, b, sites, n.Operator == "||" || n.Operator == "or"), tBool
+		decides := boolean(n.Operator == "||" || n.Operator == "or")
+		return &logicExpr{a: a, b: b, sites: sites, decides: decides.int()}, tBool
 	case "+", "-", "*", "/", "%":
 		a, b, sites := both(tNumber)
 		return arithmetic(a, b, sites, n.Operator[0]), tNumber
 	case "??":
 		a, ta := k.node(n.Left)
 		b, tb := k.node(n.Right)
-		return func(r *record) value {
-			if v := a(r); v.kind != kindNull {
-				return v
-			}
-			return b(r)
-		}, ta | tb
+		return &defaultExpr{a, b}, ta | tb
 	case "contains", "startsWith", "endsWith":
 		a, b, sites := both(tText)
 		test := map[string]func(a, b []byte) bool{"contains": bytes.Contains, "startsWith": bytes.HasPrefix, "endsWith": bytes.HasSuffix}[n.Operator]
-		return func(r *record) value {
-			v := a(r)
-			w := b(r)
+		return &operation{a: a, b: b, of: func(r *evalState, v, w value) value {
 			switch {
 			case v.kind == kindText && w.kind == kindText:
 				return boolean(test(v.text, w.text))
@@ -106,37 +97,15 @@ func (k *compiler) binary(n *ast.BinaryNode) (eval, types) {
 				return r.mismatch(v, sites[0])
 			}
 			return r.mismatch(w, sites[1])
-		}, tBool
+		}}, tBool
 	}
 	k.fail(n, "the operator %s can't be used here", n.Operator)
 	return nil, 0
 }
 
-// logic compiles "and" and "or" with SQL's three-valued logic: null means unknown, and "false and null" is false.
-func logic(a, b eval, sites [2]*site, or bool) eval {
-	decides := boolean(or)
-	return func(r *record) value {
-		v := a(r)
-		if v.kind == kindBool && v.bits == decides.bits {
-			return v
-		}
-		if v.kind != kindBool && v.kind != kindNull {
-			v = r.mismatch(v, sites[0])
-		}
-		w := b(r)
-		switch {
-		case w.kind == kindBool && (w.bits == decides.bits || v.kind == kindBool):
-			return w
-		case w.kind != kindBool && w.kind != kindNull:
-			return r.mismatch(w, sites[1])
-		}
-		return null
-	}
-}
-
 // comparison compiles the comparison of numbers with numbers, of texts with texts byte by byte, and of booleans. A
 // comparison with null is null, but x == null and x != null check whether there is a value.
-func (k *compiler) comparison(n *ast.BinaryNode) (eval, types) {
+func (k *compiler) comparison(n *ast.BinaryNode) (expr, types) {
 	left, right, op := n.Left, n.Right, n.Operator
 	if isNull(left) {
 		left, right = right, left
@@ -146,11 +115,8 @@ func (k *compiler) comparison(n *ast.BinaryNode) (eval, types) {
 			k.fail(n, "null can only be compared with == and !=")
 		}
 		x, _ := k.node(left)
-		if isNull(left) {
-			x = func(*record) value { return null }
-		}
 		absent := op == "=="
-		return func(r *record) value { return boolean((x(r).kind == kindNull) == absent) }, tBool
+		return unaryOf(x, func(_ *evalState, v, _ value) value { return boolean((v.kind == kindNull) == absent) }), tBool
 	}
 	a, ta := k.node(left)
 	b, tb := k.node(right)
@@ -173,14 +139,9 @@ func (k *compiler) comparison(n *ast.BinaryNode) (eval, types) {
 	want, oneNull, bothNull := outcomes(op), null, null
 	if slices.Contains(k.is, n.Location().From) { // IS and IS NOT never return null: null equals only null
 		oneNull, bothNull = want[0], want[1]
-	} else if c, ok := literal(right); ok && c.kind == kindInt {
-		return compareInteger(a, k.intEvalOf(left), c.int(), want, sites[0]), tBool
-	} else if ok && c.kind == kindText && (op == "==" || op == "!=") {
-		return equalText(a, c.text, op == "==", sites[0]), tBool
 	}
-	return func(r *record) value {
-		v := a(r)
-		w := b(r)
+	_, blameRight := literal(left)
+	compare := &operation{a: a, b: b, of: func(r *evalState, v, w value) value {
 		if v.kind == kindNull && w.kind == kindNull {
 			return bothNull
 		}
@@ -188,7 +149,7 @@ func (k *compiler) comparison(n *ast.BinaryNode) (eval, types) {
 			return oneNull
 		}
 		if v.kind.class() != w.kind.class() || v.kind == kindJSON {
-			if _, constant := literal(left); constant {
+			if blameRight {
 				r.mismatch(w, sites[1])
 			} else {
 				r.mismatch(v, sites[0])
@@ -196,7 +157,26 @@ func (k *compiler) comparison(n *ast.BinaryNode) (eval, types) {
 			return oneNull
 		}
 		return want[compareValues(v, w)+1]
-	}, tBool
+	}}
+	if ta&tNumber != 0 && tb&tNumber != 0 {
+		compare.kernel = compareKernel(want[0].bits | want[1].bits<<1 | want[2].bits<<2)
+	}
+	return withBounds(compare, left, right, want), tBool
+}
+
+// withBounds lets a comparison use the bounds of a column, if it compares a field with a constant.
+func withBounds(compare *operation, left, right ast.Node, want [3]value) expr {
+	field, isField := compare.a.(fieldExpr)
+	constant, isConstant := literal(right)
+	if !isField {
+		field, isField = compare.b.(fieldExpr)
+		constant, isConstant = literal(left)
+		slices.Reverse(want[:])
+	}
+	if !isField || !isConstant {
+		return compare
+	}
+	return &boundedExpr{comparison: compare, field: field, constant: constant, want: want}
 }
 
 // outcomes returns the results of a comparison operator for less, equal and greater.
@@ -216,43 +196,9 @@ func outcomes(op string) [3]value {
 	return [3]value{no, yes, yes}
 }
 
-func compareInteger(a eval, fast intEval, c int64, want [3]value, at *site) eval {
-	if fast == nil {
-		fast = func(*record) (int64, bool) { return 0, false }
-	}
-	return func(r *record) value {
-		if x, ok := fast(r); ok {
-			return want[cmp.Compare(x, c)+1]
-		}
-		v := a(r)
-		switch v.kind {
-		case kindInt:
-			return want[cmp.Compare(v.int(), c)+1]
-		case kindFloat:
-			return want[1-compareIntNumber(c, v)]
-		case kindNull:
-			return null
-		}
-		return r.mismatch(v, at)
-	}
-}
-
-func equalText(a eval, c []byte, equal bool, at *site) eval {
-	return func(r *record) value {
-		v := a(r)
-		switch v.kind {
-		case kindText:
-			return boolean(string(v.text) == string(c) == equal)
-		case kindNull:
-			return null
-		}
-		return r.mismatch(v, at)
-	}
-}
-
 // in compiles x in a field, or x in [...]. The latter list has only constants, so it is sorted once and searched by binary
 // search.
-func (k *compiler) in(n *ast.BinaryNode) (eval, types) {
+func (k *compiler) in(n *ast.BinaryNode) (expr, types) {
 	x, t := k.node(n.Left)
 	list, ok := n.Right.(*ast.ArrayNode)
 	if !ok {
@@ -282,8 +228,7 @@ func (k *compiler) in(n *ast.BinaryNode) (eval, types) {
 	}
 	slices.SortFunc(set, compareValues)
 	at := siteOf(n.Left, kinds)
-	return func(r *record) value {
-		v := x(r)
+	return unaryOf(x, func(r *evalState, v, _ value) value {
 		if v.kind == kindNull {
 			return null
 		}
@@ -292,12 +237,12 @@ func (k *compiler) in(n *ast.BinaryNode) (eval, types) {
 		}
 		_, found := slices.BinarySearchFunc(set, v, compareValues)
 		return boolean(found)
-	}, tBool
+	}), tBool
 }
 
 // matches compiles a match with a regular expression. It takes time linear in the length of the text for any pattern
 // (RE2).
-func (k *compiler) matches(n *ast.BinaryNode) (eval, types) {
+func (k *compiler) matches(n *ast.BinaryNode) (expr, types) {
 	x, _ := k.operand(n.Left, "matches", tText)
 	at := siteOf(n.Left, tText)
 	pattern, ok := n.Right.(*ast.StringNode)
@@ -323,8 +268,7 @@ func (k *compiler) matches(n *ast.BinaryNode) (eval, types) {
 	if err != nil {
 		k.fail(n.Right, "%v", err)
 	}
-	return func(r *record) value {
-		v := x(r)
+	return unaryOf(x, func(r *evalState, v, _ value) value {
 		switch v.kind {
 		case kindText:
 			if r.patternWork += int64(len(v.text)) * instructions; r.patternLimit > 0 && r.patternWork > r.patternLimit {
@@ -335,15 +279,13 @@ func (k *compiler) matches(n *ast.BinaryNode) (eval, types) {
 			return null
 		}
 		return r.mismatch(v, at)
-	}, tBool
+	}), tBool
 }
 
 // arithmetic compiles arithmetic. On integers it is exact, and switches to floats if the result does not fit an
 // integer; / always returns a float. If the result is not a number, as in a division by zero, it is null.
-func arithmetic(a, b eval, sites [2]*site, op byte) eval {
-	return func(r *record) value {
-		v := a(r)
-		w := b(r)
+func arithmetic(a, b expr, sites [2]*site, op byte) expr {
+	return &operation{a: a, b: b, kernel: arithmeticKernel(op), of: func(r *evalState, v, w value) value {
 		if !v.isNumeric() || !w.isNumeric() {
 			switch {
 			case v.kind != kindNull && !v.isNumeric():
@@ -373,7 +315,7 @@ func arithmetic(a, b eval, sites [2]*site, op byte) eval {
 			return number(x / y)
 		}
 		return number(math.Mod(x, y))
-	}
+	}}
 }
 
 // onIntegers returns false if the result does not fit an integer.

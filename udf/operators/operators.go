@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -25,7 +25,7 @@ func Functions() []udf.Function {
 		if err != nil {
 			return nil, err
 		}
-		return new(projection{plan: p}).add, nil
+		return new(projection{plan: p}).Map, nil
 	}
 	return []udf.Function{
 		udf.RangeOf(api.FunctionQuery, query, udf.Deterministic()), udf.MapOf(api.FunctionSelect, project), udf.RangeOf(api.FunctionDescribe, newDescriber, udf.Deterministic()),
@@ -34,33 +34,38 @@ func Functions() []udf.Function {
 
 // projection returns a row, as a JSON array, for each record that meets the condition.
 type projection struct {
-	plan   *plan
-	record record
-	row    []byte
+	plan *plan
+	row  []byte
 }
 
-func (p *projection) add(_ context.Context, batch []byte, emit func([]byte) error) error {
-	r := packed.NewReader(batch)
-	for r.Next() {
-		rec := &p.record
-		rec.key, rec.value, rec.scratch = r.Key(), r.Value(), rec.scratch[:0]
-		if p.plan.where != nil && !p.plan.where.eval(rec).isTrue() {
-			continue
-		}
+// Needs returns the fields of the query.
+func (p *projection) Needs() (columns.Needs, bool) { return p.plan.inputs.needs() }
+
+// Map emits the rows of a packed batch.
+func (p *projection) Map(_ context.Context, batch []byte, emit func([]byte) error) error {
+	return p.plan.inputs.visitBatch(api.FunctionSelect, batch, func(f *frame) error { return p.mapChunk(f, emit) })
+}
+
+// MapBlock emits the rows of a block.
+func (p *projection) MapBlock(_ context.Context, b *columns.Block, emit func([]byte) error) error {
+	return visitBlock(b, func(f *frame) error { return p.mapChunk(f, emit) })
+}
+
+func (p *projection) mapChunk(f *frame, emit func([]byte) error) error {
+	rows := f.filter(p.plan.where)
+	first := f.depth
+	for i := range p.plan.arguments {
+		f.evaluate(p.plan.arguments[i].expr, rows)
+	}
+	for _, i := range rows {
 		p.row = append(p.row[:0], '[')
-		for i := range p.plan.arguments {
-			if i > 0 {
-				p.row = append(p.row, ',')
-			}
-			p.row = p.plan.arguments[i].eval(rec).appendJSON(p.row)
+		for _, v := range f.stack[first:f.depth] {
+			p.row = append(v.at(i).appendJSON(p.row), ',')
 		}
-		p.row = append(p.row, ']')
+		p.row[len(p.row)-1] = ']'
 		if err := emit(p.row); err != nil {
 			return err
 		}
-	}
-	if err := r.Err(); err != nil {
-		return udf.DamagedBatch(api.FunctionSelect, err)
 	}
 	return nil
 }

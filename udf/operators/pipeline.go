@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/columns"
 )
 
 // Pipeline is a compiled pipeline. Its stages make rows, each a key and a value, which the caller sorts by their keys between
@@ -27,6 +28,7 @@ type Pipeline struct {
 	plan    *plan
 	grouped bool
 	order   []sortColumn
+	tie     expr // the key of the record, which orders equal rows; nil unless the rows of a projection are sorted
 	top     uint64
 	key     template // nil: the rows are for a client
 	members [][]byte // the names of the columns in a JSON object, with what precedes them; nil: records keep their values
@@ -60,10 +62,10 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 			return nil, fmt.Errorf("join %s: %w", j.As, err)
 		}
 	}
-	groups, columns := len(split(m.GroupBy))+len(split(m.Aggregates)) > 0, len(split(m.Select)) > 0
-	p := &Pipeline{grouped: groups || !columns && m.Into == 0, top: m.Top}
+	groups, selects := len(split(m.GroupBy))+len(split(m.Aggregates)) > 0, len(split(m.Select)) > 0
+	p := &Pipeline{grouped: groups || !selects && m.Into == 0, top: m.Top}
 	switch {
-	case groups && columns:
+	case groups && selects:
 		err = errors.New("a projection can't be combined with groups or aggregates")
 	case p.grouped:
 		p.plan, err = s.aggregation(q)
@@ -79,7 +81,7 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.Map != "" && slices.ContainsFunc(s.ambiguous, func(a ambiguousName) bool { return a.name == keyName }) && (columns || groups) {
+	if m.Map != "" && slices.ContainsFunc(s.ambiguous, func(a ambiguousName) bool { return a.name == keyName }) && (selects || groups) {
 		s.remark("key is empty: the outputs of a map function have no keys")
 	}
 	if len(m.Joins) > 0 && !p.grouped && selectsAll(split(m.Select)) {
@@ -87,8 +89,10 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	}
 	p.plan.takeNotes(s)
 	for _, j := range s.joins {
-		j.source.takeNotes(j.schema)
-		j.source.namedFields = slices.Concat(j.schema.namedFields, s.namedFields) // these may lack the name of the join
+		j.finish(s)
+	}
+	if !p.grouped && p.Sorted() {
+		p.tie = s.input(columns.WholeKey())
 	}
 	return p, nil
 }

@@ -36,8 +36,8 @@ type plan struct {
 	names     []string // names of the group columns
 	by        int      // position of the result column to order by; -1: by group
 	ascending bool
-	top       int  // number of rows to return; 0: all
-	delimiter byte // separates the parts of keys
+	top       int // number of rows to return; 0: all
+	inputs    *inputs
 	joins     []*join
 
 	notes       bool // whether accumulators collect notes; nodes of earlier versions can't decode them
@@ -50,9 +50,8 @@ type plan struct {
 // argument is an expression whose values are aggregated. Aggregates of the same expression share it.
 type argument struct {
 	compiled
-	features   features
-	gap        uint64 // of sessions
-	useIntEval bool   // use intEval first, and eval only if it returns false
+	features features
+	gap      uint64 // of sessions
 }
 
 type column struct {
@@ -132,10 +131,6 @@ func (s *schema) aggregation(q *Query) (*plan, error) {
 			}
 		}
 	}
-	for i := range p.arguments {
-		arg := &p.arguments[i]
-		arg.useIntEval = arg.intEval != nil && arg.features&^featIntEval == 0
-	}
 	if p.notes, p.namedFields, p.parts, p.remarks = q.Notes, s.namedFields, s.parts, s.remarks; len(q.Select) == 0 {
 		p.ambiguous = s.ambiguous
 	}
@@ -144,7 +139,7 @@ func (s *schema) aggregation(q *Query) (*plan, error) {
 
 // filter begins a plan with its condition, which may be empty.
 func (s *schema) filter(where string) (*plan, error) {
-	p := &plan{by: -1, delimiter: s.delimiter, joins: s.joins}
+	p := &plan{by: -1, inputs: &s.inputs, joins: s.joins}
 	if strings.TrimSpace(where) != "" {
 		c, err := compile(where, s)
 		if err == nil && c.types&tBool == 0 {

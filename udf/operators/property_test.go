@@ -318,10 +318,9 @@ func TestDistinct(t *testing.T) {
 	}
 }
 
-// TestRuns: the fast path by runs gives the same result as processing record by record, whatever interrupts the runs:
-// other groups, records that expire, values that are too short, keys without parts, groups with long names, and
-// damage.
-func TestRuns(t *testing.T) {
+// TestLayoutBatches: a batch of binary values gives the same result as its records one by one, also with records that
+// expire, values that are too short, keys without parts, and groups with long names. A damaged batch is an error.
+func TestLayoutBatches(t *testing.T) {
 	q := Query{Layout: "a:i16@0,b:u32@2,c:i64@6,d:i32@14", Aggregates: []string{"count(), mean(a), p50(a), sum(b), p95(c), sum(c), count(d)"}}
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 9))
@@ -356,10 +355,14 @@ func TestRuns(t *testing.T) {
 			p, err := newPlan(&q)
 			require.NoError(t, err)
 			fast, slow := newAccumulator(p), newAccumulator(p)
-			require.NotNil(t, fast.runs)
-			slow.runs = nil
-			err1, err2 := fast.Add(t.Context(), batch), slow.Add(t.Context(), batch)
-			require.Equal(t, err2 == nil, err1 == nil, "seed %d", seed)
+			if err := fast.Add(t.Context(), batch); err != nil || packed.Validate(batch) != nil {
+				require.Error(t, err, "seed %d", seed)
+				require.Error(t, packed.Validate(batch), "seed %d", seed)
+				continue
+			}
+			for r := packed.NewReader(batch); r.Next(); {
+				Part{slow}.Add(r.Key(), r.Value())
+			}
 			got, err := fast.Encode()
 			require.NoError(t, err)
 			want, err := slow.Encode()

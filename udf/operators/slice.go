@@ -11,50 +11,76 @@ import (
 
 // slice compiles x[from:to], a part of a text. Positions count characters from 0, and negative ones count from the
 // end. What lies outside of the text is cut off. The part aliases the text, so it costs no allocation.
-func (k *compiler) slice(n *ast.SliceNode) (eval, types) {
+func (k *compiler) slice(n *ast.SliceNode) (expr, types) {
 	x, _ := k.operand(n.Node, partOfText, tText)
 	at := siteOf(n.Node, tNothing) // there is no cure to suggest
 	from, to := k.position(n.From, 0), k.position(n.To, math.MaxInt64)
-	return func(r *record) value {
-		v := x(r)
+	begin, fixedBegin := from.(*constantExpr)
+	end, fixedEnd := to.(*constantExpr)
+	if !fixedBegin || !fixedEnd {
+		return &sliceExpr{text: x, from: from, to: to, site: at}, tText
+	}
+	return unaryOf(x, func(r *evalState, v, _ value) value {
 		switch v.kind {
 		case kindNull:
 			return null
 		case kindText:
-		default:
-			return r.mismatch(v, at)
+			return textOf(between(v.text, begin.value.int(), end.value.int()))
 		}
-		begin, ok1 := from(r)
-		end, ok2 := to(r)
-		if !ok1 || !ok2 {
-			return null
-		}
-		return textOf(between(v.text, begin, end))
-	}, tText
+		return r.mismatch(v, at)
+	}), tText
 }
 
 const partOfText = "a substring"
 
-// position compiles one end of a slice; absent is its value if it is left out. The closure returns false for null.
-func (k *compiler) position(n ast.Node, absent int64) intEval {
+// position compiles one end of a slice, which is an integer or null; absent is its value if it is left out.
+func (k *compiler) position(n ast.Node, absent int64) expr {
 	if n == nil {
-		return func(*record) (int64, bool) { return absent, true }
+		return &constantExpr{integer(absent)}
 	}
 	x, _ := k.operand(n, partOfText, tNumber)
+	if v, ok := literal(n); ok && v.kind == kindInt {
+		return &constantExpr{v}
+	}
 	at := siteOf(n, tNumber)
-	return func(r *record) (int64, bool) {
-		v := x(r)
+	return unaryOf(x, func(r *evalState, v, _ value) value {
 		switch v.kind {
-		case kindInt:
-			return v.int(), true
+		case kindInt, kindNull:
+			return v
 		case kindFloat:
 			const far = 1 << 62 // beyond any text, and safe to convert
-			return int64(min(max(v.float(), -far), far)), true
-		case kindNull:
-			return 0, false
+			return integer(int64(min(max(v.float(), -far), far)))
 		}
-		r.mismatch(v, at)
-		return 0, false
+		return r.mismatch(v, at)
+	})
+}
+
+// sliceExpr is a substring whose positions are computed.
+type sliceExpr struct {
+	text, from, to expr
+	site           *site
+}
+
+func (e *sliceExpr) eval(f *frame, rows selection, out *vector) {
+	x := f.evaluate(e.text, rows)
+	out.reset()
+	texts := x.rows[:0]
+	for _, i := range rows {
+		out.put(i, null)
+		if v := x.at(i); v.kind == kindText {
+			texts = append(texts, i)
+		} else if v.kind != kindNull {
+			f.mismatch(v, e.site, i)
+		}
+	}
+	from, to := f.evaluate(e.from, texts), f.evaluate(e.to, texts)
+	for _, i := range texts {
+		if begin, end := from.at(i), to.at(i); begin.kind != kindNull && end.kind != kindNull {
+			out.put(i, textOf(between(x.at(i).text, begin.int(), end.int())))
+		}
+	}
+	if len(rows) == 1 {
+		out.setConstant(out.at(rows[0]))
 	}
 }
 

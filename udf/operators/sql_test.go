@@ -118,13 +118,13 @@ func TestNames(t *testing.T) {
 		require.NoError(t, err)
 		c, err := compileNamed(source, s)
 		require.NoError(t, err, source)
-		require.Equal(t, want, string(c.eval(&record{value: []byte(value)}).appendJSON(nil)), source)
+		require.Equal(t, want, string(frameOf(s, "", value).single(c.expr).appendJSON(nil)), source)
 	}
 	s, err := newSchema(&Query{Key: "unit-code/seq"})
 	require.NoError(t, err)
 	part, err := compileNamed("unit-code", s)
 	require.NoError(t, err)
-	require.Equal(t, `"x"`, string(part.eval(&record{key: []byte("x/1")}).appendJSON(nil)), "a key part whose name is not an identifier")
+	require.Equal(t, `"x"`, string(frameOf(s, "x/1", "").single(part.expr).appendJSON(nil)), "a key part whose name is not an identifier")
 	for source, want := range map[string]string{
 		"unit price > 3":       `; a field of that name is written value["unit price"]`,
 		"2nd > 3":              `; a field of that name is written value["2nd"]`,

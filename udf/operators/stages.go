@@ -7,8 +7,8 @@ import (
 	"math/big"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/udf"
 )
 
 // Emit takes a row of a stage. It must not retain the key or the value.
@@ -17,177 +17,236 @@ type Emit func(key, value []byte) error
 // Scan makes rows of records. It is not safe for concurrent use.
 type Scan struct {
 	rows
-	a      *accumulator // has the current record, the counts and the notes
+	a      *accumulator // has the groups, the counts and the notes
 	joined *join        // whose source is read; nil: that of the pipeline
 	tables []*Table
-	probes [][]byte // for each join
+	// For each join: the key that is searched for, the extractor of a partner's fields, and the current partner's fields.
+	probes     [MaxJoins][]byte
+	extractors []*columns.Extractor
+	partners   [MaxJoins][]columns.Value
+
 	memory int
 	pairs  uint
-	// expiring says that a record with a time to live was read.
+	// expiring says that a record with a time to live was read, and that its row has none.
 	expiring bool
 	// emitted is a.matched when the groups were last emitted. While a.matched is below direct, records are not merged:
 	// each is emitted at once as a group of one, which is built in alone.
 	emitted, direct uint64
-	alone           group
+	alone           []group
+	// spilled says that the groups were emitted and emptied within the current chunk.
+	spilled bool
 }
 
 // If nine of ten records have begun a group of their own, collecting groups costs more than it saves. A scan then emits directShare
 // times as many records one by one, before it tries again.
 const directShare = 16
 
+// chunkAllowance is by how many bytes the aggregates may exceed the memory of a scan until the end of a chunk.
+const chunkAllowance = 1 << 20
+
 // NewScan returns a scan of the pipeline's records. It has a table for each join. When its groups take more than memory, it
 // emits them and starts over.
 func (p *Pipeline) NewScan(tables []*Table, memory int, emit Emit) *Scan {
-	s := &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(p.plan), tables: tables, probes: make([][]byte, len(tables)), memory: memory}
-	s.a.record.partners = make([]partner, len(tables))
+	s := &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(p.plan), tables: tables, memory: memory}
+	s.a.limit, s.a.spill = min(memory, noLimit-chunkAllowance)+chunkAllowance, s.spill
+	for _, j := range p.plan.joins {
+		s.extractors = append(s.extractors, columns.NewExtractor(j.fields))
+	}
 	return s
 }
 
 // NewJoined returns a scan of the source of a join.
 func (p *Pipeline) NewJoined(join int, emit Emit) *Scan {
 	j := p.plan.joins[join]
-	s := &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(j.source), joined: j}
-	s.a.record.partners = make([]partner, join+1)
-	return s
+	return &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(j.source), joined: j}
 }
+
+var _ columns.Accumulator = (*Scan)(nil)
+
+// Needs returns the fields that AddBlock takes. It returns false if the scan reads whole records, and takes only batches.
+func (s *Scan) Needs() (columns.Needs, bool) {
+	needs, ok := s.a.plan.inputs.needs()
+	return needs, ok && s.joined == nil && !s.dropsExpiry()
+}
+
+// dropsExpiry reports whether each record becomes a record of a keyspace, which has no time to live.
+func (s *Scan) dropsExpiry() bool { return s.p.key != nil && s.joined == nil && !s.p.grouped }
 
 // Add adds the records of a packed batch.
 func (s *Scan) Add(ctx context.Context, batch []byte) error {
-	s.a.notes.observe(batch)
-	r := packed.NewReader(batch)
-	for r.Next() {
-		s.a.record.key, s.a.record.value = r.Key(), r.Value()
-		s.a.records++
-		s.expiring = s.expiring || r.Expires() != 0
-		if err := s.pair(ctx, 0); err != nil {
-			return err
+	if s.dropsExpiry() {
+		for r := packed.NewReader(batch); !s.expiring && r.Next(); {
+			s.expiring = r.Expires() != 0
 		}
 	}
-	if err := r.Err(); err != nil {
-		return udf.DamagedBatch(api.FunctionQuery, err)
+	return s.a.plan.inputs.visitBatch(api.FunctionQuery, batch, func(f *frame) error { return s.addChunk(ctx, f) })
+}
+
+// AddBlock adds the records of a block. REQUIRES: Needs returns true.
+func (s *Scan) AddBlock(ctx context.Context, b *columns.Block) error {
+	return visitBlock(b, func(f *frame) error { return s.addChunk(ctx, f) })
+}
+
+// addChunk adds the records of a chunk. In a join, each record is a chunk of its own, because it has its own partners.
+func (s *Scan) addChunk(ctx context.Context, f *frame) error {
+	s.a.observe(f)
+	if len(s.tables) > 0 {
+		f.partners = s.partners[:]
+	} else if s.joined == nil {
+		return s.take(f)
+	}
+	for i, end := f.from, f.from+f.n; i < end; i++ {
+		f.seek(i, 1)
+		if err := s.pair(ctx, f, 0); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
 // pair takes the current record with each combination of its partners, from those of one join on.
-func (s *Scan) pair(ctx context.Context, join int) error {
-	r := &s.a.record
-	if r.scratch = r.scratch[:0]; join == len(s.tables) {
-		return s.take()
+func (s *Scan) pair(ctx context.Context, f *frame, join int) error {
+	if f.release(); join == len(s.tables) {
+		return s.take(f)
 	}
 	j, t, found := s.p.plan.joins[join], s.tables[join], false
-	key, possible, exact := j.appendProbe(s.probes[join][:0], r, t)
+	expression := s.p.plan.expressionCount() - len(s.tables) + join
+	key, possible, exact := j.appendProbe(s.probes[join][:0], f, t)
 	s.probes[join] = key
-	s.noteMismatch(j)
+	s.a.countMistyped(f, expression)
 	for i := t.search(key); possible; i++ {
-		if r.partners[join] = t.partner(i, key); !r.partners[join].found {
+		p := t.partner(i, key)
+		if !p.found {
 			break
 		}
 		if s.pairs++; s.pairs%1024 == 0 && ctx.Err() != nil { // one record may have millions of partners
 			return ctx.Err()
 		}
+		s.partners[join] = s.extractors[join].Extract(p.key, p.value)
 		if !exact {
-			r.scratch = r.scratch[:0]
-			fits := j.on.eval(r).isTrue()
-			if s.noteMismatch(j); !fits {
+			f.release()
+			fits := f.single(j.on.expr).isTrue()
+			if s.a.countMistyped(f, expression); !fits {
 				continue
 			}
 		}
 		found = true
-		if err := s.pair(ctx, join+1); err != nil {
+		if err := s.pair(ctx, f, join+1); err != nil {
 			return err
 		}
 	}
 	if found || !j.left {
 		return nil
 	}
-	r.partners[join] = partner{}
-	return s.pair(ctx, join+1)
+	s.partners[join] = nil
+	return s.pair(ctx, f, join+1)
 }
 
-func (s *Scan) noteMismatch(j *join) {
-	if p := s.p.plan; s.a.record.mistyped {
-		s.a.countMistyped(p.expressionCount() - len(p.joins) + j.index)
-	}
-}
-
-// take takes the current record with its current partners.
-func (s *Scan) take() error {
-	a, r := s.a, &s.a.record
-	if s.joined != nil {
-		r.partners[s.joined.index] = partner{key: r.key, value: r.value, found: true}
-	}
+// take takes the current chunk with its current partners.
+func (s *Scan) take(f *frame) error {
+	a := s.a
+	rows := a.filter(f)
 	switch {
-	case a.plan.where != nil && !a.fits():
+	case len(rows) == 0:
 		return nil
 	case s.joined != nil:
-		return s.emitPartner()
+		return s.emitPartner(f)
 	case !s.p.grouped:
-		return s.project()
+		return s.project(f, rows)
 	case a.matched < s.direct:
-		return s.emitAlone()
+		return s.emitAlone(f, rows)
 	}
-	if a.addToGroup(); a.memory > s.memory {
-		return s.emitGroups()
+	if err := a.aggregate(f, rows); err != nil || a.memory <= s.memory && !s.spilled {
+		return err
 	}
-	return nil
+	return s.emitGroups()
 }
 
-func (s *Scan) emitPartner() error {
-	a, r := s.a, &s.a.record
+func (s *Scan) emitPartner(f *frame) error {
+	a := s.a
 	s.key = s.key[:0]
 	for i := range a.plan.groups {
-		v := r.joinValue(&a.plan.groups[i])
-		if r.mistyped {
-			a.countMistyped(1 + i)
-		}
-		if v.kind == kindNull {
+		v := f.joinValue(&a.plan.groups[i])
+		if a.countMistyped(f, 1+i); v.kind == kindNull {
 			return nil
 		}
 		s.key = appendValue(s.key, v)
 	}
 	a.matched++
-	s.value = append(appendText(s.value[:0], r.key), r.value...)
+	s.value = append(appendText(s.value[:0], f.single(s.joined.key).text), f.single(s.joined.value).text...)
 	return s.emit(s.key, s.value)
 }
 
-func (s *Scan) project() error {
-	a, r := s.a, &s.a.record
-	a.matched++
-	s.cells = s.cells[:0]
+func (s *Scan) project(f *frame, rows selection) error {
+	var keys *vector
+	if s.p.tie != nil {
+		keys = f.evaluate(s.p.tie, rows)
+	}
+	a, first := s.a, f.depth
 	for i := range a.plan.arguments {
-		if s.cells = append(s.cells, a.plan.arguments[i].eval(r)); r.mistyped {
-			a.countMistyped(1 + i)
+		f.evaluate(a.plan.arguments[i].expr, rows)
+		a.countMistyped(f, 1+i)
+	}
+	for _, i := range rows {
+		a.matched++
+		s.cells = s.cells[:0]
+		for _, v := range f.stack[first:f.depth] {
+			s.cells = append(s.cells, v.at(i))
+		}
+		var position [8]byte
+		tie := binary.BigEndian.AppendUint64(position[:0], a.matched)
+		if keys != nil {
+			tie = keys.at(i).text
+		}
+		if err := s.emitRow(tie); err != nil {
+			return err
 		}
 	}
-	if s.p.Sorted() {
-		return s.emitRow(r.key)
-	}
-	var position [8]byte
-	binary.BigEndian.PutUint64(position[:], a.matched)
-	return s.emitRow(position[:])
+	return nil
 }
 
-// emitAlone emits the current record as a group of its own.
-func (s *Scan) emitAlone() error {
+// emitAlone emits each row as a group of its own.
+func (s *Scan) emitAlone(f *frame, rows selection) error {
 	a := s.a
-	a.matched++
-	s.key = s.key[:0]
-	for i := range a.plan.groups {
-		s.key = appendOrdered(s.key, a.groupValue(i))
+	if len(s.alone) < len(rows) {
+		s.alone = append(s.alone, make([]group, len(rows)-len(s.alone))...)
 	}
-	s.alone.reset(a.plan)
-	for i := range a.plan.arguments {
-		a.addArgument(&s.alone, i)
+	for n, i := range rows {
+		g := &s.alone[n]
+		g.reset(a.plan)
+		g.rows, f.groups[i] = 1, g
 	}
-	s.alone.rows, a.memory, s.emitted = 1, 0, a.matched
-	return s.emitGroup(&s.alone)
+	values := a.groupValues(f, rows)
+	if err := a.addArguments(f, rows); err != nil {
+		return err
+	}
+	a.matched += uint64(len(rows))
+	a.memory, s.emitted = 0, a.matched
+	for _, i := range rows {
+		s.key = s.key[:0]
+		for _, v := range values {
+			s.key = appendOrdered(s.key, v.at(i).normal())
+		}
+		if err := s.emitGroup(f.groups[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// emitGroups emits the groups, and forgets them.
-func (s *Scan) emitGroups() error {
-	a := s.a
-	for _, g := range a.groups {
+// spill emits the groups in the middle of a chunk. Its rows still refer to them, so they are only emptied. The next stage
+// merges the rows of a group, so it does not matter that some arguments of a record are added only afterwards.
+func (s *Scan) spill() error {
+	err := s.emitEachGroup()
+	for _, g := range s.a.groups {
+		g.reset(s.a.plan)
+	}
+	s.a.memory, s.spilled = 0, true
+	return err
+}
+
+func (s *Scan) emitEachGroup() error {
+	for _, g := range s.a.groups {
 		s.key = s.key[:0]
 		for d := (decoder{b: []byte(g.key)}); len(d.b) > 0; {
 			s.key = appendOrdered(s.key, d.value())
@@ -196,12 +255,21 @@ func (s *Scan) emitGroups() error {
 			return err
 		}
 	}
+	return nil
+}
+
+// emitGroups emits the groups, and forgets them.
+func (s *Scan) emitGroups() error {
+	a := s.a
+	if err := s.emitEachGroup(); err != nil {
+		return err
+	}
 	if records := a.matched - s.emitted; 10*uint64(len(a.groups)) >= 9*records {
 		s.direct = a.matched + directShare*records
 	}
-	s.emitted = a.matched
+	s.emitted, s.spilled = a.matched, false
 	if a.forgetGroups(); len(a.plan.groups) == 0 {
-		a.last = a.group(nil)
+		a.group(nil)
 	}
 	return nil
 }
@@ -226,7 +294,7 @@ func (g *group) reset(p *plan) {
 func (a *accumulator) forgetGroups() {
 	clear(a.index)
 	clear(a.groups)
-	a.groups, a.last, a.memory = a.groups[:0], nil, 0
+	a.groups, a.memory = a.groups[:0], 0
 }
 
 // Finish emits what is left, and returns the counts and notes of the scan for Pipeline.Summary. A first byte says whether
@@ -239,7 +307,7 @@ func (s *Scan) Finish() (summary []byte, err error) {
 	}
 	s.a.forgetGroups()
 	counts, err := s.a.Encode()
-	return append([]byte{asByte(s.expiring && s.p.key != nil && s.joined == nil && !s.p.grouped)}, counts...), err
+	return append([]byte{asByte(s.expiring)}, counts...), err
 }
 
 // Groups merges the rows that scans have made of equal groups, and emits a row for each group. It is not safe for concurrent

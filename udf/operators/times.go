@@ -89,7 +89,7 @@ func unixTime[N int64 | float64](n N) (time.Time, bool) {
 var noTime = &site{is: "it is neither a time like 2026-01-02T15:04:05Z, nor a Unix time of the years 1990 to 2199"}
 
 // seconds returns the whole seconds since 1970 of a time.
-func seconds(r *record, v value) value {
+func seconds(r *evalState, v value) value {
 	t, err := r.times.read(v, "")
 	if err != nil {
 		return r.mismatch(v, noTime)

@@ -23,7 +23,7 @@ var kindNames = [...]string{"null", "bool", "integer", "number", "text", "JSON"}
 func (k kind) String() string { return kindNames[k] }
 
 // value is the value of an expression. It is small enough to be passed in registers. Its text aliases the record or
-// the scratch buffer, and is valid until the next record.
+// the scratch buffer, and is valid until the next chunk.
 type value struct {
 	kind kind
 	bits uint64 // the bits of a bool, int or float

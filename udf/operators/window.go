@@ -9,6 +9,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/columns"
 )
 
 // Windowing says which group a record belongs to and what its time is, and aggregates records part by part. Window jobs use it.
@@ -18,7 +19,9 @@ type Windowing struct {
 	totals   *plan     // with the aggregates alone
 	time     *compiled // nil: records have no time of their own
 	times    timeReader
-	record   record
+
+	extractor *columns.Extractor // of the fields of grouping and time
+	frame     frame
 }
 
 // Names that the result of a window has besides its groups and aggregates.
@@ -31,17 +34,20 @@ const (
 // NewWindowing compiles the parts of a query, and the expression of a record's time, which may be empty. An invalid one is an
 // *api.InvalidArgumentError.
 func NewWindowing(where string, groupBy, aggregates []string, timeField string) (*Windowing, error) {
-	w := &Windowing{}
-	var err error
-	if w.grouping, err = newPlan(&Query{Where: where, GroupBy: groupBy, Aggregates: aggregates}); err == nil {
-		w.totals, err = newPlan(&Query{Aggregates: aggregates})
+	w, s := &Windowing{}, &schema{delimiter: defaultDelimiter}
+	whole, err := newPlan(&Query{Where: where, GroupBy: groupBy, Aggregates: aggregates})
+	if err == nil {
+		err = whole.checkWindowNames()
 	}
 	if err == nil {
-		err = w.grouping.checkWindowNames()
+		w.grouping, err = s.aggregation(&Query{Where: where, GroupBy: groupBy})
+	}
+	if err == nil {
+		w.totals, err = newPlan(&Query{Aggregates: aggregates})
 	}
 	if err == nil && timeField != "" {
 		var p *plan
-		if p, err = newPlan(&Query{GroupBy: []string{timeField}}); err != nil {
+		if p, err = s.aggregation(&Query{GroupBy: []string{timeField}}); err != nil {
 			err = fmt.Errorf("time: %s", strings.TrimPrefix(err.Error(), "group: "))
 		} else if len(p.groups) != 1 {
 			err = fmt.Errorf("time: %q is not one field", timeField)
@@ -52,6 +58,7 @@ func NewWindowing(where string, groupBy, aggregates []string, timeField string) 
 	if err != nil {
 		return nil, &api.InvalidArgumentError{Reason: err.Error()}
 	}
+	w.extractor = columns.NewExtractor(s.fields)
 	return w, nil
 }
 
@@ -81,24 +88,21 @@ type Placed struct {
 
 // Place reports whether the condition selects a record, and sets p to where it belongs. It reuses the slices of p.
 func (w *Windowing) Place(key, value []byte, p *Placed) (selected bool) {
-	r := &w.record
-	r.key, r.value, r.scratch = key, value, r.scratch[:0]
-	if w.grouping.where != nil && !w.grouping.where.eval(r).isTrue() {
+	f := &w.frame
+	f.setRecord(w.extractor.Extract(key, value))
+	rows := f.filter(w.grouping.where)
+	if len(rows) == 0 {
 		return false
 	}
 	p.Path, p.Group = p.Path[:0], p.Group[:0]
 	for i := range w.grouping.groups {
-		r.mistyped = false
-		v := w.grouping.groups[i].eval(r)
-		if v.kind == kindJSON || r.mistyped { // as in a query
-			v = null
-		}
-		v = v.normal()
+		f.forgetMismatches()
+		v := f.groupValue(&w.grouping.groups[i], rows).at(0).normal()
 		p.Path = append(appendPath(p.Path, v), '/')
 		p.Group = append(v.appendJSON(append(gjson.AppendJSONString(p.Group, w.grouping.names[i]), ':')), ',')
 	}
 	if w.time != nil {
-		p.Time, p.NoTime = w.times.read(w.time.eval(r), w.time.source)
+		p.Time, p.NoTime = w.times.read(f.single(w.time.expr), w.time.source)
 	}
 	return true
 }
@@ -122,13 +126,21 @@ func appendPath(dst []byte, v value) []byte {
 type Part struct{ a *accumulator }
 
 // NewPart returns a part without records.
-func (w *Windowing) NewPart() Part { return Part{newAccumulator(w.totals)} }
+func (w *Windowing) NewPart() Part {
+	a := newAccumulator(w.totals)
+	a.limit = noLimit
+	return Part{a}
+}
 
 // Add adds a record, and returns by how many bytes the part's memory has grown.
 func (p Part) Add(key, value []byte) int {
 	before := p.a.memory
-	p.a.record.key, p.a.record.value = key, value
-	p.a.add()
+	in := p.a.plan.inputs
+	f, e := frames.Get().(*frame), in.extractor()
+	f.setRecord(e.Extract(key, value))
+	_ = p.a.addChunk(f) // it has one group and no limit
+	in.extractors.Put(e)
+	f.close()
 	return p.a.memory - before
 }
 
