@@ -198,7 +198,7 @@ func requireCleanedUp(t *testing.T, tmp string) {
 }
 
 func TestBenchPeers(t *testing.T) {
-	p, out, errs, tmp := startPeers(t, "-o", "json")
+	p, out, errs, tmp := startPeers(t, "-o", "json", "--rows", "put/4,put/4/1000/zipfian,counter/4")
 	words := make(chan string, 1)
 	go func() {
 		b, _ := io.ReadAll(errs)
@@ -213,7 +213,7 @@ func TestBenchPeers(t *testing.T) {
 
 	var c sidebyside.Comparison
 	require.NoError(t, json.Unmarshal(b, &c))
-	require.Len(t, c.Rows, 4, "two workloads, 1 and 3 ranges")
+	require.Len(t, c.Rows, 6, "three rows, 1 and 3 ranges")
 	for _, r := range c.Rows {
 		require.Len(t, r.Locus.Rates, 2)
 		require.Empty(t, r.Locus.Failed)
@@ -225,14 +225,16 @@ func TestBenchPeers(t *testing.T) {
 	require.Equal(t, "fake fsync", c.Etcd.Durability)
 	require.Contains(t, c.Locus.Durability, "fsync")
 	require.Positive(t, c.Locus.Loaded)
-	require.Len(t, c.Loads, 3)
+	require.Len(t, c.Loads, 6, "three contestants, two value sizes")
+	require.Equal(t, 1000, c.Loads[5].ValueSize)
+	require.Equal(t, 4, c.Summary[0].Rows, "all rows of puts")
 
 	var text strings.Builder
 	s := &cli.Env{Streams: cli.Streams{Out: &text}}
 	require.NoError(t, benchcmd.PrintComparison(s, &c))
 	require.Contains(t, text.String(), "etcd fake: fake fsync\n")
 	require.Contains(t, text.String(), "errors of etcd, puts, 4 clients: 14 × put: overloaded, for example: too much\n")
-	require.Equal(t, 1, strings.Count(text.String(), "errors of etcd, puts"), "rows that differ in the ranges share etcd's")
+	require.Equal(t, 1, strings.Count(text.String(), "errors of etcd, puts, 4 clients:"), "rows that differ in the ranges share etcd's")
 }
 
 // TestBenchPeersInterrupted: a signal in any phase ends the comparison, and no process and no file is left.

@@ -70,7 +70,7 @@ func (m *measurement) log(format string, args ...any) {
 
 func (m *measurement) run(ctx context.Context) (*Comparison, error) {
 	begun := time.Now()
-	for _, step := range []func(context.Context) error{m.start, m.fill, m.rounds, m.finish} {
+	for _, step := range []func(context.Context) error{m.start, m.phases, m.finish} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -130,11 +130,28 @@ func (m *measurement) idle(ctx context.Context) error {
 	return nil
 }
 
-// fill loads the keys, and then measures the memory.
-func (m *measurement) fill(ctx context.Context) error {
+// phases loads the data for each size of values, and measures the rows that use it. etcd has a single key space, so
+// each phase overwrites keys of the previous one, in both stores.
+func (m *measurement) phases(ctx context.Context) error {
+	m.turns = make(map[turn][]*turnResult)
+	for i, rows := range m.o.phases() {
+		if err := m.fill(ctx, m.o.load(rows[0])); err != nil {
+			return err
+		}
+		if i == 0 {
+			m.loaded(ctx)
+		}
+		if err := m.rounds(ctx, rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fill loads the same keys into every contestant.
+func (m *measurement) fill(ctx context.Context, o load.Options) error {
 	for _, c := range m.contestants {
-		m.log("loading %d keys into %s", m.o.Keys, c.name())
-		o := m.o.load(m.o.Rows[0])
+		m.log("loading %d keys into %s, with values of %d bytes", o.Keys, c.name(), o.ValueSize)
 		out, err := m.group.Run(ctx, c.command("load", o.DataArgs()), io.Discard)
 		if err != nil {
 			return err
@@ -144,20 +161,25 @@ func (m *measurement) fill(ctx context.Context) error {
 			return fmt.Errorf("the report of %s: %w", c.name(), err)
 		}
 		m.log("  %.0f keys/s", l.Rate)
-		m.result.Loads = append(m.result.Loads, Load{Store: c.store.name, Ranges: c.ranges, Seconds: l.Seconds, Rate: l.Rate})
+		m.result.Loads = append(m.result.Loads, Load{
+			Store: c.store.name, Ranges: c.ranges, Seconds: l.Seconds, Rate: l.Rate, Keys: o.Keys, ValueSize: o.ValueSize,
+		})
 	}
+	return nil
+}
+
+// loaded measures the memory after the first load.
+func (m *measurement) loaded(ctx context.Context) {
 	m.awaitQuiet(ctx)
 	locus, _ := m.locus.usage()
 	etcd, _ := m.etcd.usage()
 	m.result.Locus.Loaded, m.result.Etcd.Loaded, m.result.Etcd.LoadedMapped = locus.Anon, etcd.Anon, etcd.Mapped
-	return nil
 }
 
-// rounds makes all measurements. Each round begins with another contestant.
-func (m *measurement) rounds(ctx context.Context) error {
-	m.turns = make(map[turn][]*turnResult)
+// rounds measures the rows of a phase. Each round begins with another contestant.
+func (m *measurement) rounds(ctx context.Context, rows []Row) error {
 	for round := range m.o.Rounds {
-		for _, row := range m.o.Rows {
+		for _, row := range rows {
 			m.log("round %d of %d: %s", round+1, m.o.Rounds, row.Name())
 			for i := range m.contestants {
 				c := m.contestants[(i+round)%len(m.contestants)]
@@ -256,5 +278,6 @@ func (m *measurement) finish(ctx context.Context) error {
 		m.result.Leases = append(m.result.Leases, Leases{Ranges: c.ranges, ByStore: []int{leases[1], leases[2], leases[3]}})
 	}
 	m.result.Rows = m.rows()
+	m.result.Summary = summarize(m.result.Rows)
 	return nil
 }

@@ -25,6 +25,7 @@ type Comparison struct {
 	Loads     []Load    `json:"loads"`
 	Leases    []Leases  `json:"leases"`
 	Rows      []Result  `json:"rows"`
+	Summary   []Summary `json:"summary"`
 }
 
 // Store has the measurements of a store that don't depend on the row. All numbers are sums over its three nodes. Memory
@@ -42,10 +43,12 @@ type Store struct {
 
 // Load is the time that a store needed to load the keys.
 type Load struct {
-	Store   string  `json:"store"`
-	Ranges  int     `json:"ranges,omitempty"`
-	Seconds float64 `json:"seconds"`
-	Rate    float64 `json:"keys_per_second"`
+	Store     string  `json:"store"`
+	Ranges    int     `json:"ranges,omitempty"`
+	Seconds   float64 `json:"seconds"`
+	Rate      float64 `json:"keys_per_second"`
+	Keys      int     `json:"keys"`
+	ValueSize int     `json:"value_size"`
 }
 
 // Leases is the number of ranges that each store led at the end, for the keyspace with the given number of ranges.

@@ -6,6 +6,8 @@
 //	    ├─ rounds     for each round and row: Locus, etcd, in an order that turns from round to round
 //	    └─ Comparison medians, spreads, latencies, errors; memory and CPU of the nodes
 //
+// The steps fill and rounds are repeated for each size of values.
+//
 // How it is kept fair:
 //
 //   - A row's turns follow each other within seconds, so that changes in the machine's speed affect all of them, and no

@@ -3,6 +3,7 @@ package sidebyside
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -33,6 +34,10 @@ type Options struct {
 type Row struct {
 	Workload string `json:"workload"`
 	Clients  int    `json:"clients"`
+	// ValueSize is the length of the values that the row reads and writes, in bytes; 0: Options.ValueSize.
+	ValueSize int `json:"value_size,omitempty"`
+	// Choice is how keys are chosen, as in load.Options; empty: the workload's default.
+	Choice string `json:"choice,omitempty"`
 }
 
 // Name describes the row.
@@ -42,29 +47,67 @@ func (r Row) Name() string {
 	if r.Clients == 1 {
 		plural = ""
 	}
-	return fmt.Sprintf("%s, %d client%s", cmp.Or(what, r.Workload), r.Clients, plural)
+	name := fmt.Sprintf("%s, %d client%s", cmp.Or(what, r.Workload), r.Clients, plural)
+	if r.ValueSize != 0 {
+		name += fmt.Sprintf(", %d B", r.ValueSize)
+	}
+	if r.Choice != "" {
+		name += ", " + r.Choice
+	}
+	return name
 }
+
+// largeValue is the size of a record in YCSB, in bytes.
+const largeValue = 1000
 
 // DefaultRows returns the usual rows, for the given number of clients in the busy ones.
 func DefaultRows(clients int) []Row {
 	return []Row{
-		{"put", clients}, {"put", 1}, {"get", clients}, {"get", 1}, {"mix", max(1, clients/4)}, {"counter", clients},
-		{"transfer", clients}, {"transfer", 1},
+		{Workload: "put", Clients: clients},
+		{Workload: "put", Clients: 1},
+		{Workload: "get", Clients: clients},
+		{Workload: "get", Clients: 1},
+		{Workload: "mix", Clients: max(1, clients/4)},
+		{Workload: "counter", Clients: clients},
+		{Workload: "transfer", Clients: clients},
+		{Workload: "transfer", Clients: 1},
+		{Workload: "put", Clients: clients, ValueSize: largeValue, Choice: load.Zipfian},
+		{Workload: "get", Clients: clients, ValueSize: largeValue, Choice: load.Zipfian},
 	}
 }
 
-// ParseRows parses WORKLOAD/CLIENTS,...
+// ParseRows parses WORKLOAD/CLIENTS[/VALUE_SIZE[/CHOICE]],...
 func ParseRows(text string) ([]Row, error) {
 	var out []Row
 	for part := range strings.SplitSeq(text, ",") {
-		name, number, ok := strings.Cut(part, "/")
-		clients, err := strconv.Atoi(number)
-		if !ok || err != nil {
-			return nil, fmt.Errorf("--rows: %q is not WORKLOAD/CLIENTS", part)
+		r, ok := parseRow(part)
+		if !ok {
+			return nil, fmt.Errorf("--rows: %q is not WORKLOAD/CLIENTS[/VALUE_SIZE[/CHOICE]]", part)
 		}
-		out = append(out, Row{name, clients})
+		out = append(out, r)
 	}
 	return out, nil
+}
+
+func parseRow(text string) (r Row, ok bool) {
+	fields := strings.Split(text, "/")
+	if len(fields) < 2 || len(fields) > 4 || slices.Contains(fields[1:], "") {
+		return r, false
+	}
+	var err error
+	r.Workload = fields[0]
+	if r.Clients, err = strconv.Atoi(fields[1]); err != nil {
+		return r, false
+	}
+	if len(fields) > 2 {
+		if r.ValueSize, err = strconv.Atoi(fields[2]); err != nil || r.ValueSize < 1 {
+			return r, false
+		}
+	}
+	if len(fields) > 3 {
+		r.Choice = fields[3]
+	}
+	return r, true
 }
 
 // Validate checks the options. Its errors use the names of the flags.
@@ -93,7 +136,28 @@ func (o *Options) Validate() error {
 func (o *Options) load(r Row) load.Options {
 	l := load.Defaults()
 	l.Workload, l.Clients, l.Duration, l.Warmup, l.Keys, l.ValueSize = r.Workload, r.Clients, o.Duration, o.Warmup, o.Keys, o.ValueSize
+	l.Choice, l.ValueSize = r.Choice, cmp.Or(r.ValueSize, o.ValueSize)
+	if r.ValueSize > max(0, o.ValueSize) {
+		// Larger values get fewer keys, so that the amount of data, and the share of it that is cached, stay the same.
+		l.Keys = min(o.Keys, max(minScaledKeys, int(int64(o.Keys)*int64(o.ValueSize)/int64(r.ValueSize))))
+	}
 	return l
+}
+
+// minScaledKeys is the number of keys below which a row's larger values do not reduce it.
+const minScaledKeys = 1000
+
+// phases groups the rows by the size of their values, in order of appearance. The rows of a phase use the same data.
+func (o *Options) phases() [][]Row {
+	var out [][]Row
+	for _, r := range o.Rows {
+		i := slices.IndexFunc(out, func(rows []Row) bool { return o.load(rows[0]).ValueSize == o.load(r).ValueSize })
+		if i < 0 {
+			i, out = len(out), append(out, nil)
+		}
+		out[i] = append(out[i], r)
+	}
+	return out
 }
 
 // Turns returns the total number of turns.

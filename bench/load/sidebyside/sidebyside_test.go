@@ -22,7 +22,7 @@ func turnOf(rate float64, p99 load.Micros, bystanders float64) *turnResult {
 func TestRows(t *testing.T) {
 	locus, etcd := &store{name: "locus"}, &store{name: "etcd"}
 	one, twelve, peer := &contestant{locus, "", 1}, &contestant{locus, "", 12}, &contestant{etcd, "", 0}
-	row := Row{"put", 256}
+	row := Row{Workload: "put", Clients: 256}
 	m := &measurement{
 		o: Options{Rows: []Row{row}}, contestants: []*contestant{one, twelve, peer},
 		turns: map[turn][]*turnResult{
@@ -62,14 +62,15 @@ func TestOptions(t *testing.T) {
 	}
 	o := good()
 	require.NoError(t, o.Validate())
-	require.Equal(t, 3*8*3, o.Turns())
+	require.Equal(t, 3*10*3, o.Turns())
 	for want, change := range map[string]func(*Options){
 		"--rounds 0":             func(o *Options) { o.Rounds = 0 },
 		"--ranges 0":             func(o *Options) { o.Ranges = []int{1, 0} },
 		"--duration":             func(o *Options) { o.Duration = 0 },
 		"--keys 0":               func(o *Options) { o.Keys = 0 },
 		"--clients 0":            func(o *Options) { o.Rows = DefaultRows(0) },
-		`--workload "x"`:         func(o *Options) { o.Rows = []Row{{"x", 1}} },
+		`--workload "x"`:         func(o *Options) { o.Rows = []Row{{Workload: "x", Clients: 1}} },
+		`--choice "x"`:           func(o *Options) { o.Rows[0].Choice = "x" },
 		"nothing to compare":     func(o *Options) { o.Ranges = nil },
 		"nothing to compare: 2 ": func(o *Options) { o.Rows = nil },
 	} {
@@ -80,14 +81,44 @@ func TestOptions(t *testing.T) {
 }
 
 func TestRowsAreParsed(t *testing.T) {
-	rows, err := ParseRows("put/256,ycsb-a/1")
+	rows, err := ParseRows("put/256,ycsb-a/1,get/2/1000/zipfian")
 	require.NoError(t, err)
-	require.Equal(t, []Row{{"put", 256}, {"ycsb-a", 1}}, rows)
+	require.Equal(t, []Row{
+		{Workload: "put", Clients: 256}, {Workload: "ycsb-a", Clients: 1},
+		{Workload: "get", Clients: 2, ValueSize: 1000, Choice: load.Zipfian},
+	}, rows)
+	require.Equal(t, "gets, 2 clients, 1000 B, zipfian", rows[2].Name())
 	require.Equal(t, "ycsb-a, 1 client", rows[1].Name())
-	for _, bad := range []string{"", "put", "put/", "put/x", "put/1,"} {
+	for _, bad := range []string{"", "put", "put/", "put/x", "put/1,", "put/1/0", "put/1/zipfian", "put/1/1/", "put/1/1/latest/x"} {
 		_, err := ParseRows(bad)
 		require.ErrorContains(t, err, "WORKLOAD/CLIENTS")
 	}
+}
+
+// TestPhases: the standard rows with large values have data of their own, and both stores get the same flags for them.
+func TestPhases(t *testing.T) {
+	o := Options{Keys: 200_000, ValueSize: 128, Rows: DefaultRows(256)}
+	phases := o.phases()
+	require.Equal(t, [][]Row{o.Rows[:8], o.Rows[8:]}, phases)
+	small, large := o.load(phases[0][0]), o.load(phases[1][0])
+	for _, c := range []*contestant{{&store{}, "", 64}, {&store{}, "", 0}} {
+		require.Subset(t, c.command("run", small.Args()).Args, []string{"--keys=200000", "--value-size=128", "--choice="})
+		require.Subset(t, c.command("run", large.Args()).Args, []string{"--keys=25600", "--value-size=1000", "--choice=zipfian"})
+	}
+	o.ValueSize = largeValue
+	require.Len(t, o.phases(), 1)
+}
+
+func TestSummary(t *testing.T) {
+	rows := DefaultRows(256)
+	result := func(row, ranges int, ratio float64) Result {
+		return Result{Row: rows[row], Ranges: ranges, Ratio: ratio, Etcd: Side{Rate: 1}}
+	}
+	got := summarize([]Result{result(0, 1, 8), result(1, 1, 0), result(0, 64, 2), result(8, 64, 0.5), {Row: rows[2]}})
+	require.InEpsilon(t, 2, got[0].Mean, 1e-9)
+	require.Equal(t, []Summary{
+		{Name: "puts, 256 clients", Rows: 3, Min: 0.5, Mean: got[0].Mean, Max: 8}, {Name: "puts, 1 client", Rows: 1},
+	}, got)
 }
 
 func TestCheckout(t *testing.T) {

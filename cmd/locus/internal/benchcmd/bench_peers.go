@@ -19,14 +19,18 @@ func benchPeers(env *cli.Env) *cobra.Command {
 		clients int
 		rows    string
 		o       = sidebyside.Options{
-			Rounds: 5, Duration: 6 * time.Second, Warmup: 2 * time.Second, Keys: 1_000_000, ValueSize: 128, Ranges: []int{1, 12},
+			Rounds: 5, Duration: 6 * time.Second, Warmup: 2 * time.Second, Keys: 1_000_000, ValueSize: 128, Ranges: []int{1, 12, 64},
 		}
 	)
 	c := &cobra.Command{
 		Use: "peers", Short: "Compare Locus with etcd on this machine",
 		Long: `Compare Locus with etcd on this machine. The command starts three nodes of each on loopback with their data in one
 temporary directory, and loads the same keys into both. Then it measures them alternately, each row --rounds times, so
-that changes of the machine's speed affect both. With the defaults this takes about 20 minutes.
+that changes of the machine's speed affect both. With the defaults this takes about 30 minutes.
+
+The standard rows choose keys uniformly and use values of --value-size. Puts and gets are also measured with values of
+1,000 bytes and a zipfian choice of keys. Rows with larger values use proportionally fewer keys. The summary gives each
+workload's ratios to etcd over all of these rows and all --ranges.
 
 Each number is the median of the rounds; rates also have the lowest and the highest. The store that is not measured keeps
 running, idle. Each measurement begins when all nodes are quiet. See docs/internals/benchmarks.md.
@@ -34,7 +38,7 @@ running, idle. Each measurement begins when all nodes are quiet. See docs/intern
 This binary does not contain etcd's server. A helper with the server is built from the source of Locus, if the working
 directory is in a checkout, or is given with --peers-bin. At the end, all processes and files are removed.`,
 		Example: "  locus bench peers\n  locus bench peers --rounds 1 --duration 3s --warmup 1s --keys 20000\n" +
-			"  locus bench peers --ranges 12 --rows put/256,ycsb-a/64 --output json",
+			"  locus bench peers --ranges 64 --rows put/256/1000/zipfian,ycsb-a/64 --output json",
 		Args: cli.ExactArgs(0),
 	}
 	f := c.Flags()
@@ -45,7 +49,7 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 	f.IntVar(&o.ValueSize, "value-size", o.ValueSize, "length of a value in bytes")
 	f.IntVar(&clients, "clients", 256, "number of clients in the high-concurrency rows; the mix workload uses a quarter")
 	f.IntSliceVar(&o.Ranges, "ranges", o.Ranges, "range counts for the Locus keyspace; each is measured separately")
-	f.StringVar(&rows, "rows", "", "rows to measure instead of the defaults: WORKLOAD/CLIENTS,...")
+	f.StringVar(&rows, "rows", "", "rows to measure instead of the defaults: WORKLOAD/CLIENTS[/VALUE_SIZE[/CHOICE]],...")
 	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory; its disk is measured (default: the system's)")
 	f.StringVar(&o.Helper, "peers-bin", "", "path of the etcd helper binary; default: built from the Locus checkout in the working directory")
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -96,7 +100,7 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 		c.Begun.Format(time.RFC3339), seconds(c.Took))
 	fmt.Fprintf(&b, "%s of %s in turns, each after %s of warm-up; %s keys, values of %s\n\n", output.Quantity(c.Rounds, "round"), seconds(c.Duration),
 		seconds(c.Warmup), output.Count(c.Keys), output.Bytes(c.ValueSize))
-	for _, t := range []*output.Table{rateTable(c), loadTable(c), nodeTable(c)} {
+	for _, t := range []*output.Table{rateTable(c), summaryTable(c), loadTable(c), nodeTable(c)} {
 		if err := t.Write(&b, ""); err != nil {
 			return err
 		}
@@ -132,14 +136,22 @@ func rateTable(c *sidebyside.Comparison) *output.Table {
 	return t
 }
 
+func summaryTable(c *sidebyside.Comparison) *output.Table {
+	t := output.NewTable("ratio to etcd over all rows", ">rows", ">lowest", ">geometric mean", ">highest")
+	for _, s := range c.Summary {
+		t.Row(s.Name, fmt.Sprint(s.Rows), figure(s.Min, "x"), figure(s.Mean, "x"), figure(s.Max, "x"))
+	}
+	return t
+}
+
 func loadTable(c *sidebyside.Comparison) *output.Table {
-	t := output.NewTable("loading", ">ranges", ">keys/s", ">took")
+	t := output.NewTable("loading", ">ranges", ">keys", ">value size", ">keys/s", ">took")
 	for _, l := range c.Loads {
 		ranges := "-"
 		if l.Ranges > 0 {
 			ranges = fmt.Sprint(l.Ranges)
 		}
-		t.Row(l.Store, ranges, output.Count(int64(l.Rate)), seconds(l.Seconds))
+		t.Row(l.Store, ranges, output.Count(l.Keys), output.Bytes(l.ValueSize), output.Count(int64(l.Rate)), seconds(l.Seconds))
 	}
 	return t
 }
