@@ -17,13 +17,17 @@ func (b *bench) afterWrites(ctx context.Context, row *Row, ks *client.Keyspace, 
 	if err != nil {
 		return err
 	}
+	if _, err := again.turn(ctx); err != nil { // caches the results again, in case they were evicted
+		return err
+	}
 	cells := 0
 	for _, r := range ranges {
 		cells += int(r.Bytes/cellBytes) + 1
 	}
 	writes, next := min((cells+99)/100, len(ranges)), 0
 	c := &contender{
-		state: again.state, name: fmt.Sprintf("%s, after writes to %d of about %d cells", again.name, writes, cells), unit: again.unit,
+		state: again.state, scenario: again.scenario,
+		name: fmt.Sprintf("%s, after writes to %d of about %d cells", again.name, writes, cells), unit: again.unit,
 		turn: func(ctx context.Context) (float64, error) {
 			for range writes {
 				r := ranges[next%len(ranges)]

@@ -66,11 +66,17 @@ type place struct {
 }
 
 func (b *bench) delayed(ctx context.Context, row *Row, functions []sumFunction, p place) error {
-	pull, nodeFunctions, err := b.aggregates(ctx, row, jsonLayout, p.db, p.name, p.plans)
+	methods, err := b.methods(ctx, row, jsonLayout, p.db, p.plans)
 	if err != nil {
 		return err
 	}
-	contenders := append([]*contender{pull}, contendersOf(nodeFunctions)...)
+	var contenders []*contender
+	for _, m := range methods {
+		contenders = append(contenders, m.contender(p.name, p.db))
+		if m.name == operatorsName {
+			contenders = append(contenders, b.newQuestions(m, p.name, p.db))
+		}
+	}
 	for _, c := range contenders {
 		c.name = "flights, " + c.name
 	}

@@ -60,7 +60,7 @@ func (b *bench) firstCalls(ctx context.Context, row *Row) (err error) {
 const inactiveVersion = 2
 
 func firstCallees(o ...client.FuncOption) []nodeFunction {
-	return []nodeFunction{guestC("delays", o...), {name: "guest in Go", run: airports(flights.FunctionName, o...), function: flights.FunctionName, module: flights.Module}}
+	return []nodeFunction{guestC("delays", o...), {name: goGuestName, run: airports(flights.FunctionName, o...), function: flights.FunctionName, module: flights.Module}}
 }
 
 func (n *nodes) registerFirst(ctx context.Context, o ...client.RegisterOption) error {
@@ -85,7 +85,7 @@ func (b *bench) firstRounds(ctx context.Context, n *nodes, row *Row, state strin
 			return err
 		}
 		// A call of the native function over the same records comes first, so that the client has its routes.
-		if _, err := builtin(native.DelaysJSON).run(ctx, n.DB.Keyspace(jsonKeyspace).All()); err != nil {
+		if _, err := builtin(native.DelaysJSON).run(ctx, n.DB.Keyspace(jsonKeyspace).All(), 0); err != nil {
 			return err
 		}
 		for i := range callees {
@@ -113,7 +113,7 @@ func (b *bench) firstRounds(ctx context.Context, n *nodes, row *Row, state strin
 func twice(ctx context.Context, db *client.DB, f nodeFunction) (took [2]float64, err error) {
 	for j := range took {
 		took[j], err = timed(func(ctx context.Context) error {
-			got, err := f.run(ctx, db.Keyspace(jsonKeyspace).All())
+			got, err := f.run(ctx, db.Keyspace(jsonKeyspace).All(), 0)
 			if err == nil && (len(got) != 1 || got[0].Flights != firstRecords) {
 				err = fmt.Errorf("a wrong answer: %+v", got)
 			}

@@ -39,7 +39,10 @@ func startNodes(ctx context.Context, o Options, count int) (*nodes, error) {
 
 // stop stops the processes in an orderly way. Their data stays.
 func (n *nodes) stop(ctx context.Context) error {
-	err := n.DB.Close()
+	var err error
+	if n.DB != nil { // nil after a restart has failed
+		err = n.DB.Close()
+	}
 	n.DB = nil
 	return errors.Join(err, cluster.StopAll(ctx, n.Nodes()...))
 }
@@ -51,6 +54,21 @@ func (n *nodes) startAgain(ctx context.Context, args ...string) error {
 		return err
 	}
 	return n.Connect(ctx, clientTimeout)
+}
+
+// emptyCaches restarts the nodes with their usual settings, and waits until a keyspace's leaseholders are spread.
+func (b *bench) emptyCaches(ctx context.Context, keyspace string) error {
+	if err := b.nodes.stop(ctx); err != nil {
+		return err
+	}
+	if err := b.nodes.startAgain(ctx, nodeArgs("0")...); err != nil {
+		return err
+	}
+	b.db = b.nodes.DB
+	if b.o.Quick {
+		return nil
+	}
+	return locusload.Spread(ctx, b.db, keyspace, manyRanges, nil)
 }
 
 // turnCold restarts the nodes without the scan cache. While node 1 is stopped, it copies the node's engine.
@@ -75,27 +93,32 @@ func (b *bench) turnCold(ctx context.Context, needs need) error {
 	return b.spread(ctx, needs)
 }
 
-// scanCache returns the hits and misses of the nodes' scan caches since their start.
-func (n *nodes) scanCache(ctx context.Context) (hits, misses float64, err error) {
+// cacheUse counts the blocks that the scan caches have served and missed, and the cached results that were used.
+type cacheUse struct{ hits, misses, results float64 }
+
+// scanCache returns the use of the nodes' scan caches since their start.
+func (n *nodes) scanCache(ctx context.Context) (use cacheUse, err error) {
 	for _, node := range n.Nodes() {
 		m, err := node.Metrics(ctx)
 		if err != nil {
-			return 0, 0, err
+			return use, err
 		}
-		h, known := m["locus_scan_cache_hits_total"]
+		hits, known := m["locus_scan_cache_hits_total"]
 		if !known {
-			return 0, 0, fmt.Errorf("%s does not report its scan cache", node.Name())
+			return use, fmt.Errorf("%s does not report its scan cache", node.Name())
 		}
-		hits, misses = hits+h, misses+m["locus_scan_cache_misses_total"]
+		use.hits += hits
+		use.misses += m["locus_scan_cache_misses_total"]
+		use.results += m["locus_scan_cache_results_total"]
 	}
-	return hits, misses, nil
+	return use, nil
 }
 
 // checkScanCacheOff returns an error if a scan cache had hits since the nodes' start.
 func (n *nodes) checkScanCacheOff(ctx context.Context) error {
-	hits, _, err := n.scanCache(ctx)
-	if err == nil && hits != 0 {
-		err = fmt.Errorf("the scan caches, which were to be off, had %v hits", hits)
+	use, err := n.scanCache(ctx)
+	if err == nil && use.hits != 0 {
+		err = fmt.Errorf("the scan caches, which were to be off, had %v hits", use.hits)
 	}
 	return err
 }

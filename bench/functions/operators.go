@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/flights"
+	"github.com/locuskv/locus/examples/flights/delays"
 )
 
 // The built-in operators are a range function that every node has since queries exist. Older nodes are measured without
@@ -51,18 +52,12 @@ func cells(row []json.RawMessage, to ...any) error {
 }
 
 // airportsByOperators computes the aggregate over flights with the operators. Its percentile is rounded, and within the
-// error that the answer states. If first is set, each run has a condition of its own, which is true for all flights. So
-// the nodes remember no results for it.
-func airportsByOperators(layout string, first bool) nodeFunction {
-	name, run := operatorsName, 0
-	if first {
-		name += ", first run"
-	}
-	q := query{Key: "origin/date/seq", Layout: layout, GroupBy: []string{"origin"}, Aggregates: []string{"count()", "mean(delay)", "p95(delay)"}}
-	airports := func(ctx context.Context, span client.Span) ([]flights.Airport, error) {
-		if first {
-			run++
-			q.Where = fmt.Sprintf("delay > -%d", 1_000_000+run)
+// error that the answer states.
+func airportsByOperators(layout string) nodeFunction {
+	airports := func(ctx context.Context, span client.Span, question int) ([]flights.Airport, error) {
+		q := query{
+			Key: "origin/date/seq", Layout: layout, Where: allFlights(question), GroupBy: []string{"origin"},
+			Aggregates: []string{"count()", "mean(delay)", "p95(delay)"},
 		}
 		got, err := runOperators.Run(ctx, span, q)
 		if err != nil {
@@ -83,8 +78,11 @@ func airportsByOperators(layout string, first bool) nodeFunction {
 		}
 		return out, nil
 	}
-	return nodeFunction{name: name, function: operators, aimed: !first, approximate: true, run: airports}
+	return nodeFunction{name: operatorsName, function: operators, aimed: true, approximate: true, run: airports}
 }
+
+// allFlights returns a condition, valid in a query and in SQL, that all flights meet and that is unique to a question.
+func allFlights(question int) string { return fmt.Sprintf("delay >= -%d", delays.MaxDelay+question) }
 
 // p95Error is the maximum relative error of the operators' percentiles.
 const p95Error = 0.02

@@ -18,7 +18,8 @@ type Report struct {
 	Data    string    `json:"data"` // description of where the flights came from
 	Rounds  int       `json:"rounds"`
 	Quick   bool      `json:"quick,omitempty"`
-	Redis   string    `json:"redis"` // its version, or why it was not measured
+	Redis   string    `json:"redis"`  // its version, or why it was not measured
+	DuckDB  string    `json:"duckdb"` // its version, or why it was not measured
 	// LoadBefore and LoadAfter are the machine's load averages over one minute; empty if the system does not report
 	// them.
 	LoadBefore string `json:"load_before,omitempty"`
@@ -36,11 +37,22 @@ type Row struct {
 	// Skipped lists what is missing, and why.
 	Skipped []string `json:"skipped,omitempty"`
 	Failed  string   `json:"failed,omitempty"`
+	// Summary has one entry for each method, in a row that measures all three cases.
+	Summary []Times `json:"summary,omitempty"`
+}
+
+// Times has the median times of a method, in milliseconds.
+type Times struct {
+	Name        string  `json:"name"`
+	Cold        float64 `json:"cold_ms"`
+	NewQuestion float64 `json:"new_question_ms"`
+	Repeated    float64 `json:"repeated_ms"`
 }
 
 // Contender is one way to do the work of a row.
 type Contender struct {
 	State string `json:"state,omitempty"` // warm, cold, or the distance of the client
+	Case  string `json:"case,omitempty"`  // for an aggregate over the flights: cold, new question or repeated
 	Name  string `json:"name"`
 	Unit  string `json:"unit"`
 	Series

@@ -21,12 +21,15 @@ type bench struct {
 	size   sizes
 	report *Report
 	group  *children.Group
-	redis  *redis // nil: not available
+	redis  *redis  // nil: not available
+	duck   *duckDB // nil: not available
 
-	nodes *nodes // the nodes of the stages warm and cold, while they run
+	nodes *nodes // the three nodes, while they run
 	db    *client.DB
 	// plans has the fastest way to pull records, by keyspace and distance of the client.
 	plans map[string]plan
+	// questions counts the new questions so far, so that none is asked twice.
+	questions int
 }
 
 // Run runs the benchmark, and leaves no process and no file behind. If rows fail or the time runs out, the report has
@@ -46,7 +49,7 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 	b := &bench{o: o, size: o.sizes(), group: g, plans: make(map[string]plan)}
 	b.report = &Report{
 		System: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Begun: time.Now(), Flights: o.Records, Rounds: o.Rounds,
-		Quick: o.Quick, LoadBefore: child.LoadAverage(), Data: o.source(),
+		Quick: o.Quick, LoadBefore: child.LoadAverage(), Data: o.source(), DuckDB: "not used by these rows",
 	}
 	limited, cancel := context.WithTimeout(ctx, o.Limit)
 	defer cancel()
@@ -120,9 +123,12 @@ func (b *bench) stage(ctx context.Context, name string, jobs []job, of func(spec
 	return errors.Join(errs...)
 }
 
-// onNodes runs the stages warm and cold on three nodes.
+// onNodes runs the stages warm, restarting and cold on three nodes.
 func (b *bench) onNodes(ctx context.Context, jobs []job, needs need) (err error) {
 	defer func() {
+		if b.duck != nil {
+			b.duck.close()
+		}
 		if b.nodes != nil {
 			err = errors.Join(err, b.nodes.Remove())
 		}
@@ -133,6 +139,7 @@ func (b *bench) onNodes(ctx context.Context, jobs []job, needs need) (err error)
 		}
 	}
 	errs := []error{b.stage(ctx, "warm", jobs, func(s spec) measureFunc { return s.warm })}
+	errs = append(errs, b.stage(ctx, "restarting", jobs, func(s spec) measureFunc { return s.restarting }))
 	if slices.ContainsFunc(jobs, func(j job) bool { return j.cold != nil }) {
 		errs = append(errs, b.coldStage(ctx, jobs, needs))
 	}
@@ -146,7 +153,10 @@ func (b *bench) begin(ctx context.Context, needs need) (err error) {
 		return err
 	}
 	b.db, b.report.Version = b.nodes.DB, b.nodes.Version
-	return b.fill(ctx, needs)
+	if err := b.fill(ctx, needs); err != nil || !needs.json {
+		return err
+	}
+	return b.startDuckDB(ctx)
 }
 
 // coldStage runs the stage cold.

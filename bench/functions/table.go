@@ -4,9 +4,9 @@ import "context"
 
 // spec defines a row of the table, with the function that measures it in each stage. Nil: nothing.
 type spec struct {
-	name, title       string
-	alone, warm, cold func(*bench, context.Context, *Row) error
-	needs             need
+	name, title                   string
+	alone, warm, restarting, cold func(*bench, context.Context, *Row) error
+	needs                         need
 }
 
 // need lists the data that a row requires.
@@ -20,11 +20,15 @@ func (n need) and(m need) need {
 var table = []spec{
 	{
 		name: "json", title: "count, mean and 95th percentile of the delay by origin, flights as JSON",
-		warm: (*bench).jsonWarm, cold: (*bench).jsonCold, needs: need{json: true},
+		restarting: (*bench).jsonCases, needs: need{json: true},
 	},
 	{
 		name: "fixed", title: "the same, flights in 16 bytes of a fixed layout",
-		warm: (*bench).fixedWarm, cold: (*bench).fixedCold, needs: need{fixed: true},
+		restarting: (*bench).fixedCases, needs: need{fixed: true},
+	},
+	{
+		name: "filter", title: "count and total delay by destination, filtered on two JSON fields; a new question each time",
+		warm: (*bench).filter, needs: need{json: true},
 	},
 	{
 		name: "sum", title: "sum of one field of records of 100 bytes, in one range",

@@ -12,7 +12,10 @@ import (
 // contender is one way to do the work of a row, with its measurements.
 type contender struct {
 	state, name, unit string
+	scenario          string     // see Contender.Case
 	db                *client.DB // client whose received bytes are counted; nil: none
+	// prepare, if not nil, runs before each turn and is not measured. It may replace db.
+	prepare func(ctx context.Context) error
 	// turn does the work once, and returns the value that is compared: a time or a rate.
 	turn func(ctx context.Context) (float64, error)
 
@@ -43,13 +46,19 @@ func interleave(ctx context.Context, row *Row, rounds int, contenders ...*conten
 	}
 	for _, c := range contenders {
 		row.Contenders = append(row.Contenders, Contender{
-			State: c.state, Name: c.name, Unit: c.unit, Series: seriesOf(c.samples), Received: load.Median(c.received),
+			State: c.state, Case: c.scenario, Name: c.name, Unit: c.unit,
+			Series: seriesOf(c.samples), Received: load.Median(c.received),
 		})
 	}
 	return nil
 }
 
 func (c *contender) measure(ctx context.Context) error {
+	if c.prepare != nil {
+		if err := c.prepare(ctx); err != nil {
+			return err
+		}
+	}
 	var before uint64
 	if c.db != nil {
 		before = c.db.Stats().BytesReceived

@@ -3,6 +3,7 @@ package operate
 import (
 	"encoding/json"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"testing"
@@ -89,7 +90,7 @@ func TestIdle(t *testing.T) {
 	require.Empty(t, left)
 }
 
-// TestFunctions measures two rows, or in a soak run all, with little data on real processes. It checks that no process and no
+// TestFunctions measures four rows, or in a soak run all, with little data on real processes. It checks that no process and no
 // file is left.
 func TestFunctions(t *testing.T) {
 	t.Parallel()
@@ -98,7 +99,7 @@ func TestFunctions(t *testing.T) {
 	}
 	o := functions.Quickly()
 	o.Binary, o.Parent, o.CompiledDir = clustertest.Binary(t), t.TempDir(), guestcache.Dir()
-	o.Rows = testflag.Size([]string{"json", "write-call"}, nil)
+	o.Rows = testflag.Size([]string{"json", "filter", "sum", "write-call"}, nil)
 	r, err := functions.Run(t.Context(), o)
 	require.NoError(t, err)
 	require.NotEmpty(t, r.Version)
@@ -113,8 +114,7 @@ func TestFunctions(t *testing.T) {
 			require.Positive(t, c.Median, c.Name)
 		}
 		if row.Name == "json" {
-			require.Len(t, row.Notes, 1)
-			require.Regexp(t, `^warm: the scan caches handed out [1-9]\d* blocks, and missed \d+$`, row.Notes[0])
+			requireCases(t, row)
 		}
 		for _, a := range row.Aims {
 			require.Positive(t, a.Got, a.What)
@@ -130,4 +130,24 @@ func TestFunctions(t *testing.T) {
 	left, err := os.ReadDir(o.Parent)
 	require.NoError(t, err)
 	require.Empty(t, left)
+}
+
+// requireCases checks that every method was measured in all three cases, and that only repeated questions were answered
+// from cached results.
+func requireCases(t *testing.T, row *functions.Row) {
+	t.Helper()
+	want := []string{"built-in operators", "native function", "guest in C", "guest in Go"}
+	if _, err := exec.LookPath("duckdb"); err == nil {
+		want = append(want, "DuckDB")
+	}
+	var names []string
+	for _, s := range row.Summary {
+		names = append(names, s.Name)
+		require.Positive(t, min(s.Cold, s.NewQuestion, s.Repeated), s.Name)
+	}
+	require.Contains(t, names[0], "pulling")
+	require.Equal(t, want, names[1:])
+	require.Len(t, row.Notes, 2)
+	require.Regexp(t, `^repeated: the scan caches served \d+ blocks and [1-9]\d* results`, row.Notes[0])
+	require.Regexp(t, `^new question: the scan caches served [1-9]\d* blocks and 0 results`, row.Notes[1])
 }

@@ -108,6 +108,21 @@ func (g *Group) Start(ctx context.Context, s Spec, ready any) (*child.Process, e
 // serves.
 func (g *Group) Launch(s Spec) (*child.Process, error) { return g.launch(s, child.Spec.Silent) }
 
+// Attach starts a program that reads its standard input from in and writes its standard output to out. Its standard
+// error goes to its log. The caller closes its own copies of the files.
+func (g *Group) Attach(s Spec, in, out *os.File) (*child.Process, error) {
+	return g.launch(s, func(s child.Spec) (*child.Process, error) {
+		log, err := os.Create(s.Log)
+		if err != nil {
+			return nil, err
+		}
+		defer log.Close()
+		cmd := exec.Command(s.Path, s.Args...)
+		cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Dir = in, out, log, s.Dir
+		return s.Start(cmd)
+	})
+}
+
 // interruptedWithin is how long an interrupted program may clean up before it is killed.
 const interruptedWithin = 3 * time.Second
 

@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,10 @@ func benchFunctions(env *cli.Env) *cobra.Command {
 		Long: `Compare functions that run where the data lives with a client that reads all the records. The command starts three
 nodes on loopback with their data in a temporary directory, and stores --records flights in two formats. Then it computes
 the same results with functions on the nodes (native ones, and WebAssembly from C and from Go) and in the client. It also
-measures Redis if redis-server, redis-cli and redis-benchmark are in PATH.
+measures DuckDB if duckdb is in PATH, and Redis if redis-server, redis-cli and redis-benchmark are.
+
+The rows json and fixed measure three cases: cold (the first run after a restart), new question (the fields were used
+before, but no result is cached), and repeated. Cold runs have at most three rounds.
 
 In each of --rounds rounds, all alternatives are measured one after another. The table has the median, the lowest and the
 highest of each. --file takes the first --records flights from a CSV file (gzipped or not). Without it, the bundled
@@ -93,7 +97,8 @@ func printFunctions(env *cli.Env, r *functions.Report) error {
 	if r.LoadBefore != "" {
 		fmt.Fprintf(&b, "; load average %s, then %s", r.LoadBefore, r.LoadAfter)
 	}
-	fmt.Fprintf(&b, "\n%s flights in each layout: %s; Redis: %s; medians of %d rounds\n", output.Count(r.Flights), r.Data, r.Redis, r.Rounds)
+	fmt.Fprintf(&b, "\n%s flights in each layout: %s; DuckDB: %s; Redis: %s; medians of %d rounds\n",
+		output.Count(r.Flights), r.Data, r.DuckDB, r.Redis, r.Rounds)
 	if r.Quick {
 		b.WriteString("--quick: these numbers mean nothing\n")
 	}
@@ -115,11 +120,14 @@ func printRow(b *strings.Builder, row *functions.Row) error {
 			if c.Received > 0 {
 				received = output.Bytes(int64(c.Received))
 			}
-			t.Row(c.State, c.Name, figure(c.Median, c.Unit), figure(c.Min, c.Unit), figure(c.Max, c.Unit), c.Unit, received)
+			t.Row(cmp.Or(c.Case, c.State), c.Name, figure(c.Median, c.Unit), figure(c.Min, c.Unit), figure(c.Max, c.Unit), c.Unit, received)
 		}
 		if err := t.Write(b, "  "); err != nil {
 			return err
 		}
+	}
+	if err := printCases(b, row.Summary); err != nil {
+		return err
 	}
 	if len(row.Aims) > 0 {
 		t := output.NewTable("", "aim", ">wanted", ">measured", "")
@@ -147,6 +155,17 @@ func printRow(b *strings.Builder, row *functions.Row) error {
 		fmt.Fprintf(b, "  failed: %s\n", row.Failed)
 	}
 	return nil
+}
+
+func printCases(b *strings.Builder, summary []functions.Times) error {
+	if len(summary) == 0 {
+		return nil
+	}
+	t := output.NewTable("medians in ms", ">cold", ">new question", ">repeated")
+	for _, s := range summary {
+		t.Row(s.Name, figure(s.Cold, "ms"), figure(s.NewQuestion, "ms"), figure(s.Repeated, "ms"))
+	}
+	return t.Write(b, "  ")
 }
 
 // figure formats a number with the digits that are significant in its unit.
