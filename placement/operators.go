@@ -115,6 +115,12 @@ func (d *core) keepReplicas(now time.Duration, r *rangeState, op *locuspb.Operat
 		if r.kept == nil {
 			r.kept = make(map[ids.ReplicaID]time.Duration)
 		}
+		// Only a refusal for the sake of history lasts long. A repair is not checked for history, and neither is an
+		// operator that arrives after an election.
+		if op.Repair || api.CodeOf(why) == api.CodeNotLeaseholder {
+			r.kept[ids.ReplicaID(id)] = now + backoff(r.failures)
+			continue
+		}
 		r.kept[ids.ReplicaID(id)] = now + keptFor
 		// A new leader also refuses until its followers have reported their history, which takes a Raft heartbeat. A
 		// decommission runs into that, because it removes a replica right after moving the lease away from it. No other

@@ -5,9 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -128,4 +131,20 @@ func TestKeptReplicas(t *testing.T) {
 	if op := plan(false); op != nil {
 		t.Errorf("a move soon after a refusal: %v", op)
 	}
+}
+
+// The range of a new keyspace inherits three voters. If elections interrupt their removal, it must not keep them for
+// keptFor, or be left out of balancing, as it would after a refusal for the sake of history.
+func TestInterruptedRemovalsAreRetriedSoon(t *testing.T) {
+	eachSeed(t, false, func(w *world) {
+		w.operated("", "", "")
+		w.refusals = 3
+		var ks *locuspb.Keyspace
+		w.create(&locuspb.CreateKeyspaceRequest{Name: "one", Replicas: 1}, func(k *locuspb.Keyspace) { ks = k })
+		w.must(time.Minute, "the keyspace", func() bool { return ks != nil })
+		r := w.driver.core.cl.tile().in(keys.KeyspaceSpan(ids.KeyspaceID(ks.Id)))[0]
+		w.must(keptFor/2, "one replica", func() bool { return len(r.desc.Replicas) == 1 })
+		require.Zero(t, w.refusals)
+		require.Zero(t, r.moveCooldownUntil)
+	})
 }

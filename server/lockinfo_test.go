@@ -38,7 +38,8 @@ func TestStuckTransactionIsShown(t *testing.T) {
 		s, err := db.Status(ctx)
 		return err == nil && s.LiveNodes == 3 && s.UnderReplicated == 0 && s.WantedReplicas == 3
 	})
-	require.NoError(t, db.CreateKeyspace(ctx, "one", client.KeyspaceOptions{Replicas: 1, SplitAt: [][]byte{{'b'}, {'c'}, {'d'}}}))
+	layout := client.KeyspaceOptions{Replicas: 1, SplitAt: [][]byte{{'b'}, {'c'}, {'d'}}}
+	require.NoError(t, db.CreateKeyspace(ctx, "one", layout))
 	ks := db.Keyspace("one")
 	var from, to client.RangeInfo
 	explained := map[client.RangeID]string{}
@@ -53,6 +54,11 @@ func TestStuckTransactionIsShown(t *testing.T) {
 		i := slices.IndexFunc(ranges, func(r client.RangeInfo) bool { return r.Leaseholder != ranges[0].Leaseholder })
 		if i > 0 {
 			from, to = ranges[0], ranges[i]
+		} else if len(ranges) > len(layout.SplitAt) {
+			// All ranges have settled on one store. If followers lagged during the creation or the driver failed over, only
+			// that store is known to have their whole history, and they stay there for a retention window (rule C9).
+			require.NoError(t, db.DropKeyspace(ctx, "one"))
+			require.NoError(t, db.CreateKeyspace(ctx, "one", layout))
 		}
 		return i > 0
 	})
