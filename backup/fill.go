@@ -95,7 +95,7 @@ func (f *filler) create(ctx context.Context, createKeyspace func(context.Context
 		name := Unfinished + randomName() + "-" + f.name
 		name = name[:min(len(name), keys.MaxNameLen)]
 		err = createKeyspace(ctx, name, o)
-		// If an answer is lost, the client asks again, and the name may be taken by this restore itself.
+		// Before cluster version 7, a retry is not recognized, and the name may be taken by this restore itself.
 		if exists := (*client.KeyspaceExistsError)(nil); !errors.As(err, &exists) {
 			f.filling = name // it may exist in spite of an error
 			return err

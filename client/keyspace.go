@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -83,7 +84,7 @@ func (k KeyspaceInfo) Zones() []string {
 // Options.Timeout.
 func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions) error {
 	req := &locuspb.CreateKeyspaceRequest{
-		Name: name, Partition: uint32(o.Partition), SplitAt: o.SplitAt,
+		Name: name, Partition: uint32(o.Partition), SplitAt: o.SplitAt, RequestId: rand.Uint64(),
 		SplitInto: uint32(max(o.SplitInto, 0)), Replicas: uint32(max(o.Replicas, 0)),
 		Group: &locuspb.GroupRule{
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),

@@ -14,12 +14,16 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/version"
 )
 
 // CreateKeyspace records a keyspace and calls done when its first ranges exist and have min(wanted, live stores) voters
-// each. If this driver's term ends first, the next driver continues the creation. A repeated request for a keyspace
-// that is still being created with the same definition waits for that keyspace. If the keyspace is finished, the error
-// is *api.KeyspaceExistsError.
+// each. If this driver's term ends first, the next driver continues the creation. A request with an id can be
+// retried at any time, because the record has that id. Other requests for the name get *api.KeyspaceExistsError. If
+// they have the same definition, they first wait until the keyspace is ready, so that their callers can use it.
+//
+// If the request or the record has no id, a retry can't be told from another request. It succeeds if the keyspace is
+// still being created with the same definition.
 func (d *Driver) CreateKeyspace(req *locuspb.CreateKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
 	d.step(func(c *core) { c.create(req, done) })
 }
@@ -83,7 +87,18 @@ func (d *core) createChecked(req *locuspb.CreateKeyspaceRequest, done func(*locu
 			ks, m, err = d.prepareCreate(req)
 			return m, err
 		},
-		commit: func() { d.await(ks, done) },
+		commit: func() {
+			if !ks.Creating {
+				d.effect(func() { done(ks, nil) })
+				return
+			}
+			d.await(ks, func(ready *locuspb.Keyspace, err error) {
+				if err == nil && req.RequestId != 0 && ks.CreatedBy != 0 && ks.CreatedBy != req.RequestId {
+					ready, err = nil, &api.KeyspaceExistsError{Name: req.Name}
+				}
+				done(ready, err)
+			})
+		},
 		done: func(err error) {
 			if err != nil {
 				done(nil, err)
@@ -92,10 +107,12 @@ func (d *core) createChecked(req *locuspb.CreateKeyspaceRequest, done func(*locu
 	})
 }
 
-// prepareCreate decides the record of a new keyspace. It returns no mutations if the keyspace is being created already.
+// prepareCreate decides the record of a new keyspace. It returns no mutations if the keyspace is recorded already.
 func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keyspace, []*locuspb.Mutation, error) {
 	if old := d.cat.spaces[req.Name]; old != nil {
-		if same := newKeyspace(req, old.Id); old.Creating && proto.Equal(old, same) {
+		same := newKeyspace(req, old.Id)
+		same.CreatedBy = old.CreatedBy
+		if req.RequestId != 0 && req.RequestId == old.CreatedBy || old.Creating && proto.Equal(old, same) {
 			return old, nil, nil
 		}
 		return nil, nil, &api.KeyspaceExistsError{Name: req.Name}
@@ -104,6 +121,9 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 		return nil, nil, &api.LimitError{What: "number of keyspaces", Limit: math.MaxUint32 - 1, Got: math.MaxUint32}
 	}
 	ks := newKeyspace(req, uint32(d.cat.nextKeyspace))
+	if d.cat.version.at >= version.Expiry { // an older driver would take the id for a part of the definition
+		ks.CreatedBy = req.RequestId
+	}
 	d.noteFounders(ids.KeyspaceID(ks.Id), d.o.Now())
 	return ks, []*locuspb.Mutation{
 		putNumber(keyNextKeyspace, uint64(ks.Id)+1),

@@ -21,7 +21,7 @@ type pendingOperator struct {
 }
 
 // SplitRange splits a range at the start of the group that a key belongs to. It calls done when the range's report
-// shows the split.
+// shows the split. After an *api.RetryError the split may have been made, so further attempts must set req.Retry.
 func (d *Driver) SplitRange(req *locuspb.SplitRangeRequest, done func(*locuspb.SplitRangeResponse, error)) {
 	d.step(func(c *core) { c.requestSplit(req, done) })
 }
@@ -37,6 +37,11 @@ func (d *core) requestSplit(req *locuspb.SplitRangeRequest, done func(*locuspb.S
 		d.effect(func() { done(nil, err) })
 		return
 	}
+	if equalKey(r.desc.Span.Start, key) {
+		resp, err := d.splitBefore(r)
+		d.effect(func() { done(resp, err) })
+		return
+	}
 	resp := &locuspb.SplitRangeResponse{Left: uint64(r.id), Key: key}
 	w := &pendingOperator{rangeID: r.id, done: func(err error) {
 		if err != nil {
@@ -47,9 +52,14 @@ func (d *core) requestSplit(req *locuspb.SplitRangeRequest, done func(*locuspb.S
 	}}
 	w.try = func(now time.Duration, r *rangeState) (bool, error) {
 		if !r.desc.Span.Contains(key) || equalKey(r.desc.Span.Start, key) {
-			return false, &api.RetryError{Reason: "the range was split concurrently"}
+			return false, &api.UnavailableError{Reason: "the range was split concurrently"}
 		}
-		begun := d.split(now, r, key, "asked for", w.done)
+		begun := d.split(now, r, key, "asked for", func(err error) {
+			if err != nil && api.CodeOf(err) != api.CodeRetry { // the leaseholder may have the operator
+				err = &api.RetryError{Reason: "the split was not confirmed: " + err.Error()}
+			}
+			w.done(err)
+		})
 		if begun {
 			resp.Right = r.op.op.GetSplit().NewRangeId
 		}
@@ -58,7 +68,19 @@ func (d *core) requestSplit(req *locuspb.SplitRangeRequest, done func(*locuspb.S
 	d.addPending(w)
 }
 
-// splitPoint resolves a request to a range and the key it will be split at.
+// splitBefore describes the existing split at the start of a range.
+func (d *core) splitBefore(right *rangeState) (*locuspb.SplitRangeResponse, error) {
+	key := right.desc.Span.Start
+	for _, left := range d.cl.tile().list {
+		if equalKey(left.desc.Span.End, key) {
+			return &locuspb.SplitRangeResponse{Left: uint64(left.id), Right: uint64(right.id), Key: key}, nil
+		}
+	}
+	return nil, &api.UnavailableError{Reason: fmt.Sprintf("the range before %s is not known at the moment", right.id)}
+}
+
+// splitPoint resolves a request to a range and the key it will be split at. Only for a retry can the range begin at
+// that key.
 func (d *core) splitPoint(req *locuspb.SplitRangeRequest) (*rangeState, []byte, error) {
 	if err := d.ready(); err != nil {
 		return nil, nil, err
@@ -80,6 +102,9 @@ func (d *core) splitPoint(req *locuspb.SplitRangeRequest) (*rangeState, []byte, 
 		return nil, nil, &api.UnavailableError{Reason: fmt.Sprintf("no range with key %q is known at the moment", key)}
 	}
 	r := t.list[i]
+	if req.Retry && equalKey(r.desc.Span.Start, key) {
+		return r, key, nil
+	}
 	if req.RangeId != 0 && ids.RangeID(req.RangeId) != r.id {
 		return nil, nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("key %q lies in range %s, not in range r%d", shown, r.id, req.RangeId)}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -161,14 +162,22 @@ func (s *locusService) RemoveFunction(ctx context.Context, req *locuspb.RemoveFu
 	if err := s.n.functions.Changeable(req.Name); err != nil {
 		return nil, err
 	}
+	known := slices.DeleteFunc(slices.Clone(s.n.cmap.FunctionVersions(req.Name)), func(f *locuspb.FunctionInfo) bool {
+		return req.Version != 0 && f.Version != req.Version
+	})
+	retried := false
+	attempt := noteUnknownOutcome[*locuspb.RemoveFunctionResponse](ctx, &retried)
 	resp, err := onDriver(ctx, s.n,
 		func(ctx context.Context, term *locuspb.Condition) (*locuspb.RemoveFunctionResponse, error) {
 			removed, err := s.n.catalog.Remove(ctx, term, req.Name, req.Version)
-			return &locuspb.RemoveFunctionResponse{Removed: removed}, err
+			return attempt(&locuspb.RemoveFunctionResponse{Removed: removed}, err)
 		},
 		func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RemoveFunctionResponse, error) {
-			return c.RemoveFunction(ctx, req)
+			return attempt(c.RemoveFunction(ctx, req))
 		})
+	if retried && len(known) > 0 && api.CodeOf(err) == api.CodeFunctionNotFound {
+		resp, err = &locuspb.RemoveFunctionResponse{Removed: known}, nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -127,6 +128,9 @@ func (s *locusService) CreateKeyspace(ctx context.Context, req *locuspb.CreateKe
 
 // createKeyspace creates a keyspace of a user or of the cluster itself.
 func (n *Node) createKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRequest) (*locuspb.CreateKeyspaceResponse, error) {
+	if req.RequestId == 0 && !heartbeat.Forwarded(ctx) { // an older node's retries would each get another id
+		req.RequestId = rand.Uint64()
+	}
 	resp, err := currentDriverCall(ctx, n,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.CreateKeyspaceResponse, error) {
 			create := d.CreateKeyspace
@@ -262,12 +266,13 @@ func (s *locusService) Release(ctx context.Context, req *locuspb.ReleaseRequest)
 }
 
 func (s *locusService) SplitRange(ctx context.Context, req *locuspb.SplitRangeRequest) (*locuspb.SplitRangeResponse, error) {
+	attempt := noteUnknownOutcome[*locuspb.SplitRangeResponse](ctx, &req.Retry)
 	resp, err := currentDriverCall(ctx, s.n,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.SplitRangeResponse, error) {
-			return placement.Await(ctx, func(done func(*locuspb.SplitRangeResponse, error)) { d.SplitRange(req, done) })
+			return attempt(placement.Await(ctx, func(done func(*locuspb.SplitRangeResponse, error)) { d.SplitRange(req, done) }))
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.SplitRangeResponse, error) {
-			return locuspb.NewLocusClient(conn).SplitRange(ctx, req)
+			return attempt(locuspb.NewLocusClient(conn).SplitRange(ctx, req))
 		})
 	s.n.reporter.Refresh()
 	return resp, err

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -173,4 +174,15 @@ func currentDriverCall[T any](ctx context.Context, n *Node, local func(context.C
 			}
 			return local(ctx, d)
 		}, remote)
+}
+
+// noteUnknownOutcome returns a function that passes on the result of one attempt of a driver call, and sets *unknown if
+// the attempt failed but may have taken effect. Later attempts must not report that effect as a conflict.
+func noteUnknownOutcome[T any](ctx context.Context, unknown *bool) func(T, error) (T, error) {
+	return func(v T, err error) (T, error) {
+		if err != nil && api.CodeOf(kvclient.AsRetryable(ctx, err)) == api.CodeRetry {
+			*unknown = true
+		}
+		return v, err
+	}
 }

@@ -3255,13 +3255,16 @@ func (x *LookupKeyspaceResponse) GetClock() uint64 {
 }
 
 type CreateKeyspaceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	Group         *GroupRule             `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
-	SplitAt       [][]byte               `protobuf:"bytes,4,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"`        // user keys (range partition), in any order
-	SplitInto     uint32                 `protobuf:"varint,5,opt,name=split_into,json=splitInto,proto3" json:"split_into,omitempty"` // number of ranges to begin with (hash partition)
-	Replicas      uint32                 `protobuf:"varint,6,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Partition uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Group     *GroupRule             `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	SplitAt   [][]byte               `protobuf:"bytes,4,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"`        // user keys (range partition), in any order
+	SplitInto uint32                 `protobuf:"varint,5,opt,name=split_into,json=splitInto,proto3" json:"split_into,omitempty"` // number of ranges to begin with (hash partition)
+	Replicas  uint32                 `protobuf:"varint,6,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// A random number that is the same in all attempts of a request, so that a retry recognizes the keyspace that an earlier
+	// attempt created. If it is 0, the node that receives the request chooses one.
+	RequestId     uint64 `protobuf:"fixed64,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3334,6 +3337,13 @@ func (x *CreateKeyspaceRequest) GetSplitInto() uint32 {
 func (x *CreateKeyspaceRequest) GetReplicas() uint32 {
 	if x != nil {
 		return x.Replicas
+	}
+	return 0
+}
+
+func (x *CreateKeyspaceRequest) GetRequestId() uint64 {
+	if x != nil {
+		return x.RequestId
 	}
 	return 0
 }
@@ -3985,6 +3995,7 @@ type SplitRangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"` // 0: the range that holds key
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`                         // global key
+	Retry         bool                   `protobuf:"varint,3,opt,name=retry,proto3" json:"retry,omitempty"`                    // an earlier attempt may have made the split, so it is no error if a range begins at the key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4031,6 +4042,13 @@ func (x *SplitRangeRequest) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *SplitRangeRequest) GetRetry() bool {
+	if x != nil {
+		return x.Retry
+	}
+	return false
 }
 
 type SplitRangeResponse struct {
@@ -6054,7 +6072,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xca\x01\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xe9\x01\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
@@ -6062,7 +6080,9 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\bsplit_at\x18\x04 \x03(\fR\asplitAt\x12\x1d\n" +
 	"\n" +
 	"split_into\x18\x05 \x01(\rR\tsplitInto\x12\x1a\n" +
-	"\breplicas\x18\x06 \x01(\rR\breplicas\"H\n" +
+	"\breplicas\x18\x06 \x01(\rR\breplicas\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\a \x01(\x06R\trequestId\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"U\n" +
 	"\x14ListKeyspacesRequest\x12+\n" +
@@ -6102,10 +6122,11 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x18\n" +
 	"\acreated\x18\x03 \x01(\x04R\acreated\x12\x1a\n" +
 	"\bdeadline\x18\x04 \x01(\x04R\bdeadline\x12\x14\n" +
-	"\x05owner\x18\x05 \x01(\tR\x05owner\"@\n" +
+	"\x05owner\x18\x05 \x01(\tR\x05owner\"V\n" +
 	"\x11SplitRangeRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"P\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
+	"\x05retry\x18\x03 \x01(\bR\x05retry\"P\n" +
 	"\x12SplitRangeResponse\x12\x12\n" +
 	"\x04left\x18\x01 \x01(\x04R\x04left\x12\x14\n" +
 	"\x05right\x18\x02 \x01(\x04R\x05right\x12\x10\n" +

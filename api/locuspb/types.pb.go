@@ -290,6 +290,7 @@ type Keyspace struct {
 	RenamedFrom   string                 `protobuf:"bytes,9,opt,name=renamed_from,json=renamedFrom,proto3" json:"renamed_from,omitempty"` // the name before RenameKeyspace, by which a repeated request is recognized; empty: none
 	Zones         []string               `protobuf:"bytes,10,rep,name=zones,proto3" json:"zones,omitempty"`                               // where its replicas should be; empty: anywhere
 	LeaseZone     string                 `protobuf:"bytes,11,opt,name=lease_zone,json=leaseZone,proto3" json:"lease_zone,omitempty"`      // where its leases should be; empty: anywhere
+	CreatedBy     uint64                 `protobuf:"fixed64,12,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`    // CreateKeyspaceRequest.request_id; 0: not recorded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +400,13 @@ func (x *Keyspace) GetLeaseZone() string {
 		return x.LeaseZone
 	}
 	return ""
+}
+
+func (x *Keyspace) GetCreatedBy() uint64 {
+	if x != nil {
+		return x.CreatedBy
+	}
+	return 0
 }
 
 // Route says where a range can be reached, as far as the sender knows.
@@ -1504,7 +1512,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\tGroupRule\x12\x1c\n" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\rR\x06length\"\xbc\x02\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\"\xdb\x02\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1518,7 +1526,9 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x05zones\x18\n" +
 	" \x03(\tR\x05zones\x12\x1d\n" +
 	"\n" +
-	"lease_zone\x18\v \x01(\tR\tleaseZone\"\x9f\x02\n" +
+	"lease_zone\x18\v \x01(\tR\tleaseZone\x12\x1d\n" +
+	"\n" +
+	"created_by\x18\f \x01(\x06R\tcreatedBy\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x19.locus.v1.RangeDescriptorR\n" +

@@ -41,7 +41,8 @@ const (
 	Pipelines Number = 5
 	// Transactions adds transactions over several ranges: their locks, and the messages that end them.
 	Transactions Number = 6
-	// Expiry adds the entries that delete expired records, and format 2 of the applied state.
+	// Expiry adds the entries that delete expired records, format 2 of the applied state, and the request id in the
+	// record of a keyspace.
 	Expiry Number = 7
 	// Columns adds modules whose functions declare columns. Every release that supports Expiry can run them.
 	Columns = Expiry
