@@ -33,7 +33,7 @@ import (
 	"github.com/locuskv/locus/server/transport"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/operators"
-	"github.com/locuskv/locus/udf/redis"
+	redisfunc "github.com/locuskv/locus/udf/redis"
 	"github.com/locuskv/locus/udf/wasm"
 )
 
@@ -139,8 +139,9 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.splitter = split.New(s, n.cmap.Layout, n.o.MaxRangeBytes, n.loads, n.refreshMap, n.log)
 	n.reporter = heartbeat.NewReporter(n.ident.StoreID, heartbeat.Config{
 		Store: s, Changes: s.Changes, Clock: n.clock, Map: n.cmap, Splitter: n.splitter, Loads: n.loads,
-		Finder: n.finder, DriverHost: n.driverHost, Self: n.self, Interval: n.o.HeartbeatInterval, Log: n.log,
-		OnNodes: n.keepPeers, OnVersion: n.hearVersion,
+		Finder: n.finder, DriverHost: n.driverHost, Self: n.self, Log: n.log,
+		Interval: cmp.Or(n.o.regularHeartbeats, n.o.HeartbeatInterval),
+		OnNodes:  n.keepPeers, OnVersion: n.hearVersion,
 		OnLeaseRenewed: n.functions.Lease.Renew, LeaseWanted: n.functions.Lease.Wanted,
 		OnFunctions: func(list []*locuspb.FunctionInfo) {
 			n.preparer.Update(list)

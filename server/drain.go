@@ -139,18 +139,19 @@ func (n *Node) drainWhenAsked(ctx context.Context) {
 
 // handOverToStop transfers the leases of a node that stops, and waits until other nodes lead: if the node ended in the
 // middle of a transfer, the range would need an election. Each lease is offered to each store once, so that nodes which
-// stop together don't pass it around.
-func (n *Node) handOverToStop(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, handOverTime)
+// stop together don't pass it around. It returns an error if it ran out of time.
+func (n *Node) handOverToStop(ctx context.Context, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	n.drain.stopping.Store(true)
 	if n.hasCompany() {
 		// The answer also says which other nodes drain. The last one may be from before a neighbour's restart.
 		n.reporter.AwaitReport(ctx, announceWait)
 	}
-	h := n.newHandOver("the node is stopping", handOverTime)
+	h := n.newHandOver("the node is stopping", limit)
 	for h.step(time.Now(), n.store.Ranges()) && retry.Sleep(ctx, handOverPoll) == nil {
 	}
+	return ctx.Err()
 }
 
 // hasCompany reports whether the cluster has another node that is not known to be gone.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
@@ -88,7 +88,7 @@ func TestStoppingNodeSaysThatItDrains(t *testing.T) {
 	driver := c.leader(ids.SystemRange)
 	stopping := slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n == driver })[0]
 	via := newTestClient(t, c.nodes).locus(driver)
-	stopping.handOverToStop(t.Context())
+	require.NoError(t, stopping.handOverToStop(t.Context(), testTimeout))
 	eventually(t, "the driver knows", func() bool {
 		resp, _ := via.ListNodes(t.Context(), &locuspb.ListNodesRequest{})
 		return slices.ContainsFunc(resp.GetNodes(), func(i *locuspb.NodeInfo) bool { return i.StoreId == stopping.StoreID() && i.Draining })
@@ -107,13 +107,11 @@ func TestStoppingNodeSaysThatItDrains(t *testing.T) {
 func TestNodesStopTogether(t *testing.T) {
 	t.Parallel()
 	c, _ := threeNodes(t)
-	began := time.Now()
 	var wg sync.WaitGroup
 	for _, n := range c.nodes() {
-		wg.Go(func() { n.handOverToStop(t.Context()) })
+		wg.Go(func() { assert.NoError(t, n.handOverToStop(t.Context(), testTimeout)) })
 	}
 	wg.Wait()
-	require.Less(t, time.Since(began), handOverTime)
 }
 
 func TestStoresThatCannotBeDrained(t *testing.T) {

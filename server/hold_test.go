@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -170,18 +171,27 @@ func TestHoldsDoNotWaitForRegularHeartbeats(t *testing.T) {
 	if testing.Short() {
 		t.Skip("three nodes")
 	}
-	const interval, holds = time.Second, 30
-	c := startCluster(t, 3, func(o *Options) { o.HeartbeatInterval = interval })
+	c := startCluster(t, 3, func(o *Options) { o.regularHeartbeats = time.Hour })
 	probe := newTestClient(t, c.nodes)
 	eventually(t, "three replicas of everything", func() bool {
+		for _, n := range c.nodes() {
+			n.reporter.Refresh()
+		}
 		s := c.status(probe)
 		return s.LiveNodes == 3 && s.Underreplicated == 0 && s.WantedReplicas == 3
 	})
-	db, began := openClient(t, c.nodes()), time.Now()
-	for range holds {
-		s, err := db.Snapshot(t.Context(), client.Hold(time.Minute))
-		require.NoError(t, err)
-		require.NoError(t, s.Close())
+	db, holds := openClient(t, c.nodes()), 0
+	for range 30 {
+		// A busy node may miss one request for a heartbeat. The driver then grants the hold without it.
+		eventually(t, "a hold that every store has when it is granted", func() bool {
+			s, err := db.Snapshot(t.Context(), client.Hold(time.Hour))
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, s.Close()) })
+			holds++
+			return !slices.ContainsFunc(c.nodes(), func(n *Node) bool {
+				_, body := fetch(t, n, "/metrics")
+				return int(metricIn(t, body, "locus_holds")) != holds
+			})
+		})
 	}
-	require.Less(t, time.Since(began), holds*interval/3)
 }

@@ -163,8 +163,10 @@ type Options struct {
 	// workBytes stands in for the gateway's default in tests.
 	workBytes int
 	// supports stands in for version.Supported in tests, and watchVersion is called with each step of hearVersion.
-	supports     version.Number
-	watchVersion func(step string)
+	supports version.Number
+	// regularHeartbeats lets tests make regular heartbeats rarer than HeartbeatInterval can.
+	regularHeartbeats time.Duration
+	watchVersion      func(step string)
 	// watchCompiler wraps the compiler in tests; may be nil.
 	watchCompiler func(functions.Compiler) functions.Compiler
 	// maxCompiled replaces the default size of the module cache.

@@ -46,7 +46,7 @@ func (n *Node) stop(ctx context.Context) error {
 	n.ready.Store(false)
 	n.log.Info("node stops", "node", n.ident.NodeID)
 	if n.failure() == nil {
-		n.handOverToStop(ctx)
+		_ = n.handOverToStop(ctx, handOverTime) // the remaining ranges hold elections
 	}
 	n.cancel()
 	err := n.gossip.Stop()

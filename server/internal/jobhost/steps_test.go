@@ -4,11 +4,14 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 )
 
@@ -54,6 +57,36 @@ func TestAllStepsAreWaitedFor(t *testing.T) {
 				store.done[1](raftstore.StepResult{}, c.second)
 				require.Equal(t, c.want, <-ended)
 			})
+		})
+	}
+}
+
+// shortSteps visits one key in each step, as a store does with a slow function.
+type shortSteps struct {
+	Store
+	left int
+}
+
+func (s *shortSteps) Step(_ ids.RangeID, _ *raftstore.Step, done func(raftstore.StepResult, error)) {
+	out := raftstore.StepResult{Keys: 1}
+	if s.left--; s.left > 0 {
+		out.Next = []byte("next")
+	}
+	done(out, nil)
+}
+
+// A job's rate counts the keys that its steps have visited. If each step were charged for all keys that it might visit,
+// a job with short steps would take ten steps a second, whatever its rate.
+func TestShortStepsKeepTheRateOfAJob(t *testing.T) {
+	for _, rate := range []uint64{50, 5000} {
+		synctest.Test(t, func(t *testing.T) {
+			store, job := &shortSteps{left: 2 * int(rate)}, &locuspb.Job{Work: &locuspb.JobWork{Delete: true}}
+			r := newJobRun(&jobWorker{Config: Config{Store: store}, life: t.Context()}, nil, job)
+			r.renew(&locuspb.JobOrder{Job: job, Rate: rate})
+			began := time.Now() // on the fake clock
+			r.visit(raftstore.RangeInfo{Descriptor: &topology.Descriptor{ID: 1}})
+			require.Zero(t, store.left)
+			require.InDelta(t, 2, time.Since(began).Seconds(), 0.11, "within one burst")
 		})
 	}
 }

@@ -1,12 +1,14 @@
 package shell
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -83,14 +85,34 @@ func TestShellCompletes(t *testing.T) {
 	require.Equal(t, "0…", offers[len(offers)-1])
 	require.Less(t, len(offers), cli.CompletionLimit)
 
-	// No node answers: the call soon returns without completions.
+	// No node answers: the call returns without completions.
 	p.tabTime = defaultTabTime
 	p.env.Addrs = []string{"127.0.0.1:1"}
 	p.flags.Lookup("addr").Changed = true
-	begun := time.Now()
 	_, offers, _ = p.complete("get a", 5)
 	require.Empty(t, offers)
-	require.Less(t, time.Since(begun), cli.CompletionTime)
+}
+
+// Tab gives up on a cluster that does not answer after the shell's own timeout, which is shorter than that of
+// completion scripts.
+func TestShellCompletionTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		newRoot := func(env *cli.Env) *cobra.Command {
+			env.SharedClient = func(ctx context.Context, _ *cli.Env) (*client.DB, func() error, error) {
+				<-ctx.Done()
+				return nil, nil, ctx.Err()
+			}
+			root := &cobra.Command{Use: "locus"}
+			root.AddCommand(kvcmd.GetCommand(env))
+			return env.Bind(root)
+		}
+		env := &cli.Env{Streams: cli.Streams{Err: io.Discard, Getenv: func(string) string { return "" }}}
+		p, began := newSession(env, newRoot(env).PersistentFlags(), newRoot), time.Now() // on the fake clock
+		_, offers, _ := p.complete("get a", 5)
+		require.Empty(t, offers)
+		require.Equal(t, defaultTabTime, time.Since(began))
+		require.Less(t, defaultTabTime, cli.CompletionTime)
+	})
 }
 
 // TestShellKeepsItsConnection: commands share one client as long as the connection flags stay the same.
