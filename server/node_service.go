@@ -180,7 +180,7 @@ func currentDriverCall[T any](ctx context.Context, n *Node, local func(context.C
 // the attempt failed but may have taken effect. Later attempts must not report that effect as a conflict.
 func noteUnknownOutcome[T any](ctx context.Context, unknown *bool) func(T, error) (T, error) {
 	return func(v T, err error) (T, error) {
-		if err != nil && api.CodeOf(kvclient.AsRetryable(ctx, err)) == api.CodeRetry {
+		if err != nil && api.CodeOf(kvclient.AsRetryable(ctx, api.FromStatus(err))) == api.CodeRetry {
 			*unknown = true
 		}
 		return v, err

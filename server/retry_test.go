@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/rpc"
 )
 
 // losingFirstAnswers returns the service of a node that forwards requests to the driver on n. The first call of each
@@ -38,9 +39,11 @@ func losingFirstAnswers(t *testing.T, n *Node) *locusService {
 	require.NoError(t, err)
 	go func() { _ = lossy.Serve(listener) }()
 	t.Cleanup(lossy.Stop)
+	pool := rpc.NewPool(n.dial...) // the node closes its own connections to addresses of non-members
+	t.Cleanup(pool.Close)
 	self := n.ident.StoreID + 1
 	finder := &heartbeat.Finder{
-		Self: self, Store: &fakeStore{}, Map: n.cmap, Pool: n.pool, Peers: &kvclient.Peers{Self: self, Map: n.cmap, Pool: n.pool},
+		Self: self, Store: &fakeStore{}, Map: n.cmap, Pool: pool, Peers: &kvclient.Peers{Self: self, Map: n.cmap, Pool: pool},
 		Gossip: func() (string, bool) { return listener.Addr().String(), true },
 	}
 	return &locusService{n: &Node{finder: finder, cmap: n.cmap, reporter: n.reporter, functions: n.functions, driverHost: n.driverHost}}
@@ -79,4 +82,17 @@ func TestRetriesRecognizeTheirOwnWork(t *testing.T) {
 		_, err = s.RemoveFunction(ctx, &locuspb.RemoveFunctionRequest{Name: "vcall"})
 		require.ErrorAs(t, err, new(*api.FunctionNotFoundError))
 	})
+}
+
+func TestARefusalIsNotAnUnknownOutcome(t *testing.T) {
+	for err, want := range map[error]bool{
+		api.ToStatus(&api.UnavailableError{}):              false,
+		api.ToStatus(&api.NotDriverError{}):                false,
+		api.ToStatus(&api.RetryError{}):                    true,
+		status.Error(codes.Unavailable, "connection lost"): true,
+	} {
+		unknown := false
+		_, _ = noteUnknownOutcome[int](t.Context(), &unknown)(0, err)
+		require.Equal(t, want, unknown, "%v", err)
+	}
 }
