@@ -43,7 +43,6 @@ func TestTour(t *testing.T) {
 		done := t.Run(s.command, func(t *testing.T) { r.take(t, s) })
 		require.True(t, done || !s.starts(), "nothing works without this node")
 	}
-	r.leave(t)
 }
 
 // tourStep is a command of the README.
@@ -90,11 +89,10 @@ func readTour(text string) (steps []tourStep, err error) {
 
 // tour is the state of a user who follows the README.
 type tour struct {
-	t         *testing.T // of the whole tour: its end ends the nodes
-	dir       string
-	env       []string
-	nodes     map[string]string // maps a node's address in the README to its address here
-	followers []*process        // commands that run until Ctrl-C
+	t     *testing.T // of the whole tour: its end ends the nodes
+	dir   string
+	env   []string
+	nodes map[string]string // maps a node's address in the README to its address here
 }
 
 func newTour(t *testing.T) *tour {
@@ -122,11 +120,8 @@ func (r *tour) take(t *testing.T, s tourStep) {
 		r.skipBuild(t, s.command)
 	}
 	require.NotEmpty(t, r.nodes, "the README has started no node yet")
-	command := r.here(t, s.command)
-	if strings.Contains(command, " --follow") {
-		r.followers = append(r.followers, r.spawn(command))
-		return
-	}
+	// A command that follows a log would run until Ctrl-C. TestFunctionLogs tests that.
+	command := strings.Replace(r.here(t, s.command), " --follow", " --follow=false", 1)
 	c := exec.CommandContext(t.Context(), "sh", "-c", command)
 	c.Dir, c.Env = r.dir, append(os.Environ(), r.env...)
 	var out, notes strings.Builder
@@ -134,6 +129,9 @@ func (r *tour) take(t *testing.T, s tourStep) {
 	err := c.Run()
 	if s.answer == "" { // otherwise the README may show a command that fails
 		require.NoError(t, err, "%s", notes.String())
+	}
+	if strings.Contains(command, " --follow") {
+		return // the log may still be empty
 	}
 	if !s.shown {
 		require.NotEmpty(t, out.String(), "a command that finds nothing is not what the README means")
@@ -206,12 +204,4 @@ func (r *tour) skipBuild(t *testing.T, command string) {
 func withoutBuild(answer string) string {
 	answer = regexp.MustCompile(`(?m)^(fuel +)[\d,]+$`).ReplaceAllString(answer, "${1}N")
 	return regexp.MustCompile(`(?m)^(registered .*, )[\d.]+ [kM]B\)$`).ReplaceAllString(answer, "${1}SIZE)")
-}
-
-// leave interrupts the commands that still run, as Ctrl-C does. They must have run until then, and end by the signal.
-func (r *tour) leave(t *testing.T) {
-	for _, p := range r.followers {
-		require.NoError(t, p.Process.Signal(os.Interrupt))
-		require.Equal(t, 130, p.ends(t), "%v: %s", p.Args, p.err.String())
-	}
 }
