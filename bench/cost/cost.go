@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,10 +35,13 @@ const (
 type Options struct {
 	Binary string // the locus to run
 	Parent string // where the temporary directory is made; empty: the system's place
-	// Operations is the number of operations of a column. The column with one client has a fiftieth of it.
+	// Operations is the number of operations of a column. The column with one client has a fiftieth of it, and those
+	// with large values a quarter.
 	Operations int
 	// Keys is the number of keys in each keyspace.
 	Keys int
+	// Only selects the columns whose names contain it.
+	Only string
 	// Log, if not nil, is called with a line about each next step.
 	Log func(string)
 }
@@ -50,7 +55,14 @@ func (o Options) Validate() error {
 	if o.Operations < MinOperations || o.Operations > MaxOperations {
 		return fmt.Errorf("--operations %d is not between %d and %d", o.Operations, MinOperations, MaxOperations)
 	}
+	if len(o.columns()) == 0 {
+		return fmt.Errorf("--only %q matches no workload", o.Only)
+	}
 	return nil
+}
+
+func (o Options) columns() []column {
+	return slices.DeleteFunc(slices.Clone(columns), func(k column) bool { return !strings.Contains(k.name, o.Only) })
 }
 
 // column is a kind of load.
@@ -60,13 +72,19 @@ type column struct {
 	clients int
 	gets    int // in percent; the rest are puts
 	share   int // the column has one in so many of Options.Operations
+	bulk    int // if not 0, a bulk writer takes the place of the clients, and writes values of this size
 }
 
 var columns = []column{
-	{"put, 12 ranges, 256 clients", 12, 256, 0, 1},
-	{"put, 1 range, 256 clients", 1, 256, 0, 1},
-	{"put, 1 range, 1 client", 1, 1, 0, 50},
-	{"95% get, 12 ranges, 64 clients", 12, 64, 95, 1},
+	{name: "put, 64 ranges, 256 clients", ranges: 64, clients: 256, share: 1},
+	{name: "put, 12 ranges, 256 clients", ranges: 12, clients: 256, share: 1},
+	{name: "put, 1 range, 256 clients", ranges: 1, clients: 256, share: 1},
+	{name: "put, 1 range, 1 client", ranges: 1, clients: 1, share: 50},
+	{name: "95% get, 12 ranges, 64 clients", ranges: 12, clients: 64, gets: 95, share: 1},
+	{name: "bulk, 64 ranges", ranges: 64, bulk: valueSize, share: 1},
+	{name: "bulk, 1 range", ranges: 1, bulk: valueSize, share: 1},
+	{name: "bulk 1 kB, 64 ranges", ranges: 64, bulk: 1000, share: 4},
+	{name: "bulk 1 kB, 1 range", ranges: 1, bulk: 1000, share: 4},
 }
 
 // Run starts the nodes, loads the data, and counts.
@@ -84,7 +102,13 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 	}
 	defer func() { err = errors.Join(err, c.Remove()) }()
 	r = &Report{Version: c.Version, System: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Operations: o.Operations}
-	for _, ranges := range []int{1, 12} {
+	loaded := make(map[int]bool)
+	for _, k := range o.columns() {
+		ranges := k.ranges
+		if loaded[ranges] {
+			continue
+		}
+		loaded[ranges] = true
 		o.Log(fmt.Sprintf("loading %d keys into a keyspace with %d ranges", o.Keys, ranges))
 		if err := locusload.Prepare(ctx, c.DB, keyspaceWith(ranges), ranges, nil); err != nil {
 			return nil, err
@@ -95,7 +119,7 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 			return nil, err
 		}
 	}
-	for _, k := range columns {
+	for _, k := range o.columns() {
 		o.Log(k.name)
 		counts, err := k.count(ctx, o, c.Nodes(), c.DB)
 		if err != nil {
@@ -112,15 +136,18 @@ func keyspaceWith(ranges int) string { return fmt.Sprintf("ranges-%d", ranges) }
 // both counts begin when the last replica has come to rest.
 func (k column) count(ctx context.Context, o Options, on []*cluster.Node, db *client.DB) (map[string]float64, error) {
 	operations := o.Operations / k.share
-	target := locusload.NewTarget(db.Keyspace(keyspaceWith(k.ranges)))
-	if err := k.work(ctx, target, operations/warmUp, o.Keys); err != nil {
+	ks, work := db.Keyspace(keyspaceWith(k.ranges)), k.work
+	if k.bulk != 0 {
+		work = k.writeBulk
+	}
+	if err := work(ctx, ks, operations/warmUp, o.Keys); err != nil {
 		return nil, err
 	}
 	_, before, err := countersAtRest(ctx, on)
 	if err != nil {
 		return nil, err
 	}
-	if err := k.work(ctx, target, operations, o.Keys); err != nil {
+	if err := work(ctx, ks, operations, o.Keys); err != nil {
 		return nil, err
 	}
 	after, _, err := countersAtRest(ctx, on)
@@ -136,7 +163,8 @@ func (k column) count(ctx context.Context, o Options, on []*cluster.Node, db *cl
 
 // work does a number of operations on random keys. Each client begins the next one when the last one has ended. It
 // returns the first error: a repeated operation would be counted twice.
-func (k column) work(ctx context.Context, target *locusload.Target, operations, keys int) error {
+func (k column) work(ctx context.Context, ks *client.Keyspace, operations, keys int) error {
+	target := locusload.NewTarget(ks)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var begun atomic.Int64
@@ -162,4 +190,19 @@ func (k column) work(ctx context.Context, target *locusload.Target, operations, 
 	}
 	wg.Wait()
 	return context.Cause(ctx)
+}
+
+// writeBulk writes records with a bulk writer, in random key order. It cycles through the keys, because the writer
+// would combine writes to one key that are close together.
+func (k column) writeBulk(ctx context.Context, ks *client.Keyspace, operations, keys int) error {
+	w := ks.BulkWriter(ctx, client.BulkOptions{})
+	order, values := rand.New(rand.NewPCG(1, 0)).Perm(keys), load.NewValues(0, k.bulk)
+	var key []byte
+	for i := range operations {
+		key = load.AppendKey(key[:0], uint64(order[i%keys]))
+		if w.Put(key, values.Next()) != nil {
+			break // Close returns the error
+		}
+	}
+	return w.Close()
 }

@@ -11,6 +11,8 @@ import (
 func TestOptions(t *testing.T) {
 	require.NoError(t, Defaults().Validate())
 	require.ErrorContains(t, Options{Operations: 1}.Validate(), "--operations 1")
+	require.ErrorContains(t, Options{Operations: MinOperations, Only: "scan"}.Validate(), "matches no workload")
+	require.Len(t, Options{Only: "put, 64"}.columns(), 1)
 }
 
 func TestLoadRefusesOtherFiles(t *testing.T) {

@@ -30,6 +30,7 @@ const (
 	systemCalls     = "reads and writes (system calls)"
 	contextSwitches = "context switches"
 	cpuTime         = "CPU time, µs"
+	clientTime      = "CPU time of the client, µs"
 )
 
 // schedulerShare: Go's runtime measures one in so many of the times that a goroutine waits for a processor.
@@ -50,6 +51,7 @@ var Counters = []Counter{
 	{Name: "allocations", metric: "go_memstats_mallocs_total"},
 	{Name: "bytes allocated", metric: "go_memstats_alloc_bytes_total"},
 	{Name: cpuTime},
+	{Name: clientTime},
 }
 
 // restFor is how long no replica applies an entry when all of them have come to rest.
@@ -77,7 +79,8 @@ func countersAtRest(ctx context.Context, on []*cluster.Node) (first, latest map[
 
 // countersOf adds up the counters of all nodes.
 func countersOf(ctx context.Context, on []*cluster.Node) (map[string]float64, error) {
-	sum := make(map[string]float64)
+	own, _ := child.UsageOf(os.Getpid()) // addKernel fails on systems that do not report it
+	sum := map[string]float64{clientTime: float64(own.CPU.Microseconds())}
 	for _, n := range on {
 		metrics, err := n.Metrics(ctx)
 		if err != nil {

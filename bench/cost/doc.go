@@ -4,9 +4,9 @@
 // Times depend on the machine and on what else runs there. Counts hardly do, so a change of a few percent shows, on any
 // machine. Only the CPU time in the report is measured by a clock.
 //
-//	start three nodes ─▶ two keyspaces with data ─▶ each column: counters, a fixed number of operations, counters
+//	start three nodes ─▶ keyspaces with data ─▶ each column: counters, a fixed number of operations, counters
 //
-// The client runs in this process and is not counted. No process and no file stays behind.
+// The client runs in this process, and only its CPU time is reported. No process and no file stays behind.
 //
 // Start with Run.
 package cost

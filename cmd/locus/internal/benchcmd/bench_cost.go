@@ -22,14 +22,15 @@ func benchCost(env *cli.Env) *cobra.Command {
 hardly depend on the machine or on what else runs there, so they show a change of a few percent that times would hide.
 
 The command starts three nodes on loopback with their data in a temporary directory, and does --operations operations
-of each kind. All numbers are per operation, summed over the three nodes; the client is not counted.
+of each kind. All numbers are per operation, summed over the three nodes; the client's CPU time has its own row.
 
 With --against FILE, the table also shows the difference from the run whose JSON output is in that file, in percent.`,
 		Example: "  locus bench cost\n  locus bench cost --output json > before.json\n  locus bench cost --against before.json",
 		Args:    cli.ExactArgs(0),
 	}
 	f := c.Flags()
-	f.IntVar(&o.Operations, "operations", o.Operations, "number of operations per workload; single-client workloads run 1/50 as many")
+	f.IntVar(&o.Operations, "operations", o.Operations, "number of operations per workload; single-client workloads run 1/50 as many, and those with 1 kB values 1/4")
+	f.StringVar(&o.Only, "only", "", "run only the workloads whose names contain this `TEXT`, such as \"64 ranges\" or \"bulk\"")
 	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory (default: the system's)")
 	f.StringVar(&against, "against", "", "compare with the run whose JSON output is in this `FILE`")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
