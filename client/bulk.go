@@ -87,6 +87,9 @@ type BulkWriter struct {
 		window       window
 		sent         int // how many of them were submitted to the driver
 		waiting      []*bulkWrite
+		waitingBytes int
+		linger       *time.Timer // submits the waiting writes; nil if there are none
+		ungrouped    int         // how many more writes get commands of their own (see ungroupedFactor)
 		// byKey has, for each key, the write that is sent or waits to be sent. Later writes to the key are in its
 		// followers.
 		byKey    map[string]*bulkWrite
@@ -127,36 +130,30 @@ func (e *BulkError) Error() string {
 }
 func (e *BulkError) Unwrap() error { return e.Cause }
 
-// bulkChunk is how many writes are submitted to the driver at once. It reduces the number of times that the driver's
-// lock is taken.
-const bulkChunk = 64
+// bulkLinger is the longest time that a write waits for others to share a command with. It does not wait at all if no
+// write is in flight.
+const bulkLinger = 20 * time.Millisecond
 
-// bulkWrite is one write, and the completer of its operation.
+// bulkWrite is one write.
 type bulkWrite struct {
-	w      *BulkWriter
-	req    *locuspb.Request
-	size   int
-	number uint64             // counted from 1, in the order in which writes were accepted
-	id     clientcore.OpID    // the operation of the last submission; guarded by BulkWriter.mu
-	sentAt clientcore.Instant // when it was last submitted
+	w        *BulkWriter
+	req      *locuspb.Request  // for sending it in a command of its own
+	mutation *locuspb.Mutation // that of req
+	skipped  bool              // a node has skipped it as an extra mutation, so it needs a command of its own
+	size     int
+	number   uint64             // counted from 1, in the order in which writes were accepted
+	id       clientcore.OpID    // the operation of the last submission; guarded by BulkWriter.mu
+	sentAt   clientcore.Instant // when it was last submitted, other than after being skipped
 	// Other writes to the same key: see bulkorder.go.
 	superseded, followers []*bulkWrite
 	sameCondition         int
-}
-
-func (b *bulkWrite) complete(d clientcore.Done) { b.w.finished(b, d) }
-
-func (b *bulkWrite) overloaded() {
-	b.w.mu.Lock()
-	defer b.w.mu.Unlock()
-	b.w.mu.window.overloaded(b.number, b.w.mu.accepted)
 }
 
 func (b *bulkWrite) write() *locuspb.WriteRequest { return b.req.GetWrite() }
 
 // key is the user's key.
 func (b *bulkWrite) key() []byte {
-	return bytes.Clone(b.write().Mutations[0].Key[b.w.layout.Load().HeaderLen():])
+	return bytes.Clone(b.mutation.Key[b.w.layout.Load().HeaderLen():])
 }
 
 // failed converts the error of this write into a *BulkError, which names the key. An error that concerns all writes
@@ -311,7 +308,7 @@ func (w *BulkWriter) add(key, value []byte, remove bool, opts []WriteOption) err
 	if err := w.setOptions(m, opts); err != nil {
 		return w.refuse(key, err)
 	}
-	b := &bulkWrite{w: w, req: m.request(), size: len(m.mutation.Key) + len(m.mutation.Value)}
+	b := &bulkWrite{w: w, req: m.request(), mutation: &m.mutation, size: len(m.mutation.Key) + len(m.mutation.Value)}
 	for {
 		if w.ctx.Err() != nil {
 			return w.cancelled()
@@ -320,8 +317,6 @@ func (w *BulkWriter) add(key, value []byte, remove bool, opts []WriteOption) err
 		if err != nil || room == nil {
 			return err
 		}
-		// There is no room. Send the writes that are still waiting, because only writes that end make room.
-		w.submit(w.takeWaiting())
 		select {
 		case <-room:
 		case <-w.ctx.Done():
@@ -409,10 +404,20 @@ func (w *BulkWriter) accept(b *bulkWrite) (<-chan struct{}, error) {
 	return nil, nil
 }
 
+// waitLocked adds a write to those that wait to be submitted.
+func (w *BulkWriter) waitLocked(b *bulkWrite) {
+	w.mu.waiting, w.mu.waitingBytes = append(w.mu.waiting, b), w.mu.waitingBytes+b.size
+	if w.mu.linger == nil {
+		w.mu.linger = time.AfterFunc(bulkLinger, func() { w.submit(w.takeWaiting()) })
+	}
+}
+
 // dueLocked says whether to submit the waiting writes: there are enough of them, or no write is in flight whose end
-// would submit them.
+// would submit them. One half of the window is collected while the other is in flight, so that each range gets as many
+// writes as possible in one command.
 func (w *BulkWriter) dueLocked() bool {
-	return len(w.mu.waiting) >= bulkChunk || len(w.mu.waiting) > 0 && w.mu.sent == 0
+	n := len(w.mu.waiting)
+	return n > 0 && (w.mu.sent == 0 || n >= w.mu.window.size/2 || w.mu.waitingBytes >= w.o.MaxBytes/4)
 }
 
 // takeWaiting removes and returns the writes that wait to be submitted.
@@ -420,7 +425,10 @@ func (w *BulkWriter) takeWaiting() []*bulkWrite {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := w.mu.waiting
-	w.mu.waiting = nil
+	if w.mu.linger != nil {
+		w.mu.linger.Stop()
+	}
+	w.mu.waiting, w.mu.waitingBytes, w.mu.linger = nil, 0, nil
 	w.mu.sent += len(out)
 	return out
 }
@@ -432,22 +440,36 @@ func (w *BulkWriter) submit(writes []*bulkWrite) {
 		return
 	}
 	w.mu.Lock()
-	failed := w.mu.err
+	failed, separate := w.mu.err, w.mu.ungrouped > 0
+	w.mu.ungrouped = max(w.mu.ungrouped-len(writes), 0)
 	w.mu.Unlock()
 	if failed != nil {
 		w.finishAll(writes, failed)
 		return
 	}
-	ops := make([]clientcore.Op, len(writes))
-	deadline, now := budget(w.ctx, w.o.Timeout), w.ks.db.driver.now()
-	for i := range writes {
-		writes[i].sentAt = now
-		ops[i] = clientcore.Op{Request: writes[i].req, Deadline: deadline, Tag: writes[i]}
+	if separate {
+		w.send(separateWrites(writes))
+	} else {
+		w.send(groupWrites(writes, w.ks.db.driver.rangeOf))
+	}
+}
+
+func (w *BulkWriter) send(commands []*bulkCommand) {
+	ops, now := make([]clientcore.Op, len(commands)), w.ks.db.driver.now()
+	for i, c := range commands {
+		for _, b := range c.writes {
+			if !b.skipped { // being skipped does not extend the timeout
+				b.sentAt = now
+			}
+		}
+		ops[i] = clientcore.Op{Request: c.request(), Deadline: budget(w.ctx, w.o.Timeout-(now-c.writes[0].sentAt)), Tag: c}
 	}
 	ids, errs := w.ks.db.driver.submitAll(ops)
 	w.mu.Lock()
-	for i, id := range ids {
-		writes[i].id = id
+	for i, c := range commands {
+		for _, b := range c.writes {
+			b.id = max(b.id, ids[i]) // it may have been answered and submitted again already
+		}
 	}
 	w.mu.Unlock()
 	if w.ctx.Err() != nil { // cancelled may have run before these ids were known
@@ -459,9 +481,9 @@ func (w *BulkWriter) submit(writes []*bulkWrite) {
 	var again []*bulkWrite
 	for i, err := range errs {
 		if errors.As(err, new(*OverloadedError)) {
-			again = append(again, writes[i])
+			again = append(again, commands[i].writes...)
 		} else if err != nil {
-			w.finished(writes[i], clientcore.Done{Err: err})
+			w.finishAll(commands[i].writes, err)
 		}
 	}
 	if len(again) > 0 {
@@ -489,18 +511,19 @@ const bulkRetry = 5 * time.Millisecond
 
 func (w *BulkWriter) finishAll(writes []*bulkWrite, err error) {
 	for _, b := range writes {
-		w.finished(b, clientcore.Done{Err: err})
+		w.finished(b, clientcore.Done{Err: err}, nil)
 	}
 }
 
-// finished handles the end of a write, and submits waiting writes if some are due.
-func (w *BulkWriter) finished(b *bulkWrite, d clientcore.Done) {
+// finished handles the end of a write, and submits waiting writes if some are due. d is the result of its command,
+// and replaced is its own WriteResponse.Replaced.
+func (w *BulkWriter) finished(b *bulkWrite, d clientcore.Done, replaced *uint64) {
 	ended, next := []*bulkWrite{b}, (*bulkWrite)(nil)
 	var refused *api.ConditionError
 	switch {
 	case d.Err == nil:
 		ended = append(ended, b.superseded...)
-		w.acknowledged(b, d.Response)
+		w.acknowledged(b, Timestamp(d.Response.Timestamp), replaced)
 	case errors.As(d.Err, &refused) && w.events.Refused != nil && refused.Exists && refused.Key == nil:
 		ended, next = nil, b.reissue(b.write().Conditions)
 	case errors.As(d.Err, &refused) && w.events.Refused != nil:

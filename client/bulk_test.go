@@ -95,6 +95,7 @@ func TestBulkWriterCountsWhatIsMissing(t *testing.T) {
 // TestBulkWriterNamesTheKey: of thousands of writes in flight, the error says which one failed.
 func TestBulkWriterNamesTheKey(t *testing.T) {
 	f := newFake(t, 1)
+	f.noExtra = true // a node does not refuse an extra mutation, but skips it
 	ks := f.open().Keyspace("default")
 	f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
 		if w := r.GetWrite(); w != nil && strings.HasSuffix(string(w.Mutations[0].Key), "k7") {

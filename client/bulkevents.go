@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/api/locuspb"
 )
 
 // BulkReplaced describes a record that a write of a BulkWriter replaced or deleted.
@@ -104,32 +103,32 @@ func (t *ownWrites) place(key []byte) (block *[8]uint64, bits [filterHashes]uint
 }
 
 // acknowledged calls BulkEvents.Replaced for what a write replaced, and for the writes that it superseded.
-func (w *BulkWriter) acknowledged(b *bulkWrite, resp *locuspb.Response) {
+func (w *BulkWriter) acknowledged(b *bulkWrite, at Timestamp, replaced *uint64) {
 	if !w.tracksReplaced() {
 		return
 	}
 	w.calls.Lock()
 	defer w.calls.Unlock()
-	at, global := Timestamp(resp.Timestamp), b.write().Mutations[0].Key
+	global := b.mutation.Key
 	all := append(b.superseded[:len(b.superseded):len(b.superseded)], b)
 	first := all[0]
 	defer w.own.add(global, at)
 	if w.events.Replaced == nil {
 		return
 	}
-	switch answer, presumed := resp.GetWrite(), b.write().PresumedNew; {
-	case answer != nil && answer.Replaced != nil:
+	switch presumed := b.write().PresumedNew; {
+	case replaced != nil:
 		if presumed {
 			w.shared.Store(true) // for such a write, a node looks for a record only if others write to the range
 		}
-		if was := Timestamp(*answer.Replaced); was != 0 {
+		if was := Timestamp(*replaced); was != 0 {
 			w.events.Replaced(BulkReplaced{Key: b.key(), Number: first.number, Timestamp: was, Own: w.own.own(global, was)})
 		}
 	case !presumed:
 		w.untold.Add(1)
 	}
 	for i, next := range all[1:] { // each superseded write counts as replaced by the next one
-		if !all[i].write().Mutations[0].Delete {
+		if !all[i].mutation.Delete {
 			w.events.Replaced(BulkReplaced{Key: b.key(), Number: next.number, Timestamp: at, Own: true})
 		}
 	}
@@ -140,7 +139,7 @@ func (w *BulkWriter) writeAnyway(b *bulkWrite, why *api.ConditionError) bool {
 	found := public(why, w.ks).(*ConditionError)
 	found.Key, found.Want = b.key(), conditionOf(b.write().Conditions[0])
 	found.Current.Key = found.Key
-	m := b.write().Mutations[0]
+	m := b.mutation
 	w.calls.Lock()
 	defer w.calls.Unlock()
 	return w.events.Refused(BulkRefused{

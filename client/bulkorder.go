@@ -23,16 +23,16 @@ import (
 // queueLocked queues an accepted write: to be submitted or, if another write to the same key has not ended, as its
 // follower.
 func (w *BulkWriter) queueLocked(b *bulkWrite) {
-	key := string(b.write().Mutations[0].Key)
+	key := string(b.mutation.Key)
 	if first := w.mu.byKey[key]; first != nil {
 		first.followers = append(first.followers, b)
 		return
 	}
 	w.mu.byKey[key] = b
-	w.mu.waiting = append(w.mu.waiting, b)
+	w.waitLocked(b)
 	// Earlier writes to the key have ended, so ownWrites has them.
 	if w.o.OwnOnly && !w.shared.Load() && w.ks.db.driver.writes.Load() == w.before {
-		b.write().PresumedNew = !w.own.own(b.write().Mutations[0].Key, Timestamp(hlc.Max))
+		b.write().PresumedNew = !w.own.own(b.mutation.Key, Timestamp(hlc.Max))
 	}
 }
 
@@ -49,7 +49,7 @@ func (w *BulkWriter) followLocked(b, next *bulkWrite) {
 		next = rest[n-1]
 		next.superseded, rest = rest[:n-1:n-1], rest[n:]
 	}
-	key := b.write().Mutations[0].Key
+	key := b.mutation.Key
 	if next == nil {
 		delete(w.mu.byKey, string(key))
 		return
@@ -59,7 +59,7 @@ func (w *BulkWriter) followLocked(b, next *bulkWrite) {
 		next.sameCondition++
 	}
 	w.mu.byKey[string(key)] = next
-	w.mu.waiting = append(w.mu.waiting, next)
+	w.waitLocked(next)
 }
 
 // refused calls BulkEvents.Refused for a write whose condition does not hold, and for the followers that share its
@@ -92,6 +92,7 @@ func (w *BulkWriter) refused(b *bulkWrite, why *api.ConditionError) (over []*bul
 // BulkEvents.Refused needs. The request is a new message, because an attempt with the old one may still be queued on a
 // connection.
 func (b *bulkWrite) reissue(conditions []*locuspb.Condition) *bulkWrite {
+	b.skipped = false
 	b.req = &locuspb.Request{Bulk: true, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
 		Mutations: b.write().Mutations, Conditions: conditions, TellReplaced: b.write().TellReplaced,
 	}}}

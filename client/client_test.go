@@ -698,7 +698,7 @@ func TestBulkWriter(t *testing.T) {
 		v, _ := f.at([]byte(k), f.ts)
 		require.Equal(t, k[4:], string(v.value), "the caller's buffer was kept")
 	}
-	require.Greater(t, f.requests, 3*f.frames, "requests do not share frames")
+	require.Less(t, f.requests, n/3, "records do not share requests")
 	s := db.Stats()
 	require.Greater(t, s.BytesSent, uint64(n*20))
 	require.Positive(t, s.BytesReceived)

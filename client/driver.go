@@ -83,6 +83,13 @@ func (d *driver) future(e *api.ClockOffsetError) bool {
 	return d.core.Future(d.now(), e.Remote, e.Max)
 }
 
+// rangeOf is clientcore.Core.RangeOf.
+func (d *driver) rangeOf(key []byte) (keys.Span, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.core.RangeOf(key)
+}
+
 var effects = sync.Pool{New: func() any { return new(clientcore.Effects) }}
 
 // event calls f with the core and performs the resulting effects. It calls the completers after it has released the

@@ -71,6 +71,7 @@ type fake struct {
 	// dropped, if set, is called after the next drop of a keyspace, and returns the answer that the client gets.
 	dropped func() error
 	silent  bool // nodes of a release that does not say what writes replace
+	noExtra bool // nodes skip all extra mutations, as they do if one is invalid, and as earlier releases do
 	shared  bool // others write to all ranges
 	young   int  // how many answers with routes are yet to come from a node that has just started, and has no clock
 }
@@ -191,6 +192,10 @@ func (f *fake) tail() *fakeRange {
 func (f *fake) split(key []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.splitLocked(key)
+}
+
+func (f *fake) splitLocked(key []byte) {
 	for i, r := range f.ranges {
 		if !r.desc.Span.Contains(key) || bytes.Equal(r.desc.Span.Start, key) {
 			continue
@@ -268,6 +273,10 @@ func (f *fake) serve(store ids.StoreID, r *locuspb.Request) (*locuspb.Response, 
 			return resp, keep
 		}
 	}
+	return f.execute(store, r)
+}
+
+func (f *fake) execute(store ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
 	if c := r.GetCall(); c != nil && len(c.Key) == 0 {
 		f.calls[store]++
 		return f.pure(c), true
@@ -407,7 +416,27 @@ func (f *fake) command(rng *fakeRange, r *locuspb.Request) *locuspb.Response {
 		}
 		f.put(m.Key, fakeVersion{ts: ts, value: m.Value, deleted: m.Delete, expires: expiry(ts, m.TtlMs)})
 	}
+	if !f.noExtra {
+		f.writeExtra(rng, w, ts, answer)
+	}
 	return &locuspb.Response{Timestamp: uint64(ts), Result: &locuspb.Response_Write{Write: answer}}
+}
+
+func (f *fake) writeExtra(rng *fakeRange, w *locuspb.WriteRequest, ts hlc.Timestamp, answer *locuspb.WriteResponse) {
+	for _, m := range w.Extra {
+		old, exists := f.at(m.Key, ts)
+		if !exists {
+			old.ts = 0
+		}
+		written := rng.desc.Span.Contains(m.Key) && !(exists && w.ExtraIfAbsent)
+		if written {
+			f.put(m.Key, fakeVersion{ts: ts, value: m.Value, deleted: m.Delete, expires: expiry(ts, m.TtlMs)})
+		}
+		answer.ExtraWritten = append(answer.ExtraWritten, written)
+		if answer.Replaced != nil {
+			answer.ExtraReplaced = append(answer.ExtraReplaced, uint64(old.ts))
+		}
+	}
 }
 
 func expiry(ts hlc.Timestamp, ttl int64) hlc.Timestamp {

@@ -247,6 +247,9 @@ func approxSize(r *locuspb.Request) int {
 		for _, m := range x.Write.Mutations {
 			n += len(m.Key) + len(m.Value) + 8
 		}
+		for _, m := range x.Write.Extra {
+			n += len(m.Key) + len(m.Value) + 8
+		}
 		for _, c := range x.Write.Conditions {
 			n += len(c.Key) + len(c.Value) + 8
 		}

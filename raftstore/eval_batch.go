@@ -471,7 +471,7 @@ func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Re
 			return nil, nil, err
 		}
 	}
-	writes := make([]entry.DataWrite, 0, len(w.Mutations))
+	writes := make([]entry.DataWrite, 0, len(w.Mutations)+len(w.Extra))
 	for _, m := range w.Mutations {
 		if !b.desc.Span.Contains(m.Key) {
 			return nil, nil, api.ErrNotOneGroup
@@ -485,7 +485,8 @@ func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Re
 		}
 		resp.GetWrite().Replaced = proto.Uint64(uint64(replaced))
 	}
-	return resp, writes, nil
+	writes, err := b.appendExtra(writes, w, resp.GetWrite())
+	return resp, writes, err
 }
 
 // claimOf returns the keys that a write needs.

@@ -84,15 +84,20 @@ func (b *batch) mayAdd(writes []entry.DataWrite) error {
 	return b.later(keys...)
 }
 
-// mayMutate is mayAdd for a client's write. One that reports the timestamp of what it replaces (rule A8) names that
-// version too, so it also waits if a function has written the key in this entry.
+// mayMutate is mayAdd for a client's write.
 func (b *batch) mayMutate(w *locuspb.WriteRequest) error {
 	for _, m := range w.Mutations {
-		if b.taken(m.Key) || w.TellReplaced && b.seal(m.Key) {
+		if b.mustPostpone(w, m.Key) {
 			return b.later(claimOf(w).Writes...)
 		}
 	}
 	return nil
+}
+
+// mustPostpone reports whether a client's write can't change a key in this entry. One that reports the timestamp of what
+// it replaces (rule A8) names that version too, so it also waits if a function has written the key in this entry.
+func (b *batch) mustPostpone(w *locuspb.WriteRequest, key []byte) bool {
+	return b.taken(key) || w.TellReplaced && b.seal(key)
 }
 
 // postpone queues a command that was stopped by later. Such commands may take half of what the sequencer's queue may.

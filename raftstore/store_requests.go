@@ -144,6 +144,11 @@ func commandSize(req *locuspb.Request, limit int) (size int, err error) {
 		} else if size, err = writeSize(op.Write.Mutations); err != nil {
 			return 0, err
 		}
+		extra, err := extraSize(op.Write)
+		if err != nil {
+			return 0, err
+		}
+		size += extra
 	case *locuspb.Request_Call:
 		size = keys.CallBytes(op.Call.Key, op.Call.Argument)
 	case *locuspb.Request_Task:

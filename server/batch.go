@@ -34,6 +34,7 @@ const (
 	frameBytes = 4 << 20
 
 	requestOverhead  = 512
+	mutationOverhead = 128 // the memory of a decoded mutation besides its key and value
 	responseOverhead = 64 // the most that an answer without an error takes besides its value
 	defaultScan      = 1 << 20
 )
@@ -228,6 +229,9 @@ func requestSize(req *locuspb.Request) int {
 		for _, m := range op.Write.GetMutations() {
 			n += len(m.GetKey()) + len(m.GetValue())
 		}
+		for _, m := range op.Write.GetExtra() {
+			n += len(m.GetKey()) + len(m.GetValue()) + mutationOverhead
+		}
 		if len(op.Write.GetConditions()) == 0 {
 			return n
 		}
@@ -265,7 +269,7 @@ func responseSize(resp *locuspb.Response) int {
 		return len(r.Get.GetValue()) + responseOverhead
 	case *locuspb.Response_Write, nil:
 		if resp.Error == nil {
-			return responseOverhead
+			return responseOverhead + resp.GetWrite().SizeVT()
 		}
 	}
 	return proto.Size(resp)

@@ -182,6 +182,26 @@ func TestAdmission(t *testing.T) {
 			require.Equal(t, c.want == 0, s.asked.Load() == 1)
 		})
 	}
+	t.Run("extra mutations reach the store only if all are valid", func(t *testing.T) {
+		valid := &locuspb.Mutation{Key: []byte(dflt("c"))}
+		for i, m := range []*locuspb.Mutation{
+			valid, {}, {Key: []byte(g("a/1"))}, {Key: []byte(system)}, {Key: []byte(dflt(long))},
+			{Key: valid.Key, Value: []byte(huge)}, {Key: valid.Key, TtlMs: -1},
+		} {
+			s, req := &fakeStore{}, put(dflt("a"), "v")
+			s.answerAll(&locuspb.Response{})
+			req.GetWrite().Extra = []*locuspb.Mutation{{Key: []byte(dflt("b"))}, m}
+			require.Nil(t, ask(t, newTestDispatcher(t, s), fromClient, req).Error)
+			require.Equal(t, m == valid, len(req.GetWrite().Extra) > 0, "mutation %d", i)
+		}
+	})
+	t.Run("extra mutations count against the limits of memory and disk", func(t *testing.T) {
+		req := put(dflt("a"), "")
+		w := req.GetWrite()
+		w.Mutations[0].Delete, w.Extra = true, []*locuspb.Mutation{{Key: []byte(dflt("b")), Value: []byte(long)}}
+		require.True(t, addsData(w))
+		require.Greater(t, requestSize(req), len(long))
+	})
 	t.Run("a node may write the system's keys", func(t *testing.T) {
 		s := &fakeStore{}
 		s.answerAll(&locuspb.Response{})

@@ -268,14 +268,8 @@ func (d *dispatcher) admitWrite(ctx context.Context, w *locuspb.WriteRequest, fr
 	}
 	group := l.GroupSpanOf(first)
 	for _, m := range w.Mutations {
-		if err := checkKey(l, group, m.GetKey()); err != nil {
+		if err := cmp.Or(checkKey(l, group, m.GetKey()), checkValue(m)); err != nil {
 			return false, err
-		}
-		if err := keys.CheckValue(m.GetValue()); err != nil {
-			return false, err
-		}
-		if m.GetTtlMs() < 0 {
-			return false, &api.InvalidArgumentError{Reason: "a time to live is negative"}
 		}
 	}
 	for _, c := range w.Conditions {
@@ -283,7 +277,27 @@ func (d *dispatcher) admitWrite(ctx context.Context, w *locuspb.WriteRequest, fr
 			return false, err
 		}
 	}
+	if slices.ContainsFunc(w.Extra, func(m *locuspb.Mutation) bool { return !validExtra(l, m) }) {
+		w.Extra = nil // the client sends them one by one, so that the error names the right record (rule B7)
+	}
 	return true, nil
+}
+
+// checkValue checks the value and the time to live of a mutation.
+func checkValue(m *locuspb.Mutation) error {
+	if err := keys.CheckValue(m.GetValue()); err != nil {
+		return err
+	}
+	if m.GetTtlMs() < 0 {
+		return &api.InvalidArgumentError{Reason: "a time to live is negative"}
+	}
+	return nil
+}
+
+// validExtra reports whether a mutation is valid for a keyspace. It may be in any group.
+func validExtra(l keys.Layout, m *locuspb.Mutation) bool {
+	id, ok := keys.KeyspaceOf(m.GetKey())
+	return ok && id == l.ID && l.CheckGlobalKey(m.GetKey()) == nil && checkValue(m) == nil
 }
 
 // checkKey checks one key of a write whose group is known.
@@ -309,7 +323,8 @@ func outside(l keys.Layout, group keys.Span, user []byte) error {
 // accepted: they are small, and the driver needs them to move ranges off a full disk.
 func addsData(w *locuspb.WriteRequest) bool {
 	id, _ := keys.KeyspaceOf(message.WriteKey(w))
-	return id != kvclient.SystemKeyspace && slices.ContainsFunc(w.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() })
+	puts := func(m *locuspb.Mutation) bool { return !m.GetDelete() }
+	return id != kvclient.SystemKeyspace && (slices.ContainsFunc(w.Mutations, puts) || slices.ContainsFunc(w.Extra, puts))
 }
 
 // ownKey reports whether a key is in a keyspace of the cluster itself. Such writes pass a full disk: without them no job

@@ -1550,7 +1550,12 @@ type WriteRequest struct {
 	TellReplaced bool                   `protobuf:"varint,6,opt,name=tell_replaced,json=tellReplaced,proto3" json:"tell_replaced,omitempty"` // for a write with mutations: set WriteResponse.replaced in the response
 	// presumed_new: the client knows of no record under the keys. Then tell_replaced only has an effect if other
 	// clients may have written to the range. Clients are distinguished by the first 14 bytes of their session ids.
-	PresumedNew   bool `protobuf:"varint,7,opt,name=presumed_new,json=presumedNew,proto3" json:"presumed_new,omitempty"`
+	PresumedNew bool `protobuf:"varint,7,opt,name=presumed_new,json=presumedNew,proto3" json:"presumed_new,omitempty"`
+	// extra has up to 255 independent mutations of other keys in the same keyspace, for a write with a single mutation.
+	// Their keys are in ascending order, above that of the write. If the write succeeds, the range applies any subset of
+	// them at the same timestamp, and reports it in extra_written. Nodes that do not know the field apply none.
+	Extra         []*Mutation `protobuf:"bytes,8,rep,name=extra,proto3" json:"extra,omitempty"`
+	ExtraIfAbsent bool        `protobuf:"varint,9,opt,name=extra_if_absent,json=extraIfAbsent,proto3" json:"extra_if_absent,omitempty"` // skip the extra mutations whose keys have a record
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1634,6 +1639,20 @@ func (x *WriteRequest) GetPresumedNew() bool {
 	return false
 }
 
+func (x *WriteRequest) GetExtra() []*Mutation {
+	if x != nil {
+		return x.Extra
+	}
+	return nil
+}
+
+func (x *WriteRequest) GetExtraIfAbsent() bool {
+	if x != nil {
+		return x.ExtraIfAbsent
+	}
+	return false
+}
+
 // A range stores a WriteResponse for retries in the same place as the CallResponse of a function call. The two are
 // distinguished by their fields, so they must have no field number in common.
 type WriteResponse struct {
@@ -1642,7 +1661,11 @@ type WriteResponse struct {
 	// replaced is the timestamp of the newest record that the mutations replaced or deleted; 0: none of the keys had a
 	// record. Unset: the write did not ask for it, the node does not know the field, or the range did not have to look
 	// (presumed_new).
-	Replaced      *uint64 `protobuf:"varint,15,opt,name=replaced,proto3,oneof" json:"replaced,omitempty"`
+	Replaced *uint64 `protobuf:"varint,15,opt,name=replaced,proto3,oneof" json:"replaced,omitempty"`
+	// extra_written says for each of WriteRequest.extra whether it was applied. Empty: none was.
+	ExtraWritten []bool `protobuf:"varint,14,rep,packed,name=extra_written,json=extraWritten,proto3" json:"extra_written,omitempty"`
+	// extra_replaced is like replaced, for each element of extra_written. It is empty if replaced is unset.
+	ExtraReplaced []uint64 `protobuf:"varint,13,rep,packed,name=extra_replaced,json=extraReplaced,proto3" json:"extra_replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1689,6 +1712,20 @@ func (x *WriteResponse) GetReplaced() uint64 {
 		return *x.Replaced
 	}
 	return 0
+}
+
+func (x *WriteResponse) GetExtraWritten() []bool {
+	if x != nil {
+		return x.ExtraWritten
+	}
+	return nil
+}
+
+func (x *WriteResponse) GetExtraReplaced() []uint64 {
+	if x != nil {
+		return x.ExtraReplaced
+	}
+	return nil
 }
 
 // CallRequest runs a function on a key or group, or on no key at all (range_id 0).
@@ -5918,7 +5955,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
 	"\x06ABSENT\x10\x00\x12\t\n" +
 	"\x05VALUE\x10\x01\x12\r\n" +
-	"\tTIMESTAMP\x10\x02\"\x98\x02\n" +
+	"\tTIMESTAMP\x10\x02\"\xea\x02\n" +
 	"\fWriteRequest\x120\n" +
 	"\tmutations\x18\x01 \x03(\v2\x12.locus.v1.MutationR\tmutations\x123\n" +
 	"\n" +
@@ -5929,10 +5966,14 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04span\x18\x04 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\x04R\x05limit\x12#\n" +
 	"\rtell_replaced\x18\x06 \x01(\bR\ftellReplaced\x12!\n" +
-	"\fpresumed_new\x18\a \x01(\bR\vpresumedNew\"Q\n" +
+	"\fpresumed_new\x18\a \x01(\bR\vpresumedNew\x12(\n" +
+	"\x05extra\x18\b \x03(\v2\x12.locus.v1.MutationR\x05extra\x12&\n" +
+	"\x0fextra_if_absent\x18\t \x01(\bR\rextraIfAbsent\"\x9d\x01\n" +
 	"\rWriteResponse\x12\x12\n" +
 	"\x04more\x18\x01 \x01(\bR\x04more\x12\x1f\n" +
-	"\breplaced\x18\x0f \x01(\x04H\x00R\breplaced\x88\x01\x01B\v\n" +
+	"\breplaced\x18\x0f \x01(\x04H\x00R\breplaced\x88\x01\x01\x12#\n" +
+	"\rextra_written\x18\x0e \x03(\bR\fextraWritten\x12%\n" +
+	"\x0eextra_replaced\x18\r \x03(\x04R\rextraReplacedB\v\n" +
 	"\t_replaced\"\x82\x02\n" +
 	"\vCallRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
@@ -6501,130 +6542,131 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	15,  // 35: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	16,  // 36: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
 	93,  // 37: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
-	1,   // 38: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	15,  // 39: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	93,  // 40: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
-	15,  // 41: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
-	16,  // 42: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
-	24,  // 43: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
-	19,  // 44: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	16,  // 45: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
-	24,  // 46: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	12,  // 47: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
-	1,   // 48: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	93,  // 49: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	34,  // 50: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	87,  // 51: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	93,  // 52: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	93,  // 53: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	31,  // 54: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	33,  // 55: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	32,  // 56: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	93,  // 57: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	93,  // 58: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	94,  // 59: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	95,  // 60: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	96,  // 61: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	97,  // 62: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	96,  // 63: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	96,  // 64: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	98,  // 65: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	95,  // 66: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	98,  // 67: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	63,  // 68: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	98,  // 69: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	63,  // 70: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	99,  // 71: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	60,  // 72: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	99,  // 73: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	66,  // 74: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	66,  // 75: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	66,  // 76: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	66,  // 77: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	66,  // 78: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	66,  // 79: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	77,  // 80: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	80,  // 81: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	81,  // 82: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	3,   // 83: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	29,  // 84: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	100, // 85: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	35,  // 86: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	37,  // 87: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	39,  // 88: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	41,  // 89: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	43,  // 90: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	45,  // 91: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	101, // 92: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	47,  // 93: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	49,  // 94: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	52,  // 95: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	54,  // 96: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	56,  // 97: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	58,  // 98: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	102, // 99: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	103, // 100: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	104, // 101: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	105, // 102: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	106, // 103: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	107, // 104: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	108, // 105: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	61,  // 106: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	64,  // 107: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	67,  // 108: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	71,  // 109: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	73,  // 110: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	75,  // 111: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	78,  // 112: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	109, // 113: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	69,  // 114: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	110, // 115: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	111, // 116: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	112, // 117: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	113, // 118: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	114, // 119: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	4,   // 120: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	30,  // 121: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	115, // 122: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	36,  // 123: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	38,  // 124: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	40,  // 125: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	42,  // 126: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	44,  // 127: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	46,  // 128: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	116, // 129: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	48,  // 130: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	50,  // 131: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	53,  // 132: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	55,  // 133: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	57,  // 134: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	59,  // 135: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	117, // 136: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	118, // 137: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	119, // 138: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	120, // 139: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	121, // 140: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	122, // 141: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	123, // 142: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	62,  // 143: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	65,  // 144: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	68,  // 145: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	72,  // 146: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	74,  // 147: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	76,  // 148: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	79,  // 149: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	124, // 150: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	70,  // 151: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	125, // 152: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	126, // 153: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	127, // 154: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	128, // 155: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	129, // 156: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	120, // [120:157] is the sub-list for method output_type
-	83,  // [83:120] is the sub-list for method input_type
-	83,  // [83:83] is the sub-list for extension type_name
-	83,  // [83:83] is the sub-list for extension extendee
-	0,   // [0:83] is the sub-list for field type_name
+	15,  // 38: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
+	1,   // 39: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
+	15,  // 40: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	93,  // 41: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	15,  // 42: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	16,  // 43: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	24,  // 44: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	19,  // 45: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	16,  // 46: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	24,  // 47: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	12,  // 48: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	1,   // 49: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	93,  // 50: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	34,  // 51: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	87,  // 52: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	93,  // 53: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	93,  // 54: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	31,  // 55: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	33,  // 56: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	32,  // 57: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	93,  // 58: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	93,  // 59: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	94,  // 60: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	95,  // 61: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	96,  // 62: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	97,  // 63: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	96,  // 64: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	96,  // 65: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	98,  // 66: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	95,  // 67: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	98,  // 68: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	63,  // 69: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	98,  // 70: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	63,  // 71: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	99,  // 72: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	60,  // 73: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	99,  // 74: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	66,  // 75: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	66,  // 76: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	66,  // 77: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	66,  // 78: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	66,  // 79: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	66,  // 80: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	77,  // 81: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	80,  // 82: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	81,  // 83: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	3,   // 84: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	29,  // 85: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	100, // 86: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	35,  // 87: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	37,  // 88: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	39,  // 89: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	41,  // 90: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	43,  // 91: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	45,  // 92: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	101, // 93: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	47,  // 94: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	49,  // 95: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	52,  // 96: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	54,  // 97: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	56,  // 98: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	58,  // 99: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	102, // 100: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	103, // 101: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	104, // 102: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	105, // 103: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	106, // 104: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	107, // 105: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	108, // 106: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	61,  // 107: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	64,  // 108: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	67,  // 109: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	71,  // 110: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	73,  // 111: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	75,  // 112: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	78,  // 113: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	109, // 114: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	69,  // 115: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	110, // 116: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	111, // 117: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	112, // 118: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	113, // 119: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	114, // 120: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	4,   // 121: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	30,  // 122: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	115, // 123: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	36,  // 124: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	38,  // 125: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	40,  // 126: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	42,  // 127: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	44,  // 128: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	46,  // 129: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	116, // 130: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	48,  // 131: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	50,  // 132: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	53,  // 133: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	55,  // 134: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	57,  // 135: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	59,  // 136: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	117, // 137: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	118, // 138: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	119, // 139: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	120, // 140: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	121, // 141: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	122, // 142: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	123, // 143: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	62,  // 144: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	65,  // 145: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	68,  // 146: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	72,  // 147: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	74,  // 148: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	76,  // 149: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	79,  // 150: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	124, // 151: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	70,  // 152: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	125, // 153: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	126, // 154: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	127, // 155: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	128, // 156: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	129, // 157: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	121, // [121:158] is the sub-list for method output_type
+	84,  // [84:121] is the sub-list for method input_type
+	84,  // [84:84] is the sub-list for extension type_name
+	84,  // [84:84] is the sub-list for extension extendee
+	0,   // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }

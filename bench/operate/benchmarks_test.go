@@ -32,12 +32,17 @@ func TestCost(t *testing.T) {
 	o.Binary, o.Parent, o.Operations, o.Keys = clustertest.Binary(t), t.TempDir(), 5000, 10_000 // puts to one key in one entry are one write
 	r, err := cost.Run(t.Context(), o)
 	require.NoError(t, err)
-	require.Len(t, r.Columns, 4)
+	require.Len(t, r.Columns, 9)
 	for _, c := range r.Columns {
 		for _, row := range cost.Counters {
-			require.Positive(t, c.PerOperation[row.Name], "%s, %s", c.Name, row.Name)
+			require.Contains(t, c.PerOperation, row.Name)
+			// The kernel reports CPU time in ticks, and the client, or so short a bulk load, may take less than one.
+			if brief := strings.HasPrefix(c.Name, "bulk") || strings.Contains(row.Name, "client"); !brief || !strings.HasPrefix(row.Name, "CPU") {
+				require.Positive(t, c.PerOperation[row.Name], "%s, %s", c.Name, row.Name)
+			}
 		}
 	}
+	require.GreaterOrEqual(t, r.Column("bulk, 64 ranges").PerOperation["keys written to the engine"], 2.9)
 	one := r.Column("put, 1 range, 1 client").PerOperation
 	require.GreaterOrEqual(t, one["entries applied"], 2.97, "each of three replicas applies each put")
 	require.Less(t, one["entries applied"], 6.0, "entries are counted twice") // the nodes write a few themselves

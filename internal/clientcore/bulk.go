@@ -1,5 +1,16 @@
 package clientcore
 
+import "github.com/locuskv/locus/internal/keys"
+
+// RangeOf returns the span of a key's range according to the route cache, or false if no route is cached. It is a hint
+// for grouping bulk writes. The caller must not modify the span.
+func (c *Core) RangeOf(key []byte) (keys.Span, bool) {
+	if r := c.routes.find(key); r != nil {
+		return r.desc.Span, true
+	}
+	return keys.Span{}, false
+}
+
 // A range refuses the writes of a client whose results exceed its share of the session table (rule B3), and asks for a
 // pause. But the range frees those results only when a request tells it of a higher floor, and a paused write keeps the
 // floor from rising. So the pause of bulk writes ends early when the floor reaches them. A range that accepts nothing does

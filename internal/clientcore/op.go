@@ -216,6 +216,9 @@ func writeSize(w *locuspb.WriteRequest) int {
 	for _, m := range w.Mutations {
 		n += len(m.GetKey()) + len(m.GetValue())
 	}
+	for _, m := range w.Extra {
+		n += len(m.GetKey()) + len(m.GetValue())
+	}
 	for _, c := range w.Conditions {
 		n += len(c.GetKey()) + len(c.GetValue())
 	}

@@ -31,7 +31,17 @@ func CostOf(req *locuspb.Request, resp *locuspb.Response) time.Duration {
 			return readCost + perKiB(readKiBCost, len(op.Call.Argument)+len(resp.GetCall().GetResult()))
 		}
 	}
-	return writeCost + perKiB(writeKiBCost, req.SizeVT())
+	size := req.SizeVT()
+	for _, m := range req.GetWrite().GetExtra() {
+		size -= m.SizeVT() // they are sampled separately
+	}
+	return writeCost + perKiB(writeKiBCost, size)
+}
+
+// extraCost returns the cost of an extra mutation of a write. It shares the write's request, session result and entry,
+// which saves about half of the fixed cost.
+func extraCost(m *locuspb.Mutation) time.Duration {
+	return writeCost/2 + perKiB(writeKiBCost, m.SizeVT())
 }
 
 // ScanCost returns the cost of the records that a scan has returned.

@@ -98,11 +98,15 @@ func NewTracker(limit uint64, sampling uint32, minBusy time.Duration, now func()
 // Sample returns done, or for a sampled request a function that also counts it. Every request passes here, so it must cost
 // next to nothing. The low bits of draw, a random number, decide whether it is sampled.
 func (l *Tracker) Sample(req *locuspb.Request, draw uint32, done func(*locuspb.Response)) func(*locuspb.Response) {
-	if draw&(l.sampling-1) != 0 {
+	offset := int(draw & (l.sampling - 1))
+	if offset > len(req.GetWrite().GetExtra()) {
 		return done
 	}
 	return func(resp *locuspb.Response) {
-		l.note(req, resp)
+		if offset == 0 {
+			l.note(req, resp)
+		}
+		l.noteExtra(req, resp, offset)
 		done(resp)
 	}
 }
@@ -115,6 +119,17 @@ func (l *Tracker) note(req *locuspb.Request, resp *locuspb.Response) {
 	}
 	if key := message.RoutingKey(req); len(key) > 0 {
 		l.add(ids.RangeID(req.RangeId), key, 1, CostOf(req, resp)*time.Duration(l.sampling))
+	}
+}
+
+// noteExtra samples the extra mutations of a write as if they were requests that follow it, beginning at an offset from
+// the write. Counting the whole command under its first key would skew the choice of split keys.
+func (l *Tracker) noteExtra(req *locuspb.Request, resp *locuspb.Response, offset int) {
+	extra, step := req.GetWrite().GetExtra(), int(l.sampling)
+	for i := (offset + step - 1) % step; i < len(extra); i += step {
+		if written, _ := message.ExtraResult(resp.GetWrite(), i); written {
+			l.add(ids.RangeID(req.RangeId), extra[i].Key, 1, extraCost(extra[i])*time.Duration(step))
+		}
 	}
 }
 

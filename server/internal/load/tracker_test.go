@@ -286,3 +286,19 @@ func TestUnsampledRequestsAllocateNothingForLoad(t *testing.T) {
 	l, req, resp := NewTracker(1, DefaultSampling, time.Second, time.Now), &locuspb.Request{}, &locuspb.Response{}
 	require.Zero(t, testing.AllocsPerRun(100, func() { l.Sample(req, 1, func(*locuspb.Response) {})(resp) }))
 }
+
+// Each written record of a bulk command is as likely to be sampled as a request of its own.
+func TestExtraMutationsAreSampled(t *testing.T) {
+	l := newLoadRig(1)
+	l.sampling = DefaultSampling
+	w, result := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: []byte("a")}}}, &locuspb.WriteResponse{}
+	for i := range 200 {
+		w.Extra = append(w.Extra, &locuspb.Mutation{Key: []byte{'b', byte(i)}})
+		result.ExtraWritten = append(result.ExtraWritten, i < 150)
+	}
+	req := &locuspb.Request{RangeId: 7, Op: &locuspb.Request_Write{Write: w}}
+	for draw := range uint32(DefaultSampling) {
+		l.Sample(req, draw, func(*locuspb.Response) {})(&locuspb.Response{Result: &locuspb.Response_Write{Write: result}})
+	}
+	require.EqualValues(t, 151, l.mu.count)
+}
