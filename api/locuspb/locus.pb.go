@@ -2882,10 +2882,12 @@ type RangeAccount struct {
 	Records       uint64                 `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"`
 	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,5,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	TimeUs        int64                  `protobuf:"varint,6,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // total duration of the requests to the range, including the time that they waited on the store
-	Requests      uint64                 `protobuf:"varint,7,opt,name=requests,proto3" json:"requests,omitempty"`           // number of requests that did a part of the work
-	Failed        uint64                 `protobuf:"varint,8,opt,name=failed,proto3" json:"failed,omitempty"`               // number of requests that failed
-	Remembered    uint64                 `protobuf:"varint,9,opt,name=remembered,proto3" json:"remembered,omitempty"`       // how many of the records did not have to be read, because the function's result was known
+	TimeUs        int64                  `protobuf:"varint,6,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`                 // total duration of the requests to the range, including the time that they waited on the store
+	Requests      uint64                 `protobuf:"varint,7,opt,name=requests,proto3" json:"requests,omitempty"`                           // number of requests that did a part of the work
+	Failed        uint64                 `protobuf:"varint,8,opt,name=failed,proto3" json:"failed,omitempty"`                               // number of requests that failed
+	Remembered    uint64                 `protobuf:"varint,9,opt,name=remembered,proto3" json:"remembered,omitempty"`                       // how many of the records did not have to be read, because the function's result was known
+	FromColumns   uint64                 `protobuf:"varint,10,opt,name=from_columns,json=fromColumns,proto3" json:"from_columns,omitempty"` // how many of the records were read from cached columns
+	Decoded       uint64                 `protobuf:"varint,11,opt,name=decoded,proto3" json:"decoded,omitempty"`                            // how many of the records had their fields decoded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2979,6 +2981,20 @@ func (x *RangeAccount) GetFailed() uint64 {
 func (x *RangeAccount) GetRemembered() uint64 {
 	if x != nil {
 		return x.Remembered
+	}
+	return 0
+}
+
+func (x *RangeAccount) GetFromColumns() uint64 {
+	if x != nil {
+		return x.FromColumns
+	}
+	return 0
+}
+
+func (x *RangeAccount) GetDecoded() uint64 {
+	if x != nil {
+		return x.Decoded
 	}
 	return 0
 }
@@ -6078,7 +6094,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04span\x18\x03 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x18\n" +
 	"\arecords\x18\x04 \x01(\x04R\arecords\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x12\n" +
-	"\x04part\x18\x06 \x01(\bR\x04part\"\xf0\x01\n" +
+	"\x04part\x18\x06 \x01(\bR\x04part\"\xad\x02\n" +
 	"\fRangeAccount\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12\x18\n" +
@@ -6090,7 +6106,10 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x06failed\x18\b \x01(\x04R\x06failed\x12\x1e\n" +
 	"\n" +
 	"remembered\x18\t \x01(\x04R\n" +
-	"remembered\"\x92\x01\n" +
+	"remembered\x12!\n" +
+	"\ffrom_columns\x18\n" +
+	" \x01(\x04R\vfromColumns\x12\x18\n" +
+	"\adecoded\x18\v \x01(\x04R\adecoded\"\x92\x01\n" +
 	"\bProgress\x12\x1f\n" +
 	"\vranges_done\x18\x01 \x01(\x04R\n" +
 	"rangesDone\x12!\n" +
