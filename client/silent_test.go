@@ -69,16 +69,19 @@ func TestSilentGateway(t *testing.T) {
 	})
 	ks := db.Keyspace("default")
 	count := NewRangeFunc[struct{}, int]("count")
-	run := func(times int) time.Duration {
-		begun := time.Now()
+	// run returns when the client has last found the second node unresponsive.
+	run := func(times int) time.Time {
 		for range times {
 			_, err := count.Run(ctx, ks.All(), struct{}{})
 			require.NoError(t, err)
 		}
-		return time.Since(begun)
+		db.nodes.mu.Lock()
+		defer db.nodes.mu.Unlock()
+		return db.nodes.silent[f.nodes[1].addr]
 	}
 	run(4) // on both
 	still.Store(true)
-	require.Less(t, run(2), 10*time.Second, "one of them has the silent gateway")
-	require.Less(t, run(6), gatewayCheckInterval)
+	noticed := run(2)
+	require.NotZero(t, noticed, "the client's own check has found the failure")
+	require.Equal(t, noticed, run(6), "no later run has waited for that node")
 }
