@@ -13,7 +13,7 @@ import (
 
 // Names of the functions.
 const (
-	DelaysJSON  = "bench-delays-json"  // takes null, returns []delays.Airport
+	DelaysJSON  = "bench-delays-json"  // ignores its argument, returns []delays.Airport
 	DelaysFixed = "bench-delays-fixed" // the same for the layout of FixedValue
 	Sum         = "bench-sum"          // takes the offset of a field, returns Total
 )
@@ -21,8 +21,8 @@ const (
 // All returns the functions of this package.
 func All() []udf.Function {
 	return append(eventFunctions(),
-		udf.Range(DelaysJSON, byOrigin((*delays.Accumulator).AddRecord)),
-		udf.Range(DelaysFixed, byOrigin(AddFixed)),
+		udf.RangeRows(DelaysJSON, delaysJSON, udf.Deterministic()),
+		udf.Range(DelaysFixed, delaysFixed, udf.Deterministic()),
 		udf.Range(Sum, sum),
 	)
 }
@@ -48,24 +48,34 @@ func AddFixed(a *delays.Accumulator, key, value []byte) error {
 	return a.Count(key, int(int32(binary.LittleEndian.Uint32(value))))
 }
 
-func byOrigin(add func(*delays.Accumulator, []byte, []byte) error) udf.Aggregate[*struct{}, *delays.Accumulator, []delays.Airport] {
-	return udf.Aggregate[*struct{}, *delays.Accumulator, []delays.Airport]{
-		Init: func(*struct{}) (*delays.Accumulator, error) { return new(delays.Accumulator), nil },
-		Add: func(_ context.Context, a *delays.Accumulator, b udf.Batch) (*delays.Accumulator, error) {
-			for key, value := range b.All() {
-				if err := add(a, key, value); err != nil {
-					return nil, err
-				}
-			}
-			return a, nil
-		},
-		Merge: func(a, b *delays.Accumulator) (*delays.Accumulator, error) {
-			a.Merge(b)
-			return a, nil
-		},
-		Result: func(a *delays.Accumulator) ([]delays.Airport, error) { return a.Airports(), nil },
-	}
+// delaysJSON is the native twin of the Go guest in examples/flights.
+var delaysJSON = udf.RowAggregate[any, delays.Flight, *delays.Accumulator, []delays.Airport]{
+	Init: newDelays, Merge: mergeDelays, Result: airports,
+	Add: func(_ context.Context, a *delays.Accumulator, flights []delays.Flight) (*delays.Accumulator, error) {
+		return a, a.AddFlights(flights)
+	},
 }
+
+var delaysFixed = udf.Aggregate[any, *delays.Accumulator, []delays.Airport]{
+	Init: newDelays, Merge: mergeDelays, Result: airports,
+	Add: func(_ context.Context, a *delays.Accumulator, b udf.Batch) (*delays.Accumulator, error) {
+		for key, value := range b.All() {
+			if err := AddFixed(a, key, value); err != nil {
+				return nil, err
+			}
+		}
+		return a, nil
+	},
+}
+
+func newDelays(any) (*delays.Accumulator, error) { return new(delays.Accumulator), nil }
+
+func mergeDelays(a, b *delays.Accumulator) (*delays.Accumulator, error) {
+	a.Merge(b)
+	return a, nil
+}
+
+func airports(a *delays.Accumulator) ([]delays.Airport, error) { return a.Airports(), nil }
 
 // Total counts records and sums a field of them.
 type Total struct {
