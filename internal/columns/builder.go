@@ -1,7 +1,9 @@
 package columns
 
 import (
+	"bytes"
 	"hash/maphash"
+	"slices"
 
 	"github.com/locuskv/locus/internal/packed"
 )
@@ -37,25 +39,66 @@ func NewBuilder(fields []Field) *Builder {
 // Add appends the records of a packed batch with user keys. It does not retain the batch. If the batch is corrupt, it
 // appends the records before the damage and returns a *packed.FormatError.
 func (b *Builder) Add(batch []byte) error {
+	var list [64]record
 	r := packed.NewReader(batch)
-	for r.Next() {
-		b.AddRecord(r.Key(), r.Value())
+	for n := len(list); n == len(list); {
+		for n = 0; n < len(list) && r.Next(); n++ {
+			list[n].key, list[n].value = r.Key(), r.Value()
+		}
+		b.add(list[:n])
 	}
 	return r.Err()
 }
 
 // AddRecord appends one record, which it does not retain.
-func (b *Builder) AddRecord(key, value []byte) {
-	b.n++
-	values := b.extractor.Extract(key, value)
-	for i := range values {
-		v, d := &values[i], &b.drafts[i]
-		word := v.Word
-		if v.Kind.HasText() {
-			word = int64(d.code(v.Text))
+func (b *Builder) AddRecord(key, value []byte) { b.add([]record{{key, value}}) }
+
+type record struct{ key, value []byte }
+
+// add reads each field that is not JSON in a loop of its own, and then all others together.
+func (b *Builder) add(list []record) {
+	e, first := b.extractor, b.n
+	b.n += len(list)
+	for i := range b.drafts {
+		d := &b.drafts[i]
+		d.kinds, d.words = slices.Grow(d.kinds, len(list))[:b.n], slices.Grow(d.words, len(list))[:b.n]
+	}
+	for _, i := range e.plain {
+		b.drafts[i].read(&e.fields[i], list, first)
+	}
+	for n := 0; n < len(list) && len(e.json) > 0; n++ {
+		e.extractJSON(list[n].value)
+		for _, i := range e.json {
+			v, d := &e.values[i], &b.drafts[i]
+			if d.kinds[first+n], d.words[first+n] = v.Kind, v.Word; v.Kind.HasText() {
+				d.words[first+n] = int64(d.code(v.Text))
+			}
 		}
-		d.kinds = append(d.kinds, v.Kind)
-		d.words = append(d.words, word)
+	}
+}
+
+// read sets the rows from first on to a field that is not JSON.
+func (d *draft) read(f *Field, list []record, first int) {
+	kinds, words := d.kinds[first:], d.words[first:]
+	var prefix, text []byte
+	for i := range list {
+		switch r := &list[i]; {
+		case prefix != nil && bytes.HasPrefix(r.key, prefix): // keys are sorted, so their first parts rarely change
+			kinds[i], words[i] = String, words[i-1]
+			continue
+		case f.source == fromBinary:
+			kinds[i], words[i], text = f.readBinary(r.value)
+		case f.source == fromKeyPart:
+			kinds[i], text, prefix = f.readPart(r.key)
+			words[i] = 0
+		case f.source == fromKey:
+			kinds[i], text = String, r.key
+		default:
+			kinds[i], text = String, r.value
+		}
+		if kinds[i].HasText() {
+			words[i] = int64(d.code(text))
+		}
 	}
 }
 

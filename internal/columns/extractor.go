@@ -75,22 +75,25 @@ func (e *Extractor) Extract(key, value []byte) []Value {
 	for _, i := range e.plain {
 		e.fields[i].read(&e.values[i], key, value)
 	}
-	if len(e.json) == 0 {
-		return e.values
+	if len(e.json) > 0 {
+		e.extractJSON(value)
 	}
+	return e.values
+}
+
+func (e *Extractor) extractJSON(value []byte) {
 	at := skipSpace(value, 0)
 	if at == len(value) || value[at] != '{' {
 		for _, i := range e.json {
 			e.values[i] = Value{Kind: NotObject, Text: value[:min(len(value), maxExample)]}
 		}
-		return e.values
+		return
 	}
 	for _, i := range e.json {
 		e.values[i] = Value{}
 	}
 	e.record++
 	e.object(&e.root, value[at:])
-	return e.values
 }
 
 // object reads the children of m from the object with which b begins.
@@ -120,7 +123,11 @@ func (e *Extractor) object(m *member, b []byte) {
 		case child != nil && child.seen != e.record:
 			child.seen = e.record
 			wanted--
-			at = e.take(child, b, at)
+			if len(child.fields) == 1 && child.children == nil {
+				at = parseValue(&e.values[child.fields[0]], b, at)
+			} else {
+				at = e.take(child, b, at)
+			}
 		case b[at] == '"':
 			at, _ = skipString(b, at)
 		default:

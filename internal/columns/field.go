@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"math/bits"
 	"strconv"
 	"strings"
 )
@@ -79,7 +80,7 @@ func Binary(typ string, offset int) (Field, error) {
 
 // OfKey returns the text of a KeyPart in a key, or nil if it is missing.
 func (f *Field) OfKey(key []byte) []byte {
-	_, part := f.readPart(key)
+	_, part, _ := f.readPart(key)
 	return part
 }
 
@@ -100,26 +101,27 @@ func (f *Field) read(v *Value, key, value []byte) {
 	case fromValue:
 		v.Kind, v.Text = String, value
 	case fromKeyPart:
-		v.Kind, v.Text = f.readPart(key)
+		v.Kind, v.Text, _ = f.readPart(key)
 	default:
 		v.Kind, v.Word, v.Text = f.readBinary(value)
 	}
 }
 
-func (f *Field) readPart(key []byte) (Kind, []byte) {
+// readPart also returns the key up to the delimiter after the part, if there is one.
+func (f *Field) readPart(key []byte) (_ Kind, part, prefix []byte) {
 	begin, skip := 0, f.at
 	for i, c := range key {
 		if c == f.delimiter {
 			if skip == 0 {
-				return String, key[begin:i]
+				return String, key[begin:i], key[:i+1]
 			}
 			begin, skip = i+1, skip-1
 		}
 	}
 	if skip > 0 {
-		return Missing, nil
+		return Missing, nil, nil
 	}
-	return String, key[begin:]
+	return String, key[begin:], nil
 }
 
 func (f *Field) readBinary(value []byte) (kind Kind, word int64, text []byte) {
@@ -131,16 +133,22 @@ func (f *Field) readBinary(value []byte) (kind Kind, word int64, text []byte) {
 		return String, 0, bytes.TrimRight(b, "\x00")
 	}
 	var x uint64
-	for i, c := range b {
-		if f.bigEndian {
-			x = x<<8 | uint64(c)
-		} else {
-			x |= uint64(c) << (8 * i & 63)
-		}
+	switch len(b) {
+	case 1:
+		x = uint64(b[0])
+	case 2:
+		x = uint64(binary.LittleEndian.Uint16(b))
+	case 4:
+		x = uint64(binary.LittleEndian.Uint32(b))
+	default:
+		x = binary.LittleEndian.Uint64(b)
+	}
+	unused := (64 - 8*f.size) & 63
+	if f.bigEndian {
+		x = bits.ReverseBytes64(x) >> unused
 	}
 	switch f.format {
 	case 'i':
-		unused := (64 - 8*f.size) & 63
 		return Int, int64(x) << unused >> unused, nil
 	case 'u':
 		if x > math.MaxInt64 {

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/columns"
@@ -98,126 +97,6 @@ func (a *accumulator) countMistyped(f *frame, expression int) {
 	}
 	a.mistyped[expression] += uint64(f.mistypedRows)
 	f.forgetMismatches()
-}
-
-// aggregate adds some rows to their groups.
-func (a *accumulator) aggregate(f *frame, rows selection) error {
-	if len(rows) == 0 {
-		return nil
-	}
-	a.matched += uint64(len(rows))
-	if err := a.assignGroups(f, rows); err != nil {
-		return err
-	}
-	return a.addArguments(f, rows)
-}
-
-// assignGroups sets the group of each row in the frame, and counts the row there.
-func (a *accumulator) assignGroups(f *frame, rows selection) error {
-	values := a.groupValues(f, rows)
-	leaders := rows[:1]
-	if slices.ContainsFunc(values, func(v *vector) bool { return !v.constant }) {
-		leaders = f.matcher.match(rows, values...)
-	}
-	for _, i := range leaders {
-		a.buf = a.buf[:0]
-		for _, v := range values {
-			a.buf = appendValue(a.buf, v.at(i).normal())
-		}
-		f.groups[i] = a.group(a.buf)
-		if a.spill == nil && (a.memory > a.limit || len(a.groups) > MaxGroups) {
-			return a.checkSize()
-		}
-	}
-	if len(leaders) == 1 {
-		g := f.groups[rows[0]]
-		g.rows += uint64(len(rows))
-		fill(f.groups[:f.n], g)
-		return nil
-	}
-	for _, i := range rows {
-		g := f.groups[f.matcher.leader[i]]
-		g.rows++
-		f.groups[i] = g
-	}
-	return nil
-}
-
-// groupValues evaluates the expressions of the groups.
-func (a *accumulator) groupValues(f *frame, rows selection) []*vector {
-	first := f.depth
-	for i := range a.plan.groups {
-		f.groupValue(&a.plan.groups[i], rows)
-		a.countMistyped(f, 1+i)
-	}
-	return f.stack[first:f.depth]
-}
-
-// groupValue evaluates the expression of a group. It is null where it is an object or a list, or has met a mismatch.
-func (f *frame) groupValue(c *compiled, rows selection) *vector {
-	v := f.evaluate(c.expr, rows)
-	if v.constant && v.value.kind != kindJSON && f.mistypedRows == 0 {
-		return v
-	}
-	v.spread(f.n)
-	v.constant = false
-	for _, i := range rows {
-		if v.kinds[i] == kindJSON || f.mistyped[i] {
-			f.mismatch(v.at(i), aScalar, i) // unless an operation has noted one
-			v.put(i, null)
-		}
-	}
-	return v
-}
-
-// addArguments adds the values of the arguments to the groups that the rows have in the frame.
-func (a *accumulator) addArguments(f *frame, rows selection) error {
-	for i := range a.plan.arguments {
-		v := f.evaluate(a.plan.arguments[i].expr, rows)
-		v.spread(f.n)
-		for rest := rows; len(rest) > 0; {
-			if rest = a.addValues(f, i, v, rest); a.memory <= a.limit {
-				continue
-			}
-			if a.spill == nil {
-				return a.checkSize()
-			}
-			if err := a.spill(); err != nil {
-				return err
-			}
-		}
-		f.depth--
-		a.countMistyped(f, 1+len(a.plan.groups)+i)
-	}
-	return nil
-}
-
-// addValues adds the values of one argument until the memory exceeds its limit, and returns the remaining rows.
-func (a *accumulator) addValues(f *frame, argument int, v *vector, rows selection) selection {
-	features := a.plan.arguments[argument].features
-	for n, i := range rows {
-		c, grown := &f.groups[i].cells[argument], 0
-		switch k := v.kinds[i]; {
-		case k == kindInt && features == featNumbers:
-			c.values++
-			c.numbers.addInteger(v.words[i])
-		case k == kindInt && features&featLists == 0:
-			grown = c.addInteger(features, v.words[i])
-		case k == kindFloat && features == featNumbers:
-			c.values++
-			c.floats++
-			c.addFloat(math.Float64frombits(uint64(v.words[i])))
-		case k != kindNull:
-			grown = c.add(features, &f.state, v.at(i))
-			f.attribute(i)
-		}
-		if grown != 0 {
-			if a.memory += grown; a.memory > a.limit {
-				return rows[n+1:]
-			}
-		}
-	}
-	return nil
 }
 
 // group returns the group with a key, and creates it if it does not exist.

@@ -197,3 +197,14 @@ func TestScansEmitGroupsEarly(t *testing.T) {
 		require.Equal(t, c.groups > chunkLen, len(s.alone) > 0)
 	}
 }
+
+// TestFrequentValuesAcrossReductions: rows that reuse the counter of an earlier row notice that a reduction has moved it.
+func TestFrequentValuesAcrossReductions(t *testing.T) {
+	g := generator{rand.New(rand.NewPCG(1, 5))}
+	var batch []byte
+	for range 8 * frequentRoom {
+		batch = packed.Append(batch, nil, fmt.Appendf(nil, `{"n":%d}`, g.IntN(1<<g.IntN(24))), 1, 0)
+	}
+	q := Query{Aggregates: []string{"topk(n, 100), count(n)"}}
+	require.Equal(t, answer(t, q, g.cut(batch, 1)...), answer(t, q, batch))
+}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"math/bits"
 	"slices"
 	"strings"
 
@@ -136,6 +137,9 @@ func (q *quantiles) append(dst []byte) []byte {
 
 // append encodes the number of used bins and, for each of them, its distance from the previous one and its count.
 func (b *bins) append(dst []byte) []byte {
+	if b.listed != nil {
+		return b.appendListed(dst)
+	}
 	used, before := uint64(0), 0
 	for _, c := range b.counts {
 		if c > 0 {
@@ -147,6 +151,28 @@ func (b *bins) append(dst []byte) []byte {
 		if c > 0 {
 			dst = binary.AppendVarint(dst, int64(b.first+i-before))
 			dst = binary.AppendUvarint(dst, c)
+			before = b.first + i
+		}
+	}
+	return dst
+}
+
+func (b *bins) appendListed(dst []byte) []byte {
+	var counts [maxListed]uint16
+	var present [maxListed / 64]uint64
+	used, before := uint64(0), 0
+	for _, bin := range b.listed {
+		i := uint(int(bin) - b.first)
+		used += uint64(asByte(counts[i] == 0))
+		counts[i]++
+		present[i/64] |= 1 << (i % 64)
+	}
+	dst = binary.AppendUvarint(dst, used)
+	for n, word := range present {
+		for ; word != 0; word &= word - 1 {
+			i := 64*n + bits.TrailingZeros64(word)
+			dst = binary.AppendVarint(dst, int64(b.first+i-before))
+			dst = binary.AppendUvarint(dst, uint64(counts[i]))
 			before = b.first + i
 		}
 	}
@@ -367,7 +393,7 @@ func (b *bins) read(d *decoder) (grown int) {
 	used, first, last := d.uint(), 0, 0
 	ahead := *d // to find the last bin first, so that memory is allocated once
 	for i := range used {
-		step, n := ahead.int(), ahead.uint()
+		step, n := ahead.bin()
 		if ahead.bad || n == 0 || i > 0 && step <= 0 || step < -1<<20 || step > 1<<20 {
 			d.fail()
 			return 0
@@ -384,9 +410,20 @@ func (b *bins) read(d *decoder) (grown int) {
 		return 0
 	}
 	grown = b.cover(first, last)
+	b.settle()
 	for bin := 0; used > 0; used-- {
-		bin += int(d.int())
-		b.counts[bin-b.first] += d.uint()
+		step, n := d.bin()
+		bin += int(step)
+		b.counts[bin-b.first] += n
 	}
 	return grown
+}
+
+// bin decodes the distance and the count of a bin. Mostly the distance is positive, and both take one byte.
+func (d *decoder) bin() (step int64, n uint64) {
+	if b := d.b; len(b) >= 2 && b[0]&0x81|b[1]&0x80 == 0 {
+		d.b = b[2:]
+		return int64(b[0] >> 1), uint64(b[1])
+	}
+	return d.int(), d.uint()
 }

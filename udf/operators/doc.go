@@ -4,8 +4,11 @@
 // timestamp, progress, continuations, explain, and the scan cache.
 //
 //	Query --compile--> plan (once per query and node) --> accumulator per range part --Encode--> gateway: Merge, Result
-//	        | parser of expr-lang/expr                     | packed records
-//	        +- closures, for a subset of its syntax        +- fields: JSON (gjson), binary layouts, parts of the key
+//	        | parser of expr-lang/expr                     | columns of the fields that the plan reads (package columns),
+//	        +- a tree of nodes, for a subset of its syntax +- from the scan cache or decoded from packed records
+//
+// Expressions are evaluated on a chunk of up to 1,024 records at a time: each node computes a vector of values for a
+// selection of the rows. Filters, windows and joins use the same nodes on chunks of one record.
 //
 // What it guarantees:
 //   - Counts, groups, minima and maxima are exact, and so are sums, means and variances of integers. They depend
@@ -17,7 +20,7 @@
 //     counted (api.QueryResult.Skipped).
 //   - An invalid expression is refused with the position of the error. The cost of an expression per record is bounded
 //     (expression.go), and so is the memory of the groups (plan.go).
-//   - A record costs no allocation, unless it begins a new group, or an expression converts a text that has escapes or
+//   - A record costs no allocation, unless it begins a new group, a field has escapes, or an expression converts
 //     non-ASCII characters.
 //
 // A Pipeline is a query whose groups or rows need not fit into memory, and that may have joins. This package makes rows of
@@ -26,5 +29,5 @@
 // What it never does: it does not validate JSON beyond the fields that a query names, and does not use the virtual
 // machine of expr-lang/expr.
 //
-// Start reading at Functions, then plan.go, accumulator.go and expression.go.
+// Start reading at Functions, then plan.go, accumulator.go, expression.go and evaluator.go.
 package operators

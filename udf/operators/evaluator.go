@@ -21,8 +21,9 @@ type operation struct {
 	// of defines the operation. It is called once for each different combination of operands in a chunk, so for a string
 	// field at most about once for each entry of its dictionary.
 	of func(r *evalState, v, w value) value
-	// kernel, unless it is nil, computes the rows with common types before that.
-	kernel kernel
+	// The kernels, which may be nil, take the place of that for common types: onNumbers in all rows, and onTexts once
+	// for each different combination.
+	onNumbers, onTexts kernel
 }
 
 func unaryOf(x expr, of func(r *evalState, v, _ value) value) expr { return &operation{a: x, of: of} }
@@ -39,25 +40,33 @@ func (e *operation) eval(f *frame, rows selection, out *vector) {
 		return
 	}
 	out.reset()
-	if e.kernel != nil {
-		a.spread(f.n)
-		b.spread(f.n)
-		if rows = e.kernel.run(out, a, b, rows, a.rows[:0]); len(rows) == 0 {
-			return
-		}
+	a.spread(f.n)
+	b.spread(f.n)
+	if e.onNumbers != nil {
+		rows = e.onNumbers.run(out, a, b, rows, a.rows[:0])
 	}
-	failed := false
-	for _, i := range f.matcher.match(rows, a, b) {
+	if len(rows) > 0 {
+		e.evalDistinct(f, rows, out, a, b)
+	}
+}
+
+// evalDistinct computes one of the rows that have equal operands, and copies its result to the others.
+func (e *operation) evalDistinct(f *frame, rows selection, out, a, b *vector) {
+	leaders := f.matcher.match(rows, a, b)
+	if e.onTexts != nil {
+		leaders = e.onTexts.run(out, a, b, leaders, leaders[:0])
+	}
+	var failed [chunkLen]bool
+	for _, i := range leaders {
 		out.put(i, e.of(&f.state, a.at(i), b.at(i)))
-		if f.failed[i] = f.state.mistyped; f.state.mistyped {
-			failed = true
+		if failed[i] = f.state.mistyped; failed[i] {
 			f.attribute(i)
 		}
 	}
 	for _, i := range rows {
 		leader := f.matcher.leader[i]
 		out.kinds[i], out.words[i] = out.kinds[leader], out.words[leader]
-		if failed && f.failed[leader] {
+		if failed[leader] {
 			f.mismatch(null, nil, i) // only the first row needs the details, and the leader precedes this one
 		}
 	}

@@ -25,7 +25,6 @@ type frame struct {
 	mismatches
 	groups  [chunkLen]*group // of each row
 	matcher matcher
-	failed  [chunkLen]bool // for each leader, whether the current operation had a mismatch
 }
 
 // mismatches are the rows in which the current expression has met a value of the wrong type.

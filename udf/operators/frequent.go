@@ -42,6 +42,7 @@ type frequent struct {
 	counters []counter
 	lost     uint64
 	buf      []byte
+	last     int // the counter of the value that was added last, unless a reduction has followed
 }
 
 type counter struct {
@@ -61,8 +62,10 @@ func (q *frequent) add(v value) int {
 	q.buf = appendValue(q.buf[:0], v.normal())
 	if i, ok := q.at[string(q.buf)]; ok {
 		q.counters[i].n++
+		q.last = i
 		return 0
 	}
+	q.last = len(q.counters)
 	return q.begin(string(q.buf), 1) + q.reduce()
 }
 

@@ -116,13 +116,13 @@ const unreadable columns.KindSet = 1<<columns.TooShort | 1<<columns.BadNumber | 
 
 func (e fieldExpr) eval(f *frame, rows selection, out *vector) {
 	if f.values != nil {
-		out.setConstant(f.read(&f.values[e], rows))
+		f.load(out, &f.values[e], rows)
 		return
 	}
 	c := f.block.Columns[e]
 	if f.n == 1 || c.KindSet() == 1<<columns.Missing || c.KindSet() == 1<<columns.String && c.Texts() == 1 {
 		v := c.At(f.from)
-		out.setConstant(f.read(&v, rows))
+		f.load(out, &v, rows)
 		return
 	}
 	out.constant, out.column = false, c
@@ -138,17 +138,27 @@ func (e fieldExpr) eval(f *frame, rows selection, out *vector) {
 		for n, i := range rows {
 			if out.kinds[i] == kindNull {
 				v := c.ValueOf(c.Kind(f.from+int(i)), out.words[i])
-				f.read(&v, rows[n:n+1])
+				f.checkReadable(&v, rows[n:n+1])
 			}
 		}
 	}
 }
 
-// read converts the value that a field has in some rows, and records a mismatch if it is unreadable.
-func (f *frame) read(v *columns.Value, rows selection) value {
+// load makes a constant vector of the value that a field has in all rows.
+func (f *frame) load(out *vector, v *columns.Value, rows selection) {
+	k := fieldKinds[v.Kind]
+	if k == kindNull || k == kindLarge {
+		f.checkReadable(v, rows)
+		out.setConstant(fieldValue(v))
+		return
+	}
+	out.constant, out.value.kind, out.value.bits, out.value.text = true, k, uint64(v.Word), v.Text
+}
+
+// checkReadable records a mismatch if the value that a field has in some rows is unreadable.
+func (f *frame) checkReadable(v *columns.Value, rows selection) {
 	switch {
 	case !unreadable.Has(v.Kind):
-		return fieldValue(v)
 	case v.Kind == columns.TooShort:
 		f.mismatch(null, tooShort, rows...)
 	case v.Kind == columns.NotObject:
@@ -158,7 +168,6 @@ func (f *frame) read(v *columns.Value, rows selection) value {
 	default:
 		f.mismatch(null, noNumber, rows...)
 	}
-	return null
 }
 
 func fieldValue(v *columns.Value) value {

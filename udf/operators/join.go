@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/expr-lang/expr/ast"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -175,7 +176,7 @@ func (e *partnerExpr) eval(f *frame, rows selection, out *vector) {
 	case f.partners[e.join] == nil:
 		out.setConstant(null)
 	default:
-		out.setConstant(f.read(&f.partners[e.join][e.field], rows))
+		f.load(out, &f.partners[e.join][e.field], rows)
 	}
 }
 
@@ -230,6 +231,17 @@ func (t *Table) search(key []byte) int {
 		d := decoder{b: t.rows[t.starts[i]:]}
 		return bytes.Compare(d.text(), key) >= 0
 	})
+}
+
+// searchCache remembers results of Table.search by the hash of their keys. Each is the first row with its key.
+type searchCache [1024]uint32
+
+func (c *searchCache) search(t *Table, key []byte) int {
+	at := &c[xxhash.Sum64(key)%uint64(len(c))]
+	if !t.partner(int(*at), key).found {
+		*at = uint32(t.search(key))
+	}
+	return int(*at)
 }
 
 // partner returns the record at a position, if it has the key.

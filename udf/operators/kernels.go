@@ -2,7 +2,7 @@ package operators
 
 import "math"
 
-// kernel is a loop without calls over the rows in which both operands of an operation are ordinary numbers.
+// kernel is a typed loop over the rows in which the operands of an operation are all numbers, or all texts.
 type kernel interface {
 	// run sets the rows of out that it can compute, and appends the others to rest.
 	run(out, a, b *vector, rows, rest selection) selection
@@ -68,6 +68,34 @@ func (op arithmeticKernel) run(out, a, b *vector, rows, rest selection) selectio
 			rest = append(rest, i)
 		}
 		out.kinds[i], out.words[i] = kindFloat, int64(math.Float64bits(x))
+	}
+	return rest
+}
+
+// testKernel is a predicate of two texts.
+type testKernel func(a, b []byte) bool
+
+func (test testKernel) run(out, a, b *vector, rows, rest selection) selection {
+	for _, i := range rows {
+		if a.kinds[i] == kindText && b.kinds[i] == kindText {
+			out.kinds[i], out.words[i] = kindBool, int64(asByte(test(a.text(i), b.text(i))))
+		} else {
+			rest = append(rest, i)
+		}
+	}
+	return rest
+}
+
+// sliceKernel is a substring between constant positions.
+type sliceKernel struct{ from, to int64 }
+
+func (s sliceKernel) run(out, a, _ *vector, rows, rest selection) selection {
+	for _, i := range rows {
+		if a.kinds[i] == kindText {
+			out.putText(i, kindText, between(a.text(i), s.from, s.to))
+		} else {
+			rest = append(rest, i)
+		}
 	}
 	return rest
 }

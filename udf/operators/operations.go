@@ -86,8 +86,8 @@ func (k *compiler) binary(n *ast.BinaryNode) (expr, types) {
 		return &defaultExpr{a, b}, ta | tb
 	case "contains", "startsWith", "endsWith":
 		a, b, sites := both(tText)
-		test := map[string]func(a, b []byte) bool{"contains": bytes.Contains, "startsWith": bytes.HasPrefix, "endsWith": bytes.HasSuffix}[n.Operator]
-		return &operation{a: a, b: b, of: func(r *evalState, v, w value) value {
+		test := map[string]testKernel{"contains": bytes.Contains, "startsWith": bytes.HasPrefix, "endsWith": bytes.HasSuffix}[n.Operator]
+		return &operation{a: a, b: b, onTexts: test, of: func(r *evalState, v, w value) value {
 			switch {
 			case v.kind == kindText && w.kind == kindText:
 				return boolean(test(v.text, w.text))
@@ -159,8 +159,9 @@ func (k *compiler) comparison(n *ast.BinaryNode) (expr, types) {
 		return want[compareValues(v, w)+1]
 	}}
 	if ta&tNumber != 0 && tb&tNumber != 0 {
-		compare.kernel = compareKernel(want[0].bits | want[1].bits<<1 | want[2].bits<<2)
+		compare.onNumbers = compareKernel(want[0].bits | want[1].bits<<1 | want[2].bits<<2)
 	}
+	compare.onTexts = testKernel(func(a, b []byte) bool { return want[bytes.Compare(a, b)+1].bits != 0 })
 	return withBounds(compare, left, right, want), tBool
 }
 
@@ -285,7 +286,7 @@ func (k *compiler) matches(n *ast.BinaryNode) (expr, types) {
 // arithmetic compiles arithmetic. On integers it is exact, and switches to floats if the result does not fit an
 // integer; / always returns a float. If the result is not a number, as in a division by zero, it is null.
 func arithmetic(a, b expr, sites [2]*site, op byte) expr {
-	return &operation{a: a, b: b, kernel: arithmeticKernel(op), of: func(r *evalState, v, w value) value {
+	return &operation{a: a, b: b, onNumbers: arithmeticKernel(op), of: func(r *evalState, v, w value) value {
 		if !v.isNumeric() || !w.isNumeric() {
 			switch {
 			case v.kind != kindNull && !v.isNumeric():

@@ -20,15 +20,17 @@ func Functions() []udf.Function {
 		}
 		return newAccumulator(p), nil
 	}
-	project := func(arg []byte) (udf.MapBatch, error) {
+	project := func(arg []byte) (udf.BlockMapper, error) {
 		p, err := projections.get(arg)
 		if err != nil {
 			return nil, err
 		}
-		return new(projection{plan: p}).Map, nil
+		return &projection{plan: p}, nil
 	}
 	return []udf.Function{
-		udf.RangeOf(api.FunctionQuery, query, udf.Deterministic()), udf.MapOf(api.FunctionSelect, project), udf.RangeOf(api.FunctionDescribe, newDescriber, udf.Deterministic()),
+		udf.RangeOf(api.FunctionQuery, query, udf.Deterministic()),
+		udf.MapOfBlocks(api.FunctionSelect, project),
+		udf.RangeOf(api.FunctionDescribe, newDescriber, udf.Deterministic()),
 	}
 }
 

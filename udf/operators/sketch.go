@@ -55,11 +55,9 @@ func (q *quantiles) add(v value) int {
 }
 
 func (q *quantiles) addInteger(i int64) int {
-	if i > 0 && i < int64(len(smallBins)) {
-		return q.positive.add(int(smallBins[i]))
-	}
-	if i < 0 && i > -int64(len(smallBins)) {
-		return q.negative.add(int(smallBins[-i]))
+	// The sign is an index, because a branch on it could not be predicted.
+	if size := uint64(i ^ i>>63 - i>>63); size > 0 && size < uint64(len(smallBins)) {
+		return [2]*bins{&q.positive, &q.negative}[uint64(i)>>63].add(int(smallBins[size]))
 	}
 	return q.addFloat(float64(i))
 }
@@ -79,6 +77,8 @@ func (q *quantiles) addFloat(f float64) int {
 // at returns the number of rank ceil(p*n), counted from 1 in ascending order (nearest rank), or nil if there are no
 // numbers. If all numbers are integers, and the bin covers a single integer, the result is exactly that integer.
 func (q *quantiles) at(p float64) any {
+	q.negative.settle()
+	q.positive.settle()
 	n := q.negative.total() + q.zero + q.positive.total()
 	if n == 0 {
 		return nil
@@ -111,11 +111,19 @@ func (q *quantiles) middle(bin int) float64 {
 	return f
 }
 
-// bins holds the counts of consecutive bins, beginning with the bin first.
+// bins holds the counts of size consecutive bins, beginning with the bin first.
+//
+// Most groups have few numbers in the part of the data that one accumulator reads, and allocating their counts would
+// take longer than the rest of the query. So the bins of the first numbers are only listed. The list is never larger than
+// the counts would be, whose memory is accounted for in either case.
 type bins struct {
-	first  int
-	counts []uint64
+	first, size int
+	counts      []uint64 // nil until settle
+	listed      []int32  // the bin of each number, while counts is nil
 }
+
+// maxListed bounds the size of bins whose numbers are listed.
+const maxListed = 512
 
 // binStep is the number of bins by which the slice grows at a time.
 const binStep = 16
@@ -133,23 +141,45 @@ func (b *bins) add(bin int) (grown int) {
 		return 0
 	}
 	grown = b.cover(bin, bin)
+	if b.counts == nil && len(b.listed) < b.size && b.size <= maxListed {
+		if b.listed == nil {
+			b.listed = make([]int32, 0, 2*binStep)
+		}
+		b.listed = append(b.listed, int32(bin))
+		return grown
+	}
+	b.settle()
 	b.counts[bin-b.first]++
 	return grown
 }
 
+// settle replaces the list with counts.
+func (b *bins) settle() {
+	if b.counts == nil {
+		b.counts = make([]uint64, b.size)
+		for _, bin := range b.listed {
+			b.counts[int(bin)-b.first]++
+		}
+		b.listed = nil
+	}
+}
+
 // cover makes room for the bins from first to last, and returns by how many bytes the memory grew.
 func (b *bins) cover(first, last int) (grown int) {
-	if len(b.counts) == 0 {
+	if b.size == 0 {
 		b.first = first - binStep/2
 	}
 	below := (max(b.first-first, 0) + binStep - 1) / binStep * binStep
-	above := (max(last+1-b.first-len(b.counts), 0) + binStep - 1) / binStep * binStep
+	above := (max(last+1-b.first-b.size, 0) + binStep - 1) / binStep * binStep
 	if below+above == 0 {
 		return 0
 	}
-	counts := make([]uint64, below+len(b.counts)+above)
-	copy(counts[below:], b.counts)
-	b.first, b.counts = b.first-below, counts
+	b.first, b.size = b.first-below, below+b.size+above
+	if b.counts != nil {
+		counts := make([]uint64, b.size)
+		copy(counts[below:], b.counts)
+		b.counts = counts
+	}
 	return 8 * (below + above)
 }
 
@@ -169,8 +199,9 @@ type distinct struct {
 
 // The memory of a sketch in bytes. It is small while the sketch lists hashes, and later has one byte per register.
 const (
-	distinctSize    = 512
-	maxDistinctSize = 80 << 10
+	distinctSize      = 512
+	distinctValueSize = 8
+	maxDistinctSize   = 80 << 10
 )
 
 func newDistinct() *distinct { return &distinct{sketch: hyperloglog.New14()} }
@@ -182,7 +213,7 @@ func (d *distinct) add(v value) int {
 	} else {
 		d.sketch.InsertHash(mix(v.bits ^ uint64(v.kind)<<56))
 	}
-	return d.charge(8)
+	return d.charge(distinctValueSize)
 }
 
 // mix is the finalizer of SplitMix64 (Steele, Lea and Flood, "Fast splittable pseudorandom number generators", 2014).

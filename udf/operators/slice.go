@@ -1,6 +1,7 @@
 package operators
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
@@ -20,15 +21,16 @@ func (k *compiler) slice(n *ast.SliceNode) (expr, types) {
 	if !fixedBegin || !fixedEnd {
 		return &sliceExpr{text: x, from: from, to: to, site: at}, tText
 	}
-	return unaryOf(x, func(r *evalState, v, _ value) value {
+	ends := sliceKernel{begin.value.int(), end.value.int()}
+	return &operation{a: x, onTexts: ends, of: func(r *evalState, v, _ value) value {
 		switch v.kind {
 		case kindNull:
 			return null
 		case kindText:
-			return textOf(between(v.text, begin.value.int(), end.value.int()))
+			return textOf(between(v.text, ends.from, ends.to))
 		}
 		return r.mismatch(v, at)
-	}), tText
+	}}, tText
 }
 
 const partOfText = "a substring"
@@ -99,8 +101,24 @@ func between(text []byte, from, to int64) []byte {
 	if from >= to {
 		return text[:0]
 	}
+	if to <= int64(len(text)) && beginsWithASCII(text, int(to)) {
+		return text[from:to]
+	}
 	text = text[lengthOf(text, from):]
 	return text[:lengthOf(text, to-from)]
+}
+
+// beginsWithASCII returns true only if the first n bytes of a text are ASCII. It tests eight at a time, and may look
+// beyond n.
+func beginsWithASCII(text []byte, n int) bool {
+	if len(text) < 8 {
+		return false
+	}
+	var all uint64
+	for i := 0; i < n; i += 8 {
+		all |= binary.LittleEndian.Uint64(text[min(i, len(text)-8):])
+	}
+	return all&0x8080808080808080 == 0
 }
 
 // lengthOf returns the length in bytes of the first n characters of a text, or of all if it has fewer.

@@ -20,8 +20,9 @@ type Scan struct {
 	a      *accumulator // has the groups, the counts and the notes
 	joined *join        // whose source is read; nil: that of the pipeline
 	tables []*Table
-	// For each join: the key that is searched for, the extractor of a partner's fields, and the current partner's fields.
+	// For each join: the key that is searched for, earlier searches, and the extractor and values of a partner's fields.
 	probes     [MaxJoins][]byte
+	searches   [MaxJoins]searchCache
 	extractors []*columns.Extractor
 	partners   [MaxJoins][]columns.Value
 
@@ -114,7 +115,7 @@ func (s *Scan) pair(ctx context.Context, f *frame, join int) error {
 	key, possible, exact := j.appendProbe(s.probes[join][:0], f, t)
 	s.probes[join] = key
 	s.a.countMistyped(f, expression)
-	for i := t.search(key); possible; i++ {
+	for i := s.searches[join].search(t, key); possible; i++ {
 		p := t.partner(i, key)
 		if !p.found {
 			break

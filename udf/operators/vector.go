@@ -51,41 +51,46 @@ func (v *vector) at(i uint16) value {
 	if v.constant {
 		return v.value
 	}
-	k, word := v.kinds[i], v.words[i]
-	var text []byte
-	switch {
+	switch k := v.kinds[i]; {
 	case k < kindText:
-		return value{kind: k, bits: uint64(word)}
-	case v.column != nil:
-		text = v.column.Text(int(word))
+		return value{kind: k, bits: uint64(v.words[i])}
+	case k == kindLarge:
+		return large(v.text(i))
 	default:
-		text = v.texts[word]
+		return value{kind: k, text: v.text(i)}
 	}
-	if k == kindLarge {
-		return large(text)
-	}
-	return value{kind: k, text: text}
 }
 
-// put sets a row. Equal texts in a row share a code, which matters for prefixes of sorted texts, such as months.
+func (v *vector) text(i uint16) []byte {
+	if v.column != nil {
+		return v.column.Text(int(v.words[i]))
+	}
+	return v.texts[v.words[i]]
+}
+
 func (v *vector) put(i uint16, x value) {
-	k, word := x.kind, int64(x.bits)
-	if k == kindFloat && len(x.text) > 0 {
-		k = kindLarge
+	switch {
+	case x.kind >= kindText:
+		v.putText(i, x.kind, x.text)
+	case len(x.text) > 0:
+		v.putText(i, kindLarge, x.text)
+	default:
+		v.kinds[i], v.words[i] = x.kind, int64(x.bits)
 	}
-	if k >= kindText {
-		if n := len(v.texts); n == 0 || string(v.texts[n-1]) != string(x.text) {
-			v.texts = append(v.texts, x.text)
-		}
-		word = int64(len(v.texts) - 1)
+}
+
+// putText gives consecutive equal texts one code, which matters for prefixes of sorted texts, such as months.
+func (v *vector) putText(i uint16, k kind, text []byte) {
+	if n := len(v.texts); n == 0 || string(v.texts[n-1]) != string(text) {
+		v.texts = append(v.texts, text)
 	}
-	v.kinds[i], v.words[i] = k, word
+	v.kinds[i], v.words[i] = k, int64(len(v.texts)-1)
 }
 
 // spread writes the value of a constant vector to its first n rows, for a loop that reads kinds and words. The vector
 // remains constant.
 func (v *vector) spread(n int) {
-	if v.constant {
+	if v.constant && v != noOperand {
 		v.reset()
 		v.put(0, v.value)
 		v.constant = true
