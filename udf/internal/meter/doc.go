@@ -59,6 +59,8 @@
 // wazero compiles it to a comparison and a jump, and a br_if to a join to four instructions. refill is called outside
 // of loops that contain no other calls, see label.isDoubled.
 //
+// Go's compiler routes every jump through a br_table. Forward jumps become direct branches, see dispatcher.
+//
 // refill yields to Go's scheduler with "memory.grow 0": for this instruction wazero's compiled code returns to Go,
 // where a goroutine can be preempted. An imported function would do the same, but would shift the index of every
 // function.

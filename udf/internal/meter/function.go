@@ -16,6 +16,8 @@ type function struct {
 	pending   int32   // cost that is executed but not charged yet; the same on every path to here
 	unchecked int32   // maximum number of instructions since the last check of the fuel
 	dead      bool    // the code being read is unreachable
+	recent    [2]int  // the positions of the last two instructions before the current one
+	dispatch  dispatcher
 
 	params  int
 	locals  int // number of parameters and locals of the original function
@@ -150,7 +152,9 @@ func (f *function) plan() {
 	f.begin(label{values: int32(len(f.results))})
 	for len(f.frames) > 0 && f.r.err == nil {
 		f.skipShortForms()
+		at := f.r.pos
 		f.instruction()
+		f.recent = [2]int{f.recent[1], at}
 	}
 	if f.r.err == nil && f.r.pos != len(f.r.b) {
 		f.r.fail(Error("it has code after its end"))
@@ -199,6 +203,7 @@ func (f *function) skipShortForms() {
 	b, at, cost := f.r.b, f.r.pos, int32(0)
 reading:
 	for at+2 < len(b) {
+		start := at
 		switch form := shortFormOf[b[at]]; form {
 		case notShort:
 			break reading
@@ -215,6 +220,7 @@ reading:
 			}
 			at += 2
 		}
+		f.recent = [2]int{f.recent[1], start}
 		cost++
 	}
 	f.r.pos = at
@@ -467,6 +473,11 @@ func (f *function) branch(at int, op byte) {
 			return
 		}
 		to := f.frames[len(f.frames)-1-int(depth)]
+		if op == opBr && !f.dead {
+			if block, ok := f.shortcut(to); ok {
+				to, f.pending, f.unchecked = block, f.pending+dispatchCost, f.unchecked+dispatchCost
+			}
+		}
 		f.targets = append(f.targets, to)
 		out = out || to == 0
 		if l := &f.labels[to]; !f.dead {
@@ -479,6 +490,9 @@ func (f *function) branch(at int, op byte) {
 	}
 	if r.err != nil {
 		return
+	}
+	if op == opBrTable && !f.dead {
+		f.findDispatcher(f.targets[first:])
 	}
 	e := event{label: f.targets[first], n: f.innermost(), check: out && f.unchecked > maxUncheckedAtReturn}
 	switch {
