@@ -155,7 +155,7 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("locus: key %q was written after the transaction had read it", e.Key)
 }
 
-// OverloadedError says that a queue is full. Nothing was done.
+// OverloadedError says that a queue is full, or that a node was too busy to run a guest. Nothing was done.
 type OverloadedError struct {
 	What       string
 	RetryAfter time.Duration

@@ -40,7 +40,7 @@ type (
 	//
 	//	Cause error
 	AmbiguousError = api.AmbiguousError
-	// OverloadedError says that a queue is full. Nothing was done.
+	// OverloadedError says that a queue is full, or that a node was too busy to run a guest. Nothing was done.
 	//
 	//	What string
 	//	RetryAfter time.Duration

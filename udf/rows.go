@@ -59,6 +59,16 @@ func MapRows[In, Row, Out any](name string, f func(ctx context.Context, in In, r
 	return n
 }
 
+// Groups speeds up grouping by a string field of rows. In a guest, it is several times as fast as indexing the map:
+//
+//	// Of returns the value of a key, and first adds a zero value to the map if there is none.
+//	Of(key string) *V
+type Groups[V any] = rows.Groups[V]
+
+// NewGroups returns the groups of a map, which must not be nil. Call it once in each Add, and do not delete or replace
+// entries of the map while you use the result.
+func NewGroups[V any](values map[string]*V) *Groups[V] { return rows.NewGroups(values) }
+
 // declareRow makes a function take column batches with the fields of Row.
 func declareRow[Row any](n *native) *rows.Decoder[Row] {
 	d, err := rows.NewDecoder[Row]()

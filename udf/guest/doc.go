@@ -47,34 +47,35 @@
 //	})
 //
 // A range function has four parts: Init returns an empty accumulator, Add adds a batch of records to it, Merge merges
-// the accumulators of two ranges, and Result computes the result. This one counts the keys by their first byte. The
-// argument is not used, and the accumulator is a map. The byte is written in hex, because JSON carries only texts that
-// are UTF-8:
+// the accumulators of two ranges, and Result computes the result. A struct declares the JSON fields that it needs, and the
+// node extracts them. This one counts the flights whose delay is more than 15 minutes, and does not use its argument:
 //
-//	guest.Range("initials", guest.Aggregate[any, map[string]int, map[string]int]{
-//		Init: func(any) (map[string]int, error) { return map[string]int{}, nil },
-//		Add: func(_ context.Context, m map[string]int, b guest.Batch) (map[string]int, error) {
-//			for key := range b.All() { // and the value; both are valid until the loop's body returns
-//				m[hex.EncodeToString(key[:1])]++
+//	type flight struct {
+//		Delay int `json:"delay"`
+//	}
+//
+//	guest.RangeRows("late", guest.RowAggregate[any, flight, int, int]{
+//		Init: func(any) (int, error) { return 0, nil },
+//		Add: func(_ context.Context, late int, flights []flight) (int, error) {
+//			for _, f := range flights {
+//				if f.Delay > 15 {
+//					late++
+//				}
 //			}
-//			return m, nil
+//			return late, nil
 //		},
-//		Merge: func(a, b map[string]int) (map[string]int, error) {
-//			for first, n := range b {
-//				a[first] += n
-//			}
-//			return a, nil
-//		},
-//		Result: func(m map[string]int) (map[string]int, error) { return m, nil },
+//		Merge:  func(a, b int) (int, error) { return a + b, nil },
+//		Result: func(late int) (int, error) { return late, nil },
 //	})
 //
-// Field reads a field of a record in JSON, in a small part of the time that json.Unmarshal takes:
+// Range and Map pass the keys and values themselves, for records that are not JSON or fields that are not known in
+// advance. Field then reads one JSON field, in a small part of the time that json.Unmarshal takes:
 //
 //	delay, err := guest.Field[int](value, "delay")
 //
 // A map function has no single result. It emits any number of outputs, which are streamed to the caller. This one is for
 // keys that are UTF-8: with any other key, emit returns an error, and the run fails. Outputs of type []byte take all
-// keys.
+// keys. MapRows is the form that takes structs.
 //
 //	guest.Map("find", func(_ context.Context, text string, b guest.Batch, emit func(string) error) error {
 //		for key, value := range b.All() {

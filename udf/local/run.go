@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -127,7 +128,7 @@ func Run(ctx context.Context, module []byte, o Options) (*Report, error) {
 		o.Argument = []byte("null")
 	}
 	run := &runner{o: o, f: f, table: t, report: report}
-	err = clientError(run.run(ctx))
+	err = clientError(run.retry(ctx))
 	if err == nil && f.Codec() == udf.CodecJSON && f.Kind() != udf.KindMap {
 		err = checkJSON(report.Result)
 	}
@@ -173,6 +174,21 @@ func (o Options) checkFor(f *wasm.Function) error {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("argument %q is not JSON; a string needs quotes, as in '\"text\"'", o.Argument)}
 	}
 	return nil
+}
+
+// maxAttempts bounds the runs of a guest that a busy machine keeps from running.
+const maxAttempts = 10
+
+// retry repeats a run for which the machine was too busy, as a client would.
+func (r *runner) retry(ctx context.Context) (err error) {
+	blank := *r.report
+	for range maxAttempts {
+		*r.report = blank
+		if err = r.run(ctx); !errors.As(err, new(*api.OverloadedError)) {
+			break
+		}
+	}
+	return err
 }
 
 func (r *runner) run(ctx context.Context) error {

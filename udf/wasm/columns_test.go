@@ -1,11 +1,18 @@
 package wasm
 
 import (
+	"bytes"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/memstore"
 )
 
 // blockOf returns a packed batch as the scan cache would pass it to a function.
@@ -15,4 +22,60 @@ func blockOf(t testing.TB, c columns.Consumer, batch []byte) *columns.Block {
 	b := columns.NewBuilder(needs.Fields)
 	require.NoError(t, b.Add(batch))
 	return &columns.Block{Len: b.Len(), Columns: b.Finish(), Load: func() ([]byte, error) { return batch, nil }}
+}
+
+// TestColumnsInCAndRust: both SDKs read the same columns, from packed batches and from cached blocks.
+func TestColumnsInCAndRust(t *testing.T) {
+	batch := memstore.New(map[string]string{
+		"r/1": `{"s":"a\u0062","a.b":[1,2],"o":{"n":-3},"b":true}`,
+		"r/2": `{"s":5,"a.b":"x","o":{"n":2.5},"b":null}`,
+		"r/3": `{"s":"ab","o":{"n":128},"b":false}`,
+		"r/4": `text`,
+	}).Batches(udf.Span{})[0]
+	want := bytes.Fields([]byte(`r/1 ab [1,2] -3 1 -30   r/2 ! "x" ! - 25   r/3 ab - ! 0 1280   r/4 ! ! ! ! !`))
+	for _, language := range []string{"c", "rust"} {
+		f := example(t, "columns", moduleFile(t, "testdata/columns_"+language+".wasm"))
+		require.True(t, f.HasColumns())
+		m, err := f.NewMapping(ctx, udf.CodecRaw, nil)
+		require.NoError(t, err)
+		got, err := m.Map(ctx, batch)
+		require.NoError(t, err)
+		require.Equal(t, want, got, language)
+		blocks := m.(columns.Mapping)
+		got, err = blocks.MapBlock(ctx, blockOf(t, blocks, batch))
+		require.NoError(t, err)
+		require.Equal(t, want, got, language)
+		_, err = blocks.MapBlock(ctx, blockOf(t, blocks, packed.Append(batch, []byte("secret"), []byte("{}"), 1, 0)))
+		require.ErrorIs(t, err, api.ErrPermission)
+		m.Close()
+	}
+}
+
+// TestReleasedModule: the flights guest of release 7b1e193 still gets packed batches, and computes from them what the
+// current one computes from columns.
+func TestReleasedModule(t *testing.T) {
+	s, err := flightsSample()
+	require.NoError(t, err)
+	batches := s.Batches(udf.Span{})
+	var results []string
+	for i, module := range [][]byte{moduleFile(t, "testdata/released/flights.wasm"), flights.Module} {
+		f := example(t, flights.FunctionName, module)
+		a, err := f.begin(ctx, udf.KindRange, udf.CodecJSON, nil)
+		require.NoError(t, err)
+		_, takesBlocks := a.Needs()
+		require.Equal(t, i == 1, takesBlocks)
+		require.Equal(t, takesBlocks, f.HasColumns())
+		if takesBlocks {
+			require.NoError(t, a.AddBlock(ctx, blockOf(t, a, slices.Concat(batches...))))
+		} else {
+			for _, batch := range batches {
+				require.NoError(t, a.Add(ctx, batch))
+			}
+		}
+		result, err := a.fetch(ctx, &exportResult, "result")
+		require.NoError(t, err)
+		a.Close()
+		results = append(results, string(result))
+	}
+	require.JSONEq(t, results[0], results[1])
 }

@@ -31,8 +31,8 @@ type Options struct {
 	// 10,000,000,000, which takes 1 to 10 s.
 	OptimisticFuel int64
 	// CallTimeout bounds the time of an entry, including the host's work for it. The time is checked when the guest
-	// calls the host; pure computation is bounded only by fuel. It is wall-clock time, so choose it well above what a
-	// legitimate call takes on a busy machine. Default 1 s.
+	// calls the host; pure computation is bounded only by fuel. It is wall-clock time. An entry that reaches it with
+	// little work done fails with an *api.OverloadedError, and any other with an *api.FuelError. Default 1 s.
 	CallTimeout time.Duration
 	// WriteTimeout is the timeout of a call on a key. Default 200 ms, or CallTimeout if that is lower.
 	WriteTimeout time.Duration

@@ -34,6 +34,11 @@ type Accumulator struct {
 // noWord equals no four bytes.
 const noWord = 1 << 32
 
+// wordOf returns lastWord for a code of three bytes.
+func wordOf(code string) uint64 {
+	return uint64(code[0]) | uint64(code[1])<<8 | uint64(code[2])<<16 | '/'<<24
+}
+
 type histogram struct {
 	dense [maxDense - minDense + 1]uint64
 	rare  map[int]uint64
@@ -62,9 +67,15 @@ func (h *histogram) each(f func(delay int, n uint64)) {
 		f(rare[0], h.rare[rare[0]])
 		rare = rare[1:]
 	}
-	for i, n := range h.dense {
-		if n > 0 {
-			f(i+minDense, n)
+	for at := 0; at < len(h.dense); at += 8 {
+		c := (*[8]uint64)(h.dense[at:])
+		if c[0]|c[1]|c[2]|c[3]|c[4]|c[5]|c[6]|c[7] == 0 { // most long delays never occur
+			continue
+		}
+		for i, n := range c {
+			if n > 0 {
+				f(at+i+minDense, n)
+			}
 		}
 	}
 	for _, d := range rare {
@@ -102,7 +113,7 @@ func (a *Accumulator) origin(name []byte) *histogram {
 	}
 	a.last, a.lastOrigin, a.lastWord = h, string(name), noWord
 	if len(name) == 3 {
-		a.lastWord = uint64(name[0]) | uint64(name[1])<<8 | uint64(name[2])<<16 | '/'<<24
+		a.lastWord = wordOf(a.lastOrigin)
 	}
 	return h
 }

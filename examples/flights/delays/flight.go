@@ -8,20 +8,21 @@ type Flight struct {
 
 // AddFlights counts flights.
 func (a *Accumulator) AddFlights(flights []Flight) error {
-	var h *histogram
-	origin := ""
+	if a.last == nil {
+		a.lastWord = noWord
+	}
 	for _, f := range flights {
-		if f.Origin == "" {
-			return Error("a flight has no origin")
+		// Keys begin with the origin, so most flights have that of the previous one.
+		if len(f.Origin) != 3 || wordOf(f.Origin) != a.lastWord {
+			if f.Origin == "" {
+				return Error("a flight has no origin")
+			}
+			a.origin([]byte(f.Origin))
 		}
 		if f.Delay == nil || *f.Delay < -MaxDelay || *f.Delay > MaxDelay {
 			return Error("a flight from " + f.Origin + " has no delay in whole minutes")
 		}
-		// Keys begin with the origin, so most flights have that of the previous one.
-		if f.Origin != origin {
-			origin, h = f.Origin, a.origin([]byte(f.Origin))
-		}
-		h.count(int(*f.Delay), 1)
+		a.last.count(int(*f.Delay), 1)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func BenchmarkOverhead(b *testing.B) {
 	}
 	for _, w := range append(all, []work{
 		{"c-fieldsum", aggregate("../../../examples/guests/c/fieldsum.wasm", `"delay"`)},
-		{"go-flights", aggregate("../../../examples/flights/flights.wasm", "null")},
+		{"go-flights", aggregate("../../wasm/testdata/released/flights.wasm", "null")},
 	}...) {
 		b.Run(w.name, func(b *testing.B) {
 			runs := make([]workload, len(contenders))

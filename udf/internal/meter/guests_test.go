@@ -41,7 +41,7 @@ func guests() []guest {
 		{"../../wasm/testdata/hostile.wasm", append(aggregate("x"),
 			call{"locus_call", []uint64{0}, "=an echo"}, call{"locus_call", []uint64{0}, "gkey"}, call{"locus_call", []uint64{0}, "m"},
 			call{"locus_call", []uint64{0}, "l"}, call{"locus_call", []uint64{0}, "d"})},
-		{examples + "flights/flights.wasm", aggregate("null")},
+		{"../../wasm/testdata/released/flights.wasm", aggregate("null")},
 		{examples + "guests/go/square.wasm", []call{{"locus_call", []uint64{0}, "12"}, {"locus_call", []uint64{0}, "no number"}}},
 		{examples + "guests/go/counter.wasm", []call{{"locus_call", []uint64{0}, "3"}}},
 		{examples + "guests/go/find.wasm", []call{{"locus_range_init", []uint64{0}, `"PHX"`}, {"locus_map", nil, batch}}},

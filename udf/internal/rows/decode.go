@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"math"
 	"reflect"
+	"runtime"
 	"slices"
 	"sync"
+	"time"
 	"unsafe"
 
 	"github.com/locuskv/locus/internal/exactjson"
@@ -43,6 +45,7 @@ func (d *Decoder[Row]) Decode(data []byte, use func([]Row) error) error {
 	}
 	b.data, b.n = data, int(binary.LittleEndian.Uint32(data))
 	b.rows = slices.Grow(b.rows[:0], b.n)[:b.n]
+	finishCollection(b.n)
 	if b.n > 0 {
 		b.fill(d.fields, unsafe.Pointer(&b.rows[0]), unsafe.Sizeof(b.rows[0]))
 	}
@@ -51,6 +54,22 @@ func (d *Decoder[Row]) Decode(data []byte, use func([]Row) error) error {
 	b.data = nil
 	d.buffers.Put(b)
 	return err
+}
+
+// rowsSinceIdle is used only in guests, which have one thread.
+var rowsSinceIdle int
+
+// finishCollection lets a guest's garbage collector complete its cycle, every few thousand rows. Nothing preempts a guest,
+// so a cycle otherwise advances only with allocations, and until it ends, write barriers make each row eight times as
+// expensive. A sleep runs the collector's idle worker, and takes no real time in a guest.
+func finishCollection(rows int) {
+	if runtime.GOARCH != "wasm" {
+		return
+	}
+	if rowsSinceIdle += rows; rowsSinceIdle >= 4096 {
+		rowsSinceIdle = 0
+		time.Sleep(100 * time.Microsecond)
+	}
 }
 
 // batch is a column batch of n rows.
@@ -110,10 +129,8 @@ func (b *batch) fillNumbers(f *field, to unsafe.Pointer, stride uintptr) {
 func storeBits[T uint8 | uint16 | uint32 | uint64](values [][8]byte, to unsafe.Pointer, stride uintptr) {
 	at := uintptr(0)
 	for ; len(values) > 4; values, at = values[4:], at+4*stride {
-		*(*T)(unsafe.Add(to, at)) = T(load64(&values[0]))
-		*(*T)(unsafe.Add(to, at+stride)) = T(load64(&values[1]))
-		*(*T)(unsafe.Add(to, at+2*stride)) = T(load64(&values[2]))
-		*(*T)(unsafe.Add(to, at+3*stride)) = T(load64(&values[3]))
+		a, b, c, d := pointers[T](unsafe.Add(to, at), stride)
+		*a, *b, *c, *d = T(load64(&values[0])), T(load64(&values[1])), T(load64(&values[2])), T(load64(&values[3]))
 	}
 	for i := range values {
 		*(*T)(unsafe.Add(to, at+uintptr(i)*stride)) = T(load64(&values[i]))
@@ -124,12 +141,9 @@ func storeBits[T uint8 | uint16 | uint32 | uint64](values [][8]byte, to unsafe.P
 func storeStrings(dictionary []string, codes [][4]byte, to unsafe.Pointer, stride uintptr) {
 	at := uintptr(0)
 	for ; len(codes) > 4; codes, at = codes[4:], at+4*stride {
-		a, b := dictionary[load32(&codes[0])], dictionary[load32(&codes[1])]
-		c, d := dictionary[load32(&codes[2])], dictionary[load32(&codes[3])]
-		*(*string)(unsafe.Add(to, at)) = a
-		*(*string)(unsafe.Add(to, at+stride)) = b
-		*(*string)(unsafe.Add(to, at+2*stride)) = c
-		*(*string)(unsafe.Add(to, at+3*stride)) = d
+		a, b, c, d := pointers[string](unsafe.Add(to, at), stride)
+		*a, *b = dictionary[load32(&codes[0])], dictionary[load32(&codes[1])]
+		*c, *d = dictionary[load32(&codes[2])], dictionary[load32(&codes[3])]
 	}
 	for i := range codes {
 		*(*string)(unsafe.Add(to, at+uintptr(i)*stride)) = dictionary[load32(&codes[i])]
@@ -160,11 +174,26 @@ func (b *batch) dictionary(column int) []string {
 func (b *batch) fillPointers(f *field, to unsafe.Pointer, stride uintptr) {
 	slab, size := reflect.MakeSlice(f.slab, b.n, b.n).UnsafePointer(), f.typ.Elem().Size()
 	b.fill(f.target, slab, size)
-	for i, state := range array[byte](b, f.column, shape.StatesAt, b.n) {
-		if state == shape.StatePresent {
-			*(*unsafe.Pointer)(unsafe.Add(to, uintptr(i)*stride)) = unsafe.Add(slab, uintptr(i)*size)
+	storePointers(array[byte](b, f.column, shape.StatesAt, b.n), slab, size, to, stride)
+}
+
+// storePointers is unrolled like storeBits, for rows that all have a value.
+func storePointers(states []byte, slab unsafe.Pointer, size uintptr, to unsafe.Pointer, stride uintptr) {
+	for i := uintptr(0); i < uintptr(len(states)); i++ {
+		for ; i+4 < uintptr(len(states)) && load32((*[4]byte)(unsafe.Pointer(&states[i]))) == 0x01010101*shape.StatePresent; i += 4 {
+			row, value := unsafe.Add(to, i*stride), unsafe.Add(slab, i*size)
+			a, b, c, d := pointers[unsafe.Pointer](row, stride)
+			*a, *b, *c, *d = value, unsafe.Add(value, size), unsafe.Add(value, 2*size), unsafe.Add(value, 3*size)
+		}
+		if states[i] == shape.StatePresent {
+			*(*unsafe.Pointer)(unsafe.Add(to, i*stride)) = unsafe.Add(slab, i*size)
 		}
 	}
+}
+
+// pointers returns the addresses of a field in four consecutive rows.
+func pointers[T any](first unsafe.Pointer, stride uintptr) (a, b, c, d *T) {
+	return (*T)(first), (*T)(unsafe.Add(first, stride)), (*T)(unsafe.Add(first, 2*stride)), (*T)(unsafe.Add(first, 3*stride))
 }
 
 // fillJSON decodes a field that has no column type of its own. A value that does not fit is treated as missing.

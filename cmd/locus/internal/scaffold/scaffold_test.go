@@ -149,7 +149,7 @@ func TestRangeFunctionInGo(t *testing.T) {
 	require.NoError(t, err)
 	// The result is short here: the fuel is for the accumulators.
 	text := strings.NewReplacer("sale, totals, totals]", "sale, totals, [2]int]",
-		"(totals, error) { return sums, nil }", `([2]int, error) { return [2]int{len(sums), sums["LAS/2001-01-01/024999"]}, nil }`).Replace(string(source))
+		"(totals, error) { return sums, nil }", `([2]int, error) { return [2]int{len(sums), *sums["LAS/2001-01-01/024999"]}, nil }`).Replace(string(source))
 	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 	build(t, dir, "go")
 	module, err := os.ReadFile(filepath.Join(dir, "totals", "totals.wasm"))
