@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,9 +16,17 @@ import (
 
 var ctx = context.Background()
 
+// untimed raises the time limits that a test has not set, so that a busy machine can't reach them.
+func untimed(o Options) Options {
+	set(&o.CallTimeout, time.Hour)
+	set(&o.WriteTimeout, o.CallTimeout)
+	set(&o.OptimisticTimeout, time.Hour)
+	return o
+}
+
 func newRuntime(t testing.TB, o Options) *Runtime {
 	t.Helper()
-	r, err := NewRuntime(o)
+	r, err := NewRuntime(untimed(o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, r.Close()) })
 	return r
@@ -202,7 +211,7 @@ func TestTablesCantGrow(t *testing.T) {
 func TestCacheDir(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {
-		r, err := NewRuntime(Options{CacheDir: dir})
+		r, err := NewRuntime(untimed(Options{CacheDir: dir}))
 		require.NoError(t, err)
 		f, err := r.Compile(ctx, "f", plainGuest().bytes())
 		require.NoError(t, err)

@@ -33,7 +33,7 @@ func compile(t testing.TB, r *Runtime, name string, module []byte) *Function {
 
 // shared is a runtime for tests that run one after another. It compiles each module once, or finds it in the cache
 // directory.
-var shared = sync.OnceValues(func() (*Runtime, error) { return NewRuntime(Options{CacheDir: guestcache.Dir()}) })
+var shared = sync.OnceValues(func() (*Runtime, error) { return NewRuntime(untimed(Options{CacheDir: guestcache.Dir()})) })
 
 func example(t testing.TB, name string, module []byte) *Function {
 	t.Helper()
