@@ -93,7 +93,7 @@ func (n *Node) storeOptions() raftstore.Options {
 	n.executor = raftstore.NewPool(raftstore.PoolOptions{})
 	plan := n.o.memoryPlan()
 	return raftstore.Options{
-		Ident: n.ident, Engine: n.engine, Log: n.raftLog, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
+		Ident: n.ident, Engine: n.buffered, Log: n.raftLog, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
 		Clock: n.clock, Monotonic: boottime.Now, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },

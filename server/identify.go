@@ -16,9 +16,11 @@ import (
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/engine/writebuffer"
 	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/memory"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -50,6 +52,7 @@ func (n *Node) openDirectory(context.Context) error {
 	if n.engine, err = engine.OpenBadger(n.engineOptions(reserve)); err != nil {
 		return n.openError(err)
 	}
+	n.buffered = writebuffer.New(n.engine, memory.WriteBuffer)
 	n.disk = datadir.NewDisk(n.diskUsage, n.o.MinFreeBytes, n.log)
 	if n.o.fileSystem == nil {
 		n.disk.UseReserve(reserve, n.engine.CompactionRoom)
@@ -106,7 +109,7 @@ func (n *Node) bootstrap() error {
 	if err := n.beginAt(&locuspb.ClusterVersion{Number: uint32(n.o.supports)}); err != nil {
 		return err
 	}
-	if err := raftstore.Bootstrap(n.engine, n.raftLog, n.ident, hlc.FromTime(time.Now())); err != nil {
+	if err := raftstore.Bootstrap(n.buffered, n.raftLog, n.ident, hlc.FromTime(time.Now())); err != nil {
 		return fmt.Errorf("server: creating a cluster: %w", err)
 	}
 	n.log.Info("creating a new cluster", "cluster", n.ident.ClusterID)

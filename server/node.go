@@ -23,6 +23,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/engine/writebuffer"
 	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/doors"
@@ -58,7 +59,8 @@ type Node struct {
 	versionFailure string
 	disk           *datadir.Disk
 	loads          *load.Tracker
-	engine         *engine.Badger
+	engine         *engine.Badger // for its health and statistics: records are accessed through buffered
+	buffered       *writebuffer.Engine
 	raftLog        raftlog.Log
 	clock          *hlc.Clock
 	cmap           *clustermap.Map

@@ -122,8 +122,8 @@ func (n *Node) closeFiles() error {
 	if n.pool != nil {
 		n.pool.Close()
 	}
-	if n.engine != nil {
-		err = errors.Join(err, n.engine.Close())
+	if n.buffered != nil {
+		err = errors.Join(err, n.buffered.Close())
 	}
 	if n.raftLog != nil {
 		err = errors.Join(err, n.raftLog.Close())

@@ -41,6 +41,12 @@ func (o *Op) Bytes() int64 {
 	return n
 }
 
+// CheckBatches returns the error with which Apply refuses batches, given the engine's limits and its highest sequence.
+func CheckBatches(batches []Batch, limits Limits, last ids.Seq) error {
+	_, _, err := checkBatches(batches, limits, last)
+	return err
+}
+
 // checkBatches checks all batches of a call before the first is written, and returns how many bytes and operations they
 // have.
 func checkBatches(batches []Batch, limits Limits, last ids.Seq) (bytes, ops int64, err error) {
@@ -59,12 +65,20 @@ func checkBatches(batches []Batch, limits Limits, last ids.Seq) (bytes, ops int6
 	return bytes, ops, nil
 }
 
-func (b *Batch) check(limits Limits) (bytes int64, err error) {
-	if n := int64(len(b.Ops)); n > limits.MaxBatchOps {
-		return 0, &LimitError{What: "batch operations", Seq: b.Seq, Got: n, Limit: limits.MaxBatchOps}
+func (l Limits) check(seq ids.Seq, bytes, ops int64) error {
+	if ops > l.MaxBatchOps {
+		return &LimitError{What: "batch operations", Seq: seq, Got: ops, Limit: l.MaxBatchOps}
 	}
-	if bytes = b.Bytes(); bytes > limits.MaxBatchBytes {
-		return 0, &LimitError{What: "batch bytes", Seq: b.Seq, Got: bytes, Limit: limits.MaxBatchBytes}
+	if bytes > l.MaxBatchBytes {
+		return &LimitError{What: "batch bytes", Seq: seq, Got: bytes, Limit: l.MaxBatchBytes}
+	}
+	return nil
+}
+
+func (b *Batch) check(limits Limits) (bytes int64, err error) {
+	bytes = b.Bytes()
+	if err := limits.check(b.Seq, bytes, int64(len(b.Ops))); err != nil {
+		return 0, err
 	}
 	for i := range b.Ops {
 		if err := b.Ops[i].check(b.Seq); err != nil {

@@ -37,6 +37,7 @@ type cutPower struct {
 	t      *testing.T
 	rng    *rand.Rand
 	dir    string
+	open   opener
 	synced map[string]syncedFile
 }
 
@@ -72,7 +73,7 @@ func (c *cutPower) Crash(e engine.Engine, during func()) engine.Engine {
 		require.NoError(c.t, err)
 		c.synced[name] = syncedFile{info, f.content} // the durable state for the next crash, unless there is a sync before
 	}
-	return openSmall(c.t, to)
+	return c.open(c.t, to)
 }
 
 // read reads the files as of one moment, as far as that matters: while the MANIFEST stays the same, Badger removes no
@@ -183,19 +184,26 @@ func TestMemoryCrashModel(t *testing.T) {
 	t.Parallel()
 	for seed := range testflag.Size[int64](3, 8) {
 		e := engine.NewMemory(engine.Limits{MaxBatchBytes: 1 << 20, MaxBatchOps: 30})
+		power := &memoryPower{rng: rand.New(rand.NewSource(seed)), torn: seed%2 == 1}
 		enginetest.Model(t, e, func(t *testing.T, e engine.Engine) engine.Engine {
 			require.NoError(t, e.Close())
 			return e
-		}, enginetest.ModelOptions{Steps: 1000, Crasher: &memoryPower{rng: rand.New(rand.NewSource(seed))}})
+		}, enginetest.ModelOptions{Steps: 1000, Crasher: power, TornBatches: power.torn})
 	}
 }
 
-type memoryPower struct{ rng *rand.Rand }
+type memoryPower struct {
+	rng  *rand.Rand
+	torn bool
+}
 
 func (memoryPower) Synced(engine.Engine) {}
 
 func (p *memoryPower) Crash(e engine.Engine, during func()) engine.Engine {
 	during()
+	if p.torn {
+		return e.(*engine.Memory).CrashTorn(randomUint64{p.rng})
+	}
 	return e.(*engine.Memory).Crash(randomUint64{p.rng})
 }
 
@@ -205,11 +213,16 @@ type randomUint64 struct{ *rand.Rand }
 // cutPower).
 func TestBadgerCrashModel(t *testing.T) {
 	t.Parallel()
-	power := &cutPower{t: t, rng: rand.New(rand.NewSource(5)), dir: t.TempDir()}
-	e := enginetest.Model(t, openSmall(t, power.dir), func(t *testing.T, e engine.Engine) engine.Engine {
+	withAndWithoutBuffer(t, testCrashModel)
+}
+
+func testCrashModel(t *testing.T, open opener, buffered bool) {
+	t.Parallel()
+	power := &cutPower{t: t, open: open, rng: rand.New(rand.NewSource(5)), dir: t.TempDir()}
+	e := enginetest.Model(t, open(t, power.dir), func(t *testing.T, e engine.Engine) engine.Engine {
 		require.NoError(t, e.Close())
 		power.synced = nil // all data is in tables, and the logs are new
-		return openSmall(t, power.dir)
-	}, enginetest.ModelOptions{Steps: 800, LargeValues: true, Crasher: power})
+		return open(t, power.dir)
+	}, enginetest.ModelOptions{Steps: 800, LargeValues: true, Crasher: power, TornBatches: buffered})
 	require.NoError(t, e.Close())
 }

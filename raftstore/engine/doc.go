@@ -5,7 +5,7 @@
 // Batch, committed at the next sequence. The batch holds all that the entry changes: user data, the range's applied
 // state and its sessions. Therefore
 //
-//   - an entry becomes visible, and survives a crash, as a whole or not at all;
+//   - an entry becomes visible, and is recovered after a crash, as a whole or not at all;
 //   - a reader fixes one sequence and sees one state of all ranges, for as long as it reads;
 //   - a removed replica can be wiped, and its span filled again, without old data showing: deletes are versions like
 //     any other;
@@ -26,6 +26,9 @@
 // Replaying the log over the surviving tail, without the undo, would let an entry see a split or a session record that
 // was written after it.
 //
+// A node puts package writebuffer in front of Badger. A crash may then also keep parts of the batches above S. That
+// makes no difference to Undo, which restores each key on its own.
+//
 // # Badger, and where it is not trusted
 //
 // Badger runs in managed mode (OpenBadger). The following was learned from the source of release 4.9.6 and by
@@ -34,7 +37,7 @@
 //   - DB.Sync does not sync the logs of rotated memtables, so a crash could lose older writes and keep newer ones.
 //     Badger.Sync syncs all files; its comment says why that is enough.
 //   - WriteBatch, and entries with versions of their own, give up atomicity. Apply uses one transaction per batch, with
-//     one commit version.
+//     one commit version. Load does without atomicity, and writes the end of a transaction itself (badger_load.go).
 //   - A transaction is limited to 15% of a memtable. The limit is the same on every replica, and retrying does not
 //     help. Our limits are Badger's less a margin, and are checked before anything is written. An engine whose limit is
 //     below MinBatchBytes does not open.

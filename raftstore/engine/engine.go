@@ -12,7 +12,7 @@ type Op struct {
 	Delete bool
 }
 
-// Batch is written whole or not at all, at one sequence. A key stands in it at most once.
+// Batch is a set of writes at one sequence. A key stands in it at most once.
 type Batch struct {
 	Seq ids.Seq // above every sequence committed before; assigned by the caller
 	Ops []Op
@@ -35,7 +35,7 @@ type Engine interface {
 	// The caller may reuse keys and values afterwards.
 	//
 	// What Apply wrote is durable only after Sync. Of the batches applied since the last Sync, a crash keeps an
-	// arbitrary set, each one whole: see Undo.
+	// arbitrary set: see Undo. Badger keeps each one whole, but behind a write buffer it may keep parts of them.
 	Apply(batches []Batch) error
 	// Get reads the newest version of key at or below seq. The value is a copy that the caller owns.
 	// found is false for a missing key and for a tombstone; version is then the tombstone's, or 0.

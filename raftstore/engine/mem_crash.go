@@ -1,6 +1,10 @@
 package engine
 
-import "github.com/locuskv/locus/internal/ids"
+import (
+	"math"
+
+	"github.com/locuskv/locus/internal/ids"
+)
 
 // Random is the part of math/rand and math/rand/v2 that Crash draws from.
 type Random interface{ Uint64() uint64 }
@@ -11,7 +15,12 @@ type Random interface{ Uint64() uint64 }
 //
 // The old engine stays usable and independent of the new one, because the crashed process of a test may still hold it.
 // The new one begins without faults and with a discard sequence of 0, like every engine that was just opened.
-func (m *Memory) Crash(rng Random) *Memory {
+func (m *Memory) Crash(rng Random) *Memory { return m.crash(rng, false) }
+
+// CrashTorn is Crash for an engine with a write buffer: it may also keep parts of batches.
+func (m *Memory) CrashTorn(rng Random) *Memory { return m.crash(rng, true) }
+
+func (m *Memory) crash(rng Random, torn bool) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := NewMemory(m.limits)
@@ -22,9 +31,17 @@ func (m *Memory) Crash(rng Random) *Memory {
 		return true
 	})
 	for i, kept := range survivors(len(m.mu.unsynced), rng) {
-		if b := &m.mu.unsynced[i]; kept && b.Seq > out.mu.maxSeq {
-			out.write(b)
+		b := &m.mu.unsynced[i]
+		if kept == 0 || b.Seq <= out.mu.maxSeq {
+			continue
 		}
+		part := Batch{Seq: b.Seq}
+		for n, op := range b.Ops {
+			if !torn || kept<<(n%64)>>63 == 1 {
+				part.Ops = append(part.Ops, op)
+			}
+		}
+		out.write(&part)
 	}
 	return out
 }
@@ -42,9 +59,10 @@ func (m *Memory) keep(k memKey, versions []memVersion) {
 	}
 }
 
-// survivors draws which of n batches survive a crash: none, all, a prefix, or an arbitrary set.
-func survivors(n int, rng Random) []bool {
-	kept := make([]bool, n)
+// survivors draws which of n batches survive a crash: none, all, a prefix, or an arbitrary set. It returns 0 for a
+// lost batch. For the others, the bits say which operations remain if the batch is torn, from the highest bit down.
+func survivors(n int, rng Random) []uint64 {
+	kept := make([]uint64, n)
 	if rng == nil || n == 0 {
 		return kept
 	}
@@ -57,7 +75,13 @@ func survivors(n int, rng Random) []bool {
 		first = int(rng.Uint64() % uint64(n+1))
 	}
 	for i := range kept {
-		kept[i] = i < first || shape == 3 && rng.Uint64()%2 == 0
+		if i < first {
+			kept[i] = math.MaxUint64
+		} else if shape == 3 {
+			if bits := rng.Uint64(); bits%2 == 0 {
+				kept[i] = bits | 1
+			}
+		}
 	}
 	return kept
 }

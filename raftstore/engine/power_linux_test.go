@@ -30,6 +30,7 @@ type mountedDisk struct {
 	t     *testing.T
 	rng   *rand.Rand
 	dir   string
+	open  opener
 	in    io.Writer
 	lines *bufio.Reader
 }
@@ -87,7 +88,7 @@ func (d *mountedDisk) Crash(e engine.Engine, during func()) engine.Engine {
 	} else {
 		d.command(fmt.Sprintf("cut %d", d.rng.Uint32()))
 	}
-	return openSmall(d.t, filepath.Join(d.dir, "engine"))
+	return d.open(d.t, filepath.Join(d.dir, "engine"))
 }
 
 // writeBack lets the kernel write some mapped pages, without a sync: it may do that at any time.
@@ -114,10 +115,15 @@ func TestBadgerPowerLoss(t *testing.T) {
 	if *powerCommand == "" {
 		t.Skip("needs -engine.power")
 	}
+	withAndWithoutBuffer(t, testPowerLoss)
+}
+
+func testPowerLoss(t *testing.T, open opener, buffered bool) {
 	d := mountDisk(t, 3)
+	d.open = open
 	dir := filepath.Join(d.dir, "engine")
 	require.NoError(t, os.Mkdir(dir, 0o700))
-	e := openSmall(t, dir)
+	e := open(t, dir)
 	require.NoError(t, e.Sync())
 	root, err := os.Open(d.dir)
 	require.NoError(t, err)
@@ -125,7 +131,7 @@ func TestBadgerPowerLoss(t *testing.T) {
 	require.NoError(t, root.Close())
 	last := enginetest.Model(t, e, func(t *testing.T, e engine.Engine) engine.Engine {
 		require.NoError(t, e.Close())
-		return openSmall(t, dir)
-	}, enginetest.ModelOptions{Steps: 2000, LargeValues: true, Crasher: d})
+		return open(t, dir)
+	}, enginetest.ModelOptions{Steps: 2000, LargeValues: true, Crasher: d, TornBatches: buffered})
 	require.NoError(t, last.Close())
 }

@@ -230,7 +230,7 @@ func (n *Node) lose(rng *rand.Rand) {
 		n.files = n.files.Clone()
 	} else {
 		n.files = n.files.Crash(rng)
-		n.eng = n.eng.Crash(rng)
+		n.eng = n.eng.CrashTorn(rng)
 	}
 	for _, c := range n.connections {
 		c.broken()

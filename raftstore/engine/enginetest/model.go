@@ -29,6 +29,8 @@ type ModelOptions struct {
 	LargeValues bool
 	// Crasher, if it is set, simulates a loss of power at any step. Undos then happen only after a crash.
 	Crasher Crasher
+	// TornBatches allows a crash to keep a part of an unsynced batch.
+	TornBatches bool
 }
 
 // Model compares an engine with a map of versions over a random sequence of batches, deletes, syncs, undos, reopenings,
@@ -56,7 +58,7 @@ func Model(t *testing.T, e engine.Engine, reopen func(*testing.T, engine.Engine)
 	}
 	m.checkAll()
 	if o.Crasher != nil {
-		t.Logf("%d crashes; of the unsynced batches %d survived one, %d did not", m.crashes, m.survived[true], m.survived[false])
+		t.Logf("%d crashes; of the unsynced batches %d survived one (%d of them torn), %d did not", m.crashes, m.survived[true], m.torn, m.survived[false])
 	}
 	return m.e
 }
@@ -82,6 +84,7 @@ type model struct {
 	checkpoint ids.Seq
 	unsynced   []engine.Batch // since the checkpoint
 	crashes    int
+	torn       int
 	survived   map[bool]int
 }
 

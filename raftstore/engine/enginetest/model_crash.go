@@ -37,7 +37,7 @@ func (m *model) crash() {
 		during = func() { _ = old.Apply(batches) }
 	}
 	m.e = m.o.Crasher.Crash(old, during)
-	m.wholeBatches()
+	m.checkSurvivors()
 	for m.rng.Intn(4) == 0 {
 		m.crashInUndo()
 	}
@@ -55,8 +55,9 @@ func (m *model) crash() {
 	m.replay()
 }
 
-// wholeBatches checks that each batch since the checkpoint is there completely or not at all.
-func (m *model) wholeBatches() {
+// checkSurvivors checks what is left of the batches since the checkpoint. Unless they may be torn, each is there
+// completely or not at all.
+func (m *model) checkSurvivors() {
 	for i := range m.unsynced {
 		b := &m.unsynced[i]
 		there := 0
@@ -70,7 +71,10 @@ func (m *model) wholeBatches() {
 			require.Equal(m.t, !op.Delete, found, "%q@%d", op.Key, b.Seq)
 			require.True(m.t, bytes.Equal(op.Value, value), "%q@%d", op.Key, b.Seq)
 		}
-		require.True(m.t, there == 0 || there == len(b.Ops), "batch %d is torn: %d of %d operations", b.Seq, there, len(b.Ops))
+		if there != 0 && there != len(b.Ops) {
+			require.True(m.t, m.o.TornBatches, "batch %d is torn: %d of %d operations", b.Seq, there, len(b.Ops))
+			m.torn++
+		}
 		if len(b.Ops) > 0 {
 			m.survived[there > 0]++
 		}

@@ -15,6 +15,9 @@ const mib = 1 << 20
 // Least is the smallest budget. The engine takes more than half of it.
 const Least = 768 * mib
 
+// WriteBuffer is the memory of the buffer in front of the engine's memtables.
+const WriteBuffer = 16 * mib
+
 // Default returns the budget for this process's container or machine.
 func Default() int64 {
 	container, _ := memlimit.FromCgroup() // 0 without a limit
@@ -69,8 +72,8 @@ func Divide(budget, memTable int64) Plan {
 	return p
 }
 
-// Engine returns the most that the engine takes: its memtables with their overhead, the buffer of a flush, and the buffers of
-// twelve tables that compactions are building or writing.
+// Engine returns the most that the engine takes: its write buffer, its memtables with their overhead, the buffer of a
+// flush, and the buffers of twelve tables that compactions are building or writing.
 func (p Plan) Engine(memTable int64) int64 {
-	return int64(p.QueuedMemTables+2)*memTable*13/10 + 2*memTable + 12*2*p.Table
+	return WriteBuffer + int64(p.QueuedMemTables+2)*memTable*13/10 + 2*memTable + 12*2*p.Table
 }

@@ -22,11 +22,20 @@ import (
 // Nonce is the random part of a log's header. It identifies the log, whose number Badger reuses after a clean close.
 type Nonce [12]byte
 
+// The flags of a record. Badger replays a record that is not part of a transaction on its own.
+const (
+	Tombstone     = 1 << 0
+	InTransaction = 1 << 6
+	// EndsTransaction commits the records before it. The record's key is EndKey, and its value the version in decimal.
+	EndsTransaction = 1 << 7
+)
+
+// EndKey is the key of the record that ends a transaction.
+const EndKey = "!badger!txn"
+
 const (
 	nonceOffset = 8
 	headerBytes = nonceOffset + len(Nonce{})
-	// endsTransaction is the flag of the record that commits the records before it.
-	endsTransaction = 1 << 7
 	// maxRecordBytes is more than a record can have: keys are below 64 KiB, and values in a log below 1 MiB.
 	maxRecordBytes = 2 << 20
 	maxRecordHead  = 2 + 3*binary.MaxVarintLen64
@@ -70,7 +79,7 @@ func Scan(path string) (c Contents, err error) {
 		if err != nil {
 			return c, err
 		}
-		if offset += int64(len(record)); record[0]&endsTransaction != 0 {
+		if offset += int64(len(record)); record[0]&EndsTransaction != 0 {
 			c.Seq, c.End = max(c.Seq, y.ParseTs(key)), offset
 		}
 	}
