@@ -61,8 +61,11 @@ func TestFunctionsWithRows(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, want, sum)
 		}
-		r, err := db.Query(ctx, ks.All(), client.Query{Map: "double", Aggregates: []string{"sum(n)"}})
-		require.NoError(t, err)
-		require.EqualValues(t, 2*want, r.Rows[0][0])
+		var sums []any
+		for row, err := range db.QueryRows(ctx, ks.All(), client.Query{Map: "double", Aggregates: []string{"sum(n)"}}) {
+			require.NoError(t, err)
+			sums = append(sums, row...)
+		}
+		require.Equal(t, []any{int64(2 * want)}, sums)
 	}
 }
