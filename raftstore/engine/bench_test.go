@@ -122,7 +122,7 @@ func BenchmarkScanFromTables(b *testing.B) {
 	e, seq := tables(b, records, make([]byte, 16))
 	span := keys.Span{End: []byte{0xff}}
 	buf := make([]byte, 0, engine.DefaultBatchBytes+1<<10)
-	packed := engine.ScanOptions{Span: span, Seq: seq, Buffer: func() []byte { return buf[:0] }, Yield: func([]byte) bool { return true }}
+	packed := engine.ScanOptions{Span: span, Seq: seq, Buffer: func() []byte { return buf[:0] }, Blocks: func(engine.Block) bool { return true }}
 	var raw, scan []time.Duration
 	for b.Loop() {
 		began := time.Now()

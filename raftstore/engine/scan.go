@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 
 	"github.com/locuskv/locus/internal/hlc"
@@ -133,6 +134,10 @@ func (s *scan) run(it Iterator) error {
 		}
 		s.visits++
 		r := it.Record()
+		if s.addPlain(&r) {
+			it.Next()
+			continue
+		}
 		if r.Deleted {
 			s.result.MaxVersion = max(s.result.MaxVersion, r.Version)
 			s.facts.MaxVersion = max(s.facts.MaxVersion, r.Version)
@@ -155,6 +160,29 @@ func (s *scan) run(it Iterator) error {
 		it.Next()
 	}
 	return nil
+}
+
+// addPlain is a shortcut for addRecord. It handles a record that never expires and that
+// continues the current batch of a scan for blocks, which has no limits.
+func (s *scan) addPlain(r *Record) bool {
+	strip := s.o.Strip
+	if r.Deleted || len(s.prefixes) == 0 || len(r.Key) < strip || len(r.Value) < valueFixedLen || r.Value[0] != valueFormat || r.Value[1] != 0 {
+		return false
+	}
+	key, data := r.Key[strip:], r.Value[valueFixedLen:]
+	size := packed.Size(len(key), len(data), 0)
+	if len(s.batch)+size > s.o.BatchBytes || !bytes.Equal(s.prefixes[len(s.prefixes)-1].Bytes, r.Key[:strip]) {
+		return false
+	}
+	ts := hlc.Timestamp(binary.LittleEndian.Uint64(r.Value[2:]))
+	s.batch = packed.Append(s.batch, key, data, ts, 0)
+	s.result.MaxTimestamp = max(s.result.MaxTimestamp, ts)
+	s.result.MaxVersion, s.facts.MaxVersion = max(s.result.MaxVersion, r.Version), max(s.facts.MaxVersion, r.Version)
+	s.records++
+	s.result.Records++
+	s.result.Bytes += int64(size)
+	s.dead.n = 0
+	return true
 }
 
 // skipDead moves past a dead record, and past the rest of the gap that contains it if that gap is known.

@@ -1,11 +1,12 @@
 // Package lsm observes and steers the LSM tree of an open Badger database, where Badger has no option for it.
 //
 // It finds a few unexported fields by reflection: the tables of each level, the tables that are being compacted, the pool
-// of buffers for building tables, and the active memtable. Attach checks the name and type of each, so a release of Badger
-// that changes them fails to open instead of misbehaving. The fields are accessed under Badger's own locks.
+// of buffers for building tables, the memtables, and the index of each table. Attach checks the name and type of each,
+// so a release of Badger that changes them fails to open instead of misbehaving.
+// The fields are accessed under Badger's own locks.
 //
-// Nothing here changes what a read returns or what a compaction writes. It only influences which compactions Badger
-// chooses, how much memory it keeps, and how the kernel reads its files.
+// Nothing here changes what Badger stores. Cursor reads it. The rest only influences which compactions Badger chooses,
+// how much memory it keeps, and how the kernel reads its files.
 //
 // Lock order: Tree.mu, then one of Badger's locks at a time.
 package lsm
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/fb"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
 	"github.com/dgraph-io/ristretto/v2/z"
@@ -27,6 +29,9 @@ type Tree struct {
 	db      *badger.DB
 	levels  []level
 	buffers *z.AllocatorPool
+
+	memTables  memTables
+	indexField pointerField[fb.TableIndex] // of a table
 
 	compactingMu *sync.RWMutex
 	compacting   *map[uint64]struct{} // ids of the inputs of running compactions
@@ -58,6 +63,7 @@ func Attach(db *badger.DB) (t *Tree, err error) {
 	status := controller.FieldByName("cstatus")
 	t = &Tree{
 		db: db, buffers: *field[*z.AllocatorPool](root, "allocPool"),
+		memTables: findMemTables(root), indexField: findPointerField[fb.TableIndex](reflect.TypeFor[table.Table](), "_index"),
 		compactingMu: field[sync.RWMutex](status, "RWMutex"), compacting: field[map[uint64]struct{}](status, "tables"),
 	}
 	for _, l := range controller.FieldByName("levels").Seq2() {
