@@ -59,6 +59,9 @@ type RangeAccount struct {
 	// Remembered is how many of the records did not have to be read, because the store had cached the function's
 	// partial result.
 	Remembered uint64
+	// FromColumns is how many of the records were read from cached columns, and Decoded how many had their fields
+	// decoded. Both are 0 for a function that does not declare its fields.
+	FromColumns, Decoded uint64
 }
 
 // Explain calls plan with the planned work before the run begins, and account with the cost of each range at its end,
@@ -94,7 +97,7 @@ func accountOf(list []*locuspb.RangeAccount) []RangeAccount {
 		out = append(out, RangeAccount{
 			Range: RangeID(a.RangeId), Store: StoreID(a.Store), Records: a.Records, Bytes: a.Bytes, Fuel: a.Fuel,
 			Time: time.Duration(a.TimeUs) * time.Microsecond, Requests: a.Requests, Failed: a.Failed,
-			Remembered: a.Remembered,
+			Remembered: a.Remembered, FromColumns: a.FromColumns, Decoded: a.Decoded,
 		})
 	}
 	return out

@@ -34,10 +34,15 @@ type block struct {
 // strip bytes. It reads from the scan cache where that has the records. Otherwise it reads from the engine and fills
 // the cache.
 func (v *readView) blocks(span keys.Span, strip int, f func(block) (more bool)) error {
+	return v.readBlocks(span, strip, true, f)
+}
+
+// readBlocks is blocks, but fills the cache only if cache is set.
+func (v *readView) readBlocks(span keys.Span, strip int, cache bool, f func(block) (more bool)) error {
 	if len(v.late) > 0 {
 		return v.blocksOfPieces(span, strip, f)
 	}
-	for buf := []byte(nil); !span.Empty(); {
+	for !span.Empty() {
 		part, next, ok := v.r.store.scans.Find(span, v.seq, v.at, strip)
 		if ok {
 			if !f(block{part, next, true}) {
@@ -46,10 +51,7 @@ func (v *readView) blocks(span keys.Span, strip int, f func(block) (more bool)) 
 			span.Start = next
 			continue
 		}
-		if buf == nil {
-			buf = make([]byte, 0, packedBytes) // one buffer for all batches
-		}
-		more, err := v.fill(keys.Span{Start: span.Start, End: next}, strip, buf, f)
+		more, err := v.fill(keys.Span{Start: span.Start, End: next}, strip, cache, f)
 		if err != nil || !more {
 			return err
 		}
@@ -58,16 +60,21 @@ func (v *readView) blocks(span keys.Span, strip int, f func(block) (more bool)) 
 	return nil
 }
 
-// fill reads a part of the span that the cache does not have from the engine, and adds it to the cache. It returns
-// false if f has stopped the scan.
-func (v *readView) fill(span keys.Span, strip int, buf []byte, f func(block) (more bool)) (more bool, err error) {
+// fill reads a part of the span that the cache does not have from the engine, and may add it to the cache. It
+// returns false if f has stopped the scan.
+func (v *readView) fill(span keys.Span, strip int, cache bool, f func(block) (more bool)) (more bool, err error) {
 	s := v.r.store
-	fill := s.scans.Begin(span)
+	buf := batchBuffers.Get().(*[]byte) // one buffer for all batches
+	defer batchBuffers.Put(buf)
+	var fill *scancache.Fill
+	if cache {
+		fill = s.scans.Begin(span)
+	}
 	defer fill.End()
 	s.yield()
 	more = true
 	_, err = v.packed(engine.ScanOptions{
-		Span: span, Strip: strip, Buffer: func() []byte { return buf[:0] },
+		Span: span, Strip: strip, Buffer: func() []byte { return *buf },
 		Blocks: func(b engine.Block) bool {
 			s.yield()
 			discarded := s.holds.Discarded()

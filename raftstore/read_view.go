@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -41,11 +42,20 @@ type Batch struct {
 	Expires hlc.Timestamp
 	// Cached: the records come from the scan cache, which is some hundred times as fast as the engine.
 	Cached bool
+	Bytes  int // size of the packed records
+
+	// The remaining fields are set only by a Chunk.
+
+	// Block has the columns of the records, if it is not nil. Packed may be nil then.
+	Block *columns.Block
+	End   []byte // the key at which the next batch begins
+	// FromColumns says that all columns were cached, and Decoded that some fields have to be decoded for this reader.
+	FromColumns, Decoded bool
 }
 
 // batch returns the records of the block.
 func (b *block) batch() Batch {
-	return Batch{Packed: b.Batch, Records: b.Records, Expires: b.Expires, Cached: b.cached}
+	return Batch{Packed: b.Batch, Records: b.Records, Expires: b.Expires, Cached: b.cached, Bytes: len(b.Batch)}
 }
 
 func (o openView) Scan(span keys.Span, strip int, f func(Batch) bool) error {
@@ -79,11 +89,12 @@ type Result = scancache.Result
 //
 // It is not safe for concurrent use. The caller must close it.
 type Cells struct {
-	view  *readView
-	strip int
-	rest  keys.Span // of engine keys, behind the current piece
-	cells *scancache.Cells
-	piece scancache.Piece
+	view    *readView
+	strip   int
+	rest    keys.Span // of engine keys, behind the current piece
+	cells   *scancache.Cells
+	piece   scancache.Piece
+	claimed int // bytes of records that were read for cacheable chunks
 	// What was read of the piece:
 	end    []byte
 	bounds scancache.Bounds
@@ -115,7 +126,10 @@ func (c *Cells) Next() bool {
 		return false
 	}
 	c.piece = c.cells.Next(c.rest)
-	c.piece.Known = c.piece.Known && len(c.view.lateIn(c.piece.Span)) == 0 // rule K6
+	known := keys.Span{Start: c.rest.Start, End: c.piece.KnownEnd}
+	if c.piece.Known = c.piece.Known && len(c.view.lateIn(known)) == 0; c.piece.Known { // rule K6
+		c.piece.Span = known
+	}
 	c.end, c.rest.Start = c.piece.Span.End, c.piece.Span.End
 	c.bounds, c.read = scancache.Bounds{}, Result{}
 	return true
@@ -127,12 +141,17 @@ func (c *Cells) Known() (Result, bool) { return c.piece.Result, c.piece.Known }
 // Scan calls f with the records of the piece. If f returns false, or if the piece is larger than a cell may be, it ends
 // there, and the next piece begins.
 func (c *Cells) Scan(f func(Batch) (more bool)) error {
-	return c.view.blocks(c.piece.Span, c.strip, func(b block) bool {
+	return c.scan(true, func(b block) bool { return len(b.Batch) == 0 || f(b.batch()) })
+}
+
+// scan is Scan for blocks, including those without records. cache is as for readBlocks.
+func (c *Cells) scan(cache bool, f func(block) (more bool)) error {
+	return c.view.readBlocks(c.piece.Span, c.strip, cache, func(b block) bool {
 		c.end, c.rest.Start = b.end, b.end
 		c.bounds.Narrow(b.Bounds) // also those of a block without records (rule K3)
 		c.read.Records += b.Records
 		c.read.Bytes += len(b.Batch)
-		return (len(b.Batch) == 0 || f(b.batch())) && (c.piece.MaxBytes == 0 || c.read.Bytes < c.piece.MaxBytes)
+		return f(b) && (c.piece.MaxBytes == 0 || c.read.Bytes < c.piece.MaxBytes)
 	})
 }
 

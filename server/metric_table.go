@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/server/shuffle"
@@ -20,6 +21,7 @@ import (
 
 // sample holds everything that the metrics are computed from, at one moment.
 type sample struct {
+	runner        rangerun.Stats
 	store         raftstore.Metrics
 	transport     transport.Stats
 	clockRefusals uint64
@@ -90,7 +92,7 @@ func takeSample(n *Node) *sample {
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
 		splitter: n.splitter.Stats(), disk: *n.disk.State(), diskRefusals: n.dispatcher.diskAdmission.Refused.Load(), requests: n.loads.Requests(),
 		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.Worker.Stats(),
-		working: n.runner.Working(), expires: n.creds.own.Expires(), lifetime: n.creds.own.Lifetime(), authority: n.creds.own.CAExpires(),
+		working: n.runner.Working(), runner: n.runner.Stats(), expires: n.creds.own.Expires(), lifetime: n.creds.own.Lifetime(), authority: n.creds.own.CAExpires(),
 		refusesFiles: n.creds.own.ReloadFailed(),
 		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 		lag: n.jobs.Lag(), checks: n.checks.info(),
@@ -172,7 +174,10 @@ var metricTable = []struct {
 	{"locus_row_cache_bytes", "Memory of the row cache.", gauge, func(s *sample) float64 { return float64(s.store.RowCache.Bytes) }},
 	{"locus_scan_cache_hits_total", "Blocks that the scan cache served to functions.", counter, func(s *sample) float64 { return float64(s.store.ScanCache.Hits) }},
 	{"locus_scan_cache_misses_total", "Gaps in the scan cache that functions scanned in the engine.", counter, func(s *sample) float64 { return float64(s.store.ScanCache.Misses) }},
-	{"locus_scan_cache_bytes", "Memory of the scan cache.", gauge, func(s *sample) float64 { return float64(s.store.ScanCache.Bytes) }},
+	{"locus_scan_cache_bytes", "Memory of the records in the scan cache.", gauge, func(s *sample) float64 { return float64(s.store.ScanCache.Bytes) }},
+	{"locus_scan_cache_columns_bytes", "Memory of the cached columns.", gauge, func(s *sample) float64 { return float64(s.store.ScanCache.ColumnBytes) }},
+	{"locus_scan_cache_column_records_total", "Records that queries and functions read from cached columns.", counter, func(s *sample) float64 { return float64(s.runner.FromColumns) }},
+	{"locus_scan_cache_decoded_records_total", "Records whose fields were decoded, because their columns were not cached.", counter, func(s *sample) float64 { return float64(s.runner.Decoded) }},
 	{"locus_scan_cache_results_total", "Parts of the data that a function did not have to read, because its result was cached.", counter, func(s *sample) float64 { return float64(s.store.ScanCache.Remembered) }},
 	{"locus_scan_cache_results_bytes", "Memory of the function result cache.", gauge, func(s *sample) float64 { return float64(s.store.ScanCache.CellBytes) }},
 	{"locus_read_rounds_total", "ReadIndex rounds; reads per round measures read batching.", counter, func(s *sample) float64 { return float64(s.store.ReadRounds) }},

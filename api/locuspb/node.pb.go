@@ -2270,9 +2270,11 @@ type RunRangeResponse struct {
 	Version     uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	// outputs are those of a page: everything that the function emitted from the start of the span up to `resume`.
 	Outputs       [][]byte `protobuf:"bytes,8,rep,name=outputs,proto3" json:"outputs,omitempty"`
-	Resume        []byte   `protobuf:"bytes,9,opt,name=resume,proto3" json:"resume,omitempty"`           // the key in the span at which to continue; empty: the span is done
-	Timestamp     uint64   `protobuf:"varint,10,opt,name=timestamp,proto3" json:"timestamp,omitempty"`   // the timestamp that was read
-	Remembered    uint64   `protobuf:"varint,11,opt,name=remembered,proto3" json:"remembered,omitempty"` // how many of the records did not have to be read, because the function's result was known
+	Resume        []byte   `protobuf:"bytes,9,opt,name=resume,proto3" json:"resume,omitempty"`                                // the key in the span at which to continue; empty: the span is done
+	Timestamp     uint64   `protobuf:"varint,10,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                        // the timestamp that was read
+	Remembered    uint64   `protobuf:"varint,11,opt,name=remembered,proto3" json:"remembered,omitempty"`                      // how many of the records did not have to be read, because the function's result was known
+	FromColumns   uint64   `protobuf:"varint,12,opt,name=from_columns,json=fromColumns,proto3" json:"from_columns,omitempty"` // how many of the records were read from cached columns
+	Decoded       uint64   `protobuf:"varint,13,opt,name=decoded,proto3" json:"decoded,omitempty"`                            // how many of the records had their fields decoded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2380,6 +2382,20 @@ func (x *RunRangeResponse) GetTimestamp() uint64 {
 func (x *RunRangeResponse) GetRemembered() uint64 {
 	if x != nil {
 		return x.Remembered
+	}
+	return 0
+}
+
+func (x *RunRangeResponse) GetFromColumns() uint64 {
+	if x != nil {
+		return x.FromColumns
+	}
+	return 0
+}
+
+func (x *RunRangeResponse) GetDecoded() uint64 {
+	if x != nil {
+		return x.Decoded
 	}
 	return 0
 }
@@ -3168,7 +3184,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"page_bytes\x18\v \x01(\x04R\tpageBytes\x12\x1d\n" +
 	"\n" +
-	"work_bytes\x18\f \x01(\x04R\tworkBytes\"\xbf\x02\n" +
+	"work_bytes\x18\f \x01(\x04R\tworkBytes\"\xfc\x02\n" +
 	"\x10RunRangeResponse\x12%\n" +
 	"\x05error\x18\x01 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12 \n" +
 	"\vaccumulator\x18\x02 \x01(\fR\vaccumulator\x12\x18\n" +
@@ -3183,7 +3199,9 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	" \x01(\x04R\ttimestamp\x12\x1e\n" +
 	"\n" +
 	"remembered\x18\v \x01(\x04R\n" +
-	"remembered\"c\n" +
+	"remembered\x12!\n" +
+	"\ffrom_columns\x18\f \x01(\x04R\vfromColumns\x12\x18\n" +
+	"\adecoded\x18\r \x01(\x04R\adecoded\"c\n" +
 	"\x0eRunPartRequest\x12\"\n" +
 	"\x04part\x18\x01 \x01(\v2\x0e.locus.v1.PartR\x04part\x12-\n" +
 	"\x04read\x18\x02 \x01(\v2\x19.locus.v1.RunRangeRequestR\x04read\"\xbd\x01\n" +

@@ -29,7 +29,7 @@ const (
 
 // Stats are totals since New; Bytes and Blocks are current values.
 type Stats struct {
-	Hits, Misses int64 // calls of Find that returned a block, or none
+	Hits, Misses int64 // calls of Find that returned a block, or none; a cell with all wanted columns is a hit too
 	Added        int64
 	Ended        int64 // blocks that were ended by a write
 	Evicted      int64
@@ -37,6 +37,7 @@ type Stats struct {
 	Blocks       int64
 	Remembered   int64 // pieces whose result was known
 	CellBytes    int64 // memory of the cells and their results
+	ColumnBytes  int64 // memory of the columns
 }
 
 // Cache is safe for concurrent use. A nil one keeps nothing.
@@ -58,6 +59,7 @@ type Cache struct {
 		fills      []*Fill
 		probe      block                // reused as a key for tree searches
 		cells      *btree.BTreeG[*cell] // by start; disjoint
+		tables     []*cell              // the cells that have columns, in no order
 		probeCell  cell
 		stats      Stats
 	}
@@ -207,7 +209,7 @@ func (c *Cache) write(key []byte, seq ids.Seq) {
 		c.keep(b)
 		c.mu.stats.Ended++
 	}
-	if l := c.cellOf(key); l != nil && len(l.results) > 0 {
+	if l := c.cellOf(key); l != nil {
 		c.forget(l)
 	}
 	for _, f := range c.mu.fills {
@@ -252,7 +254,7 @@ func (c *Cache) drop(b *block) {
 
 // makeRoom evicts blocks until there is room for size bytes.
 func (c *Cache) makeRoom(size int64) {
-	for c.mu.stats.Bytes+c.mu.stats.CellBytes+size > c.maxBytes {
+	for c.mu.stats.Bytes+c.mu.stats.CellBytes+c.mu.stats.ColumnBytes+size > c.maxBytes {
 		if len(c.mu.ended) > 0 {
 			c.evict(c.mu.ended)
 		} else {

@@ -3,6 +3,7 @@ package scancache
 import (
 	"bytes"
 	"math"
+	"slices"
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
@@ -26,10 +27,33 @@ type Result struct {
 	Expires hlc.Timestamp
 }
 
-// cell is a span for which the cache remembers results.
+// cell is a span for which the cache remembers results and columns.
 type cell struct {
 	span    keys.Span
 	results []remembered
+	table   *table // nil if it has no columns
+	bytes   int    // the size of its records when it was last read
+	// changes counts the writes to the cell, and its removal.
+	changes uint64
+}
+
+// filled says whether anything is cached in the cell.
+func (l *cell) filled() bool { return len(l.results) > 0 || l.table != nil }
+
+// Ticket permits caching what was read from a cell, until the next write to the cell. The zero value permits nothing.
+type Ticket struct {
+	cell    *cell
+	changes uint64
+}
+
+// Issued reports whether t is not the zero value.
+func (t Ticket) Issued() bool { return t.cell != nil }
+
+// current says whether the cell is unchanged. REQUIRES: the cache's lock.
+func (t Ticket) current() bool { return t.cell != nil && t.cell.changes == t.changes }
+
+func allCurrent(tickets []Ticket) bool {
+	return !slices.ContainsFunc(tickets, func(t Ticket) bool { return !t.current() })
 }
 
 // remembered is a result with the readers for whom it holds. It has no end: the first write to its cell removes it.
@@ -37,6 +61,19 @@ type remembered struct {
 	name string
 	Bounds
 	Result
+	// following has the further cells that the result covers. It is void once one of them has changed.
+	following []Ticket
+}
+
+// end returns where a result that is kept in l ends, or nil if it is void or reaches beyond a span.
+func (r *remembered) end(l *cell, within keys.Span) []byte {
+	if n := len(r.following); n > 0 {
+		l = r.following[n-1].cell
+	}
+	if !allCurrent(r.following) || !within.ContainsSpan(l.span) {
+		return nil
+	}
+	return l.span.End
 }
 
 // find returns the result with a name, or nil.
@@ -60,7 +97,9 @@ func (l *cell) size() int64 {
 	return n
 }
 
-func (r *remembered) size() int64 { return int64(overhead + len(r.name) + len(r.Value)) }
+func (r *remembered) size() int64 {
+	return int64(overhead + len(r.name) + len(r.Value) + 16*len(r.following))
+}
 
 // Cells is the way of one reader through a span, piece by piece. It finds what a function has made of cells before, and
 // remembers what it makes of others. A nil one remembers nothing. It is not safe for concurrent use.
@@ -73,16 +112,20 @@ type Cells struct {
 	within keys.Span
 	seq    ids.Seq
 	at     hlc.Timestamp
+	small  *cell // the last small cell that was claimed, which may not be filled yet
 }
 
 // Piece is the next part of a reader's span: a cell, a part of one, or a part of a gap between cells.
 type Piece struct {
 	Span keys.Span
-	// Known: Result is what the function makes of the piece.
-	Known  bool
-	Result Result
+	// Known: Result is what the function makes of the records from the start of the piece to KnownEnd, which is the
+	// end of the piece or of a later cell.
+	Known    bool
+	KnownEnd []byte
+	Result   Result
 	// MaxBytes is how many bytes of records may be read before the piece has to end; 0: any number.
 	MaxBytes int
+	cell     *cell // nil in a gap
 	// ends: the piece ends where a cell or gap does.
 	ends bool
 	// A result is kept if it is of at least so many bytes of records: leastWhole if the reader has come to that end,
@@ -93,6 +136,9 @@ type Piece struct {
 // TooSmall reports whether a result of so many bytes, from the beginning of the piece, is not kept, and one of more
 // bytes is.
 func (p *Piece) TooSmall(read int) bool { return read < p.leastPart && p.leastPart != never }
+
+// New reports whether the piece lies in no cell yet.
+func (p *Piece) New() bool { return p.cell == nil }
 
 // never is more than any result is of.
 const never = math.MaxInt
@@ -130,15 +176,18 @@ func (r *Cells) Next(rest keys.Span) Piece {
 			MaxBytes:  2 * c.cellSize, // a cell that has grown beyond this is cut
 			ends:      bytes.Compare(l.span.End, rest.End) <= 0,
 			leastPart: 2 * c.cellSize,
+			cell:      l,
 		}
-		if len(l.results) == 0 {
+		if !l.filled() {
 			p.leastPart = c.cellSize / minShare // nobody loses anything if a slow function cuts the cell
 		}
 		if !bytes.Equal(l.span.Start, rest.Start) {
 			p.leastWhole, p.leastPart = never, never
 		} else if known := l.find(r.name); p.ends && known != nil && known.Admit(r.seq, r.at) {
-			p.Known, p.Result = true, known.Result
-			c.mu.stats.Remembered++
+			if p.KnownEnd = known.end(l, rest); p.KnownEnd != nil {
+				p.Known, p.Result = true, known.Result
+				c.mu.stats.Remembered++
+			}
 		}
 		return p
 	}
@@ -186,44 +235,64 @@ func (r *Cells) inside(find func(key []byte) *cell, key []byte) *cell {
 // The result is kept only if it holds for all later readers up to the next write (rules K1 and K2), and only if the
 // piece is a cell or becomes one.
 func (r *Cells) Keep(p *Piece, end []byte, b Bounds, result Result) {
+	if t := r.Claim(p, end, b, result.Bytes); t.Issued() {
+		r.KeepAll([]Ticket{t}, b, result)
+	}
+}
+
+// Claim is the first half of Keep, for a piece of which so many bytes were read. With the ticket, the reader can go on to
+// the next piece before it has a result.
+func (r *Cells) Claim(p *Piece, end []byte, b Bounds, read int) Ticket {
 	if r == nil || b.To != 0 {
-		return
+		return Ticket{}
 	}
 	least := p.leastPart
 	if bytes.Equal(end, p.Span.End) {
 		if least = p.leastWhole; !p.ends {
-			return
+			return Ticket{}
 		}
 	}
-	if result.Bytes < least {
-		return
+	if read < least {
+		return Ticket{}
 	}
-	result.Expires = b.Expires
 	c, span := r.c, keys.Span{Start: p.Span.Start, End: end}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !r.fill.untouched(span) {
-		return
+		return Ticket{}
 	}
-	l := c.cellFor(span, result.Bytes)
+	l := c.cellFor(span, read)
 	if l == nil {
-		return
+		return Ticket{}
 	}
-	if before := c.cellBefore(span.Start); before != nil && r.within.ContainsSpan(before.span) && c.isSmall(before.results) && result.Bytes < c.cellSize/minShare {
-		c.dropCell(before) // the next run makes one cell of both
-		c.dropCell(l)
-		return
+	defer c.trim()
+	if l.bytes = read; read < c.cellSize/minShare {
+		if before := c.cellBefore(span.Start); before != nil && r.within.ContainsSpan(before.span) && (c.isSmall(before) || before == r.small) {
+			c.dropCell(before) // the next run makes one cell of both
+			c.dropCell(l)
+			return Ticket{}
+		}
+		r.small = l
 	}
-	c.remember(l, remembered{name: r.name, Bounds: b, Result: result})
+	return Ticket{l, l.changes}
 }
 
-// isSmall says whether results are known to be of few records.
-func (c *Cache) isSmall(results []remembered) bool {
-	return len(results) > 0 && results[0].Bytes < c.cellSize/minShare
+// KeepAll remembers one result for consecutive cells, unless one of them was written to since its ticket was issued. It
+// may be called by any goroutine.
+func (r *Cells) KeepAll(tickets []Ticket, b Bounds, result Result) {
+	result.Expires = b.Expires
+	r.c.mu.Lock()
+	defer r.c.mu.Unlock()
+	if allCurrent(tickets) {
+		r.c.remember(tickets[0].cell, remembered{name: r.name, Bounds: b, Result: result, following: tickets[1:]})
+	}
 }
+
+// isSmall says whether a cell is known to have few records.
+func (c *Cache) isSmall(l *cell) bool { return l.filled() && l.bytes < c.cellSize/minShare }
 
 // cellFor returns the cell for a span of which so many bytes were read, and creates it if necessary: in a gap, or by
-// cutting a cell that has grown or has no results. It returns nil if another reader has made other cells meanwhile.
+// cutting a cell that has grown or holds nothing. It returns nil if another reader has made other cells meanwhile.
 // REQUIRES: mu.
 func (c *Cache) cellFor(span keys.Span, read int) *cell {
 	l := c.cellOf(span.Start)
@@ -234,7 +303,7 @@ func (c *Cache) cellFor(span keys.Span, read int) *cell {
 		}
 	case l.span.Equal(span):
 		return l
-	case !bytes.Equal(l.span.Start, span.Start) || bytes.Compare(l.span.End, span.End) < 0 || len(l.results) > 0 && read < 2*c.cellSize:
+	case !bytes.Equal(l.span.Start, span.Start) || bytes.Compare(l.span.End, span.End) < 0 || l.filled() && read < 2*c.cellSize:
 		return nil
 	default:
 		c.dropCell(l)
@@ -253,26 +322,43 @@ func (c *Cache) remember(l *cell, r remembered) {
 	case old == nil:
 		old = &l.results[c.mu.rand.IntN(maxResults)]
 		c.mu.stats.CellBytes -= old.size()
-	case old.Expired > r.Expired: // the reader is one of the past, and there will be more readers of the present
+	case old.Expired > r.Expired && len(old.following) == len(r.following) && allCurrent(old.following): // the reader is one of the past, and there will be more readers of the present
 		return
 	default:
 		c.mu.stats.CellBytes -= old.size()
 	}
 	*old = r
 	c.mu.stats.CellBytes += r.size()
+	c.trim()
+}
+
+// trim evicts columns and results that exceed their shares, and then blocks. REQUIRES: mu.
+func (c *Cache) trim() {
+	c.trimColumns()
 	for c.mu.stats.CellBytes > c.maxBytes/cellShare {
-		victim, _ := c.mu.cells.GetAt(c.mu.rand.IntN(c.mu.cells.Len()))
-		c.dropCell(victim)
+		if victim, _ := c.mu.cells.GetAt(c.mu.rand.IntN(c.mu.cells.Len())); victim.table != nil {
+			c.dropResults(victim)
+		} else {
+			c.dropCell(victim)
+		}
 	}
 	c.makeRoom(0)
 }
 
-// forget removes the results of a cell that is written to. REQUIRES: mu, and that there are any.
+// forget removes the results and columns of a cell that is written to, and voids its tickets. REQUIRES: mu.
 func (c *Cache) forget(l *cell) {
-	if c.isSmall(l.results) {
+	l.changes++
+	switch {
+	case c.isSmall(l):
 		c.dropCell(l) // the next run makes one cell of it and its neighbours that have shrunk as well
-		return
+	case l.filled():
+		c.dropTable(l)
+		c.dropResults(l)
+		c.trim()
 	}
+}
+
+func (c *Cache) dropResults(l *cell) {
 	c.mu.stats.CellBytes -= l.size() - l.bare()
 	l.results = nil
 }
@@ -285,8 +371,11 @@ func (c *Cache) addCell(span keys.Span) *cell {
 }
 
 func (c *Cache) dropCell(l *cell) {
+	l.changes++
+	c.dropTable(l)
+	c.dropResults(l)
 	c.mu.cells.Delete(l)
-	c.mu.stats.CellBytes -= l.size()
+	c.mu.stats.CellBytes -= l.bare()
 }
 
 // cellOf returns the cell that contains a key, or nil.
@@ -336,7 +425,7 @@ func (c *Cache) Remembered(span keys.Span, name string) (bytes uint64) {
 		if !span.ContainsSpan(l.span) {
 			return false
 		}
-		if r := l.find(name); r != nil {
+		if r := l.find(name); r != nil && r.end(l, span) != nil {
 			bytes += uint64(r.Bytes)
 		}
 		return true

@@ -28,7 +28,15 @@
 // So a tombstone that the scan could not see any more matters to no reader. In any case blocks begin at the discard
 // sequence or above it.
 //
+// # Cells
+//
+// A cell is a span of about 1 MiB of records. It holds the results of functions (cells.go), and the columns of the fields
+// that were decoded from it (columns.go). Both are valid for the same readers as the blocks that they were made of, and
+// the first write to the cell removes them (rule D7). They do not need these blocks to stay in the cache.
+//
 // # Memory
+//
+// Columns may take half of the cache, and results a quarter. Blocks get the rest, and never displace either of them.
 //
 // Open blocks are disjoint and are kept in a tree by their start. Ended blocks, which only readers of the past use, are
 // in another tree. When the cache is full, ended blocks are evicted first, and then open ones, in both cases at random.

@@ -110,7 +110,7 @@ var mutations = []mutant{
 		{"scancache/bounds.go", "To: b.Later, ", "To: 0 * b.Later, "},
 	}},
 	{name: "a write does not drop the results of its cell (K4)", seeds: 40, edits: []edit{
-		{"scancache/cache.go", "l != nil && len(l.results) > 0 {", "l != nil && len(l.results) > 1000 {"},
+		{"scancache/cache.go", "c.cellOf(key); l != nil {", "c.cellOf(key); l != nil && false {"},
 	}},
 	{name: "a cache without blocks does not look at writes (K4)", seeds: 100, edits: []edit{
 		{"scancache/cache.go", " && c.mu.cells.Len() == 0 {", " {"},
@@ -122,7 +122,8 @@ var mutations = []mutant{
 		{"read_view.go", "\t\tc.bounds.Narrow(b.Bounds)", "\t\tif len(b.Batch) > 0 {\n\t\t\tc.bounds.Narrow(b.Bounds)\n\t\t}"},
 	}},
 	{name: "a result is kept although one of its blocks has an end (K1)", seeds: 100, edits: []edit{
-		{"scancache/cells.go", "\tif r == nil || b.To != 0 {", "\tb.To = 0\n\tif r == nil {"},
+		{"scancache/cells.go", "\tif r == nil || b.To != 0 {", "\tif r == nil {"},
+		{"scancache/cells.go", "\tresult.Expires = b.Expires\n", "\tresult.Expires, b.To = b.Expires, 0\n"},
 	}},
 	{name: "a put does not divide a gap (D6)", seeds: 40, edits: []edit{
 		{"gapcache/cache.go", "\tg := c.holder(key)\n\tif g == nil {\n", "\tg := c.holder(key)\n\tif g == nil || true {\n"},
@@ -247,7 +248,7 @@ var mutations = []mutant{
 	}},
 	// The test of the cache puts a write exactly between a reader's look and its result.
 	{name: "a reader of cells begins to watch writes after it has read (K2)", byHand: "scancache TestK2AWriteDuringTheRun", edits: []edit{
-		{"scancache/cells.go", "\tresult.Expires = b.Expires\n", "\tresult.Expires = b.Expires\n\tr.fill.End()\n\tr.fill = r.c.Begin(r.within)\n"},
+		{"scancache/cells.go", "\tleast := p.leastPart\n", "\tleast := p.leastPart\n\tr.fill.End()\n\tr.fill = r.c.Begin(r.within)\n"},
 	}},
 	{name: "a page ends at the clock (W1)", seeds: 10, edits: []edit{
 		{"feed.go", "\tq.r.store.metrics.changesRead.", "\tif q.op.Kind == 0 && q.op.UpTo == 0 && !p.full() {\n\t\tp.to = max(p.to, q.r.store.clock.Now())\n\t}\n\tq.r.store.metrics.changesRead."},

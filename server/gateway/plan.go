@@ -112,6 +112,8 @@ func (a *accounting) note(s *segment, o outcome) {
 	one.Requests++
 	one.Records += o.answer.Records
 	one.Remembered += o.answer.Remembered
+	one.FromColumns += o.answer.FromColumns
+	one.Decoded += o.answer.Decoded
 	one.Bytes += o.answer.Bytes
 	one.Fuel += o.answer.Fuel
 }

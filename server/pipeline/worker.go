@@ -182,9 +182,21 @@ func refusedRow(key []byte, err error) error {
 	return &api.InvalidArgumentError{Reason: "the key of a row is empty"}
 }
 
+// ColumnReader is an optional interface of a Node that can serve a scan from cached columns.
+type ColumnReader interface {
+	// ReadInto is like Node.Read, but adds the records or their columns to a scan.
+	ReadInto(ctx context.Context, req *locuspb.RunRangeRequest, scan *operators.Scan) (*locuspb.RunRangeResponse, error)
+}
+
 // scan passes the records of a request through a stage.
 func (p *work) scan(ctx context.Context, scan *operators.Scan, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
-	read, err := p.node.Read(ctx, req, func(batch []byte) error { return scan.Add(ctx, batch) })
+	var read *locuspb.RunRangeResponse
+	var err error
+	if node, ok := p.node.(ColumnReader); ok {
+		read, err = node.ReadInto(ctx, req, scan)
+	} else {
+		read, err = p.node.Read(ctx, req, func(batch []byte) error { return scan.Add(ctx, batch) })
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/server/pipeline"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/server/shuffle"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 const (
@@ -41,8 +42,17 @@ func NewPipelines(self ids.StoreID, memory int64, spill shuffle.Options) (p *Pip
 
 // Read implements pipeline.Node.
 func (p *Pipelines) Read(ctx context.Context, req *locuspb.RunRangeRequest, each func(batch []byte) error) (*locuspb.RunRangeResponse, error) {
-	return p.host.Runner.Read(ctx, req, each)
+	return p.host.Runner.Read(ctx, req, sinkFunc(each))
 }
+
+// ReadInto implements pipeline.ColumnReader.
+func (p *Pipelines) ReadInto(ctx context.Context, req *locuspb.RunRangeRequest, scan *operators.Scan) (*locuspb.RunRangeResponse, error) {
+	return p.host.Runner.Read(ctx, req, scan)
+}
+
+type sinkFunc func(batch []byte) error
+
+func (f sinkFunc) Add(_ context.Context, batch []byte) error { return f(batch) }
 
 // Run deletes orphaned outputs until ctx ends, and then deletes all outputs.
 func (p *Pipelines) Run(ctx context.Context) {

@@ -83,14 +83,14 @@ func resultName(f functions.Function, req *locuspb.RunRangeRequest) string {
 }
 
 // accumulation is the work of a range function for one answer. Each cell gets an accumulator of its own, which the
-// store caches. In the end they are merged. Even with 300 groups in each that is 8 times as fast as reading the
-// records, so the store does not also cache the results of larger parts.
+// store caches. In the end they are merged. For a function that takes columns, fanOut takes over.
 type accumulation struct {
 	*work
 	log    *host.Log
 	f      udf.Runnable
 	cells  *raftstore.Cells
 	enough func(read int) bool
+	keeps  bool // results can be cached
 
 	open udf.Accumulator // has records that are not in done yet; or nil
 	done [][]byte        // accumulators in key order
@@ -103,64 +103,98 @@ type accumulation struct {
 
 // accumulate runs a range function over cells until enough was read, and sets the key to resume from.
 func (w *work) accumulate(log *host.Log, f udf.Runnable) error {
-	cells, err := w.view.Cells(w.span, w.layout.HeaderLen(), w.name)
-	if err != nil {
-		return err
-	}
-	defer cells.Close()
-	a := &accumulation{work: w, log: log, f: f, cells: cells, enough: w.workload(), single: !cells.Remembers()}
+	a := &accumulation{work: w, log: log, f: f, enough: w.workload()}
 	defer a.close()
-	for full := false; !full && cells.Next(); {
-		if known, ok := cells.Known(); ok {
-			full, err = a.take(known)
-		} else {
-			full, err = a.add()
-		}
-		if err != nil {
+	name := w.name
+	if name == "" {
+		if err := a.begin(); err != nil {
 			return err
 		}
+		if _, ok := w.needsOf(a.open); ok {
+			name = columnsOnly
+		}
 	}
-	w.resp.Resume = cells.Resume()
+	var err error
+	if a.cells, err = w.view.Cells(w.span, w.layout.HeaderLen(), name); err != nil {
+		return err
+	}
+	defer a.cells.Close()
+	a.keeps = w.name != "" && a.cells.Remembers()
+	if w.resp.Resume, err = a.readCells(); err != nil {
+		return err
+	}
 	return a.finish()
 }
 
+// readCells works until enough was read, and returns the key to resume from. It creates no accumulator as long as results
+// are cached.
+func (a *accumulation) readCells() (resume []byte, err error) {
+	for full := false; err == nil && !full && a.cells.Next(); {
+		if known, ok := a.cells.Known(); ok {
+			err = a.take(known)
+			full = a.size > maxAccumulators || a.enoughAfter(known)
+			continue
+		}
+		if err := a.begin(); err != nil {
+			return nil, err
+		}
+		if needs, ok := a.needsOf(a.open); ok {
+			a.single = a.serial
+			return (&fanOut{accumulation: a, needs: needs}).run()
+		}
+		a.single = a.single || !a.keeps
+		full, err = a.add()
+	}
+	return a.cells.Resume(), err
+}
+
 // take adds a cached result.
-func (a *accumulation) take(known raftstore.Result) (full bool, err error) {
+func (a *accumulation) take(known raftstore.Result) error {
 	if a.mayHaveExpired(known.Expires) { // rule K5
-		return false, errExpired
+		return errExpired
 	}
 	if _, err := a.encode(); err != nil {
-		return false, err
+		return err
 	}
 	a.append(known.Value)
 	a.resp.Records += uint64(known.Records)
 	a.resp.Bytes += uint64(known.Bytes)
 	a.resp.Remembered += uint64(known.Records)
 	a.rememberedBytes += uint64(known.Bytes)
-	read := known.Bytes
+	return nil
+}
+
+// enoughAfter is enough for a cached result.
+func (a *accumulation) enoughAfter(known raftstore.Result) bool {
 	if a.newest { // which has to be done in one answer
-		read = 0
+		return a.enough(0)
 	}
-	return a.size > maxAccumulators || a.enough(read), nil
+	return a.enough(known.Bytes)
+}
+
+// begin opens an accumulator, unless one is open.
+func (a *accumulation) begin() error {
+	if a.open != nil {
+		return nil
+	}
+	asked := time.Now()
+	acc, err := a.f.NewAccumulator(a.log, udf.Codec(a.req.Codec), a.req.Argument)
+	if err == nil {
+		a.open, a.until = acc, a.until.Add(time.Since(asked)) // it may have waited for an instance
+	}
+	return err
 }
 
 // add adds the records of a cell, and caches the result. A part ends at the end of a cell, unless the function is slow
 // or the work is on the newest data: that must not take long, and is repeated if it has not reached the end.
 func (a *accumulation) add() (full bool, err error) {
-	if a.open == nil {
-		asked := time.Now()
-		if a.open, err = a.f.NewAccumulator(a.log, udf.Codec(a.req.Codec), a.req.Argument); err != nil {
+	began, read := time.Now(), tally{}
+	err = a.eachBatch(a.log, a.cells.Scan, func(b raftstore.Batch) (more bool, err error) {
+		if err := addBatch(a.log, a.open, b); err != nil {
 			return false, err
 		}
-		a.until = a.until.Add(time.Since(asked)) // it may have waited for an instance
-	}
-	began, before := time.Now(), a.resp.Bytes
-	err = a.eachBatch(a.log, a.cells.Scan, func(batch []byte) (more bool, err error) {
-		if err := a.open.Add(a.log, batch); err != nil {
-			host.LogFailedBatch(a.log, batch)
-			return false, err
-		}
-		full = a.enough(len(batch))
+		read.count(b)
+		full = a.enough(b.Bytes)
 		if full && !a.single && !a.newest {
 			took := time.Since(began)
 			return took < workTime || took < cellTime && a.cells.TooSmall(), nil
@@ -174,15 +208,25 @@ func (a *accumulation) add() (full bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	read := int(a.resp.Bytes - before)
-	a.read, a.made = a.read+read, a.made+len(value)
-	if !a.log.Used() && (len(value) <= smallAccumulator || len(value)*accumulatorShare <= read) {
+	if a.worthKeeping(value, read.size) {
 		a.cells.Keep(value)
+		a.warmedBytes += read.cold
 	}
-	if a.log.Used() || a.read >= tried && a.made*accumulatorShare > a.read {
-		a.single, a.unsuited = true, true
-	}
+	a.judge(value, read.size)
 	return full || a.size > maxAccumulators, nil
+}
+
+// worthKeeping reports whether the accumulator of so many bytes of records should be cached.
+func (a *accumulation) worthKeeping(value []byte, read int) bool {
+	return !a.log.Used() && (len(value) <= smallAccumulator || len(value)*accumulatorShare <= read)
+}
+
+// judge switches to a single accumulator if the function's results turn out not to be worth caching.
+func (a *accumulation) judge(value []byte, read int) {
+	a.read, a.made = a.read+read, a.made+len(value)
+	if a.log.Used() || a.read >= tried && a.made*accumulatorShare > a.read {
+		a.single, a.unsuited = true, a.name != ""
+	}
 }
 
 // encode moves the open accumulator, if there is one, to those that are done.

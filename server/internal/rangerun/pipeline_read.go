@@ -25,7 +25,7 @@ const partTime = 2 * time.Second
 
 // Read reads a part of a range at the timestamp of the request. It takes none of the runner's slots: it may hold one for much
 // longer than other runs expect, and the memory of parts bounds their number.
-func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, each func(batch []byte) error) (*locuspb.RunRangeResponse, error) {
+func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, sink Sink) (*locuspb.RunRangeResponse, error) {
 	if !r.begin() {
 		return nil, &api.RetryError{Reason: "the node is stopping"}
 	}
@@ -38,7 +38,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, each fu
 	began := time.Now()
 	defer func() { r.loads.Spend(ids.RangeID(req.RangeId), nil, time.Since(began)) }()
 	if req.Function == "" {
-		return w.resp, w.readPart(ctx, each)
+		return w.resp, w.readPart(ctx, sink, func(b raftstore.Batch) error { return addBatch(ctx, sink, b) })
 	}
 	f, err := r.functions.ResolvePinned(ctx, req.Function, req.Version)
 	if err != nil {
@@ -46,7 +46,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, each fu
 	}
 	defer f.Release()
 	log := &host.Log{Context: ctx}
-	err = w.mapPart(log, f.Runnable, each)
+	err = w.mapPart(log, f.Runnable, func(batch []byte) error { return sink.Add(ctx, batch) })
 	r.functions.Logs.Add(req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: req.RangeId}, err)
 	r.functions.Account(req.Function, f.Version, &functions.Usage{
 		RangeID: ids.RangeID(req.RangeId), Part: true, Err: err, Fuel: w.resp.Fuel, Time: time.Since(began), RecordsRead: w.resp.Records, BytesRead: w.resp.Bytes,
@@ -59,7 +59,7 @@ func (r *Runner) open(ctx context.Context, req *locuspb.RunRangeRequest) (_ *wor
 	if err := r.clock.Update(hlc.Timestamp(max(req.Clock, req.Timestamp))); err != nil {
 		return nil, err
 	}
-	w := &work{span: api.SpanFromProto(req.Span), req: req, resp: &locuspb.RunRangeResponse{}}
+	w := &work{runner: r, span: api.SpanFromProto(req.Span), req: req, resp: &locuspb.RunRangeResponse{}}
 	limited, cancel := context.WithTimeout(ctx, kvclient.DefaultTimeout)
 	defer cancel()
 	if w.layout, err = r.layout(limited, w.span.Start); err == nil {
@@ -71,16 +71,15 @@ func (r *Runner) open(ctx context.Context, req *locuspb.RunRangeRequest) (_ *wor
 	return w, err
 }
 
-// readPart passes batches to each until enough was read, and sets the key at which to go on.
-func (w *work) readPart(ctx context.Context, each func(batch []byte) error) error {
+// readPart passes batches for a consumer to each until enough was read, and sets the key at which to go on.
+func (w *work) readPart(ctx context.Context, consumer any, each func(raftstore.Batch) error) error {
 	until := time.Now().Add(partTime)
-	scan := func(f func(raftstore.Batch) bool) error { return w.view.Scan(w.span, w.layout.HeaderLen(), f) }
-	return w.eachBatch(ctx, scan, func(batch []byte) (more bool, err error) {
-		if err := each(batch); err != nil {
+	return w.eachBatch(ctx, w.scanFor(consumer), func(b raftstore.Batch) (more bool, err error) {
+		if err := each(b); err != nil {
 			return false, err
 		}
-		if more = w.resp.Bytes+uint64(len(batch)) < w.req.WorkBytes && time.Now().Before(until); !more {
-			w.resp.Resume = w.resume(batch)
+		if more = w.resp.Bytes+uint64(b.Bytes) < w.req.WorkBytes && time.Now().Before(until); !more {
+			w.resp.Resume = w.resume(b)
 		}
 		return more, nil
 	})
@@ -90,7 +89,10 @@ func (w *work) readPart(ctx context.Context, each func(batch []byte) error) erro
 func (w *work) mapPart(log *host.Log, f udf.Runnable, each func(batch []byte) error) error {
 	m := &mapper{work: w, log: log, f: f, each: each}
 	defer m.close()
-	return w.readPart(log, m.add)
+	if err := m.begin(); err != nil {
+		return err
+	}
+	return w.readPart(log, m.mapping, m.add)
 }
 
 // mapper passes the outputs of a map function on as the values of records without keys.
@@ -104,24 +106,16 @@ type mapper struct {
 }
 
 // add maps a batch. If its outputs are too many, it maps each half: the function's author does not choose the size of batches.
-func (m *mapper) add(batch []byte) error {
-	if m.mapping == nil {
-		mapping, err := m.f.NewMapping(m.log, m.f.Codec(), mapArgument(m.f, m.req.Argument))
-		if err != nil {
-			return err
-		}
-		m.mapping = mapping
+func (m *mapper) add(b raftstore.Batch) error {
+	if err := m.begin(); err != nil {
+		return err
 	}
-	outputs, err := m.mapping.Map(m.log, batch)
+	outputs, err := mapBatch(m.log, m.mapping, b)
 	if err != nil {
-		if half := firstHalf(batch); api.CodeOf(err) == api.CodeLimit && half > 0 {
-			m.close()
-			if err := m.add(batch[:half]); err != nil {
-				return err
-			}
-			return m.add(batch[half:])
+		if api.CodeOf(err) == api.CodeLimit && b.Records > 1 {
+			return m.addHalves(b)
 		}
-		host.LogFailedBatch(m.log, batch)
+		logFailed(m.log, b)
 		return err
 	}
 	m.records = m.records[:0]
@@ -132,6 +126,32 @@ func (m *mapper) add(batch []byte) error {
 		m.records = packed.Append(m.records, nil, o, 0, 0)
 	}
 	return m.each(m.records)
+}
+
+// addHalves maps the two halves of a batch, in a new mapping.
+func (m *mapper) addHalves(b raftstore.Batch) error {
+	m.close()
+	records, err := recordsOf(b)
+	if err != nil {
+		return err
+	}
+	half := firstHalf(records)
+	if err := m.add(raftstore.Batch{Packed: records[:half], Records: b.Records / 2}); err != nil {
+		return err
+	}
+	return m.add(raftstore.Batch{Packed: records[half:], Records: b.Records - b.Records/2})
+}
+
+// begin opens a mapping, unless one is open.
+func (m *mapper) begin() error {
+	if m.mapping != nil {
+		return nil
+	}
+	mapping, err := m.f.NewMapping(m.log, m.f.Codec(), mapArgument(m.f, m.req.Argument))
+	if err == nil {
+		m.mapping = mapping
+	}
+	return err
 }
 
 func (m *mapper) close() {

@@ -37,10 +37,14 @@ type Runner struct {
 	functions *functions.Manager
 	loads     *load.Tracker
 	layout    kvclient.LayoutFunc
-	// Slots bound how many requests work at a time, because functions need CPU, as does everything else on the node.
+	// Slots bound how many goroutines run functions at a time, because everything else on the node needs CPU too. A
+	// request waits for one slot, and borrows others that are free.
 	Slots chan struct{}
 	// unsuitable functions make results that can't be cached.
 	unsuitable unsuitable
+	poller     poller
+
+	fromColumns, decoded atomic.Uint64
 
 	mu struct {
 		sync.Mutex
@@ -66,13 +70,14 @@ func (r *Runner) Close() {
 	r.mu.closed = true
 	r.mu.Unlock()
 	r.active.Wait()
+	r.poller.close()
 }
 
 func New(s Store, clock *hlc.Clock, f *functions.Manager, l *load.Tracker, layout kvclient.LayoutFunc) *Runner {
 	return &Runner{store: s, clock: clock, functions: f, loads: l, layout: layout, Slots: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)))}
 }
 
-// Working returns the number of requests that occupy a slot.
+// Working returns the number of occupied slots.
 func (r *Runner) Working() int { return len(r.Slots) }
 
 // Run executes one request; an error is part of the response.
@@ -114,8 +119,8 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 	if err != nil {
 		return nil, err
 	}
-	w := &work{view: view, span: span, layout: l, req: req, name: resultName(f, req), maxBytes: req.WorkBytes}
-	if r.unsuitable.has(w.name) {
+	w := &work{runner: r, view: view, span: span, layout: l, req: req, name: resultName(f, req), maxBytes: req.WorkBytes}
+	if w.serial = r.unsuitable.has(w.name) || len(req.Argument) > maxArgument; w.serial {
 		w.name = ""
 	}
 	defer func() { w.view.Close() }()
@@ -181,13 +186,14 @@ func (r *Runner) tooLargeForNewest(w *work) bool {
 // part.
 func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locuspb.RunRangeResponse, error) {
 	w.resp, w.rememberedBytes = &locuspb.RunRangeResponse{Version: f.Version, Timestamp: uint64(w.view.Timestamp())}, 0
+	w.warmedBytes, w.helped = 0, 0
 	began, log := time.Now(), &host.Log{Context: ctx}
 	err := w.fold(log, f.Runnable)
 	if w.unsuited {
 		r.unsuitable.add(w.name)
 	}
 	u := &functions.Usage{
-		RangeID: ids.RangeID(w.req.RangeId), Part: true, Discarded: w.newest && w.resp.Resume != nil, Err: err, Fuel: w.resp.Fuel, Time: time.Since(began),
+		RangeID: ids.RangeID(w.req.RangeId), Part: true, Discarded: w.newest && w.resp.Resume != nil, Err: err, Fuel: w.resp.Fuel, Time: time.Since(began) + w.helped,
 		RecordsRead: w.resp.Records - w.resp.Remembered, BytesRead: w.resp.Bytes - w.rememberedBytes,
 	}
 	if errors.Is(err, errExpired) {
@@ -197,25 +203,37 @@ func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locu
 		r.functions.Logs.Add(w.req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: w.req.RangeId}, err)
 	}
 	r.functions.Account(w.req.Function, f.Version, u)
-	r.loads.Spend(u.RangeID, nil, u.Time)
+	r.loads.Spend(u.RangeID, nil, w.lastingLoad(u))
 	if err != nil {
 		return nil, functions.WithLog(err, log)
 	}
 	return w.resp, nil
 }
 
+// lastingLoad returns the part of the time that counts as the range's load. It leaves out the share of the records that
+// were read from the engine into cached results, because the next run does not repeat that work. If it counted, the first
+// run over much data would make the placement driver move leases away from the caches that it has just filled.
+func (w *work) lastingLoad(u *functions.Usage) time.Duration {
+	return time.Duration(float64(u.Time) * (1 - float64(w.warmedBytes)/float64(max(1, u.BytesRead))))
+}
+
 // work is one request's work on a range.
 type work struct {
+	runner   *Runner
 	view     raftstore.View
 	span     keys.Span
 	layout   keys.Layout
 	req      *locuspb.RunRangeRequest
 	name     string // under which results are remembered; empty: they are not
 	unsuited bool   // the function's results can't be remembered
+	serial   bool   // further accumulators are known to cost more than they save
 	maxBytes uint64 // bytes of records; 0: all
 	resp     *locuspb.RunRangeResponse
 	// rememberedBytes is the part of resp.Bytes that did not have to be read.
 	rememberedBytes uint64
+	// warmedBytes is the part of resp.Bytes that came from the engine, and whose results were offered to the cache.
+	warmedBytes int
+	helped      time.Duration // the time that other goroutines have worked for the request
 
 	until     time.Time     // the work ends then, even if there is more to read
 	newest    bool          // the view is of the newest data
@@ -271,7 +289,14 @@ func (w *work) workload() (enough func(read int) bool) {
 
 // resume returns the key at which to continue after a batch; nil at the end of the span. In a hash-partitioned
 // keyspace the keys of a batch lack their buckets; Encode computes the bucket again.
-func (w *work) resume(batch []byte) []byte {
+func (w *work) resume(b raftstore.Batch) []byte {
+	if b.End != nil {
+		if w.span.Contains(b.End) {
+			return b.End
+		}
+		return nil
+	}
+	batch := b.Packed
 	if at := append(w.layout.Encode(lastKey(batch)), 0); w.span.Contains(at) {
 		return at
 	}
@@ -287,21 +312,20 @@ func (w *work) mapPage(ctx context.Context, f udf.Mapper) error {
 	}
 	defer m.Close()
 	size, limit, enough := 0, int(min(w.req.PageBytes, maxPage)), w.workload()
-	scan := func(f func(raftstore.Batch) bool) error { return w.view.Scan(w.span, w.layout.HeaderLen(), f) }
-	err = w.eachBatch(ctx, scan, func(batch []byte) (bool, error) {
-		outputs, err := m.Map(ctx, batch)
+	err = w.eachBatch(ctx, w.scanFor(m), func(b raftstore.Batch) (bool, error) {
+		outputs, err := mapBatch(ctx, m, b)
 		if err != nil {
-			host.LogFailedBatch(ctx, batch)
+			logFailed(ctx, b)
 			return false, err
 		}
 		w.resp.Outputs = append(w.resp.Outputs, outputs...)
 		for _, o := range outputs {
 			size += len(o) + udf.OutputOverhead
 		}
-		if worked := enough(len(batch)); size < limit && !worked {
+		if worked := enough(b.Bytes); size < limit && !worked {
 			return true, nil
 		}
-		w.resp.Resume = w.resume(batch)
+		w.resp.Resume = w.resume(b)
 		return false, nil
 	})
 	w.resp.Fuel = m.Fuel()
@@ -350,25 +374,34 @@ func (w *work) mayHaveExpired(expires hlc.Timestamp) bool {
 	return w.minExpiry != 0 && expires != 0 && expires <= w.minExpiry
 }
 
+// admit returns an error if the work must end before a batch. It may be called again for the same records.
+func (w *work) admit(ctx context.Context, b raftstore.Batch) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if w.mayHaveExpired(b.Expires) {
+		return errExpired
+	}
+	if w.newest && !b.Cached && !w.engine {
+		w.until, w.engine = w.until.Add(newestEngineTime-newestTime), true
+	}
+	w.runner.yield()
+	return nil
+}
+
 // eachBatch passes the records of a scan to f, until f returns false, and counts them.
-func (w *work) eachBatch(ctx context.Context, scan func(func(raftstore.Batch) bool) error, f func(batch []byte) (more bool, err error)) error {
+func (w *work) eachBatch(ctx context.Context, scan func(func(raftstore.Batch) bool) error, f func(raftstore.Batch) (more bool, err error)) error {
 	var stopped error
 	err := scan(func(b raftstore.Batch) (more bool) {
-		if stopped = ctx.Err(); stopped != nil {
+		if stopped = w.admit(ctx, b); stopped != nil {
 			return false
 		}
-		if w.mayHaveExpired(b.Expires) {
-			stopped = errExpired
+		if more, stopped = f(b); stopped != nil {
 			return false
 		}
-		if w.newest && !b.Cached && !w.engine {
-			w.until, w.engine = w.until.Add(newestEngineTime-newestTime), true
-		}
-		if more, stopped = f(b.Packed); stopped != nil {
-			return false
-		}
-		w.resp.Records += uint64(b.Records)
-		w.resp.Bytes += uint64(len(b.Packed))
+		var t tally
+		t.count(b)
+		w.report(t)
 		return more
 	})
 	if stopped != nil {

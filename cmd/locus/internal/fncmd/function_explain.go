@@ -44,6 +44,9 @@ type TookJSON struct {
 	Seconds    float64 `json:"seconds"`
 	Requests   uint64  `json:"requests"`
 	Failed     uint64  `json:"failed"`
+
+	FromColumns uint64 `json:"from_columns"` // records that were read from cached columns
+	Decoded     uint64 `json:"decoded"`      // records whose fields were decoded
 }
 
 // Explain returns the option behind --explain, which prints the plan of a run and then its work on each range.
@@ -94,21 +97,22 @@ func printAccount(env *cli.Env, ranges []client.RangeAccount) {
 	if env.JSON() {
 		out := []TookJSON{}
 		for _, r := range ranges {
-			out = append(out, TookJSON{uint64(r.Range), uint64(r.Store), r.Records, r.Remembered, r.Bytes, r.Fuel, r.Time.Seconds(), r.Requests, r.Failed})
+			out = append(out, TookJSON{uint64(r.Range), uint64(r.Store), r.Records, r.Remembered, r.Bytes, r.Fuel, r.Time.Seconds(), r.Requests, r.Failed, r.FromColumns, r.Decoded})
 		}
 		_ = output.JSONLine(env.Err, map[string]any{"took": out})
 		return
 	}
 	var sum client.RangeAccount
-	t := output.NewTable(">range", ">store", ">records", ">remembered", ">size", ">fuel", ">time", ">requests", ">failed")
+	t := output.NewTable(">range", ">store", ">records", ">remembered", ">size", ">fuel", ">time", ">requests", ">failed", ">from columns", ">decoded")
 	row := func(name, store string, r client.RangeAccount) {
 		t.Row(name, store, output.Count(r.Records), output.Count(r.Remembered), output.Bytes(r.Bytes), output.Count(r.Fuel), output.Duration(r.Time),
-			strconv.FormatUint(r.Requests, 10), strconv.FormatUint(r.Failed, 10))
+			strconv.FormatUint(r.Requests, 10), strconv.FormatUint(r.Failed, 10), output.Count(r.FromColumns), output.Count(r.Decoded))
 	}
 	for _, r := range ranges {
 		row("r"+strconv.FormatUint(uint64(r.Range), 10), "s"+strconv.FormatUint(uint64(r.Store), 10), r)
 		sum.Records, sum.Bytes, sum.Fuel, sum.Time = sum.Records+r.Records, sum.Bytes+r.Bytes, sum.Fuel+r.Fuel, sum.Time+r.Time
 		sum.Requests, sum.Failed, sum.Remembered = sum.Requests+r.Requests, sum.Failed+r.Failed, sum.Remembered+r.Remembered
+		sum.FromColumns, sum.Decoded = sum.FromColumns+r.FromColumns, sum.Decoded+r.Decoded
 	}
 	row("all", "", sum)
 	fmt.Fprintln(env.Err, "took:")
