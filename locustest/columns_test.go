@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -216,8 +215,7 @@ func compare(t *testing.T, db *client.DB, ks *client.Keyspace, span client.Span,
 	if least == 0 {
 		require.ElementsMatch(t, groups, collect(db.QueryRows(ctx, span, q, at)))
 	}
-	rows := collect(db.Select(ctx, span, client.Query{Where: where, Select: []string{"key", "a"}}, at))
-	slices.SortFunc(rows, func(a, b []any) int { return strings.Compare(a[0].(string), b[0].(string)) })
+	rows := collect(db.Select(ctx, span, client.Query{Where: where, Select: []string{"key", "a"}}, at, client.KeyOrder()))
 	require.Equal(t, selected, rows)
 	got, err := ids.Run(ctx, span, int(least), at)
 	require.NoError(t, err)
