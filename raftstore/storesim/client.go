@@ -91,6 +91,9 @@ func (cl *Client) next() {
 		op.entry = cl.c.ledger.begin(&keyWrite{
 			key: string(key), value: in.New.Data, deleted: in.Kind == history.Delete, asks: write.TellReplaced, begin: op.begin,
 		})
+		if cl.left%3 == 0 {
+			op.extra = cl.addExtra(op, write)
+		}
 	}
 	cl.submit(clientcore.Op{Request: req}, func(d clientcore.Done) { cl.finished(op, d) })
 }
@@ -103,6 +106,7 @@ type operation struct {
 	begin  time.Duration
 	seen   hlc.Timestamp // Client.seen when the operation began
 	entry  *keyWrite     // of a write
+	extra  []*operation  // its extra mutations
 }
 
 // draw chooses an operation. It never writes the same value twice, because the checkers of histories rely on that.
@@ -175,6 +179,7 @@ func (cl *Client) lastSeen(key []byte) (history.Value, uint64) {
 
 // finished records the result of an operation.
 func (cl *Client) finished(op *operation, d clientcore.Done) {
+	cl.finishedExtra(op.extra, d)
 	if op.entry != nil {
 		cl.settled(op.entry, d, op.seen)
 	}

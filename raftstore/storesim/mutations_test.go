@@ -62,6 +62,12 @@ var mutations = []mutant{
 	{name: "sessions are lost in a split (B5)", seeds: 150, edits: []edit{
 		{"replica_split.go", "for _, w := range sessions {", "for _, w := range sessions[:0] {"},
 	}},
+	{name: "a retry is not told which extra mutations were applied (B7)", seeds: 20, edits: []edit{
+		{"eval_batch.go", "\t\terr = proto.Unmarshal(prior.Result, write)\n", "\t\terr = proto.Unmarshal(prior.Result, write)\n\t\twrite.ExtraWritten = nil\n"},
+	}},
+	{name: "extra mutations ignore locks (B7)", byHand: ". TestB7LockedKeysAreSkipped", edits: []edit{
+		{"eval_extra.go", " || b.lockedForWrite(m.Key)", ""},
+	}},
 	{name: "the log is truncated before the checkpoint (I10)", seeds: 20, edits: []edit{
 		{"store_checkpoint.go", "\ts.disk.Post(func() {\n", "\ts.truncate(applied)\n\ts.disk.Post(func() {\n"},
 	}},

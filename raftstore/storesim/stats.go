@@ -42,6 +42,8 @@ type Stats struct {
 	HeldBeyond        uint64 `must:"happen"` // confirmations of a held timestamp that is older than the retention window
 	Replaced          uint64 `must:"happen"` // stores whose disk was lost
 	ToldReplaced      uint64 `must:"happen"` // writes that reported a replaced record
+	ExtraWritten      uint64 `must:"happen"` // extra mutations of writes that were applied
+	ExtraSkipped      uint64 `must:"happen"` // and those that were not
 	Swept             uint64 `must:"happen"` // expired records that replicas have deleted
 	Visitors          uint64 `must:"happen"` // short-lived clients (visitors.go)
 	Repeated          uint64 `must:"happen"` // commands that a restarted client repeated, and that got their first result
