@@ -35,7 +35,7 @@ const (
 
 	requestOverhead  = 512
 	mutationOverhead = 128 // the memory of a decoded mutation besides its key and value
-	responseOverhead = 64 // the most that an answer without an error takes besides its value
+	responseOverhead = 64  // the most that an answer without an error takes besides its value
 	defaultScan      = 1 << 20
 )
 
