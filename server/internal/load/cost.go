@@ -39,7 +39,7 @@ func CostOf(req *locuspb.Request, resp *locuspb.Response) time.Duration {
 }
 
 // extraCost returns the cost of an extra mutation of a write. It shares the write's request, session result and entry,
-// which saves about half of the fixed cost.
+// so its fixed cost is estimated at half that of a write.
 func extraCost(m *locuspb.Mutation) time.Duration {
 	return writeCost/2 + perKiB(writeKiBCost, m.SizeVT())
 }
