@@ -22,6 +22,7 @@ type Chunk struct {
 	columns []*columns.Column // nil for each field that is not decoded
 	decoded bool              // the cache lacked columns
 	engine  bool              // some records came from the engine
+	first   bool              // the chunk has become a new cell
 	records [][]byte          // one batch for each mark; nil if the columns are enough
 	buffers []*[]byte
 }
@@ -67,6 +68,7 @@ func (c *Cells) Read(needs columns.Needs, more func(Batch) bool) (*Chunk, error)
 		c.view.r.store.yield()
 		if k.ticket = c.cells.Claim(&c.piece, c.end, k.outline.Bounds, k.mark(k.Len()).Bytes); k.Cacheable() {
 			c.claimed += c.read.Bytes
+			k.first = c.piece.New()
 		}
 	}
 	return k, nil
@@ -199,7 +201,7 @@ func (k *Chunk) Describe(from, to int) Batch {
 	start, end := k.mark(from), k.mark(to)
 	return Batch{
 		Records: end.Records - start.Records, Bytes: end.Bytes - start.Bytes, End: end.Key[1:],
-		Expires: k.outline.Expires, Cached: !k.engine, Decoded: k.decoded && len(k.fields) > 0, FromColumns: !k.decoded,
+		Expires: k.outline.Expires, Cached: !k.engine, Decoded: k.decoded && len(k.fields) > 0, FromColumns: !k.decoded, First: k.first,
 	}
 }
 

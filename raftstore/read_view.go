@@ -51,6 +51,8 @@ type Batch struct {
 	End   []byte // the key at which the next batch begins
 	// FromColumns says that all columns were cached, and Decoded that some fields have to be decoded for this reader.
 	FromColumns, Decoded bool
+	// First says that the records are decoded into the cache for the first time.
+	First bool
 }
 
 // batch returns the records of the block.

@@ -13,6 +13,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/load"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/udf"
 )
@@ -161,6 +163,37 @@ func TestPartsOfRememberedResults(t *testing.T) {
 	again, remembered := answers()
 	require.Equal(t, first, again)
 	require.Equal(t, uint64(5000), remembered)
+}
+
+// TestFillingTheCacheIsNoLoad: if the first run over much data counted as load, the placement driver would move leases, and
+// the second run would find nothing cached on the new leaseholders.
+func TestFillingTheCacheIsNoLoad(t *testing.T) {
+	t.Parallel()
+	n := newSleepers(t, 500, map[string]sleeper{"f": {sleep: time.Millisecond}}).node
+	k, ok := n.cmap.Keyspace("s")
+	require.True(t, ok)
+	l, ok := n.cmap.Layout(ids.KeyspaceID(k.Id))
+	require.True(t, ok)
+	piece := n.cmap.Tile(l.All())[0]
+	var now time.Time
+	loads := load.NewTracker(load.DefaultMaxRequests, 1, load.DefaultMinBusy, func() time.Time { return now })
+	runner := rangerun.New(n.store, n.clock, n.functions, loads, n.dispatcher.awaitLayout)
+	defer runner.Close()
+	workAfter := func(argument string) time.Duration {
+		d := piece.Route.Descriptor
+		part := runner.Run(t.Context(), &locuspb.RunRangeRequest{
+			Function: "f", Argument: []byte(argument), Codec: locuspb.Codec_JSON, RangeId: uint64(d.ID), BoundsEpoch: d.Epoch.Bounds,
+			Span: api.SpanToProto(piece.Span), Timestamp: uint64(n.clock.Now()), WorkBytes: rangerun.MinRemembered,
+		})
+		require.Nil(t, part.Error)
+		now = now.Add(time.Second)
+		loads.RollWindow([]raftstore.RangeInfo{{Descriptor: d, Term: 1, Leaseholder: true}})
+		route := api.Route{Descriptor: d, Term: 1}
+		loads.Describe(&route, l)
+		return route.Work
+	}
+	require.Zero(t, workAfter(`"cold"`))
+	require.Positive(t, workAfter(`"on cached records"`))
 }
 
 // sleeper is a range function that counts records. It sleeps for each batch, and its accumulator has an additional

@@ -111,7 +111,8 @@ func logFailed(ctx context.Context, b raftstore.Batch) {
 // tally counts the records that a function was given.
 type tally struct {
 	records, fromColumns, decoded int
-	size, cold                    int // bytes of all records, and of those from the engine
+	// Bytes of all records, of those that got their first columns, and of the others that came from the engine.
+	size, first, cold int
 }
 
 func (t *tally) count(b raftstore.Batch) {
@@ -123,7 +124,9 @@ func (t *tally) count(b raftstore.Batch) {
 	if b.Decoded {
 		t.decoded += b.Records
 	}
-	if !b.Cached {
+	if b.First {
+		t.first += b.Bytes
+	} else if !b.Cached {
 		t.cold += b.Bytes
 	}
 }
@@ -134,6 +137,7 @@ func (w *work) report(t tally) {
 	w.resp.Bytes += uint64(t.size)
 	w.resp.FromColumns += uint64(t.fromColumns)
 	w.resp.Decoded += uint64(t.decoded)
+	w.warmedBytes += t.first
 	w.runner.fromColumns.Add(uint64(t.fromColumns))
 	w.runner.decoded.Add(uint64(t.decoded))
 }

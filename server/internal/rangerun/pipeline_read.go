@@ -36,7 +36,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, sink Si
 	}
 	defer w.view.Close()
 	began := time.Now()
-	defer func() { r.loads.Spend(ids.RangeID(req.RangeId), nil, time.Since(began)) }()
+	defer func() { r.loads.Spend(ids.RangeID(req.RangeId), nil, w.lastingLoad(time.Since(began))) }()
 	if req.Function == "" {
 		return w.resp, w.readPart(ctx, sink, func(b raftstore.Batch) error { return addBatch(ctx, sink, b) })
 	}

@@ -203,7 +203,7 @@ func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locu
 		r.functions.Logs.Add(w.req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: w.req.RangeId}, err)
 	}
 	r.functions.Account(w.req.Function, f.Version, u)
-	r.loads.Spend(u.RangeID, nil, w.lastingLoad(u))
+	r.loads.Spend(u.RangeID, nil, w.lastingLoad(u.Time))
 	if err != nil {
 		return nil, functions.WithLog(err, log)
 	}
@@ -211,10 +211,10 @@ func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locu
 }
 
 // lastingLoad returns the part of the time that counts as the range's load. It leaves out the share of the records that
-// were read from the engine into cached results, because the next run does not repeat that work. If it counted, the first
+// were read into cached results or new columns, because the next run does not repeat that work. If it counted, the first
 // run over much data would make the placement driver move leases away from the caches that it has just filled.
-func (w *work) lastingLoad(u *functions.Usage) time.Duration {
-	return time.Duration(float64(u.Time) * (1 - float64(w.warmedBytes)/float64(max(1, u.BytesRead))))
+func (w *work) lastingLoad(spent time.Duration) time.Duration {
+	return time.Duration(float64(spent) * (1 - float64(w.warmedBytes)/float64(max(1, w.resp.Bytes-w.rememberedBytes))))
 }
 
 // work is one request's work on a range.
@@ -231,7 +231,7 @@ type work struct {
 	resp     *locuspb.RunRangeResponse
 	// rememberedBytes is the part of resp.Bytes that did not have to be read.
 	rememberedBytes uint64
-	// warmedBytes is the part of resp.Bytes that came from the engine, and whose results were offered to the cache.
+	// warmedBytes is the part of resp.Bytes that lastingLoad leaves out.
 	warmedBytes int
 	helped      time.Duration // the time that other goroutines have worked for the request
 
