@@ -2,8 +2,8 @@
 //
 // It finds a few unexported fields by reflection: the tables of each level, the tables that are being compacted, the pool
 // of buffers for building tables, the memtables, and the index of each table. Attach checks the name and type of each,
-// so a release of Badger that changes them fails to open instead of misbehaving.
-// The fields are accessed under Badger's own locks.
+// so a release of Badger that changes them fails to open instead of misbehaving. The fields are accessed under
+// Badger's own locks.
 //
 // Nothing here changes what Badger stores. Cursor reads it. The rest only influences which compactions Badger chooses,
 // how much memory it keeps, and how the kernel reads its files.
