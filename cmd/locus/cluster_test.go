@@ -223,7 +223,7 @@ func TestExplain(t *testing.T) {
 	require.Zero(t, a.code, a.err)
 	require.Equal(t, 20, strings.Count(a.out, "\n"), a.out)
 	require.Regexp(t, `(?s)^plan: 1 range at \d+\.\d+, about \d+ records and [\d,]+ fuel, by a sample of 20 records of 1 range\n  +range +leaseholder +records +size\n  +r\d+ +s1 +~\d+ +~\d+ k?B\n`+
-		`took:\n  +range +store +records .*\n +r\d+ +s1 +20 .* 1 +0\n +all +20 .* 1 +0\n$`, a.err)
+		`took:\n  +range +store +records .*\n +r\d+ +s1 +20 .* 1 +0 +0 +0\n +all +20 .* 1 +0 +0 +0\n$`, a.err)
 	a = locus(t, env, "fn", "run", "find", `"delay"`, "--stream", "--explain", "--prefix", "k0", "-o", "json")
 	require.Zero(t, a.code, a.err)
 	require.Equal(t, 10, strings.Count(a.out, "\n"), a.out)
