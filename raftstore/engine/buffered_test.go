@@ -92,6 +92,20 @@ func TestUndoAfterATornFlush(t *testing.T) {
 	require.NoError(t, e.Close())
 }
 
+// A batch should not repeat a key, but nothing refuses one that does. Replicas must still agree on its result, whether
+// or not they have a write buffer, and whenever they flush it.
+func TestTheLastWriteOfAKeyInABatchWins(t *testing.T) {
+	t.Parallel()
+	withAndWithoutBuffer(t, func(t *testing.T, open opener, _ bool) {
+		e := open(t, t.TempDir())
+		apply(t, e, 1, put("a", "1"), put("b", "1"), del("b"))
+		require.Len(t, contents(t, e, 1), 1)
+		require.NoError(t, e.Sync())
+		require.Len(t, contents(t, e, 1), 1)
+		require.NoError(t, e.Close())
+	})
+}
+
 func TestLoadRefusesBeforeItWrites(t *testing.T) {
 	t.Parallel()
 	e := openSmall(t, t.TempDir())

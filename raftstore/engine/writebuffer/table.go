@@ -112,6 +112,9 @@ func (t *table) add(b *engine.Batch) {
 
 func (t *table) addVersion(n uint32, op *engine.Op, seq ids.Seq) {
 	older := t.nodes[n].newest.Load()
+	if t.versions[older].seq == seq { // the batch repeats the key; as in Badger, the last write wins
+		older = t.versions[older].older
+	}
 	parent := &t.versions[older]
 	v := version{seq: seq, older: older, jump: older, depth: parent.depth + 1, deleted: op.Delete}
 	if far := &t.versions[parent.jump]; parent.depth-far.depth == far.depth-t.versions[far.jump].depth {
