@@ -53,14 +53,21 @@ func twoTablesKey(i int) string { return fmt.Sprintf("k%03d", i) }
 func twoTablesValue(i int, seq ids.Seq) string { return fmt.Sprintf("%050d%050d", i, seq) }
 
 func newTwoTables(t *testing.T) *twoTables {
-	s := &twoTables{dir: t.TempDir()}
-	for seq := ids.Seq(1); seq <= 2; seq++ {
-		e := openSmall(t, s.dir)
+	return writeTwoTables(t, func(e *engine.Badger, seq ids.Seq) {
 		var ops []engine.Op
 		for i := range twoTablesKeys {
 			ops = append(ops, put(twoTablesKey(i), twoTablesValue(i, seq)))
 		}
 		apply(t, e, seq, ops...)
+	})
+}
+
+// writeTwoTables calls fill for the contents of tables 1 and 2.
+func writeTwoTables(t *testing.T, fill func(e *engine.Badger, table ids.Seq)) *twoTables {
+	s := &twoTables{dir: t.TempDir()}
+	for table := ids.Seq(1); table <= 2; table++ {
+		e := openSmall(t, s.dir)
+		fill(e, table)
 		require.NoError(t, e.Close())
 	}
 	s.newer = filepath.Join(s.dir, "000002.sst")

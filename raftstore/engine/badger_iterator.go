@@ -23,12 +23,11 @@ const maxSteps = 8
 // oldest first, so the cursor already stands on the next key. Values point into memtables and mapped tables, which the
 // cursor retains until it is closed.
 type badgerIterator struct {
-	engine   *Badger
-	guard    readGuard
-	o        IterOptions
-	pointTxn *badger.Txn // reads at o.Seq; created for the first hot key
-	walk     *lsm.Cursor
-	read     int // bytes since the last request for read-ahead
+	engine *Badger
+	guard  readGuard
+	o      IterOptions
+	walk   *lsm.Cursor
+	read   int // bytes since the last request for read-ahead
 
 	valid  bool
 	record Record // its key is a copy
@@ -39,7 +38,9 @@ type badgerIterator struct {
 }
 
 // NewIterator implements Engine.
-func (b *Badger) NewIterator(o IterOptions) Iterator {
+func (b *Badger) NewIterator(o IterOptions) Iterator { return b.newIterator(o) }
+
+func (b *Badger) newIterator(o IterOptions) *badgerIterator {
 	b.iterators.Add(1)
 	it := &badgerIterator{engine: b, o: o}
 	if it.err = b.readable(o.Seq); it.err != nil {
@@ -161,8 +162,7 @@ func (it *badgerIterator) pickForward() {
 			return
 		}
 	}
-	it.pickPoint()
-	it.walk.Seek(keys.Next(it.record.Key))
+	it.passed = !it.pickPoint()
 }
 
 // pickBackward chooses the visible version of the record's key, if there is one, and moves past the key.
@@ -189,8 +189,8 @@ func (it *badgerIterator) take() bool {
 	switch {
 	case r.Deleted:
 		r.Value = nil
-	case e.Meta&lsm.MetaValuePointer != 0: // only Badger can read its value log
-		it.pickPoint()
+	case e.Meta&lsm.MetaValuePointer != 0:
+		it.readValueLog()
 	}
 	return true
 }
@@ -213,18 +213,20 @@ func (it *badgerIterator) onKey() bool {
 	return it.walk.Entry != nil && bytes.Equal(it.walk.Key, it.record.Key)
 }
 
-// pickPoint chooses the visible version of the record's key by a point lookup, without walking over the other versions.
-func (it *badgerIterator) pickPoint() {
-	if it.pointTxn == nil {
-		it.pointTxn = it.engine.db.NewTransactionAt(uint64(it.o.Seq), false)
-	}
+// pickPoint chooses the visible version of the record's key without walking over the other versions. It reports
+// whether there is one. Badger's Get would return an outdated version if the right one has a damaged block trailer.
+func (it *badgerIterator) pickPoint() bool {
 	it.later = it.o.Seq + 1
-	p, err := lookup(it.pointTxn, it.record.Key)
-	if err != nil {
-		it.err = fmt.Errorf("engine: iterate at key %q: %w", it.record.Key, err)
-		return
+	return it.walk.Find(it.record.Key, uint64(it.o.Seq)) && it.take()
+}
+
+// readValueLog replaces the record's value, which points into the value log. Only Badger can read that.
+func (it *badgerIterator) readValueLog() {
+	r := &it.record
+	p, err := it.engine.get(r.Key, r.Version)
+	if r.Value = p.value; err != nil {
+		it.err = fmt.Errorf("engine: iterate at key %q: %w", r.Key, err)
 	}
-	it.record.Value, it.record.Version, it.record.Deleted = p.value, p.version, p.deleted
 }
 
 func (it *badgerIterator) Close() {
@@ -235,9 +237,6 @@ func (it *badgerIterator) Close() {
 	it.closed = true
 	if it.walk != nil {
 		it.walk.Close()
-	}
-	if it.pointTxn != nil {
-		it.pointTxn.Discard()
 	}
 	it.engine.iterators.Add(-1)
 }

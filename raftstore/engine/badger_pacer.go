@@ -132,16 +132,3 @@ func (b *Badger) Pressure() float64 {
 
 // readAheadBytes is how much an iterator reads before it counts as a scan, and then between two requests for read-ahead.
 const readAheadBytes = 128 << 10
-
-// scanMeter asks for read-ahead on behalf of an iterator that reads much.
-type scanMeter struct{ bytes int64 }
-
-// next advances an iterator.
-func (m *scanMeter) next(b *Badger, it *badger.Iterator) {
-	item := it.Item()
-	if m.bytes += item.KeySize() + item.ValueSize(); m.bytes >= readAheadBytes {
-		m.bytes = 0
-		b.tables.pacer.tree.ReadAhead(item.Key(), time.Now())
-	}
-	it.Next()
-}

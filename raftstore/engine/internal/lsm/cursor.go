@@ -3,6 +3,7 @@ package lsm
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"sort"
 
@@ -96,8 +97,19 @@ func (l level) retain(o *CursorOptions, sorted bool) (needed []*table.Table) {
 
 // Seek moves to the first entry at or above a key. In reverse it moves to the last entry below the key, and nil is the
 // end of all keys.
-func (c *Cursor) Seek(key []byte) {
-	target := newTarget(key) // a copy, because key may belong to the current entry
+func (c *Cursor) Seek(key []byte) { c.seek(newTarget(key, math.MaxUint64)) }
+
+// Find moves to the newest entry of a key at or below a version, and reports whether there is one. It always searches
+// forward, so the next move of a reverse cursor must be a Seek.
+func (c *Cursor) Find(key []byte, version uint64) bool {
+	defer func(reverse bool) { c.reverse = reverse }(c.reverse)
+	c.reverse = false
+	target := newTarget(key, version)
+	c.seek(target)
+	return c.Entry != nil && bytes.Equal(c.Key, target.key)
+}
+
+func (c *Cursor) seek(target target) {
 	c.active, c.Entry = c.active[:0], nil
 	for i := range c.sources {
 		s := &c.sources[i]

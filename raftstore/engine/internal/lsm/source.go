@@ -2,7 +2,6 @@ package lsm
 
 import (
 	"bytes"
-	"math"
 	"reflect"
 	"sort"
 	"sync"
@@ -31,11 +30,12 @@ type source struct {
 // target is a key to seek to.
 type target struct {
 	key       []byte
-	versioned []byte // in Badger's form, and before all versions of the key
+	versioned []byte // in Badger's form, with a version
 }
 
-func newTarget(key []byte) target {
-	t := target{versioned: y.KeyWithTs(key, math.MaxUint64)}
+// newTarget copies the key, which may belong to the current entry.
+func newTarget(key []byte, version uint64) target {
+	t := target{versioned: y.KeyWithTs(key, version)}
 	if key != nil {
 		t.key = t.versioned[:len(key)]
 	}
@@ -48,7 +48,7 @@ func (s *source) seekGE(t target) bool {
 		return s.readList()
 	}
 	at := sort.Search(len(s.tables), func(i int) bool { return y.CompareKeys(s.tables[i].Biggest(), t.versioned) >= 0 })
-	return s.open(at) && s.SeekGE(t.key)
+	return s.open(at) && s.SeekGE(t.versioned)
 }
 
 func (s *source) seekLT(t target) bool {
@@ -63,7 +63,7 @@ func (s *source) seekLT(t target) bool {
 		return s.open(len(s.tables)-1) && s.Last()
 	}
 	after := sort.Search(len(s.tables), func(i int) bool { return bytes.Compare(y.ParseKey(s.tables[i].Smallest()), t.key) >= 0 })
-	return s.open(after-1) && s.SeekLT(t.key)
+	return s.open(after-1) && s.SeekLT(t.versioned)
 }
 
 func (s *source) step(reverse bool) bool {

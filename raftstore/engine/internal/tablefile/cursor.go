@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/dgraph-io/badger/v4/fb"
+	"github.com/dgraph-io/badger/v4/y"
 )
 
 // Entry is one version of a key.
@@ -76,17 +77,16 @@ func (c *Cursor) Prev() bool {
 	return c.load(c.block-1) && c.decode(c.count-1)
 }
 
-// SeekGE moves to the first entry whose key is at or above key.
-func (c *Cursor) SeekGE(key []byte) bool {
+// SeekGE moves to the first entry at or after a key with its version, as y.KeyWithTs encodes them.
+func (c *Cursor) SeekGE(versioned []byte) bool {
 	defer c.checkIndex()
 	var entry fb.BlockOffset
 	after := sort.Search(c.index.OffsetsLength(), func(i int) bool {
 		c.index.Offsets(&entry, i)
-		first := entry.KeyBytes()
-		return bytes.Compare(first[:len(first)-versionBytes], key) >= 0
+		return y.CompareKeys(entry.KeyBytes(), versioned) >= 0
 	})
 	for block := max(0, after-1); c.load(block); block++ {
-		at := sort.Search(c.count, func(i int) bool { return c.decode(i) && bytes.Compare(c.Key, key) >= 0 })
+		at := sort.Search(c.count, func(i int) bool { return c.decode(i) && y.CompareKeys(c.key, versioned) >= 0 })
 		if at < c.count {
 			return c.decode(at)
 		}
@@ -94,9 +94,9 @@ func (c *Cursor) SeekGE(key []byte) bool {
 	return false
 }
 
-// SeekLT moves to the last entry whose key is below key.
-func (c *Cursor) SeekLT(key []byte) bool {
-	if c.SeekGE(key) {
+// SeekLT moves to the last entry before a key with its version.
+func (c *Cursor) SeekLT(versioned []byte) bool {
+	if c.SeekGE(versioned) {
 		return c.Prev()
 	}
 	return c.Err == nil && c.Last()
