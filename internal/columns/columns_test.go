@@ -86,9 +86,9 @@ var someFields = []Field{
 }
 
 // checkExtraction verifies that each of someFields is what a new extractor of that field alone finds, and for a valid
-// object what encoding/json finds. The two differ in what follows an unpaired surrogate.
+// object what encoding/json finds.
 func checkExtraction(t *testing.T, e *Extractor, value []byte) {
-	valid := json.Valid(value) && value[0] == '{' && utf8.Valid(value) && !bytes.Contains(bytes.ToLower(value), []byte(`\ud`))
+	valid := json.Valid(value) && value[0] == '{' && utf8.Valid(value)
 	for i, got := range e.Extract(nil, value) {
 		requireValue(t, NewExtractor(someFields[i:i+1]).Extract(nil, value)[0], got, value)
 		if valid {
@@ -109,7 +109,7 @@ func randomJSON(r *rand.Rand, form, depth int) string {
 		return fmt.Sprintf([]string{"{%s}", "[%s]"}[form], strings.Join(parts, pick(",", ",", "\n,\t")))
 	case form == 2:
 		for range r.IntN(12) {
-			parts = append(parts, pick("x", "some words", "ü", "#]}", "{[,", pick(`\"`, `\\`, `\u00e9`, `\/`)))
+			parts = append(parts, pick("x", "some words", "ü", "#]}", "{[,", pick(`\"`, `\\`, `\u00e9`, `\/`, `\ud83d`, `\ude00`)))
 		}
 		return `"` + strings.Join(parts, "") + `"`
 	case form == 3:

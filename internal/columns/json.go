@@ -221,7 +221,7 @@ func unescape(b []byte) []byte {
 			return out
 		}
 		if b = rest; utf16.IsSurrogate(r) {
-			if low, rest, ok := cutCodeUnit(b); ok {
+			if low, rest, ok := cutCodeUnit(b); ok && utf16.DecodeRune(r, low) != utf8.RuneError {
 				r, b = utf16.DecodeRune(r, low), rest
 			}
 		}
