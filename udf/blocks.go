@@ -45,7 +45,7 @@ func (a *nativeAccumulator) AddBlock(ctx context.Context, b *columns.Block) erro
 		if fold, ok := a.fold.(columns.Accumulator); ok {
 			return nil, fold.AddBlock(ctx, b)
 		}
-		return nil, a.n.schema.Parts(shape.LogOf(ctx), b, func(input []byte) error { return a.fold.Add(ctx, input) })
+		return nil, a.n.schema.Parts(shape.LogOf(ctx), b, nil, func(input []byte) error { return a.fold.Add(ctx, input) })
 	})
 	return err
 }

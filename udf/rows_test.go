@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/stretchr/testify/require"
 
@@ -173,6 +174,17 @@ func TestRowsOfOddRecords(t *testing.T) {
 	}
 }
 
+// TestRowsKeepJSONText: a type that decodes itself, such as a decimal, gets the text of the record with all its digits.
+func TestRowsKeepJSONText(t *testing.T) {
+	type row struct {
+		Raw json.RawMessage `json:"v"`
+	}
+	for _, text := range []string{`1.000000000000000001`, `19.90`, `1e2`, `-0`, `"\u00e9\n"`, `true`, `[1.0, 2]`} {
+		got, _ := decodeRows[row](t, packed.Append(nil, []byte("k"), []byte(`{"v": `+text+` }`), 1, 0))
+		require.Equal(t, text, string(got[0].Raw))
+	}
+}
+
 func TestRowsReportMismatches(t *testing.T) {
 	var batch []byte
 	for i := range 5000 {
@@ -260,5 +272,15 @@ func TestGroups(t *testing.T) {
 	require.Len(t, got, len(want))
 	for key, n := range want {
 		require.Equal(t, n, *got[key], key)
+	}
+}
+
+// TestGroupsCopyKeys: a key in the map does not retain the memory that it shared with other strings of its batch.
+func TestGroupsCopyKeys(t *testing.T) {
+	batch, got := "OsloRome", map[string]*int{}
+	udf.NewGroups(got).Of(batch[:4])
+	require.Contains(t, got, "Oslo")
+	for key := range got {
+		require.NotSame(t, unsafe.StringData(batch), unsafe.StringData(key))
 	}
 }

@@ -19,6 +19,7 @@ type Extractor struct {
 // member is a node in the tree of the JSON fields.
 type member struct {
 	fields   []int // the positions of the fields whose path ends here
+	verbatim []int // those of them that are Verbatim
 	children map[string]*member
 	elements map[int][]*member // the children whose names are numbers
 	seen     uint64            // the last record in which the member was found
@@ -53,6 +54,9 @@ func NewExtractor(fields []Field) *Extractor {
 			m = m.child(name)
 		}
 		m.fields, e.json = append(m.fields, i), append(e.json, i)
+		if f.verbatim {
+			m.verbatim = append(m.verbatim, i)
+		}
 	}
 	return e
 }
@@ -123,7 +127,7 @@ func (e *Extractor) object(m *member, b []byte) {
 		case child != nil && child.seen != e.record:
 			child.seen = e.record
 			wanted--
-			if len(child.fields) == 1 && child.children == nil {
+			if len(child.fields) == 1 && child.children == nil && child.verbatim == nil {
 				at = parseValue(&e.values[child.fields[0]], b, at)
 			} else {
 				at = e.take(child, b, at)
@@ -168,6 +172,8 @@ func (l *label) set(text []byte, m *member) {
 	l.mask = [2]uint64{1<<(8*n) - 1, 1<<(8*max(n-8, 0)) - 1}
 }
 
+const scalars KindSet = 1<<Bool | 1<<Int | 1<<Float | 1<<String | 1<<BigInt
+
 // take reads the value of m, which begins at b[at], and returns the position after it.
 func (e *Extractor) take(m *member, b []byte, at int) (end int) {
 	if len(m.fields) == 0 {
@@ -177,6 +183,11 @@ func (e *Extractor) take(m *member, b []byte, at int) (end int) {
 		end = parseValue(v, b, at)
 		for _, i := range m.fields[1:] {
 			e.values[i] = *v
+		}
+		for _, i := range m.verbatim {
+			if scalars.Has(e.values[i].Kind) {
+				e.values[i] = Value{Kind: JSON, Text: b[at:end]}
+			}
 		}
 	}
 	if m.children != nil && b[at] == '{' {

@@ -17,6 +17,7 @@ type Field struct {
 	delimiter byte   // of a key part
 	format    byte   // of a binary field: the first letter of its type
 	bigEndian bool   // of a binary field
+	verbatim  bool   // of a JSON field
 	at, size  int    // the number of a key part, or the offset and length of a binary field
 	path      string // of a JSON field: its names, each preceded by its length
 }
@@ -39,6 +40,13 @@ func Path(names ...string) Field {
 		path = append(binary.AppendUvarint(path, uint64(len(name))), name...)
 	}
 	return Field{source: fromJSON, path: string(path)}
+}
+
+// Verbatim is Path for the JSON text of a field. Booleans, numbers and strings then also have the kind JSON.
+func Verbatim(names ...string) Field {
+	f := Path(names...)
+	f.verbatim = true
+	return f
 }
 
 // WholeKey returns the field that is a record's key, as a String.

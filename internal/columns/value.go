@@ -20,7 +20,7 @@ const (
 	Float                 // Word holds the bits of a finite float64
 	String                // Text is the string, with its escapes resolved
 	BigInt                // Text holds the sign and digits of an integer that does not fit in 64 bits
-	JSON                  // Text is an object or an array
+	JSON                  // Text is an object or an array, or any value of a Verbatim field
 	BadNumber             // the number is invalid or out of range; Text is its source, if that is JSON
 	NotObject             // the record's value is not a JSON object; Text is the beginning of that value
 )

@@ -51,6 +51,27 @@ func TestColumnsInCAndRust(t *testing.T) {
 	}
 }
 
+// TestBlocksFitTheFuel: a function whose fuel is ample for each packed batch also gets through a block of many batches.
+func TestBlocksFitTheFuel(t *testing.T) {
+	var batch []byte
+	for i := range 100 {
+		batch = packed.Append(batch, []byte{byte(i)}, []byte(`{"origin":"LAS","delay":5}`), 1, 0)
+	}
+	f := example(t, flights.FunctionName, flights.Module)
+	a, err := f.begin(ctx, udf.KindRange, udf.CodecJSON, nil)
+	require.NoError(t, err)
+	defer a.Close()
+	block := blockOf(t, a, bytes.Repeat(batch, 20))
+	require.NoError(t, a.AddBlock(ctx, block)) // allocates the guest's buffers
+	before := a.Fuel()
+	require.NoError(t, a.AddBlock(ctx, block))
+
+	defer func(fuel uint64) { f.entry.Limits.Fuel = fuel }(f.entry.Limits.Fuel)
+	f.entry.Limits.Fuel = (a.Fuel() - before) * 3 / 4
+	require.NoError(t, a.AddBlock(ctx, blockOf(t, a, batch)))
+	require.NoError(t, a.AddBlock(ctx, block))
+}
+
 // TestReleasedModule: the flights guest of release 7b1e193 still gets packed batches, and computes from them what the
 // current one computes from columns.
 func TestReleasedModule(t *testing.T) {

@@ -2,8 +2,10 @@ package wasm
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"math"
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/api"
@@ -203,6 +205,7 @@ type accumulator struct {
 	instance *instance // nil once closed
 	schema   *colbatch.Schema
 	fuel     uint64
+	rowFuel  uint64 // the fuel per row of the last part of a block
 	// failed is the first error. After it the guest's accumulator is incomplete, so all further steps return the same
 	// error.
 	failed error
@@ -223,7 +226,22 @@ func (a *accumulator) AddBlock(ctx context.Context, b *columns.Block) error {
 	if err := a.check(a.schema.Denied(b)); err != nil {
 		return err
 	}
-	return a.schema.Parts(shape.LogOf(ctx), b, func(input []byte) error { return a.add(ctx, input) })
+	return a.schema.Parts(shape.LogOf(ctx), b, a.partRows, func(input []byte) error {
+		before := a.fuel
+		err := a.add(ctx, input)
+		a.rowFuel = (a.fuel - before) / uint64(binary.LittleEndian.Uint32(input))
+		return err
+	})
+}
+
+// partRows returns how many rows the next part of a block may have. A part can span many packed batches but has the fuel
+// of one, so an expensive function gets smaller parts.
+func (a *accumulator) partRows() int {
+	if a.rowFuel == 0 || a.instance == nil {
+		return math.MaxInt
+	}
+	limit := uint64(a.instance.f.bounds(context.Background(), udf.KindRange).fuel)
+	return int(max(minPartRows, min(limit/partFuelShare/a.rowFuel, math.MaxInt)))
 }
 
 func (a *accumulator) add(ctx context.Context, input []byte) error {

@@ -37,3 +37,7 @@ const (
 	interpretedFuelTime = 200 * time.Nanosecond
 	starvedRetry        = 20 * time.Millisecond
 )
+
+// A part of a block is sized to use 1/partFuelShare of the fuel limit. It has at least minPartRows, because a function
+// with a high fixed cost per batch would otherwise end up with one row at a time.
+const partFuelShare, minPartRows = 8, 32

@@ -9,10 +9,7 @@ import (
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
-const (
-	numberKinds columns.KindSet = 1<<columns.Int | 1<<columns.Float | 1<<columns.BigInt
-	jsonKinds                   = numberKinds | 1<<columns.Bool | 1<<columns.String | 1<<columns.JSON
-)
+const numberKinds columns.KindSet = 1<<columns.Int | 1<<columns.Float | 1<<columns.BigInt
 
 // absence returns the state of a value that a column does not accept.
 func absence(k columns.Kind) byte {
@@ -65,31 +62,17 @@ func convert(t shape.ColumnType, v columns.Value) (word int64, ok bool) {
 	return 0, false
 }
 
-// appendJSON appends a value as JSON. Unlike encoding/json, it keeps bytes that are not UTF-8.
-func appendJSON(dst []byte, v columns.Value) []byte {
+// display formats a value for a message.
+func display(v columns.Value) string {
 	switch v.Kind {
 	case columns.Bool:
-		return strconv.AppendBool(dst, v.Word != 0)
+		return fmt.Sprint(v.Word != 0)
 	case columns.Int:
-		return strconv.AppendInt(dst, v.Word, 10)
+		return fmt.Sprint(v.Word)
 	case columns.Float:
-		if size := math.Abs(v.Float()); size >= 1e-6 && size < 1e21 {
-			return strconv.AppendFloat(dst, v.Float(), 'f', -1, 64)
-		}
-		return strconv.AppendFloat(dst, v.Float(), 'g', -1, 64)
+		return fmt.Sprint(v.Float())
 	case columns.String:
-		dst = append(dst, '"')
-		for _, c := range v.Text {
-			switch {
-			case c < ' ':
-				dst = fmt.Appendf(dst, `\u%04x`, c)
-			case c == '"' || c == '\\':
-				dst = append(dst, '\\', c)
-			default:
-				dst = append(dst, c)
-			}
-		}
-		return append(dst, '"')
+		return strconv.Quote(string(v.Text))
 	}
-	return append(dst, v.Text...)
+	return string(v.Text)
 }

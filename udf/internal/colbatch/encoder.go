@@ -73,21 +73,21 @@ func (e *encoder) texts(header int, t shape.ColumnType, c *columns.Column) {
 	e.codes = zeroed(e.codes, c.Texts())
 	e.ends = append(e.ends[:0], uint32(len(e.out)), uint32(len(e.out)))
 	words, states, codes := e.words, e.states, e.codes
-	uniform := t != shape.TypeJSON && c.KindSet() == 1<<columns.String
+	kind := columns.String
+	if t == shape.TypeJSON {
+		kind = columns.JSON
+	}
+	uniform := c.KindSet() == 1<<kind
 	for i, word := range words {
-		switch states[i] = shape.StatePresent; {
-		case uniform || t != shape.TypeJSON && c.Kind(i) == columns.String:
-			if codes[word] == 0 {
-				e.out = append(e.out, c.Text(int(word))...)
-				codes[word] = e.endEntry()
-			}
-			words[i] = int64(codes[word])
-		case t == shape.TypeJSON && jsonKinds.Has(c.Kind(i)):
-			e.out = appendJSON(e.out, c.ValueOf(c.Kind(i), word))
-			words[i] = int64(e.endEntry())
-		default:
+		if !uniform && c.Kind(i) != kind {
 			words[i], states[i] = 0, absence(c.Kind(i))
+			continue
 		}
+		if codes[word] == 0 {
+			e.out = append(e.out, c.Text(int(word))...)
+			codes[word] = e.endEntry()
+		}
+		words[i], states[i] = int64(codes[word]), shape.StatePresent
 	}
 	values := e.array(header+shape.ValuesAt, 4*len(words))
 	for i, code := range words {
@@ -123,7 +123,7 @@ func zeroed[T any](s []T, n int) []T {
 }
 
 func describeMismatch(c shape.Column, v columns.Value) string {
-	example := fmt.Sprintf("%.64s", appendJSON(nil, v))
+	example := fmt.Sprintf("%.64s", display(v))
 	if v.Kind == columns.NotObject {
 		example = "in a value that is not a JSON object"
 	}

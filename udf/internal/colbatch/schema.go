@@ -39,7 +39,9 @@ func NewSchema(declared []shape.Column, reads shape.Access) *Schema {
 	s := &Schema{declared: declared, reads: reads}
 	for _, c := range declared {
 		field := columns.WholeKey()
-		if c.Type != shape.TypeKey {
+		if c.Type == shape.TypeJSON {
+			field = columns.Verbatim(c.Path...)
+		} else if c.Type != shape.TypeKey {
 			field = columns.Path(c.Path...)
 		}
 		s.source = append(s.source, s.need(field))
@@ -106,12 +108,17 @@ const (
 	maxText = 64 << 10
 )
 
-// Parts is Block for a block of any size. It calls use for consecutive parts of it.
-func (s *Schema) Parts(log Log, b *columns.Block, use func(input []byte) error) error {
+// Parts is Block for a block of any size. It calls use for consecutive parts of it. If rows is not nil, it returns a
+// further, positive limit on the rows of the next part.
+func (s *Schema) Parts(log Log, b *columns.Block, rows func() int, use func(input []byte) error) error {
 	e := s.encoders.Get().(*encoder)
 	defer s.encoders.Put(e)
 	for from := 0; from < b.Len; {
-		to := s.partEnd(b, from)
+		n := min(maxRows, b.Len-from)
+		if rows != nil {
+			n = min(n, rows())
+		}
+		to := s.partEnd(b, from, from+n)
 		if err := use(e.encode(log, b, from, to)); err != nil {
 			return err
 		}
@@ -120,7 +127,7 @@ func (s *Schema) Parts(log Log, b *columns.Block, use func(input []byte) error) 
 	return nil
 }
 
-func (s *Schema) partEnd(b *columns.Block, from int) int {
+func (s *Schema) partEnd(b *columns.Block, from, to int) int {
 	var large []*columns.Column
 	for i, d := range s.declared {
 		c := b.Columns[s.source[i]]
@@ -129,7 +136,6 @@ func (s *Schema) partEnd(b *columns.Block, from int) int {
 			large = append(large, c)
 		}
 	}
-	to := min(from+maxRows, b.Len)
 	for row, size := from, 0; large != nil && row < to; row++ {
 		for _, c := range large {
 			size += len(c.At(row).Text)

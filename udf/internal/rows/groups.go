@@ -1,6 +1,9 @@
 package rows
 
-import "unsafe"
+import (
+	"strings"
+	"unsafe"
+)
 
 // groupBits is the logarithm of the number of strings that Groups remembers.
 const groupBits = 9
@@ -28,7 +31,7 @@ func (g *Groups[V]) Of(key string) *V {
 	e.key, e.value = key, g.values[key]
 	if e.value == nil {
 		e.value = new(V)
-		g.values[key] = e.value
+		g.values[strings.Clone(key)] = e.value // the key itself would retain its neighbours, see chunkBytes
 	}
 	return e.value
 }
