@@ -273,7 +273,7 @@ func (n *testNode) crashWith(rng engine.Random) {
 	n.exec.dead = true
 	n.Store = nil
 	n.files = n.files.CrashClean()
-	n.eng = n.eng.Crash(rng)
+	n.eng = n.eng.CrashTorn(rng)
 }
 
 // scriptedRandom returns its first number, and then the others in turn, again and again. A single number is repeated.
