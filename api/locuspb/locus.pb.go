@@ -442,6 +442,9 @@ type Request struct {
 	//	*Request_Lock
 	//	*Request_Advance
 	//	*Request_Unlock
+	//	*Request_Reservation
+	//	*Request_TransactAdds
+	//	*Request_Procedure
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -666,6 +669,33 @@ func (x *Request) GetUnlock() *Unlock {
 	return nil
 }
 
+func (x *Request) GetReservation() *ReservationRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Reservation); ok {
+			return x.Reservation
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetTransactAdds() *TransactRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_TransactAdds); ok {
+			return x.TransactAdds
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetProcedure() *CallRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Procedure); ok {
+			return x.Procedure
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -726,6 +756,21 @@ type Request_Unlock struct {
 	Unlock *Unlock `protobuf:"bytes,23,opt,name=unlock,proto3,oneof"` // between nodes only
 }
 
+type Request_Reservation struct {
+	Reservation *ReservationRequest `protobuf:"bytes,24,opt,name=reservation,proto3,oneof"`
+}
+
+type Request_TransactAdds struct {
+	// A transaction with adds. It is a separate operation because older nodes would ignore them (rule R3). The node
+	// that receives it treats it as `transact`.
+	TransactAdds *TransactRequest `protobuf:"bytes,25,opt,name=transact_adds,json=transactAdds,proto3,oneof"`
+}
+
+type Request_Procedure struct {
+	// Runs a procedure on the leaseholder of `key`, its home. The result is a CallResponse.
+	Procedure *CallRequest `protobuf:"bytes,26,opt,name=procedure,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Op() {}
 
 func (*Request_Scan) isRequest_Op() {}
@@ -753,6 +798,12 @@ func (*Request_Lock) isRequest_Op() {}
 func (*Request_Advance) isRequest_Op() {}
 
 func (*Request_Unlock) isRequest_Op() {}
+
+func (*Request_Reservation) isRequest_Op() {}
+
+func (*Request_TransactAdds) isRequest_Op() {}
+
+func (*Request_Procedure) isRequest_Op() {}
 
 // ReleaseSessionsRequest says that a range need not keep the results of these sessions any longer. A client that
 // closes sends it once to each range that it wrote to. It makes no log entry and may be lost, because sessions also
@@ -882,6 +933,7 @@ type Response struct {
 	//	*Response_Lock
 	//	*Response_Advance
 	//	*Response_Unlock
+	//	*Response_Reservation
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1060,6 +1112,15 @@ func (x *Response) GetUnlock() *UnlockResponse {
 	return nil
 }
 
+func (x *Response) GetReservation() *ReservationResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_Reservation); ok {
+			return x.Reservation
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -1112,6 +1173,10 @@ type Response_Unlock struct {
 	Unlock *UnlockResponse `protobuf:"bytes,23,opt,name=unlock,proto3,oneof"`
 }
 
+type Response_Reservation struct {
+	Reservation *ReservationResponse `protobuf:"bytes,24,opt,name=reservation,proto3,oneof"`
+}
+
 func (*Response_Get) isResponse_Result() {}
 
 func (*Response_Scan) isResponse_Result() {}
@@ -1136,9 +1201,12 @@ func (*Response_Advance) isResponse_Result() {}
 
 func (*Response_Unlock) isResponse_Result() {}
 
+func (*Response_Reservation) isResponse_Result() {}
+
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`         // global key
+	Reserve       *Reserve               `protobuf:"bytes,2,opt,name=reserve,proto3" json:"reserve,omitempty"` // for the reads of a transaction; older nodes ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1180,12 +1248,23 @@ func (x *GetRequest) GetKey() []byte {
 	return nil
 }
 
+func (x *GetRequest) GetReserve() *Reserve {
+	if x != nil {
+		return x.Reserve
+	}
+	return nil
+}
+
 type GetResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // when the value was written
-	Expires       uint64                 `protobuf:"varint,4,opt,name=expires,proto3" json:"expires,omitempty"`     // when the record expires; 0: never
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Found     bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
+	Value     []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Timestamp uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // when the value was written
+	Expires   uint64                 `protobuf:"varint,4,opt,name=expires,proto3" json:"expires,omitempty"`     // when the record expires; 0: never
+	// The other fields answer GetRequest.reserve.
+	Reserved      bool  `protobuf:"varint,5,opt,name=reserved,proto3" json:"reserved,omitempty"`                 // the run has a reservation, which it has to renew and release
+	Queued        bool  `protobuf:"varint,6,opt,name=queued,proto3" json:"queued,omitempty"`                     // the key was not read, because it is not the run's turn yet; the client asks again
+	WaitedUs      int64 `protobuf:"varint,7,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"` // how long the get waited for its turn
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1244,6 +1323,27 @@ func (x *GetResponse) GetTimestamp() uint64 {
 func (x *GetResponse) GetExpires() uint64 {
 	if x != nil {
 		return x.Expires
+	}
+	return 0
+}
+
+func (x *GetResponse) GetReserved() bool {
+	if x != nil {
+		return x.Reserved
+	}
+	return false
+}
+
+func (x *GetResponse) GetQueued() bool {
+	if x != nil {
+		return x.Queued
+	}
+	return false
+}
+
+func (x *GetResponse) GetWaitedUs() int64 {
+	if x != nil {
+		return x.WaitedUs
 	}
 	return 0
 }
@@ -1844,7 +1944,8 @@ type CallResponse struct {
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,2,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	Writes        []*Mutation            `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"` // dry_run: what the call would write: the last write to each key, sorted by key
+	Writes        []*Mutation            `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"`        // dry_run: what the call would write: the last write to each key, sorted by key
+	Conflicts     uint32                 `protobuf:"varint,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"` // of a procedure: the number of runs that were repeated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1905,6 +2006,13 @@ func (x *CallResponse) GetWrites() []*Mutation {
 		return x.Writes
 	}
 	return nil
+}
+
+func (x *CallResponse) GetConflicts() uint32 {
+	if x != nil {
+		return x.Conflicts
+	}
+	return 0
 }
 
 // ClockRequest asks a leaseholder for its clock, for a fresh timestamp. The leaseholder checks its leadership before
@@ -2000,11 +2108,16 @@ func (x *ClockResponse) GetClock() uint64 {
 // TransactRequest commits writes to any keys, all or none, if what was read is unchanged and every condition holds. It goes to
 // the range of its first mutation or of its call, the anchor. The result is a WriteResponse, or the CallResponse of the call.
 type TransactRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mutations     []*Mutation            `protobuf:"bytes,1,rep,name=mutations,proto3" json:"mutations,omitempty"` // of several to one key the last one counts
-	Conditions    []*Condition           `protobuf:"bytes,2,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	Reads         []*Read                `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`
-	Call          *CallRequest           `protobuf:"bytes,4,opt,name=call,proto3" json:"call,omitempty"` // in place of the other fields: a function on several keys
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Mutations  []*Mutation            `protobuf:"bytes,1,rep,name=mutations,proto3" json:"mutations,omitempty"` // of several to one key the last one counts
+	Conditions []*Condition           `protobuf:"bytes,2,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	Reads      []*Read                `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`
+	Call       *CallRequest           `protobuf:"bytes,4,opt,name=call,proto3" json:"call,omitempty"` // in place of the other fields: a function on several keys
+	// txn is the run that commits. Its reservations of the keys that it reads or writes end with a successful commit.
+	Txn           *Txn     `protobuf:"bytes,5,opt,name=txn,proto3" json:"txn,omitempty"`
+	Adds          []*Add   `protobuf:"bytes,6,rep,name=adds,proto3" json:"adds,omitempty"`       // each key occurs once, and has no mutation, condition or read
+	Anchor        []byte   `protobuf:"bytes,7,opt,name=anchor,proto3" json:"anchor,omitempty"`   // with adds or an outcome: the global key whose range is the anchor; it need not be written
+	Outcome       *Outcome `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"` // set by the node that has run a procedure, never by a client
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2067,6 +2180,140 @@ func (x *TransactRequest) GetCall() *CallRequest {
 	return nil
 }
 
+func (x *TransactRequest) GetTxn() *Txn {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetAdds() []*Add {
+	if x != nil {
+		return x.Adds
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetAnchor() []byte {
+	if x != nil {
+		return x.Anchor
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetOutcome() *Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+// Add adds to a decimal integer at the commit, under the key's lock. A missing record counts as 0.
+type Add struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key
+	Delta         int64                  `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Add) Reset() {
+	*x = Add{}
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Add) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Add) ProtoMessage() {}
+
+func (x *Add) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Add.ProtoReflect.Descriptor instead.
+func (*Add) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Add) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Add) GetDelta() int64 {
+	if x != nil {
+		return x.Delta
+	}
+	return 0
+}
+
+// Outcome is the result or the error of a procedure. The commit stores it under the caller's session, and returns it.
+type Outcome struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Result        *CallResponse          `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
+	Error         *Error                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Outcome) Reset() {
+	*x = Outcome{}
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Outcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Outcome) ProtoMessage() {}
+
+func (x *Outcome) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
+func (*Outcome) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Outcome) GetResult() *CallResponse {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *Outcome) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
 // Read is what a transaction has read: a key, and that there is no record behind it up to `end`. A scan is one Read for each
 // record, and one for the part before the first. So it can be divided at any key.
 type Read struct {
@@ -2080,7 +2327,7 @@ type Read struct {
 
 func (x *Read) Reset() {
 	*x = Read{}
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2092,7 +2339,7 @@ func (x *Read) String() string {
 func (*Read) ProtoMessage() {}
 
 func (x *Read) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2105,7 +2352,7 @@ func (x *Read) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Read.ProtoReflect.Descriptor instead.
 func (*Read) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Read) GetKey() []byte {
@@ -2141,14 +2388,16 @@ type LockRequest struct {
 	Fetch         bool                   `protobuf:"varint,7,opt,name=fetch,proto3" json:"fetch,omitempty"`  // answer with the record of `key`
 	Writes        [][]byte               `protobuf:"bytes,8,rep,name=writes,proto3" json:"writes,omitempty"` // the keys that may be written, in order
 	Conditions    []*Condition           `protobuf:"bytes,9,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	Reads         []*Read                `protobuf:"bytes,10,rep,name=reads,proto3" json:"reads,omitempty"` // in order
+	Reads         []*Read                `protobuf:"bytes,10,rep,name=reads,proto3" json:"reads,omitempty"`                          // in order
+	Txn           *Txn                   `protobuf:"bytes,11,opt,name=txn,proto3" json:"txn,omitempty"`                              // TransactRequest.txn
+	FetchKeys     [][]byte               `protobuf:"bytes,12,rep,name=fetch_keys,json=fetchKeys,proto3" json:"fetch_keys,omitempty"` // answer with the records of these keys, which are among `writes`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2409,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2422,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LockRequest) GetKey() []byte {
@@ -2246,6 +2495,20 @@ func (x *LockRequest) GetReads() []*Read {
 	return nil
 }
 
+func (x *LockRequest) GetTxn() *Txn {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *LockRequest) GetFetchKeys() [][]byte {
+	if x != nil {
+		return x.FetchKeys
+	}
+	return nil
+}
+
 type LockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Granted       uint64                 `protobuf:"varint,1,opt,name=granted,proto3" json:"granted,omitempty"`                  // the timestamp of the lock; 0: refused, so the coordinator begins another attempt
@@ -2253,13 +2516,15 @@ type LockResponse struct {
 	Expires       uint64                 `protobuf:"varint,3,opt,name=expires,proto3" json:"expires,omitempty"`                  // the first expiry of the records that were checked; 0: none
 	Record        *GetResponse           `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`                     // fetch
 	RangeEnd      []byte                 `protobuf:"bytes,5,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"` // refused, because the range ends here, inside the part
+	Records       []*GetResponse         `protobuf:"bytes,6,rep,name=records,proto3" json:"records,omitempty"`                   // one for each of fetch_keys
+	BusyKey       []byte                 `protobuf:"bytes,7,opt,name=busy_key,json=busyKey,proto3" json:"busy_key,omitempty"`    // refused, because another transaction has locked or reserved this key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2271,7 +2536,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2549,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LockResponse) GetGranted() uint64 {
@@ -2322,6 +2587,20 @@ func (x *LockResponse) GetRangeEnd() []byte {
 	return nil
 }
 
+func (x *LockResponse) GetRecords() []*GetResponse {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *LockResponse) GetBusyKey() []byte {
+	if x != nil {
+		return x.BusyKey
+	}
+	return nil
+}
+
 // AdvanceRequest moves the clock of the store that leads a key's range above a commit (rule T9).
 type AdvanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2333,7 +2612,7 @@ type AdvanceRequest struct {
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2624,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2637,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdvanceRequest) GetKey() []byte {
@@ -2384,7 +2663,7 @@ type AdvanceResponse struct {
 
 func (x *AdvanceResponse) Reset() {
 	*x = AdvanceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2396,7 +2675,7 @@ func (x *AdvanceResponse) String() string {
 func (*AdvanceResponse) ProtoMessage() {}
 
 func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2409,7 +2688,7 @@ func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdvanceResponse) GetStore() uint64 {
@@ -2445,7 +2724,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2457,7 +2736,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2470,7 +2749,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RunRequest) GetFunction() string {
@@ -2585,7 +2864,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2876,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2889,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RunResponse) GetClock() uint64 {
@@ -2720,7 +2999,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +3011,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +3024,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Plan) GetTimestamp() uint64 {
@@ -2804,7 +3083,7 @@ type PlannedRange struct {
 
 func (x *PlannedRange) Reset() {
 	*x = PlannedRange{}
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +3095,7 @@ func (x *PlannedRange) String() string {
 func (*PlannedRange) ProtoMessage() {}
 
 func (x *PlannedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +3108,7 @@ func (x *PlannedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRange.ProtoReflect.Descriptor instead.
 func (*PlannedRange) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PlannedRange) GetRangeId() uint64 {
@@ -2894,7 +3173,7 @@ type RangeAccount struct {
 
 func (x *RangeAccount) Reset() {
 	*x = RangeAccount{}
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2906,7 +3185,7 @@ func (x *RangeAccount) String() string {
 func (*RangeAccount) ProtoMessage() {}
 
 func (x *RangeAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2919,7 +3198,7 @@ func (x *RangeAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeAccount.ProtoReflect.Descriptor instead.
 func (*RangeAccount) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RangeAccount) GetRangeId() uint64 {
@@ -3012,7 +3291,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3024,7 +3303,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3037,7 +3316,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Progress) GetRangesDone() uint64 {
@@ -3087,7 +3366,7 @@ type RoutesRequest struct {
 
 func (x *RoutesRequest) Reset() {
 	*x = RoutesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3099,7 +3378,7 @@ func (x *RoutesRequest) String() string {
 func (*RoutesRequest) ProtoMessage() {}
 
 func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +3391,7 @@ func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesRequest.ProtoReflect.Descriptor instead.
 func (*RoutesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RoutesRequest) GetSpan() *Span {
@@ -3155,7 +3434,7 @@ type RoutesResponse struct {
 
 func (x *RoutesResponse) Reset() {
 	*x = RoutesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3167,7 +3446,7 @@ func (x *RoutesResponse) String() string {
 func (*RoutesResponse) ProtoMessage() {}
 
 func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3180,7 +3459,7 @@ func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesResponse.ProtoReflect.Descriptor instead.
 func (*RoutesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RoutesResponse) GetRoutes() []*Route {
@@ -3220,7 +3499,7 @@ type LookupKeyspaceRequest struct {
 
 func (x *LookupKeyspaceRequest) Reset() {
 	*x = LookupKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3232,7 +3511,7 @@ func (x *LookupKeyspaceRequest) String() string {
 func (*LookupKeyspaceRequest) ProtoMessage() {}
 
 func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3245,7 +3524,7 @@ func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LookupKeyspaceRequest) GetName() string {
@@ -3265,7 +3544,7 @@ type LookupKeyspaceResponse struct {
 
 func (x *LookupKeyspaceResponse) Reset() {
 	*x = LookupKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3556,7 @@ func (x *LookupKeyspaceResponse) String() string {
 func (*LookupKeyspaceResponse) ProtoMessage() {}
 
 func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3569,7 @@ func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LookupKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -3324,7 +3603,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3336,7 +3615,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3349,7 +3628,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -3410,7 +3689,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3422,7 +3701,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3435,7 +3714,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -3455,7 +3734,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3467,7 +3746,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3480,7 +3759,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListKeyspacesRequest) GetLocalViewWillDo() bool {
@@ -3508,7 +3787,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3520,7 +3799,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3533,7 +3812,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -3570,7 +3849,7 @@ type DropKeyspaceRequest struct {
 
 func (x *DropKeyspaceRequest) Reset() {
 	*x = DropKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3861,7 @@ func (x *DropKeyspaceRequest) String() string {
 func (*DropKeyspaceRequest) ProtoMessage() {}
 
 func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3874,7 @@ func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DropKeyspaceRequest) GetName() string {
@@ -3620,7 +3899,7 @@ type DropKeyspaceResponse struct {
 
 func (x *DropKeyspaceResponse) Reset() {
 	*x = DropKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +3911,7 @@ func (x *DropKeyspaceResponse) String() string {
 func (*DropKeyspaceResponse) ProtoMessage() {}
 
 func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +3924,7 @@ func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
 }
 
 // RenameKeyspace names a restored keyspace, and can drop the one that has the name in the same step. It succeeds if the
@@ -3661,7 +3940,7 @@ type RenameKeyspaceRequest struct {
 
 func (x *RenameKeyspaceRequest) Reset() {
 	*x = RenameKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3673,7 +3952,7 @@ func (x *RenameKeyspaceRequest) String() string {
 func (*RenameKeyspaceRequest) ProtoMessage() {}
 
 func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3686,7 +3965,7 @@ func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RenameKeyspaceRequest) GetFrom() string {
@@ -3718,7 +3997,7 @@ type RenameKeyspaceResponse struct {
 
 func (x *RenameKeyspaceResponse) Reset() {
 	*x = RenameKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3730,7 +4009,7 @@ func (x *RenameKeyspaceResponse) String() string {
 func (*RenameKeyspaceResponse) ProtoMessage() {}
 
 func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3743,7 +4022,7 @@ func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
 }
 
 // HoldRequest makes or renews a hold. The response is sent when every store that the placement driver is in contact
@@ -3761,7 +4040,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3773,7 +4052,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3786,7 +4065,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HoldRequest) GetId() []byte {
@@ -3837,7 +4116,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +4128,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4141,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *HoldResponse) GetDeadline() uint64 {
@@ -3896,7 +4175,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3908,7 +4187,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3921,7 +4200,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReleaseRequest) GetId() []byte {
@@ -3939,7 +4218,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3951,7 +4230,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3964,7 +4243,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
 }
 
 // Hold keeps a timestamp readable beyond the retention window.
@@ -3981,7 +4260,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +4272,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +4285,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Hold) GetId() []byte {
@@ -4055,7 +4334,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4067,7 +4346,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4080,7 +4359,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -4115,7 +4394,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4406,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4419,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -4174,7 +4453,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4186,7 +4465,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4199,7 +4478,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -4224,7 +4503,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4236,7 +4515,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4249,7 +4528,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 type ListNodesRequest struct {
@@ -4260,7 +4539,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4272,7 +4551,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4285,7 +4564,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 type ListNodesResponse struct {
@@ -4298,7 +4577,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4589,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4602,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -4348,7 +4627,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +4639,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4652,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 type StatusResponse struct {
@@ -4414,7 +4693,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4426,7 +4705,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4439,7 +4718,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -4642,7 +4921,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4654,7 +4933,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4667,7 +4946,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -4699,7 +4978,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4711,7 +4990,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4724,7 +5003,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 type FinishUpgradeResponse struct {
@@ -4736,7 +5015,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4748,7 +5027,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4761,7 +5040,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -4786,7 +5065,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4798,7 +5077,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4811,7 +5090,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -4868,7 +5147,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +5159,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +5172,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -4933,7 +5212,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4945,7 +5224,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4958,7 +5237,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -4972,7 +5251,7 @@ type FunctionInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`       // pure | read-only | read-write | range | map
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`       // pure | read-only | read-write | range | map | procedure
 	Runtime       string                 `protobuf:"bytes,4,opt,name=runtime,proto3" json:"runtime,omitempty"` // native | wasm
 	Hash          string                 `protobuf:"bytes,5,opt,name=hash,proto3" json:"hash,omitempty"`       // hex SHA-256 of the module; empty for native
 	Size          uint64                 `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
@@ -4986,7 +5265,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4998,7 +5277,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5011,7 +5290,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -5092,7 +5371,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5104,7 +5383,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5117,7 +5396,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 type ListFunctionsResponse struct {
@@ -5129,7 +5408,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5141,7 +5420,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5154,7 +5433,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -5173,7 +5452,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5185,7 +5464,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5198,7 +5477,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -5217,7 +5496,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5229,7 +5508,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5242,7 +5521,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -5263,7 +5542,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5554,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5567,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -5322,7 +5601,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5334,7 +5613,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5347,7 +5626,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -5374,7 +5653,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5386,7 +5665,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5399,7 +5678,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -5425,7 +5704,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5716,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5729,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -5469,7 +5748,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +5760,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +5773,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -5514,7 +5793,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5526,7 +5805,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5539,7 +5818,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -5569,7 +5848,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5581,7 +5860,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5594,7 +5873,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -5635,7 +5914,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +5926,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +5939,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -5687,7 +5966,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +5978,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +5991,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -5752,7 +6031,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5764,7 +6043,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5777,7 +6056,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -5868,7 +6147,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -5884,7 +6163,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vConsistency\x120\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.locus.v1.ConsistencyLevelR\x05level\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12(\n" +
-	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xd8\a\n" +
+	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\x93\t\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12!\n" +
@@ -5909,14 +6188,17 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\btransact\x18\x14 \x01(\v2\x19.locus.v1.TransactRequestH\x00R\btransact\x12+\n" +
 	"\x04lock\x18\x15 \x01(\v2\x15.locus.v1.LockRequestH\x00R\x04lock\x124\n" +
 	"\aadvance\x18\x16 \x01(\v2\x18.locus.v1.AdvanceRequestH\x00R\aadvance\x12*\n" +
-	"\x06unlock\x18\x17 \x01(\v2\x10.locus.v1.UnlockH\x00R\x06unlockB\x04\n" +
+	"\x06unlock\x18\x17 \x01(\v2\x10.locus.v1.UnlockH\x00R\x06unlock\x12@\n" +
+	"\vreservation\x18\x18 \x01(\v2\x1c.locus.v1.ReservationRequestH\x00R\vreservation\x12@\n" +
+	"\rtransact_adds\x18\x19 \x01(\v2\x19.locus.v1.TransactRequestH\x00R\ftransactAdds\x125\n" +
+	"\tprocedure\x18\x1a \x01(\v2\x15.locus.v1.CallRequestH\x00R\tprocedureB\x04\n" +
 	"\x02op\"O\n" +
 	"\x16ReleaseSessionsRequest\x125\n" +
 	"\bsessions\x18\x01 \x03(\v2\x19.locus.v1.ReleasedSessionR\bsessions\"M\n" +
 	"\x0fReleasedSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05floor\x18\x02 \x01(\x04R\x05floor\x12\x14\n" +
-	"\x05ended\x18\x03 \x01(\bR\x05ended\"\xd6\x05\n" +
+	"\x05ended\x18\x03 \x01(\bR\x05ended\"\x99\x06\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x1c\n" +
@@ -5934,16 +6216,21 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\achanges\x18\x13 \x01(\v2\x19.locus.v1.ChangesResponseH\x00R\achanges\x12,\n" +
 	"\x04lock\x18\x15 \x01(\v2\x16.locus.v1.LockResponseH\x00R\x04lock\x125\n" +
 	"\aadvance\x18\x16 \x01(\v2\x19.locus.v1.AdvanceResponseH\x00R\aadvance\x122\n" +
-	"\x06unlock\x18\x17 \x01(\v2\x18.locus.v1.UnlockResponseH\x00R\x06unlockB\b\n" +
-	"\x06result\"\x1e\n" +
+	"\x06unlock\x18\x17 \x01(\v2\x18.locus.v1.UnlockResponseH\x00R\x06unlock\x12A\n" +
+	"\vreservation\x18\x18 \x01(\v2\x1d.locus.v1.ReservationResponseH\x00R\vreservationB\b\n" +
+	"\x06result\"K\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\fR\x03key\"q\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12+\n" +
+	"\areserve\x18\x02 \x01(\v2\x11.locus.v1.ReserveR\areserve\"\xc2\x01\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x18\n" +
-	"\aexpires\x18\x04 \x01(\x04R\aexpires\"\x9b\x01\n" +
+	"\aexpires\x18\x04 \x01(\x04R\aexpires\x12\x1a\n" +
+	"\breserved\x18\x05 \x01(\bR\breserved\x12\x16\n" +
+	"\x06queued\x18\x06 \x01(\bR\x06queued\x12\x1b\n" +
+	"\twaited_us\x18\a \x01(\x03R\bwaitedUs\"\x9b\x01\n" +
 	"\vScanRequest\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x18\n" +
 	"\areverse\x18\x02 \x01(\bR\areverse\x12\x14\n" +
@@ -6002,27 +6289,38 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"optimistic\x18\a \x01(\bR\n" +
 	"optimistic\x12\x1b\n" +
 	"\tread_only\x18\b \x01(\bR\breadOnly\x12\x12\n" +
-	"\x04keys\x18\t \x03(\fR\x04keys\"\x80\x01\n" +
+	"\x04keys\x18\t \x03(\fR\x04keys\"\x9e\x01\n" +
 	"\fCallResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12\x12\n" +
 	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12*\n" +
-	"\x06writes\x18\x04 \x03(\v2\x12.locus.v1.MutationR\x06writes\"2\n" +
+	"\x06writes\x18\x04 \x03(\v2\x12.locus.v1.MutationR\x06writes\x12\x1c\n" +
+	"\tconflicts\x18\x05 \x01(\rR\tconflicts\"2\n" +
 	"\fClockRequest\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\"%\n" +
 	"\rClockResponse\x12\x14\n" +
-	"\x05clock\x18\x01 \x01(\x04R\x05clock\"\xc9\x01\n" +
+	"\x05clock\x18\x01 \x01(\x04R\x05clock\"\xd2\x02\n" +
 	"\x0fTransactRequest\x120\n" +
 	"\tmutations\x18\x01 \x03(\v2\x12.locus.v1.MutationR\tmutations\x123\n" +
 	"\n" +
 	"conditions\x18\x02 \x03(\v2\x13.locus.v1.ConditionR\n" +
 	"conditions\x12$\n" +
 	"\x05reads\x18\x03 \x03(\v2\x0e.locus.v1.ReadR\x05reads\x12)\n" +
-	"\x04call\x18\x04 \x01(\v2\x15.locus.v1.CallRequestR\x04call\"H\n" +
+	"\x04call\x18\x04 \x01(\v2\x15.locus.v1.CallRequestR\x04call\x12\x1f\n" +
+	"\x03txn\x18\x05 \x01(\v2\r.locus.v1.TxnR\x03txn\x12!\n" +
+	"\x04adds\x18\x06 \x03(\v2\r.locus.v1.AddR\x04adds\x12\x16\n" +
+	"\x06anchor\x18\a \x01(\fR\x06anchor\x12+\n" +
+	"\aoutcome\x18\b \x01(\v2\x11.locus.v1.OutcomeR\aoutcome\"-\n" +
+	"\x03Add\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05delta\x18\x02 \x01(\x12R\x05delta\"`\n" +
+	"\aOutcome\x12.\n" +
+	"\x06result\x18\x01 \x01(\v2\x16.locus.v1.CallResponseR\x06result\x12%\n" +
+	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"H\n" +
 	"\x04Read\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\fR\x03end\"\x8c\x02\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\"\xcc\x02\n" +
 	"\vLockRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x10\n" +
@@ -6036,13 +6334,18 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"conditions\x18\t \x03(\v2\x13.locus.v1.ConditionR\n" +
 	"conditions\x12$\n" +
 	"\x05reads\x18\n" +
-	" \x03(\v2\x0e.locus.v1.ReadR\x05reads\"\xa4\x01\n" +
+	" \x03(\v2\x0e.locus.v1.ReadR\x05reads\x12\x1f\n" +
+	"\x03txn\x18\v \x01(\v2\r.locus.v1.TxnR\x03txn\x12\x1d\n" +
+	"\n" +
+	"fetch_keys\x18\f \x03(\fR\tfetchKeys\"\xf0\x01\n" +
 	"\fLockResponse\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\x04R\agranted\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x04R\aexpires\x12-\n" +
 	"\x06record\x18\x04 \x01(\v2\x15.locus.v1.GetResponseR\x06record\x12\x1b\n" +
-	"\trange_end\x18\x05 \x01(\fR\brangeEnd\"@\n" +
+	"\trange_end\x18\x05 \x01(\fR\brangeEnd\x12/\n" +
+	"\arecords\x18\x06 \x03(\v2\x15.locus.v1.GetResponseR\arecords\x12\x19\n" +
+	"\bbusy_key\x18\a \x01(\fR\abusyKey\"@\n" +
 	"\x0eAdvanceRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"'\n" +
@@ -6332,7 +6635,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xf6\x15\n" +
+	"\x05PROTO\x10\x022\xb6\x16\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -6355,7 +6658,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x10DecommissionNode\x12!.locus.v1.DecommissionNodeRequest\x1a\".locus.v1.DecommissionNodeResponse\x12G\n" +
 	"\n" +
 	"NodeStatus\x12\x1b.locus.v1.NodeStatusRequest\x1a\x1c.locus.v1.NodeStatusResponse\x12M\n" +
-	"\fExplainRange\x12\x1d.locus.v1.ExplainRangeRequest\x1a\x1e.locus.v1.ExplainRangeResponse\x12M\n" +
+	"\fExplainRange\x12\x1d.locus.v1.ExplainRangeRequest\x1a\x1e.locus.v1.ExplainRangeResponse\x12>\n" +
+	"\aHotKeys\x12\x18.locus.v1.HotKeysRequest\x1a\x19.locus.v1.HotKeysResponse\x12M\n" +
 	"\fPlacementLog\x12\x1d.locus.v1.PlacementLogRequest\x1a\x1e.locus.v1.PlacementLogResponse\x12G\n" +
 	"\n" +
 	"CheckRange\x12\x1b.locus.v1.CheckRangeRequest\x1a\x1c.locus.v1.CheckRangeResponse\x12J\n" +
@@ -6389,7 +6693,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -6415,112 +6719,120 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*ClockRequest)(nil),             // 21: locus.v1.ClockRequest
 	(*ClockResponse)(nil),            // 22: locus.v1.ClockResponse
 	(*TransactRequest)(nil),          // 23: locus.v1.TransactRequest
-	(*Read)(nil),                     // 24: locus.v1.Read
-	(*LockRequest)(nil),              // 25: locus.v1.LockRequest
-	(*LockResponse)(nil),             // 26: locus.v1.LockResponse
-	(*AdvanceRequest)(nil),           // 27: locus.v1.AdvanceRequest
-	(*AdvanceResponse)(nil),          // 28: locus.v1.AdvanceResponse
-	(*RunRequest)(nil),               // 29: locus.v1.RunRequest
-	(*RunResponse)(nil),              // 30: locus.v1.RunResponse
-	(*Plan)(nil),                     // 31: locus.v1.Plan
-	(*PlannedRange)(nil),             // 32: locus.v1.PlannedRange
-	(*RangeAccount)(nil),             // 33: locus.v1.RangeAccount
-	(*Progress)(nil),                 // 34: locus.v1.Progress
-	(*RoutesRequest)(nil),            // 35: locus.v1.RoutesRequest
-	(*RoutesResponse)(nil),           // 36: locus.v1.RoutesResponse
-	(*LookupKeyspaceRequest)(nil),    // 37: locus.v1.LookupKeyspaceRequest
-	(*LookupKeyspaceResponse)(nil),   // 38: locus.v1.LookupKeyspaceResponse
-	(*CreateKeyspaceRequest)(nil),    // 39: locus.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 40: locus.v1.CreateKeyspaceResponse
-	(*ListKeyspacesRequest)(nil),     // 41: locus.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),    // 42: locus.v1.ListKeyspacesResponse
-	(*DropKeyspaceRequest)(nil),      // 43: locus.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 44: locus.v1.DropKeyspaceResponse
-	(*RenameKeyspaceRequest)(nil),    // 45: locus.v1.RenameKeyspaceRequest
-	(*RenameKeyspaceResponse)(nil),   // 46: locus.v1.RenameKeyspaceResponse
-	(*HoldRequest)(nil),              // 47: locus.v1.HoldRequest
-	(*HoldResponse)(nil),             // 48: locus.v1.HoldResponse
-	(*ReleaseRequest)(nil),           // 49: locus.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),          // 50: locus.v1.ReleaseResponse
-	(*Hold)(nil),                     // 51: locus.v1.Hold
-	(*SplitRangeRequest)(nil),        // 52: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 53: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 54: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 55: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 56: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 57: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 58: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 59: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 60: locus.v1.Damage
-	(*FinishUpgradeRequest)(nil),     // 61: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 62: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 63: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 64: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 65: locus.v1.RegisterFunctionResponse
-	(*FunctionInfo)(nil),             // 66: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 67: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 68: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 69: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 70: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 71: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 72: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 73: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 74: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 75: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 76: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 77: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 78: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 79: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 80: locus.v1.FunctionStats
-	nil,                              // 81: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 82: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 83: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 84: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 85: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 86: locus.v1.Unlock
-	(*Error)(nil),                    // 87: locus.v1.Error
-	(*TaskResponse)(nil),             // 88: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 89: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 90: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 91: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 92: locus.v1.UnlockResponse
-	(*Span)(nil),                     // 93: locus.v1.Span
-	(*Route)(nil),                    // 94: locus.v1.Route
-	(*NodeInfo)(nil),                 // 95: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 96: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 97: locus.v1.GroupRule
-	(*LocalView)(nil),                // 98: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 99: locus.v1.ClusterVersion
-	(*QueryRowsRequest)(nil),         // 100: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 101: locus.v1.AlterKeyspaceRequest
-	(*DrainNodeRequest)(nil),         // 102: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 103: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 104: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 105: locus.v1.ExplainRangeRequest
-	(*PlacementLogRequest)(nil),      // 106: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 107: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 108: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 109: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 110: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 111: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 112: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 113: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 114: locus.v1.ReportSinkRequest
-	(*QueryRowsResponse)(nil),        // 115: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 116: locus.v1.AlterKeyspaceResponse
-	(*DrainNodeResponse)(nil),        // 117: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 118: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 119: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 120: locus.v1.ExplainRangeResponse
-	(*PlacementLogResponse)(nil),     // 121: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 122: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 123: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 124: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 125: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 126: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 127: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 128: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 129: locus.v1.ReportSinkResponse
+	(*Add)(nil),                      // 24: locus.v1.Add
+	(*Outcome)(nil),                  // 25: locus.v1.Outcome
+	(*Read)(nil),                     // 26: locus.v1.Read
+	(*LockRequest)(nil),              // 27: locus.v1.LockRequest
+	(*LockResponse)(nil),             // 28: locus.v1.LockResponse
+	(*AdvanceRequest)(nil),           // 29: locus.v1.AdvanceRequest
+	(*AdvanceResponse)(nil),          // 30: locus.v1.AdvanceResponse
+	(*RunRequest)(nil),               // 31: locus.v1.RunRequest
+	(*RunResponse)(nil),              // 32: locus.v1.RunResponse
+	(*Plan)(nil),                     // 33: locus.v1.Plan
+	(*PlannedRange)(nil),             // 34: locus.v1.PlannedRange
+	(*RangeAccount)(nil),             // 35: locus.v1.RangeAccount
+	(*Progress)(nil),                 // 36: locus.v1.Progress
+	(*RoutesRequest)(nil),            // 37: locus.v1.RoutesRequest
+	(*RoutesResponse)(nil),           // 38: locus.v1.RoutesResponse
+	(*LookupKeyspaceRequest)(nil),    // 39: locus.v1.LookupKeyspaceRequest
+	(*LookupKeyspaceResponse)(nil),   // 40: locus.v1.LookupKeyspaceResponse
+	(*CreateKeyspaceRequest)(nil),    // 41: locus.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 42: locus.v1.CreateKeyspaceResponse
+	(*ListKeyspacesRequest)(nil),     // 43: locus.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),    // 44: locus.v1.ListKeyspacesResponse
+	(*DropKeyspaceRequest)(nil),      // 45: locus.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 46: locus.v1.DropKeyspaceResponse
+	(*RenameKeyspaceRequest)(nil),    // 47: locus.v1.RenameKeyspaceRequest
+	(*RenameKeyspaceResponse)(nil),   // 48: locus.v1.RenameKeyspaceResponse
+	(*HoldRequest)(nil),              // 49: locus.v1.HoldRequest
+	(*HoldResponse)(nil),             // 50: locus.v1.HoldResponse
+	(*ReleaseRequest)(nil),           // 51: locus.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),          // 52: locus.v1.ReleaseResponse
+	(*Hold)(nil),                     // 53: locus.v1.Hold
+	(*SplitRangeRequest)(nil),        // 54: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 55: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 56: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 57: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 58: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 59: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 60: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 61: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 62: locus.v1.Damage
+	(*FinishUpgradeRequest)(nil),     // 63: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 64: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 65: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 66: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 67: locus.v1.RegisterFunctionResponse
+	(*FunctionInfo)(nil),             // 68: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 69: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 70: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 71: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 72: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 73: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 74: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 75: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 76: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 77: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 78: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 79: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 80: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 81: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 82: locus.v1.FunctionStats
+	nil,                              // 83: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 84: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 85: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 86: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 87: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 88: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 89: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 90: locus.v1.Error
+	(*TaskResponse)(nil),             // 91: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 92: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 93: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 94: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 95: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 96: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 97: locus.v1.Reserve
+	(*Span)(nil),                     // 98: locus.v1.Span
+	(*Txn)(nil),                      // 99: locus.v1.Txn
+	(*Route)(nil),                    // 100: locus.v1.Route
+	(*NodeInfo)(nil),                 // 101: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 102: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 103: locus.v1.GroupRule
+	(*LocalView)(nil),                // 104: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 105: locus.v1.ClusterVersion
+	(*QueryRowsRequest)(nil),         // 106: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 107: locus.v1.AlterKeyspaceRequest
+	(*DrainNodeRequest)(nil),         // 108: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 109: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 110: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 111: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 112: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 113: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 114: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 115: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 116: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 117: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 118: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 119: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 120: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 121: locus.v1.ReportSinkRequest
+	(*QueryRowsResponse)(nil),        // 122: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 123: locus.v1.AlterKeyspaceResponse
+	(*DrainNodeResponse)(nil),        // 124: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 125: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 126: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 127: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 128: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 129: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 130: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 131: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 132: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 133: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 134: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 135: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 136: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 137: locus.v1.ReportSinkResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	7,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -6534,158 +6846,172 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	19,  // 8: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	21,  // 9: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	8,   // 10: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	82,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	83,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	84,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	85,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	84,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	85,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	86,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	87,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
 	23,  // 15: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
-	25,  // 16: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
-	27,  // 17: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	86,  // 18: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	9,   // 19: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	87,  // 20: locus.v1.Response.error:type_name -> locus.v1.Error
-	12,  // 21: locus.v1.Response.get:type_name -> locus.v1.GetResponse
-	14,  // 22: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
-	18,  // 23: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
-	20,  // 24: locus.v1.Response.call:type_name -> locus.v1.CallResponse
-	22,  // 25: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	88,  // 26: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	89,  // 27: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	90,  // 28: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	91,  // 29: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	26,  // 30: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
-	28,  // 31: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	92,  // 32: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	93,  // 33: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
-	2,   // 34: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
-	15,  // 35: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
-	16,  // 36: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	93,  // 37: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
-	15,  // 38: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
-	1,   // 39: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	15,  // 40: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	93,  // 41: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
-	15,  // 42: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
-	16,  // 43: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
-	24,  // 44: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
-	19,  // 45: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	16,  // 46: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
-	24,  // 47: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	12,  // 48: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
-	1,   // 49: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	93,  // 50: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	34,  // 51: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	87,  // 52: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	93,  // 53: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	93,  // 54: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	31,  // 55: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	33,  // 56: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	32,  // 57: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	93,  // 58: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	93,  // 59: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	94,  // 60: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	95,  // 61: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	96,  // 62: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	97,  // 63: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	96,  // 64: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	96,  // 65: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	98,  // 66: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	95,  // 67: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	98,  // 68: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	63,  // 69: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	98,  // 70: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	63,  // 71: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	99,  // 72: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	60,  // 73: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	99,  // 74: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	66,  // 75: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	66,  // 76: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	66,  // 77: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	66,  // 78: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	66,  // 79: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	66,  // 80: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	77,  // 81: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	80,  // 82: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	81,  // 83: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	3,   // 84: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	29,  // 85: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	100, // 86: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	35,  // 87: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	37,  // 88: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	39,  // 89: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	41,  // 90: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	43,  // 91: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	45,  // 92: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	101, // 93: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	47,  // 94: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	49,  // 95: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	52,  // 96: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	54,  // 97: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	56,  // 98: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	58,  // 99: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	102, // 100: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	103, // 101: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	104, // 102: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	105, // 103: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	106, // 104: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	107, // 105: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	108, // 106: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	61,  // 107: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	64,  // 108: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	67,  // 109: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	71,  // 110: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	73,  // 111: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	75,  // 112: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	78,  // 113: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	109, // 114: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	69,  // 115: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	110, // 116: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	111, // 117: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	112, // 118: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	113, // 119: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	114, // 120: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	4,   // 121: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	30,  // 122: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	115, // 123: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	36,  // 124: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	38,  // 125: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	40,  // 126: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	42,  // 127: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	44,  // 128: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	46,  // 129: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	116, // 130: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	48,  // 131: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	50,  // 132: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	53,  // 133: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	55,  // 134: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	57,  // 135: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	59,  // 136: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	117, // 137: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	118, // 138: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	119, // 139: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	120, // 140: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	121, // 141: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	122, // 142: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	123, // 143: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	62,  // 144: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	65,  // 145: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	68,  // 146: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	72,  // 147: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	74,  // 148: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	76,  // 149: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	79,  // 150: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	124, // 151: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	70,  // 152: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	125, // 153: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	126, // 154: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	127, // 155: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	128, // 156: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	129, // 157: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	121, // [121:158] is the sub-list for method output_type
-	84,  // [84:121] is the sub-list for method input_type
-	84,  // [84:84] is the sub-list for extension type_name
-	84,  // [84:84] is the sub-list for extension extendee
-	0,   // [0:84] is the sub-list for field type_name
+	27,  // 16: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
+	29,  // 17: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
+	88,  // 18: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	89,  // 19: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	23,  // 20: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
+	19,  // 21: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
+	9,   // 22: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
+	90,  // 23: locus.v1.Response.error:type_name -> locus.v1.Error
+	12,  // 24: locus.v1.Response.get:type_name -> locus.v1.GetResponse
+	14,  // 25: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
+	18,  // 26: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
+	20,  // 27: locus.v1.Response.call:type_name -> locus.v1.CallResponse
+	22,  // 28: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
+	91,  // 29: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	92,  // 30: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	93,  // 31: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	94,  // 32: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	28,  // 33: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
+	30,  // 34: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
+	95,  // 35: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	96,  // 36: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	97,  // 37: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	98,  // 38: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	2,   // 39: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
+	15,  // 40: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
+	16,  // 41: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
+	98,  // 42: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	15,  // 43: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
+	1,   // 44: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
+	15,  // 45: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	98,  // 46: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	15,  // 47: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	16,  // 48: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	26,  // 49: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	19,  // 50: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	99,  // 51: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	24,  // 52: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
+	25,  // 53: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
+	20,  // 54: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
+	90,  // 55: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	16,  // 56: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	26,  // 57: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	99,  // 58: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	12,  // 59: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	12,  // 60: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
+	1,   // 61: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	98,  // 62: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	36,  // 63: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	90,  // 64: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	98,  // 65: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	98,  // 66: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	33,  // 67: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	35,  // 68: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	34,  // 69: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	98,  // 70: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	98,  // 71: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	100, // 72: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	101, // 73: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	102, // 74: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	103, // 75: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	102, // 76: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	102, // 77: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	104, // 78: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	101, // 79: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	104, // 80: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	65,  // 81: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	104, // 82: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	65,  // 83: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	105, // 84: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	62,  // 85: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	105, // 86: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	68,  // 87: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	68,  // 88: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	68,  // 89: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	68,  // 90: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	68,  // 91: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	68,  // 92: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	79,  // 93: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	82,  // 94: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	83,  // 95: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	3,   // 96: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	31,  // 97: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	106, // 98: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	37,  // 99: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	39,  // 100: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	41,  // 101: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	43,  // 102: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	45,  // 103: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	47,  // 104: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	107, // 105: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	49,  // 106: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	51,  // 107: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	54,  // 108: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	56,  // 109: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	58,  // 110: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	60,  // 111: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	108, // 112: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	109, // 113: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	110, // 114: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	111, // 115: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	112, // 116: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	113, // 117: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	114, // 118: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	115, // 119: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	63,  // 120: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	66,  // 121: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	69,  // 122: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	73,  // 123: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	75,  // 124: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	77,  // 125: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	80,  // 126: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	116, // 127: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	71,  // 128: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	117, // 129: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	118, // 130: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	119, // 131: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	120, // 132: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	121, // 133: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	4,   // 134: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	32,  // 135: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	122, // 136: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	38,  // 137: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	40,  // 138: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	42,  // 139: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	44,  // 140: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	46,  // 141: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	48,  // 142: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	123, // 143: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	50,  // 144: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	52,  // 145: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	55,  // 146: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	57,  // 147: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	59,  // 148: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	61,  // 149: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	124, // 150: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	125, // 151: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	126, // 152: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	127, // 153: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	128, // 154: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	129, // 155: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	130, // 156: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	131, // 157: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	64,  // 158: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	67,  // 159: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	70,  // 160: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	74,  // 161: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	76,  // 162: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	78,  // 163: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	81,  // 164: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	132, // 165: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	72,  // 166: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	133, // 167: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	134, // 168: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	135, // 169: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	136, // 170: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	137, // 171: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	134, // [134:172] is the sub-list for method output_type
+	96,  // [96:134] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -6695,6 +7021,7 @@ func file_locus_v1_locus_proto_init() {
 	}
 	file_locus_v1_changes_proto_init()
 	file_locus_v1_check_proto_init()
+	file_locus_v1_contention_proto_init()
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_messages_proto_init()
@@ -6718,6 +7045,9 @@ func file_locus_v1_locus_proto_init() {
 		(*Request_Lock)(nil),
 		(*Request_Advance)(nil),
 		(*Request_Unlock)(nil),
+		(*Request_Reservation)(nil),
+		(*Request_TransactAdds)(nil),
+		(*Request_Procedure)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[7].OneofWrappers = []any{
 		(*Response_Get)(nil),
@@ -6732,16 +7062,17 @@ func file_locus_v1_locus_proto_init() {
 		(*Response_Lock)(nil),
 		(*Response_Advance)(nil),
 		(*Response_Unlock)(nil),
+		(*Response_Reservation)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[15].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[40].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[42].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   79,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

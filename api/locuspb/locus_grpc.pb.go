@@ -39,6 +39,7 @@ const (
 	Locus_DecommissionNode_FullMethodName = "/locus.v1.Locus/DecommissionNode"
 	Locus_NodeStatus_FullMethodName       = "/locus.v1.Locus/NodeStatus"
 	Locus_ExplainRange_FullMethodName     = "/locus.v1.Locus/ExplainRange"
+	Locus_HotKeys_FullMethodName          = "/locus.v1.Locus/HotKeys"
 	Locus_PlacementLog_FullMethodName     = "/locus.v1.Locus/PlacementLog"
 	Locus_CheckRange_FullMethodName       = "/locus.v1.Locus/CheckRange"
 	Locus_RepairRange_FullMethodName      = "/locus.v1.Locus/RepairRange"
@@ -88,6 +89,8 @@ type LocusClient interface {
 	DecommissionNode(ctx context.Context, in *DecommissionNodeRequest, opts ...grpc.CallOption) (*DecommissionNodeResponse, error)
 	NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
 	ExplainRange(ctx context.Context, in *ExplainRangeRequest, opts ...grpc.CallOption) (*ExplainRangeResponse, error)
+	// HotKeys lists the busiest and the most contended keys.
+	HotKeys(ctx context.Context, in *HotKeysRequest, opts ...grpc.CallOption) (*HotKeysResponse, error)
 	PlacementLog(ctx context.Context, in *PlacementLogRequest, opts ...grpc.CallOption) (*PlacementLogResponse, error)
 	CheckRange(ctx context.Context, in *CheckRangeRequest, opts ...grpc.CallOption) (*CheckRangeResponse, error)
 	RepairRange(ctx context.Context, in *RepairRangeRequest, opts ...grpc.CallOption) (*RepairRangeResponse, error)
@@ -343,6 +346,16 @@ func (c *locusClient) ExplainRange(ctx context.Context, in *ExplainRangeRequest,
 	return out, nil
 }
 
+func (c *locusClient) HotKeys(ctx context.Context, in *HotKeysRequest, opts ...grpc.CallOption) (*HotKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HotKeysResponse)
+	err := c.cc.Invoke(ctx, Locus_HotKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *locusClient) PlacementLog(ctx context.Context, in *PlacementLogRequest, opts ...grpc.CallOption) (*PlacementLogResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PlacementLogResponse)
@@ -543,6 +556,8 @@ type LocusServer interface {
 	DecommissionNode(context.Context, *DecommissionNodeRequest) (*DecommissionNodeResponse, error)
 	NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error)
 	ExplainRange(context.Context, *ExplainRangeRequest) (*ExplainRangeResponse, error)
+	// HotKeys lists the busiest and the most contended keys.
+	HotKeys(context.Context, *HotKeysRequest) (*HotKeysResponse, error)
 	PlacementLog(context.Context, *PlacementLogRequest) (*PlacementLogResponse, error)
 	CheckRange(context.Context, *CheckRangeRequest) (*CheckRangeResponse, error)
 	RepairRange(context.Context, *RepairRangeRequest) (*RepairRangeResponse, error)
@@ -636,6 +651,9 @@ func (UnimplementedLocusServer) NodeStatus(context.Context, *NodeStatusRequest) 
 }
 func (UnimplementedLocusServer) ExplainRange(context.Context, *ExplainRangeRequest) (*ExplainRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExplainRange not implemented")
+}
+func (UnimplementedLocusServer) HotKeys(context.Context, *HotKeysRequest) (*HotKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HotKeys not implemented")
 }
 func (UnimplementedLocusServer) PlacementLog(context.Context, *PlacementLogRequest) (*PlacementLogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlacementLog not implemented")
@@ -1044,6 +1062,24 @@ func _Locus_ExplainRange_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_HotKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HotKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).HotKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_HotKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).HotKeys(ctx, req.(*HotKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Locus_PlacementLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PlacementLogRequest)
 	if err := dec(in); err != nil {
@@ -1424,6 +1460,10 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExplainRange",
 			Handler:    _Locus_ExplainRange_Handler,
+		},
+		{
+			MethodName: "HotKeys",
+			Handler:    _Locus_HotKeys_Handler,
 		},
 		{
 			MethodName: "PlacementLog",

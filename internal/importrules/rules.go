@@ -48,6 +48,14 @@ var components = []component{
 		because: "what a message says is read in one way by clients, nodes and ranges: it knows api and leaf packages",
 	},
 	{
+		path: "internal/onnode", knows: with("api"), never: []string{"net", "os"},
+		because: "the hooks by which a node uses the client depend on neither of them",
+	},
+	{
+		path: "txn", knows: nil, never: []string{"net", "os", "fmt", "reflect"},
+		because: "the interface of transactions is compiled into clients, nodes and WebAssembly modules",
+	},
+	{
 		path: "internal/version", knows: with("api"), never: []string{"net", "os"},
 		because: "the cluster's version is asked where something begins, and answers with an error of api",
 	},
@@ -130,11 +138,11 @@ var components = []component{
 		because: "test clusters are embedded nodes, as any program can start them",
 	},
 	{
-		path: "udf/guest", knows: []string{"udf/internal", "internal/packed"},
+		path: "udf/guest", knows: []string{"udf/internal", "internal/packed", "txn"},
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
 	{
-		path: "client", knows: with("api", "internal/clientcore", "internal/frontier", "internal/message"), tests: []string{"locustest", "server", "udf", "examples"},
+		path: "client", knows: with("api", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode"), tests: []string{"locustest", "server", "udf", "examples"},
 		because: "programs that call a cluster must not link a node",
 	},
 	{
@@ -154,7 +162,7 @@ var components = []component{
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
-		path: "server", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "sink"},
+		path: "server", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "sink"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{
@@ -200,7 +208,7 @@ var components = []component{
 		because: "deploy has files for other programs; its tests compare them with a node",
 	},
 	{
-		path: "examples", knows: []string{"client", "locustest", "server", "udf"}, tests: []string{"internal/packed"},
+		path: "examples", knows: []string{"client", "locustest", "server", "txn", "udf"}, tests: []string{"internal/packed"},
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
@@ -235,8 +243,8 @@ var components = []component{
 	},
 }
 
-// with lists some components and the leaf packages.
-func with(components ...string) []string { return append(components, leaf) }
+// with lists some components and the leaf packages, including the public one, txn.
+func with(components ...string) []string { return append(components, leaf, "txn") }
 
 // owner says which components may import some external modules.
 type owner struct {

@@ -41,6 +41,14 @@ func RoutingKey(req *locuspb.Request) []byte {
 		return op.Changes.GetSpan().GetStart()
 	case *locuspb.Request_Transact:
 		return Anchor(op.Transact)
+	case *locuspb.Request_TransactAdds:
+		return Anchor(op.TransactAdds)
+	case *locuspb.Request_Procedure:
+		return op.Procedure.GetKey()
+	case *locuspb.Request_Reservation:
+		if reserved := op.Reservation.GetKeys(); len(reserved) > 0 {
+			return reserved[0]
+		}
 	case *locuspb.Request_Lock:
 		return op.Lock.GetKey()
 	case *locuspb.Request_Advance:
@@ -53,8 +61,13 @@ func RoutingKey(req *locuspb.Request) []byte {
 
 // Anchor is the RoutingKey of a transaction. The log of its range decides whether the transaction commits.
 func Anchor(t *locuspb.TransactRequest) []byte {
-	if len(t.GetMutations()) > 0 {
+	switch {
+	case len(t.GetAnchor()) > 0:
+		return t.Anchor
+	case len(t.GetMutations()) > 0:
 		return t.Mutations[0].GetKey()
+	case len(t.GetAdds()) > 0:
+		return t.Adds[0].GetKey()
 	}
 	return t.GetCall().GetKey()
 }

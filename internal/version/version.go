@@ -46,11 +46,13 @@ const (
 	Expiry Number = 7
 	// Columns adds modules whose functions declare columns. Every release that supports Expiry can run them.
 	Columns = Expiry
+	// Procedures adds procedures, and transactions that add to integers.
+	Procedures Number = 8
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Expiry
+const Supported = Procedures
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

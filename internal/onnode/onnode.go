@@ -1,0 +1,51 @@
+// Package onnode lets a node run procedures with the transaction loop of package client. The hooks travel in contexts,
+// so that they are not part of the client's public API.
+package onnode
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+)
+
+// Local is the node in whose process a client runs. Requests to its store bypass the network.
+type Local struct {
+	Store ids.StoreID
+	// Do executes a request, and calls done once, on any goroutine, with a response that has the request's id. It must
+	// not wait for the response. ctx ends when the client is closed.
+	Do func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
+	// Clock returns the node's hybrid clock.
+	Clock func() uint64
+}
+
+// Commit commits a run that has written something, in place of the client's own request. It may modify t. If it returns
+// an *api.ConflictError, the transaction runs again.
+type Commit func(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error)
+
+type (
+	localKey  struct{}
+	commitKey struct{}
+)
+
+// WithLocal returns a context for client.Open.
+func WithLocal(ctx context.Context, l *Local) context.Context {
+	return context.WithValue(ctx, localKey{}, l)
+}
+
+// LocalOf returns the argument of WithLocal, or nil.
+func LocalOf(ctx context.Context) *Local {
+	l, _ := ctx.Value(localKey{}).(*Local)
+	return l
+}
+
+// WithCommit returns a context for client.DB.Transact.
+func WithCommit(ctx context.Context, c Commit) context.Context {
+	return context.WithValue(ctx, commitKey{}, c)
+}
+
+// CommitOf returns the argument of WithCommit, or nil.
+func CommitOf(ctx context.Context) Commit {
+	c, _ := ctx.Value(commitKey{}).(Commit)
+	return c
+}

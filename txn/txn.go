@@ -1,0 +1,75 @@
+// Package txn defines the interface of a transaction, so that the same application code can run in a client, in a
+// native procedure and in a WebAssembly procedure:
+//
+//	func Sell(tx txn.Tx, item []byte) error {
+//		_, found, err := tx.Get("items", item)
+//		if err != nil || !found {
+//			return err
+//		}
+//		return tx.Add("sold", item, 1)
+//	}
+//
+// A procedure receives a Tx as its argument. In a client, the method Portable of client.Tx returns one. The package
+// depends only on the standard library.
+package txn
+
+import "iter"
+
+// Tx is one run of a strictly serializable transaction. Its reads see its own writes. After a conflict the code runs
+// again with a new Tx, so it must have no other side effects.
+//
+// If a method returns an error, the transaction fails even if the code ignores it. A missing record is not an error.
+// Methods do not retain their arguments, and the caller owns the slices that they return.
+type Tx interface {
+	Reader
+	// GetForUpdate is Get for a key that the transaction is going to write. Transactions that call it for the same key
+	// take turns instead of conflicting.
+	GetForUpdate(keyspace string, key []byte) (value []byte, found bool, err error)
+	// Put writes a record when the transaction commits.
+	Put(keyspace string, key, value []byte) error
+	// Add adds n to a decimal integer when the transaction commits. A missing record counts as 0. Add causes no
+	// conflict unless the transaction also reads the key. The transaction fails if the value is not an integer, or if
+	// the sum overflows an int64.
+	Add(keyspace string, key []byte, n int64) error
+	// Delete deletes a record, if there is one, when the transaction commits.
+	Delete(keyspace string, key []byte) error
+}
+
+// Reader is the part of Tx that read-only code needs.
+type Reader interface {
+	// Get returns the value of a key, and whether it has a record.
+	Get(keyspace string, key []byte) (value []byte, found bool, err error)
+	// GetMany reads keys concurrently, and returns their values in the same order. A value is nil if and only if its
+	// key has no record.
+	GetMany(keys ...Key) ([][]byte, error)
+	// Scan yields the records of a span in key order. An error ends the sequence. The body of the loop may use the
+	// transaction, but the scan does not see the writes that it makes.
+	Scan(keyspace string, span Span) iter.Seq2[Record, error]
+}
+
+// Key is a key with the name of its keyspace.
+type Key struct {
+	Keyspace string
+	Key      []byte
+}
+
+// Record is a key with its value.
+type Record struct{ Key, Value []byte }
+
+// Span selects the records of a scan. The zero value selects a whole keyspace.
+type Span struct {
+	Start   []byte // inclusive
+	End     []byte // exclusive; empty: the end of the keyspace
+	Limit   int    // the maximum number of records; 0: no limit
+	Reverse bool   // begin with the highest key
+}
+
+// Prefix returns the span of all keys that begin with prefix.
+func Prefix(prefix []byte) Span {
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] != 0xff {
+			return Span{Start: prefix, End: append(prefix[:i:i], prefix[i]+1)}
+		}
+	}
+	return Span{Start: prefix}
+}
