@@ -1,7 +1,8 @@
 // Package udf declares user-defined functions, holds those that are compiled into a node, and gives the server one
 // interface (Runnable) to run a function, whether it is native Go or WebAssembly (package udf/wasm).
 //
-// A native function is declared with Pure, ReadOnly, ReadWrite, Range or Map, and passed to the server in a Registry:
+// A native function is declared with Pure, ReadOnly, ReadWrite, Procedure, Range or Map, and passed to the server in a
+// Registry:
 //
 //	square := udf.Pure("square", func(_ context.Context, x int32) (int64, error) { return int64(x) * int64(x), nil })
 //	registry, err := udf.NewRegistry(square)

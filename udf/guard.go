@@ -19,6 +19,7 @@ import (
 //	Limits Limits        // these can only lower the limits of the node
 //	// Commutative says that the order of calls on one key does not change the outcome.
 //	Commutative bool
+//	Keyspaces []Keyspace // Keyspace{Name string, ReadOnly bool}: the only ones that a procedure may access
 type Capabilities = shape.Capabilities
 
 // Guard wraps the view or the transaction of one call and enforces the function's capabilities. Every access of a

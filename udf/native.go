@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/coder"
 	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/gotrace"
@@ -40,6 +41,8 @@ type native struct {
 	call    func(ctx context.Context, tx *storeTx, arg []byte) ([]byte, error)
 	begin   beginFold
 	mapping BeginMap
+	// procedure replaces call in a procedure.
+	procedure func(ctx context.Context, tx txn.Tx, arg []byte) ([]byte, error)
 	// blockMapping replaces mapping in a function that MapOfBlocks declared.
 	blockMapping func(arg []byte) (BlockMapper, error)
 	// schema is nil unless the function has a row type. Its Fold or MapBatch then takes column batches.
@@ -87,9 +90,9 @@ func (n *native) refuseNil(isNil bool) {
 }
 
 // call wraps a typed function into one that takes and returns bytes.
-func call[In, Out any](n *native, f func(context.Context, *storeTx, In) (Out, error)) func(context.Context, *storeTx, []byte) ([]byte, error) {
+func call[T, In, Out any](n *native, f func(context.Context, T, In) (Out, error)) func(context.Context, T, []byte) ([]byte, error) {
 	in, out := argumentOf[In](n), resultOf[Out](n, "result")
-	return func(ctx context.Context, tx *storeTx, arg []byte) ([]byte, error) {
+	return func(ctx context.Context, tx T, arg []byte) ([]byte, error) {
 		v, err := decodeArgument(n, in, arg)
 		if err != nil {
 			return nil, err
@@ -172,6 +175,8 @@ func instead(kind, as Kind) string {
 		return ": it is run over a span of keys"
 	case KindMap:
 		return ": its outputs are streamed, over a span of keys"
+	case KindProcedure:
+		return ": it is called with a home key"
 	case KindPure:
 		return ": it is called, with a key or without"
 	}

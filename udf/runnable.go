@@ -90,7 +90,7 @@ type Outcome struct {
 	Result []byte
 	// Fuel is the cost of the call. For a guest it is the number of instructions that it executed, plus the price of
 	// the host's work for it (docs/reference/abi.md lists the prices). For a native function it is the running time in
-	// nanoseconds, including the time of its reads.
+	// nanoseconds, including the time of its reads unless it is a procedure.
 	Fuel uint64
 }
 

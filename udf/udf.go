@@ -95,6 +95,7 @@ const (
 	KindReadWrite = shape.KindReadWrite
 	KindRange     = shape.KindRange
 	KindMap       = shape.KindMap
+	KindProcedure = shape.KindProcedure
 )
 
 // The codecs. The numbers are part of the wire format.
@@ -124,7 +125,7 @@ func Proto() Option { return func(o *shape.Options) { o.Codec = CodecProto } }
 // code and the message as an *api.FunctionError. A function chooses its own codes; by convention they are above 0.
 func Error(code int, msg string) error { return &shape.Error{Code: code, Message: msg} }
 
-// Function is a native function, made by Pure, ReadOnly, ReadWrite, Range, RangeRows, Map or MapRows.
+// Function is a native function, made by Pure, ReadOnly, ReadWrite, Procedure, Range, RangeRows, Map or MapRows.
 type Function interface{ native() *native }
 
 // Pure declares a function that accesses no data. Any node may run it, any number of times.

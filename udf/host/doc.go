@@ -11,5 +11,5 @@
 //
 // What it never does: it does not retry calls, and does not commit their writes. The caller does both.
 //
-// Start reading at Call.
+// Start reading at Call. Procedure is its counterpart for one run of a procedure, which is not confined to a group.
 package host

@@ -40,6 +40,11 @@ type Options struct {
 	CompiledDir string
 	// Now is the call's timestamp. Default: the current time.
 	Now time.Time
+	// Home is the home key of a procedure. Other kinds of functions have none.
+	Home []byte
+	// Keyspaces takes the place of Records for a procedure, and has the records of each keyspace. All other keyspaces
+	// exist and are empty.
+	Keyspaces map[string][]Record
 }
 
 // Report is the outcome of a run.
@@ -166,6 +171,12 @@ func (o Options) checkFor(f *wasm.Function) error {
 	kind := f.Kind()
 	onKey := kind == udf.KindReadOnly || kind == udf.KindReadWrite
 	switch named := len(o.Key)+len(o.Group)+len(o.Keys) > 0; {
+	case kind == udf.KindProcedure && (named || len(o.Home) == 0):
+		return &api.InvalidArgumentError{Reason: "the function is a procedure: it needs a home key, and no other key or group"}
+	case kind == udf.KindProcedure && len(o.Records) > 0:
+		return &api.InvalidArgumentError{Reason: "the function is a procedure: its records belong in Options.Keyspaces"}
+	case kind != udf.KindProcedure && len(o.Home)+len(o.Keyspaces) > 0:
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: only a procedure has a home key and keyspaces", kind)}
 	case onKey && !named:
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: it is called on a key or on a group, and needs one of them", kind)}
 	case !onKey && named:
@@ -197,6 +208,8 @@ func (r *runner) run(ctx context.Context) error {
 		return r.fold(ctx)
 	case udf.KindMap:
 		return r.mapAll(ctx)
+	case udf.KindProcedure:
+		return r.procedure(ctx)
 	case udf.KindPure:
 		ctx, done := r.log(ctx)
 		defer done()

@@ -32,6 +32,7 @@ type Write struct {
 	Key, Value []byte
 	Deleted    bool
 	TTL        time.Duration // 0: the record never expires
+	Keyspace   string        // set only by procedures
 }
 
 // Message is a call that a function has sent to another key:

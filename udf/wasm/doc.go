@@ -21,13 +21,14 @@
 //     (16 MiB).
 //   - An instance serves one call or one accumulator at a time. It is discarded after a trap, an exit, or when the
 //     guest was stopped because of its fuel, its time or its caller. Each range run begins with a new accumulator.
-//   - At most Options.Workers guests run at once on a node, and as many more in optimistic mode. So guests can't keep
-//     all processors from the node's own work for longer than a slice.
+//   - At most Options.Workers guests run at once on a node, and as many more in optimistic mode and as procedures. So
+//     guests can't keep all processors from the node's own work for longer than a slice.
 //   - The memory of all instances is bounded by Options.PoolBytes, unless the instances in use need more than that.
 //
 // What it never does:
 //   - It does not share instances between functions, and does not run start sections.
 //   - It does not occupy a worker while it waits for an instance, or while an accumulator waits for its next batch.
+//   - It does not occupy a worker, or use fuel or time, while a procedure waits for its transaction (procedure.go).
 //   - It does not check the time while a guest computes: only fuel bounds that. Time is checked when the guest calls
 //     the host.
 //

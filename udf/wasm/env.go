@@ -29,6 +29,8 @@ type env struct {
 	step     step
 	// mapping says that the entry maps a batch, so the guest may emit outputs.
 	mapping bool
+	// procedure takes the place of view and tx in a procedure.
+	procedure *procedureRun
 
 	// failed is the first error of the store or of a limit. The call ends with it, whatever the guest does.
 	failed error
@@ -97,19 +99,28 @@ func (e *env) answer() uint64 {
 	return 0
 }
 
+// misuse returns the error of a guest that has violated the ABI.
+func (e *env) misuse(format string, args ...any) error {
+	return &api.FunctionError{Function: e.function, Code: udf.CodeCrashed, Message: fmt.Sprintf(format, args...)}
+}
+
 func (e *env) deny(what string) {
-	e.fail(&api.FunctionError{Function: e.function, Code: udf.CodeCrashed, Message: "a function of its kind may not " + what})
+	e.fail(e.misuse("a function of its kind may not %s", what))
 }
 
 func (e *env) canRead() bool {
-	if e.view == nil {
+	if e.procedure != nil {
+		e.deny("read without a keyspace: use tx_get, tx_get_many or tx_scan_open")
+	} else if e.view == nil {
 		e.deny("read")
 	}
 	return e.failed == nil
 }
 
 func (e *env) canWrite() bool {
-	if e.tx == nil {
+	if e.procedure != nil {
+		e.deny("write without a keyspace: use tx_put or tx_delete")
+	} else if e.tx == nil {
 		e.deny("write")
 	}
 	return e.failed == nil
@@ -127,12 +138,12 @@ func (e *env) getMany(keys []byte, charge func()) (values []byte, ok bool) {
 	}
 	for n := 1; len(keys) > 0; n++ {
 		if n > maxGetMany {
-			e.fail(&api.LimitError{What: fmt.Sprintf("number of keys in one get_many of function %q", e.function), Limit: maxGetMany, Got: maxGetMany + 1})
+			e.fail(e.tooManyKeys())
 			return nil, false
 		}
 		key, rest, whole := cutLengthPrefixed(keys)
 		if !whole {
-			e.fail(&api.FunctionError{Function: e.function, Code: udf.CodeCrashed, Message: fmt.Sprintf("key %d that it gave to get_many is truncated", n)})
+			e.fail(e.misuse("key %d that it gave to get_many is truncated", n))
 			return nil, false
 		}
 		keys = rest
@@ -142,17 +153,32 @@ func (e *env) getMany(keys []byte, charge func()) (values []byte, ok bool) {
 			e.fail(err)
 			return nil, false
 		}
-		size := uint32(absentLen)
-		if found {
-			size = uint32(len(value))
-		}
-		values = append(binary.LittleEndian.AppendUint32(values, size), value...)
-		if len(values) > e.maxMany {
-			e.fail(&api.LimitError{What: fmt.Sprintf("answer to one get_many of function %q", e.function), Limit: int64(e.maxMany), Got: int64(len(values))})
+		if values = e.appendValue(values, value, found); e.failed != nil {
 			return nil, false
 		}
 	}
 	return values, true
+}
+
+// appendValue adds a value to the answer of a get_many. It fails the call if the answer becomes too large.
+func (e *env) appendValue(values, value []byte, found bool) []byte {
+	size := uint32(absentLen)
+	if found {
+		size = uint32(len(value))
+	}
+	values = append(binary.LittleEndian.AppendUint32(values, size), value...)
+	if len(values) > e.maxMany {
+		e.fail(&api.LimitError{What: fmt.Sprintf("answer to one get_many of function %q", e.function), Limit: int64(e.maxMany), Got: int64(len(values))})
+	}
+	return values
+}
+
+func (e *env) tooManyKeys() error {
+	return &api.LimitError{What: fmt.Sprintf("number of keys in one get_many of function %q", e.function), Limit: maxGetMany, Got: maxGetMany + 1}
+}
+
+func (e *env) tooManyScans() error {
+	return &api.LimitError{What: fmt.Sprintf("open scans of function %q", e.function), Limit: maxOpenScans, Got: maxOpenScans + 1}
 }
 
 // emit adds an output of a map function.
@@ -173,7 +199,7 @@ func (e *env) send(keyspace string, key []byte, function string, codec uint32, a
 	case e.tx == nil:
 		e.deny("send calls to other keys")
 	case codec > uint32(udf.CodecProto):
-		e.fail(&api.FunctionError{Function: e.function, Code: udf.CodeCrashed, Message: fmt.Sprintf("it sent a call with codec %d; 0 is raw, 1 json, 2 proto", codec)})
+		e.fail(e.misuse("it sent a call with codec %d; 0 is raw, 1 json, 2 proto", codec))
 	default:
 		e.fail(e.guard.Send(keyspace, key, function, udf.Codec(codec), argument))
 	}
@@ -197,7 +223,7 @@ func (e *env) openScan(start, end []byte) (handle int, ok bool) {
 			return i, true
 		}
 	}
-	e.fail(&api.LimitError{What: fmt.Sprintf("open scans of function %q", e.function), Limit: maxOpenScans, Got: maxOpenScans + 1})
+	e.fail(e.tooManyScans())
 	return 0, false
 }
 
@@ -208,7 +234,7 @@ func (e *env) scanBatch(handle uint32) (batch []byte, ok bool) {
 		return nil, false
 	}
 	if handle >= maxOpenScans || e.scans[handle] == nil {
-		e.fail(&api.FunctionError{Function: e.function, Code: udf.CodeCrashed, Message: fmt.Sprintf("it used scan %d, which is not open", handle)})
+		e.fail(e.misuse("it used scan %d, which is not open", handle))
 		return nil, false
 	}
 	s := e.scans[handle]

@@ -24,8 +24,8 @@ type Function struct {
 	index    int // position of the entry in the manifest
 	pool     *pool
 	schema   *colbatch.Schema // nil unless the entry declares columns
-	// hasColumns says that some entry of the manifest declares columns.
-	hasColumns bool
+	// These say that some entry of the manifest declares columns, or is a procedure.
+	hasColumns, hasProcedures bool
 }
 
 // Name returns the name that the function was compiled under.
@@ -100,8 +100,12 @@ func (f *Function) run(ctx context.Context, as udf.Kind, e env, codec udf.Codec,
 		return udf.Outcome{}, f.noInstanceError(ctx, err)
 	}
 	defer f.pool.put(i)
-	var out udf.Outcome
-	out.Fuel, err = i.enter(ctx, e, f.bounds(ctx, as), func(ctx context.Context) error {
+	return i.run(ctx, e, as, arg)
+}
+
+// run serves a call and checks its result.
+func (i *instance) run(ctx context.Context, e env, as udf.Kind, arg []byte) (out udf.Outcome, err error) {
+	out.Fuel, err = i.enter(ctx, e, i.f.bounds(ctx, as), func(ctx context.Context) error {
 		at, err := i.serve(ctx, arg)
 		if err != nil {
 			return err
@@ -110,7 +114,7 @@ func (f *Function) run(ctx context.Context, as udf.Kind, e env, codec udf.Codec,
 		return err
 	})
 	if err == nil {
-		err = f.checkResult(codec, out.Result)
+		err = i.f.checkResult(i.f.Codec(), out.Result)
 	}
 	if err != nil {
 		return udf.Outcome{Fuel: out.Fuel}, err

@@ -44,6 +44,12 @@ var hostFunctions = []hostSpec{
 	{"call_id", sig([]wasm.ValueType{i32}), hostCallID},
 	{"key", sig([]wasm.ValueType{i32, i32}, i64), hostKey},
 	{"random", sig([]wasm.ValueType{i32, i32}), hostRandom},
+	{"tx_get", sig([]wasm.ValueType{i32, i32, i32, i32, i32, i32, i32}, i64), hostTxGet},
+	{"tx_get_many", sig([]wasm.ValueType{i32, i32, i32, i32}, i64), hostTxGetMany},
+	{"tx_scan_open", sig([]wasm.ValueType{i32, i32, i32, i32, i32, i32, i32, i32}, i32), hostTxScanOpen},
+	{"tx_put", sig([]wasm.ValueType{i32, i32, i32, i32, i32, i32}, i32), hostTxPut},
+	{"tx_add", sig([]wasm.ValueType{i32, i32, i32, i32, i64}, i32), hostTxAdd},
+	{"tx_delete", sig([]wasm.ValueType{i32, i32, i32, i32}, i32), hostTxDelete},
 }
 
 func hostFunction(name string) *hostSpec {
@@ -117,6 +123,8 @@ func failed() uint64 {
 	return uint64(code)
 }
 
+func absent() uint64 { return wasm.EncodeI64(answerAbsent) }
+
 func failed32() uint64 { return uint64(uint32(failed())) }
 
 func hostGet(e *env, m memory, stack []uint64) {
@@ -132,8 +140,7 @@ func hostGet(e *env, m memory, stack []uint64) {
 		e.fail(err)
 		stack[0] = failed()
 	case !found:
-		absent := int64(answerAbsent)
-		stack[0] = uint64(absent)
+		stack[0] = absent()
 	default:
 		stack[0] = m.copyIn(stack[2], stack[3], value)
 	}
@@ -163,6 +170,10 @@ func hostScanOpen(e *env, m memory, stack []uint64) {
 
 func hostScanNext(e *env, m memory, stack []uint64) {
 	m.view(stack[1], stack[2])
+	if e.procedure != nil {
+		hostTxScanNext(e, m, stack)
+		return
+	}
 	batch, ok := e.scanBatch(uint32(stack[0]))
 	if !ok {
 		stack[0] = failed()
@@ -179,6 +190,9 @@ func hostScanNext(e *env, m memory, stack []uint64) {
 func hostScanClose(e *env, _ memory, stack []uint64) {
 	if i := uint32(stack[0]); i < maxOpenScans {
 		e.scans[i] = nil
+		if e.procedure != nil {
+			e.procedure.closeScan(i)
+		}
 	}
 }
 

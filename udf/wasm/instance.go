@@ -41,14 +41,18 @@ type instance struct {
 	// of idle instances, or nil.
 	countedBytes int64
 	idleElement  *list.Element
-	stdout       guestOutput
-	stderr       guestOutput
-	nanos        int64 // the value of the guest's monotonic clock
+	// procedureBytes is countedBytes if it was counted as an instance of a procedure, and otherwise 0.
+	procedureBytes int64
+	// slots is where the instance holds a token while it is in use.
+	slots  chan struct{}
+	stdout guestOutput
+	stderr guestOutput
+	nanos  int64 // the value of the guest's monotonic clock
 }
 
 // instantiate creates an instance and runs the initialization of its language runtime, if the module exports one.
 func (f *Function) instantiate(outer context.Context) (*instance, error) {
-	release, err := f.runtime.acquireWorker(outer)
+	release, err := f.runtime.acquireWorker(outer, f.Kind())
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +110,7 @@ const quickFuel = 50_000_000
 // enter runs one entry into the guest: use calls the exports. It occupies a worker and enforces the limits b for that
 // time. The error is that of the store, that of the function itself, or says why the guest was stopped.
 func (i *instance) enter(ctx context.Context, e env, b bound, use func(ctx context.Context) error) (fuel uint64, err error) {
-	release, err := i.f.runtime.acquireWorker(ctx)
+	release, err := i.f.runtime.acquireWorker(ctx, i.f.Kind())
 	if err != nil {
 		return 0, err
 	}

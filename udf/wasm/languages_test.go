@@ -20,7 +20,7 @@ import (
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
-// languages are the languages with an SDK. Each has the same four examples.
+// languages are the languages with an SDK. Each has the same five examples.
 var languages = []string{"go", "c", "rust"}
 
 // inEveryLanguage runs a test on the three guests of an example.

@@ -39,6 +39,13 @@ var importBuffers = map[string][]buffer{
 	"call_id":    {{ptr: 0, fixed: 24}},
 	"key":        {{ptr: 0, len: 1}},
 	"random":     {{ptr: 0, len: 1}},
+
+	"tx_get":       {{ptr: 0, len: 1}, {ptr: 2, len: 3}, {ptr: 5, len: 6}},
+	"tx_get_many":  {{ptr: 0, len: 1}, {ptr: 2, len: 3}},
+	"tx_scan_open": {{ptr: 0, len: 1}, {ptr: 2, len: 3}, {ptr: 4, len: 5}},
+	"tx_put":       {{ptr: 0, len: 1}, {ptr: 2, len: 3}, {ptr: 4, len: 5}},
+	"tx_add":       {{ptr: 0, len: 1}, {ptr: 2, len: 3}},
+	"tx_delete":    {{ptr: 0, len: 1}, {ptr: 2, len: 3}},
 }
 
 // callsImport returns a guest that calls an import once with constant arguments. It is a map function for emit, and a

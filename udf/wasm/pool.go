@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 	"sync"
+
+	"github.com/locuskv/locus/udf"
 )
 
 var errClosed = errors.New("the function is closed")
@@ -36,6 +38,8 @@ type memoryBudget struct {
 		// bytes is the total memory of all instances. The size of each is as of the last time that it was created or
 		// put back.
 		bytes int64
+		// procedureBytes is the part of bytes that belongs to procedures.
+		procedureBytes int64
 		// idle holds the idle instances of all pools, the least recently used first.
 		idle list.List
 	}
@@ -47,7 +51,8 @@ func newPool(f *Function, budget *memoryBudget, size int) *pool {
 
 // get waits for a slot, and returns an idle instance or a new one. The caller must put it back.
 func (p *pool) get(ctx context.Context) (*instance, error) {
-	if err := enter(ctx, p.slots); err != nil {
+	slots, err := p.acquireSlot(ctx)
+	if err != nil {
 		return nil, err
 	}
 	i, err := p.takeIdle()
@@ -59,10 +64,33 @@ func (p *pool) get(ctx context.Context) (*instance, error) {
 		}
 	}
 	if err != nil {
-		<-p.slots
+		<-slots
 		return nil, err
 	}
+	i.slots = slots
 	return i, nil
+}
+
+// acquireSlot waits for a slot, and returns the channel that holds its token. A procedure keeps its instance while it waits
+// for reads, so it can also use the runtime's spare slots.
+func (p *pool) acquireSlot(ctx context.Context) (chan struct{}, error) {
+	select {
+	case p.slots <- struct{}{}:
+		return p.slots, nil
+	default:
+	}
+	var spare chan struct{}
+	if p.f.Kind() == udf.KindProcedure {
+		spare = p.f.runtime.spareSlots
+	}
+	select {
+	case p.slots <- struct{}{}:
+		return p.slots, nil
+	case spare <- struct{}{}:
+		return spare, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // takeIdle counts the caller as a user and returns an idle instance, or nil if there is none.
@@ -82,8 +110,9 @@ func (p *pool) takeIdle() (i *instance, err error) {
 
 // put returns an instance to the pool. A broken one is discarded.
 func (p *pool) put(i *instance) {
+	slots := i.slots
 	p.giveBack(i)
-	<-p.slots
+	<-slots
 }
 
 // giveBack ends the caller's use of the pool. Its instance, if it has one, becomes idle, or is closed if it is broken
@@ -153,6 +182,10 @@ func (b *memoryBudget) recount(i *instance) {
 	size := int64(i.module.Memory().Size())
 	b.mu.bytes += size - i.countedBytes
 	i.countedBytes = size
+	if i.f.Kind() == udf.KindProcedure {
+		b.mu.procedureBytes += size - i.procedureBytes
+		i.procedureBytes = size
+	}
 }
 
 // removeIdle takes an instance out of the idle ones, of its pool and of the budget.
@@ -166,14 +199,20 @@ func (b *memoryBudget) removeIdle(i *instance) {
 // subtract removes the memory of an instance from the total. The caller must close the instance.
 func (b *memoryBudget) subtract(i *instance) *instance {
 	b.mu.bytes -= i.countedBytes
+	b.mu.procedureBytes -= i.procedureBytes
 	return i
 }
 
 // evict removes idle instances, the least recently used first, until the total memory is within the limit or none is
-// idle. The caller must close them after it has released b.mu.
+// idle. Procedures cannot displace other functions from their half of the limit. The caller must close the instances after it
+// has released b.mu.
 func (b *memoryBudget) evict() (ended []*instance) {
-	for b.mu.bytes > b.limit && b.mu.idle.Len() > 0 {
-		i := b.mu.idle.Front().Value.(*instance)
+	for next := b.mu.idle.Front(); next != nil && b.mu.bytes > b.limit; {
+		i := next.Value.(*instance)
+		next = next.Next()
+		if i.procedureBytes == 0 && b.mu.bytes-b.mu.procedureBytes <= b.limit/2 {
+			continue
+		}
 		b.removeIdle(i)
 		ended = append(ended, b.subtract(i))
 	}

@@ -33,9 +33,9 @@ func TestRegistrationFaults(t *testing.T) {
 		"memory over the limit":               {withMemory(1, 0, 0x81, 0x02), "its memory begins with 257 pages, more than the limit of 256 pages (16384 KiB)"},
 		"memory that may grow over it":        {withMemory(1, 1, 1, 0x81, 0x02), "its memory may grow to 257 pages, more than the limit of 256 pages (16384 KiB)"},
 		"a kind that is not built": {plainGuest().describe("locus 1\nfunction f trigger raw\n"),
-			"its manifest \"locus 1\\nfunction f trigger raw\\n\" can't be read: line 2: kind \"trigger\" is not built yet; this version has pure, read-only, read-write, range and map"},
+			"its manifest \"locus 1\\nfunction f trigger raw\\n\" can't be read: line 2: kind \"trigger\" is not built yet; this version has pure, read-only, read-write, procedure, range and map"},
 		"an unknown word": {plainGuest().describe("locus 1\nfunction f pure raw\nneeds luck\n"),
-			"its manifest \"locus 1\\nfunction f pure raw\\nneeds luck\\n\" can't be read: line 3: it begins with \"needs\", not with function, reads, writes, sends, limit, commutative or column"},
+			"its manifest \"locus 1\\nfunction f pure raw\\nneeds luck\\n\" can't be read: line 3: it begins with \"needs\", not with function, reads, writes, sends, keyspace, limit, commutative or column"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := r.Compile(ctx, "f", c.module.bytes())

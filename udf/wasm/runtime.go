@@ -25,9 +25,13 @@ type Runtime struct {
 	// workers holds a token for each running guest, and optimisticWorkers for each running guest in optimistic mode.
 	// Those may run for seconds, so they have workers of their own and don't delay other calls.
 	workers, optimisticWorkers chan struct{}
-	budget                     *memoryBudget
-	modules                    moduleCache
-	compiles                   bool // guests run as compiled code, and not in wazero's interpreter
+	// procedureWorkers holds a token for each procedure that is computing, as opposed to waiting for its transaction.
+	procedureWorkers chan struct{}
+	// spareSlots holds a token for each instance that a procedure uses beyond Options.MaxInstances.
+	spareSlots chan struct{}
+	budget     *memoryBudget
+	modules    moduleCache
+	compiles   bool // guests run as compiled code, and not in wazero's interpreter
 }
 
 // NewRuntime returns a runtime that uses wazero's compiler, or wazero's interpreter on platforms that the compiler
@@ -45,6 +49,8 @@ func NewRuntime(o Options) (*Runtime, error) {
 		options: o, budget: &memoryBudget{limit: o.PoolBytes},
 		compiles: !o.Interpreter && runtime.GOOS == "linux" && (runtime.GOARCH == "amd64" || runtime.GOARCH == "arm64"),
 		workers:  make(chan struct{}, o.Workers), optimisticWorkers: make(chan struct{}, o.Workers),
+		procedureWorkers: make(chan struct{}, o.Workers),
+		spareSlots:       make(chan struct{}, o.PoolBytes/2/(int64(o.MemoryLimitPages)<<16)),
 	}
 	if o.CacheDir != "" {
 		cache, err := wazero.NewCompilationCacheWithDir(o.CacheDir)
@@ -78,12 +84,14 @@ func (r *Runtime) Close() error {
 }
 
 // acquireWorker waits for a free worker. The caller must call release when the guest has stopped running.
-func (r *Runtime) acquireWorker(ctx context.Context) (release func(), err error) {
+func (r *Runtime) acquireWorker(ctx context.Context, kind udf.Kind) (release func(), err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	workers := r.workers
-	if udf.IsOptimistic(ctx) {
+	if kind == udf.KindProcedure {
+		workers = r.procedureWorkers
+	} else if udf.IsOptimistic(ctx) {
 		workers = r.optimisticWorkers
 	}
 	if err := enter(ctx, workers); err != nil {
@@ -190,6 +198,7 @@ func (f *Function) inspect(ctx context.Context) error {
 	f.entry = entries[f.index]
 	f.schema = colbatch.NewSchema(f.entry.Columns, f.entry.Reads)
 	f.hasColumns = slices.ContainsFunc(entries, func(e shape.Entry) bool { return len(e.Columns) > 0 })
+	f.hasProcedures = slices.ContainsFunc(entries, func(e shape.Entry) bool { return e.Kind == udf.KindProcedure })
 	if f.entry.Limits.Memory > 0 {
 		i.broken = true // it was created before the function's own memory limit was known
 		if err := f.checkOwnMemory(ctx, i.module.Memory().Size()); err != nil {

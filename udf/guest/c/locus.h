@@ -111,6 +111,22 @@ LOCUS_IMPORT(call_id)    void    locus_call_id(void *buf24);
 LOCUS_IMPORT(key)        int64_t locus_key(void *buf, uint32_t cap);
 LOCUS_IMPORT(random)     void    locus_random(void *buf, uint32_t len);
 
+/* A procedure is served by locus_call, and accesses the keyspaces of its manifest with these functions instead
+ * (examples/guests/c/checkout.c). Its scans continue with locus_scan_next, which returns one record at a time. */
+#define LOCUS_FOR_UPDATE 1 /* flag of locus_tx_get: take turns with other transactions that will write the key */
+#define LOCUS_REVERSE 1    /* flag of locus_tx_scan_open */
+#define LOCUS_TEXT(literal) "" literal, sizeof literal - 1 /* two arguments: a string and its length */
+LOCUS_IMPORT(tx_get)       int64_t locus_tx_get(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len,
+                                                uint32_t flags, void *buf, uint32_t cap);
+/* Like locus_get_many, with keys from locus_pack_tx_key. */
+LOCUS_IMPORT(tx_get_many)  int64_t locus_tx_get_many(const void *keys, uint32_t keys_len, void *buf, uint32_t cap);
+LOCUS_IMPORT(tx_scan_open) int32_t locus_tx_scan_open(const char *keyspace, uint32_t keyspace_len, const void *start, uint32_t start_len,
+                                                      const void *end, uint32_t end_len, int32_t limit, uint32_t flags);
+LOCUS_IMPORT(tx_put)       int32_t locus_tx_put(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len,
+                                                const void *value, uint32_t value_len);
+LOCUS_IMPORT(tx_add)       int32_t locus_tx_add(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len, int64_t n);
+LOCUS_IMPORT(tx_delete)    int32_t locus_tx_delete(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len);
+
 /* The result of locus_call, locus_range_encode, locus_range_result and locus_map. */
 static inline uint64_t locus_bytes(const void *p, uint32_t len) {
     return (uint64_t)(uint32_t)(uintptr_t)p << 32 | len;
@@ -228,6 +244,11 @@ static inline unsigned char *locus_pack_key(unsigned char *at, const void *a, ui
     memcpy(at + 4, a, a_len);
     memcpy(at + 4 + a_len, b, b_len);
     return at + 4 + n;
+}
+
+/* Appends a key of a keyspace to the keys of a tx_get_many. Returns the place for the next key. */
+static inline unsigned char *locus_pack_tx_key(unsigned char *at, const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len) {
+    return locus_pack_key(locus_pack_key(at, keyspace, keyspace_len, "", 0), key, key_len, "", 0);
 }
 
 /* Reads the value at *at in the answer of a get_many, and advances *at to the next one. 0: the key does not exist. */
@@ -420,7 +441,7 @@ static inline void *locus_input_of(uint32_t n) {
 }
 
 /* Defines the exports that every guest has. entries is a string of lines "function NAME KIND CODEC\n" with
- * KIND pure, read-only, read-write, range or map, and CODEC raw, json or proto. The lines with the capabilities of a
+ * KIND pure, read-only, read-write, procedure, range or map, and CODEC raw, json or proto. The lines with the capabilities of a
  * function, for example "reads accounts/\n", follow the function's line. */
 #define LOCUS_MANIFEST(entries)                                                                     \
     static const char locus_manifest_text[] = "locus 1\n" entries;                                  \

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/guest/bare"
 	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/memstore"
@@ -26,11 +27,16 @@ type Host struct {
 	// own. Set the ID to draw the same random numbers again.
 	Info  shape.Info
 	calls uint64
+	// keyspaces has the records of procedures.
+	keyspaces memstore.Keyspaces
 }
 
 // New returns a host with the given records.
 func New(records map[string]string) *Host {
-	return &Host{store: memstore.New(records), Info: shape.Info{Timestamp: shape.Timestamp(time.Now().UnixMilli()) << 16}}
+	return &Host{
+		store: memstore.New(records), keyspaces: memstore.Keyspaces{},
+		Info: shape.Info{Timestamp: shape.Timestamp(time.Now().UnixMilli()) << 16},
+	}
 }
 
 // Get returns the current value of a key.
@@ -38,6 +44,10 @@ func (h *Host) Get(key string) (value string, found bool) {
 	value, found = h.store.Data[key]
 	return value, found
 }
+
+// Keyspace returns the records that procedures see in a keyspace. Fill the map before a call, and inspect it afterwards.
+// Procedures do not see the records that were passed to New.
+func (h *Host) Keyspace(name string) map[string]string { return h.keyspaces.Of(name) }
 
 // TTL returns the time to live with which a function has written a key; 0 if it never expires. Records don't expire here.
 func (h *Host) TTL(key string) time.Duration { return h.store.TTL[key] }
@@ -54,8 +64,8 @@ type Message = shape.Message
 // Sent returns the calls that functions have sent to other keys, in order. They are not run: pass them to Call.
 func (h *Host) Sent() []Message { return h.store.Sent }
 
-// Call runs a function on a key. arg and result are encoded in the function's codec. The writes take effect only if
-// the function returns no error.
+// Call runs a function on a key, or a procedure with that home key. arg and result are encoded in the function's codec.
+// The writes take effect only if the function returns no error.
 func (h *Host) Call(name, key, arg string) (result string, err error) {
 	return h.call(name, []byte(key), nil, arg)
 }
@@ -73,12 +83,15 @@ func (h *Host) CallKeys(name string, keys []string, arg string) (result string, 
 }
 
 func (h *Host) call(name string, key []byte, keys [][]byte, arg string) (result string, err error) {
-	c := &call{Store: h.store.Clone(), info: h.Info}
+	c := &call{Store: h.store.Clone(), info: h.Info, tx: h.keyspaces.Begin()}
 	c.info.Key, c.info.Keys = key, keys
 	if h.calls++; c.info.ID == (shape.CallID{}) {
 		binary.BigEndian.PutUint64(c.info.ID[:], h.calls)
 	}
 	b, err := bare.Invoke(name, c, []byte(arg))
+	if err == nil {
+		err = c.tx.Commit()
+	}
 	if err != nil {
 		return "", err
 	}
@@ -141,7 +154,10 @@ func (h *Host) Map(name, arg string) (outputs []string, err error) {
 type call struct {
 	*memstore.Store
 	info shape.Info
+	tx   *memstore.Txn
 }
+
+func (c *call) Transaction() txn.Tx { return c.tx }
 
 func (c *call) Info() shape.Info { return c.info }
 

@@ -13,6 +13,8 @@ type Capabilities struct {
 	Limits        Limits
 	// Commutative says that the order of calls on one key does not change the outcome.
 	Commutative bool
+	// Keyspaces are the only keyspaces that a procedure may access. Other kinds have none.
+	Keyspaces []Keyspace
 }
 
 // Access is a set of keys.
@@ -89,6 +91,7 @@ const MaxPrefixes = 16
 
 // appendCapabilities appends the manifest lines that follow the line of a function.
 func appendCapabilities(dst []byte, c Capabilities) []byte {
+	dst = appendKeyspaces(dst, c.Keyspaces)
 	dst = appendAccess(dst, "reads", c.Reads)
 	dst = appendAccess(dst, "writes", c.Writes)
 	dst = appendTargets(dst, c.Sends)
@@ -158,7 +161,9 @@ func (e *Entry) capability(words []string) (reason string) {
 	case "reads":
 		return e.access(&e.Reads, words, e.Kind != KindPure)
 	case "writes":
-		return e.access(&e.Writes, words, e.Kind == KindReadWrite)
+		return e.access(&e.Writes, words, e.writes())
+	case "keyspace":
+		return e.keyspace(words)
 	case "sends":
 		return e.sends(words)
 	case "limit":
@@ -177,6 +182,8 @@ func (e *Entry) capability(words []string) (reason string) {
 	e.Commutative = true
 	return ""
 }
+
+func (e *Entry) writes() bool { return e.Kind == KindReadWrite || e.Kind == KindProcedure }
 
 func (e *Entry) access(a *Access, words []string, may bool) string {
 	word := words[0]
@@ -220,8 +227,8 @@ func (e *Entry) limit(words []string) string {
 		return "the limit of " + words[1] + " is " + strconv.Quote(words[2]) + ", not a decimal number of at least 1"
 	case *field != 0:
 		return "the limit of " + words[1] + " stands twice for " + e.Name
-	case words[1] == "reads" && e.Kind != KindReadOnly && e.Kind != KindReadWrite,
-		words[1] == "writes" && e.Kind != KindReadWrite:
+	case words[1] == "reads" && e.Kind != KindReadOnly && !e.writes(),
+		words[1] == "writes" && !e.writes():
 		return e.Name + " is " + e.Kind.String() + ", and functions of this kind have no " + words[1] + " of their own to limit"
 	}
 	*field = v

@@ -74,6 +74,11 @@ func ParseManifest(text string) ([]Entry, error) {
 	if len(entries) == 0 {
 		return nil, &ManifestError{Reason: "it declares no function"}
 	}
+	for _, e := range entries {
+		if e.Kind == KindProcedure && len(e.Keyspaces) == 0 {
+			return nil, &ManifestError{Reason: "the procedure " + e.Name + " declares no keyspace"}
+		}
+	}
 	return entries, nil
 }
 
@@ -89,13 +94,13 @@ func parseLine(entries []Entry, s string) (_ []Entry, reason string) {
 			reason = "it declares more than 64 functions"
 		}
 		return append(entries, e), reason
-	case "reads", "writes", "sends", "limit", "commutative", "column":
+	case "reads", "writes", "sends", "keyspace", "limit", "commutative", "column":
 		if len(entries) == 0 {
 			return nil, "it begins with " + words[0] + " and stands before the first function"
 		}
 		return entries, entries[len(entries)-1].capability(words)
 	}
-	return nil, "it begins with " + strconv.Quote(words[0]) + ", not with function, reads, writes, sends, limit, commutative or column"
+	return nil, "it begins with " + strconv.Quote(words[0]) + ", not with function, reads, writes, sends, keyspace, limit, commutative or column"
 }
 
 func find(entries []Entry, name string) bool {
@@ -123,10 +128,10 @@ func parseEntry(words []string) (e Entry, reason string) {
 	if e.Kind, ok = ParseKind(words[2]); !ok {
 		for _, kind := range notBuilt {
 			if kind == words[2] {
-				return e, "kind \"" + kind + "\" is not built yet; this version has pure, read-only, read-write, range and map"
+				return e, "kind \"" + kind + "\" is not built yet; this version has pure, read-only, read-write, procedure, range and map"
 			}
 		}
-		return e, "the kind of " + e.Name + " is " + strconv.Quote(words[2]) + ", not pure, read-only, read-write, range or map"
+		return e, "the kind of " + e.Name + " is " + strconv.Quote(words[2]) + ", not pure, read-only, read-write, procedure, range or map"
 	}
 	if e.Codec, ok = ParseCodec(words[3]); !ok {
 		return e, "the codec of " + e.Name + " is " + strconv.Quote(words[3]) + ", not raw, json or proto"

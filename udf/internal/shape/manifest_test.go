@@ -60,12 +60,12 @@ func TestParseManifestRefuses(t *testing.T) {
 		"locus 1\n":                       "it declares no function",
 		"locus 1\nfunction a pure raw":    "line 2: it does not end with a line feed",
 		"locus 1\nfunction a pure\n":      "line 2: it is not \"function NAME KIND CODEC\"",
-		"locus 1\nfunktion a pure raw\n":  "line 2: it begins with \"funktion\", not with function, reads, writes, sends, limit, commutative or column",
+		"locus 1\nfunktion a pure raw\n":  "line 2: it begins with \"funktion\", not with function, reads, writes, sends, keyspace, limit, commutative or column",
 		"locus 1\nfunction a  pure raw\n": "line 2: it is not \"function NAME KIND CODEC\"",
 		"locus 1\nfunction  pure raw\n":   "line 2: a function's name is empty",
 		"locus 1\nfunction a! pure raw\n": "line 2: a function's name may hold letters, digits, '-', '_' and '.' only, and begins with a letter or digit",
-		"locus 1\nfunction a fast raw\n":  "line 2: the kind of a is \"fast\", not pure, read-only, read-write, range or map",
-		"locus 1\nfunction a  raw\n":      "line 2: the kind of a is \"\", not pure, read-only, read-write, range or map",
+		"locus 1\nfunction a fast raw\n":  "line 2: the kind of a is \"fast\", not pure, read-only, read-write, procedure, range or map",
+		"locus 1\nfunction a  raw\n":      "line 2: the kind of a is \"\", not pure, read-only, read-write, procedure, range or map",
 		"locus 1\nfunction a pure xml\n":  "line 2: the codec of a is \"xml\", not raw, json or proto",
 		"locus 1\nfunction a pure raw\nfunction a pure raw\n": "line 3: it declares the function a twice",
 		"locus 1\n" + strings.Repeat("x", MaxManifestLen):     "it is longer than 16384 bytes",
@@ -76,12 +76,12 @@ func TestParseManifestRefuses(t *testing.T) {
 	}
 	for _, kind := range []string{"pipeline", "bulk", "async", "trigger", "stream"} {
 		_, err := ParseManifest("locus 1\nfunction a " + kind + " raw\n")
-		require.EqualError(t, err, "line 2: kind \""+kind+"\" is not built yet; this version has pure, read-only, read-write, range and map")
+		require.EqualError(t, err, "line 2: kind \""+kind+"\" is not built yet; this version has pure, read-only, read-write, procedure, range and map")
 	}
 	// Each of these lines follows the line of a read-write function.
 	for line, want := range map[string]string{
-		"read a":                         `it begins with "read", not with function, reads, writes, sends, limit, commutative or column`,
-		"":                               `it begins with "", not with function, reads, writes, sends, limit, commutative or column`,
+		"read a":                         `it begins with "read", not with function, reads, writes, sends, keyspace, limit, commutative or column`,
+		"":                               `it begins with "", not with function, reads, writes, sends, keyspace, limit, commutative or column`,
 		"reads a b":                      `a line is not "reads PREFIX": write a space in a prefix as %20`,
 		"reads ":                         `a prefix of reads is empty; without a line, all keys are allowed`,
 		"reads é":                        `the prefix "é" is not written as it must be: visible ASCII characters, every other byte and % as %XX with capital digits`,

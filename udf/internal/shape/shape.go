@@ -19,9 +19,13 @@ const (
 	KindReadWrite Kind = 3 // reads and writes one key or group, atomically and exactly once
 	KindRange     Kind = 4 // aggregates all records of a span, at one timestamp, into one result
 	KindMap       Kind = 5 // computes a stream of outputs from all records of a span, at one timestamp
+	KindProcedure Kind = 6 // is a transaction over any keys of the keyspaces that it declares
 )
 
-var kindNames = [...]string{KindPure: "pure", KindReadOnly: "read-only", KindReadWrite: "read-write", KindRange: "range", KindMap: "map"}
+var kindNames = [...]string{
+	KindPure: "pure", KindReadOnly: "read-only", KindReadWrite: "read-write", KindRange: "range", KindMap: "map",
+	KindProcedure: "procedure",
+}
 
 // String returns the kind's name in manifests, listings and errors.
 func (k Kind) String() string {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/internal"
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -121,6 +122,7 @@ func addSDK(out map[string][]byte, language string) error {
 	if language != "go" {
 		return nil
 	}
+	out["locus/txn/txn.go"] = []byte(txn.Source())
 	shared, err := internal.Sources.ReadDir(".")
 	if err != nil {
 		return err

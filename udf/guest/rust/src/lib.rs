@@ -24,7 +24,7 @@
 //! The macros define what the host calls: [`manifest!`] in every guest, [`call!`] for pure, read-only and read-write
 //! functions, and beside it [`call_keys!`] for their calls on several keys, [`range!`] for range functions, [`map!`] for
 //! map functions, [`no_std!`] where there is no std. A module with several functions has them all in one manifest, and
-//! tells them apart by `function`: the function's number in it, from 0.
+//! tells them apart by `function`: the function's number in it, from 0. Procedures use [`call!`] and [`procedure`].
 //!
 //! What it guarantees: nothing that the host hands out is read outside of its bounds; an error that a function
 //! returns reaches the caller with its code, and the call writes nothing. What it never does: it allocates nothing but
@@ -793,3 +793,5 @@ fn find_quote(s: &[u8]) -> Option<usize> {
 
 mod columns;
 pub use columns::{Column, Columns};
+
+pub mod procedure;

@@ -1,0 +1,146 @@
+//go:build wasip1
+
+package bare
+
+import (
+	"encoding/binary"
+	"iter"
+	"math"
+	"slices"
+	"unsafe"
+
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf/internal/shape"
+)
+
+//go:wasmimport locus tx_get
+func hostTxGet(keyspace string, key unsafe.Pointer, keyLen, flags int32, buf unsafe.Pointer, bufLen int32) int64
+
+//go:wasmimport locus tx_get_many
+func hostTxGetMany(keys unsafe.Pointer, keysLen int32, buf unsafe.Pointer, bufLen int32) int64
+
+//go:wasmimport locus tx_scan_open
+func hostTxScanOpen(keyspace string, start unsafe.Pointer, startLen int32, end unsafe.Pointer, endLen, limit, flags int32) int32
+
+//go:wasmimport locus tx_put
+func hostTxPut(keyspace string, key unsafe.Pointer, keyLen int32, value unsafe.Pointer, valueLen int32) int32
+
+//go:wasmimport locus tx_add
+func hostTxAdd(keyspace string, key unsafe.Pointer, keyLen int32, n int64) int32
+
+//go:wasmimport locus tx_delete
+func hostTxDelete(keyspace string, key unsafe.Pointer, keyLen int32) int32
+
+// wasmTx is the transaction of a procedure. The host remembers its errors, so call.failed is set only when the call ends.
+//
+// NB: only HandleProcedure may refer to it. The linker then omits its imports from other modules, which older nodes accept.
+type wasmTx struct{ call *Tx }
+
+func importedTx(call *Tx) txn.Tx { return wasmTx{call} }
+
+func (t wasmTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
+	return t.get(keyspace, key, 0)
+}
+
+func (t wasmTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
+	return t.get(keyspace, key, shape.GetForUpdate)
+}
+
+func (t wasmTx) get(keyspace string, key []byte, flags int32) ([]byte, bool, error) {
+	k, kn := at(key)
+	return t.fetch(func(buf unsafe.Pointer, n int32) int64 { return hostTxGet(keyspace, k, kn, flags, buf, n) })
+}
+
+func (t wasmTx) fetch(read func(unsafe.Pointer, int32) int64) ([]byte, bool, error) {
+	if t.call.failed != nil {
+		return nil, false, t.call.failed
+	}
+	return fetch(read)
+}
+
+func (t wasmTx) GetMany(keys ...txn.Key) ([][]byte, error) {
+	values := make([][]byte, 0, len(keys))
+	for some := range slices.Chunk(keys, maxMany) {
+		size := 0
+		for _, k := range some {
+			size += 4 + len(k.Keyspace) + 4 + len(k.Key)
+		}
+		packed := make([]byte, 0, size)
+		for _, k := range some {
+			packed = append(binary.LittleEndian.AppendUint32(packed, uint32(len(k.Keyspace))), k.Keyspace...)
+			packed = append(binary.LittleEndian.AppendUint32(packed, uint32(len(k.Key))), k.Key...)
+		}
+		k, kn := at(packed)
+		answer, _, err := t.fetch(func(buf unsafe.Pointer, n int32) int64 { return hostTxGetMany(k, kn, buf, n) })
+		if err != nil {
+			return nil, err
+		}
+		values = cutValues(values, answer)
+	}
+	return values, nil
+}
+
+func (t wasmTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
+	return func(yield func(txn.Record, error) bool) {
+		if err := t.scan(keyspace, span, yield); err != nil {
+			yield(txn.Record{}, err)
+		}
+	}
+}
+
+func (t wasmTx) scan(keyspace string, span txn.Span, yield func(txn.Record, error) bool) error {
+	if t.call.failed != nil {
+		return t.call.failed
+	}
+	s, sn := at(span.Start)
+	e, en := at(span.End)
+	flags := int32(0)
+	if span.Reverse {
+		flags = shape.ScanReverse
+	}
+	handle := hostTxScanOpen(keyspace, s, sn, e, en, int32(max(math.MinInt32, min(span.Limit, math.MaxInt32))), flags)
+	if handle < 0 {
+		return errHost
+	}
+	defer func() {
+		if t.call.failed == nil { // otherwise the handle may belong to a later call
+			hostScanClose(handle)
+		}
+	}()
+	for {
+		batch, _, err := t.fetch(func(buf unsafe.Pointer, n int32) int64 { return hostScanNext(handle, buf, n) })
+		if len(batch) == 0 {
+			return err
+		}
+		for key, value := range Batch(batch).All() {
+			if !yield(txn.Record{Key: key, Value: value}, nil) {
+				return nil
+			}
+		}
+	}
+}
+
+func (t wasmTx) Put(keyspace string, key, value []byte) error {
+	if t.call.failed != nil {
+		return t.call.failed
+	}
+	k, kn := at(key)
+	v, vn := at(value)
+	return answer(hostTxPut(keyspace, k, kn, v, vn))
+}
+
+func (t wasmTx) Add(keyspace string, key []byte, n int64) error {
+	if t.call.failed != nil {
+		return t.call.failed
+	}
+	k, kn := at(key)
+	return answer(hostTxAdd(keyspace, k, kn, n))
+}
+
+func (t wasmTx) Delete(keyspace string, key []byte) error {
+	if t.call.failed != nil {
+		return t.call.failed
+	}
+	k, kn := at(key)
+	return answer(hostTxDelete(keyspace, k, kn))
+}

@@ -1,0 +1,40 @@
+package guest
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf/guest/bare"
+	"github.com/locuskv/locus/udf/internal/shape"
+)
+
+// Procedure registers a function that is a whole transaction over the keyspaces named by the options Keyspaces and
+// ReadKeyspaces. A call is strictly serializable and takes effect exactly once. The node runs f again after a conflict,
+// so f must have no side effects outside tx. If f returns an error, nothing is written.
+func Procedure[In, Out any](name string, f func(context.Context, txn.Tx, In) (Out, error), options ...Option) {
+	refuseNil(name, f == nil)
+	codec := shape.Collect(options).Codec
+	in, out := argumentOf[In](name, codec), resultOf[Out](name, codec)
+	bare.HandleProcedure(name, codec, func(ctx context.Context, tx txn.Tx, arg []byte) ([]byte, error) {
+		v, err := decodeArgument(name, in, arg)
+		if err != nil {
+			return nil, err
+		}
+		r, err := f(ctx, tx, v)
+		if err != nil {
+			return nil, err
+		}
+		return out.Encode(r)
+	}, options...)
+}
+
+// Keyspaces lets a procedure read and write keyspaces. A name such as "shop-*" stands for all names with that prefix.
+// The options Reads and Writes apply in each keyspace.
+func Keyspaces(names ...string) Option { return bare.Keyspaces(names...) }
+
+// ReadKeyspaces is like Keyspaces, but does not allow writes or GetForUpdate.
+func ReadKeyspaces(names ...string) Option { return bare.ReadKeyspaces(names...) }
+
+// CallInfo describes the call of the procedure that ctx was passed to, also in a native procedure. Key is the home key,
+// and Timestamp is a time before the commit. For other contexts it returns the zero Info.
+func CallInfo(ctx context.Context) Info { return bare.CallInfo(ctx) }

@@ -1,0 +1,99 @@
+//! The transaction of a procedure. A procedure is served by [`call!`](crate::call), and accesses data only through this module.
+
+use crate::{copied, done, Keys, Result, Scan, Values};
+
+mod host {
+    #[link(wasm_import_module = "locus")]
+    extern "C" {
+        pub fn tx_get(ks: *const u8, ks_len: usize, key: *const u8, key_len: usize, flags: u32, buf: *mut u8, cap: usize) -> i64;
+        pub fn tx_get_many(keys: *const u8, keys_len: usize, buf: *mut u8, cap: usize) -> i64;
+        pub fn tx_scan_open(
+            ks: *const u8, ks_len: usize, start: *const u8, start_len: usize, end: *const u8, end_len: usize, limit: u32, flags: u32,
+        ) -> i32;
+        pub fn tx_put(ks: *const u8, ks_len: usize, key: *const u8, key_len: usize, value: *const u8, value_len: usize) -> i32;
+        pub fn tx_add(ks: *const u8, ks_len: usize, key: *const u8, key_len: usize, n: i64) -> i32;
+        pub fn tx_delete(ks: *const u8, ks_len: usize, key: *const u8, key_len: usize) -> i32;
+    }
+}
+
+const FOR_UPDATE: u32 = 1;
+
+/// A keyspace that the manifest declares, by its name.
+#[derive(Clone, Copy, Debug)]
+pub struct Keyspace<'a>(pub &'a str);
+
+/// The records of a scan. The default is a whole keyspace in ascending order.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Span<'a> {
+    pub start: &'a [u8],
+    /// Exclusive. If it is empty, the span extends to the end of the keyspace.
+    pub end: &'a [u8],
+    /// The maximum number of records, or 0 for no limit.
+    pub limit: u32,
+    pub reverse: bool,
+}
+
+impl Keyspace<'_> {
+    /// The value of a key, copied to buf; None if the key does not exist.
+    pub fn get<'b>(self, key: &[u8], buf: &'b mut [u8]) -> Result<Option<&'b [u8]>> {
+        self.read(key, 0, buf)
+    }
+
+    /// Like `get`, for a key that will be written. Transactions take turns on the key instead of conflicting.
+    pub fn get_for_update<'b>(self, key: &[u8], buf: &'b mut [u8]) -> Result<Option<&'b [u8]>> {
+        self.read(key, FOR_UPDATE, buf)
+    }
+
+    fn read<'b>(self, key: &[u8], flags: u32, buf: &'b mut [u8]) -> Result<Option<&'b [u8]>> {
+        let n = unsafe { host::tx_get(self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len(), flags, buf.as_mut_ptr(), buf.len()) };
+        copied(n, buf)
+    }
+
+    /// Opens a scan, which does not see later writes. Each of its batches has one record.
+    pub fn scan(self, s: Span) -> Result<Scan> {
+        let n = unsafe {
+            host::tx_scan_open(
+                self.0.as_ptr(), self.0.len(), s.start.as_ptr(), s.start.len(), s.end.as_ptr(), s.end.len(),
+                s.limit.min(i32::MAX as u32), s.reverse as u32,
+            )
+        };
+        done(n).map(|_| Scan(n))
+    }
+
+    /// Writes a value.
+    pub fn put(self, key: &[u8], value: &[u8]) -> Result<()> {
+        done(unsafe { host::tx_put(self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len(), value.as_ptr(), value.len()) })
+    }
+
+    /// Adds to a decimal integer at the commit, without a conflict. A missing record counts as 0.
+    pub fn add(self, key: &[u8], n: i64) -> Result<()> {
+        done(unsafe { host::tx_add(self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len(), n) })
+    }
+
+    /// Deletes a key.
+    pub fn delete(self, key: &[u8]) -> Result<()> {
+        done(unsafe { host::tx_delete(self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len()) })
+    }
+}
+
+/// Up to 1,024 keys that are read concurrently. Each takes 8 of the N bytes, plus its length and that of its keyspace's name.
+#[derive(Default)]
+pub struct GetMany<const N: usize>(Keys<N>);
+
+impl<const N: usize> GetMany<N> {
+    /// Adds a key that is made of parts. If it does not fit, nothing is added.
+    pub fn push(&mut self, keyspace: Keyspace, parts: &[&[u8]]) -> Result<()> {
+        let before = self.0.len;
+        let pushed = self.0.push(&[keyspace.0.as_bytes()]).and_then(|_| self.0.push(parts));
+        if pushed.is_err() {
+            self.0.len = before;
+        }
+        pushed
+    }
+
+    /// The values of the keys in their order, copied to buf.
+    pub fn read<'b>(&self, buf: &'b mut [u8]) -> Result<Values<'b>> {
+        let n = unsafe { host::tx_get_many(self.0.packed.as_ptr(), self.0.len, buf.as_mut_ptr(), buf.len()) };
+        Ok(Values { rest: copied(n, buf)?.unwrap_or(&[]) })
+    }
+}

@@ -1,0 +1,104 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"iter"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/shape"
+)
+
+// Procedure is one run of a procedure.
+type Procedure struct {
+	Function udf.Runnable
+	Info     udf.Info // Key is the home, as a user key
+	Codec    udf.Codec
+	Argument []byte
+
+	// Used counts what the run has read and written. Log holds the lines that it has logged.
+	Used Usage
+	Log  Log
+}
+
+// Run runs the procedure once on a transaction, which must enforce the limits of transactions. The first error of tx is
+// returned unchanged. Only ctx bounds the time that the run waits, and the running time of a native procedure.
+//
+// REQUIRES: tx holds no reservation yet. Run may wait for an instance, whose user could be waiting for that reservation.
+func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
+	f, ok := p.Function.(udf.ProcedureCaller)
+	if !ok {
+		return udf.Outcome{}, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is not a procedure", p.Function.Name())}
+	}
+	if err := ctx.Err(); err != nil {
+		return udf.Outcome{}, err
+	}
+	p.Log.Context = ctx
+	return f.CallProcedure(&p.Log, countingTx{tx, &p.Used}, p.Info, p.Codec, p.Argument)
+}
+
+// countingTx records the usage of a transaction.
+type countingTx struct {
+	tx   txn.Tx
+	used *Usage
+}
+
+func (t countingTx) read(key, value []byte, found bool) {
+	if found {
+		t.used.RecordsRead++
+		t.used.BytesRead += uint64(len(key) + len(value))
+	}
+}
+
+func (t countingTx) wrote(bytes int) {
+	t.used.RecordsWritten++
+	t.used.BytesWritten += uint64(bytes)
+}
+
+func (t countingTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
+	value, found, err := t.tx.Get(keyspace, key)
+	t.read(key, value, found)
+	return value, found, err
+}
+
+func (t countingTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
+	value, found, err := t.tx.GetForUpdate(keyspace, key)
+	t.read(key, value, found)
+	return value, found, err
+}
+
+func (t countingTx) GetMany(keys ...txn.Key) ([][]byte, error) {
+	values, err := t.tx.GetMany(keys...)
+	for i, value := range values {
+		t.read(keys[i].Key, value, value != nil)
+	}
+	return values, err
+}
+
+func (t countingTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
+	return func(yield func(txn.Record, error) bool) {
+		for r, err := range t.tx.Scan(keyspace, span) {
+			t.read(r.Key, r.Value, err == nil)
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+func (t countingTx) Put(keyspace string, key, value []byte) error {
+	t.wrote(len(key) + len(value))
+	return t.tx.Put(keyspace, key, value)
+}
+
+func (t countingTx) Add(keyspace string, key []byte, n int64) error {
+	t.wrote(len(key) + shape.AddBytes)
+	return t.tx.Add(keyspace, key, n)
+}
+
+func (t countingTx) Delete(keyspace string, key []byte) error {
+	t.wrote(len(key))
+	return t.tx.Delete(keyspace, key)
+}

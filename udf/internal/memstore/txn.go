@@ -1,0 +1,153 @@
+package memstore
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf/internal/shape"
+)
+
+// Keyspaces holds records by keyspace and key. A keyspace that it lacks is empty.
+type Keyspaces map[string]map[string]string
+
+// Of returns the records of a keyspace, which the caller may change.
+func (k Keyspaces) Of(keyspace string) map[string]string {
+	if k[keyspace] == nil {
+		k[keyspace] = make(map[string]string)
+	}
+	return k[keyspace]
+}
+
+// Txn is the transaction of a procedure.
+type Txn struct {
+	data Keyspaces
+	// Writes has the last write by keyspace and key. The value of a delete is nil.
+	Writes map[string]map[string][]byte
+	failed error
+}
+
+var _ txn.Tx = (*Txn)(nil)
+
+// Begin returns a transaction that changes k only when it commits.
+func (k Keyspaces) Begin() *Txn { return &Txn{data: k, Writes: make(map[string]map[string][]byte)} }
+
+// Commit applies the writes, unless an operation has failed.
+func (t *Txn) Commit() error {
+	if t.failed != nil {
+		return t.failed
+	}
+	for keyspace, writes := range t.Writes {
+		apply(t.data.Of(keyspace), writes)
+	}
+	return nil
+}
+
+func apply(records map[string]string, writes map[string][]byte) {
+	for key, value := range writes {
+		if value == nil {
+			delete(records, key)
+		} else {
+			records[key] = string(value)
+		}
+	}
+}
+
+// Get returns a value.
+func (t *Txn) Get(keyspace string, key []byte) ([]byte, bool, error) {
+	if value, ok := t.Writes[keyspace][string(key)]; ok {
+		return slices.Clone(value), value != nil, nil
+	}
+	if value, ok := t.data[keyspace][string(key)]; ok {
+		return []byte(value), true, nil
+	}
+	return nil, false, nil
+}
+
+// GetForUpdate is Get, because there are no concurrent transactions.
+func (t *Txn) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
+	return t.Get(keyspace, key)
+}
+
+// GetMany returns the values of keys, with nil for those that do not exist.
+func (t *Txn) GetMany(keys ...txn.Key) ([][]byte, error) {
+	values := make([][]byte, len(keys))
+	for i, k := range keys {
+		values[i], _, _ = t.Get(k.Keyspace, k.Key)
+	}
+	return values, nil
+}
+
+// Scan yields the records that a span has when the loop begins.
+func (t *Txn) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
+	return func(yield func(txn.Record, error) bool) {
+		if span.Limit < 0 {
+			yield(txn.Record{}, t.fail("the limit %d of a scan is negative", span.Limit))
+			return
+		}
+		outside := func(key, _ string) bool {
+			return key < string(span.Start) || len(span.End) > 0 && key >= string(span.End)
+		}
+		records := make(map[string]string)
+		for key, value := range t.data[keyspace] {
+			if !outside(key, value) {
+				records[key] = value
+			}
+		}
+		apply(records, t.Writes[keyspace])
+		maps.DeleteFunc(records, outside)
+		keys := slices.Sorted(maps.Keys(records))
+		if span.Reverse {
+			slices.Reverse(keys)
+		}
+		for i, key := range keys {
+			if !yield(txn.Record{Key: []byte(key), Value: []byte(records[key])}, nil) || i+1 == span.Limit {
+				return
+			}
+		}
+	}
+}
+
+// Put writes a value.
+func (t *Txn) Put(keyspace string, key, value []byte) error {
+	t.write(keyspace, key, append([]byte{}, value...))
+	return nil
+}
+
+// Delete removes a key.
+func (t *Txn) Delete(keyspace string, key []byte) error {
+	t.write(keyspace, key, nil)
+	return nil
+}
+
+// Add adds to a decimal integer. Unlike a cluster, it reports an unsuitable value at once instead of at the commit.
+func (t *Txn) Add(keyspace string, key []byte, n int64) (err error) {
+	var old int64
+	if value, found, _ := t.Get(keyspace, key); found {
+		if old, err = strconv.ParseInt(string(value), 10, 64); err != nil {
+			return t.fail("cannot add to key %s: its value is not a 64-bit decimal integer", shape.QuotedKey(key))
+		}
+	}
+	if (old+n > old) != (n > 0) {
+		return t.fail("cannot add to key %s: the sum of %d and %d overflows 64 bits", shape.QuotedKey(key), old, n)
+	}
+	t.write(keyspace, key, strconv.AppendInt(nil, old+n, 10))
+	return nil
+}
+
+func (t *Txn) write(keyspace string, key, value []byte) {
+	if t.Writes[keyspace] == nil {
+		t.Writes[keyspace] = make(map[string][]byte)
+	}
+	t.Writes[keyspace][string(key)] = value
+}
+
+func (t *Txn) fail(format string, args ...any) error {
+	if t.failed == nil {
+		t.failed = fmt.Errorf(format, args...)
+	}
+	return t.failed
+}

@@ -1,0 +1,91 @@
+package shape
+
+import (
+	"context"
+	"strconv"
+	"strings"
+)
+
+// Keyspace is a keyspace that a procedure may access.
+type Keyspace struct {
+	// Name is the name of a keyspace, or a prefix of names followed by "*".
+	Name     string
+	ReadOnly bool
+}
+
+// Matches reports whether k includes the keyspace with the given name.
+func (k Keyspace) Matches(name string) bool {
+	if prefix, ok := strings.CutSuffix(k.Name, "*"); ok {
+		return strings.HasPrefix(name, prefix)
+	}
+	return name == k.Name
+}
+
+// KeyspacesOption returns the option that declares keyspaces.
+func KeyspacesOption(names []string, readOnly bool) Option {
+	return func(o *Options) {
+		for _, name := range names {
+			o.Keyspaces = append(o.Keyspaces, Keyspace{Name: name, ReadOnly: readOnly})
+		}
+	}
+}
+
+// maxKeyspaces limits the keyspaces of a procedure, because each access is compared with all of them.
+const maxKeyspaces = 64
+
+// keyspaceCharacters are the characters of a user's keyspace name. No declaration can match a system keyspace, whose name
+// begins with another one.
+const keyspaceCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
+
+func appendKeyspaces(dst []byte, keyspaces []Keyspace) []byte {
+	for _, k := range keyspaces {
+		dst = appendEscaped(append(dst, "keyspace "...), k.Name)
+		if k.ReadOnly {
+			dst = append(dst, " read-only"...)
+		}
+		dst = append(dst, '\n')
+	}
+	return dst
+}
+
+// keyspace parses a line "keyspace NAME [read-only]". reason says what is wrong with it, or is "".
+func (e *Entry) keyspace(words []string) (reason string) {
+	readOnly := len(words) == 3 && words[2] == "read-only"
+	switch {
+	case e.Kind != KindProcedure:
+		return e.Name + " is " + e.Kind.String() + "; only a procedure can declare keyspaces"
+	case len(words) != 2 && !readOnly:
+		return `a line is not "keyspace NAME" or "keyspace NAME read-only"`
+	case len(e.Keyspaces) == maxKeyspaces:
+		return e.Name + " declares more than 64 keyspaces"
+	}
+	if name := strings.TrimSuffix(words[1], "*"); name == "" || strings.Trim(name, keyspaceCharacters) != "" {
+		return "the keyspace " + strconv.Quote(words[1]) + " must consist of letters, digits, '-', '_' and '.', optionally followed by '*'"
+	}
+	e.Keyspaces = append(e.Keyspaces, Keyspace{Name: words[1], ReadOnly: readOnly})
+	return ""
+}
+
+type infoKey struct{}
+
+// WithInfo returns the context of a procedure, in which InfoOf calls info.
+func WithInfo(ctx context.Context, info func() Info) context.Context {
+	return context.WithValue(ctx, infoKey{}, info)
+}
+
+// InfoOf describes the call of the procedure that ctx was passed to. For other contexts it returns the zero Info.
+func InfoOf(ctx context.Context) Info {
+	if info, ok := ctx.Value(infoKey{}).(func() Info); ok {
+		return info()
+	}
+	return Info{}
+}
+
+// Flags of the imports for procedures.
+const (
+	GetForUpdate = 1 // of tx_get
+	ScanReverse  = 1 // of tx_scan_open
+)
+
+// AddBytes is the size of an addition's operand in limits and statistics.
+const AddBytes = 8

@@ -1,0 +1,130 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/host"
+	"github.com/locuskv/locus/udf/internal/memstore"
+)
+
+// procedure runs a procedure once. Nothing can conflict with it.
+func (r *runner) procedure(ctx context.Context) error {
+	if err := cmp.Or(check(r.o.Home, nil), keys.CheckCall(keys.Layout{}.Encode(r.o.Home), r.o.Argument)); err != nil {
+		return err
+	}
+	data := memstore.Keyspaces{}
+	for keyspace, records := range r.o.Keyspaces {
+		for _, record := range records {
+			if err := check(record.Key, record.Value); err != nil {
+				return err
+			}
+			data.Of(keyspace)[string(record.Key)] = string(record.Value)
+		}
+	}
+	tx := data.Begin()
+	p := &host.Procedure{
+		Function: r.f, Info: udf.Info{Timestamp: udf.Timestamp(r.now()), Key: r.o.Home}, Codec: r.f.Codec(), Argument: r.o.Argument,
+	}
+	out, err := p.Run(ctx, &limitedTx{tx: tx, got: make(map[[2]string]bool)})
+	r.report.Result, r.report.Fuel, r.report.Logs = out.Result, out.Fuel, p.Log.Lines()
+	for _, keyspace := range slices.Sorted(maps.Keys(tx.Writes)) {
+		for _, key := range slices.Sorted(maps.Keys(tx.Writes[keyspace])) {
+			value := tx.Writes[keyspace][key]
+			r.report.Writes = append(r.report.Writes, Write{Keyspace: keyspace, Key: []byte(key), Value: value, Deleted: value == nil})
+		}
+	}
+	return err
+}
+
+// limitedTx enforces the limits of a transaction that do not depend on the cluster's ranges.
+type limitedTx struct {
+	tx               *memstore.Txn
+	got              map[[2]string]bool // by keyspace and key; a repeated get counts once
+	reads, readBytes int64
+	writes           keys.WriteSet
+}
+
+func (t *limitedTx) admitRead(key []byte) error {
+	t.reads++
+	t.readBytes += int64(keys.Layout{}.HeaderLen() + len(key))
+	switch {
+	case t.reads > api.MaxTransactionReads:
+		return &api.LimitError{What: "reads of a transaction", Limit: api.MaxTransactionReads, Got: t.reads}
+	case t.readBytes > api.MaxTransactionReadBytes:
+		return &api.LimitError{What: "bytes of the keys that a transaction reads", Limit: api.MaxTransactionReadBytes, Got: t.readBytes}
+	}
+	return nil
+}
+
+func (t *limitedTx) admitWrite(key, value []byte) error {
+	if err := check(key, value); err != nil {
+		return err
+	}
+	return t.writes.Admit(keys.Layout{}.Encode(key), value)
+}
+
+func (t *limitedTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
+	if id := [2]string{keyspace, string(key)}; !t.got[id] {
+		if err := cmp.Or(check(key, nil), t.admitRead(key)); err != nil {
+			return nil, false, err
+		}
+		t.got[id] = true
+	}
+	return t.tx.Get(keyspace, key)
+}
+
+func (t *limitedTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
+	return t.Get(keyspace, key)
+}
+
+func (t *limitedTx) GetMany(list ...txn.Key) (values [][]byte, err error) {
+	values = make([][]byte, len(list))
+	for i, k := range list {
+		if values[i], _, err = t.Get(k.Keyspace, k.Key); err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
+}
+
+func (t *limitedTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
+	return func(yield func(txn.Record, error) bool) {
+		if err := t.admitRead(span.Start); err != nil {
+			yield(txn.Record{}, err)
+			return
+		}
+		for r, err := range t.tx.Scan(keyspace, span) {
+			if err = cmp.Or(invalid(err), t.admitRead(r.Key)); !yield(r, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (t *limitedTx) Put(keyspace string, key, value []byte) error {
+	return cmp.Or(t.admitWrite(key, value), t.tx.Put(keyspace, key, value))
+}
+
+func (t *limitedTx) Add(keyspace string, key []byte, n int64) error {
+	return cmp.Or(t.admitWrite(key, nil), invalid(t.tx.Add(keyspace, key, n)))
+}
+
+func (t *limitedTx) Delete(keyspace string, key []byte) error {
+	return cmp.Or(t.admitWrite(key, nil), t.tx.Delete(keyspace, key))
+}
+
+// invalid gives an error of package memstore the type that it has in a cluster.
+func invalid(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &api.InvalidArgumentError{Reason: err.Error()}
+}

@@ -1,0 +1,58 @@
+package udf
+
+import (
+	"context"
+	"time"
+
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf/internal/shape"
+)
+
+// Procedure declares a function that is a whole transaction over the keyspaces named by the options Keyspaces and
+// ReadKeyspaces. A call is strictly serializable and takes effect exactly once. The node runs f again after a conflict,
+// so f must have no side effects outside tx. If f returns an error, nothing is written.
+func Procedure[In, Out any](name string, f func(context.Context, txn.Tx, In) (Out, error), options ...Option) Function {
+	n := declare(name, KindProcedure, options)
+	n.refuseNil(f == nil)
+	n.procedure = call(n, f)
+	return n
+}
+
+// Keyspaces lets a procedure read and write keyspaces. A name such as "shop-*" stands for all names with that prefix.
+// The options Reads and Writes apply in each keyspace.
+func Keyspaces(names ...string) Option { return shape.KeyspacesOption(names, false) }
+
+// ReadKeyspaces is like Keyspaces, but does not allow writes or GetForUpdate.
+func ReadKeyspaces(names ...string) Option { return shape.KeyspacesOption(names, true) }
+
+// CallInfo describes the call of the procedure that ctx was passed to. Key is the home key, and Timestamp is a time
+// before the commit. For other contexts it returns the zero Info.
+func CallInfo(ctx context.Context) Info { return shape.InfoOf(ctx) }
+
+// ProcedureCaller is a Runnable that can run procedures. Native and WebAssembly functions implement it.
+type ProcedureCaller interface {
+	// CallProcedure runs a procedure once, and neither commits nor retries. If tx returns an error, CallProcedure returns
+	// it unchanged, whatever the procedure does. After any error, the caller must discard the writes of tx.
+	CallProcedure(ctx context.Context, tx txn.Tx, info Info, codec Codec, arg []byte) (Outcome, error)
+}
+
+// CallProcedure implements ProcedureCaller.
+func (n *native) CallProcedure(ctx context.Context, tx txn.Tx, info Info, codec Codec, arg []byte) (Outcome, error) {
+	if err := CheckCall(n, KindProcedure, codec); err != nil {
+		return Outcome{}, err
+	}
+	g := NewProcedureGuard(n.name, &n.can, tx, 0, 0)
+	ctx = shape.WithInfo(ctx, func() Info { return info })
+	began := time.Now()
+	result, err := n.protect(ctx, func() ([]byte, error) { return n.procedure(ctx, g, arg) })
+	if failed := g.End(); failed != nil {
+		return Outcome{}, failed
+	}
+	if err == nil {
+		err = CheckResult(n.name, "result", &n.can, len(result))
+	}
+	if err != nil {
+		return Outcome{}, err
+	}
+	return Outcome{Result: result, Fuel: nanosSince(began.Add(g.waited))}, nil
+}

@@ -1,0 +1,79 @@
+package wasm
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	wasm "github.com/tetratelabs/wazero/api"
+
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
+)
+
+// HasProcedures reports whether the module declares a procedure or has an import for one. Older nodes refuse such a module.
+func (f *Function) HasProcedures() bool {
+	return f.hasProcedures || slices.ContainsFunc(f.compiled.ImportedFunctions(), func(d wasm.FunctionDefinition) bool {
+		module, name, _ := d.Import()
+		return module == moduleLocus && strings.HasPrefix(name, "tx_")
+	})
+}
+
+// CallProcedure implements udf.ProcedureCaller. The run occupies an instance throughout, but a worker only while the guest
+// computes.
+func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, codec udf.Codec, arg []byte) (udf.Outcome, error) {
+	if err := udf.CheckCall(f, udf.KindProcedure, codec); err != nil {
+		return udf.Outcome{}, err
+	}
+	i, err := f.pool.get(ctx)
+	if err != nil {
+		return udf.Outcome{}, f.noInstanceError(ctx, err)
+	}
+	defer f.pool.put(i)
+	o := &f.runtime.options
+	p := &procedureRun{
+		tx:       udf.NewProcedureGuard(f.name, &f.entry.Capabilities, tx, uint64(o.MaxReadBytes), uint64(o.MaxWriteBytes)),
+		instance: i,
+	}
+	out, err := i.run(ctx, env{procedure: p, info: info}, udf.KindProcedure, arg)
+	for handle := range uint32(maxOpenScans) {
+		p.closeScan(handle)
+	}
+	if failed := p.tx.End(); failed != nil { // even if the guest has crashed because of it
+		return udf.Outcome{Fuel: out.Fuel}, failed
+	}
+	return out, err
+}
+
+// procedureRun is the part of an env that only procedures have.
+type procedureRun struct {
+	tx       *udf.ProcedureGuard
+	instance *instance
+	scans    [maxOpenScans]*procedureScan
+}
+
+// wait calls f, which may block, without the guest's worker and with the guest's clock stopped.
+func (p *procedureRun) wait(f func() error) error {
+	i, began := p.instance, time.Now()
+	workers := i.f.runtime.procedureWorkers
+	<-workers
+	defer func() {
+		// The entry releases a worker however it ends, so this wait cannot be canceled. Fuel bounds it.
+		workers <- struct{}{}
+		waited := time.Since(began)
+		i.checked, i.deadline = i.checked.Add(waited), i.deadline.Add(waited)
+	}()
+	return f()
+}
+
+// transact accesses the transaction of a procedure, and reports whether the call can continue.
+func (e *env) transact(f func(tx txn.Tx) error) bool {
+	if e.procedure == nil {
+		e.deny("use the imports of procedures")
+	}
+	if e.failed == nil {
+		e.fail(e.procedure.wait(func() error { return f(e.procedure.tx) }))
+	}
+	return e.failed == nil
+}
