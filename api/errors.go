@@ -249,6 +249,10 @@ type PermissionError struct {
 }
 
 func (e *PermissionError) Error() string {
+	if verb, ok := strings.CutSuffix(e.Action, " keyspace"); ok { // Key and Prefixes are names of keyspaces
+		return fmt.Sprintf("locus: permission denied: procedure %q may not %s the keyspace %q; it may %s %q",
+			e.Function, verb, e.Key, verb, e.Prefixes)
+	}
 	if e.Action == "send" {
 		return fmt.Sprintf("locus: permission denied: function %q may not send a call of function %q; it may send %s", e.Function, e.Key, calls(e.Prefixes))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/onnode"
 )
 
 // DB is a client of one cluster. It is safe for concurrent use, and a process needs only one. Open makes it.
@@ -34,6 +35,13 @@ type DB struct {
 	polling atomic.Int64
 	// undropped are the spans of all keyspaces, present and future, but for those that freshOfAll has found dropped; nil: all.
 	undropped atomic.Pointer[[]keys.Span]
+
+	local      *onnode.Local // the node in whose process the DB runs procedures, or nil
+	hints      txHints
+	contention struct { // see Stats
+		conflicts, waits atomic.Uint64
+		waited           atomic.Int64
+	}
 
 	scanHoldAfter, dropHeardAfter, watchHoldEvery time.Duration // the constants of these names; tests change them
 
@@ -57,7 +65,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	}
 	o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	db := &DB{
-		o: o, conns: newConns(o.credentials(), o.Dial), peers: make(map[ids.StoreID]*peer),
+		o: o, conns: newConns(o.credentials(), o.Dial), peers: make(map[ids.StoreID]*peer), local: onnode.LocalOf(ctx),
 		scanHoldAfter: scanHoldAfter, dropHeardAfter: dropHeardAfter, watchHoldEvery: watchHoldEvery,
 	}
 	db.life.ctx, db.life.cancel = context.WithCancel(context.Background())
@@ -131,6 +139,10 @@ type Stats struct {
 	BytesReceived uint64
 	Requests      uint64 // requests for records and function calls, including retries
 	Retries       uint64 // how many of Requests were retries
+
+	Conflicts uint64        // runs of transactions and procedures that ended in a conflict
+	Waits     uint64        // reads of Transact that waited for a reserved key
+	WaitTime  time.Duration // the total duration of those waits
 }
 
 // Stats returns the counters of this DB.
@@ -143,6 +155,9 @@ func (db *DB) Stats() Stats {
 		BytesReceived: db.conns.traffic.received.Load(),
 		Requests:      s.Requests,
 		Retries:       s.Retries,
+		Conflicts:     db.contention.conflicts.Load(),
+		Waits:         db.contention.waits.Load(),
+		WaitTime:      time.Duration(db.contention.waited.Load()),
 	}
 }
 
@@ -216,7 +231,7 @@ func (db *DB) learn(m *locuspb.RoutesResponse) {
 		for _, n := range m.Nodes {
 			store := ids.StoreID(n.GetStoreId())
 			if p := db.peers[store]; n.GetAddress() != "" && (p == nil || p.addr != n.Address) {
-				db.peers[store] = &peer{addr: n.Address, db: db}
+				db.peers[store] = &peer{store: store, addr: n.Address, db: db}
 			}
 		}
 		db.driver.mu.Unlock()

@@ -83,6 +83,13 @@ func (d *driver) future(e *api.ClockOffsetError) bool {
 	return d.core.Future(d.now(), e.Remote, e.Max)
 }
 
+// clock is clientcore.Core.Clock.
+func (d *driver) clock() hlc.Timestamp {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.core.Clock(d.now())
+}
+
 // rangeOf is clientcore.Core.RangeOf.
 func (d *driver) rangeOf(key []byte) (keys.Span, bool) {
 	d.mu.Lock()
@@ -232,7 +239,8 @@ func (d *driver) submit(op clientcore.Op) (id clientcore.OpID, err error) {
 			return
 		}
 		switch op.Request.GetOp().(type) {
-		case *locuspb.Request_Write, *locuspb.Request_Call, *locuspb.Request_Transact:
+		case *locuspb.Request_Write, *locuspb.Request_Call, *locuspb.Request_Transact, *locuspb.Request_TransactAdds,
+			*locuspb.Request_Procedure:
 			d.writes.Add(1)
 		}
 		op.Deadline += now

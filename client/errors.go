@@ -85,7 +85,7 @@ type (
 	// ErrPermission) holds.
 	//
 	//	Function string
-	//	Action string     // "read", "write" or "send"
+	//	Action string     // "read", "write" or "send"; with "read keyspace" or "write keyspace", Key and Prefixes name keyspaces
 	//	Key []byte        // the key, or the start of a scan, cut at 64 bytes; for "send" the function to call
 	//	Prefixes [][]byte // prefixes of the keys that it may read, or write, or the functions that it may call; empty: none
 	//	Log string        // as in FunctionError

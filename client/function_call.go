@@ -13,7 +13,7 @@ import (
 )
 
 // Target is what a function is called on. A Key, a Group or Keys: the function may read and write it, atomically. A
-// *DB: the function touches no key, and any node may run it.
+// *DB: the function touches no key, and any node may run it. A Home: the function is a procedure.
 type Target interface {
 	// target returns the client and, for calls on keys, the keyspace and the key.
 	target() (*DB, *Keyspace, []byte)
@@ -200,6 +200,8 @@ func noTarget(t Target) bool {
 	switch x := t.(type) {
 	case *Key:
 		return x == nil
+	case *Home:
+		return x == nil
 	case *Group:
 		return x == nil
 	case *Keys:
@@ -247,6 +249,10 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 	if err != nil {
 		return nil, nil, err
 	}
+	if isHome(t) {
+		resp, err = Home{ks, key}.call(ctx, req, o.id)
+		return resp, nil, err
+	}
 	err = ks.withLayout(ctx, func(l *keys.Layout) (err error) {
 		c := &locuspb.CallRequest{
 			Key: l.Encode(key), Function: req.Function, Version: req.Version, Argument: req.Argument,
@@ -264,5 +270,5 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 		}
 		return err
 	})
-	return resp, writes, err
+	return resp, writes, db.publicConflict(ctx, err)
 }

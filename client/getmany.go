@@ -86,7 +86,8 @@ func gets(ctx context.Context, global [][]byte, c *locuspb.Consistency) []client
 	return ops
 }
 
-// doMany runs any number of operations, getsAtOnce at a time, and calls f with their results in order. It ends at the first error.
+// doMany runs any number of operations, getsAtOnce at a time, and calls f with their results in order. It ends at the first error,
+// after the results of the operations before the one that has failed.
 func (db *DB) doMany(ctx context.Context, ops []clientcore.Op, f func(*clientcore.Done)) error {
 	atOnce := getsAtOnce
 	if n := db.o.MaxInFlight; n > 0 {
@@ -94,11 +95,11 @@ func (db *DB) doMany(ctx context.Context, ops []clientcore.Op, f func(*clientcor
 	}
 	for some := range slices.Chunk(ops, atOnce) {
 		answers, err := db.doAll(ctx, some)
+		for i := 0; i < len(answers) && answers[i].Err == nil; i++ {
+			f(&answers[i])
+		}
 		if err != nil {
 			return err
-		}
-		for i := range answers {
-			f(&answers[i])
 		}
 	}
 	return nil
@@ -130,6 +131,7 @@ func (db *DB) doAll(ctx context.Context, ops []clientcore.Op) ([]clientcore.Done
 	done := make([]clientcore.Done, len(ids))
 	for i, id := range ids {
 		if refused != nil && refused[i] != nil {
+			done[i].Err = refused[i]
 			continue
 		}
 		done[i] = db.driver.await(ctx, id, ops[i].Tag.(*waiter))

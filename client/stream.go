@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/onnode"
 )
 
 // Bounds of a frame. They limit how long the requests behind it have to wait.
@@ -52,6 +54,7 @@ type link struct {
 
 // peer is a node with its streams.
 type peer struct {
+	store ids.StoreID
 	addr  string
 	db    *DB
 	links [feedStream + 1]*link // guarded by the driver's lock
@@ -155,6 +158,9 @@ func (l *link) run(ctx context.Context) {
 }
 
 func (l *link) serve(ctx context.Context, cancel context.CancelFunc) error {
+	if local := l.node.db.local; local != nil && local.Store == l.node.store {
+		return l.serveLocal(ctx, local)
+	}
 	cc, err := l.node.db.conns.get(l.node.addr)
 	if err != nil {
 		return err
@@ -174,12 +180,25 @@ func (l *link) serve(ctx context.Context, cancel context.CancelFunc) error {
 	}) {
 		return ErrClosed
 	}
-	sendErr := l.send(ctx, s)
+	sendErr := l.send(ctx, s.Send)
 	cancel()
 	if err := <-received; err != nil {
 		return err // Recv returns the reason; Send returns only io.EOF
 	}
 	return sendErr
+}
+
+// serveLocal passes the requests to the node in this process.
+func (l *link) serveLocal(ctx context.Context, local *onnode.Local) error {
+	deliver := func(resp *locuspb.Response) {
+		l.node.db.driver.delivered(&locuspb.BatchResponse{Clock: local.Clock(), Responses: []*locuspb.Response{resp}})
+	}
+	return l.send(ctx, func(frame *locuspb.BatchRequest) error {
+		for _, req := range frame.Requests {
+			local.Do(ctx, req, deliver)
+		}
+		return nil
+	})
 }
 
 func (l *link) receive(s grpc.BidiStreamingClient[locuspb.BatchRequest, locuspb.BatchResponse]) error {
@@ -192,7 +211,7 @@ func (l *link) receive(s grpc.BidiStreamingClient[locuspb.BatchRequest, locuspb.
 	}
 }
 
-func (l *link) send(ctx context.Context, s grpc.BidiStreamingClient[locuspb.BatchRequest, locuspb.BatchResponse]) error {
+func (l *link) send(ctx context.Context, sendFrame func(*locuspb.BatchRequest) error) error {
 	var frame []*locuspb.Request
 	for {
 		select {
@@ -208,7 +227,7 @@ func (l *link) send(ctx context.Context, s grpc.BidiStreamingClient[locuspb.Batc
 				break
 			}
 			l.waiting.Add(1 - int32(len(frame)))
-			err := s.Send(&locuspb.BatchRequest{Requests: frame})
+			err := sendFrame(&locuspb.BatchRequest{Requests: frame})
 			l.waiting.Add(-1)
 			if err != nil {
 				return err
@@ -259,6 +278,12 @@ func approxSize(r *locuspb.Request) int {
 		n += x.Task.SizeVT()
 	case *locuspb.Request_Transact:
 		n += x.Transact.SizeVT()
+	case *locuspb.Request_TransactAdds:
+		n += x.TransactAdds.SizeVT()
+	case *locuspb.Request_Procedure:
+		n += x.Procedure.SizeVT()
+	case *locuspb.Request_Reservation:
+		n += x.Reservation.SizeVT()
 	case *locuspb.Request_Changes:
 		n += x.Changes.SizeVT()
 	}

@@ -75,7 +75,7 @@ func later(ctx context.Context, t Target, task *locuspb.Task, opts []CallOption)
 		return nil, "", &InvalidArgumentError{Reason: "the task has no target: pass a Key or a Group"}
 	}
 	db, ks, key := t.target()
-	if _, several := severalKeys(t); ks == nil || several {
+	if _, several := severalKeys(t); ks == nil || several || isHome(t) {
 		return nil, "", &InvalidArgumentError{Reason: "a task needs a Key or a Group as its target: name any key of your own"}
 	}
 	if err := checkKey(key); err != nil {

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/onnode"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -36,23 +38,26 @@ const (
 // effects outside tx and must reset what it collects. An attempt that will be retried may see inconsistent data, but
 // its outcome is discarded. If f returns an error, nothing is written, and Transact returns the error only if the reads
 // were consistent (for failed reads see Tx). Transact gives up after three attempts that exceed a limit, and does not
-// recover panics. A read-only transaction on many busy keys can starve; use a Snapshot instead.
+// recover panics. A read-only transaction on many busy keys can starve; use View instead.
 //
-// If ctx ends after such a conflict, the error is a *ConflictError. Without a deadline, retries stop after
+// Transactions take turns on busy keys. A read of a key that has had conflicts waits in a queue, oldest transaction first,
+// and reserves the key as Tx.GetForUpdate does.
+//
+// If ctx ends after a conflict or a wait, the error is a *ConflictError. Without a deadline, both stop after
 // Options.Timeout. The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To
 // be able to repeat it safely, even after a restart of the program, let it put a key of your own with IfAbsent.
 //
 // The range of the first key that f writes commits the transaction, and needs no lock for it. So write the busiest key first. For
-// keys that many transactions read and write, a function on Keyspace.Keys is better: it has no conflicts.
+// keys that many transactions read and write, Tx.Add or a procedure (see Keyspace.Home) is faster.
 func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (Timestamp, error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
 	}
-	t := &transaction{db: db}
+	t := newTransaction(ctx, db)
 	for {
 		at, err := t.run(ctx, f)
 		switch {
-		case t.conflict.Tries > 0 && isTimeUp(ctx, err):
+		case t.contended() && (t.expired && errors.Is(err, context.DeadlineExceeded) || isTimeUp(ctx, err)):
 			return 0, t.giveUp(err)
 		case err != errRunAgain:
 			return at, err
@@ -70,21 +75,25 @@ const maxRunsOverLimit = 3
 // errRunAgain ends a run of a transaction's function whose outcome does not count.
 var errRunAgain = errors.New("locus: the transaction has to run again")
 
-// ConflictError says that a transaction timed out while retrying after conflicts. Nothing was written.
+// ConflictError says that a transaction ran out of time while it retried or waited for a busy key. Nothing was written.
 type ConflictError struct {
 	Keyspace string
-	Key      []byte // of the last conflict
-	Tries    int    // that had a conflict
+	Key      []byte // of the last conflict or wait
+	Tries    int    // that had a conflict; 0 if the transaction only waited, or ran on a node
 	Cause    error  // why there was no further try; the context's error, for example
 }
 
 func (e *ConflictError) Error() string {
+	if e.Tries == 0 {
+		return fmt.Sprintf("locus: the transaction did not commit: it waited for other transactions on %s; then: %s",
+			keyText(e.Keyspace, e.Key), e.Cause)
+	}
 	tries := fmt.Sprintf("%d tries", e.Tries)
 	if e.Tries == 1 {
 		tries = "one try"
 	}
-	return fmt.Sprintf("locus: the transaction did not commit: in %s it conflicted with other writes, most recently on key %s of keyspace %s; then: %s",
-		tries, api.Quote(e.Key), api.Quote([]byte(e.Keyspace)), e.Cause)
+	return fmt.Sprintf("locus: the transaction did not commit: in %s it conflicted with other writes, most recently on %s; then: %s",
+		tries, keyText(e.Keyspace, e.Key), e.Cause)
 }
 
 // Unwrap returns Cause.
@@ -92,7 +101,21 @@ func (e *ConflictError) Unwrap() error { return e.Cause }
 
 // transaction is one call of Transact.
 type transaction struct {
-	db *DB
+	db        *DB
+	procedure string // its name, if a node runs it
+	// id, age and runs make the locuspb.Txn of each run.
+	id   [16]byte
+	age  uint64
+	runs uint32
+	// busy has the global keys of its conflicts, and whether it wrote them.
+	busy map[string]bool
+	// queues is set once a leaseholder has granted a reservation. Older nodes never do.
+	queues bool
+	// readsAdds makes Add read the key and compute the sum in the client.
+	readsAdds bool
+	// commitTime is the time that must be left for a commit after contention. expired is set by expire.
+	commitTime time.Duration
+	expired    bool
 	// conflict is the last one, and since the time of the first.
 	conflict ConflictError
 	since    time.Time
@@ -104,10 +127,45 @@ type transaction struct {
 	gone []ids.KeyspaceID
 }
 
+func newTransaction(ctx context.Context, db *DB) *transaction {
+	t := &transaction{
+		db: db, procedure: onnode.ProcedureOf(ctx), age: uint64(db.driver.clock()),
+		commitTime: min(budget(ctx, db.o.Timeout)/10, maxCommitTime),
+	}
+	binary.LittleEndian.PutUint64(t.id[:], rand.Uint64())
+	binary.LittleEndian.PutUint64(t.id[8:], rand.Uint64())
+	return t
+}
+
+// maxCommitTime bounds transaction.commitTime. A commit that is sent just before the deadline has an unknown outcome,
+// so a transaction that has lost its time to contention gives up a little earlier instead.
+const maxCommitTime = 500 * time.Millisecond
+
+const tooLateToCommit = "too little time was left to commit"
+
+// contended reports whether the transaction has had a conflict, or has waited for a reservation.
+func (t *transaction) contended() bool { return t.conflict.Key != nil }
+
+// expire ends a contended transaction whose context may still be alive, and returns the cause.
+func (t *transaction) expire(reason string) error {
+	t.expired = true
+	return &DeadlineError{Reason: reason}
+}
+
 // run runs the function once, and commits or checks what it has done.
 func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, error) {
-	tx := &Tx{ctx: ctx, db: t.db, gone: t.gone, got: make(map[string]Item), written: make(map[string]*locuspb.Mutation)}
+	tx := &Tx{ctx: ctx, db: t.db, t: t, got: make(map[string]Item), written: make(map[string]*locuspb.Mutation)}
+	t.runs++
+	tx.request.Txn = &locuspb.Txn{Id: t.id[:], Age: t.age, Run: t.runs}
+	tx.reserved.driver, tx.reserved.txn = t.db.driver, tx.request.Txn
+	defer tx.reserved.release()
 	err := tx.call(f)
+	switch {
+	case err == nil:
+		t.db.hints.learn(tx.sites, tx.written)
+	case err == ErrNotFound && tx.notFound != nil:
+		err = tx.readError(tx.notFound, err)
+	}
 	var (
 		at      Timestamp
 		changed []byte
@@ -125,8 +183,8 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 	case tx.overLimit && t.overLimit >= maxRunsOverLimit:
 		return 0, err
 	case changed != nil:
-		t.conflict.Tries, t.discarded = t.conflict.Tries+1, err
-		t.conflict.Keyspace, t.conflict.Key = tx.userKey(changed)
+		t.discarded = err
+		tx.noteConflict(changed)
 		return 0, errRunAgain
 	case err != nil:
 		return 0, err
@@ -146,6 +204,13 @@ func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) 
 		switch at, outcome = tx.commit(); e := outcome.(type) {
 		case *api.ConflictError:
 			return 0, e.Key, nil
+		case *InvalidArgumentError:
+			if len(tx.adds) > 0 {
+				// Either the cluster is too old for adds, or a sum is invalid, perhaps because of inconsistent reads
+				// (rule T14). A run that reads the keys handles both cases.
+				tx.t.readsAdds, outcome = true, errRunAgain
+			}
+			return 0, nil, outcome
 		case *ConditionError:
 		case *LimitError:
 			tx.overLimit = true
@@ -168,15 +233,27 @@ func (tx *Tx) checkFailure(outcome error) (changed []byte, err error) {
 	if missing || tx.overLimit || errors.As(tx.failed, new(*InvalidArgumentError)) {
 		_, changed, err = tx.check(missing)
 	}
-	// The function's error counts only if it wraps the failure. Otherwise it may have taken a failed read for a missing record.
-	if outcome != tx.failed && (changed != nil || !errors.Is(outcome, tx.failed)) {
-		outcome = quoting(tx.failed, "after this failure, the function of the transaction returned", outcome)
+	if changed != nil && outcome != tx.failed {
+		outcome = quoting(tx.failed, thenReturned, outcome)
+	} else {
+		outcome = afterFailure(tx.failed, outcome)
 	}
 	if err != nil {
 		return nil, quoting(err, unchecked, outcome)
 	}
 	return changed, outcome
 }
+
+// afterFailure returns the error of a transaction in which an operation has failed. The function's own error counts only
+// if it wraps the failure. Otherwise it may have taken a failed read for a missing record.
+func afterFailure(failed, outcome error) error {
+	if errors.Is(outcome, failed) {
+		return outcome
+	}
+	return quoting(failed, thenReturned, outcome)
+}
+
+const thenReturned = "after this failure, the function of the transaction returned"
 
 // unchecked introduces the error of a run whose check has failed.
 const unchecked = "while checking the reads of a try that had failed with"
@@ -189,7 +266,8 @@ func quoting(err error, introduction string, other error) error {
 	return fmt.Errorf("%w (%s: %s)", err, introduction, other.Error())
 }
 
-// pause waits before the next run, for a random time that doubles with each conflict.
+// pause waits before the next run, for a random time that doubles with each conflict. Transactions that queue
+// for their keys need no backoff.
 func (t *transaction) pause(ctx context.Context) error {
 	const first, longest = 500 * time.Microsecond, 100 * time.Millisecond
 	if t.since.IsZero() {
@@ -197,6 +275,9 @@ func (t *transaction) pause(ctx context.Context) error {
 	}
 	if _, limited := ctx.Deadline(); !limited && time.Since(t.since) > t.db.o.Timeout {
 		return &DeadlineError{Reason: fmt.Sprintf("Options.Timeout of %s has passed", t.db.o.Timeout)}
+	}
+	if t.queues {
+		return contextError(ctx)
 	}
 	if retry.Sleep(ctx, rand.N(min(first<<min(t.conflict.Tries, 10), longest))) != nil {
 		return contextError(ctx)
@@ -218,7 +299,7 @@ func isTimeUp(ctx context.Context, err error) bool {
 
 // giveUp returns the error of a transaction that has no more time.
 func (t *transaction) giveUp(cause error) error {
-	if t.conflict.Tries == 0 {
+	if !t.contended() {
 		return cause
 	}
 	t.conflict.Cause = quoting(cause, "the try with the last conflict had failed with", t.discarded)
@@ -230,15 +311,20 @@ func (tx *Tx) commit() (Timestamp, error) {
 	if err := contextError(tx.ctx); err != nil {
 		return 0, err
 	}
+	if tx.t.contended() && budget(tx.ctx, unlimited) < tx.t.commitTime {
+		return 0, tx.t.expire(tooLateToCommit)
+	}
+	tx.separateAdds()
 	for _, key := range slices.Sorted(maps.Keys(tx.got)) {
 		tx.request.Reads = append(tx.request.Reads, &locuspb.Read{Key: []byte(key), Timestamp: uint64(tx.got[key].Timestamp)})
 	}
 	for _, s := range tx.scans {
 		tx.request.Reads = append(tx.request.Reads, s.reads()...)
 	}
-	resp, err := tx.db.run(tx.ctx, nil, &locuspb.Request{Op: &locuspb.Request_Transact{Transact: &tx.request}}, nil)
+	resp, err := tx.send()
 	switch e := err.(type) {
 	case nil:
+		tx.reserved.committed(tx.got)
 		return Timestamp(resp.Timestamp), nil
 	case *ConditionError:
 		for _, c := range tx.request.Conditions {
@@ -253,6 +339,18 @@ func (tx *Tx) commit() (Timestamp, error) {
 		err = tx.public(err)
 	}
 	return 0, err
+}
+
+// send sends the commit.
+func (tx *Tx) send() (*locuspb.Response, error) {
+	if commit := onnode.CommitOf(tx.ctx); commit != nil {
+		return commit(tx.ctx, &tx.request)
+	}
+	req := &locuspb.Request{Op: &locuspb.Request_Transact{Transact: &tx.request}}
+	if len(tx.request.Adds) > 0 {
+		req.Op = &locuspb.Request_TransactAdds{TransactAdds: &tx.request}
+	}
+	return tx.db.run(tx.ctx, nil, req, nil)
 }
 
 // check returns a timestamp at which all that the run has read was so, or a key for which it was not. With refused a condition has

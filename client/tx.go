@@ -24,10 +24,10 @@ import (
 // fail return the error of the first.
 type Tx struct {
 	// mu guards the fields until the function has returned. A scan does not hold it while it yields.
-	mu   sync.Mutex
-	ctx  context.Context
-	db   *DB
-	gone []ids.KeyspaceID
+	mu  sync.Mutex
+	ctx context.Context
+	db  *DB
+	t   *transaction
 	// keyspaces has those that the run has used. A name stands for the same one throughout.
 	keyspaces map[ids.KeyspaceID]txKeyspace
 
@@ -39,9 +39,14 @@ type Tx struct {
 	// severalRanges: a scan has read several ranges at one timestamp. It may show a write without an earlier one of another
 	// client, so it counts as more than one read.
 	severalRanges bool
+	notFound      []byte // the last global key for which Get returned ErrNotFound
+
+	reserved reservations
+	sites    []siteRead
 
 	request locuspb.TransactRequest
 	written map[string]*locuspb.Mutation // those of request, by global key
+	adds    map[string]int64             // the amounts that the commit has to add; their keys have placeholders in written
 	size    int
 
 	// failed is the first error of a read or a write. It ends the run, whatever the function does. unread is the first of a read.
@@ -78,8 +83,40 @@ func (tx *Tx) checkOpen() {
 // Get reads a key. If it has no record, the error is ErrNotFound, and the transaction commits only if it still has
 // none. A key that the transaction has written has no timestamp yet. It is returned even if expired; a TTL uses the
 // local clock.
-func (tx *Tx) Get(key Key) (Item, error) {
-	items, err := tx.GetMany(key)
+//
+// The error of a failed request names the key. If the function returns ErrNotFound itself, Transact wraps it in an error
+// that names the last missing key.
+func (tx *Tx) Get(key Key) (Item, error) { return tx.getOne(forReading, key) }
+
+// GetForUpdate is Get for a key that the transaction is going to write. It waits for its turn and reserves the key
+// until the run ends, so that other transactions and writes wait instead of causing a conflict. Get does the same once
+// a key has had conflicts. A reservation is not a lock: it can be lost, and then the function may still run again.
+func (tx *Tx) GetForUpdate(key Key) (Item, error) { return tx.getOne(forUpdate, key) }
+
+// GetMany is Get for several keys of any keyspaces, which it reads at the same time. The result has an item for each key, whose Value
+// is nil if there is no record.
+func (tx *Tx) GetMany(wanted ...Key) ([]Item, error) { return tx.get(forReading, wanted...) }
+
+// purpose says whether the caller has announced that it will write the keys that it reads.
+type purpose bool
+
+const (
+	forReading purpose = false
+	forUpdate  purpose = true
+)
+
+func (tx *Tx) getOne(p purpose, key Key) (Item, error) {
+	item, err := single(tx.get(p, key))
+	if err == ErrNotFound {
+		tx.mu.Lock()
+		defer tx.mu.Unlock()
+		tx.notFound, _ = tx.encode(key) // it has just been encoded without an error
+	}
+	return item, err
+}
+
+// single converts the result of GetMany for one key to that of Get.
+func single(items []Item, err error) (Item, error) {
 	if err != nil {
 		return Item{}, err
 	}
@@ -89,34 +126,33 @@ func (tx *Tx) Get(key Key) (Item, error) {
 	return items[0], nil
 }
 
-// GetMany is Get for several keys of any keyspaces, which it reads at the same time. The result has an item for each key, whose Value
-// is nil if there is no record.
-func (tx *Tx) GetMany(wanted ...Key) ([]Item, error) {
+func (tx *Tx) get(p purpose, wanted ...Key) ([]Item, error) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	global, missing := make([][]byte, len(wanted)), [][]byte(nil)
+	global := make([][]byte, len(wanted))
 	for i, key := range wanted {
 		var err error
 		if global[i], err = tx.encode(key); err != nil {
 			return nil, tx.readFailed(err)
 		}
-		if _, known := tx.got[string(global[i])]; !known && tx.written[string(global[i])] == nil {
-			missing = append(missing, global[i])
-		}
 	}
-	slices.SortFunc(missing, bytes.Compare)
-	if err := tx.fetch(slices.CompactFunc(missing, bytes.Equal)); err != nil {
-		return nil, err
+	if err := tx.fetch(slices.Clone(global), p); err != nil {
+		return nil, tx.readFailed(err)
 	}
 	items := make([]Item, len(wanted))
 	for i, key := range global {
-		items[i] = tx.got[string(key)]
-		if m := tx.written[string(key)]; m != nil {
-			items[i] = itemOf(m)
-		}
+		items[i] = tx.item(key)
 		items[i].Key, items[i].Value = bytes.Clone(wanted[i].key), bytes.Clone(items[i].Value)
 	}
 	return items, nil
+}
+
+// item returns what the run sees at a global key that it has fetched, without the key.
+func (tx *Tx) item(key []byte) Item {
+	if m := tx.written[string(key)]; m != nil {
+		return itemOf(m)
+	}
+	return tx.got[string(key)]
 }
 
 // itemOf returns what a transaction reads of its own write, without the key.
@@ -133,34 +169,57 @@ func itemOf(m *locuspb.Mutation) Item {
 	return item
 }
 
-// fetch reads global keys that the run has not read before.
-func (tx *Tx) fetch(global [][]byte) error {
-	for _, key := range global {
-		if err := tx.count(key); err != nil {
-			return tx.readFailed(err)
+// fetch reads the global keys whose values the run does not know yet. It modifies the list.
+func (tx *Tx) fetch(global [][]byte, p purpose) error {
+	slices.SortFunc(global, bytes.Compare)
+	var (
+		claims []claim
+		at     site
+	)
+	if p == forReading {
+		at = callSite(tx.t.procedure)
+	}
+	for _, key := range slices.CompactFunc(global, bytes.Equal) {
+		_, read := tx.got[string(key)]
+		_, added := tx.adds[string(key)]
+		switch {
+		case !added && (tx.written[string(key)] != nil || read && p == forReading):
+			continue
+		case p == forUpdate:
+			claims = append(claims, claim{key: key, always: true})
+		default:
+			claims = append(claims, tx.claimOf(key, at))
+		}
+		if !read {
+			if err := tx.count(key); err != nil {
+				return err
+			}
 		}
 	}
-	answers, err := tx.getAll(global, 0)
+	answers, err := tx.acquire(claims)
 	if err != nil {
-		return tx.readFailed(err)
+		return err
 	}
 	for i, resp := range answers {
-		item := Item{}
-		if g := resp.GetGet(); g.GetFound() {
-			item = Item{Value: nonNil(g.Value), Timestamp: Timestamp(g.Timestamp), Expires: Timestamp(g.Expires)}
+		key := claims[i].key
+		item, read := tx.got[string(key)]
+		if !read { // otherwise the function has seen the first value, which is the one to validate
+			if g := resp.GetGet(); g.GetFound() {
+				item = Item{Value: nonNil(g.Value), Timestamp: Timestamp(g.Timestamp), Expires: Timestamp(g.Expires)}
+			}
+			tx.got[string(key)], tx.readAt = item, Timestamp(resp.Timestamp)
 		}
-		tx.got[string(global[i])], tx.readAt = item, Timestamp(resp.Timestamp)
+		if err := tx.resolveAdd(key, item.Value); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// getAll gets global keys at a timestamp; with 0 linearizably.
+// getAll gets global keys at a timestamp.
 func (tx *Tx) getAll(global [][]byte, at Timestamp) (answers []*locuspb.Response, err error) {
-	var c *locuspb.Consistency
-	if at != 0 {
-		c = snapshotAt(at)
-	}
-	err = tx.db.doMany(tx.ctx, gets(tx.ctx, global, c), func(d *clientcore.Done) { answers = append(answers, d.Response) })
+	ops := gets(tx.ctx, global, snapshotAt(at))
+	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { answers = append(answers, d.Response) })
 	return answers, tx.public(err)
 }
 
@@ -168,7 +227,7 @@ func (tx *Tx) getAll(global [][]byte, at Timestamp) (answers []*locuspb.Response
 func (tx *Tx) public(err error) error {
 	if e, ok := err.(*KeyspaceNotFoundError); ok {
 		for id, k := range tx.keyspaces {
-			if e.Name == fmt.Sprintf("#%d", uint32(id)) { // nodes name a keyspace by its id
+			if e.Name == nameOnNodes(id) {
 				tx.noteDropped(id)
 				return &KeyspaceNotFoundError{Name: k.name}
 			}
@@ -179,7 +238,7 @@ func (tx *Tx) public(err error) error {
 
 // noteDropped lets the run be repeated because a keyspace does not exist any more, unless an earlier run was for the same one.
 func (tx *Tx) noteDropped(id ids.KeyspaceID) {
-	if !slices.Contains(tx.gone, id) {
+	if !slices.Contains(tx.t.gone, id) {
 		tx.dropped = id
 	}
 }
@@ -250,6 +309,7 @@ func (tx *Tx) write(key Key, m *locuspb.Mutation, opts []WriteOption) (err error
 	o.put(w, m)
 	tx.request.Conditions = append(tx.request.Conditions, w.Conditions...)
 	if old := tx.written[string(m.Key)]; old != nil {
+		delete(tx.adds, string(m.Key))
 		tx.size += len(m.Value) - len(old.Value)
 		old.Value, old.Delete, old.TtlMs, old.ExpiresMs = m.Value, m.Delete, m.TtlMs, m.ExpiresMs
 	} else {
@@ -276,18 +336,16 @@ func (tx *Tx) encode(key Key) ([]byte, error) {
 
 // keyspace returns the keyspace of a key or span, described by what.
 func (tx *Tx) keyspace(what string, ks *Keyspace) (txKeyspace, error) {
-	switch tx.checkOpen(); {
-	case ks == nil:
-		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s has no keyspace: make it with a method of Keyspace", what)}
-	case ks.db != tx.db:
-		return txKeyspace{}, &InvalidArgumentError{Reason: fmt.Sprintf("the %s belongs to a different DB than the transaction", what)}
+	tx.checkOpen()
+	if err := tx.db.checkKeyspace(what, ks); err != nil {
+		return txKeyspace{}, err
 	}
 	for _, k := range tx.keyspaces {
 		if k.name == ks.name {
 			return k, nil
 		}
 	}
-	l, err := ks.resolveAgain(tx.ctx, tx.gone)
+	l, err := ks.resolveAgain(tx.ctx, tx.t.gone)
 	if err != nil {
 		return txKeyspace{}, public(err, ks)
 	}
@@ -296,6 +354,17 @@ func (tx *Tx) keyspace(what string, ks *Keyspace) (txKeyspace, error) {
 	}
 	tx.keyspaces[l.ID] = txKeyspace{ks, l}
 	return tx.keyspaces[l.ID], nil
+}
+
+// checkKeyspace returns an error if a transaction of this DB cannot use the keyspace of a key or span, described by what.
+func (db *DB) checkKeyspace(what string, ks *Keyspace) error {
+	switch {
+	case ks == nil:
+		return &InvalidArgumentError{Reason: fmt.Sprintf("the %s has no keyspace: make it with a method of Keyspace", what)}
+	case ks.db != db:
+		return &InvalidArgumentError{Reason: fmt.Sprintf("the %s belongs to a different DB than the transaction", what)}
+	}
+	return nil
 }
 
 // userKey returns the name of a global key's keyspace, and the user's key.

@@ -67,6 +67,12 @@ func (tx *Tx) scan(span Span, o readOptions, yield func(Item) bool) error {
 	if err := tx.count(whole.Start); err != nil {
 		return err
 	}
+	if err := tx.reserveSpan(whole); err != nil {
+		return err
+	}
+	if err := tx.resolveAddsIn(whole); err != nil {
+		return err
+	}
 	s := &txScan{txKeyspace: k, o: o, whole: whole, span: keys.Span{Start: whole.Start, End: whole.Start}, left: o.limit, yield: yield}
 	for _, m := range tx.request.Mutations {
 		if whole.Contains(m.Key) {

@@ -276,6 +276,9 @@ func (c *Core) Take(e *Effects) {
 // Token is the highest timestamp that an answer has shown to this client.
 func (c *Core) Token() hlc.Timestamp { return c.token }
 
+// Clock estimates the cluster's clock, so that the ages of transactions do not depend on the clocks of their clients.
+func (c *Core) Clock(now Instant) hlc.Timestamp { return c.clock.Add(now - c.clockAt) }
+
 // Stats returns the counters of the requests that were sent.
 func (c *Core) Stats() Stats { return c.stats }
 

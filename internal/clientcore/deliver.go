@@ -228,9 +228,11 @@ func matches(o *op, m *locuspb.Response) bool {
 		return m.GetScan() != nil
 	case *locuspb.Request_Write:
 		return m.GetWrite() != nil
-	case *locuspb.Request_Call:
+	case *locuspb.Request_Reservation:
+		return m.GetReservation() != nil
+	case *locuspb.Request_Call, *locuspb.Request_Procedure:
 		return m.GetCall() != nil
-	case *locuspb.Request_Transact:
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds:
 		return m.GetWrite() != nil || m.GetCall() != nil
 	case *locuspb.Request_Task:
 		return m.GetTask() != nil
@@ -332,11 +334,8 @@ func (c *Core) tooOld(o *op, m *locuspb.Error, current bool) {
 func (c *Core) reject(o *op, m *locuspb.Error) {
 	o.refused = true
 	err := api.FromProto(m)
-	if unknown, ok := err.(*api.InvalidArgumentError); ok && unknown.Reason == api.NoOperation && (o.feeds() || o.tmpl.GetTransact() != nil) {
-		what := "transactions"
-		if o.feeds() {
-			what = "change feeds"
-		}
+	what := o.feature()
+	if unknown, ok := err.(*api.InvalidArgumentError); ok && unknown.Reason == api.NoOperation && what != "" {
 		err = &api.UnavailableError{Reason: "the node of store " + o.store.id.String() + " runs an earlier release, which does not support " + what}
 		if o.route != nil { // it may not even lead the range, and does not say who does
 			o.route.clearLeaseholder(o.store.id)
@@ -344,6 +343,19 @@ func (c *Core) reject(o *op, m *locuspb.Error) {
 		c.refresh(o)
 	}
 	c.end(o, err)
+}
+
+// feature names what a node lacks if it does not know the operation. It is empty if the caller handles the refusal.
+func (o *op) feature() string {
+	switch o.tmpl.GetOp().(type) {
+	case *locuspb.Request_Changes:
+		return "change feeds"
+	case *locuspb.Request_Transact:
+		return "transactions"
+	case *locuspb.Request_Procedure:
+		return "procedures"
+	}
+	return ""
 }
 
 // maxOverloadDelay is the longest time that a command waits before the next attempt after it was refused because of

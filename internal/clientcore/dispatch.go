@@ -100,7 +100,7 @@ func (c *Core) numbered(o *op, to ids.RangeID) bool {
 func (c *Core) clockIsFresh() bool { return c.clock != 0 && c.now-c.clockAt <= c.o.ClockAge }
 
 // locusClock estimates what Locus's clock shows at c.now: the clock of the last reply plus the time since.
-func (c *Core) locusClock() hlc.Timestamp { return c.clock.Add(c.now - c.clockAt) }
+func (c *Core) locusClock() hlc.Timestamp { return c.Clock(c.now) }
 
 // Future says whether a timestamp, which a node refused because it is ahead of the node's clock, is so far ahead that
 // neither a short wait nor another node would help.
@@ -316,10 +316,11 @@ const maxAttemptTimeout = 5 * time.Second
 // gone, a ping finds that out (see ping.go). The same holds for a request that may be parked, whose time to wait is added.
 func (c *Core) attemptTimeout(o *op) time.Duration {
 	d := c.o.AttemptTimeout
-	if o.tmpl.GetCall() != nil {
+	if o.tmpl.GetCall() != nil || o.tmpl.GetProcedure() != nil {
 		return callPatience * d << min(o.timeouts, 6)
 	}
-	return min(d<<min(o.timeouts, 3), max(d, maxAttemptTimeout)) + message.Wait(o.tmpl)
+	queued := time.Duration(o.tmpl.GetGet().GetReserve().GetWaitMs()) * time.Millisecond
+	return min(d<<min(o.timeouts, 3), max(d, maxAttemptTimeout)) + message.Wait(o.tmpl) + queued
 }
 
 const callPatience = 20

@@ -195,8 +195,11 @@ func classify(o *op, in *Op) bool {
 		if len(o.key) == 0 {
 			o.kind = kindPure
 		}
-	case *locuspb.Request_Transact:
-		o.kind, o.key, o.size = kindCommand, message.Anchor(x.Transact), x.Transact.SizeVT()
+	case *locuspb.Request_Reservation:
+		o.kind, o.key = kindRead, message.RoutingKey(in.Request)
+		return len(o.key) > 0
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_Procedure:
+		o.kind, o.key, o.size = kindCommand, message.RoutingKey(in.Request), in.Request.SizeVT()
 		return len(o.key) > 0
 	case *locuspb.Request_Task:
 		o.kind, o.key = kindCommand, x.Task.GetKey()

@@ -24,8 +24,9 @@ type Local struct {
 type Commit func(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error)
 
 type (
-	localKey  struct{}
-	commitKey struct{}
+	localKey     struct{}
+	commitKey    struct{}
+	procedureKey struct{}
 )
 
 // WithLocal returns a context for client.Open.
@@ -42,6 +43,18 @@ func LocalOf(ctx context.Context) *Local {
 // WithCommit returns a context for client.DB.Transact.
 func WithCommit(ctx context.Context, c Commit) context.Context {
 	return context.WithValue(ctx, commitKey{}, c)
+}
+
+// WithProcedure returns a context for client.DB.Transact that names the procedure, so that the client can learn which
+// keyspaces it only reads.
+func WithProcedure(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, procedureKey{}, name)
+}
+
+// ProcedureOf returns the argument of WithProcedure, or "".
+func ProcedureOf(ctx context.Context) string {
+	name, _ := ctx.Value(procedureKey{}).(string)
+	return name
 }
 
 // CommitOf returns the argument of WithCommit, or nil.

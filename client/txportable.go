@@ -1,0 +1,92 @@
+package client
+
+import (
+	"iter"
+
+	"github.com/locuskv/locus/txn"
+)
+
+// Portable returns the transaction as a txn.Tx, for code that also runs in procedures.
+func (tx *Tx) Portable() txn.Tx { return portableTx{portableReader{tx.db, tx}, tx} }
+
+// Portable returns the transaction as a txn.Reader, for code that also runs in procedures.
+func (tx *ReadTx) Portable() txn.Reader { return portableReader{tx.db, tx} }
+
+type portableReader struct {
+	db   *DB
+	from interface {
+		GetMany(...Key) ([]Item, error)
+		Scan(Span, ...ReadOption) iter.Seq2[Item, error]
+	}
+}
+
+// key does not copy its argument, because transactions do not retain a Key.
+func (p portableReader) key(keyspace string, key []byte) Key {
+	return Key{p.db.Keyspace(keyspace), key}
+}
+
+func (p portableReader) Get(keyspace string, key []byte) ([]byte, bool, error) {
+	return singleValue(p.from.GetMany(p.key(keyspace, key)))
+}
+
+func singleValue(items []Item, err error) ([]byte, bool, error) {
+	if err != nil {
+		return nil, false, err
+	}
+	return items[0].Value, items[0].Value != nil, nil
+}
+
+func (p portableReader) GetMany(keys ...txn.Key) ([][]byte, error) {
+	items, err := p.from.GetMany(convert(keys, func(k txn.Key) Key { return p.key(k.Keyspace, k.Key) })...)
+	if err != nil {
+		return nil, err
+	}
+	return convert(items, func(item Item) []byte { return item.Value }), nil
+}
+
+func (p portableReader) Scan(keyspace string, s txn.Span) iter.Seq2[txn.Record, error] {
+	if len(s.Start) == 0 {
+		s.Start = nil
+	}
+	span, opts := p.db.Keyspace(keyspace).Span(s.Start, s.End), []ReadOption{Limit(s.Limit)}
+	if s.Reverse {
+		opts = append(opts, Reverse())
+	}
+	return func(yield func(txn.Record, error) bool) {
+		for item, err := range p.from.Scan(span, opts...) {
+			if !yield(txn.Record{Key: item.Key, Value: item.Value}, err) {
+				return
+			}
+		}
+	}
+}
+
+type portableTx struct {
+	portableReader
+	tx *Tx
+}
+
+func (p portableTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
+	return singleValue(p.tx.get(forUpdate, p.key(keyspace, key)))
+}
+
+func (p portableTx) Put(keyspace string, key, value []byte) error {
+	p.tx.Put(p.key(keyspace, key), value)
+	return p.failure()
+}
+
+func (p portableTx) Add(keyspace string, key []byte, n int64) error {
+	p.tx.Add(p.key(keyspace, key), n)
+	return p.failure()
+}
+
+func (p portableTx) Delete(keyspace string, key []byte) error {
+	p.tx.Delete(p.key(keyspace, key))
+	return p.failure()
+}
+
+func (p portableTx) failure() error {
+	p.tx.mu.Lock()
+	defer p.tx.mu.Unlock()
+	return p.tx.failed
+}

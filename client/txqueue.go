@@ -1,0 +1,199 @@
+package client
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+const (
+	// yieldAfter is how long a run waits for a key before it lets older transactions take its other reservations. It
+	// bounds the duration of a deadlock.
+	yieldAfter = 10 * time.Millisecond
+	// longestWait is how long one get waits in a key's queue. The next one has the same age, and so the same position.
+	longestWait = time.Second
+	// After reserveAllAfter conflicts a transaction reserves all keys that it gets, up to reserveAllUpTo of them.
+	// Otherwise one that reads many keys could conflict on a different one in every run.
+	reserveAllAfter = 3
+	reserveAllUpTo  = 1024
+)
+
+// claim is a read of a global key, with the reservation that it asks for. See locuspb.Reserve.
+type claim struct {
+	key            []byte
+	always, shared bool
+}
+
+// claimOf chooses the reservation for a plain read at a call site.
+func (tx *Tx) claimOf(key []byte, at site) claim {
+	at = at.in(key)
+	tx.sites = append(tx.sites, siteRead{at, key})
+	if written, ok := tx.t.busy[string(key)]; ok {
+		return claim{key: key, always: true, shared: !written}
+	}
+	all := tx.t.conflict.Tries >= reserveAllAfter && len(tx.sites) <= reserveAllUpTo
+	return claim{key: key, always: all, shared: tx.db.hints.onlyReads(at)}
+}
+
+// acquire reads keys, each when it is the run's turn. The claims are sorted by key.
+//
+// It tries all keys at once. If one is taken, it gives back those that follow it and waits for that key alone, so two
+// calls never deadlock each other, and no value becomes stale during the wait.
+func (tx *Tx) acquire(claims []claim) ([]*locuspb.Response, error) {
+	answers := make([]*locuspb.Response, 0, len(claims))
+	for window := getsAtOnce; len(answers) < len(claims); {
+		if next := claims[len(answers):min(len(answers)+window, len(claims))]; len(next) > 1 {
+			got, err := tx.tryAll(next)
+			if err != nil {
+				return nil, err
+			}
+			if answers = append(answers, got...); len(got) == len(next) {
+				window = min(2*window, getsAtOnce)
+				continue
+			}
+			window = max(window/2, 2) // keeps the number of discarded reads linear
+		}
+		resp, err := tx.await(claims[len(answers)])
+		if err != nil {
+			return nil, err
+		}
+		answers = append(answers, resp)
+	}
+	return answers, nil
+}
+
+// tryAll reads keys without waiting, and returns the responses before the first key that is taken.
+func (tx *Tx) tryAll(claims []claim) ([]*locuspb.Response, error) {
+	answers, err := tx.ask(claims, 0)
+	if err != nil {
+		return nil, err
+	}
+	n := len(answers)
+	var surplus [][]byte
+	for i, resp := range answers {
+		switch g := resp.GetGet(); {
+		case g.GetQueued():
+			n = min(n, i)
+		case g.GetReserved() && i > n:
+			surplus = append(surplus, claims[i].key)
+		case g.GetReserved():
+			tx.hold(claims[i].key)
+		}
+	}
+	tx.reserved.send(locuspb.ReservationRequest_RELEASE, surplus)
+	return answers[:n], nil
+}
+
+// await reads one key, and waits for it as long as the transaction may.
+func (tx *Tx) await(c claim) (*locuspb.Response, error) {
+	began, limit := time.Now(), budget(tx.ctx, tx.db.o.Timeout)
+	wait := longestWait
+	if tx.reserved.sample() != nil {
+		wait = yieldAfter
+	}
+	for first := true; ; first, wait = false, longestWait {
+		// The answer has to arrive before the deadline, or contention could not be told from an outage.
+		answers, err := tx.ask([]claim{c}, max(min(wait, (limit-time.Since(began))/2), time.Millisecond))
+		if err != nil {
+			return nil, err
+		}
+		g := answers[0].GetGet()
+		tx.db.contention.waited.Add(g.GetWaitedUs() * int64(time.Microsecond))
+		if first && (g.GetQueued() || g.GetWaitedUs() > 0) {
+			tx.db.contention.waits.Add(1)
+			tx.t.conflict.Keyspace, tx.t.conflict.Key = tx.userKey(c.key)
+		}
+		if !g.GetQueued() {
+			tx.reserved.renewAs(locuspb.ReservationRequest_RENEW)
+			if g.GetReserved() {
+				tx.hold(c.key)
+			}
+			return answers[0], nil
+		}
+		if time.Since(began) >= limit {
+			return nil, tx.readError(c.key, tx.t.expire("the key is reserved by other transactions"))
+		}
+		tx.reserved.renewAs(locuspb.ReservationRequest_YIELD)
+	}
+}
+
+func (tx *Tx) hold(key []byte) {
+	tx.t.queues = true
+	tx.reserved.add(key)
+}
+
+// ask sends one get for each claim.
+func (tx *Tx) ask(claims []claim, wait time.Duration) (answers []*locuspb.Response, err error) {
+	global, held := convert(claims, func(c claim) []byte { return c.key }), tx.reserved.sample()
+	ops := gets(tx.ctx, global, nil)
+	for i, c := range claims {
+		ops[i].Request.GetGet().Reserve = &locuspb.Reserve{
+			Txn: tx.reserved.txn, Always: c.always, Shared: c.shared, WaitMs: wait.Milliseconds(), Held: held,
+		}
+	}
+	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { answers = append(answers, d.Response) })
+	if err != nil {
+		tx.reserved.send(locuspb.ReservationRequest_RELEASE, global) // some may be reserved, or still in a queue
+		return nil, tx.readError(global[len(answers)], tx.public(err))
+	}
+	return answers, nil
+}
+
+// readError adds a global key to the error of its read.
+func (tx *Tx) readError(global []byte, err error) error {
+	if isKeyspaceNotFound(err) {
+		return err
+	}
+	return fmt.Errorf("%w (reading %s)", err, keyText(tx.userKey(global)))
+}
+
+func keyText(keyspace string, key []byte) string {
+	return fmt.Sprintf("key %s of keyspace %s", api.Quote(key), api.Quote([]byte(keyspace)))
+}
+
+// reserveSpan prepares a scan. Spans have no reservations, so it reserves the keys in the span on which earlier runs
+// have conflicted. Consumers of a queue conflict on a different key each time, so they reserve the span's start as well.
+func (tx *Tx) reserveSpan(span keys.Span) error {
+	var claims []claim
+	for key, written := range tx.t.busy {
+		if span.Contains([]byte(key)) {
+			claims = append(claims, claim{key: []byte(key), always: true, shared: !written})
+		}
+	}
+	if tx.db.hints.isQueue(span.Start, tx.db.driver.now()) {
+		resp, err := tx.await(claim{key: span.Start, always: true})
+		if err != nil {
+			return err
+		}
+		if resp.GetGet().GetWaitedUs() > 0 {
+			tx.db.hints.markQueue(span.Start, tx.db.driver.now())
+		}
+	}
+	slices.SortFunc(claims, func(a, b claim) int { return bytes.Compare(a.key, b.key) })
+	_, err := tx.acquire(claims)
+	return err
+}
+
+// noteConflict makes later runs reserve a global key.
+func (tx *Tx) noteConflict(key []byte) {
+	t, written := tx.t, tx.written[string(key)] != nil
+	if t.busy == nil {
+		t.busy = make(map[string]bool)
+	}
+	t.busy[string(key)] = t.busy[string(key)] || written
+	for _, s := range tx.scans {
+		writesIt := func(m *locuspb.Mutation) bool { return s.whole.Contains(m.Key) }
+		if s.span.Contains(key) && slices.ContainsFunc(tx.request.Mutations, writesIt) {
+			tx.db.hints.markQueue(s.whole.Start, tx.db.driver.now())
+		}
+	}
+	t.conflict.Tries++
+	t.conflict.Keyspace, t.conflict.Key = tx.userKey(key)
+	tx.db.contention.conflicts.Add(1)
+}

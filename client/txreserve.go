@@ -1,0 +1,118 @@
+package client
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/clientcore"
+)
+
+// renewEvery is a quarter of the time for which a leaseholder keeps a reservation that is not renewed.
+const renewEvery = 250 * time.Millisecond
+
+// reservations renews and releases the reservations of one run. They are only advice, so nobody waits for these
+// requests, and their errors are ignored.
+type reservations struct {
+	driver *driver
+	txn    *locuspb.Txn
+
+	mu      sync.Mutex // taken after Tx.mu, and before the driver's lock
+	keys    map[string]struct{}
+	renewal locuspb.ReservationRequest_Action // YIELD while the run waits for another key, and otherwise RENEW
+	timer   *time.Timer                       // nil until the first reservation
+}
+
+// add records the reservation of a global key.
+func (r *reservations) add(key []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.timer == nil {
+		r.keys, r.timer = make(map[string]struct{}), time.AfterFunc(renewEvery, r.renew)
+	}
+	r.keys[string(key)] = struct{}{}
+}
+
+// sample returns one reserved key, if there is any. A leaseholder only needs to know whether the run holds something.
+func (r *reservations) sample() [][]byte {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key := range r.keys {
+		return [][]byte{[]byte(key)}
+	}
+	return nil
+}
+
+func (r *reservations) renew() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.keys) > 0 {
+		r.sendAll(r.renewal)
+		r.timer.Reset(renewEvery)
+	}
+}
+
+// renewAs changes the action that renews the reservations, and tells their leaseholders at once.
+func (r *reservations) renewAs(action locuspb.ReservationRequest_Action) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.renewal != action {
+		r.renewal = action
+		r.sendAll(action)
+	}
+}
+
+// committed forgets the reservations of the keys that a successful commit has validated, because it ends them.
+func (r *reservations) committed(read map[string]Item) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.keys, func(key string, _ struct{}) bool {
+		_, ok := read[key]
+		return ok
+	})
+}
+
+// release ends all reservations.
+func (r *reservations) release() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.timer != nil {
+		r.timer.Stop()
+		r.sendAll(locuspb.ReservationRequest_RELEASE)
+		clear(r.keys)
+	}
+}
+
+// sendAll is send for all reserved keys. REQUIRES: r.mu is held.
+func (r *reservations) sendAll(action locuspb.ReservationRequest_Action) {
+	all := make([][]byte, 0, len(r.keys))
+	for key := range r.keys {
+		all = append(all, []byte(key))
+	}
+	slices.SortFunc(all, bytes.Compare)
+	r.send(action, all)
+}
+
+// send sends one request to each range that has some of the sorted global keys.
+func (r *reservations) send(action locuspb.ReservationRequest_Action, sorted [][]byte) {
+	var ops []clientcore.Op
+	for len(sorted) > 0 {
+		span, known := r.driver.rangeOf(sorted[0])
+		n := 1
+		for known && n < len(sorted) && span.Contains(sorted[n]) {
+			n++
+		}
+		ops = append(ops, clientcore.Op{Deadline: 4 * renewEvery, Request: &locuspb.Request{
+			Op: &locuspb.Request_Reservation{
+				Reservation: &locuspb.ReservationRequest{Txn: r.txn, Action: action, Keys: sorted[:n]},
+			},
+		}})
+		sorted = sorted[n:]
+	}
+	if len(ops) > 0 {
+		r.driver.submitAll(ops)
+	}
+}

@@ -1,0 +1,107 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"sync"
+)
+
+// View runs f once on a fresh snapshot of the cluster, and returns the snapshot's timestamp. It never conflicts, delays
+// no writer, and has no limit on what it reads.
+//
+// It has the guarantees of DB.Snapshot: f sees every write that was acknowledged before the call, and all or nothing of
+// each transaction. Unlike Transact, it is not strictly serializable. Of two unrelated writes that different clients
+// make during the call, it may see only the later one. It also needs the leaseholders of all ranges, not only of those
+// that f reads.
+func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (Timestamp, error) {
+	if f == nil {
+		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
+	}
+	s, err := db.Snapshot(ctx)
+	if err != nil {
+		return 0, err
+	}
+	tx := &ReadTx{ctx: ctx, db: db, at: s.at}
+	err = f(tx)
+	if failed := tx.fail(nil); failed != nil {
+		err = afterFailure(failed, err)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return s.at, nil
+}
+
+// ReadTx is the read-only transaction of DB.View. It is safe for concurrent use. As with Tx, a read that fails other
+// than for a missing record fails the transaction, even if the function ignores the error.
+type ReadTx struct {
+	ctx context.Context
+	db  *DB
+	at  Timestamp
+
+	mu     sync.Mutex
+	failed error
+}
+
+// Get reads a key. If it has no record, the error is ErrNotFound.
+func (tx *ReadTx) Get(key Key) (Item, error) { return single(tx.GetMany(key)) }
+
+// GetMany reads keys of any keyspaces concurrently. The result has an item for each key, whose Value is nil if there is
+// no record.
+func (tx *ReadTx) GetMany(wanted ...Key) ([]Item, error) {
+	places := make(map[*Keyspace][]int)
+	for i, key := range wanted {
+		if err := tx.db.checkKeyspace("key", key.ks); err != nil {
+			return nil, tx.fail(err)
+		}
+		places[key.ks] = append(places[key.ks], i)
+	}
+	items := make([]Item, len(wanted))
+	var wg sync.WaitGroup
+	for ks, at := range places {
+		wg.Go(func() {
+			got, err := ks.GetMany(tx.ctx, convert(at, func(i int) []byte { return wanted[i].key }), AtTimestamp(tx.at))
+			if tx.fail(err) == nil {
+				for i, item := range got {
+					items[at[i]] = item
+				}
+			}
+		})
+	}
+	wg.Wait()
+	if err := tx.fail(nil); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+// Scan yields the records of a span as Keyspace.Scan does. It takes the options Limit, Reverse, KeysOnly and PageBytes.
+func (tx *ReadTx) Scan(span Span, opts ...ReadOption) iter.Seq2[Item, error] {
+	return func(yield func(Item, error) bool) {
+		err := tx.db.checkKeyspace("span", span.ks)
+		if readOptionsOf(opts).consistency != nil || span.at != 0 {
+			err = &InvalidArgumentError{Reason: "a view has its own snapshot: its scans take no timestamp or staleness"}
+		}
+		if err != nil {
+			yield(Item{}, tx.fail(err))
+			return
+		}
+		for item, err := range (&SnapshotKeyspace{span.ks, tx.at}).Scan(tx.ctx, span, opts...) {
+			if err != nil {
+				err = tx.fail(err)
+			}
+			if !yield(item, err) {
+				return
+			}
+		}
+	}
+}
+
+// fail records the error of a read, which may be nil, and returns the first one.
+func (tx *ReadTx) fail(err error) error {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.failed = cmp.Or(tx.failed, err)
+	return tx.failed
+}
