@@ -155,7 +155,7 @@ func (b *batch) command(c *command) {
 		return
 	case err != nil:
 		resp = &locuspb.Response{Error: api.ToProto(err)}
-		if sess.GetRetry() && !asksForRetry(err) && api.CodeOf(err) != api.CodeOverloaded {
+		if keepsRefusal(c.req, sess) && !asksForRetry(err) && api.CodeOf(err) != api.CodeOverloaded {
 			b.recordResult(sess, session.Refused, refusalOf(c.req, resp.Error))
 		}
 	default:
@@ -163,9 +163,9 @@ func (b *batch) command(c *command) {
 		// The result of a retry is recorded even if it wrote nothing. An earlier attempt may still arrive, and must not
 		// write anything after the client was told that there was nothing to write.
 		b.post(b.sent, message.Call(c.req).GetKey(), 0)
-		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded {
+		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded || isProcedure(c.req) {
 			b.add(writes)
-			if resp.GetWrite() != nil {
+			if resp.GetWrite() != nil || isProcedure(c.req) {
 				for i := range writes {
 					b.seal(writes[i].Key)
 				}
@@ -257,7 +257,7 @@ func (b *batch) answerRetry(c *command, prior *session.Result) {
 	case prior.Kind == session.Refused:
 		resp.Error = &locuspb.Error{}
 		err = proto.Unmarshal(prior.Result, resp.Error)
-	case message.Call(c.req) != nil:
+	case message.Call(c.req) != nil || isProcedure(c.req):
 		call := &locuspb.CallResponse{}
 		err = proto.Unmarshal(prior.Result, call)
 		resp.Result = &locuspb.Response_Call{Call: call}

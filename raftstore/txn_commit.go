@@ -94,17 +94,54 @@ func (b *batch) writesOf(a *try) (*locuspb.Response, [][]entry.DataWrite, error)
 	if call := a.req.GetTransact().Call; call != nil {
 		return b.callOnKeys(a, call)
 	}
-	convert := func(p *footprint.Part) (writes []entry.DataWrite) {
-		for _, m := range p.Mutations {
-			writes = append(writes, b.writeOf(m))
-		}
-		return writes
+	outcome := a.req.GetTransact().Outcome
+	if outcome.GetError() != nil {
+		return nil, nil, api.FromProto(outcome.Error)
 	}
-	writes := [][]entry.DataWrite{convert(&a.own)}
-	for _, p := range a.parts {
-		writes = append(writes, convert(&p.Part))
+	var records []*locuspb.GetResponse
+	for _, add := range a.own.Adds {
+		r, found, err := b.view.get(add.Key)
+		if err != nil {
+			return nil, nil, b.fail(err)
+		}
+		records = append(records, getResponse(found, r.Value, r.TS, r.Expires))
+	}
+	writes := make([][]entry.DataWrite, 1+len(a.parts))
+	var err error
+	if writes[0], err = b.writesOfPart(&a.own, records); err != nil {
+		return nil, nil, err
+	}
+	for i, p := range a.parts {
+		if writes[i+1], err = b.writesOfPart(&p.Part, p.grant.Records); err != nil {
+			return nil, nil, err
+		}
+	}
+	if outcome != nil {
+		return &locuspb.Response{Result: &locuspb.Response_Call{Call: outcome.Result}}, writes, nil
 	}
 	return &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}, writes, nil
+}
+
+// writesOfPart returns the writes of a part in key order. records has the current record for each of its adds (rule T23).
+func (b *batch) writesOfPart(p *footprint.Part, records []*locuspb.GetResponse) ([]entry.DataWrite, error) {
+	if len(records) != len(p.Adds) {
+		return nil, &api.InternalError{Reason: "a range granted a lock without the records that the transaction adds to"}
+	}
+	writes := make([]entry.DataWrite, 0, len(p.Writes))
+	for _, m := range p.Mutations {
+		writes = append(writes, b.writeOf(m))
+	}
+	for i, add := range p.Adds {
+		sum, err := message.Sum(add.Key, records[i].GetValue(), records[i].GetFound(), add.Delta)
+		if err != nil {
+			return nil, err
+		}
+		writes = append(writes, entry.DataWrite{Key: add.Key, Value: sum})
+	}
+	if len(p.Adds) > 0 {
+		slices.SortFunc(writes, func(x, y entry.DataWrite) int { return bytes.Compare(x.Key, y.Key) })
+	}
+	return writes, nil
 }
 
 // checkPart returns an error unless what a part of a transaction has read is unchanged, and its conditions hold. expires is when
@@ -175,14 +212,14 @@ func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
 		switch n := len(call.Keys); {
 		case n > api.MaxCallKeys:
 			return 0, &api.LimitError{What: "keys of one call", Limit: api.MaxCallKeys, Got: int64(n)}
-		case n == 0 || !bytes.Equal(call.Keys[0], call.Key) || len(t.Mutations)+len(t.Conditions)+len(t.Reads) > 0:
+		case n == 0 || !bytes.Equal(call.Keys[0], call.Key) || len(t.Mutations)+len(t.Conditions)+len(t.Reads)+len(t.Adds)+len(t.Anchor) > 0:
 			return 0, &api.InvalidArgumentError{Reason: "a transaction with a call needs the call's keys, and must contain nothing else"}
 		case call.DryRun || call.Optimistic:
 			return 0, &api.InvalidArgumentError{Reason: "a call on several keys can't be a dry run, nor optimistic"}
 		}
 		return checkSize(keys.CallBytes(call.Key, call.Argument), limit)
 	}
-	size, err := writeSize(t.Mutations)
+	size, err := transactionWriteSize(t)
 	if err == nil {
 		size, err = checkSize(size, limit)
 	}
@@ -207,4 +244,29 @@ func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
 		return 0, &api.LimitError{What: "bytes of the keys read by one transaction", Limit: api.MaxTransactionReadBytes, Got: int64(keyBytes)}
 	}
 	return size + n*readWeight, nil
+}
+
+// transactionWriteSize checks the mutations and adds of a transaction, and estimates the size of their writes. Only a
+// procedure may have neither.
+func transactionWriteSize(t *locuspb.TransactRequest) (size int, err error) {
+	size = keys.WriteOverhead
+	if len(t.Mutations) > 0 || len(t.Adds) == 0 && t.Outcome == nil {
+		size, err = writeSize(t.Mutations)
+	}
+	if err != nil || len(t.Adds) == 0 {
+		return size, err
+	}
+	const longestSum = len("-9223372036854775808")
+	added := make(map[string]bool, len(t.Adds))
+	for _, a := range t.Adds {
+		if err := checkRecord(a.Key, nil); err != nil {
+			return 0, err
+		}
+		added[string(a.Key)] = true
+		size += len(a.Key) + longestSum + keys.WriteOverhead
+	}
+	if len(added) < len(t.Adds) || slices.ContainsFunc(t.Mutations, func(m *locuspb.Mutation) bool { return added[string(m.Key)] }) {
+		return 0, &api.InvalidArgumentError{Reason: "a transaction that adds to a key must not have another write of that key"}
+	}
+	return size, nil
 }

@@ -86,7 +86,11 @@ func (r *Replica) transact(req *locuspb.Request, size int, reply func(*locuspb.R
 	s := r.store
 	t := &transaction{r: r, req: req, size: size, reply: reply}
 	if own, others, err := t.divide(func([]byte) []byte { return nil }); err == nil && len(others) == 0 {
-		r.seq.submit(&command{req: req, try: &try{transaction: t, own: own}, bytes: size, arrived: s.arrival(), done: reply})
+		a := &try{transaction: t, own: own}
+		if isProcedure(req) {
+			reply = a.concluded
+		}
+		r.seq.submit(&command{req: req, try: a, bytes: size, arrived: s.arrival(), done: reply})
 		return
 	}
 	t.reply = func(resp *locuspb.Response) {
@@ -106,16 +110,24 @@ func (t *transaction) fail(err error) { t.reply(&locuspb.Response{Error: api.ToP
 // divide divides the keys by the range's present bounds. The sequencer refuses the commit if these have changed by then.
 func (t *transaction) divide(rangeEnd func(key []byte) []byte) (own footprint.Part, others []footprint.Part, err error) {
 	st := t.r.snapshot()
-	if err := t.r.checkCommand(&st, t.req.BoundsEpoch); err != nil {
+	if err := t.r.checkAnchor(&st, t.req); err != nil {
 		return own, nil, err
 	}
-	if !st.desc.Span.Contains(message.RoutingKey(t.req)) {
-		return own, nil, &api.EpochMismatchError{Range: t.r.id, Routes: t.r.store.routesOf(st.desc)}
+	return footprint.Divide(t.req.GetTransact(), st.desc.Span, rangeEnd)
+}
+
+// checkAnchor returns a routing error unless this replica can coordinate a request.
+func (r *Replica) checkAnchor(st *replicaState, req *locuspb.Request) error {
+	if err := r.checkCommand(st, req.BoundsEpoch); err != nil {
+		return err
+	}
+	if !st.desc.Span.Contains(message.RoutingKey(req)) {
+		return &api.EpochMismatchError{Range: r.id, Routes: r.store.routesOf(st.desc)}
 	}
 	if !st.leaseholder {
-		return own, nil, t.r.notLeaseholder()
+		return r.notLeaseholder()
 	}
-	return footprint.Divide(t.req.GetTransact(), st.desc.Span, rangeEnd)
+	return nil
 }
 
 // rangeEnd returns the nearest end of a range behind a key that this store or a participant knows of.
@@ -154,6 +166,7 @@ func (t *transaction) begin() {
 		a.ask(&locuspb.Request{Op: &locuspb.Request_Lock{Lock: &locuspb.LockRequest{
 			Key: p.span.Start, Id: p.id, Age: a.age, Anchor: message.RoutingKey(t.req), Clock: uint64(s.clock.Now()),
 			Sole: len(others) == 1, Fetch: t.req.GetTransact().Call != nil, Writes: p.Writes, Conditions: p.Conditions, Reads: p.Reads,
+			FetchKeys: p.Added(),
 		}}}, func(resp *locuspb.Response) { a.locked(p, resp) })
 	}
 	// After a second the first locks are too old for a commit, and others wait for them.

@@ -62,7 +62,7 @@ func (n *Node) assemble(context.Context) error {
 	n.functions = functions.NewManager(functions.Config{
 		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
-		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), NeedRecords: n.needRecords,
+		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), NeedRecords: n.needRecords, NeedProcedures: n.needProcedures,
 		NeedColumns: func() error { return n.gate.Refuse(version.Columns) },
 		List:        n.registered, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
@@ -150,9 +150,10 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	})
 	n.dispatcher = &dispatcher{
 		store: s, clock: n.clock, cmap: n.cmap, functions: n.functions, refetch: n.refetchKeyspaces,
-		pure: make(chan struct{}, 4*runtime.GOMAXPROCS(0)), needRecords: n.needRecords,
+		pure: make(chan struct{}, 4*runtime.GOMAXPROCS(0)), needRecords: n.needRecords, needProcedures: n.needProcedures,
 		diskAdmission: &datadir.Admission{Self: n.ident.StoreID, Disk: n.disk, Map: n.cmap, Store: s}, loads: n.loads,
 	}
+	n.dispatcher.procedures = n.newProcedureRunner(s)
 	n.ownCalls.d.Store(n.dispatcher)
 	n.runner = rangerun.New(s, n.clock, n.functions, n.loads, n.dispatcher.awaitLayout)
 	n.runKeys = rangerun.NewKeyring(n.system, n.clock, n.log)

@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/procedure"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
@@ -43,6 +44,9 @@ type dispatcher struct {
 	refetch func(ctx context.Context) error
 	// needRecords returns an error while the cluster's version has no key records.
 	needRecords func() error
+	// needProcedures returns an error while the cluster's version has no procedures and adds.
+	needProcedures func() error
+	procedures     *procedure.Runner
 	// pure bounds how many pure calls run at a time.
 	pure chan struct{}
 	// diskAdmission refuses requests that add data while a disk is nearly full.
@@ -117,6 +121,10 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 		d.call(ctx, req, op.Call, finish)
 	case *locuspb.Request_Transact:
 		d.transact(ctx, req, op.Transact, finish)
+	case *locuspb.Request_TransactAdds:
+		d.transact(ctx, req, op.TransactAdds, finish)
+	case *locuspb.Request_Procedure:
+		d.procedure(ctx, req, finish)
 	case *locuspb.Request_Task:
 		d.task(ctx, req, op.Task, finish)
 	case *locuspb.Request_Deliver, *locuspb.Request_Settle, *locuspb.Request_Lock, *locuspb.Request_Advance, *locuspb.Request_Unlock:
@@ -360,7 +368,11 @@ func (d *dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 			return f, false, err
 		}
 	}
-	if err := udf.CheckCall(f.Runnable, udf.KindReadWrite, udf.Codec(call.Codec)); err != nil {
+	kind := udf.KindReadWrite
+	if req.GetProcedure() != nil {
+		kind = udf.KindProcedure
+	}
+	if err := udf.CheckCall(f.Runnable, kind, udf.Codec(call.Codec)); err != nil {
 		return f, false, err
 	}
 	if !call.DryRun && f.Runnable.Kind() == udf.KindReadWrite {

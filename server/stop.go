@@ -81,6 +81,7 @@ func (n *Node) endRequests(ctx context.Context) {
 		break
 	}
 	n.grpc.Stop()
+	n.dispatcher.procedures.Close()
 	n.runner.Close() // its requests' contexts have ended, but views of the engine may still be open
 }
 
@@ -148,6 +149,9 @@ func (n *Node) abandon() {
 	}
 	if n.grpc != nil {
 		n.grpc.Stop()
+	}
+	if n.dispatcher != nil {
+		n.dispatcher.procedures.Close()
 	}
 	if n.raft != nil {
 		n.raft.Close()

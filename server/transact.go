@@ -13,19 +13,39 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
-// transact admits a transaction, which the store then coordinates (raftstore/transact.go). This node checks all its keys, so
+// transact admits a transaction, which the store then coordinates (raftstore/txn_coordinator.go). This node checks all its keys, so
 // participants trust it.
 func (d *dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locuspb.TransactRequest, finish func(*locuspb.Response)) {
-	if t.Call != nil {
-		d.call(ctx, req, t.Call, finish)
-		return
+	var err error
+	switch {
+	case t.Outcome != nil:
+		err = &api.InvalidArgumentError{Reason: "only the node that runs a procedure can set the outcome of a transaction"}
+	case len(t.Adds) > 0 || len(t.Anchor) > 0:
+		err = d.needProcedures()
 	}
+	if req.GetTransactAdds() != nil {
+		req.Op = &locuspb.Request_Transact{Transact: t}
+	}
+	switch {
+	case err != nil:
+		finish(kvclient.ErrorResponse(err))
+	case t.Call != nil:
+		d.call(ctx, req, t.Call, finish)
+	default:
+		d.commit(ctx, req, finish)
+	}
+}
+
+// commit admits the reads and writes of a client's transaction, or of one run of a procedure.
+func (d *dispatcher) commit(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
+	t := req.GetTransact()
+	puts := len(t.Adds) > 0 || slices.ContainsFunc(t.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() })
 	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
 		if req.Session == nil {
 			return false, errNoSession
 		}
 		ready, err := d.admitKeys(ctx, t, wait)
-		if err == nil && ready && slices.ContainsFunc(t.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() }) {
+		if err == nil && ready && puts {
 			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
 		}
 		return ready, err
@@ -53,6 +73,12 @@ func (d *dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, 
 	}
 	for _, m := range t.Mutations {
 		admit(m.GetKey(), nil)
+	}
+	for _, a := range t.Adds {
+		admit(a.GetKey(), nil)
+	}
+	if len(t.Anchor) > 0 {
+		admit(t.Anchor, nil)
 	}
 	for _, c := range t.Conditions {
 		admit(c.GetKey(), nil)

@@ -176,7 +176,7 @@ var mutations = []mutant{
 		{"store_clocks.go", "return r.store.clocks.off.Load() && d != nil", "return false && d != nil"},
 	}},
 	{name: "what was said of a failed condition is not waited for (A3)", seeds: 100, edits: []edit{
-		{"eval_batch.go", "\t\tif sess.GetRetry() && !asksForRetry(err)", "\t\tif true {\n\t\t\tc.done(resp)\n\t\t\treturn\n\t\t}\n\t\tif sess.GetRetry() && !asksForRetry(err)"},
+		{"eval_batch.go", "\t\tif keepsRefusal(c.req, sess) && !asksForRetry(err)", "\t\tif true {\n\t\t\tc.done(resp)\n\t\t\treturn\n\t\t}\n\t\tif keepsRefusal(c.req, sess) && !asksForRetry(err)"},
 	}},
 	{name: "a call that only reads asks nobody whether it leads (A3)", seeds: 60, edits: []edit{{
 		"read_call.go", "\tr.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {\n", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n",

@@ -13,6 +13,7 @@ const (
 	CodeRequestIDExpired     = "request_id_expired"
 	CodeResultNotKept        = "result_not_kept"
 	CodeConditionFailed      = "condition_failed"
+	CodeConflict             = "conflict"
 	CodeKeyNotFound          = "key_not_found"
 	CodeInvalid              = "invalid"
 	CodeKeyspaceNotFound     = "keyspace_not_found"
@@ -40,6 +41,7 @@ var kinds = []struct {
 	{is(client.ErrSessionExpired), CodeRequestIDExpired},
 	{is(client.ErrResultNotKept), CodeResultNotKept},
 	{as[*client.ConditionError], CodeConditionFailed},
+	{as[*client.ConflictError], CodeConflict},
 	{is(client.ErrNotFound), CodeKeyNotFound},
 	{as[*client.InvalidArgumentError], CodeInvalid},
 	{as[*client.KeyspaceNotFoundError], CodeKeyspaceNotFound},

@@ -24,9 +24,10 @@ const (
 
 // Part is what a transaction does with the keys of one span. All lists are in key order.
 type Part struct {
-	// Writes are the keys that may be written: those of Mutations, or of the function.
+	// Writes are the keys that may be written: those of Mutations and Adds, or of the function.
 	Writes     [][]byte
 	Mutations  []*locuspb.Mutation
+	Adds       []*locuspb.Add
 	Conditions []*locuspb.Condition
 	Reads      []*locuspb.Read
 }
@@ -43,6 +44,14 @@ func (p *Part) Claim() locks.Claim {
 	return locks.NewClaim(slices.Clone(p.Writes), spans)
 }
 
+// Added returns the keys of Adds.
+func (p *Part) Added() (added [][]byte) {
+	for _, a := range p.Adds {
+		added = append(added, a.Key)
+	}
+	return added
+}
+
 // SpanOf returns the keys that a read is about.
 func SpanOf(r *locuspb.Read) keys.Span {
 	if len(r.End) == 0 {
@@ -55,6 +64,7 @@ func SpanOf(r *locuspb.Read) keys.Span {
 type item struct {
 	key       []byte
 	mutation  *locuspb.Mutation
+	add       *locuspb.Add
 	condition *locuspb.Condition
 	read      *locuspb.Read
 }
@@ -69,6 +79,8 @@ func (p *Part) add(it *item) {
 		p.Reads = append(p.Reads, it.read)
 	case it.condition != nil:
 		p.Conditions = append(p.Conditions, it.condition)
+	case it.add != nil:
+		p.Writes, p.Adds = append(p.Writes, it.key), append(p.Adds, it.add)
 	case n == 0 || !bytes.Equal(p.Writes[n-1], it.key):
 		p.Writes = append(p.Writes, it.key)
 		if it.mutation != nil {
@@ -144,9 +156,12 @@ func (c *cutter) end(key []byte) []byte {
 
 // items returns all that a transaction does, by key. Mutations of one key keep their order.
 func (c *cutter) items(t *locuspb.TransactRequest) ([]item, error) {
-	items := make([]item, 0, len(t.Mutations)+len(t.Conditions)+len(t.Reads)+len(t.Call.GetKeys()))
+	items := make([]item, 0, len(t.Mutations)+len(t.Adds)+len(t.Conditions)+len(t.Reads)+len(t.Call.GetKeys()))
 	for _, m := range t.Mutations {
 		items = append(items, item{key: m.Key, mutation: m})
+	}
+	for _, a := range t.Adds {
+		items = append(items, item{key: a.Key, add: a})
 	}
 	for _, key := range t.Call.GetKeys() {
 		items = append(items, item{key: key})

@@ -48,6 +48,7 @@ var statuses = map[string]int{
 	doors.CodeDiskFull:             http.StatusInsufficientStorage,
 	doors.CodeTimestampUnavailable: http.StatusGone,
 	doors.CodeOverloaded:           http.StatusServiceUnavailable,
+	doors.CodeConflict:             http.StatusConflict,
 	doors.CodeStopping:             http.StatusServiceUnavailable,
 	doors.CodeTimeout:              http.StatusGatewayTimeout,
 	doors.CodeUnavailable:          http.StatusServiceUnavailable,

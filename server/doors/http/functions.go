@@ -86,12 +86,16 @@ func hintRaw(err error) error {
 // maxArgument is the length up to which arguments are read. The client's own limit is a little lower.
 const maxArgument = 16 << 20
 
-// call calls a function: on a key and its group, or on nothing.
+// call calls a function: on a key and its group, as a procedure with a home key, or on nothing.
 func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err error) {
 	p := parametersOf(r)
 	name, inKeyspace := p.text("keyspace")
 	key, onKey := p.bytes("key")
-	if inKeyspace != onKey {
+	home, atHome := p.bytes("home")
+	switch {
+	case atHome && (onKey || !inKeyspace):
+		p.fail("the call of a procedure takes the parameters keyspace and home, and no key")
+	case !atHome && inKeyspace != onKey:
 		p.fail("a call takes the parameters keyspace and key together, or none of them")
 	}
 	id, err := idempotencyKey(r.Header)
@@ -106,6 +110,8 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	target := client.Target(db)
 	if onKey {
 		target = db.Keyspace(name).Key(key)
+	} else if atHome {
+		target, key = db.Keyspace(name).Home(home), home
 	}
 	var opts []client.CallOption
 	if id != nil {

@@ -41,6 +41,11 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 			return nil, err
 		}
 	}
+	if p, ok := fn.Runnable.(interface{ HasProcedures() bool }); ok && p.HasProcedures() {
+		if err := f.NeedProcedures(); err != nil {
+			return nil, err
+		}
+	}
 	info.Kind, info.Codec = fn.Runnable.Kind().String(), fn.Runnable.Codec().String()
 	return info, nil
 }

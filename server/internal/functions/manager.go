@@ -39,8 +39,10 @@ type Config struct {
 	NeedRecords func() error
 	// NeedColumns is the same for programs that refuse a manifest with columns.
 	NeedColumns func() error
-	Limit       int // of compiled modules; 0: maxCompiled
-	Store       ids.StoreID
+	// NeedProcedures is the same for programs that cannot run procedures.
+	NeedProcedures func() error
+	Limit          int // of compiled modules; 0: maxCompiled
+	Store          ids.StoreID
 	// Clock is the monotonic clock of the lease; if it is nil, the lease never expires.
 	Clock   func() time.Duration
 	Refresh func() // requests a heartbeat, which renews the lease

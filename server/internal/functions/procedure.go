@@ -1,0 +1,26 @@
+package functions
+
+import (
+	"bytes"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/udf/host"
+)
+
+// AccountProcedure records the usage and the log of one run of a procedure. A discarded run may have seen inconsistent
+// data, so its log is not kept.
+func (f *Manager) AccountProcedure(call *locuspb.CallRequest, p *host.Procedure, u Usage) {
+	u.RecordsRead, u.BytesRead = p.Used.RecordsRead, p.Used.BytesRead
+	if u.Err == nil && !u.Discarded {
+		u.recordsWritten, u.bytesWritten = p.Used.RecordsWritten, p.Used.BytesWritten
+	}
+	f.Account(call.Function, call.Version, &u)
+	if !u.Discarded && worthKeeping(&p.Log, u.Err) {
+		keyspace, _ := keys.KeyspaceOf(call.Key)
+		f.Logs.Add(call.Function, &p.Log, &locuspb.LoggedCall{
+			Version: call.Version, RangeId: uint64(u.RangeID), Keyspace: f.Map.NameOf(keyspace),
+			Key: bytes.Clone(p.Info.Key), CallId: bytes.Clone(p.Info.ID[:]),
+		}, u.Err)
+	}
+}

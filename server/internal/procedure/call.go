@@ -1,0 +1,179 @@
+package procedure
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/host"
+)
+
+const (
+	// maxDuration bounds one request, whatever its timeout.
+	maxDuration = time.Minute
+	// answerTime is the most that is set aside from a request's timeout to store and send the outcome.
+	answerTime = time.Second
+)
+
+// errAnswered ends the transaction loop when the caller's response is known although the run has not committed.
+var errAnswered = errors.New("procedure: the home range has answered the call")
+
+// call is one request for a procedure, with all its runs.
+type call struct {
+	r        *Runner
+	req      *locuspb.Request
+	function udf.Runnable
+	gone     <-chan struct{} // closed when the caller has disconnected, or the node stops
+	deadline time.Time
+	memory   account
+
+	runs uint32
+	// last is the latest run, with its usage and its result; nil before the first.
+	last   *host.Procedure
+	usage  functions.Usage
+	result *locuspb.CallResponse
+	// answer is the response for the caller, once a commit has determined it.
+	answer *locuspb.Response
+}
+
+// execute runs the procedure until it has an outcome, or the caller has to retry.
+func (c *call) execute(ctx context.Context) *locuspb.Response {
+	defer c.memory.release()
+	timeout := kvclient.TimeoutOf(min(c.req.TimeoutMs, maxDuration.Milliseconds()))
+	c.deadline = time.Now().Add(timeout - min(timeout/4, answerTime))
+	switch err := c.transact(ctx); {
+	case c.answer != nil:
+	case err == nil:
+		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Result: c.result}})
+	case isOutcome(err):
+		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Error: api.ToProto(err)}})
+	case api.CodeOf(err) == api.CodeOverloaded:
+		c.answer = kvclient.ErrorResponse(err)
+	default:
+		// This request has written nothing. The error of a read must not be mistaken for one of the home range.
+		c.answer = kvclient.ErrorResponse(&api.UnavailableError{
+			Reason: fmt.Sprintf("procedure %q did not finish: %s", c.req.GetProcedure().Function, strings.TrimPrefix(err.Error(), "locus: ")),
+		})
+	}
+	if err := api.FromProto(c.answer.Error); c.committed(c.answer) || isRejection(c.answer) {
+		c.usage.Discarded, c.usage.Err = false, err
+	}
+	c.account()
+	return c.answer
+}
+
+// transact runs the transaction loop. An error of the procedure is returned only if its reads were consistent (rule T14).
+func (c *call) transact(ctx context.Context) error {
+	ctx, cancel := context.WithDeadline(ctx, c.deadline)
+	defer cancel()
+	q := c.req.GetProcedure()
+	l, err := c.r.Layout(ctx, q.Key)
+	if err != nil {
+		return err
+	}
+	db, err := c.r.Client.DB(onnode.WithLocal(ctx, c.r.Local))
+	if err != nil {
+		return err
+	}
+	_, err = db.Transact(onnode.WithCommit(onnode.WithProcedure(ctx, q.Function), c.commit), func(tx *client.Tx) error {
+		return c.run(ctx, tx, q.Key[l.HeaderLen():])
+	})
+	if conflict, ok := errors.AsType[*client.ConflictError](err); ok {
+		keyspace, known := c.r.Functions.Map.Keyspace(conflict.Keyspace)
+		if !known || ctx.Err() == context.Canceled { // a caller that has lost its connection still has time to retry
+			return conflict.Cause
+		}
+		return &api.ConflictError{Key: message.Layout(keyspace).Encode(conflict.Key)}
+	}
+	if c.last != nil {
+		err = functions.WithLog(err, &c.last.Log)
+	}
+	return err
+}
+
+// run runs the function once. It gets copies of its inputs, because a native function may modify them.
+func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
+	c.account()
+	c.memory.release()
+	q := c.req.GetProcedure()
+	info := udf.Info{Key: bytes.Clone(home), Timestamp: udf.Timestamp(c.r.Local.Clock())}
+	copy(info.ID[:16], c.req.Session.Id)
+	binary.BigEndian.PutUint64(info.ID[16:], c.req.Session.Number)
+	c.last = &host.Procedure{Function: c.function, Info: info, Codec: udf.Codec(q.Codec), Argument: bytes.Clone(q.Argument)}
+	began := time.Now()
+	out, err := c.last.Run(ctx, meteredTx{tx.Portable(), &c.memory})
+	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
+	c.result = &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}
+	c.runs++
+	return err
+}
+
+func (c *call) account() {
+	if c.last != nil {
+		c.r.Functions.AccountProcedure(c.req.GetProcedure(), c.last, c.usage)
+	}
+}
+
+// commit implements onnode.Commit. The loop decides what follows a rejection. Any other response goes to the caller, who
+// alone may retry a commit whose outcome is unknown.
+func (c *call) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error) {
+	t.Outcome = &locuspb.Outcome{Result: c.result}
+	resp := c.submit(ctx, t)
+	if isRejection(resp) {
+		return nil, api.FromProto(resp.Error)
+	}
+	if c.answer = resp; !c.committed(resp) {
+		return nil, errAnswered
+	}
+	return resp, nil
+}
+
+// submit commits a transaction in the home range, as the caller's command.
+func (c *call) submit(ctx context.Context, t *locuspb.TransactRequest) *locuspb.Response {
+	t.Anchor = c.req.GetProcedure().Key
+	done := make(chan *locuspb.Response, 1)
+	c.r.Commit(ctx, &locuspb.Request{
+		RangeId: c.req.RangeId, BoundsEpoch: c.req.BoundsEpoch, Session: c.req.Session, Token: c.req.Token,
+		TimeoutMs: max(time.Until(c.deadline).Milliseconds(), 1), Op: &locuspb.Request_Transact{Transact: t},
+	}, func(resp *locuspb.Response) { done <- resp })
+	select {
+	case resp := <-done:
+		return resp
+	case <-c.gone:
+		return kvclient.ErrorResponse(&api.RetryError{Reason: "the procedure was interrupted during its commit"})
+	}
+}
+
+// committed reports whether a response has the result of the last run, as opposed to one from the session table.
+func (c *call) committed(resp *locuspb.Response) bool {
+	return c.result != nil && resp.GetCall() == c.result
+}
+
+// isRejection reports whether a commit has failed because of its content. An error with a timestamp is instead the
+// stored outcome of another request.
+func isRejection(resp *locuspb.Response) bool {
+	return resp.Timestamp == 0 && isOutcome(api.FromProto(resp.Error))
+}
+
+// isOutcome reports whether an error ends a call, rather than only one request for it.
+func isOutcome(err error) bool {
+	switch api.CodeOf(err) {
+	case api.CodeFunction, api.CodeFuelExhausted, api.CodeLimit, api.CodePermission, api.CodeInvalidArgument,
+		api.CodeKeyspaceNotFound, api.CodeNotOneGroup, api.CodeConflict:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,105 @@
+package procedure
+
+import (
+	"iter"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/txn"
+)
+
+const (
+	// recordBytes estimates what a transaction keeps for a read or a write, besides its key and value.
+	recordBytes = 128
+	// readsAtOnce bounds the values that a run has fetched but not yet been charged for.
+	readsAtOnce = 32
+)
+
+var errNoMemory = &api.OverloadedError{What: "the memory for procedures on this node", RetryAfter: 20 * time.Millisecond}
+
+// account is the share of a memory pool that one run holds. It never waits for memory, because the runs that hold it may
+// be waiting for this run's reservations (rule T26).
+type account struct {
+	pool  *semaphore.Weighted
+	limit int64 // the size of the pool
+	held  atomic.Int64
+}
+
+func (a *account) charge(key, value []byte) error {
+	n := int64(recordBytes + len(key) + len(value))
+	if total := a.held.Load() + n; total > a.limit {
+		return &api.LimitError{What: "memory for the reads and writes of a procedure", Limit: a.limit, Got: total}
+	}
+	if !a.pool.TryAcquire(n) {
+		return errNoMemory
+	}
+	a.held.Add(n)
+	return nil
+}
+
+func (a *account) release() { a.pool.Release(a.held.Swap(0)) }
+
+// meteredTx charges an account for the data that a transaction reads and writes.
+type meteredTx struct {
+	tx txn.Tx
+	*account
+}
+
+func (m meteredTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
+	value, found, err := m.tx.Get(keyspace, key)
+	return value, found, m.after(err, key, value)
+}
+
+func (m meteredTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
+	value, found, err := m.tx.GetForUpdate(keyspace, key)
+	return value, found, m.after(err, key, value)
+}
+
+func (m meteredTx) GetMany(keys ...txn.Key) ([][]byte, error) {
+	all := make([][]byte, 0, len(keys))
+	for some := range slices.Chunk(keys, readsAtOnce) {
+		values, err := m.tx.GetMany(some...)
+		for i, value := range values {
+			err = m.after(err, some[i].Key, value)
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, values...)
+	}
+	return all, nil
+}
+
+func (m meteredTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
+	return func(yield func(txn.Record, error) bool) {
+		for r, err := range m.tx.Scan(keyspace, span) {
+			if err = m.after(err, r.Key, r.Value); !yield(r, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (m meteredTx) Put(keyspace string, key, value []byte) error {
+	return m.after(m.tx.Put(keyspace, key, value), key, value)
+}
+
+func (m meteredTx) Add(keyspace string, key []byte, n int64) error {
+	return m.after(m.tx.Add(keyspace, key, n), key, nil)
+}
+
+func (m meteredTx) Delete(keyspace string, key []byte) error {
+	return m.after(m.tx.Delete(keyspace, key), key, nil)
+}
+
+// after charges for an operation unless it has failed with err.
+func (m meteredTx) after(err error, key, value []byte) error {
+	if err != nil {
+		return err
+	}
+	return m.charge(key, value)
+}

@@ -1,0 +1,100 @@
+package procedure
+
+import (
+	"context"
+	"sync"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
+)
+
+// callBytes estimates the memory of a call besides its data, which is mostly its goroutine's stack.
+const callBytes = 32 << 10
+
+var errStopping = &api.UnavailableError{Reason: "the node is stopping"}
+
+// Client opens a client of the cluster when it is first needed.
+type Client interface {
+	DB(context.Context) (*client.DB, error)
+	Close()
+}
+
+// Config holds the dependencies of a Runner.
+type Config struct {
+	Client Client // the runner closes it
+	Local  *onnode.Local
+	// CheckHome returns a routing error unless this node should run a call.
+	CheckHome func(*locuspb.Request) error
+	// Commit admits and executes a TransactRequest on this node.
+	Commit    func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
+	Layout    kvclient.LayoutFunc
+	Functions *functions.Manager
+	// Bytes bounds the memory of all calls. Half is for their stacks and arguments, and half for their reads and writes,
+	// so that calls that wait for a key cannot starve the one that has reserved it.
+	Bytes int64
+}
+
+// Runner runs the procedures whose home ranges this node leads.
+type Runner struct {
+	Config
+	calls, data *semaphore.Weighted
+	running     sync.WaitGroup
+	mu          struct {
+		sync.Mutex
+		cancels map[*call]context.CancelFunc // nil once the runner is closed
+	}
+}
+
+// New returns a runner, which the caller must close. It does no I/O.
+func New(c Config) *Runner {
+	r := &Runner{Config: c, calls: semaphore.NewWeighted(c.Bytes / 2), data: semaphore.NewWeighted(c.Bytes / 2)}
+	r.mu.cancels = make(map[*call]context.CancelFunc)
+	return r
+}
+
+// Start begins an admitted call of f, and does not wait for it. Unless it returns an error, it calls done once.
+func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Function, done func(*locuspb.Response)) error {
+	if err := r.CheckHome(req); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.cancels == nil {
+		return errStopping
+	}
+	size := min(callBytes+int64(len(req.GetProcedure().Argument)), r.Bytes/2)
+	if !r.calls.TryAcquire(size) {
+		return errNoMemory
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	c := &call{r: r, req: req, function: f.Runnable, gone: ctx.Done(), memory: account{pool: r.data, limit: r.Bytes / 2}}
+	r.mu.cancels[c] = cancel
+	r.running.Go(func() {
+		resp := c.execute(ctx)
+		cancel()
+		r.mu.Lock()
+		delete(r.mu.cancels, c)
+		r.mu.Unlock()
+		r.calls.Release(size)
+		done(resp)
+	})
+	return nil
+}
+
+// Close cancels all calls, and waits for them.
+func (r *Runner) Close() {
+	r.mu.Lock()
+	for _, cancel := range r.mu.cancels {
+		cancel()
+	}
+	r.mu.cancels = nil
+	r.mu.Unlock()
+	r.running.Wait()
+	r.Client.Close()
+}
