@@ -38,6 +38,7 @@ type batch struct {
 	desc    *topology.Descriptor
 	entry   *entry.Batch
 	answers []answer
+	current *command // the one being evaluated
 	// at is the position of each key in entry.Data: of several writes to one key only the last remains (rule A5).
 	at map[string]int
 	// sealed says, by position in entry.Data, which writes must not be replaced (eval_postpone.go).
@@ -78,6 +79,9 @@ func (b *batch) empty() bool {
 func (b *batch) command(c *command) {
 	if b.failed != nil {
 		return
+	}
+	if b.current = c; c.writer != nil {
+		c.writer.Resume()
 	}
 	if c.closeTo != 0 || c.closeNow {
 		b.close(c)

@@ -68,5 +68,5 @@ func (b *batch) appendExtra(writes []entry.DataWrite, w *locuspb.WriteRequest, r
 
 // lockedForWrite reports whether a write of the key would have to wait for a transaction.
 func (b *batch) lockedForWrite(key []byte) bool {
-	return b.q.locks.Len() > 0 && len(b.holders(&locks.Claim{Writes: [][]byte{key}})) > 0
+	return b.mayOverwrite(key) != nil || b.q.locks.Len() > 0 && len(b.holders(&locks.Claim{Writes: [][]byte{key}})) > 0
 }

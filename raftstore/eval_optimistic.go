@@ -272,6 +272,11 @@ func (a *attempt) claim() locks.Claim {
 // validate reports whether everything that an attempt has read is unchanged at the timestamp of this batch. The error is ErrLocked,
 // or one of the engine.
 func (b *batch) validate(a *attempt) (bool, error) {
+	if !b.q.reserved.Empty() {
+		if err := b.mayOverwrite(a.claim().Writes...); err != nil {
+			return false, err
+		}
+	}
 	if b.q.locks.Len() > 0 {
 		if err := b.mayAccess(a.claim()); err != nil {
 			return false, err

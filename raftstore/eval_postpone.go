@@ -84,8 +84,13 @@ func (b *batch) mayAdd(writes []entry.DataWrite) error {
 	return b.later(keys...)
 }
 
-// mayMutate is mayAdd for a client's write.
+// mayMutate is mayAdd for a client's write. Reservations come first, so that the backlog of a reserved key drains.
 func (b *batch) mayMutate(w *locuspb.WriteRequest) error {
+	for _, m := range w.Mutations {
+		if err := b.mayOverwrite(m.Key); err != nil {
+			return err
+		}
+	}
 	for _, m := range w.Mutations {
 		if b.mustPostpone(w, m.Key) {
 			return b.later(claimOf(w).Writes...)
@@ -101,18 +106,28 @@ func (b *batch) mustPostpone(w *locuspb.WriteRequest, key []byte) bool {
 }
 
 // postpone queues a command that was stopped by later. Such commands may take half of what the sequencer's queue may.
+// One that has already waited is not refused, and its time in the backlog does not count as waiting for locks.
 func (b *batch) postpone(c *command) {
 	p, limits := &b.q.postponed, &b.q.r.store.opts
 	b.postponed = true
+	n, size := b.q.backlog()
 	switch {
 	case p.served: // it is still the head of the queue
-	case !p.Empty() && (int(p.length.Load()) >= limits.MaxQueuedCommands/2 || p.bytes+c.bytes > limits.MaxQueuedBytes/2):
+	case c.wait == nil && n > 0 && (n >= limits.MaxQueuedCommands/2 || size+c.bytes > limits.MaxQueuedBytes/2):
 		c.fail(&api.OverloadedError{What: "a key of range " + b.q.r.id.String(), RetryAfter: retryAfter})
 	default:
+		if c.backlog = true; c.wait != nil {
+			c.wait.postponed = true
+		}
 		p.Push(c, b.stopped.wants.Writes)
 		p.bytes += c.bytes
 		p.length.Add(1)
 	}
+}
+
+// backlog returns the number and size of the postponed commands, including those that are waiting for a lock.
+func (q *sequencer) backlog() (n, size int) {
+	return int(q.postponed.length.Load()) + q.blocked.backlog, q.postponed.bytes + q.blocked.backlogBytes
 }
 
 // postponedDue reports whether there are postponed commands, and room for an entry of them. A descriptor change that

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
+	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/session"
 	"github.com/locuskv/locus/raftstore/internal/sweep"
 )
@@ -40,7 +41,11 @@ type command struct {
 	// try is the attempt of a transaction that req commits; nil for all other commands.
 	try *try
 	// wait says why the command was last blocked; nil: it never was (txn_waitqueue.go).
-	wait    *lockWait
+	wait *lockWait
+	// writer is set once the command has been compared with reservations (txn_reserve_write.go).
+	writer *reserve.Writer
+	// backlog: the command has been postponed, and counts against the limit of such commands wherever it waits.
+	backlog bool
 	bytes   int
 	arrived time.Duration // Options.Stopwatch when it came, or 0: it is not timed
 	done    func(*locuspb.Response)
@@ -142,6 +147,9 @@ type sequencer struct {
 	bounds uint64
 	// blocked has the commands that wait for locks.
 	blocked lockWaitQueue
+	// reserved has the range's reservations. reservedAlarm is when they are advanced next; 0: no alarm is set.
+	reserved      *reserve.Table
+	reservedAlarm time.Duration
 	// postponed has the commands that wait for an entry in which their keys are not sealed.
 	postponed postponedQueue
 	// leaving has the applied batches whose writes are removed from the overlay before the next evaluation (rule A4).
@@ -157,7 +165,7 @@ type sequencer struct {
 
 func newSequencer(r *Replica) *sequencer {
 	q := &sequencer{r: r, queue: r.store.exec.NewQueue(QueueEval), overlay: &overlay.Overlay{}, timer: r.store.timer()}
-	q.stepping = q.step
+	q.stepping, q.reserved = q.step, reserve.NewTable(&r.store.reservations)
 	return q
 }
 
@@ -211,7 +219,14 @@ func (q *sequencer) step() {
 		q.r.thaw(q.resumeAt)
 	}
 	q.r.store.noticeStep()
+	bounds := q.bounds
 	v, desc, ok := q.begin()
+	if !q.reserved.Empty() {
+		if q.bounds != bounds {
+			q.reserved.Keep(desc.Span)
+		}
+		defer func() { q.advanceReservations(q.r.store.opts.Monotonic()) }()
+	}
 	if q.resumeBlocked(); !ok {
 		return
 	}
@@ -420,6 +435,9 @@ func (q *sequencer) propose(b *batch) {
 		q.lastData = e.TS
 		q.expiring.Load().Wrote(e.Data)
 	}
+	for i := 0; i < len(e.Data) && !q.reserved.Empty(); i++ {
+		q.reserved.Wrote(e.Data[i].Key)
+	}
 	q.mu.Lock()
 	q.mu.inflight = append(q.mu.inflight, f)
 	more := len(q.mu.waiting) > 0
@@ -475,7 +493,11 @@ func (q *sequencer) onAccepted(term ids.Term, base uint64, committed time.Durati
 		if f.entry != nil && f.entry.Term == term && f.base == base {
 			f.applied = true
 			q.r.store.metrics.committing.Observe(committed - f.proposed)
-			q.queue.Post(func() { q.leaving = append(q.leaving, f) })
+			q.queue.Post(func() {
+				if q.leaving = append(q.leaving, f); !q.reserved.Empty() {
+					q.schedule() // a get may be waiting for these writes, and the next step may have come first
+				}
+			})
 			q.scheduleLocked()
 			break
 		}
@@ -523,6 +545,7 @@ func (q *sequencer) rejectAll() { q.queue.Post(q.rejectWaiting) }
 
 // rejectWaiting fails all commands that are not evaluated yet, with an error that says where to send them.
 func (q *sequencer) rejectWaiting() {
+	q.reserved.Clear()
 	q.mu.Lock()
 	waiting := q.mu.waiting
 	q.mu.waiting, q.mu.bytes = nil, 0

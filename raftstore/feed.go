@@ -190,7 +190,7 @@ func (q *feedRequest) serve() {
 
 // awaitLocks waits for the locks that keep a request from getting any further. An empty page would make its client ask again at once.
 func (q *feedRequest) awaitLocks(p *page) {
-	q.r.awaitLocks(p.held, ended, func(err error) {
+	q.r.awaitLocks(p.held, p.span.Start, ended, func(err error) {
 		switch {
 		case err == nil:
 			q.start()

@@ -74,6 +74,11 @@ type Options struct {
 	Stopwatch func() time.Duration
 	// OnFatal is called once, when a write or fsync has failed or damaged data was found. The process must stop.
 	OnFatal func(error)
+	// OnContention is called for each conflict of a transaction, and after each wait for a lock or a reservation. It is
+	// called on any worker, and must not wait.
+	OnContention func(Contention)
+	// NameKey describes a global key in an error. It must not wait. Default: the key is quoted.
+	NameKey func(key []byte) string
 
 	// TickInterval is the time between two calls of Tick. Default 100 ms.
 	TickInterval time.Duration
@@ -145,7 +150,7 @@ type Options struct {
 	// that are not listed are found later, by a scan. Default 32 MiB.
 	ExpiryBytes int64
 	// WaitingBytes bounds the memory for the due times of tasks and messages, and as much again that of parked requests for
-	// changes. Default 64 MiB.
+	// changes. Reservations may take an eighth as much. Default 64 MiB.
 	WaitingBytes int64
 	// CellBytes is about how many bytes of records a function's result is remembered for. Default 1 MiB.
 	CellBytes int
@@ -247,6 +252,12 @@ func (o *Options) setDefaults() {
 	}
 	if o.Evaluator == nil {
 		o.Evaluator = noEvaluator{}
+	}
+	if o.OnContention == nil {
+		o.OnContention = func(Contention) {}
+	}
+	if o.NameKey == nil {
+		o.NameKey = api.Quote
 	}
 	if o.OnFatal == nil {
 		o.OnFatal = func(err error) { panic(err) }

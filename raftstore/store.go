@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
@@ -63,6 +64,9 @@ type Store struct {
 	tries        atomic.Uint64
 	lockWaiters  lockWaiters
 	alarms       alarms
+	// contended has the keys that transactions reserve without asking for it.
+	contended    reserve.Contended
+	reservations reserve.Account
 
 	applier   *applier
 	logWriter *logWriter
@@ -292,6 +296,9 @@ func (s *Store) Tick() {
 	s.tickDigests()
 	s.tickFlow()
 	s.tickReplay()
+	if s.ticks.Load()%contendedTicks == 0 {
+		s.contended.Rotate()
+	}
 	if s.ticks.Load()%housekeepingTicks == 0 {
 		s.housekeeping()
 	}

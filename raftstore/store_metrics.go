@@ -55,6 +55,12 @@ type Metrics struct {
 	// locks. LockWaits counts how often a command or a read waited for a lock, and LocksAbandoned the locks that ended because
 	// their coordinator was gone.
 	Transactions, TransactionsRepeated, LockWaits, LocksAbandoned uint64
+	// Conflicts counts the validations that found a read of a transaction outdated.
+	Conflicts uint64
+	// Reservations counts those that were granted, and ReservationsLost those that ended without a commit or a release.
+	// ReservationWaits counts how often a get or a write waited for one, and ReservationWaitTime is the sum of the waits.
+	Reservations, ReservationsLost, ReservationWaits uint64
+	ReservationWaitTime                              time.Duration
 
 	// The durations of the steps of writes. Evaluate is the time of commands from their arrival at the sequencer to the end
 	// of their evaluation. Append is that of frames of the log, from the beginning of the write to the end of the sync.
@@ -69,6 +75,7 @@ type metrics struct {
 	bytes, reads, rounds, elections, transfers, splits, sent, restored, checkpoints, removals, undo, leased, quiescences, runs, reruns, crowded atomic.Uint64
 	commitsToEngine, writesToEngine, arrivals, changesRead                                                                                      atomic.Uint64
 	transactions, transactionsRepeated, lockWaits, locksAbandoned                                                                               atomic.Uint64
+	conflicts, reservationWaits, reservationWaitTime                                                                                            atomic.Uint64
 
 	evaluation, appending, committing, applying histogram.Histogram
 }
@@ -134,6 +141,8 @@ func (s *Store) Collect() Metrics {
 		SnapshotsApplied: m.restored.Load(), Checkpoints: m.checkpoints.Load(), ReplicasRemoved: m.removals.Load(),
 		UndoneSequences: m.undo.Load(), Changes: m.changesRead.Load(), SessionRefusals: m.crowded.Load(),
 		Transactions: m.transactions.Load(), TransactionsRepeated: m.transactionsRepeated.Load(), LockWaits: m.lockWaits.Load(), LocksAbandoned: m.locksAbandoned.Load(),
+		Conflicts: m.conflicts.Load(), Reservations: s.reservations.Granted.Load(), ReservationsLost: s.reservations.Lost.Load(),
+		ReservationWaits: m.reservationWaits.Load(), ReservationWaitTime: time.Duration(m.reservationWaitTime.Load()),
 		Evaluate: m.evaluation.Snapshot(), Append: m.appending.Snapshot(), Commit: m.committing.Snapshot(), Apply: m.applying.Snapshot(),
 	}
 }

@@ -46,6 +46,7 @@ func Open(o Options) (*Store, error) {
 		keyrecord.Task: s.runTask, keyrecord.Outbox: s.deliver, keyrecord.Receipt: s.settle,
 		keyrecord.Lock: s.settleLock, keyrecord.Exclusive: s.forgetWhenDue,
 	}
+	s.reservations.MaxBytes = o.WaitingBytes / 8
 	if o.RangeEnd == nil {
 		s.opts.RangeEnd = s.rangeEnd
 	}

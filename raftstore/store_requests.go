@@ -17,6 +17,11 @@ import (
 // Options.Monotonic after the request had arrived here, or 0. Requests that arrive together share one, because reading
 // that clock is a system call.
 func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+	s.DoWhile(nil, req, arrived, done)
+}
+
+// DoWhile is Do for a client with a connection. A reservation that the request makes ends when gone is closed.
+func (s *Store) DoWhile(gone <-chan struct{}, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
 	reply := func(resp *locuspb.Response) {
 		resp.Id = req.Id
 		done(resp)
@@ -29,7 +34,13 @@ func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locus
 	}
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get, *locuspb.Request_Scan:
-		r.read(req, arrived, reply)
+		if req.GetGet().GetReserve() != nil {
+			r.readInTurn(req, arrived, gone, reply)
+		} else {
+			r.read(req, arrived, reply)
+		}
+	case *locuspb.Request_Reservation:
+		r.changeReservations(req, reply)
 	case *locuspb.Request_Call:
 		// Optimistic calls may take seconds, so they don't run as read-only calls. A retry goes to the sequencer, which
 		// knows the result of an earlier attempt: that may have run a version of the function that writes (rule B1).
@@ -212,7 +223,7 @@ func (r *Replica) clockAt(req *locuspb.Request, reply func(*locuspb.Response)) {
 	}
 	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
 		if held := r.snapshot().locks.ExclusiveIn(api.SpanFromProto(req.GetClockAt().GetSpan())); err == nil && len(held) > 0 {
-			r.awaitLocks(held, endedOrBehind, answer)
+			r.awaitLocks(held, req.GetClockAt().GetSpan().GetStart(), endedOrBehind, answer)
 			return
 		}
 		answer(err)

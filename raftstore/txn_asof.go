@@ -70,10 +70,10 @@ func (q *lockedRead) read() {
 	case err != nil:
 		q.done(nil, err)
 	case q.ts != 0:
-		r.awaitLocks(held, ended, q.resume)
+		r.awaitLocks(held, span.Start, ended, q.resume)
 	case !q.waited:
 		q.waited = true
-		r.awaitLocks(held, endedOrBehind, q.resume)
+		r.awaitLocks(held, span.Start, endedOrBehind, q.resume)
 	default:
 		// There may never be a moment without a lock. The clock is above the commits of the locks that the read met when it began,
 		// so its time will do (rule T10).

@@ -53,6 +53,7 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 	if a.commit = b.entry.TS; len(a.parts) > 0 {
 		a.r.transactions.Post(a.advance)
 	}
+	b.endReservations(a.req.GetTransact().Txn)
 	b.q.r.store.metrics.transactions.Add(1)
 	return resp, writes[0], nil
 }
@@ -72,6 +73,9 @@ func (b *batch) mayCommit(a *try) error {
 	if len(a.parts) > 0 && b.q.r.outbox.partsBytes(unlocksJob) >= maxUnlockBytes {
 		return &api.OverloadedError{What: "the delivery of transactions from range " + b.q.r.id.String(), RetryAfter: retryAfter}
 	}
+	if err := b.mayCommitReserved(a); err != nil {
+		return err
+	}
 	if slices.ContainsFunc(a.own.Writes, b.taken) {
 		if len(a.parts) > 0 {
 			return b.later() // it holds locks, so it does not queue behind the other writers of its keys
@@ -84,6 +88,7 @@ func (b *batch) mayCommit(a *try) error {
 	claim := a.own.Claim()
 	holders := b.holders(&claim)
 	if len(a.parts) > 0 && anyOlder(holders, a.age) { // a transaction without locks can wait for anybody
+		a.busy = holders[0].Contested(&claim)
 		return errTryAgain
 	}
 	return b.waitFor(holders, &claim, a.age)
@@ -162,7 +167,7 @@ func (b *batch) checkPart(p *footprint.Part) (expires hlc.Timestamp, err error) 
 			return 0, b.fail(err)
 		}
 		if changed != nil {
-			return 0, &api.ConflictError{Key: changed}
+			return 0, b.q.r.conflict(changed)
 		}
 		reads = reads[n:]
 	}

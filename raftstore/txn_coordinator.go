@@ -68,6 +68,8 @@ type try struct {
 	commit hlc.Timestamp
 	// outdated: the sequencer has refused the commit with errTryAgain.
 	outdated bool
+	// busy is a key for whose lock or reservation the attempt was refused.
+	busy []byte
 	// behind: a store that granted a lock has not said that its clock is above the commit (rule T9).
 	behind bool
 	answer *locuspb.Response // to the commit
@@ -156,14 +158,14 @@ func (t *transaction) begin() {
 		return
 	}
 	id := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, s.incarnation), s.tries.Add(1))
-	command := callIDOf(t.req.Session)
-	a := &try{transaction: t, age: slices.Concat(ageAt(t.since), command[:], id), own: own, waiting: len(others)}
+	a := &try{transaction: t, age: slices.Concat(t.rank(), id), own: own, waiting: len(others)}
 	for i, keys := range others {
 		claim := keys.Claim()
 		a.parts = append(a.parts, &part{Part: keys, id: binary.BigEndian.AppendUint16(slices.Clip(id), uint16(i)), span: claim.Span()})
 	}
 	for _, p := range a.parts {
 		a.ask(&locuspb.Request{Op: &locuspb.Request_Lock{Lock: &locuspb.LockRequest{
+			Txn: t.req.GetTransact().Txn,
 			Key: p.span.Start, Id: p.id, Age: a.age, Anchor: message.RoutingKey(t.req), Clock: uint64(s.clock.Now()),
 			Sole: len(others) == 1, Fetch: t.req.GetTransact().Call != nil, Writes: p.Writes, Conditions: p.Conditions, Reads: p.Reads,
 			FetchKeys: p.Added(),
@@ -220,8 +222,9 @@ func (a *try) locked(p *part, resp *locuspb.Response) {
 		if end := grant.GetRangeEnd(); len(end) > 0 {
 			a.ends, a.pause = append(a.ends, end), firstAttemptPause
 		}
+		a.busy = grant.GetBusyKey()
 		a.drop(p)
-		a.again()
+		a.refused()
 	}
 }
 
@@ -293,7 +296,7 @@ func (a *try) submitted(resp *locuspb.Response) {
 		a.acknowledge()
 	case a.outdated:
 		a.drop()
-		a.again()
+		a.refused()
 	case resp.Timestamp != 0: // the session has the outcome of an earlier copy of the request
 		a.drop()
 		a.awaitUnlocked(resp)

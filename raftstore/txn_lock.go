@@ -41,6 +41,10 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 			return nil, b.later()
 		}
 		if ok, err := b.mayLock(l, q.Sole); !ok {
+			answer.BusyKey = q.Key
+			if holders := b.q.locks.Conflicts(&l.Claim); len(holders) > 0 {
+				answer.BusyKey = holders[0].Contested(&l.Claim)
+			}
 			return resp, err
 		}
 	}
@@ -48,12 +52,27 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if held == nil {
+		if answer.BusyKey = b.reservedByOlder(&part, q.Age, q.Txn); answer.BusyKey != nil {
+			return resp, nil
+		}
+	}
 	if q.Fetch {
 		r, found, err := b.view.get(q.Key)
 		if err != nil {
 			return nil, b.fail(err)
 		}
 		answer.Record, expires = getResponse(found, r.Value, r.TS, r.Expires), r.Expires
+	}
+	for _, key := range q.FetchKeys {
+		r, found, err := b.view.get(key)
+		if err != nil {
+			return nil, b.fail(err)
+		}
+		answer.Records = append(answer.Records, getResponse(found, r.Value, r.TS, r.Expires))
+		if r.Expires != 0 && (expires == 0 || r.Expires < expires) {
+			expires = r.Expires
+		}
 	}
 	if held == nil {
 		held = b.grant(l)

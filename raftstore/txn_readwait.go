@@ -32,6 +32,7 @@ const (
 type lockWaiter struct {
 	r     *Replica
 	locks []*locks.Lock
+	key   []byte // one that is waited for
 	goal  lockGoal
 	since time.Duration // on the store's monotonic clock
 	done  func(error)
@@ -46,13 +47,14 @@ type lockWaiters struct {
 }
 
 // awaitLocks calls done once: with nil when the goal is reached, or when the locks have left this replica. It does not wait.
-func (r *Replica) awaitLocks(held []*locks.Lock, goal lockGoal, done func(error)) {
+// start is the beginning of the span in which the locks were found.
+func (r *Replica) awaitLocks(held []*locks.Lock, start []byte, goal lockGoal, done func(error)) {
 	s := r.store
-	all, w := &s.lockWaiters, &lockWaiter{r: r, locks: held, goal: goal, since: s.opts.Monotonic(), done: done}
+	all, w := &s.lockWaiters, &lockWaiter{r: r, locks: held, key: held[0].WriteFrom(start), goal: goal, since: s.opts.Monotonic(), done: done}
 	s.metrics.lockWaits.Add(1)
 	all.mu.Lock()
 	if all.length.Add(1) > maxLockWaiters { // counted first, so that an entry which is published from now on looks at the list
-		w.err = r.lockedTooLong()
+		w.err = r.lockedTooLong(w.key)
 	}
 	over := w.err != nil || w.over(w.since)
 	if over {
@@ -81,7 +83,7 @@ func (w *lockWaiter) over(now time.Duration) bool {
 	case !st.leaseholder && now-w.since >= followerWait:
 		w.err = w.r.notLeaseholder()
 	case now-w.since >= readerWait:
-		w.err = w.r.lockedTooLong()
+		w.err = w.r.lockedTooLong(w.key)
 	default:
 		return false
 	}
@@ -107,6 +109,7 @@ func (s *Store) wakeLockWaiters(of *Replica) {
 	all.length.Add(-int32(len(woken)))
 	all.mu.Unlock()
 	for _, w := range woken {
+		w.r.noteLockWait(w.key, now-w.since)
 		w.done(w.err)
 	}
 }

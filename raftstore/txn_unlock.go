@@ -113,6 +113,9 @@ func (b *batch) endLock(l *locks.Lock, m *locuspb.Unlock) {
 		b.dropRecord(locks.Held(key, l.Granted))
 	}
 	commit := hlc.Timestamp(m.GetCommit())
+	if commit != 0 {
+		b.q.reserved.Committed(txnOfAge(l.Age).ID)
+	}
 	for _, w := range m.GetWrites() {
 		if !l.Writing(w.Key) {
 			continue // a split has given the key to another range

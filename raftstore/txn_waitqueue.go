@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/reserve"
 )
 
 // A command that meets a lock joins the lock wait queue, and the sequencer continues with the next (rule T5). The command returns to the head of
@@ -33,12 +34,17 @@ type lockWait struct {
 	// holder is one of the locks that it waits for. With barrier, it waits for the end of that instead.
 	holder  *locks.Lock
 	barrier bool
+	// writer is set if it waits for a reservation instead.
+	writer *reserve.Writer
+	// key is a key that it waits for.
+	key []byte
 	// postponed: it waits for no lock, but for a later entry (eval_postpone.go).
 	postponed bool
 	// wants has all keys at which it was stopped so far. No younger transaction gets these (rule T4).
 	wants locks.Claim
 	age   []byte
-	since time.Duration // on the store's monotonic clock
+	// since is the beginning of a series of waits, and began that of the last one, on the store's monotonic clock.
+	since, began time.Duration
 }
 
 // lockWaitQueue has the commands that wait for locks, in the order of their arrival. Only the evaluation uses it, except for length.
@@ -46,7 +52,9 @@ type lockWaitQueue struct {
 	waiting []*command
 	length  atomic.Int32
 	bytes   int
-	barrier []*locks.Lock
+	// backlog and backlogBytes are the part of length and bytes that has come from the postponed queue.
+	backlog, backlogBytes int
+	barrier               []*locks.Lock
 	// needsScan is set when a lock or the barrier is released. lastScan is when the queue was last searched for
 	// commands that can resume.
 	needsScan bool
@@ -60,6 +68,9 @@ func (a *lockWaitQueue) take(leaves func(*command) bool) (left []*command) {
 			return false
 		}
 		left, a.bytes = append(left, c), a.bytes-c.bytes
+		if c.backlog {
+			a.backlog, a.backlogBytes = a.backlog-1, a.backlogBytes-c.bytes
+		}
 		return true
 	})
 	a.length.Store(int32(len(a.waiting)))
@@ -67,9 +78,10 @@ func (a *lockWaitQueue) take(leaves func(*command) bool) (left []*command) {
 }
 
 // olderWants reports whether a command that is older than age waits for keys that conflict with a claim.
+// One that waits for a reservation does not count, because the claim may be that of the holder.
 func (a *lockWaitQueue) olderWants(claim *locks.Claim, age []byte) bool {
 	return slices.ContainsFunc(a.waiting, func(c *command) bool {
-		return bytes.Compare(c.wait.age, age) < 0 && c.wait.wants.Conflicts(claim)
+		return c.wait.writer == nil && bytes.Compare(c.wait.age, age) < 0 && c.wait.wants.Conflicts(claim)
 	})
 }
 
@@ -101,11 +113,15 @@ func (b *batch) waitFor(holders []*locks.Lock, claim *locks.Claim, age []byte) e
 		return nil
 	}
 	b.stopped = lockWait{holder: holders[0], barrier: slices.Contains(b.q.blocked.barrier, holders[0]), wants: *claim, age: age}
+	b.stopped.key = holders[0].Contested(claim)
 	return ErrLocked
 }
 
 // mayWrite returns ErrLocked if a command has to wait before it writes a key.
 func (b *batch) mayWrite(key []byte) error {
+	if err := b.mayOverwrite(key); err != nil {
+		return err
+	}
 	if b.taken(key) {
 		return b.later(key)
 	}
@@ -149,30 +165,55 @@ func (b *batch) maySplit() error {
 	return b.waitFor(b.q.blocked.barrier, &locks.Claim{}, nil)
 }
 
-// block queues a command that was stopped by ErrLocked. Such commands may take a quarter of what the queue may.
+// mayBlock reports whether the lock wait queue has room for a command. It may take a quarter of what the sequencer's queue
+// may, and three quarters together with the backlog. A command of the backlog keeps the room that it has there.
+func (q *sequencer) mayBlock(c *command) bool {
+	a, limits := &q.blocked, &q.r.store.opts
+	n, size := q.backlog()
+	n = len(a.waiting) - a.backlog + max(0, n-limits.MaxQueuedCommands/2)
+	size = a.bytes - a.backlogBytes + max(0, size-limits.MaxQueuedBytes/2)
+	return c.backlog || n < limits.MaxQueuedCommands/4 && size+c.bytes <= limits.MaxQueuedBytes/4
+}
+
+// block queues a command that was stopped by ErrLocked.
 func (b *batch) block(c *command) {
-	a, limits, w := &b.q.blocked, &b.q.r.store.opts, b.stopped
+	q, a, w := b.q, &b.q.blocked, b.stopped
 	if w.postponed {
 		b.postpone(c)
 		return
 	}
-	if len(a.waiting) >= limits.MaxQueuedCommands/4 || a.bytes+c.bytes > limits.MaxQueuedBytes/4 {
-		c.fail(b.q.r.lockedTooLong())
+	if !q.mayBlock(c) {
+		c.fail(q.r.lockedTooLong(w.key))
 		return
 	}
+	w.began = q.r.store.opts.Monotonic()
+	if w.since = w.began; c.wait != nil && !c.wait.postponed {
+		w.since = c.wait.since
+	}
 	if c.wait != nil {
-		w.wants, w.age, w.since = w.wants.With(&c.wait.wants), c.wait.age, c.wait.since
-	} else if w.since = limits.Monotonic(); w.age == nil {
+		w.wants, w.age = w.wants.With(&c.wait.wants), c.wait.age
+	} else if w.age == nil {
 		w.age = ageAt(b.entry.TS)
 	}
 	c.wait = &w
 	a.waiting, a.bytes = append(a.waiting, c), a.bytes+c.bytes
-	a.length.Add(1)
-	b.q.r.store.metrics.lockWaits.Add(1)
+	if a.length.Add(1); c.backlog {
+		a.backlog, a.backlogBytes = a.backlog+1, a.backlogBytes+c.bytes
+	}
+	if limit := patience(c.req); limit < maxLockWait { // the next tick may be too late
+		q.r.store.after(max(0, w.since+limit-w.began), func() { q.queue.Post(q.rescanBlocked) })
+	}
+	if w.writer == nil {
+		q.r.store.metrics.lockWaits.Add(1)
+		return
+	}
+	q.reserved.Wait(w.key, w.writer, w.began)
+	q.reserved.Renew(w.writer.Txn, true, w.began) // the holder may be waiting for this transaction (rule T20)
 }
 
-func (r *Replica) lockedTooLong() error {
-	return &api.OverloadedError{What: "range " + r.id.String() + ", in which a transaction has locked keys,", RetryAfter: retryAfter}
+func (q *sequencer) rescanBlocked() {
+	q.blocked.needsScan = true
+	q.schedule()
 }
 
 // resumeBlocked returns the commands to their queues that need not wait any more, and refuses those that have waited for too long.
@@ -190,10 +231,17 @@ func (q *sequencer) resumeBlocked() {
 	}
 	a.needsScan, a.lastScan = false, now
 	var resumed []*command
-	for _, c := range a.take(func(c *command) bool { return !q.mustWait(c.wait) || now-c.wait.since >= maxLockWait }) {
-		switch {
-		case now-c.wait.since >= maxLockWait:
-			c.fail(q.r.lockedTooLong())
+	for _, c := range a.take(func(c *command) bool { return !q.mustWait(c.wait) || now-c.wait.since >= patience(c.req) }) {
+		if c.wait.writer != nil {
+			q.r.noteReservationWait(c.wait.key, now-c.wait.began)
+		} else {
+			q.r.noteLockWait(c.wait.key, now-c.wait.began)
+		}
+		switch late := now-c.wait.since >= patience(c.req); {
+		case late && c.req.GetTransact().GetTxn() != nil: // rule T22
+			c.try.refusal, resumed = &api.ConflictError{Key: c.wait.key}, append(resumed, c)
+		case late:
+			c.fail(q.r.lockedTooLong(c.wait.key))
 		case c.share > 0:
 			q.steps.waiting = append(q.steps.waiting, c)
 			q.steps.length.Add(1)
@@ -209,6 +257,9 @@ func (q *sequencer) resumeBlocked() {
 }
 
 func (q *sequencer) mustWait(w *lockWait) bool {
+	if w.writer != nil {
+		return q.reserved.Blocks(w.key, w.writer)
+	}
 	if w.barrier {
 		return len(q.blocked.barrier) > 0
 	}
@@ -229,7 +280,6 @@ func (b *batch) removeUnlocked() {
 		b.q.locks.Remove(l.ID)
 	}
 	if len(b.unlocked) > 0 {
-		b.q.blocked.needsScan = true
-		b.q.schedule()
+		b.q.rescanBlocked()
 	}
 }

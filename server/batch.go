@@ -23,7 +23,7 @@ import (
 // control stops the client.
 const (
 	streamRequests = 1024
-	// streamWaits bounds the requests that wait for tasks. They have slots of their own, so that they don't hold up others.
+	// streamWaits bounds the requests that wait for tasks or keys. They have slots of their own, so that they don't hold up others.
 	// Further ones are ordinary requests, which are answered at once.
 	streamWaits = 4096
 	// maxParkedBytes bounds a request that is parked: it outlives its stream, and so streamBytes. The longest key fits twice.
@@ -93,6 +93,7 @@ func newBatchStream(d *dispatcher, stream grpc.BidiStreamingServer[locuspb.Batch
 func (b *batchStream) serve() error {
 	ctx, cancel := context.WithCancel(b.stream.Context())
 	defer cancel()
+	ctx = context.WithValue(ctx, streamEndKey{}, ctx.Done())
 	sent := make(chan error, 1)
 	go func() {
 		err := b.send(ctx)
@@ -109,6 +110,14 @@ func (b *batchStream) serve() error {
 		return serr
 	}
 	return err
+}
+
+type streamEndKey struct{}
+
+// streamEnd returns a channel that is closed when the stream of a request has ended; nil if it came in another way.
+func streamEnd(ctx context.Context) <-chan struct{} {
+	end, _ := ctx.Value(streamEndKey{}).(<-chan struct{})
+	return end
 }
 
 // receive dispatches requests. It returns nil when the client has ended its side of the stream.
@@ -161,11 +170,17 @@ func (b *batchStream) receive(ctx context.Context) error {
 }
 
 // slotOf returns the kind of slot that a request needs. It acquires one of waits for a request that waits for a task. If
-// there is none, or the request is too large, it loses its time to wait.
+// there is none, or the request is too large, it loses its time to wait. So does the get of a transaction, which must
+// not keep the commit that it waits for out of the stream. It then reads without a reservation.
 func (b *batchStream) slotOf(req *locuspb.Request) slot {
 	switch {
 	case req.GetChanges() != nil:
 		return slotNone
+	case req.GetGet().GetReserve().GetWaitMs() > 0:
+		if !b.waits.TryAcquire(1) {
+			req.GetGet().Reserve = nil
+			return slotRequest
+		}
 	case message.Wait(req) == 0:
 		return slotRequest
 	case requestSize(req) > maxParkedBytes || !b.waits.TryAcquire(1):
@@ -219,7 +234,7 @@ func weightOf(req *locuspb.Request) int64 {
 func requestSize(req *locuspb.Request) int {
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get:
-		return len(op.Get.GetKey())
+		return len(op.Get.GetKey()) + op.Get.GetReserve().SizeVT()
 	case *locuspb.Request_Changes:
 		return op.Changes.SizeVT()
 	case *locuspb.Request_Call:

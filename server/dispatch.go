@@ -98,7 +98,7 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 		d.read(ctx, req, keys.KeySpan(op.Get.GetKey()), from, arrived, finish)
 	case *locuspb.Request_Scan:
 		d.read(ctx, req, api.SpanFromProto(op.Scan.GetSpan()), from, arrived, finish)
-	case *locuspb.Request_ClockAt:
+	case *locuspb.Request_ClockAt, *locuspb.Request_Reservation:
 		d.store.Do(req, arrived, finish)
 	case *locuspb.Request_ReleaseSessions:
 		d.store.ReleaseSessions(req, finish)
@@ -174,7 +174,7 @@ func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.S
 		return
 	}
 	if ok && (id == kvclient.SystemKeyspace || d.cmap.Living(id)) && keys.KeyspaceSpan(id).ContainsSpan(span) {
-		d.store.Do(req, arrived, finish) // fast path: everything needed is known
+		d.startRead(ctx, req, arrived, finish) // fast path: everything needed is known
 		return
 	}
 	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
@@ -183,7 +183,16 @@ func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.S
 			err = &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
 		}
 		return ready, err
-	}, func() { d.store.Do(req, arrived, finish) })
+	}, func() { d.startRead(ctx, req, arrived, finish) })
+}
+
+// startRead passes a read to the store. A reservation that it makes ends with its stream.
+func (d *dispatcher) startRead(ctx context.Context, req *locuspb.Request, arrived time.Duration, finish func(*locuspb.Response)) {
+	if req.GetGet().GetReserve() == nil {
+		d.store.Do(req, arrived, finish)
+		return
+	}
+	d.store.DoWhile(streamEnd(ctx), req, arrived, finish)
 }
 
 // awaitLayout is the kvclient.LayoutFunc of the node.
@@ -440,6 +449,7 @@ func (d *dispatcher) enrich(req *locuspb.Request, resp *locuspb.Response) *locus
 // store is the part of *raftstore.Store that the dispatcher uses; tests replace it.
 type store interface {
 	Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
+	DoWhile(gone <-chan struct{}, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
 	ReadChanges(req *locuspb.Request, f raftstore.Feed, done func(*locuspb.Response))
 	ReleaseSessions(req *locuspb.Request, done func(*locuspb.Response))
 	Range(id ids.RangeID) (raftstore.RangeInfo, bool)

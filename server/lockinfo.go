@@ -128,14 +128,19 @@ func (n *Node) logLostWrites(lock []byte) {
 	for _, p := range n.store.LocksWithID(lock) {
 		var names []string
 		for _, key := range p.Writes[:min(len(p.Writes), explainedKeys)] {
-			k := n.describeKey(key)
-			names = append(names, api.Quote(k.Key)+" of "+k.Keyspace)
+			names = append(names, n.nameKey(key))
 		}
 		if len(names) > 0 {
 			n.log.Warn("a lock is released without applying its transaction's writes, because the anchor's range is permanently lost; other ranges may have applied theirs",
 				"transaction", hex.EncodeToString(p.Attempt), "writes", len(p.Writes), "keys", strings.Join(names, ", "))
 		}
 	}
+}
+
+// nameKey returns a global key as users know it, for a message.
+func (n *Node) nameKey(key []byte) string {
+	k := n.describeKey(key)
+	return api.Quote(k.Key) + " of " + k.Keyspace
 }
 
 // describePart names a part's ranges and its first keys as users know them.

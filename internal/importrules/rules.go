@@ -97,6 +97,10 @@ var components = []component{
 		because: "locks know what conflicts with what; the store decides who waits",
 	},
 	{
+		path: "raftstore/internal/reserve", knows: with(), never: []string{"net", "os"},
+		because: "whose turn it is depends only on the requests and on the times that the store passes in",
+	},
+	{
 		path: "raftstore/internal/footprint", knows: with("api", "raftstore/internal/locks"), never: []string{"net", "os"},
 		because: "a transaction is divided by its keys and by the bounds that the caller names, without reading data",
 	},

@@ -55,7 +55,7 @@ var transactionMutations = []mutant{
 		{"eval_sequencer.go", "q.sessions == nil || q.bounds != s.desc.Epoch.Bounds {", "q.sessions == nil {"},
 	}},
 	{name: "commands wait for locks for ever (T5)", byHand: ". TestT5WaitingEnds", edits: []edit{
-		{"txn_waitqueue.go", "!q.mustWait(c.wait) || now-c.wait.since >= maxLockWait }", "!q.mustWait(c.wait) }"},
+		{"txn_waitqueue.go", "!q.mustWait(c.wait) || now-c.wait.since >= patience(c.req) }", "!q.mustWait(c.wait) }"},
 	}},
 	{name: "a step passes a locked key without a record (T5)", byHand: ". TestOwnWorkWaitsForLocks", edits: []edit{
 		{"job_step.go", "keys.Span{Start: p.Next, End: target.End}", "target"},

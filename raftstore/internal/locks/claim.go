@@ -78,3 +78,22 @@ func (c *Claim) Conflicts(o *Claim) bool {
 	return slices.ContainsFunc(c.Writes, func(key []byte) bool { return o.Writing(key) || o.Reading(key) }) ||
 		len(c.Reads) > 0 && slices.ContainsFunc(o.Writes, c.Reading)
 }
+
+// Contested returns a key on which two claims conflict, or else the first key of c, which must not be empty.
+func (c *Claim) Contested(o *Claim) []byte {
+	if i := slices.IndexFunc(o.Writes, func(key []byte) bool { return c.Writing(key) || c.Reading(key) }); i >= 0 {
+		return o.Writes[i]
+	}
+	if i := slices.IndexFunc(c.Writes, o.Reading); i >= 0 {
+		return c.Writes[i]
+	}
+	return c.Span().Start
+}
+
+// WriteFrom returns the first written key at or after start, or else start.
+func (c *Claim) WriteFrom(start []byte) []byte {
+	if i, _ := slices.BinarySearchFunc(c.Writes, start, bytes.Compare); i < len(c.Writes) {
+		return c.Writes[i]
+	}
+	return start
+}

@@ -47,7 +47,7 @@ type Plan struct {
 	Backlog                       int64 // entries from leaders that wait for the log or the engine
 	PeerQueue                     int64 // Raft messages to one other node
 	Tails                         int64 // recent entries of watched ranges
-	Waiting                       int64 // the schedule of due tasks; as much again for parked watch requests
+	Waiting                       int64 // the schedule of due tasks; as much again for parked watch requests, and an eighth for reservations
 	Expiries                      int64 // the keys that expire next
 	Frontend                      int64 // requests of HTTP clients; as much again for Redis clients
 	Partials                      int64 // partial results of one run of a range function

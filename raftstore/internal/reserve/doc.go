@@ -1,0 +1,10 @@
+// Package reserve makes the transactions on a busy key take turns.
+//
+// A reservation exists only in the memory of a leaseholder, and is only advice: commits validate their reads, so it can
+// be lost at any time (rule T17). A request goes through these states:
+//
+//	waiting --its turn--> granted --earlier writes are applied--> read --commit, release, expiry--> ended
+//
+// Table has the reservations of one range, and Contended tells on which keys to use them without being asked. The
+// package has no clock, goroutine or I/O, and its behavior depends only on the order of calls. Start with Table.Advance.
+package reserve

@@ -1,0 +1,323 @@
+package reserve
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidwall/btree"
+
+	"github.com/locuskv/locus/internal/keys"
+)
+
+const (
+	// TTL is how long a reservation lasts without a renewal, and MaxLife how long it lasts with renewals.
+	TTL     = time.Second
+	MaxLife = 5 * time.Second
+	// MaxWaiters bounds the requests of a table that are not answered yet. Advance visits them all.
+	MaxWaiters = 2048
+
+	expiryPeriod = 100 * time.Millisecond
+	// overhead is the approximate memory of a request and its queue, without the key.
+	overhead = 768
+)
+
+// ID identifies a transaction in all its runs.
+type ID [16]byte
+
+// Txn is one run of a transaction.
+type Txn struct {
+	ID  ID
+	Age uint64 // the timestamp of the first run
+	Run uint32
+}
+
+func (t Txn) olderThan(o Txn) bool {
+	return cmp.Or(cmp.Compare(t.Age, o.Age), bytes.Compare(t.ID[:], o.ID[:])) < 0
+}
+
+// Outcome is the answer to a Request.
+type Outcome int
+
+// The outcomes.
+const (
+	Granted  Outcome = iota // the run has the reservation, and can read the key
+	Queued                  // its turn has not come, and it has to ask again
+	Declined                // it has to read without a reservation
+)
+
+// Request asks for a reservation, and represents it once it is granted.
+type Request struct {
+	Txn
+	// Shared reservations are for runs that only read the key. They are compatible with each other.
+	Shared bool
+	// Holding is set if the run has other reservations, so that it can be part of a deadlock.
+	Holding bool
+	// Wait is how long the request may wait.
+	Wait time.Duration
+	// Bytes is the memory that Done refers to.
+	Bytes int
+	// Gone is closed when the client has disconnected. It may be nil.
+	Gone <-chan struct{}
+	// Done is called once. It must not use the table.
+	Done func(o Outcome, waited time.Duration)
+
+	queue *queue
+	// arrived and granted are values of Table.tickets.
+	arrived, granted uint64
+	// since is the time of the arrival, and then that of the read.
+	since, renewed time.Duration
+	read           bool
+	// yielding: the run is waiting for another key.
+	yielding bool
+}
+
+func (r *Request) expired(now time.Duration) bool {
+	select {
+	case <-r.Gone:
+		return true
+	default:
+		return r.read && (now-r.renewed >= TTL || now-r.since >= MaxLife)
+	}
+}
+
+// Account has the memory limit and the counters that the tables of a store share.
+type Account struct {
+	MaxBytes int64
+	Bytes    atomic.Int64
+	// Lost counts the reservations that ended without a commit or a release.
+	Granted, Lost atomic.Uint64
+}
+
+// Table has the reservations of a range. It is not safe for concurrent use. Reservations are granted only by Advance,
+// which has to be called after any change.
+type Table struct {
+	account *Account
+	queues  btree.Map[string, *queue]
+	// active has the queues with unanswered requests, and waiters is the number of those requests.
+	active  []*queue
+	waiters int
+	byTxn   map[ID][]*Request
+	// tickets orders arrivals and grants.
+	tickets uint64
+	// now is the latest time that the table was told.
+	now, nextExpiry time.Duration
+	unblocked       bool
+}
+
+// NewTable returns an empty table.
+func NewTable(a *Account) *Table { return &Table{account: a} }
+
+// Empty reports whether no key is reserved or waited for.
+func (t *Table) Empty() bool { return t.queues.Len() == 0 }
+
+func (t *Table) ticket() uint64 {
+	t.tickets++
+	return t.tickets
+}
+
+// Acquire queues a request for a key. It replaces an earlier request of the same transaction.
+func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
+	t.now, r.since, r.arrived = now, now, t.ticket()
+	switch old := t.find(key, r.ID); {
+	case old == nil:
+	case old.Run > r.Run:
+		r.Done(Declined, 0)
+		return
+	case old.Run == r.Run && old.read && (r.Shared || len(old.queue.holders) == 1):
+		old.Shared, old.renewed, old.Gone = old.Shared && r.Shared, now, r.Gone
+		r.Done(Granted, 0)
+		return
+	default:
+		t.remove(old)
+	}
+	r.Bytes += overhead + len(key)
+	if t.account.Bytes.Add(int64(r.Bytes)) > t.account.MaxBytes || t.waiters >= MaxWaiters {
+		t.account.Bytes.Add(-int64(r.Bytes))
+		r.Done(Declined, 0)
+		return
+	}
+	q := t.queueOf(key)
+	if q == nil {
+		q = &queue{key: string(key)}
+		t.queues.Set(q.key, q)
+	}
+	if !q.active {
+		q.active, t.active = true, append(t.active, q)
+	}
+	if t.byTxn == nil {
+		t.byTxn = make(map[ID][]*Request)
+	}
+	r.queue, q.waiting, t.byTxn[r.ID] = q, append(q.waiting, r), append(t.byTxn[r.ID], r)
+	t.waiters++
+}
+
+// Advance ends expired reservations, grants the next ones and answers requests. settled reports whether all writes of a
+// key that are under way have been applied. Unless the table is empty, Advance has to be called again by the time that it
+// returns.
+func (t *Table) Advance(now time.Duration, settled func(key string) bool) (next time.Duration) {
+	if t.now = now; now >= t.nextExpiry {
+		t.nextExpiry = now + expiryPeriod
+		t.loseIf(func(r *Request) bool { return r.expired(now) })
+	}
+	next = t.nextExpiry
+	t.active = slices.DeleteFunc(t.active, func(q *queue) bool {
+		for t.serve(q, settled); t.timeOut(q); {
+			t.serve(q, settled)
+		}
+		q.active = false
+		for r := range q.all {
+			if !r.read {
+				q.active, next = true, min(next, r.since+r.Wait)
+			}
+		}
+		return !q.active
+	})
+	return next
+}
+
+// serve grants a key to the requests whose turn it is, and answers the holders that can read it.
+func (t *Table) serve(q *queue, settled func(key string) bool) {
+	for {
+		r := q.next(t.tickets)
+		if r == nil {
+			if r = q.deadlocked(); r == nil {
+				break
+			}
+			for !q.admits(r) {
+				t.lose(q.holders[0])
+			}
+		}
+		r.granted, q.waiting, q.holders = t.ticket(), without(q.waiting, r), append(q.holders, r)
+	}
+	for _, r := range q.holders {
+		if !r.read && settled(q.key) && !q.writersBefore(r, t.now) {
+			t.account.Granted.Add(1)
+			t.answer(r, Granted)
+			r.read, r.since, r.renewed = true, t.now, t.now
+		}
+	}
+}
+
+// timeOut removes the requests that may wait no longer, and reports whether there were any.
+func (t *Table) timeOut(q *queue) bool {
+	late := q.collect(nil, func(r *Request) bool { return !r.read && t.now-r.since >= r.Wait })
+	for _, r := range late {
+		t.remove(r)
+	}
+	return len(late) > 0
+}
+
+// Renew extends the reservations of a run. While it is yielding, older transactions can take them (rule T20).
+func (t *Table) Renew(txn Txn, yielding bool, now time.Duration) {
+	for _, r := range t.byTxn[txn.ID] {
+		if r.read && r.Run <= txn.Run {
+			r.renewed, r.yielding = now, yielding
+		}
+	}
+}
+
+// Release ends the reservation of a key, or the wait for it, unless it belongs to a later run.
+func (t *Table) Release(key []byte, txn Txn) {
+	if r := t.find(key, txn.ID); r != nil && r.Run <= txn.Run {
+		t.remove(r)
+	}
+}
+
+// Committed ends all reservations of a transaction.
+func (t *Table) Committed(id ID) {
+	all := t.byTxn[id]
+	delete(t.byTxn, id)
+	for _, r := range all {
+		t.remove(r)
+	}
+}
+
+// Wrote ends the reservations of the runs that have read a key, because they can't commit any more.
+func (t *Table) Wrote(key []byte) {
+	if q := t.queueOf(key); q != nil {
+		for _, r := range q.collect(nil, func(r *Request) bool { return r.read }) {
+			t.lose(r)
+		}
+	}
+}
+
+// Keep ends all reservations and waits outside a span.
+func (t *Table) Keep(span keys.Span) {
+	t.loseIf(func(r *Request) bool { return !span.Contains([]byte(r.queue.key)) })
+}
+
+// Clear ends all reservations and waits.
+func (t *Table) Clear() { t.loseIf(func(*Request) bool { return true }) }
+
+func (t *Table) queueOf(key []byte) *queue {
+	q, _ := t.queues.Get(string(key))
+	return q
+}
+
+func (t *Table) find(key []byte, id ID) *Request {
+	if q := t.queueOf(key); q != nil {
+		for r := range q.all {
+			if r.ID == id {
+				return r
+			}
+		}
+	}
+	return nil
+}
+
+func (t *Table) loseIf(f func(*Request) bool) {
+	var lost []*Request
+	t.queues.Scan(func(_ string, q *queue) bool {
+		lost = q.collect(lost, f)
+		return true
+	})
+	for _, r := range lost {
+		t.lose(r)
+	}
+}
+
+func (t *Table) lose(r *Request) {
+	if r.read {
+		t.account.Lost.Add(1)
+	}
+	t.remove(r)
+}
+
+func (t *Table) remove(r *Request) {
+	q := r.queue
+	if r.granted == 0 {
+		q.waiting = without(q.waiting, r)
+	} else {
+		q.holders = without(q.holders, r)
+		t.unblocked = t.unblocked || len(q.writers) > 0
+	}
+	if len(q.holders)+len(q.waiting) == 0 {
+		t.queues.Delete(q.key)
+	}
+	if t.byTxn[r.ID] = without(t.byTxn[r.ID], r); len(t.byTxn[r.ID]) == 0 {
+		delete(t.byTxn, r.ID)
+	}
+	if t.Empty() {
+		t.byTxn = nil // a map never shrinks
+	}
+	t.account.Bytes.Add(-int64(r.Bytes))
+	if !r.read {
+		t.answer(r, Queued)
+	}
+}
+
+func (t *Table) answer(r *Request, o Outcome) {
+	t.waiters--
+	r.Done(o, t.now-r.since)
+	r.Done = nil
+}
+
+func without[T comparable](list []T, v T) []T {
+	if i := slices.Index(list, v); i >= 0 {
+		return slices.Delete(list, i, i+1)
+	}
+	return list
+}

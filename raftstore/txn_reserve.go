@@ -1,0 +1,141 @@
+package raftstore
+
+import (
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/raftstore/internal/reserve"
+)
+
+// The gets of transactions queue for busy keys here (rules T17 to T21). A range's table of reservations belongs to its
+// sequencer, so a grant is ordered with the evaluation of writes. Gets that need no reservation never reach that queue.
+
+// maxReserveWait bounds the wait of one get. A client gives an attempt three seconds.
+const maxReserveWait = 2 * time.Second
+
+var errBadTxn = &api.InvalidArgumentError{Reason: "a reservation needs a transaction with an id of 16 bytes"}
+
+// txnOf converts a transaction. It returns false if there is none, or if it is malformed.
+func txnOf(t *locuspb.Txn) (reserve.Txn, bool) {
+	if len(t.GetId()) != len(reserve.ID{}) {
+		return reserve.Txn{}, false
+	}
+	return reserve.Txn{ID: reserve.ID(t.Id), Age: t.Age, Run: t.Run}, true
+}
+
+// readInTurn serves the get of a transaction. arrived and gone are as in Store.DoWhile.
+func (r *Replica) readInTurn(req *locuspb.Request, arrived time.Duration, gone <-chan struct{}, done func(*locuspb.Response)) {
+	s, q, key, ask := r.store, r.seq, req.GetGet().Key, req.GetGet().Reserve
+	if !ask.Always && !s.contended.Has(key) || req.Consistency.GetLevel() != locuspb.ConsistencyLevel_LINEARIZABLE {
+		r.read(req, arrived, done)
+		return
+	}
+	txn, ok := txnOf(ask.Txn)
+	if !ok {
+		done(&locuspb.Response{Error: api.ToProto(errBadTxn)})
+		return
+	}
+	want := &reserve.Request{
+		Txn: txn, Shared: ask.Shared, Holding: len(ask.Held) > 0, Bytes: req.SizeVT(), Gone: gone,
+		Wait: time.Duration(min(max(ask.WaitMs, 0), maxReserveWait.Milliseconds())) * time.Millisecond,
+		Done: func(o reserve.Outcome, waited time.Duration) { r.answerTurn(req, o, waited, done) },
+	}
+	q.queue.Post(func() {
+		if st := r.snapshot(); q.term == 0 || r.checkCommand(&st, req.BoundsEpoch) != nil || !st.desc.Span.Contains(key) {
+			want.Done(reserve.Declined, 0) // the read returns the routing error
+			return
+		}
+		now := s.opts.Monotonic()
+		q.reserved.Acquire(key, want, now)
+		q.advanceReservations(now)
+	})
+}
+
+// answerTurn answers a get whose wait for a reservation is over.
+func (r *Replica) answerTurn(req *locuspb.Request, o reserve.Outcome, waited time.Duration, done func(*locuspb.Response)) {
+	if waited > 0 {
+		r.store.contended.Note(req.GetGet().Key) // the queue prevents the conflicts that would keep the key contended
+		r.noteReservationWait(req.GetGet().Key, waited)
+	}
+	if o == reserve.Queued {
+		done(&locuspb.Response{Result: &locuspb.Response_Get{Get: &locuspb.GetResponse{Queued: true, WaitedUs: waited.Microseconds()}}})
+		return
+	}
+	r.read(req, 0, func(resp *locuspb.Response) {
+		if get := resp.GetGet(); get != nil {
+			get.Reserved, get.WaitedUs = o == reserve.Granted, waited.Microseconds()
+		}
+		done(resp)
+	})
+}
+
+// changeReservations executes a ReservationRequest.
+func (r *Replica) changeReservations(req *locuspb.Request, done func(*locuspb.Response)) {
+	q, m, st := r.seq, req.GetReservation(), r.snapshot()
+	txn, ok := txnOf(m.GetTxn())
+	err := r.checkCommand(&st, req.BoundsEpoch)
+	if !ok {
+		err = errBadTxn
+	} else if err == nil && !st.leaseholder {
+		err = r.notLeaseholder()
+	}
+	if err != nil {
+		done(&locuspb.Response{Error: api.ToProto(err)})
+		return
+	}
+	q.queue.Post(func() {
+		now := r.store.opts.Monotonic()
+		if m.Action == locuspb.ReservationRequest_RELEASE {
+			for _, key := range m.Keys {
+				q.reserved.Release(key, txn)
+			}
+		} else {
+			q.reserved.Renew(txn, m.Action == locuspb.ReservationRequest_YIELD, now)
+		}
+		q.advanceReservations(now)
+		done(&locuspb.Response{Result: &locuspb.Response_Reservation{Reservation: &locuspb.ReservationResponse{}}})
+	})
+}
+
+// advanceReservations lets the gets and writers proceed whose turn has come, and sets an alarm for the next timeout.
+func (q *sequencer) advanceReservations(now time.Duration) {
+	s := q.r.store
+	if s.stopped() {
+		q.reserved.Clear()
+		return
+	}
+	next := q.reserved.Advance(now, q.settled)
+	if q.reserved.Unblocked() {
+		q.rescanBlocked()
+	}
+	if q.reserved.Empty() || q.reservedAlarm != 0 && q.reservedAlarm <= next {
+		return
+	}
+	q.reservedAlarm = next
+	s.after(max(next-now, time.Millisecond), func() {
+		q.queue.Post(func() {
+			if q.reservedAlarm == next {
+				q.reservedAlarm = 0
+				q.advanceReservations(s.opts.Monotonic())
+			}
+		})
+	})
+}
+
+// settled reports whether no write of a key is under way, so that a read returns a value that will last (rule T19).
+func (q *sequencer) settled(key string) bool {
+	_, proposed := q.overlay.Get(key)
+	return !proposed && q.locks.Exclusive([]byte(key)) == nil && !q.postponed.Has([]byte(key))
+}
+
+// DropReservations makes the store lose all its reservations, which is safe at any time (rule T17). It is for fault
+// injection.
+func (s *Store) DropReservations() {
+	for _, r := range s.allReplicas() {
+		r.seq.queue.Post(func() {
+			r.seq.reserved.Clear()
+			r.seq.advanceReservations(s.opts.Monotonic())
+		})
+	}
+}
