@@ -29,10 +29,11 @@ func FunctionCommand(env *cli.Env) *cobra.Command {
 
 func functionCall(env *cli.Env) *cobra.Command {
 	var (
-		f   cli.FunctionFlags
-		on  keysFlag
-		dry bool
-		opt bool
+		f    cli.FunctionFlags
+		on   keysFlag
+		home string
+		dry  bool
+		opt  bool
 	)
 	c := &cobra.Command{
 		Use: "call NAME[@VERSION] [ARG]", Short: "Call a function without a key, on one key or on several keys",
@@ -40,13 +41,16 @@ func functionCall(env *cli.Env) *cobra.Command {
 			"it reads and writes that key's group, atomically and exactly once. The argument is JSON; without one it is null.\n" +
 			"\"-\" takes it from standard input.\n\n" +
 			"With --key more than once the call is a transaction: the function gets, puts and deletes exactly these keys, in whatever\n" +
-			"ranges they are. Name the busiest key first.",
+			"ranges they are. Name the busiest key first.\n\n" +
+			"A procedure needs --home instead. It runs on the leaseholder of that key, as a transaction over any keys of its keyspaces.",
 		Example: "  locus fn call square 5\n  locus fn call counter --key visits 1\n  locus fn call counter@3 --key visits 1\n" +
-			"  locus fn call transfer --key accounts/ann --key accounts/bob --raw 5",
+			"  locus fn call transfer --key accounts/ann --key accounts/bob --raw 5\n" +
+			"  locus fn call checkout -k carts --home ann --raw",
 		Args: cli.NameAndArgument,
 	}
 	f.Register(c)
 	c.Flags().Var(&on, "key", "the key, in --keyspace, that the function is called on, or the prefix that names a group; repeat it for several keys")
+	c.Flags().StringVar(&home, "home", "", "the home key of a procedure, in --keyspace")
 	c.Flags().BoolVar(&dry, "dry-run", false, "print what the function would write, and write nothing")
 	c.Flags().BoolVar(&opt, "optimistic", false, "run concurrently with other writes, and retry on a conflict; for long-running calls")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
@@ -55,6 +59,10 @@ func functionCall(env *cli.Env) *cobra.Command {
 		list, err2 := on.parse(env)
 		if len(on) > 1 && (dry || opt) {
 			err2 = errors.New("--dry-run and --optimistic cannot be used with more than one --key")
+		}
+		homeKey, err3 := env.Keys().Parse(home)
+		if home != "" && (len(on) > 0 || dry || opt) {
+			err3 = errors.New("--home cannot be used with --key, --dry-run or --optimistic")
 		}
 		var opts []client.CallOption
 		if dry {
@@ -66,6 +74,8 @@ func functionCall(env *cli.Env) *cobra.Command {
 		return func(ctx context.Context, db *client.DB) error {
 			var target client.Target = db
 			switch ks := db.Keyspace(env.Keyspace); {
+			case home != "":
+				target = ks.Home(homeKey)
 			case len(list) == 1:
 				target = ks.Key(list[0])
 			case len(list) > 1:
@@ -73,13 +83,13 @@ func functionCall(env *cli.Env) *cobra.Command {
 			}
 			r, err := call(ctx, &f, name, target, argument, opts)
 			if err != nil {
-				return f.SuggestUse(ctx, db, name, withLog(env, err), func(kind string) string { return callHint(kind, len(list) > 0) })
+				return f.SuggestUse(ctx, db, name, withLog(env, err), func(kind string) string { return callHint(kind, home, on) })
 			}
 			if dry {
 				return printDryRun(env, r, f.Raw)
 			}
 			return printResult(env, r.Value, f.Raw)
-		}, cmp.Or(err0, err1, err2)
+		}, cmp.Or(err0, err1, err2, err3)
 	})
 	return c
 }
@@ -117,8 +127,9 @@ func call(ctx context.Context, f *cli.FunctionFlags, name string, t client.Targe
 
 // writeJSON is one write of a call, in --output json.
 type writeJSON struct {
-	Key    string `json:"key"`
-	Delete bool   `json:"delete,omitempty"`
+	Keyspace string `json:"keyspace,omitempty"` // only for procedures
+	Key      string `json:"key"`
+	Delete   bool   `json:"delete,omitempty"`
 	*output.Value
 	TTL float64 `json:"ttl_seconds,omitempty"`
 }

@@ -1,12 +1,14 @@
 package fncmd
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
@@ -20,6 +22,8 @@ import (
 type trialData struct {
 	records []local.Record
 	expires map[string]time.Time
+	// keyspaces takes the place of records for a procedure.
+	keyspaces map[string][]local.Record
 }
 
 // trialRecords reads the records of --data.
@@ -43,6 +47,10 @@ func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
 			return local.Record{Key: key, Value: append([]byte(nil), r.Value...)}, err
 		}
 	}
+	if o.home != "" {
+		d.keyspaces = make(map[string][]local.Record)
+		recordOf = d.intoKeyspaces(recordOf, env.Keyspace)
+	}
 	in, err := input.Open(o.data, input.Options{Stdin: env.In, Encoding: o.encoding})
 	if err != nil {
 		return d, err
@@ -50,6 +58,9 @@ func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
 	defer in.Close()
 	if d.records, err = readRecords(in, importer.Options{Format: importer.Format(o.format)}, recordOf); err != nil {
 		return d, fmt.Errorf("%s: %w", o.data, err)
+	}
+	if o.home != "" {
+		d.records = nil
 	}
 	expired := int64(0)
 	for _, at := range d.expires {
@@ -63,7 +74,25 @@ func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
 	return d, nil
 }
 
-func readRecords(in *input.File, o importer.Options, recordOf func(importer.Record) (local.Record, error)) ([]local.Record, error) {
+// intoKeyspaces wraps recordOf so that it also adds each record that has not expired to its keyspace.
+func (d trialData) intoKeyspaces(recordOf recordMaker, defaultKeyspace string) recordMaker {
+	return func(r importer.Record) (local.Record, error) {
+		record, err := recordOf(r)
+		name, _ := r.Text("keyspace")
+		name = cmp.Or(name, defaultKeyspace)
+		if at, ok := d.expires[string(record.Key)]; ok && !at.After(time.Now()) {
+			d.keyspaces[name] = slices.DeleteFunc(d.keyspaces[name], func(old local.Record) bool { return bytes.Equal(old.Key, record.Key) })
+		} else {
+			d.keyspaces[name] = append(d.keyspaces[name], record)
+		}
+		return record, err
+	}
+}
+
+// recordMaker converts a record of a file.
+type recordMaker = func(importer.Record) (local.Record, error)
+
+func readRecords(in *input.File, o importer.Options, recordOf recordMaker) ([]local.Record, error) {
 	r, err := importer.Open(in, o)
 	if err != nil {
 		return nil, err

@@ -5,13 +5,19 @@ import (
 )
 
 // callHint returns what to change in "fn call" for a function of a kind.
-func callHint(kind string, onKey bool) string {
+func callHint(kind, home string, keys keysFlag) string {
 	switch {
 	case kind == udf.KindRange.String():
 		return `use "locus fn run"`
 	case kind == udf.KindMap.String():
 		return `use "locus fn run --stream"`
-	case kind != udf.KindPure.String() && !onKey:
+	case kind == udf.KindProcedure.String() && home != "":
+		return ""
+	case kind == udf.KindProcedure.String():
+		return "use --home"
+	case home != "":
+		return "use --key instead of --home"
+	case kind != udf.KindPure.String() && len(keys) == 0:
 		return "add --key"
 	}
 	return ""
@@ -26,6 +32,8 @@ func runHint(kind string, stream bool) string {
 		return ""
 	case kind == udf.KindRange.String():
 		return "leave out --stream"
+	case kind == udf.KindProcedure.String():
+		return `use "locus fn call --home"`
 	case kind == udf.KindPure.String():
 		return `use "locus fn call"`
 	}

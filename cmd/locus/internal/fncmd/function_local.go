@@ -54,7 +54,7 @@ func functionNew(env *cli.Env) *cobra.Command {
 type trial struct {
 	function, data, dataKey, format, encoding string
 	keys                                      keysFlag
-	group                                     string
+	group, home                               string
 	ranges                                    int
 }
 
@@ -74,6 +74,8 @@ With --data-key, records are made as "locus import" makes them. Without it, they
 any others with a field "key" and a field "value". The value is the text of a JSON string, or any other JSON as it is written.
 Binary data is in "key_hex" and "value_hex", or "key_base64" and "value_base64".
 
+A procedure needs --home. Each record belongs to the keyspace in its field "keyspace", or else to --keyspace.
+
 The argument is JSON, and null if it is missing. For a function with another codec it is passed as raw bytes.`,
 		Example: "  locus fn test square.wasm 5\n" +
 			"  locus fn test counter.wasm --key visits --data records.jsonl 5\n" +
@@ -89,6 +91,7 @@ The argument is JSON, and null if it is missing. For a function with another cod
 	f.StringVar(&o.function, "function", "", "name of the function, if the module has several")
 	f.Var(&o.keys, "key", "the key that the function is called on; repeat it for several keys")
 	f.StringVar(&o.group, "group", "", "the prefix of a group that the function is called on")
+	f.StringVar(&o.home, "home", "", "the home key of a procedure")
 	f.StringVar(&o.data, "data", "", "file of records")
 	f.StringVar(&o.dataKey, "data-key", "", "the fields that form a record's key, like --key of import")
 	f.StringVar(&o.format, "format", "", "csv, json or lines; default: detected from the start of the file")
@@ -117,7 +120,8 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error
 	}
 	list, err1 := o.keys.parse(env)
 	group, err2 := env.Keys().Parse(o.group)
-	if err := cmp.Or(err1, err2); err != nil {
+	home, err3 := env.Keys().Parse(o.home)
+	if err := cmp.Or(err1, err2, err3); err != nil {
 		return err
 	}
 	var key []byte
@@ -140,12 +144,15 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error
 	}
 	report, err := runTrial(ctx, env, module, local.Options{
 		Function: o.function, Key: key, Keys: list, Group: group, Argument: argument,
-		Records: data.records, Expires: data.expires, Parts: o.ranges,
+		Records: data.records, Expires: data.expires, Parts: o.ranges, Home: home, Keyspaces: data.keyspaces,
 	})
 	if err != nil {
 		printLog(env, report.Logs)
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 			return fmt.Errorf("%s did not finish within --timeout %s", cmd.CommandPath(), env.Timeout)
+		}
+		if report.Kind == udf.KindProcedure && o.home == "" {
+			return fmt.Errorf("%w; use --home", err)
 		}
 		return err
 	}
@@ -196,7 +203,9 @@ func newTrialJSON(r *local.Report) trialJSON {
 		out.Outputs = append(out.Outputs, output.NewValue(o))
 	}
 	for _, w := range r.Writes {
-		out.Writes = append(out.Writes, toWriteJSON(output.Printable(w.Key), w.Value, w.Deleted, w.TTL))
+		write := toWriteJSON(output.Printable(w.Key), w.Value, w.Deleted, w.TTL)
+		write.Keyspace = w.Keyspace
+		out.Writes = append(out.Writes, write)
 	}
 	for _, m := range r.Sent {
 		out.Sent = append(out.Sent, sentJSON{m.Keyspace, output.Printable(m.Key), m.Function, shown(m.Codec, m.Argument)})
@@ -217,13 +226,17 @@ func printTrial(env *cli.Env, r *local.Report) error {
 		line("output", "%s", shown(r.Codec, o))
 	}
 	for _, w := range r.Writes {
+		key := env.Keys().Text(w.Key)
+		if w.Keyspace != "" {
+			key = output.Printable([]byte(w.Keyspace)) + ": " + key
+		}
 		switch {
 		case w.Deleted:
-			line("deleted", "%s", env.Keys().Text(w.Key))
+			line("deleted", "%s", key)
 		case w.TTL > 0:
-			line("wrote", "%s = %s, expires after %s", env.Keys().Text(w.Key), output.Printable(w.Value), w.TTL.Round(time.Millisecond))
+			line("wrote", "%s = %s, expires after %s", key, output.Printable(w.Value), w.TTL.Round(time.Millisecond))
 		default:
-			line("wrote", "%s = %s", env.Keys().Text(w.Key), output.Printable(w.Value))
+			line("wrote", "%s = %s", key, output.Printable(w.Value))
 		}
 	}
 	for _, m := range r.Sent {
