@@ -23,6 +23,7 @@
 //	cost       counts the work per operation: "locus bench cost"
 //	functions  compares running functions near the data with fetching the data: "locus bench functions"
 //	idle       measures the resources that idle ranges use: "locus bench idle"
+//	tpcc       measures transactions on busy keys, with a workload derived from TPC-C: "locus bench tpcc"
 //	watch      measures watchers, triggers, tasks and messages: "locus bench watch"
 //	versions   compares the speed of two commits
 //

@@ -40,9 +40,11 @@ func (e *Error) Unwrap() error { return e.Cause }
 
 // The kinds of errors that this package knows. Targets add their own.
 const (
-	KindTimeout  = "timeout"
-	KindNotFound = "not found" // a key that was loaded, or whose insert was acknowledged
-	KindOther    = "other"
+	KindTimeout   = "timeout"
+	KindNotFound  = "not found" // a key that was loaded, or whose insert was acknowledged
+	KindAmbiguous = "ambiguous" // the operation may have taken effect
+	KindConflict  = "conflict"  // a transaction conflicted or waited until its deadline
+	KindOther     = "other"
 )
 
 // ErrNotFound is the cause of KindNotFound.

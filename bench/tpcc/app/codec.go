@@ -1,0 +1,93 @@
+package app
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+// Row is a value that can be stored or sent. Its columns are encoded in order: integers as varints, and strings after
+// their lengths.
+type Row interface{ columns(*codec) }
+
+var errMalformed = errors.New("the row is missing or malformed")
+
+// Encode returns the encoding of a row.
+func Encode(r Row) []byte {
+	c := codec{data: make([]byte, 0, 64)}
+	r.columns(&c)
+	return c.data
+}
+
+// Decode is the inverse of Encode. The row shares no memory with data.
+func Decode(data []byte, r Row) error {
+	c := codec{decoding: true, data: data, text: string(data)}
+	if r.columns(&c); c.malformed || c.at != len(data) {
+		return errMalformed
+	}
+	return nil
+}
+
+// codec either encodes or decodes the columns that it is shown, so that a row lists them only once.
+type codec struct {
+	decoding  bool
+	data      []byte
+	text      string // a copy of data, which all decoded strings share
+	at        int
+	malformed bool
+}
+
+func (c *codec) ints(columns ...*int64) {
+	for _, p := range columns {
+		if !c.decoding {
+			c.data = binary.AppendVarint(c.data, *p)
+		} else if v, n := binary.Varint(c.data[c.at:]); n > 0 {
+			*p, c.at = v, c.at+n
+		} else {
+			c.malformed = true
+		}
+	}
+}
+
+func (c *codec) bool(p *bool) {
+	var v int64
+	if *p {
+		v = 1
+	}
+	c.ints(&v)
+	*p = v != 0
+}
+
+// length encodes n, or decodes a length that does not exceed the remaining data.
+func (c *codec) length(n int) int {
+	v := int64(n)
+	if c.ints(&v); c.decoding && (v < 0 || v > int64(len(c.data)-c.at)) {
+		c.malformed = true
+		return 0
+	}
+	return int(v)
+}
+
+func (c *codec) strings(columns ...*string) {
+	for _, p := range columns {
+		if n := c.length(len(*p)); c.decoding {
+			*p, c.at = c.text[c.at:c.at+n], c.at+n
+		} else {
+			c.data = append(c.data, *p...)
+		}
+	}
+}
+
+// rowPointer is a pointer to T that is a Row.
+type rowPointer[T any] interface {
+	*T
+	Row
+}
+
+func list[T any, P rowPointer[T]](c *codec, rows *[]T) {
+	if n := c.length(len(*rows)); c.decoding && n > 0 {
+		*rows = make([]T, n)
+	}
+	for i := range *rows {
+		P(&(*rows)[i]).columns(c)
+	}
+}
