@@ -100,6 +100,7 @@ if ! differing_version go "$go_version"; then
 	build_go ./examples/guests/go/checkout examples/guests/go/checkout.wasm
 	build_go ./examples/guests/go/fixedsum examples/guests/go/fixedsum.wasm
 	build_go ./bench/kill/testdata/chain bench/kill/testdata/chain.wasm
+	build_go ./bench/tpcc/guest bench/tpcc/locustpcc/tpcc.wasm
 fi
 
 have_clang || install clang lld

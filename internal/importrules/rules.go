@@ -242,8 +242,12 @@ var components = []component{
 		because: "a child process is one process, whatever it serves",
 	},
 	{
-		path: "bench/load/sidebyside", knows: with("client", "bench/cluster", "bench/load", "internal/health"),
+		path: "bench/load/sidebyside", knows: with("client", "bench/cluster", "bench/load", "bench/tpcc", "internal/health"),
 		because: "both stores are driven as processes, in the same way",
+	},
+	{
+		path: "bench/tpcc/app", knows: []string{"txn"}, never: []string{"net", "os"},
+		because: "the same transactions run in clients, in procedures and on etcd",
 	},
 }
 

@@ -69,7 +69,7 @@ func TestKinds(t *testing.T) {
 	} {
 		require.Equal(t, want, kind(err))
 	}
-	require.NoError(t, named(nil))
+	require.NoError(t, Classify(nil))
 }
 
 func TestCacheRate(t *testing.T) {

@@ -26,13 +26,13 @@ func (t *Target) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
 	if errors.Is(err, client.ErrNotFound) {
 		return nil, false, nil
 	}
-	return item.Value, err == nil, named(err)
+	return item.Value, err == nil, Classify(err)
 }
 
 // Put writes a key.
 func (t *Target) Put(ctx context.Context, key, value []byte) error {
 	_, err := t.keyspace.Put(ctx, key, value)
-	return named(err)
+	return Classify(err)
 }
 
 // Scan reads up to n records from a key on, at one fresh timestamp.
@@ -40,7 +40,7 @@ func (t *Target) Scan(ctx context.Context, from []byte, n int) (int, error) {
 	records := 0
 	for _, err := range t.keyspace.Scan(ctx, t.keyspace.Span(from, nil), client.Limit(n)) {
 		if err != nil {
-			return records, named(err)
+			return records, Classify(err)
 		}
 		records++
 	}
@@ -50,7 +50,7 @@ func (t *Target) Scan(ctx context.Context, from []byte, n int) (int, error) {
 // Increment calls the function counter, which runs on the key's leaseholder. It always takes one attempt.
 func (t *Target) Increment(ctx context.Context, key []byte) (int, error) {
 	_, err := increment.Call(ctx, t.keyspace.Key(key), 1)
-	return 1, named(err)
+	return 1, Classify(err)
 }
 
 // Transactor is a Target that can also run the workload transfer.
@@ -77,11 +77,11 @@ func (t *Transactor) Transfer(ctx context.Context, from, to []byte) error {
 		tx.Put(b, items[0].Value)
 		return nil
 	})
-	return named(err)
+	return Classify(err)
 }
 
-// named adds to an error the kind under which it is counted.
-func named(err error) error {
+// Classify adds to an error the kind under which it is counted.
+func Classify(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -100,7 +100,7 @@ func kind(err error) string {
 	)
 	switch {
 	case errors.As(err, &ambiguous): // must precede its cause, which is often a timeout
-		return "ambiguous"
+		return load.KindAmbiguous
 	case errors.Is(err, load.ErrNotFound):
 		return load.KindNotFound
 	case errors.As(err, &overloaded):

@@ -27,7 +27,8 @@ import (
 func BenchCommand(env *cli.Env) *cobra.Command {
 	return cli.CommandGroup("bench", "Measure a cluster, compare it with etcd, and measure functions, watchers and idle ranges",
 		"  locus bench load --keys 100000\n  locus bench run --workload mix --clients 64\n  locus bench peers",
-		benchLoad(env), benchRun(env), benchPeers(env), benchFunctions(env), benchIdle(env), benchCost(env), benchWatch(env), benchSoak(env))
+		benchLoad(env), benchRun(env), benchPeers(env), benchFunctions(env), benchIdle(env), benchCost(env), benchWatch(env), benchSoak(env),
+		benchTPCC(env))
 }
 
 // childBinary returns this binary, for nodes that are child processes. They have another working directory, so it makes

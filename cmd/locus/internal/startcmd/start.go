@@ -18,6 +18,7 @@ import (
 	"github.com/vbauerster/mpb/v8/cwriter"
 
 	benchnative "github.com/locuskv/locus/bench/functions/native"
+	"github.com/locuskv/locus/bench/tpcc/locustpcc"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/nodelog"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
@@ -76,7 +77,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.Var((*cli.SizeFlag)(&o.Memory), "memory", "memory budget that sizes all caches and queues, such as 4GiB; the page cache comes on top (default: half of the container's limit, or a quarter of the machine; at least 768MiB)")
 	f.Int64Var(&o.ShuffleMemory, "shuffle-memory", 0, "bytes of memory for query sorts and joins; the rest spills to disk (default: a share of --memory, at least 128 MiB)")
 	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory for caching the scanned data and results of functions (default: a share of --memory; negative disables the cache)")
-	f.BoolVar(&bench, "bench-functions", false, "also register the native functions of \"locus bench functions\"")
+	f.BoolVar(&bench, "bench-functions", false, "also register the native functions of \"locus bench\"")
 	_ = f.MarkHidden("bench-functions")
 	f.StringVar(&level, "log-level", "warn", "level of the log on standard error: debug, info, warn or error")
 	f.StringVar(&format, "log-format", "text", "text, or json: each line on standard error and standard output is a JSON object")
@@ -145,6 +146,7 @@ func setFunctions(o *server.Options, bench bool) error {
 	native := functions.All()
 	if bench {
 		native = append(native, benchnative.All()...)
+		native = append(native, locustpcc.Procedures()...)
 	}
 	registry, err := udf.NewRegistry(native...)
 	if err != nil {

@@ -1,0 +1,17 @@
+// Command guest has the five transactions of the TPC-C benchmark as WebAssembly procedures.
+package main
+
+import (
+	"github.com/locuskv/locus/bench/tpcc/app"
+	"github.com/locuskv/locus/udf/guest"
+)
+
+func init() {
+	body := app.Procedure(guest.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error()))
+	for _, kind := range app.Kinds {
+		guest.Procedure("tpcc-guest-"+string(kind), body, guest.Raw(), guest.Keyspaces(app.Keyspaces...))
+	}
+}
+
+// main is never called: the host runs init functions only.
+func main() {}

@@ -1,0 +1,78 @@
+package locustpcc
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+
+	"github.com/locuskv/locus/bench/tpcc"
+	"github.com/locuskv/locus/bench/tpcc/app"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
+)
+
+// module is bench/tpcc/guest, built by examples/rebuild.sh.
+//
+//go:embed tpcc.wasm
+var module []byte
+
+// Procedures returns the native procedures, which the nodes need for the form tpcc.Native.
+func Procedures() (all []udf.Function) {
+	body := app.Procedure(udf.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error()))
+	for _, kind := range app.Kinds {
+		all = append(all, udf.Procedure(procedureName(tpcc.Native, kind), body, udf.Raw(), udf.Keyspaces(app.Keyspaces...)))
+	}
+	return all
+}
+
+func procedureName(form tpcc.Form, kind app.Kind) string {
+	return "tpcc-" + string(form) + "-" + string(kind)
+}
+
+// prepareProcedures makes sure that the cluster has the procedures that the rows call.
+func (s *store) prepareProcedures(ctx context.Context, o *tpcc.Options) error {
+	if uses(o, tpcc.Native) {
+		if _, err := s.db.DescribeFunction(ctx, procedureName(tpcc.Native, app.NewOrder)); err != nil {
+			return fmt.Errorf("the form native needs nodes that were started with --bench-functions: %w", err)
+		}
+	}
+	if !uses(o, tpcc.Guest) {
+		return nil
+	}
+	o.Logf("registering the WebAssembly procedures")
+	for _, kind := range app.Kinds {
+		if _, err := s.db.RegisterFunction(ctx, procedureName(tpcc.Guest, kind), module); err != nil {
+			return fmt.Errorf("registering the procedure for %s: %w", kind, err)
+		}
+	}
+	return nil
+}
+
+func (s *store) call(ctx context.Context, form tpcc.Form, r *app.Request) (*app.Response, error) {
+	f, home := client.NewFunc[[]byte, []byte](procedureName(form, r.Kind), client.Raw), homeOf(r)
+	result, err := f.Call(ctx, s.tables[home.Keyspace].Home(home.Key), app.Encode(r))
+	if e := new(client.FunctionError); errors.As(err, &e) && e.Code == app.CodeUnknownItem {
+		return nil, app.ErrUnknownItem
+	} else if err != nil {
+		return nil, err
+	}
+	response := new(app.Response)
+	return response, app.Decode(result, response)
+}
+
+// homeOf returns the busiest key that a request writes, or else a key of the table that it uses most.
+func homeOf(r *app.Request) txn.Key {
+	switch r.Kind {
+	case app.NewOrder:
+		return app.Key(app.Districts, r.Warehouse, r.District)
+	case app.Payment:
+		return app.TotalKey(app.Warehouses, r.Warehouse)
+	case app.Delivery:
+		return app.Key(app.NewOrders, r.Warehouse)
+	case app.OrderStatus:
+		return app.Key(app.Orders, r.Warehouse, r.District)
+	}
+	return app.Key(app.Stocks, r.Warehouse)
+}

@@ -1,0 +1,35 @@
+package benchcmd
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	loadgen "github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/bench/load/sidebyside"
+	"github.com/locuskv/locus/bench/tpcc"
+)
+
+func TestPrintTPCC(t *testing.T) {
+	result := func(form tpcc.Form, terminals int, rate float64) tpcc.Result {
+		return tpcc.Result{Row: tpcc.Row{Form: form, Terminals: terminals}, All: loadgen.Operations{Rate: rate}}
+	}
+	r := sidebyside.NewTPCCResult(tpcc.Defaults())
+	r.Locus = &tpcc.Report{Version: "v1", Results: []tpcc.Result{result(tpcc.Plain, 1, 10), result(tpcc.Plain, 8, 20), result(tpcc.Native, 8, 60)}}
+	require.NoError(t, tpccViolations(r))
+	r.Locus.Results[1].Errors = []loadgen.Failed{{Op: "payment", Kind: loadgen.KindConflict, Count: 3}}
+	r.Etcd = &tpcc.Report{
+		Version: "v3", Results: []tpcc.Result{result(tpcc.Plain, 8, 5), result(tpcc.Split, 8, 40)},
+		Violations: []tpcc.Violation{{Condition: 4, Count: 1}},
+	}
+	var b strings.Builder
+	require.NoError(t, printTPCC(&b, r))
+	for _, want := range []string{
+		`not an audited result`, `locus plain/8 +20 .* 2.00 +1.00 +0.50\n`, `locus native/8 +60 .* - +3.00 +1.50\n`,
+		`errors of locus, plain/8: 3 × payment: conflict`, `locus v1: all consistency conditions hold\n$`,
+	} {
+		require.Regexp(t, want, b.String())
+	}
+	require.ErrorContains(t, tpccViolations(r), "etcd violates consistency condition 4")
+}
