@@ -5,6 +5,7 @@
 //	peers load    write the keys, in transactions of up to 128 puts
 //	peers run     run a workload (bench/load) through etcd's own client, and print the report as JSON
 //	peers watch   the same for a workload of watchers (bench/load/feedload)
+//	peers tpcc    load, run and check the TPC-C benchmark (bench/tpcc)
 //
 // Users run "locus bench", which builds it and passes the flags on.
 package main

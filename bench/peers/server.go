@@ -22,6 +22,9 @@ const durability = "acknowledged after fsync of the write-ahead log on a majorit
 // versions of its data until it is told to compact them. This is the maximum that etcd recommends.
 const quota = 8 << 30
 
+// maxTxnOps replaces etcd's default of 128 operations in a transaction, which TPC-C's Delivery and Stock-Level exceed.
+const maxTxnOps = 1024
+
 // startWithin is how long a server may wait for the other servers.
 const startWithin = 60 * time.Second
 
@@ -32,7 +35,7 @@ type ready struct {
 	PID     int    `json:"pid"`
 }
 
-// serve runs an etcd server until ctx ends. Everything except addresses, quota and log level is etcd's default. In
+// serve runs an etcd server until ctx ends. Everything except addresses, limits and log level is etcd's default. In
 // particular, the write-ahead log is fsynced (UnsafeNoFsync is false).
 func serve(ctx context.Context, args []string) error {
 	f := flag.NewFlagSet("peers serve", flag.ContinueOnError)
@@ -65,6 +68,7 @@ func config(name, data, client, peer, cluster string) (*embed.Config, error) {
 	c.AdvertisePeerUrls = c.ListenPeerUrls
 	c.InitialCluster = withScheme(name, peer, cluster)
 	c.QuotaBackendBytes = quota
+	c.MaxTxnOps = maxTxnOps
 	c.LogLevel = "warn"
 	return c, c.Validate()
 }
