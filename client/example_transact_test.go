@@ -109,3 +109,30 @@ func ExampleKeyspace_Keys() {
 	fmt.Println(left, binary.BigEndian.Uint64(must(accounts.Get(ctx, zoe)).Value))
 	// Output: 3 7
 }
+
+// Sales queue for the stock, and update the revenue without reading it. A view reads both at one timestamp.
+func ExampleTx_GetForUpdate() {
+	db, shop := newKeyspace("tx-shop", client.KeyspaceOptions{})
+	must(shop.Put(ctx, []byte("stock"), []byte("2")))
+	stock, revenue := shop.Key([]byte("stock")), shop.Key([]byte("revenue"))
+	for range 3 {
+		must(db.Transact(ctx, func(tx *client.Tx) error {
+			left, err := tx.GetForUpdate(stock)
+			if err == nil && string(left.Value) != "0" {
+				tx.Add(stock, -1)
+				tx.Add(revenue, 25)
+			}
+			return err
+		}))
+	}
+	must(db.View(ctx, func(tx *client.ReadTx) error {
+		items, err := tx.GetMany(stock, revenue)
+		for _, item := range items {
+			fmt.Printf("%s %s\n", item.Key, item.Value)
+		}
+		return err
+	}))
+	// Output:
+	// stock 0
+	// revenue 50
+}
