@@ -126,22 +126,22 @@ const (
 // failure. Without pauses, 256 clients made 13 increments a second; with them, they make over 150. The reason is that
 // each successful attempt had to wait behind a queue of outdated ones.
 func (t *target) Increment(ctx context.Context, key []byte) (int, error) {
-	return t.repeat(ctx, func(ctx context.Context, c *clientv3.Client) (bool, error) { return swap(ctx, c, string(key)) })
+	return t.repeat(ctx, firstBackoff, func(ctx context.Context, c *clientv3.Client) (bool, error) { return swap(ctx, c, string(key)) })
 }
 
 // Transfer exchanges the values of two keys if they are unchanged since it has read them, and repeats that as Increment does.
 func (t *target) Transfer(ctx context.Context, from, to []byte) error {
-	_, err := t.repeat(ctx, func(ctx context.Context, c *clientv3.Client) (bool, error) {
+	_, err := t.repeat(ctx, firstBackoff, func(ctx context.Context, c *clientv3.Client) (bool, error) {
 		return exchange(ctx, c, string(from), string(to))
 	})
 	return err
 }
 
-// repeat calls try until it is done or fails, and returns the number of attempts.
-func (t *target) repeat(ctx context.Context, try func(context.Context, *clientv3.Client) (done bool, err error)) (int, error) {
+// repeat calls try until it is done or fails, and returns the number of attempts. backoff bounds the first pause.
+func (t *target) repeat(ctx context.Context, backoff time.Duration, try func(context.Context, *clientv3.Client) (done bool, err error)) (int, error) {
 	ctx, cancel := t.limited(ctx)
 	defer cancel()
-	c, backoff := t.client(), firstBackoff
+	c := t.client()
 	for attempt := 1; ; attempt++ {
 		done, err := try(ctx, c)
 		if done || err != nil {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -41,6 +42,9 @@ func runTPCC(ctx context.Context, args []string) (err error) {
 	}
 	return json.NewEncoder(os.Stdout).Encode(report)
 }
+
+// tpccBackoff bounds the pause after the first conflict. With 32 terminals, etcd commits less with shorter pauses.
+const tpccBackoff = 50 * time.Millisecond
 
 // tpccStore implements tpcc.Store for the forms Plain and Split.
 type tpccStore struct {
@@ -99,7 +103,7 @@ func (s *tpccStore) Do(ctx context.Context, form tpcc.Form, r *app.Request) (res
 		outcome               error
 		conflicted, ambiguous bool
 	)
-	_, err = s.target.repeat(ctx, func(ctx context.Context, c *clientv3.Client) (bool, error) {
+	_, err = s.target.repeat(ctx, tpccBackoff, func(ctx context.Context, c *clientv3.Client) (bool, error) {
 		tx := newTransaction(ctx, c)
 		if response, outcome = r.Run(app.WithoutHints(tx)); outcome != nil {
 			clear(tx.writes) // the reads are still validated, because they may have caused the error
