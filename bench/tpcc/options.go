@@ -89,7 +89,7 @@ type Options struct {
 // Defaults returns the default options.
 func Defaults() Options {
 	return Options{
-		Warehouses: 2, Scale: 1, Duration: 8 * time.Second, Warmup: time.Second, Deadline: 10 * time.Second, Seed: 1,
+		Warehouses: 2, Scale: 1, Duration: 6 * time.Second, Warmup: time.Second, Deadline: 10 * time.Second, Seed: 1,
 		Rows: Rows{{Plain, 1}, {Plain, 32}, {Split, 32}, {Hinted, 32}, {Native, 32}, {Guest, 32}},
 	}
 }
