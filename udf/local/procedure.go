@@ -102,7 +102,7 @@ func (t *limitedTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, e
 			return
 		}
 		for r, err := range t.tx.Scan(keyspace, span) {
-			if err = cmp.Or(invalid(err), t.admitRead(r.Key)); !yield(r, err) || err != nil {
+			if err = cmp.Or(err, t.admitRead(r.Key)); !yield(r, err) || err != nil {
 				return
 			}
 		}

@@ -84,10 +84,6 @@ func (t *Txn) GetMany(keys ...txn.Key) ([][]byte, error) {
 // Scan yields the records that a span has when the loop begins.
 func (t *Txn) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
 	return func(yield func(txn.Record, error) bool) {
-		if span.Limit < 0 {
-			yield(txn.Record{}, t.fail("the limit %d of a scan is negative", span.Limit))
-			return
-		}
 		outside := func(key, _ string) bool {
 			return key < string(span.Start) || len(span.End) > 0 && key >= string(span.End)
 		}
