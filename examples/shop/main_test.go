@@ -7,7 +7,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	tryout.ServeIfNode()
+	tryout.ServeIfNode(procedure)
 	m.Run()
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/udf"
 )
 
 // The environment of a process that RunCluster has started: its data directory, and the node that it joins.
@@ -64,8 +65,9 @@ func RunCluster(example func(context.Context, *client.DB, *Cluster)) {
 	example(ctx, c.db, c)
 }
 
-// ServeIfNode returns at once, unless RunCluster has started this process. Then it runs a node until the example has ended.
-func ServeIfNode() {
+// ServeIfNode returns at once, unless RunCluster has started this process. Then it runs a node with the given functions until
+// the example has ended.
+func ServeIfNode(functions ...udf.Function) {
 	dir := os.Getenv(dataVariable)
 	if dir == "" {
 		return
@@ -73,6 +75,7 @@ func ServeIfNode() {
 	defer report()
 	node := Must(server.Start(context.Background(), server.Options{
 		Data: dir, Listen: "127.0.0.1:0", Join: strings.Fields(os.Getenv(joinVariable)), Insecure: true, Logger: errorLog,
+		Functions: Must(udf.NewRegistry(functions...)),
 	}))
 	fmt.Println(node.Addr())
 	_, _ = io.Copy(io.Discard, os.Stdin) // the pipe is closed however the example ends
