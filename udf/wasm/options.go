@@ -40,7 +40,7 @@ type Options struct {
 	OptimisticTimeout time.Duration
 	// PoolBytes bounds the memory of all instances together. Above it, idle instances are discarded, the least
 	// recently used first. Instances in use are never discarded, so the memory can exceed PoolBytes by that of
-	// MaxInstances of each module. Default 256 MiB.
+	// MaxInstances of each module, plus one for each procedure. Default 256 MiB.
 	PoolBytes int64
 	// MaxInstances bounds the instances of one module, and so the number of its calls and accumulators in progress.
 	// Further ones wait. Procedures also share as many additional instances as fit into half of PoolBytes at their

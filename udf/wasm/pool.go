@@ -203,18 +203,28 @@ func (b *memoryBudget) subtract(i *instance) *instance {
 	return i
 }
 
-// evict removes idle instances, the least recently used first, until the total memory is within the limit or none is
-// idle. Procedures cannot displace other functions from their half of the limit. The caller must close the instances after it
-// has released b.mu.
+// evict removes idle instances, the least recently used first, until the total memory is within the limit or none can be
+// removed. The caller must close them after it has released b.mu.
 func (b *memoryBudget) evict() (ended []*instance) {
 	for next := b.mu.idle.Front(); next != nil && b.mu.bytes > b.limit; {
 		i := next.Value.(*instance)
 		next = next.Next()
-		if i.procedureBytes == 0 && b.mu.bytes-b.mu.procedureBytes <= b.limit/2 {
+		if b.keeps(i) {
 			continue
 		}
 		b.removeIdle(i)
 		ended = append(ended, b.subtract(i))
 	}
 	return ended
+}
+
+// keeps reports whether an idle instance stays although the memory is above the limit. Waiting procedures can hold it there
+// for long, and every call would then pay for a new instance, which takes about 10 ms in Go. So other functions keep half of
+// the limit, and a procedure that is in use keeps the instances of its own slots, or one for its next caller.
+func (b *memoryBudget) keeps(i *instance) bool {
+	if i.procedureBytes == 0 {
+		return b.mu.bytes-b.mu.procedureBytes <= b.limit/2
+	}
+	p := i.f.pool
+	return p.inUse > 0 && (len(p.idle) == 1 || p.inUse+len(p.idle) <= cap(p.slots))
 }

@@ -140,6 +140,18 @@ func TestWaitingProceduresAreBounded(t *testing.T) {
 	})
 }
 
+// TestBusyProcedureKeepsInstances: when waiting runs fill the memory budget, each further call must not need a new instance.
+func TestBusyProcedureKeepsInstances(t *testing.T) {
+	f := compile(t, newRuntime(t, Options{PoolBytes: 1}), "checkout", moduleFile(t, guests+"c/checkout.wasm"))
+	_, err := checkout(ctx, f, &watchedTx{Txn: shopData().Begin(), forUpdate: func(string) error {
+		_, err := checkout(ctx, f, shopData().Begin(), "ann")
+		assert.Len(t, f.pool.idle, 1)
+		return err
+	}}, "ann")
+	require.NoError(t, err)
+	require.Empty(t, f.pool.idle)
+}
+
 func TestProcedureImportsAreChecked(t *testing.T) {
 	const at = manifestAt // where the text "locus" is
 	r := newRuntime(t, Options{})
