@@ -33,7 +33,7 @@ consistency conditions, and fails if one is violated. All forms run the same sou
   guest    procedures in Go that are compiled to WebAssembly
 
 With an explicit --addr, it uses that cluster instead, and leaves the keyspaces and functions tpcc-* there for the next
-run. The form native then needs nodes that were started with the flag bench-functions.
+run. The form native then needs nodes that were started with --bench-functions.
 
 ` + tpcc.Disclaimer,
 		Example: "  locus bench tpcc\n  locus bench tpcc --scale 0.1 --duration 3s --rows plain/1,plain/32,native/32",
