@@ -270,5 +270,5 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 		}
 		return err
 	})
-	return resp, writes, db.publicConflict(ctx, err)
+	return resp, writes, err
 }

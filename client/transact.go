@@ -376,6 +376,7 @@ func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	if at, err = tx.fresh(fresh); err != nil {
 		return 0, nil, err
 	}
+	tx.reserved.release() // writes above the timestamp do not affect the check
 	now, err := tx.getAll(got, at)
 	if err != nil {
 		return 0, nil, err

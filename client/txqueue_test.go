@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/onnode"
 )
 
 // queueScript is a leaseholder on which a test decides which gets have to wait, and which commits conflict.
@@ -241,6 +242,27 @@ func TestTransactOnAnOlderNode(t *testing.T) {
 
 	_, err = NewFunc[int, int]("p").Call(t.Context(), s.ks.Home([]byte("a")), 0)
 	require.ErrorContains(t, err, "does not support procedures")
+}
+
+func TestTransactOnANodeBypassesTheNetwork(t *testing.T) {
+	s := newQueueScript(t)
+	local := &onnode.Local{Store: 1, Clock: func() uint64 { return 0 }}
+	local.Do = func(_ context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+		var resp *locuspb.Response
+		s.locked(func() { resp, _ = s.serve(1, req) })
+		resp.Id = req.Id
+		done(resp)
+	}
+	db, err := Open(onnode.WithLocal(t.Context(), local), s.db.o)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, db.Close()) }()
+	s.db, s.ks = db, db.Keyspace("default")
+	s.commit(func(tx *Tx) {
+		_, _ = tx.Get(s.key("a"))
+		tx.Put(s.key("a"), nil)
+	})
+	s.expect("get a", "commit")
+	s.locked(func() { require.Zero(t, s.frames) })
 }
 
 func TestProcedureCallErrors(t *testing.T) {

@@ -139,7 +139,7 @@ type Reserve struct {
 	Shared bool                   `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"` // the run is not expected to write the key, so it need not wait for other such readers
 	// wait_ms is how long the get may wait for its turn. After that the response is `queued`.
 	WaitMs int64 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// held has the other global keys that the run has reserved, in any range. Without any, it cannot be part of a cycle.
+	// held has at least one of the global keys that the run has reserved. Without any, it cannot be part of a cycle.
 	Held          [][]byte `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
