@@ -155,13 +155,14 @@ func (t *transaction) expire(reason string) error {
 // run runs the function once, and commits or checks what it has done.
 func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, error) {
 	tx := &Tx{ctx: ctx, db: t.db, t: t, got: make(map[string]Item), written: make(map[string]*locuspb.Mutation)}
+	tx.learns = t.db.contention.conflicts.Load() > 0 || t.db.contention.waits.Load() > 0
 	t.runs++
 	tx.request.Txn = &locuspb.Txn{Id: t.id[:], Age: t.age, Run: t.runs}
 	tx.reserved.driver, tx.reserved.txn = t.db.driver, tx.request.Txn
 	defer tx.reserved.release()
 	err := tx.call(f)
 	switch {
-	case err == nil:
+	case err == nil && tx.learns:
 		t.db.hints.learn(tx.sites, tx.written)
 	case err == ErrNotFound && tx.notFound != nil:
 		err = tx.readError(tx.notFound, err)

@@ -43,6 +43,7 @@ type Tx struct {
 
 	reserved reservations
 	sites    []siteRead
+	learns   bool // the DB had met contention before the run; until then hints are not worth their cost
 
 	request locuspb.TransactRequest
 	written map[string]*locuspb.Mutation // those of request, by global key
@@ -176,7 +177,7 @@ func (tx *Tx) fetch(global [][]byte, p purpose) error {
 		claims []claim
 		at     site
 	)
-	if p == forReading {
+	if p == forReading && tx.learns {
 		at = callSite(tx.t.procedure)
 	}
 	for _, key := range slices.CompactFunc(global, bytes.Equal) {

@@ -130,6 +130,7 @@ func TestTransactReservesTheKeysOfItsConflicts(t *testing.T) {
 
 func TestTransactLearnsWhichReadsCanShare(t *testing.T) {
 	s := newQueueScript(t)
+	s.db.contention.waits.Add(1)
 	for _, written := range []string{"other", "a", "a"} {
 		s.commit(func(tx *Tx) {
 			_, _ = tx.Get(s.key("a"))
