@@ -33,9 +33,9 @@ func kindOf(req *locuspb.Request) requestKind {
 		return kindGet
 	case *locuspb.Request_Scan:
 		return kindScan
-	case *locuspb.Request_Write, *locuspb.Request_Transact:
+	case *locuspb.Request_Write, *locuspb.Request_Transact, *locuspb.Request_TransactAdds:
 		return kindWrite
-	case *locuspb.Request_Call:
+	case *locuspb.Request_Call, *locuspb.Request_Procedure:
 		return kindCall
 	default:
 		return kindOther

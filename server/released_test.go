@@ -26,12 +26,12 @@ import (
 // that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
-// format6 transactions that were under way. format7 has records that expire.
+// format6 transactions that were under way. format7 has records that expire, and format8 a procedure.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
-		"format7/killed",
+		"format7/killed", "format8/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -70,9 +70,12 @@ func TestOpensReleased(t *testing.T) {
 			if strings.HasPrefix(how, "format6") {
 				requireFormat6(ctx, t, db, n)
 			}
-			latest := strings.HasPrefix(how, "format7")
-			if latest {
+			if strings.HasPrefix(how, "format7") {
 				requireFormat7(ctx, t, db, n)
+			}
+			latest := strings.HasPrefix(how, "format8")
+			if latest {
+				requireFormat8(ctx, t, db)
 			}
 
 			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
@@ -87,6 +90,15 @@ func TestOpensReleased(t *testing.T) {
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}
+}
+
+// requireFormat8 checks that the procedure in the directory of cluster version 8 continues from its first call.
+func requireFormat8(ctx context.Context, t *testing.T, db *client.DB) {
+	order, err := client.NewFunc[string, string]("checkout", client.Raw).Call(ctx, db.Keyspace("carts").Home([]byte("eve")), "")
+	require.NoError(t, err)
+	require.Equal(t, "eve/1000000002", order)
+	require.Equal(t, "3", valuesOf(t, db.Keyspace("stock"))["jam"])
+	require.Equal(t, "7", valuesOf(t, db.Keyspace("sales"))["jam"])
 }
 
 // requireFormat7 checks that the record is deleted which expired after the node of cluster version 7 was killed.

@@ -8,7 +8,7 @@
 # the job of a query, which is paused after its first rows. make.sh BINARY ../format6 has instead transactions over two ranges,
 # among which the node is killed. Whether that leaves locks and undelivered writes is chance, and likely. TestOpensReleased fails
 # without a lock of a transaction that has not committed. make.sh BINARY ../format7 has instead a record that was deleted when it
-# expired, and one that expires after the node is killed.
+# expired, and one that expires after the node is killed. make.sh BINARY ../format8 has instead a procedure that was called once.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -56,7 +56,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[34567] ]]; then
+	if [[ ${2:-} == *format[345678] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -72,6 +72,14 @@ for how in stopped killed; do
 		run query -k flights --into copies --into-key '{key}' --job copy --rate 10 --detach
 		until run job show copy | grep -q '^written *[1-9]'; do sleep 0.2; done
 		run job pause copy
+	fi
+	if [[ ${2:-} == *format8 ]]; then
+		for keyspace in orders stock prices discounts; do run keyspace create $keyspace; done
+		run fn register checkout $examples/guests/c/checkout.wasm
+		run put -k stock jam 10
+		run put -k carts eve/jam 3
+		run fn call checkout -k carts --home eve --raw
+		run put -k carts eve/jam 4
 	fi
 	for keyspace in default carts flights; do
 		run scan -k $keyspace | sed "s/^/$keyspace\t/"
