@@ -163,8 +163,8 @@ func TestProcedureOutcomes(t *testing.T) {
 	})
 	t.Run("errors are final", func(t *testing.T) {
 		require.NoError(t, put("text", "x"))
-		for i := range 20 {
-			require.NoError(t, put(fmt.Sprint("large", i), string(make([]byte, 900<<10))))
+		for i := range 30 {
+			require.NoError(t, put(fmt.Sprint("large", i), string(make([]byte, 500<<10))))
 		}
 		for want, fail := range map[string]func(txn.Tx) error{
 			"sold out":                 func(txn.Tx) error { return udf.Error(1, "sold out") },
@@ -184,6 +184,19 @@ func TestProcedureOutcomes(t *testing.T) {
 			require.ErrorContains(t, err, want)
 		}
 		require.Empty(t, valuesOf(t, c.away))
+	})
+	t.Run("many reads keep their order", func(t *testing.T) {
+		wanted := make([]txn.Key, 1000)
+		for i := range wanted {
+			wanted[i] = txn.Key{Keyspace: "home", Key: fmt.Append(nil, "many", i)}
+		}
+		require.NoError(t, cmp.Or(put("many0", "a"), put("many300", "b"), put("many999", "c")))
+		got, err := c.call(ctx, func(tx txn.Tx) (string, error) {
+			values, err := tx.GetMany(wanted...)
+			return fmt.Sprintf("%d %s%s%s", len(values), values[0], values[300], values[999]), err
+		})
+		require.NoError(t, err)
+		require.Equal(t, "1000 abc", got)
 	})
 	t.Run("contention is a conflict", func(t *testing.T) {
 		short, cancel := context.WithTimeout(ctx, 4*time.Second)

@@ -55,6 +55,10 @@ func TestOpensReleased(t *testing.T) {
 			f, err := db.DescribeFunction(ctx, "area")
 			require.NoError(t, err)
 			require.Len(t, f.Versions, 2)
+			latest := strings.HasPrefix(how, "format8")
+			if latest {
+				requireFormat8(ctx, t, db) // before the paused job resumes, which also adds to the sales
+			}
 			if strings.HasPrefix(how, "format") {
 				requireFormat2(ctx, t, db)
 			}
@@ -72,10 +76,6 @@ func TestOpensReleased(t *testing.T) {
 			}
 			if strings.HasPrefix(how, "format7") {
 				requireFormat7(ctx, t, db, n)
-			}
-			latest := strings.HasPrefix(how, "format8")
-			if latest {
-				requireFormat8(ctx, t, db)
 			}
 
 			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))

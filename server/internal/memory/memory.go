@@ -60,16 +60,16 @@ func Divide(budget, memTable int64) Plan {
 	if budget >= 32*memTable {
 		p.QueuedMemTables = 2
 	}
-	// The parts take 48 of 64 shares of what the engine leaves. The others are for the state of ranges, for connections,
+	// The parts take 47 of 64 shares of what the engine leaves. The others are for the state of ranges, for connections,
 	// and for garbage that is not collected yet. A part's minimum is what its largest request needs.
 	share := max(0, budget-p.Engine(memTable)) / 64
 	part := func(shares, least, most int64) int64 { return min(max(shares*share, least*mib), most*mib) }
 	const unbounded = 1 << 30
-	p.RowCache, p.ScanCache, p.LogCache = part(9, 8, unbounded), part(9, 8, unbounded), part(2, 8, 64)
+	p.RowCache, p.ScanCache, p.LogCache = part(8, 8, unbounded), part(9, 8, unbounded), part(2, 8, 64)
 	p.Shuffle, p.Instances, p.Partials = part(6, 128, unbounded), part(3, 32, 1024), part(1, 16, 64)
 	p.Commands, p.Backlog, p.PeerQueue = part(3, 32, 512), part(3, 32, 512), part(1, 16, 32)
 	p.Tails, p.Waiting, p.Frontend = part(1, 16, 64), part(1, 8, 64), part(2, 80, 256)
-	p.Expiries, p.Procedures = part(2, 8, 1024), part(1, 32, 512)
+	p.Expiries, p.Procedures = part(2, 8, 1024), part(1, 16, 512)
 	return p
 }
 

@@ -2,7 +2,6 @@ package procedure
 
 import (
 	"iter"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -15,8 +14,10 @@ import (
 const (
 	// recordBytes estimates what a transaction keeps for a read or a write, besides its key and value.
 	recordBytes = 128
-	// readsAtOnce bounds the values that a run has fetched but not yet been charged for.
-	readsAtOnce = 32
+	// Values are charged only when they have arrived, so GetMany fetches minReads at a time, or up to maxReads if the
+	// largest value so far suggests that they fit into readBytes.
+	minReads, maxReads = 32, 256
+	readBytes          = 1 << 20
 )
 
 var errNoMemory = &api.OverloadedError{What: "the memory for procedures on this node", RetryAfter: 20 * time.Millisecond}
@@ -61,10 +62,11 @@ func (m meteredTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, erro
 
 func (m meteredTx) GetMany(keys ...txn.Key) ([][]byte, error) {
 	all := make([][]byte, 0, len(keys))
-	for some := range slices.Chunk(keys, readsAtOnce) {
+	for n, largest := minReads, 1; len(all) < len(keys); n = min(max(readBytes/largest, minReads), maxReads) {
+		some := keys[len(all):min(len(all)+n, len(keys))]
 		values, err := m.tx.GetMany(some...)
 		for i, value := range values {
-			err = m.after(err, some[i].Key, value)
+			err, largest = m.after(err, some[i].Key, value), max(largest, len(value))
 		}
 		if err != nil {
 			return nil, err

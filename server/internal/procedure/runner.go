@@ -35,8 +35,8 @@ type Config struct {
 	Commit    func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
 	Layout    kvclient.LayoutFunc
 	Functions *functions.Manager
-	// Bytes bounds the memory of all calls. Half is for their stacks and arguments, and half for their reads and writes,
-	// so that calls that wait for a key cannot starve the one that has reserved it.
+	// Bytes bounds the memory of all calls. A quarter is for their stacks and arguments, and the rest for their reads
+	// and writes, so that calls that wait for a key cannot starve the one that has reserved it.
 	Bytes int64
 }
 
@@ -53,7 +53,7 @@ type Runner struct {
 
 // New returns a runner, which the caller must close. It does no I/O.
 func New(c Config) *Runner {
-	r := &Runner{Config: c, calls: semaphore.NewWeighted(c.Bytes / 2), data: semaphore.NewWeighted(c.Bytes / 2)}
+	r := &Runner{Config: c, calls: semaphore.NewWeighted(c.Bytes / 4), data: semaphore.NewWeighted(c.Bytes * 3 / 4)}
 	r.mu.cancels = make(map[*call]context.CancelFunc)
 	return r
 }
@@ -68,12 +68,12 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 	if r.mu.cancels == nil {
 		return errStopping
 	}
-	size := min(callBytes+int64(len(req.GetProcedure().Argument)), r.Bytes/2)
+	size := min(callBytes+int64(len(req.GetProcedure().Argument)), r.Bytes/4)
 	if !r.calls.TryAcquire(size) {
 		return errNoMemory
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	c := &call{r: r, req: req, function: f.Runnable, gone: ctx.Done(), memory: account{pool: r.data, limit: r.Bytes / 2}}
+	c := &call{r: r, req: req, function: f.Runnable, gone: ctx.Done(), memory: account{pool: r.data, limit: r.Bytes * 3 / 4}}
 	r.mu.cancels[c] = cancel
 	r.running.Go(func() {
 		resp := c.execute(ctx)
