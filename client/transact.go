@@ -161,11 +161,8 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 	tx.reserved.driver, tx.reserved.txn = t.db.driver, tx.request.Txn
 	defer tx.reserved.release()
 	err := tx.call(f)
-	switch {
-	case err == nil && tx.learns:
+	if err == nil && tx.learns {
 		t.db.hints.learn(tx.sites, tx.written)
-	case err == ErrNotFound && tx.notFound != nil:
-		err = tx.readError(tx.notFound, err)
 	}
 	var (
 		at      Timestamp

@@ -39,7 +39,6 @@ type Tx struct {
 	// severalRanges: a scan has read several ranges at one timestamp. It may show a write without an earlier one of another
 	// client, so it counts as more than one read.
 	severalRanges bool
-	notFound      []byte // the last global key for which Get returned ErrNotFound
 
 	reserved reservations
 	sites    []siteRead
@@ -85,14 +84,13 @@ func (tx *Tx) checkOpen() {
 // none. A key that the transaction has written has no timestamp yet. It is returned even if expired; a TTL uses the
 // local clock.
 //
-// The error of a failed request names the key. If the function returns ErrNotFound itself, Transact wraps it in an error
-// that names the last missing key.
-func (tx *Tx) Get(key Key) (Item, error) { return tx.getOne(forReading, key) }
+// The error of a failed request names the key.
+func (tx *Tx) Get(key Key) (Item, error) { return single(tx.get(forReading, key)) }
 
 // GetForUpdate is Get for a key that the transaction is going to write. It waits for its turn and reserves the key
 // until the run ends, so that other transactions and writes wait instead of causing a conflict. Get does the same once
 // a key has had conflicts. A reservation is not a lock: it can be lost, and then the function may still run again.
-func (tx *Tx) GetForUpdate(key Key) (Item, error) { return tx.getOne(forUpdate, key) }
+func (tx *Tx) GetForUpdate(key Key) (Item, error) { return single(tx.get(forUpdate, key)) }
 
 // GetMany is Get for several keys of any keyspaces, which it reads at the same time. The result has an item for each key, whose Value
 // is nil if there is no record.
@@ -105,16 +103,6 @@ const (
 	forReading purpose = false
 	forUpdate  purpose = true
 )
-
-func (tx *Tx) getOne(p purpose, key Key) (Item, error) {
-	item, err := single(tx.get(p, key))
-	if err == ErrNotFound {
-		tx.mu.Lock()
-		defer tx.mu.Unlock()
-		tx.notFound, _ = tx.encode(key) // it has just been encoded without an error
-	}
-	return item, err
-}
 
 // single converts the result of GetMany for one key to that of Get.
 func single(items []Item, err error) (Item, error) {

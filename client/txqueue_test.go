@@ -221,11 +221,9 @@ func TestErrorsOfTxGetNameTheKey(t *testing.T) {
 
 	_, err = s.db.Transact(t.Context(), func(tx *Tx) error {
 		_, err := tx.Get(s.key("a"))
-		require.Same(t, ErrNotFound, err, "programs may compare it with ==")
 		return err
 	})
-	require.ErrorIs(t, err, ErrNotFound)
-	require.ErrorContains(t, err, `key "a" of keyspace "default"`)
+	require.Same(t, ErrNotFound, err, "programs may compare it with ==")
 }
 
 func TestTransactOnAnOlderNode(t *testing.T) {
