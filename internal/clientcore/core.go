@@ -17,9 +17,9 @@ import (
 // DefaultMaxOps is the default of Options.MaxOps.
 const DefaultMaxOps = 32 << 10
 
-// maxFeedOps bounds the requests for changes. They don't count against Options.MaxOps: each watched range has one under way
-// at all times, so watchers would leave no room for reads and writes. A node parks about as many.
-const maxFeedOps = 128 << 10
+// maxBackgroundOps bounds the requests for changes, and those that renew or release reservations. They don't count against
+// Options.MaxOps, because they would leave no room for reads and writes. A node parks about as many.
+const maxBackgroundOps = 128 << 10
 
 // Options of a Core. The zero value of every field but Rand is its default.
 type Options struct {
@@ -125,8 +125,8 @@ type Core struct {
 	timers timers
 	lastID OpID
 	bytes  int
-	// feedOps counts the requests for changes among ops.
-	feedOps int
+	// backgroundOps counts the background requests among ops.
+	backgroundOps int
 
 	short, long *sessionPool // for commands with little time left, and for long ones (longCommand)
 	parked      []*op        // in phaseRouting, oldest first; may include operations that are done
@@ -169,11 +169,11 @@ func (c *Core) Submit(now Instant, in Op) (OpID, error) {
 	if !classify(o, &in) {
 		return 0, &api.InvalidArgumentError{Reason: "the operation is missing or has no key"}
 	}
-	if o.feeds() {
-		if c.feedOps >= maxFeedOps {
+	if o.background() {
+		if c.backgroundOps >= maxBackgroundOps {
 			return 0, &api.OverloadedError{What: "the client's list of watched ranges", RetryAfter: c.o.RetryMax}
 		}
-	} else if len(c.ops)-c.feedOps >= c.o.MaxOps || c.bytes+o.size > c.o.MaxBytes && c.bytes > 0 {
+	} else if len(c.ops)-c.backgroundOps >= c.o.MaxOps || c.bytes+o.size > c.o.MaxBytes && c.bytes > 0 {
 		return 0, &api.OverloadedError{What: "the client's queue", RetryAfter: c.o.RetryMax}
 	}
 	c.now = now
@@ -305,8 +305,8 @@ func (c *Core) add(o *op) {
 	c.ops[o.id] = o
 	c.live.add(o)
 	c.bytes += o.size
-	if o.feeds() {
-		c.feedOps++
+	if o.background() {
+		c.backgroundOps++
 	}
 	c.timers.set(o, o.deadline)
 }
@@ -331,8 +331,8 @@ func (c *Core) finish(o *op, d Done) {
 	c.live.remove(o)
 	c.timers.remove(o)
 	c.bytes -= o.size
-	if o.feeds() {
-		c.feedOps--
+	if o.background() {
+		c.backgroundOps--
 	}
 	if o.kind == kindFresh {
 		c.dropChildren(o)

@@ -61,7 +61,7 @@ func TestFeedsLeaveRoomForOtherOperations(t *testing.T) {
 		return b.core.Submit(b.now, Op{Request: req, Deadline: b.now + time.Minute})
 	}
 	var last OpID
-	for range maxFeedOps {
+	for range maxBackgroundOps {
 		var err error
 		if last, err = submit(changes); err != nil {
 			t.Fatal(err)

@@ -270,6 +270,9 @@ func (o *op) clipped() bool { return o.tmpl.GetScan() != nil || o.feeds() }
 // feeds reports whether the operation is a request for changes.
 func (o *op) feeds() bool { return o.tmpl.GetChanges() != nil }
 
+// background reports whether the client sends the operation by itself, in addition to those of its callers.
+func (o *op) background() bool { return o.feeds() || o.tmpl.GetReservation() != nil }
+
 // changes returns the request for changes of the current attempt. If the range has only a part of the span, the request does
 // not wait: meanwhile nobody would watch the rest.
 func (o *op) changes(c *locuspb.ChangesRequest) *locuspb.ChangesRequest {
