@@ -376,3 +376,42 @@ func TestBatchRefusesFastClock(t *testing.T) {
 	require.Zero(t, s.asked.Load())
 	require.Less(t, d.clock.Now(), future)
 }
+
+// reservingStore never answers the gets of transactions, and passes on the channels that end their reservations.
+type reservingStore struct {
+	fakeStore
+	gone chan (<-chan struct{})
+}
+
+func (s *reservingStore) DoWhile(gone <-chan struct{}, _ *locuspb.Request, _ time.Duration, _ func(*locuspb.Response)) {
+	s.gone <- gone
+}
+
+// Gets that wait for a key do not hold up the other requests of their stream, and their reservations end with it.
+func TestT21ReservationsAndTheirStream(t *testing.T) {
+	s := &reservingStore{gone: make(chan (<-chan struct{}), streamWaits)}
+	s.answerAll(&locuspb.Response{})
+	client, _ := serveBatch(t, newTestDispatcher(t, s))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	stream, err := client.Batch(ctx)
+	require.NoError(t, err)
+	var all []*locuspb.Request
+	for i := range uint64(streamWaits + 1) {
+		all = append(all, get(i))
+		all[i].GetGet().Reserve = &locuspb.Reserve{WaitMs: 1000}
+	}
+	require.NoError(t, stream.Send(&locuspb.BatchRequest{Requests: all}))
+	frame, err := stream.Recv()
+	require.NoError(t, err)
+	require.EqualValues(t, streamWaits, frame.Responses[0].Id)
+	gone := <-s.gone
+	require.NotNil(t, gone)
+	select {
+	case <-gone:
+		t.Fatal("the reservation ended before its stream")
+	default:
+	}
+	cancel()
+	<-gone
+}
