@@ -160,7 +160,7 @@ func itemOf(m *locuspb.Mutation) Item {
 
 // fetch reads the global keys whose values the run does not know yet. It modifies the list.
 func (tx *Tx) fetch(global [][]byte, p purpose) error {
-	slices.SortFunc(global, bytes.Compare)
+	sortForQueues(global)
 	var (
 		claims []claim
 		at     site

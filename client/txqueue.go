@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -41,10 +43,29 @@ func (tx *Tx) claimOf(key []byte, at site) claim {
 	return claim{key: key, always: all, shared: tx.db.hints.onlyReads(at)}
 }
 
-// acquire reads keys, each when it is the run's turn. The claims are sorted by key.
+// sortForQueues puts global keys into the order in which they are reserved: by key within each keyspace, and the
+// keyspaces as the caller has listed them. Programs tend to visit keyspaces in one order, such as parents before
+// children, whether with one read or several. The order of their IDs is arbitrary, and would cause deadlocks.
+func sortForQueues(global [][]byte) {
+	place := make(map[ids.KeyspaceID]int)
+	for i, key := range slices.Backward(global) {
+		id, _ := keys.KeyspaceOf(key)
+		place[id] = i
+	}
+	slices.SortFunc(global, func(a, b []byte) int {
+		x, _ := keys.KeyspaceOf(a)
+		y, _ := keys.KeyspaceOf(b)
+		if x != y {
+			return cmp.Compare(place[x], place[y])
+		}
+		return bytes.Compare(a, b)
+	})
+}
+
+// acquire reads keys, each when it is the run's turn. The claims are in the order of sortForQueues.
 //
 // It tries all keys at once. If one is taken, it gives back those that follow it and waits for that key alone, so two
-// calls never deadlock each other, and no value becomes stale during the wait.
+// calls with the same order never deadlock each other, and no value becomes stale during the wait.
 func (tx *Tx) acquire(claims []claim) ([]*locuspb.Response, error) {
 	answers := make([]*locuspb.Response, 0, len(claims))
 	for window := getsAtOnce; len(answers) < len(claims); {

@@ -140,6 +140,13 @@ func TestTransactLearnsWhichReadsCanShare(t *testing.T) {
 	s.expect("get a", "commit", "get a shared", "commit", "get a", "commit")
 }
 
+func TestGetManyKeepsTheOrderOfKeyspaces(t *testing.T) {
+	key := func(id ids.KeyspaceID, k string) []byte { return keys.Layout{ID: id}.Encode([]byte(k)) }
+	global := [][]byte{key(2, "b"), key(1, "a"), key(2, "a")}
+	sortForQueues(global)
+	require.Equal(t, [][]byte{key(2, "a"), key(2, "b"), key(1, "a")}, global)
+}
+
 func TestGetManyQueuesInKeyOrder(t *testing.T) {
 	s := newQueueScript(t)
 	s.locked(func() { s.queued["b"] = 2 })
