@@ -345,8 +345,9 @@ func (q *sequencer) changingLocked() bool {
 // are as many as the commands in flight, or if their bytes fill an entry. So a few clients get an entry at once, while
 // many clients share two large entries in turn instead of spreading over as many small ones as may be in flight: each
 // entry costs every replica a message, a frame and a commit. When an entry in flight completes, the check is repeated.
+// While transactions queue for a key, nothing is held back, because a delayed commit delays them all.
 func (q *sequencer) worthAnEntryLocked() bool {
-	if q.mu.bytes >= q.r.store.opts.MaxEntryBytes {
+	if q.mu.bytes >= q.r.store.opts.MaxEntryBytes || q.reserved.Waiters() > 0 {
 		return true
 	}
 	n := 0

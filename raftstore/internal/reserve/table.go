@@ -113,6 +113,9 @@ func NewTable(a *Account) *Table { return &Table{account: a} }
 // Empty reports whether no key is reserved or waited for.
 func (t *Table) Empty() bool { return t.queues.Len() == 0 }
 
+// Waiters returns the number of requests that are not answered yet.
+func (t *Table) Waiters() int { return t.waiters }
+
 func (t *Table) ticket() uint64 {
 	t.tickets++
 	return t.tickets
