@@ -255,3 +255,13 @@ func TestT5ABacklogOutlastsLocks(t *testing.T) {
 		b.must(p.err())
 	}
 }
+
+// After a release there is no write for the next holder to wait for, but it still lets the waiting put go first.
+func TestT18AWriterGoesBeforeTheNextHolder(t *testing.T) {
+	b := newBank(t)
+	b.reserve(1, "p")
+	next, p := b.at("p", getForUpdate(2, "p")), b.waits(b.at("p", put("p", "20")))
+	b.tell(1, locuspb.ReservationRequest_RELEASE, "p")
+	b.must(p.err())
+	b.hasTurn(next, "20")
+}

@@ -5,7 +5,7 @@ func init() {
 		name, test string
 		edit       edit
 	}{
-		{"the next holder overtakes writers (T18)", "TestT18WritersWait", edit{"internal/reserve/table.go", " && !q.writersBefore(r, t.now)", ""}},
+		{"the next holder overtakes writers (T18)", "TestT18AWriterGoesBeforeTheNextHolder", edit{"internal/reserve/table.go", " && !q.writersBefore(r, t.now)", ""}},
 		{"a holder reads before the write is applied (T19)", "TestT19TheNextHolderReadsTheWrite", edit{"txn_reserve.go", "return !proposed &&", "return proposed ||"}},
 		{"a refused commit does not yield (T20)", "TestT20AWaitingCommitYields", edit{"txn_reserve_write.go", "\t\ta.yield()\n", ""}},
 		{"renewals never end (T21)", "TestT21ReservationsEnd", edit{"internal/reserve/table.go", " || now-r.since >= MaxLife", ""}},
