@@ -48,6 +48,9 @@ func (r *Replica) readInTurn(req *locuspb.Request, arrived time.Duration, gone <
 		}
 		now := s.opts.Monotonic()
 		q.reserved.Acquire(key, want, now)
+		if len(q.leaving) > 0 {
+			q.schedule() // only a step removes applied writes from the overlay
+		}
 		q.advanceReservations(now)
 	})
 }

@@ -139,6 +139,23 @@ func TestT19TheNextHolderReadsTheWrite(t *testing.T) {
 	}
 }
 
+// If a step is already scheduled when a write is applied, the write stays in the overlay until another step.
+func TestT19AnAppliedWriteDelaysNobody(t *testing.T) {
+	b := newBank(t)
+	n := b.node(2)
+	p := n.send(participant, put("p", "15"))
+	n.exec.run()
+	n.exec.hold(true, QueueEval)
+	for _, r := range n.allReplicas() {
+		r.seq.schedule()
+	}
+	b.settle()
+	b.must(p.err())
+	n.exec.hold(false, QueueEval)
+	b.settle()
+	b.hasTurn(b.at("p", getForUpdate(1, "p")), "15")
+}
+
 func TestT20LockHoldersDoNotWait(t *testing.T) {
 	for _, writes := range []string{"a=5 p=15", "p=15 a=5"} {
 		b := newBank(t)
