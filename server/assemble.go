@@ -104,7 +104,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
 		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat,
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
-		AdmitCall: n.ownCalls.admit, Carry: n.carry, RangeEnd: n.rangeEnd, NameKey: n.nameKey,
+		AdmitCall: n.ownCalls.admit, Carry: n.carry, RangeEnd: n.rangeEnd, NameKey: n.nameKey, OnContention: n.loads.Contended,
 		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),
 	}
 }

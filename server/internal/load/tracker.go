@@ -60,6 +60,8 @@ type Tracker struct {
 	minBusy  time.Duration
 	now      func() time.Time
 
+	busiest, contended topKeys
+
 	mu struct {
 		sync.Mutex
 		windowStart time.Time
@@ -141,6 +143,9 @@ func (l *Tracker) Spend(id ids.RangeID, key []byte, cost time.Duration) {
 }
 
 func (l *Tracker) add(id ids.RangeID, key []byte, samples uint64, cost time.Duration) {
+	if samples > 0 {
+		l.busiest.add(l.now(), key, keyCount{id: id, samples: float64(samples)})
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.count += samples

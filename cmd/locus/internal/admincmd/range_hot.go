@@ -18,19 +18,32 @@ import (
 
 func rangeHot(env *cli.Env) *cobra.Command {
 	var limit int
+	var byKey bool
 	c := &cobra.Command{
 		Use: "hot", Short: "List the ranges with the highest CPU load",
 		Long: "List the ranges that need most CPU time on their leaseholders, averaged over about 30 s: those of --keyspace\n" +
 			"if it is given, else of all keyspaces. A group that causes more than half of a range's work is named,\n" +
-			"because no split can help then.",
-		Example: "  locus range hot\n  locus range hot -k flights --limit 3", Args: cli.ExactArgs(0),
+			"because no split can help then. With --by-key, list the busiest and the most contended keys instead.",
+		Example: "  locus range hot\n  locus range hot -k flights --limit 3\n  locus range hot --by-key", Args: cli.ExactArgs(0),
 	}
-	c.Flags().IntVar(&limit, "limit", 10, "maximum number of ranges; 0 lists all that have load")
+	c.Flags().IntVar(&limit, "limit", 10, "maximum number of ranges or keys; 0 lists all that have load")
+	c.Flags().BoolVar(&byKey, "by-key", false, "list the keys with the most requests, and those with the most conflicts and waits")
 	c.RunE = env.WithDeadline(func([]string) (cli.Action, error) {
 		if limit < 0 {
 			return nil, errors.New("--limit must not be negative")
 		}
 		return func(ctx context.Context, db *client.DB) error {
+			if byKey {
+				keyspace := ""
+				if keyspaceChosen(env, c) {
+					keyspace = env.Keyspace
+				}
+				hot, err := db.HotKeys(ctx, keyspace)
+				if err != nil {
+					return err
+				}
+				return writeHotKeys(env, hot, limit)
+			}
 			ranges, err := chosenRanges(ctx, env, c, db)
 			if err != nil {
 				return err

@@ -47,10 +47,14 @@ func rangeList(env *cli.Env) *cobra.Command {
 
 // chosenRanges returns the ranges of --keyspace if it is given, else all.
 func chosenRanges(ctx context.Context, env *cli.Env, cmd *cobra.Command, db *client.DB) ([]client.RangeInfo, error) {
-	if cmd.Flags().Changed("keyspace") || env.Getenv("LOCUS_KEYSPACE") != "" {
+	if keyspaceChosen(env, cmd) {
 		return db.Keyspace(env.Keyspace).Ranges(ctx)
 	}
 	return db.Ranges(ctx)
+}
+
+func keyspaceChosen(env *cli.Env, cmd *cobra.Command) bool {
+	return cmd.Flags().Changed("keyspace") || env.Getenv("LOCUS_KEYSPACE") != ""
 }
 
 // RangeJSON is a range in --output json. Without a start or an end it reaches to that end of its keyspace.
