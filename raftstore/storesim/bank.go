@@ -198,11 +198,11 @@ func (b *bank) check() error {
 		}
 	}
 	for _, at := range slices.Sorted(maps.Keys(moments)) {
-		sum := uint64(0)
+		sum := int64(0)
 		for _, key := range b.accounts {
-			sum += Counter([]byte(all.asOf(string(key), at).value))
+			sum += balanceOf([]byte(all.asOf(string(key), at).value))
 		}
-		if want := uint64(len(b.accounts)) * openingBalance; sum != want {
+		if want := int64(len(b.accounts)) * openingBalance; sum != want {
 			return fmt.Errorf("the accounts have %d at %s, and not %d", sum, at, want)
 		}
 	}

@@ -274,6 +274,9 @@ func (n *Node) collect() {
 	s.Splits += m.Splits
 	s.RepeatedAttempts += m.TransactionsRepeated
 	s.LockWaits += m.LockWaits
+	s.Reservations += m.Reservations
+	s.ReservationWaits += m.ReservationWaits
+	s.LostReservations += m.ReservationsLost
 	s.AbandonedLocks += m.LocksAbandoned
 	s.LeaseReads += m.LeaseReads
 	s.CachedScans += uint64(m.ScanCache.Hits)

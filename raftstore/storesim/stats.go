@@ -55,6 +55,12 @@ type Stats struct {
 	Conflicts         uint64 `must:"happen"`
 	RepeatedAttempts  uint64 `must:"happen"` // of transactions that had to take their locks again
 	LockWaits         uint64 `must:"happen"`
+	Reservations      uint64 `must:"happen"`
+	ReservationWaits  uint64 `must:"happen"`
+	LostReservations  uint64 `must:"happen"`
+	Adds              uint64 `must:"happen"`
+	Views             uint64 `must:"happen"`
+	Procedures        uint64 `must:"happen"`
 	AbandonedLocks    uint64 `must:"happen"` // locks that ended because their coordinator was gone
 	WatchedChanges    uint64 `must:"happen"` // changes that watchers got, and that were compared with the versions (watchers.go)
 	WatchResumes      uint64 `must:"happen"` // of these watchers, at a saved position

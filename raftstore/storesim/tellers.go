@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -31,6 +32,9 @@ type teller struct {
 	left int
 	// process is its name in the history. It changes after a transaction whose outcome is not known.
 	process int
+	// txn identifies the current transaction if it asks for reservations, and held has the keys that it has reserved.
+	txn  *locuspb.Txn
+	held [][]byte
 }
 
 func (t *teller) next() {
@@ -43,12 +47,16 @@ func (t *teller) next() {
 	switch x := w.Rand.IntN(100); {
 	case x < 25:
 		t.transfer()
-	case x < 40:
+	case x < 32:
+		t.transferByAdds()
+	case x < 42:
 		t.transferByFunction()
 	case x < 65:
 		t.appendAndRead()
 	case x < 85:
 		t.useOneList()
+	case x < 89:
+		t.view()
 	default:
 		t.audit()
 	}
@@ -56,6 +64,8 @@ func (t *teller) next() {
 
 // rest pauses. All tellers go on at the same time, so that their transactions meet.
 func (t *teller) rest() {
+	t.changeReservations(locuspb.ReservationRequest_RELEASE)
+	t.txn, t.held = nil, nil
 	w := t.r.c.W
 	pause := w.Between(0, 10*time.Millisecond)
 	if w.Now() > t.rushUntil {
@@ -103,15 +113,28 @@ func readsOf(got map[string]*locuspb.GetResponse) (reads []*locuspb.Read) {
 }
 
 // commit sends a transaction. Right after the answer somebody who has not heard of it puts a key beside each of written.
+// Some transactions commit as procedures do: with a result, and anchored at a key that they need not use.
 func (t *teller) commit(tx *locuspb.TransactRequest, written [][]byte, f func(history.Outcome)) {
 	stats := &t.r.c.Stats
+	if tx.Txn = t.txn; tx.Call == nil && t.r.c.W.Chance(0.25) {
+		_, result := t.newNumber()
+		tx.Anchor, tx.Outcome = t.draw(t.accounts, 1)[0], &locuspb.Outcome{Result: &locuspb.CallResponse{Result: result}}
+	}
 	t.cl.submit(clientcore.Op{Request: &locuspb.Request{Op: &locuspb.Request_Transact{Transact: tx}}}, func(d clientcore.Done) {
 		switch {
 		case d.Err == nil:
 			stats.Transactions++
+			stats.Adds += uint64(len(tx.Adds))
+			if tx.Outcome != nil {
+				stats.Procedures++
+				if got, want := d.Response.GetCall().GetResult(), tx.Outcome.Result.Result; !bytes.Equal(got, want) {
+					t.r.c.violate(fmt.Errorf("T24: a procedure with the result %x returned %x", want, got))
+				}
+			}
+			t.held = nil // the commit has ended the reservations
 			t.committed(hlc.Timestamp(d.Response.Timestamp), written)
 			f(history.Committed)
-		case uncertain(d.Err):
+		case uncertain(d.Err), tx.Outcome != nil: // a rejected run is not stored, so a delayed copy may commit (rule T25)
 			f(history.Indeterminate)
 		default:
 			if errors.As(d.Err, new(*api.ConflictError)) {
@@ -132,11 +155,17 @@ func (t *teller) draw(from [][]byte, n int) (drawn [][]byte) {
 }
 
 // balance returns the write that gives an account a balance. An empty account has no record.
-func balance(key []byte, n uint64) *locuspb.Mutation {
+func balance(key []byte, n int64) *locuspb.Mutation {
 	if n == 0 {
 		return &locuspb.Mutation{Key: key, Delete: true}
 	}
-	return &locuspb.Mutation{Key: key, Value: binary.BigEndian.AppendUint64(nil, n)}
+	return &locuspb.Mutation{Key: key, Value: strconv.AppendInt(nil, n, 10)}
+}
+
+// balanceOf decodes a balance, which may be negative. A damaged one counts as 0, which spoils the sum.
+func balanceOf(value []byte) int64 {
+	n, _ := strconv.ParseInt(string(value), 10, 64)
+	return n
 }
 
 // transfer moves all or a part of one account to another. Sometimes it also has keys that jobs and triggers work on.
@@ -147,9 +176,9 @@ func (t *teller) transfer() {
 	if w.Chance(0.3) {
 		wanted = append(t.draw(slices.Concat(t.r.jobs.tallies, t.r.jobs.rows), 1), pair...)
 	}
-	t.read(wanted, 0, func(got map[string]*locuspb.GetResponse) {
-		from, to := Counter(got[string(pair[0])].GetValue()), Counter(got[string(pair[1])].GetValue())
-		amount := from / uint64(1+w.Rand.IntN(2))
+	t.readToWrite(wanted, func(got map[string]*locuspb.GetResponse) {
+		from, to := balanceOf(got[string(pair[0])].GetValue()), balanceOf(got[string(pair[1])].GetValue())
+		amount := from / int64(1+w.Rand.IntN(2))
 		tx := &locuspb.TransactRequest{Reads: readsOf(got), Mutations: []*locuspb.Mutation{balance(pair[0], from-amount), balance(pair[1], to+amount)}}
 		if g := got[string(wanted[0])]; len(wanted) > 2 && g.Found && w.Chance(0.5) {
 			tx.Mutations = append(tx.Mutations, &locuspb.Mutation{Key: wanted[0], Value: g.Value})
@@ -168,6 +197,40 @@ func (t *teller) transfer() {
 	})
 }
 
+// transferByAdds credits an account without reading it. It debits the other in the same way, or reads and empties it.
+func (t *teller) transferByAdds() {
+	w, pair := t.r.c.W, t.draw(t.accounts, 2)
+	if w.Chance(0.5) {
+		n := w.Rand.Int64N(openingBalance)
+		t.commit(&locuspb.TransactRequest{Adds: []*locuspb.Add{{Key: pair[0], Delta: -n}, {Key: pair[1], Delta: n}}}, pair, func(history.Outcome) {})
+		return
+	}
+	t.readToWrite(pair[:1], func(got map[string]*locuspb.GetResponse) {
+		t.commit(&locuspb.TransactRequest{
+			Reads: readsOf(got), Mutations: []*locuspb.Mutation{balance(pair[0], 0)},
+			Adds: []*locuspb.Add{{Key: pair[1], Delta: balanceOf(got[string(pair[0])].GetValue())}},
+		}, pair, func(history.Outcome) {})
+	})
+}
+
+// view reads accounts and lists as DB.View does. bank.check compares the reads with the applied versions.
+func (t *teller) view() {
+	span, acknowledged := everything(), t.commits
+	t.cl.submit(clientcore.Op{Fresh: &span}, func(d clientcore.Done) {
+		if d.Err != nil {
+			t.rest()
+			return
+		}
+		if len(acknowledged) > 0 {
+			t.r.c.ledger.fresh(d.Timestamp, slices.Max(acknowledged), t.r.c.W.Now())
+		}
+		t.read(append(t.draw(t.accounts, 4), t.draw(t.lists, 2)...), d.Timestamp, func(map[string]*locuspb.GetResponse) {
+			t.r.c.Stats.Views++
+			t.rest()
+		})
+	})
+}
+
 func (t *teller) transferByFunction() {
 	pair := t.draw(t.accounts, 2)
 	t.commit(&locuspb.TransactRequest{Call: &locuspb.CallRequest{Function: moveMoney, Key: pair[0], Keys: pair}}, pair, func(history.Outcome) {})
@@ -175,15 +238,15 @@ func (t *teller) transferByFunction() {
 
 // move evaluates moveMoney.
 func move(call *locuspb.CallRequest, tx raftstore.Tx) error {
-	var have [2]uint64
+	var have [2]int64
 	for i, key := range call.Keys {
 		raw, _, err := tx.Get(key)
 		if err != nil {
 			return err
 		}
-		have[i] = Counter(raw)
+		have[i] = balanceOf(raw)
 	}
-	for i, n := range []uint64{have[0] / 3, have[1] + have[0] - have[0]/3} {
+	for i, n := range []int64{have[0] / 3, have[1] + have[0] - have[0]/3} {
 		err := tx.Delete(call.Keys[i])
 		if m := balance(call.Keys[i], n); err == nil && !m.Delete {
 			err = tx.Put(m.Key, m.Value, 0)
@@ -229,7 +292,7 @@ func (t *teller) record(began time.Duration, steps []history.Step, outcome histo
 func (t *teller) appendAndRead() {
 	w := t.r.c.W
 	began, lists := w.Now(), t.draw(t.lists, 2+w.Rand.IntN(2))
-	t.read(lists, 0, func(got map[string]*locuspb.GetResponse) {
+	t.readToWrite(lists, func(got map[string]*locuspb.GetResponse) {
 		tx := &locuspb.TransactRequest{Reads: readsOf(got)}
 		for _, r := range tx.Reads {
 			if w.Chance(0.3) {
