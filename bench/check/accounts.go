@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
 )
@@ -81,9 +82,13 @@ func (t *transactions) openAccounts(ctx context.Context) (err error) {
 	return err
 }
 
-// useAccounts makes a transfer or, one time in four, checks the sum of a bank.
+// useAccounts makes a transfer or, one time in four, checks the sum of a bank. Some of its turns go to the leases.
 func (w *worker) useAccounts(ctx context.Context, id, _ int, rng *rand.Rand) {
 	defer w.load.sleep(leastBetweenTransactions)
+	if w.load.transactions.procedures && rng.IntN(4) == 0 {
+		w.useLeases(ctx, rng)
+		return
+	}
 	b := banks[rng.IntN(3)/2]
 	if rng.IntN(4) > 0 {
 		w.transfer(ctx, b, rng)
@@ -106,6 +111,39 @@ func (w *worker) transfer(ctx context.Context, b bank, rng *rand.Rand) {
 	accounts = accounts[:2+rng.IntN(4)/3]
 	amount := 1 + rng.IntN(openingBalance/5)
 	call := w.load.clock.Now()
+	var at client.Timestamp
+	var done bool
+	if w.load.transactions.procedures && rng.IntN(2) == 0 {
+		at, done = w.transferByAdds(ctx, accounts, amount, rng)
+	} else {
+		at, done = w.transferByPuts(ctx, accounts, amount)
+	}
+	if !done {
+		return
+	}
+	w.wrote(history.Event{Call: call, Return: w.load.clock.Now(), Timestamp: uint64(at), Write: true, Name: "transfer"})
+	w.load.transactions.newest.Store(uint64(at))
+	w.load.transactions.count(func(c *TransactionCounts) { c.Transfers++ })
+}
+
+// transferByAdds reserves the first account and adds to the others, in the client or in a procedure.
+func (w *worker) transferByAdds(ctx context.Context, accounts []place, amount int, rng *rand.Rand) (at client.Timestamp, done bool) {
+	t := native.Transfer{From: accounts[0].portable(), Amount: int64(amount)}
+	for _, p := range accounts[1:] {
+		t.To = append(t.To, p.portable())
+	}
+	if rng.IntN(2) == 0 {
+		r, o := callProcedure[bool](ctx, w, native.TransferProcedure, accounts[rng.IntN(len(accounts))], t)
+		return r.Timestamp, o == acknowledged && r.Value
+	}
+	at, o, _ := w.transact(ctx, "transfer by adds", func(tx *client.Tx) (err error) {
+		done, err = t.Run(tx.Portable())
+		return err
+	})
+	return at, o == acknowledged && done
+}
+
+func (w *worker) transferByPuts(ctx context.Context, accounts []place, amount int) (at client.Timestamp, done bool) {
 	at, o, _ := w.transact(ctx, "transfer", func(tx *client.Tx) error {
 		for i, p := range accounts {
 			value, err := valueOf(tx.Get(p.in(w.db)))
@@ -126,12 +164,7 @@ func (w *worker) transfer(ctx context.Context, b bank, rng *rand.Rand) {
 		}
 		return nil
 	})
-	if o != acknowledged {
-		return
-	}
-	w.wrote(history.Event{Call: call, Return: w.load.clock.Now(), Timestamp: uint64(at), Write: true, Name: "transfer"})
-	w.load.transactions.newest.Store(uint64(at))
-	w.load.transactions.count(func(c *TransactionCounts) { c.Transfers++ })
+	return at, o == acknowledged
 }
 
 // valueOf returns the value of a get, which is empty if the key has no record.
@@ -157,6 +190,10 @@ func (w *worker) readBank(ctx context.Context, b bank, found map[place]string, r
 			return read(readerIn(w.db, tx), b, found)
 		})
 		return fmt.Sprintf("%s in a read-only transaction at %d", how, at), err
+	}
+	if rng.IntN(5) == 0 {
+		at, err := w.db.View(ctx, func(tx *client.ReadTx) error { return read(readerIn(w.db, tx), b, found) })
+		return fmt.Sprintf("%s in a view at %d", how, at), err
 	}
 	at, which, err := w.someTimestamp(ctx, rng)
 	if err != nil {
@@ -191,7 +228,13 @@ type reader struct {
 	scan func(*client.Keyspace, client.Span) iter.Seq2[client.Item, error]
 }
 
-func readerIn(db *client.DB, tx *client.Tx) reader {
+// readingTx is a *client.Tx or a *client.ReadTx.
+type readingTx interface {
+	Get(client.Key) (client.Item, error)
+	Scan(client.Span, ...client.ReadOption) iter.Seq2[client.Item, error]
+}
+
+func readerIn(db *client.DB, tx readingTx) reader {
 	return reader{
 		db:   db,
 		get:  func(p place) (client.Item, error) { return tx.Get(p.in(db)) },

@@ -125,7 +125,7 @@ func Run(ctx context.Context, o Options) (s Summary, err error) {
 	}
 	o = o.WithDefaults()
 	s = Summary{Seed: o.Seed, Nodes: o.Nodes, Clients: o.Clients}
-	if !o.NoEvents {
+	if !o.NoEvents || !o.NoTransactions {
 		o.Args = append(slices.Clone(o.Args), FunctionsFlag)
 	}
 	c, err := cluster.Make(cluster.Options{Binary: o.Binary, Args: o.Args, Links: slices.Contains(o.Faults, Partition)})

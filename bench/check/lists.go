@@ -80,9 +80,13 @@ func (w *worker) useLists(ctx context.Context, id, _ int, rng *rand.Rand) {
 		}
 		w.readLists(x, readerWith(ctx, w.db, client.AtTimestamp(s.Timestamp())), lists)
 	default:
-		plan := listPlan{givesUp: p >= 95}
+		plan := listPlan{givesUp: p >= 95, reserves: rng.IntN(3) == 0}
 		for range 1 + rng.IntN(4) {
 			plan.steps = append(plan.steps, plannedStep{lists[rng.IntN(len(lists))], rng.IntN(2) == 0})
+		}
+		if p < 45 && w.load.transactions.procedures {
+			w.callOnLists(ctx, x, lists[rng.IntN(len(lists))], plan.steps)
+			return
 		}
 		w.transactLists(ctx, x, plan)
 	}
@@ -113,8 +117,9 @@ func (r reader) list(p place) (value string, step history.Step, err error) {
 
 // listPlan is what each run of a transaction's function does.
 type listPlan struct {
-	steps   []plannedStep
-	givesUp bool // it returns an error after the steps
+	steps    []plannedStep
+	givesUp  bool // it returns an error after the steps
+	reserves bool // it reads with GetForUpdate
 }
 
 // plannedStep reads a list, and may then append to it.
@@ -130,8 +135,12 @@ func (w *worker) transactLists(ctx context.Context, x history.Transaction, plan 
 	var discarded []history.Step
 	at, o, err := w.transact(ctx, "transaction on lists", func(tx *client.Tx) error {
 		discarded, x.Steps = append(discarded, appendsOf(x.Steps)...), nil
+		r := readerIn(w.db, tx)
+		if plan.reserves {
+			r.get = func(p place) (client.Item, error) { return tx.GetForUpdate(p.in(w.db)) }
+		}
 		for _, s := range plan.steps {
-			value, step, err := readerIn(w.db, tx).list(s.list)
+			value, step, err := r.list(s.list)
 			if err != nil {
 				return err
 			}

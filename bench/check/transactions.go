@@ -45,6 +45,8 @@ type transactions struct {
 	newest atomic.Uint64    // timestamp of a recent transfer
 	number atomic.Uint64    // the last number that was appended to a list
 	begun  atomic.Int64     // operations on lists, which determine the generation
+	// procedures is set if the cluster supports procedures, and with them Tx.Add on the nodes.
+	procedures bool
 
 	mu struct {
 		sync.Mutex
@@ -64,6 +66,9 @@ type TransactionCounts struct {
 	Reruns    int64  `json:"reruns"`     // runs of a transaction's function after the first
 	Ambiguous int64  `json:"ambiguous"`  // may or may not have committed
 	Refused   int64  `json:"refused"`    // had no effect, according to the cluster
+	// Procedures counts acknowledged calls, and LeaseViews the checks of all leases. Both need cluster version 8.
+	Procedures int64 `json:"procedures"`
+	LeaseViews int64 `json:"lease_views"`
 	// Kills is the number of kills of a single node, and Unavailable the longest time from one of them until every
 	// account had been read and written again.
 	Kills         int           `json:"kills"`
@@ -72,7 +77,7 @@ type TransactionCounts struct {
 }
 
 // StartTransactions adds the workloads for transactions to a load. If the cluster has no transactions, it adds nothing,
-// and Transactions says why. REQUIRES: no fault has been injected yet.
+// and Transactions says why. REQUIRES: the nodes were started with FunctionsFlag, and no fault has been injected yet.
 func (l *Load) StartTransactions(ctx context.Context) error {
 	s, err := l.admin.Status(ctx)
 	if err != nil {
@@ -89,7 +94,13 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 			return err
 		}
 	}
-	t := &transactions{load: l}
+	t := &transactions{load: l, procedures: version.Number(s.Upgrade.Version) >= version.Procedures}
+	if t.procedures {
+		o := client.KeyspaceOptions{SplitAt: [][]byte{[]byte(leasePrefix), []byte(receiptPrefix)}}
+		if err := l.admin.CreateKeyspace(ctx, leaseKeyspace, o); err != nil {
+			return err
+		}
+	}
 	if err := t.openAccounts(ctx); err != nil {
 		return fmt.Errorf("creating the accounts: %w", err)
 	}
@@ -192,6 +203,11 @@ func (l *Load) judgeTransactions(ctx context.Context) error {
 	}
 	if err := t.awaitAccounts(ctx, opTimeout); err != nil {
 		return err
+	}
+	if t.procedures {
+		if err := t.viewLeases(ctx, l.admin); err != nil {
+			return err
+		}
 	}
 	call := l.clock.Now()
 	there := make(map[place]string)

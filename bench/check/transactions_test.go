@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/client"
 )
 
 // recordedTransactions returns a load in which one transaction appended 1 and 2 to two lists, the outcome of appending
@@ -70,4 +71,16 @@ func TestWriteTransactions(t *testing.T) {
 	text, err := os.ReadFile(v.Files[0])
 	require.NoError(t, err)
 	require.Contains(t, string(text), `T1: [3, ?] client 0, indeterminate: append 3 to "check-txn-0:l/0/000000"`)
+}
+
+func TestCheckLeases(t *testing.T) {
+	type versions = map[string]client.Timestamp
+	const at = client.Timestamp(1 << 60)
+	held, expired, ends := versions{"lease/0": at, "receipt/0": at}, versions{"receipt/0": at}, at.Add(leaseTTL)
+	require.NoError(t, checkLeases(ends-1, held, "1"))
+	require.NoError(t, checkLeases(ends, expired, "1"))
+	require.Error(t, checkLeases(ends, held, "1"), "expires late")
+	require.Error(t, checkLeases(ends-1, expired, "1"), "expires early")
+	require.Error(t, checkLeases(at, versions{"lease/0": at}, "0"), "half deleted")
+	require.Error(t, checkLeases(at, held, "2"), "added twice")
 }

@@ -20,7 +20,7 @@ const (
 
 // All returns the functions of this package.
 func All() []udf.Function {
-	return append(eventFunctions(),
+	return append(append(eventFunctions(), procedures()...),
 		udf.RangeRows(DelaysJSON, delaysJSON, udf.Deterministic()),
 		udf.Range(DelaysFixed, delaysFixed, udf.Deterministic()),
 		udf.Range(Sum, sum),
