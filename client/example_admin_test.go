@@ -77,6 +77,18 @@ func ExampleDB_Ranges() {
 	// ranges [g,) 1 voter
 }
 
+func ExampleDB_HotKeys() {
+	db, ks := newKeyspace("hot-keys", client.KeyspaceOptions{})
+	must(ks.Put(ctx, []byte("front-page"), []byte("news")))
+	var hot client.HotKeys
+	for len(hot.Busiest) == 0 { // requests are sampled, so it takes some before a key is listed
+		must(ks.Get(ctx, []byte("front-page")))
+		hot = must(db.HotKeys(ctx, "hot-keys"))
+	}
+	fmt.Printf("%s is busy, and %d keys are contended\n", hot.Busiest[0].Key, len(hot.Contended))
+	// Output: front-page is busy, and 0 keys are contended
+}
+
 func ExampleDB_TransferRange() {
 	db, ks := newKeyspace("transfer", client.KeyspaceOptions{})
 	r := must(ks.Ranges(ctx))[0]

@@ -247,7 +247,7 @@ func TestNewClusterBeginsWithItsProgramsVersion(t *testing.T) {
 	db := openClient(t, []*Node{n})
 	s, err := db.Status(context.Background())
 	require.NoError(t, err)
-	require.Equal(t, client.Upgrade{Version: 7}, s.Upgrade)
+	require.Equal(t, client.Upgrade{Version: uint32(version.Supported)}, s.Upgrade)
 	stopNode(t, n)
 	o.supports = version.Records
 	var format *FormatError

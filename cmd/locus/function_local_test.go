@@ -117,7 +117,7 @@ func TestFnNew(t *testing.T) {
 	t.Chdir(t.TempDir())
 	a := locus(t, nil, "fn", "new", "--lang", "rust", "adder")
 	require.Zero(t, a.code, a.err)
-	require.Contains(t, a.out, "made adder: 10 files; see adder/README.md\n")
+	require.Contains(t, a.out, "made adder: 11 files; see adder/README.md\n")
 	require.FileExists(t, "adder/locus/src/lib.rs")
 	a = locus(t, nil, "fn", "new", "--lang", "c", "adder")
 	require.Equal(t, 1, a.code)
