@@ -185,7 +185,7 @@ func (db *DB) Keyspace(name string) *Keyspace {
 	k := db.nodes.keyspaces[name]
 	if k == nil {
 		k = &Keyspace{db: db, name: name}
-		if len(db.nodes.keyspaces) < maxCachedKeyspaces {
+		if len(db.nodes.keyspaces) < maxCachedKeyspaces && checkName(name) == nil {
 			db.nodes.keyspaces[name] = k
 		}
 	}

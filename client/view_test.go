@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -69,4 +70,34 @@ func TestPortableTransactions(t *testing.T) {
 		require.Error(t, tx.Portable().Put("a", nil, nil))
 		return nil
 	})))
+}
+
+// A view must not combine the records of a keyspace with those of the one that replaces it.
+func TestViewOfAReplacedKeyspace(t *testing.T) {
+	n := startTxNode(t)
+	for name, read := range map[string]func(*client.ReadTx, *client.Keyspace){
+		"get": func(tx *client.ReadTx, ks *client.Keyspace) { _, _ = tx.Get(keyIn(ks, "k")) },
+		"scan": func(tx *client.ReadTx, ks *client.Keyspace) {
+			for range tx.Scan(ks.All()) {
+			}
+		},
+	} {
+		ks := n.create(name)
+		must(putAll(n.DB, ks, "old", "k"))
+		must(putAll(n.DB, n.create("restored-"+name), "new", "k"))
+		_, err := n.View(ctx, func(tx *client.ReadTx) error {
+			read(tx, ks)
+			require.NoError(t, n.RenameKeyspace(ctx, "restored-"+name, name, client.RenameOptions{Replace: must(ks.Info(ctx)).ID}))
+			read(tx, ks)
+			return nil
+		})
+		require.Equal(t, name, errorAs[*client.KeyspaceNotFoundError](t, err).Name)
+		must(n.View(ctx, func(tx *client.ReadTx) error { return second(tx.Get(keyIn(ks, "k"))) }))
+	}
+}
+
+// Procedures may compute names of any length from their arguments, and a node's DB lives as long as the node.
+func TestInvalidKeyspaceNamesAreNotRetained(t *testing.T) {
+	n, long := startTxNode(t), strings.Repeat("a", 1000)
+	require.True(t, n.Keyspace(long) != n.Keyspace(strings.Clone(long)), "the handle is cached")
 }
