@@ -109,7 +109,7 @@ func (b *batch) writesOf(a *try) (*locuspb.Response, [][]entry.DataWrite, error)
 		if err != nil {
 			return nil, nil, b.fail(err)
 		}
-		records = append(records, getResponse(found, r.Value, r.TS, r.Expires))
+		records = append(records, getResponse(found, message.Addend(r.Value), r.TS, r.Expires))
 	}
 	writes := make([][]entry.DataWrite, 1+len(a.parts))
 	var err error

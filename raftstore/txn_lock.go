@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore/internal/footprint"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/locks"
@@ -69,7 +70,7 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 		if err != nil {
 			return nil, b.fail(err)
 		}
-		answer.Records = append(answer.Records, getResponse(found, r.Value, r.TS, r.Expires))
+		answer.Records = append(answer.Records, getResponse(found, message.Addend(r.Value), r.TS, r.Expires))
 		if r.Expires != 0 && (expires == 0 || r.Expires < expires) {
 			expires = r.Expires
 		}

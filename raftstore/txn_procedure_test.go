@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -108,4 +109,23 @@ func TestT25AConflictIsNotAnOutcome(t *testing.T) {
 	}
 	b.must(b.at("h", b.runOf("b=2")).err())
 	b.want("b", "2")
+}
+
+// Rule T23: no limit counts the old values of adds, so a lock must not return them whole.
+func TestT23ALockReturnsOnlyIntegers(t *testing.T) {
+	b := newBank(t)
+	b.ok(participant, put("p", strings.Repeat("0", 10_000)+"7"))
+	b.ok(participant, put("q", strings.Repeat("x", 10_000)))
+	b.keep("Lock")
+	both := b.at("a", b.adding("", 1, "p", "q"))
+	size, done := 0, b.kept[0].done
+	b.kept[0].done = func(resp *locuspb.Response) {
+		size = resp.SizeVT()
+		done(resp)
+	}
+	b.sendKept()
+	want[*api.InvalidArgumentError](t, "not an integer", both.err())
+	require.Less(t, size, 200)
+	b.must(b.at("a", b.adding("", 1, "p")).err())
+	b.want("p", "8")
 }

@@ -26,3 +26,12 @@ func Sum(key, value []byte, found bool, n int64) ([]byte, error) {
 		Reason: fmt.Sprintf("cannot add to key %s: the sum of %d and %d overflows 64 bits", api.Quote(key), old, n),
 	}
 }
+
+// Addend returns at most 20 bytes for which Sum has the same result as for value.
+func Addend(value []byte) []byte {
+	n, err := strconv.ParseInt(string(value), 10, 64)
+	if err != nil {
+		return nil
+	}
+	return strconv.AppendInt(nil, n, 10)
+}
