@@ -45,6 +45,8 @@ type call struct {
 	last   *host.Procedure
 	usage  functions.Usage
 	result *locuspb.CallResponse
+	// readAt is a timestamp at which the reads of a successful run were valid.
+	readAt client.Timestamp
 	// answer is the response for the caller, once a commit has determined it.
 	answer *locuspb.Response
 }
@@ -54,6 +56,9 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 	defer c.memory.release()
 	timeout := kvclient.TimeoutOf(min(c.req.TimeoutMs, maxDuration.Milliseconds()))
 	c.deadline = time.Now().Add(timeout - min(timeout/4, answerTime))
+	if resp := c.earlierOutcome(ctx); resp != nil {
+		return resp
+	}
 	switch err := c.transact(ctx); {
 	case c.answer != nil:
 	case err == nil:
@@ -75,6 +80,20 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 	return c.answer
 }
 
+// earlierOutcome returns the response to a retry that needs no run, or nil. It asks the home by committing a RetryError,
+// which a session never stores.
+func (c *call) earlierOutcome(ctx context.Context) *locuspb.Response {
+	if !c.req.Session.Retry {
+		return nil
+	}
+	none := api.ToProto(&api.RetryError{Reason: "the call has no outcome yet"})
+	resp := c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Error: none}})
+	if api.Code(resp.Error.GetCode()) == api.CodeRetry {
+		return nil
+	}
+	return resp
+}
+
 // transact runs the transaction loop. An error of the procedure is returned only if its reads were consistent (rule T14).
 func (c *call) transact(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, c.deadline)
@@ -88,7 +107,7 @@ func (c *call) transact(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = db.Transact(onnode.WithCommit(onnode.WithProcedure(ctx, q.Function), c.commit), func(tx *client.Tx) error {
+	c.readAt, err = db.Transact(onnode.WithCommit(onnode.WithProcedure(ctx, q.Function), c.commit), func(tx *client.Tx) error {
 		return c.run(ctx, tx, q.Key[l.HeaderLen():])
 	})
 	if conflict, ok := errors.AsType[*client.ConflictError](err); ok {
@@ -118,6 +137,9 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
 	c.result = &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}
 	c.runs++
+	if err != nil && ctx.Err() != nil {
+		return ctx.Err() // the interruption may have caused the error (rule T25)
+	}
 	return err
 }
 
@@ -146,7 +168,7 @@ func (c *call) submit(ctx context.Context, t *locuspb.TransactRequest) *locuspb.
 	t.Anchor = c.req.GetProcedure().Key
 	done := make(chan *locuspb.Response, 1)
 	c.r.Commit(ctx, &locuspb.Request{
-		RangeId: c.req.RangeId, BoundsEpoch: c.req.BoundsEpoch, Session: c.req.Session, Token: c.req.Token,
+		RangeId: c.req.RangeId, BoundsEpoch: c.req.BoundsEpoch, Session: c.req.Session, Token: max(c.req.Token, uint64(c.readAt)),
 		TimeoutMs: max(time.Until(c.deadline).Milliseconds(), 1), Op: &locuspb.Request_Transact{Transact: t},
 	}, func(resp *locuspb.Response) { done <- resp })
 	select {

@@ -8,6 +8,6 @@
 //	                   |
 //	                   +--commit with the result, under the caller's session--> the home range
 //
-// The runner keeps nothing between requests. A retry runs the procedure again, possibly on another node and at the same
-// time, and the session table of the home range accepts only the first outcome (rules T24 and T25).
+// The runner keeps nothing between requests. A retry that finds no outcome runs the procedure again, possibly on
+// another node and at the same time. The home's session table accepts only the first outcome (rules T24 and T25).
 package procedure
