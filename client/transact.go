@@ -38,10 +38,12 @@ const (
 // effects outside tx and must reset what it collects. An attempt that will be retried may see inconsistent data, but
 // its outcome is discarded. If f returns an error, nothing is written, and Transact returns the error only if the reads
 // were consistent (for failed reads see Tx). Transact gives up after three attempts that exceed a limit, and does not
-// recover panics. A read-only transaction on many busy keys can starve; use View instead.
+// recover panics.
 //
 // Transactions take turns on busy keys. A read of a key that has had conflicts waits in a queue, oldest transaction first,
-// and reserves the key as Tx.GetForUpdate does.
+// and reserves the key as Tx.GetForUpdate does. A read-only transaction reserves up to 1,024 keys after its first
+// conflict. It can still starve if it reads more, takes over a second, or scans a span into which others keep
+// inserting; use View for those.
 //
 // If ctx ends after a conflict or a wait, the error is a *ConflictError. Without a deadline, both stop after
 // Options.Timeout. The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To
@@ -107,8 +109,10 @@ type transaction struct {
 	id   [16]byte
 	age  uint64
 	runs uint32
-	// busy has the global keys of its conflicts, and whether it wrote them.
+	// busy has the global keys that it reserves because of conflicts, and whether it wrote them.
 	busy map[string]bool
+	// readOnly is set if the run with the last conflict wrote nothing.
+	readOnly bool
 	// queues is set once a leaseholder has granted a reservation. Older nodes never do.
 	queues bool
 	// readsAdds makes Add read the key and compute the sum in the client.

@@ -21,7 +21,8 @@ const (
 	// longestWait is how long one get waits in a key's queue. The next one has the same age, and so the same position.
 	longestWait = time.Second
 	// After reserveAllAfter conflicts a transaction reserves all keys that it gets, up to reserveAllUpTo of them.
-	// Otherwise one that reads many keys could conflict on a different one in every run.
+	// Otherwise one that reads many keys could conflict on a different one in every run. One that only reads does so
+	// after its first conflict (rule T27).
 	reserveAllAfter = 3
 	reserveAllUpTo  = 1024
 )
@@ -39,8 +40,8 @@ func (tx *Tx) claimOf(key []byte, at site) claim {
 	if written, ok := tx.t.busy[string(key)]; ok {
 		return claim{key: key, always: true, shared: !written}
 	}
-	all := tx.t.conflict.Tries >= reserveAllAfter && len(tx.sites) <= reserveAllUpTo
-	return claim{key: key, always: all, shared: tx.db.hints.onlyReads(at)}
+	all := (tx.t.readOnly || tx.t.conflict.Tries >= reserveAllAfter) && len(tx.sites) <= reserveAllUpTo
+	return claim{key: key, always: all, shared: tx.t.readOnly || tx.db.hints.onlyReads(at)}
 }
 
 // sortForQueues puts global keys into the order in which they are reserved: by key within each keyspace, and the
@@ -67,6 +68,9 @@ func sortForQueues(global [][]byte) {
 // It tries all keys at once. If one is taken, it gives back those that follow it and waits for that key alone, so two
 // calls with the same order never deadlock each other, and no value becomes stale during the wait.
 func (tx *Tx) acquire(claims []claim) ([]*locuspb.Response, error) {
+	if tx.t.readOnly && len(claims) > 1 && !slices.ContainsFunc(claims, func(c claim) bool { return !c.shared }) {
+		return tx.acquireUnordered(claims)
+	}
 	answers := make([]*locuspb.Response, 0, len(claims))
 	for window := getsAtOnce; len(answers) < len(claims); {
 		if next := claims[len(answers):min(len(answers)+window, len(claims))]; len(next) > 1 {
@@ -85,6 +89,29 @@ func (tx *Tx) acquire(claims []claim) ([]*locuspb.Response, error) {
 			return nil, err
 		}
 		answers = append(answers, resp)
+	}
+	return answers, nil
+}
+
+// acquireUnordered is acquire for a transaction that only reads. It keeps all keys that are free, and then waits for the
+// others. Among hundreds of busy keys some are always taken, so giving keys back would read most of them several times.
+// If it deadlocks with a younger writer, it takes that writer's reservation (rule T20), but causes it no conflict.
+func (tx *Tx) acquireUnordered(claims []claim) ([]*locuspb.Response, error) {
+	answers, err := tx.ask(claims, 0)
+	if err != nil {
+		return nil, err
+	}
+	for i, resp := range answers {
+		if resp.GetGet().GetReserved() {
+			tx.hold(claims[i].key)
+		}
+	}
+	for i, resp := range answers {
+		if resp.GetGet().GetQueued() {
+			if answers[i], err = tx.await(claims[i]); err != nil {
+				return nil, err
+			}
+		}
 	}
 	return answers, nil
 }
@@ -201,14 +228,18 @@ func (tx *Tx) reserveSpan(span keys.Span) error {
 	return err
 }
 
-// noteConflict makes later runs reserve a global key.
+// noteConflict makes later runs reserve a global key or, after a run without writes, all keys that it has read with it.
 func (tx *Tx) noteConflict(key []byte) {
 	t, written := tx.t, tx.written[string(key)] != nil
 	if t.busy == nil {
 		t.busy = make(map[string]bool)
 	}
 	t.busy[string(key)] = t.busy[string(key)] || written
+	t.readOnly = len(tx.written) == 0
 	for _, s := range tx.scans {
+		if t.readOnly && s.span.Contains(key) {
+			t.markBusy(s.records)
+		}
 		writesIt := func(m *locuspb.Mutation) bool { return s.whole.Contains(m.Key) }
 		if s.span.Contains(key) && slices.ContainsFunc(tx.request.Mutations, writesIt) {
 			tx.db.hints.markQueue(s.whole.Start, tx.db.driver.now())
@@ -217,4 +248,13 @@ func (tx *Tx) noteConflict(key []byte) {
 	t.conflict.Tries++
 	t.conflict.Keyspace, t.conflict.Key = tx.userKey(key)
 	tx.db.contention.conflicts.Add(1)
+}
+
+// markBusy makes later runs reserve the records of a scan.
+func (t *transaction) markBusy(records []*locuspb.Read) {
+	for _, r := range records {
+		if _, known := t.busy[string(r.Key)]; !known && len(t.busy) < reserveAllUpTo {
+			t.busy[string(r.Key)] = false
+		}
+	}
 }
