@@ -272,10 +272,12 @@ func (a *try) submit() {
 // advance moves the clocks of the stores that have granted exclusive locks above the commit. It begins while the commit is being
 // replicated. Without it a put that follows the transaction could get a lower timestamp (rule T9).
 func (a *try) advance() {
+	var asked []uint64 // the ranges of a store share its clock
 	for _, p := range a.parts {
-		if len(p.Writes) == 0 {
+		if len(p.Writes) == 0 || slices.Contains(asked, p.grant.Store) {
 			continue
 		}
+		asked = append(asked, p.grant.Store)
 		a.waiting++
 		req := &locuspb.AdvanceRequest{Key: p.span.Start, Timestamp: uint64(a.commit)}
 		a.ask(&locuspb.Request{Op: &locuspb.Request_Advance{Advance: req}}, func(resp *locuspb.Response) {
