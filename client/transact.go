@@ -111,7 +111,7 @@ type transaction struct {
 	runs uint32
 	// busy has the global keys that it reserves because of conflicts, and whether it wrote them.
 	busy map[string]bool
-	// readOnly is set if the run with the last conflict wrote nothing.
+	// readOnly is set if it is a procedure that cannot write, or if the run with the last conflict wrote nothing.
 	readOnly bool
 	// queues is set once a leaseholder has granted a reservation. Older nodes never do.
 	queues bool
@@ -133,7 +133,7 @@ type transaction struct {
 
 func newTransaction(ctx context.Context, db *DB) *transaction {
 	t := &transaction{
-		db: db, procedure: onnode.ProcedureOf(ctx), age: uint64(db.driver.clock()),
+		db: db, procedure: onnode.ProcedureOf(ctx), readOnly: onnode.IsReadOnly(ctx), age: uint64(db.driver.clock()),
 		commitTime: min(budget(ctx, db.o.Timeout)/10, maxCommitTime),
 	}
 	binary.LittleEndian.PutUint64(t.id[:], rand.Uint64())

@@ -22,7 +22,7 @@ const (
 	longestWait = time.Second
 	// After reserveAllAfter conflicts a transaction reserves all keys that it gets, up to reserveAllUpTo of them.
 	// Otherwise one that reads many keys could conflict on a different one in every run. One that only reads does so
-	// after its first conflict (rule T27).
+	// sooner (rule T27).
 	reserveAllAfter = 3
 	reserveAllUpTo  = 1024
 )

@@ -27,6 +27,7 @@ type (
 	localKey     struct{}
 	commitKey    struct{}
 	procedureKey struct{}
+	readOnlyKey  struct{}
 )
 
 // WithLocal returns a context for client.Open.
@@ -62,3 +63,11 @@ func CommitOf(ctx context.Context) Commit {
 	c, _ := ctx.Value(commitKey{}).(Commit)
 	return c
 }
+
+// WithReadOnly returns a context for client.DB.Transact whose function cannot write (rule T27).
+func WithReadOnly(ctx context.Context) context.Context {
+	return context.WithValue(ctx, readOnlyKey{}, true)
+}
+
+// IsReadOnly reports whether ctx derives from WithReadOnly.
+func IsReadOnly(ctx context.Context) bool { return ctx.Value(readOnlyKey{}) != nil }

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/onnode"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/udf"
 )
 
 // callBytes estimates the memory of a call besides its data, which is mostly its goroutine's stack.
@@ -72,6 +73,9 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 	if !r.calls.TryAcquire(size) {
 		return errNoMemory
 	}
+	if isReadOnly(f.Runnable) {
+		ctx = onnode.WithReadOnly(ctx)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	c := &call{r: r, req: req, function: f.Runnable, gone: ctx.Done(), memory: account{pool: r.data, limit: r.Bytes * 3 / 4}}
 	r.mu.cancels[c] = cancel
@@ -85,6 +89,20 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 		done(resp)
 	})
 	return nil
+}
+
+// isReadOnly reports whether a procedure has declared all its keyspaces with ReadKeyspaces.
+func isReadOnly(f udf.Runnable) bool {
+	declared, ok := f.(interface{ Capabilities() udf.Capabilities })
+	if !ok {
+		return false
+	}
+	for _, k := range declared.Capabilities().Keyspaces {
+		if !k.ReadOnly {
+			return false
+		}
+	}
+	return true
 }
 
 // Close cancels all calls, and waits for them.
