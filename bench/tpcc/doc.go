@@ -2,6 +2,16 @@
 // the comments cite. Its results are not audited, and are not comparable with published TPC-C results: above all, its
 // terminals have no keying or think time, and any number of them share a warehouse.
 //
+// It also differs from the specification in these ways:
+//
+//   - A terminal waits for its Delivery, instead of queueing it and logging the result to a file (clause 2.7).
+//   - The constants C of NURand are fixed instead of random (clauses 2.1.6 and 4.3.3.1).
+//   - Each row is marked "ORIGINAL" or has bad credit with a probability of 10%, so the shares are approximate.
+//   - A scale below 1 shrinks the tables and the initial totals, but not the parameter A of NURand.
+//   - Consistency condition 11 allows for the deliveries since loading.
+//   - Stock-Level is strictly serializable unless it runs as a view, although clause 2.8.2.3 only asks for fresh,
+//     committed data.
+//
 // Run populates a Store, measures it with each Row of the Options, and then checks the consistency conditions.
 //
 //	app        has the tables and the five transactions, written once against txn.Tx

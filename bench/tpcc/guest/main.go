@@ -9,7 +9,11 @@ import (
 func init() {
 	body := app.Procedure(guest.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error()))
 	for _, kind := range app.Kinds {
-		guest.Procedure("tpcc-guest-"+string(kind), body, guest.Raw(), guest.Keyspaces(app.Keyspaces...))
+		access := guest.Keyspaces
+		if kind.ReadOnly() {
+			access = guest.ReadKeyspaces
+		}
+		guest.Procedure("tpcc-guest-"+string(kind), body, guest.Raw(), access(app.Keyspaces...))
 	}
 }
 

@@ -22,7 +22,11 @@ var module []byte
 func Procedures() (all []udf.Function) {
 	body := app.Procedure(udf.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error()))
 	for _, kind := range app.Kinds {
-		all = append(all, udf.Procedure(procedureName(tpcc.Native, kind), body, udf.Raw(), udf.Keyspaces(app.Keyspaces...)))
+		access := udf.Keyspaces
+		if kind.ReadOnly() {
+			access = udf.ReadKeyspaces
+		}
+		all = append(all, udf.Procedure(procedureName(tpcc.Native, kind), body, udf.Raw(), access(app.Keyspaces...)))
 	}
 	return all
 }
