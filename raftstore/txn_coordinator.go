@@ -34,6 +34,8 @@ const (
 	// The pause between two attempts doubles from firstAttemptPause to longestAttemptPause.
 	firstAttemptPause   = time.Millisecond
 	longestAttemptPause = 64 * time.Millisecond
+	// lockAnswerTime is the time that an attempt leaves for a participant to report the key that it has waited for.
+	lockAnswerTime = 100 * time.Millisecond
 )
 
 // transaction is one request of a client, from its arrival to its answer. Everything but its commit runs on the replica's queue
@@ -168,11 +170,11 @@ func (t *transaction) begin() {
 			Txn: t.req.GetTransact().Txn,
 			Key: p.span.Start, Id: p.id, Age: a.age, Anchor: message.RoutingKey(t.req), Clock: uint64(s.clock.Now()),
 			Sole: len(others) == 1, Fetch: t.req.GetTransact().Call != nil, Writes: p.Writes, Conditions: p.Conditions, Reads: p.Reads,
-			FetchKeys: p.Added(),
+			FetchKeys: p.Added(), WaitMs: t.lockPatience().Milliseconds(),
 		}}}, func(resp *locuspb.Response) { a.locked(p, resp) })
 	}
 	// After a second the first locks are too old for a commit, and others wait for them.
-	t.after(min(locks.CommitWithin, max(0, t.until-s.opts.Monotonic())), func() {
+	t.after(min(locks.CommitWithin, max(0, t.until-s.opts.Monotonic())+lockAnswerTime), func() {
 		if !a.decided {
 			a.drop()
 			a.again()

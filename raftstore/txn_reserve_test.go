@@ -232,6 +232,23 @@ func TestT22ACommitThatIsHeldUpConflicts(t *testing.T) {
 	}
 }
 
+// The participant has to report the key before the coordinator takes it for unresponsive.
+func TestT22ACommitBehindAStuckLockNamesTheKey(t *testing.T) {
+	b := newBank(t)
+	b.keep("Settle")
+	b.lock(1, "q")
+	run := b.waits(b.commitAs(2, "a=5 p=15 q=1"))
+	b.tick(7)
+	require.NotNil(t, run.resp, "the commit outwaits its client")
+	require.Equal(t, key("q"), want[*api.ConflictError](t, "a run", run.err()).Key)
+
+	plain := b.waits(b.at("a", b.transaction("a=5 p=15 q=1")))
+	b.tick(28)
+	require.ErrorContains(t, plain.err(), api.Quote(key("q")))
+	b.want("a", "10")
+	b.want("p", "10")
+}
+
 func TestReservationsNeedATransaction(t *testing.T) {
 	b, req := newBank(t), getForUpdate(1, "p")
 	req.GetGet().Reserve.Txn.Id = []byte{1}

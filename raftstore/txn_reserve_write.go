@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/raftstore/internal/footprint"
+	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 )
 
@@ -98,7 +99,7 @@ func txnOfAge(age []byte) reserve.Txn {
 // refused continues a transaction whose attempt was refused, and has dropped its locks.
 func (a *try) refused() {
 	s, isRun := a.r.store, a.req.GetTransact().Txn != nil
-	waited := maxLockWait - (a.until - s.opts.Monotonic())
+	waited := a.waited()
 	switch {
 	case a.busy == nil:
 	case isRun && waited+a.pause >= patience(a.req): // rules T7 and T22
@@ -132,8 +133,22 @@ func (a *try) yield() {
 // patience returns how long a request may wait for busy keys. The commit of a run gives up before its client does, which
 // would otherwise not know the outcome (rule T22).
 func patience(req *locuspb.Request) time.Duration {
+	if ms := req.GetLock().GetWaitMs(); ms > 0 {
+		return time.Duration(min(ms, maxLockWait.Milliseconds())) * time.Millisecond
+	}
 	if ms := req.GetTimeoutMs(); req.GetTransact().GetTxn() != nil && ms > 0 && ms < 2*maxLockWait.Milliseconds() {
 		return time.Duration(ms) * time.Millisecond / 2
 	}
 	return maxLockWait
+}
+
+// lockPatience returns how long the next attempt's requests may wait in participants. They have to answer before the
+// attempt times out, or the coordinator could not tell a busy key from an unresponsive range.
+func (t *transaction) lockPatience() time.Duration {
+	return max(min(patience(t.req)-t.waited(), locks.CommitWithin-lockAnswerTime), time.Millisecond)
+}
+
+// waited returns the time since the transaction arrived.
+func (t *transaction) waited() time.Duration {
+	return maxLockWait - (t.until - t.r.store.opts.Monotonic())
 }

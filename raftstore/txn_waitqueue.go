@@ -183,7 +183,7 @@ func (b *batch) block(c *command) {
 		return
 	}
 	if !q.mayBlock(c) {
-		c.fail(q.r.lockedTooLong(w.key))
+		q.refuseBusy(c, w.key)
 		return
 	}
 	w.began = q.r.store.opts.Monotonic()
@@ -209,6 +209,15 @@ func (b *batch) block(c *command) {
 	}
 	q.reserved.Wait(w.key, w.writer, w.began)
 	q.reserved.Renew(w.writer.Txn, true, w.began) // the holder may be waiting for this transaction (rule T20)
+}
+
+// refuseBusy refuses a command that cannot wait any longer for a key.
+func (q *sequencer) refuseBusy(c *command, key []byte) {
+	if c.req.GetLock().GetWaitMs() > 0 { // its coordinator decides what follows (rule T22)
+		c.done(&locuspb.Response{Result: &locuspb.Response_Lock{Lock: &locuspb.LockResponse{BusyKey: key}}})
+		return
+	}
+	c.fail(q.r.lockedTooLong(key))
 }
 
 func (q *sequencer) rescanBlocked() {
@@ -241,7 +250,7 @@ func (q *sequencer) resumeBlocked() {
 		case late && c.req.GetTransact().GetTxn() != nil: // rule T22
 			c.try.refusal, resumed = &api.ConflictError{Key: c.wait.key}, append(resumed, c)
 		case late:
-			c.fail(q.r.lockedTooLong(c.wait.key))
+			q.refuseBusy(c, c.wait.key)
 		case c.share > 0:
 			q.steps.waiting = append(q.steps.waiting, c)
 			q.steps.length.Add(1)

@@ -2391,6 +2391,7 @@ type LockRequest struct {
 	Reads         []*Read                `protobuf:"bytes,10,rep,name=reads,proto3" json:"reads,omitempty"`                          // in order
 	Txn           *Txn                   `protobuf:"bytes,11,opt,name=txn,proto3" json:"txn,omitempty"`                              // TransactRequest.txn
 	FetchKeys     [][]byte               `protobuf:"bytes,12,rep,name=fetch_keys,json=fetchKeys,proto3" json:"fetch_keys,omitempty"` // answer with the records of these keys, which are among `writes`
+	WaitMs        int64                  `protobuf:"varint,13,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`         // answer with busy_key after waiting this long for another lock; 0: the default limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2507,6 +2508,13 @@ func (x *LockRequest) GetFetchKeys() [][]byte {
 		return x.FetchKeys
 	}
 	return nil
+}
+
+func (x *LockRequest) GetWaitMs() int64 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
 }
 
 type LockResponse struct {
@@ -6320,7 +6328,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04Read\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\fR\x03end\"\xcc\x02\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\"\xe5\x02\n" +
 	"\vLockRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x10\n" +
@@ -6337,7 +6345,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	" \x03(\v2\x0e.locus.v1.ReadR\x05reads\x12\x1f\n" +
 	"\x03txn\x18\v \x01(\v2\r.locus.v1.TxnR\x03txn\x12\x1d\n" +
 	"\n" +
-	"fetch_keys\x18\f \x03(\fR\tfetchKeys\"\xf0\x01\n" +
+	"fetch_keys\x18\f \x03(\fR\tfetchKeys\x12\x17\n" +
+	"\await_ms\x18\r \x01(\x03R\x06waitMs\"\xf0\x01\n" +
 	"\fLockResponse\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\x04R\agranted\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12\x18\n" +
