@@ -45,9 +45,11 @@ const (
 // conflict. It can still starve if it reads more, takes over a second, or scans a span into which others keep
 // inserting; use View for those.
 //
-// If ctx ends after a conflict or a wait, the error is a *ConflictError. Without a deadline, both stop after
-// Options.Timeout. The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To
-// be able to repeat it safely, even after a restart of the program, let it put a key of your own with IfAbsent.
+// If ctx ends after a conflict, or its deadline passes after a wait, the error is a *ConflictError. Without a deadline,
+// retries and waits stop after Options.Timeout.
+//
+// The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To be able to repeat
+// it safely, even after a restart of the program, let it put a key of your own with IfAbsent.
 //
 // The range of the first key that f writes commits the transaction, and needs no lock for it. So write the busiest key first. For
 // keys that many transactions read and write, Tx.Add or a procedure (see Keyspace.Home) is faster.
@@ -301,7 +303,7 @@ func isTimeUp(ctx context.Context, err error) bool {
 
 // giveUp returns the error of a transaction that has no more time.
 func (t *transaction) giveUp(cause error) error {
-	if !t.contended() {
+	if !t.contended() || t.conflict.Tries == 0 && errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	t.conflict.Cause = quoting(cause, "the try with the last conflict had failed with", t.discarded)

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"strings"
 	"sync"
@@ -96,7 +95,7 @@ func TestTransactionsThatReserveInOppositeOrdersCommit(t *testing.T) {
 	incrementAll(n, n.create("a", "m"), func(w int) []string { return [][]string{{"a", "x"}, {"x", "a"}}[w%2] })
 }
 
-func TestTransactionThatOnlyWaitedNamesTheKey(t *testing.T) {
+func TestCancelDuringAWaitIsNoConflict(t *testing.T) {
 	n := startTxNode(t)
 	key := keyIn(n.create("a"), "k")
 	must(n.Transact(ctx, func(holder *client.Tx) error {
@@ -113,7 +112,8 @@ func TestTransactionThatOnlyWaitedNamesTheKey(t *testing.T) {
 		require.Eventually(t, func() bool { return n.Stats().WaitTime > 5*time.Millisecond }, time.Minute, time.Millisecond)
 		cancel()
 		err := <-ended
-		require.Equal(t, &client.ConflictError{Keyspace: "a", Key: []byte("k"), Cause: errors.Unwrap(err)}, err)
+		require.NotErrorAs(t, err, new(*client.ConflictError))
+		require.ErrorContains(t, err, `key "k" of keyspace "a"`)
 		require.ErrorIs(t, err, context.Canceled)
 		return nil
 	}))

@@ -173,7 +173,7 @@ func (tx *Tx) await(c claim) (*locuspb.Response, error) {
 
 func (tx *Tx) hold(key []byte) {
 	tx.t.queues = true
-	tx.reserved.add(key)
+	tx.reserved.add(tx.ctx, key)
 }
 
 // ask sends one get for each claim.

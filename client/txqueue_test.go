@@ -194,6 +194,21 @@ func TestReservationsLastAsLongAsTheRun(t *testing.T) {
 	}
 }
 
+func TestCancelReleasesReservationsWhileTheFunctionRuns(t *testing.T) {
+	s := newQueueScript(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_, err := s.db.Transact(ctx, func(tx *Tx) error {
+		_, _ = tx.GetForUpdate(s.key("a"))
+		cancel()
+		require.Eventually(t, func() (ok bool) { s.locked(func() { ok = len(s.log) > 1 }); return ok }, time.Minute, time.Millisecond)
+		tx.Put(s.key("a"), nil)
+		return nil
+	})
+	require.ErrorIs(t, err, context.Canceled)
+	s.expect("reserve a", "RELEASE [a]")
+}
+
 // movableDeadline is a context whose deadline a test moves.
 type movableDeadline struct {
 	context.Context

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -24,14 +25,16 @@ type reservations struct {
 	keys    map[string]struct{}
 	renewal locuspb.ReservationRequest_Action // YIELD while the run waits for another key, and otherwise RENEW
 	timer   *time.Timer                       // nil until the first reservation
+	unwatch func() bool                       // stops watching the context; set with timer
 }
 
-// add records the reservation of a global key.
-func (r *reservations) add(key []byte) {
+// add records the reservation of a global key. The end of ctx releases it, even if the function is still running.
+func (r *reservations) add(ctx context.Context, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.timer == nil {
 		r.keys, r.timer = make(map[string]struct{}), time.AfterFunc(renewEvery, r.renew)
+		r.unwatch = context.AfterFunc(ctx, r.release)
 	}
 	r.keys[string(key)] = struct{}{}
 }
@@ -82,7 +85,8 @@ func (r *reservations) release() {
 	if r.timer != nil {
 		r.timer.Stop()
 		r.sendAll(locuspb.ReservationRequest_RELEASE)
-		clear(r.keys)
+		r.unwatch()
+		r.keys, r.timer = nil, nil
 	}
 }
 
