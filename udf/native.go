@@ -157,6 +157,9 @@ func nanosSince(t time.Time) uint64 { return uint64(max(0, time.Since(t))) }
 // function as a read-write one.
 func CheckCall(r Runnable, as Kind, codec Codec) error {
 	kind := r.Kind()
+	if kind == KindProcedure && as != kind {
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a procedure: it is called with a home key", r.Name())}
+	}
 	if kind >= KindRange || as >= KindRange || kind > as {
 		if kind != as {
 			return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is %s and can't be run as %s%s", r.Name(), kind, as, instead(kind, as))}
@@ -175,8 +178,6 @@ func instead(kind, as Kind) string {
 		return ": it is run over a span of keys"
 	case KindMap:
 		return ": its outputs are streamed, over a span of keys"
-	case KindProcedure:
-		return ": it is called with a home key"
 	case KindPure:
 		return ": it is called, with a key or without"
 	}

@@ -60,7 +60,7 @@ func functionCall(env *cli.Env) *cobra.Command {
 		if len(on) > 1 && (dry || opt) {
 			err2 = errors.New("--dry-run and --optimistic cannot be used with more than one --key")
 		}
-		homeKey, err3 := env.Keys().Parse(home)
+		homeKey, err3 := parseHome(env, c, home)
 		if home != "" && (len(on) > 0 || dry || opt) {
 			err3 = errors.New("--home cannot be used with --key, --dry-run or --optimistic")
 		}
@@ -92,6 +92,14 @@ func functionCall(env *cli.Env) *cobra.Command {
 		}, cmp.Or(err0, err1, err2, err3)
 	})
 	return c
+}
+
+// parseHome parses the value of a command's flag --home.
+func parseHome(env *cli.Env, c *cobra.Command, home string) ([]byte, error) {
+	if home == "" && c.Flags().Changed("home") {
+		return nil, errors.New("--home is empty: it must name a key, which does not have to exist")
+	}
+	return env.Keys().Parse(home)
 }
 
 // keysFlag is a flag that may be given several times, with a key each time. Commas are part of the key.

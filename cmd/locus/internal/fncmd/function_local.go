@@ -120,7 +120,7 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error
 	}
 	list, err1 := o.keys.parse(env)
 	group, err2 := env.Keys().Parse(o.group)
-	home, err3 := env.Keys().Parse(o.home)
+	home, err3 := parseHome(env, cmd, o.home)
 	if err := cmp.Or(err1, err2, err3); err != nil {
 		return err
 	}

@@ -38,6 +38,7 @@ func TestFnTestProcedure(t *testing.T) {
 	require.Regexp(t, `"keyspace": ?"sales"`, fn(t, data, test+"--home ann -k carts --data - -o json"))
 	require.Contains(t, fn(t, data+expired, test+"--home ann -k carts --data -"), "sold out")
 	require.Contains(t, fn(t, "", test+"--key ann"), "use --home")
+	require.Contains(t, fn(t, "", test+"--home="), "--home is empty")
 }
 
 func TestFnCallProcedure(t *testing.T) {
@@ -64,6 +65,8 @@ func TestFnCallProcedure(t *testing.T) {
 	require.Contains(t, call("call checkout --key ann --raw"), "use --home")
 	require.Contains(t, call("call checkout --home ann"), "add --raw")
 	require.Contains(t, call("call checkout --home ann --dry-run"), "--home cannot be used with")
+	require.Contains(t, call("call checkout --home= --raw"), "--home is empty")
+	require.Contains(t, call("call checkout --raw"), `"checkout" is a procedure`)
 	call("register order " + exampleGuests + "c/order.wasm")
 	require.Contains(t, call("call order --home ann --raw tea"), "use --key instead of --home")
 }
