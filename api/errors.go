@@ -246,6 +246,7 @@ type PermissionError struct {
 	Key      []byte   // user key or the start of a scan, cut at 64 bytes; for "send" the name of the function to call
 	Prefixes [][]byte // the function may read, or write, only keys with these prefixes; empty: none. For "send", the functions
 	Log      string   // the last lines that the call logged, as FunctionError.Log
+	Keyspace string   // of Key, if the function is a procedure
 }
 
 func (e *PermissionError) Error() string {
@@ -265,7 +266,11 @@ func (e *PermissionError) Error() string {
 			may = fmt.Sprintf("%s or %q only", strings.TrimSuffix(may, " only"), p)
 		}
 	}
-	return fmt.Sprintf("locus: permission denied: function %q may not %s the key %q; it may %s %s", e.Function, e.Action, e.Key, e.Action, may)
+	key := fmt.Sprintf("%q", e.Key)
+	if e.Keyspace != "" {
+		key += fmt.Sprintf(" of keyspace %q", e.Keyspace)
+	}
+	return fmt.Sprintf("locus: permission denied: function %q may not %s the key %s; it may %s %s", e.Function, e.Action, key, e.Action, may)
 }
 
 // calls describes the calls that a function may send.

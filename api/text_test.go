@@ -96,7 +96,7 @@ func TestEveryTextOfAnError(t *testing.T) {
 			names = append(names, fields.Get(i).Name())
 		}
 	}
-	require.Equal(t, []protoreflect.Name{"message", "what", "node"}, names)
+	require.Equal(t, []protoreflect.Name{"message", "what", "node", "keyspace"}, names)
 }
 
 func TestClusterMismatchNamesTheNodesClusterFirst(t *testing.T) {

@@ -48,7 +48,7 @@ func toProto(err error, causes int) *locuspb.Error {
 	if m == nil {
 		m = &locuspb.Error{Code: uint32(CodeInternal), Message: err.Error()}
 	}
-	m.Message, m.What, m.Node = message(m.Message), message(m.What), message(m.Node)
+	m.Message, m.What, m.Node, m.Keyspace = message(m.Message), message(m.What), message(m.Node), message(m.Keyspace)
 	return m
 }
 
@@ -141,6 +141,7 @@ func dataError(err error) *locuspb.Error {
 	case *PermissionError:
 		return &locuspb.Error{
 			Code: uint32(CodePermission), What: e.Function, Message: e.Action, Key: e.Key, Prefixes: e.Prefixes, Value: []byte(e.Log),
+			Keyspace: e.Keyspace,
 		}
 	case *FunctionNotFoundError:
 		return &locuspb.Error{
@@ -269,7 +270,10 @@ func fromProto(m *locuspb.Error, causes int) error {
 		return &NotOneGroupError{Key: m.Key, Group: m.Value, Rule: m.Message}
 	}
 	if Code(m.Code) == CodePermission && m.What != "" {
-		return &PermissionError{Function: m.What, Action: m.Message, Key: m.Key, Prefixes: m.Prefixes, Log: Text(string(m.Value))}
+		return &PermissionError{
+			Function: m.What, Action: m.Message, Key: m.Key, Prefixes: m.Prefixes, Log: Text(string(m.Value)),
+			Keyspace: m.Keyspace,
+		}
 	}
 	for _, s := range sentinels {
 		if Code(m.Code) == s.code {

@@ -185,6 +185,18 @@ func TestProcedureOutcomes(t *testing.T) {
 		}
 		require.Empty(t, valuesOf(t, c.away))
 	})
+	t.Run("errors of accesses say where", func(t *testing.T) {
+		for name, access := range map[string]func(txn.Tx){
+			"empty key":  func(tx txn.Tx) { _, _, _ = tx.Get("home", nil) },
+			"long key":   func(tx txn.Tx) { _, _ = tx.GetMany(txn.Key{Keyspace: "home", Key: make([]byte, 1<<17)}) },
+			"long value": func(tx txn.Tx) { _ = tx.Put("home", []byte("k"), make([]byte, 8<<20)) },
+			"no integer": func(tx txn.Tx) { _ = tx.Add("home", []byte("text"), 1) },
+		} {
+			require.NoError(t, put("text", "x"))
+			_, err := c.call(ctx, func(tx txn.Tx) (string, error) { access(tx); return "", nil })
+			require.ErrorContains(t, err, `(procedure "p", keyspace "home")`, name)
+		}
+	})
 	t.Run("many reads keep their order", func(t *testing.T) {
 		wanted := make([]txn.Key, 1000)
 		for i := range wanted {

@@ -57,7 +57,7 @@ func (g *ProcedureGuard) GetForUpdate(keyspace string, key []byte) ([]byte, bool
 func (g *ProcedureGuard) get(denial error, get func(txn.Tx, string, []byte) ([]byte, bool, error), keyspace string, key []byte) (value []byte, found bool, err error) {
 	err = g.access(denial, func() (err error) {
 		if value, found, err = get(g.tx, keyspace, key); err != nil {
-			return err
+			return g.locate(err, keyspace)
 		}
 		return g.countRead(len(key) + len(value))
 	})
@@ -75,7 +75,7 @@ func (g *ProcedureGuard) GetMany(keys ...txn.Key) (values [][]byte, err error) {
 	}
 	err = g.access(denial, func() (err error) {
 		if values, err = g.tx.GetMany(keys...); err != nil {
-			return err
+			return g.locate(err, keyspacesOf(keys)...)
 		}
 		n := 0
 		for i, value := range values {
@@ -94,15 +94,15 @@ func (g *ProcedureGuard) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Reco
 	return func(yield func(txn.Record, error) bool) {
 		denial := g.mayUse("read", keyspace)
 		if denial == nil {
-			denial = g.rules.CheckSpan(Span{Start: span.Start, End: span.End})
+			denial = deniedIn(keyspace, g.rules.CheckSpan(Span{Start: span.Start, End: span.End}))
 		}
 		more := true
 		err := g.access(denial, func() error {
 			for r, err := range g.tx.Scan(keyspace, span) {
-				if err == nil {
-					err = g.countRead(len(r.Key) + len(r.Value))
-				}
 				if err != nil {
+					return g.locate(err, keyspace)
+				}
+				if err := g.countRead(len(r.Key) + len(r.Value)); err != nil {
 					return err
 				}
 				g.unlocked(func() { more = yield(r, nil) })
@@ -136,9 +136,9 @@ func (g *ProcedureGuard) Delete(keyspace string, key []byte) error {
 func (g *ProcedureGuard) write(keyspace string, key []byte, valueBytes int, f func() error) error {
 	denial := g.mayUse("write", keyspace)
 	if denial == nil {
-		denial = g.rules.mayWrite(key, valueBytes)
+		denial = deniedIn(keyspace, g.rules.mayWrite(key, valueBytes))
 	}
-	return g.access(denial, f)
+	return g.access(denial, func() error { return g.locate(f(), keyspace) })
 }
 
 // access calls f, unless the run has failed or the access is denied, and returns the first error of the run.
@@ -187,7 +187,7 @@ func (g *ProcedureGuard) mayAccess(action, keyspace string, key []byte, prefixes
 		return err
 	}
 	if !prefixes.Allows(key) {
-		return denied(g.rules.function, action, key, prefixes)
+		return deniedIn(keyspace, denied(g.rules.function, action, key, prefixes))
 	}
 	return nil
 }

@@ -60,7 +60,9 @@ func TestProcedurePermissions(t *testing.T) {
 			body := func(tx txn.Tx) { access.do(tx, c.keyspace, []byte(c.key)) }
 			if access.reads && !c.readable || access.writes && !c.writable {
 				// The nil transaction panics if the access reaches it.
-				require.ErrorIs(t, runProcedure(t, nil, body, options...), api.ErrPermission, "%s %v", name, c)
+				err := api.FromProto(api.ToProto(runProcedure(t, nil, body, options...)))
+				require.ErrorIs(t, err, api.ErrPermission, "%s %v", name, c)
+				require.Regexp(t, `"p" may not .* keyspace "`+c.keyspace+`"`, err.Error(), name)
 			} else {
 				require.NoError(t, runProcedure(t, memstore.Keyspaces{}.Begin(), body, options...), "%s %v", name, c)
 			}

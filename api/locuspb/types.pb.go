@@ -1300,6 +1300,7 @@ type Error struct {
 	Canceled       bool     `protobuf:"varint,20,opt,name=canceled,proto3" json:"canceled,omitempty"`   // Deadline: the caller canceled the request; it did not time out
 	Elsewhere      bool     `protobuf:"varint,21,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"` // TimestampUnavailable: another replica of the range may be able to serve it
 	Prefixes       [][]byte `protobuf:"bytes,22,rep,name=prefixes,proto3" json:"prefixes,omitempty"`    // Permission: of the keys that the function may access
+	Keyspace       string   `protobuf:"bytes,23,opt,name=keyspace,proto3" json:"keyspace,omitempty"`    // Permission: of the key, if the function is a procedure
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1488,6 +1489,13 @@ func (x *Error) GetPrefixes() [][]byte {
 	return nil
 }
 
+func (x *Error) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
 var File_locus_v1_types_proto protoreflect.FileDescriptor
 
 const file_locus_v1_types_proto_rawDesc = "" +
@@ -1609,7 +1617,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\aexpired\x18\x06 \x01(\bR\aexpired\"=\n" +
 	"\tLocalView\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x15\n" +
-	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"\x83\x05\n" +
+	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"\x9f\x05\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12'\n" +
@@ -1633,7 +1641,8 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x0fother_timestamp\x18\x13 \x01(\x04R\x0eotherTimestamp\x12\x1a\n" +
 	"\bcanceled\x18\x14 \x01(\bR\bcanceled\x12\x1c\n" +
 	"\telsewhere\x18\x15 \x01(\bR\telsewhere\x12\x1a\n" +
-	"\bprefixes\x18\x16 \x03(\fR\bprefixesB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\bprefixes\x18\x16 \x03(\fR\bprefixes\x12\x1a\n" +
+	"\bkeyspace\x18\x17 \x01(\tR\bkeyspaceB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_types_proto_rawDescOnce sync.Once

@@ -23,8 +23,8 @@ type Procedure struct {
 	Log  Log
 }
 
-// Run runs the procedure once on a transaction, which must enforce the limits of transactions. The first error of tx is
-// returned unchanged. Only ctx bounds the time that the run waits, and the running time of a native procedure.
+// Run runs the procedure once on a transaction, which must enforce the limits of transactions. It returns or wraps the
+// first error of tx. Only ctx bounds the time that the run waits, and the running time of a native procedure.
 //
 // REQUIRES: tx holds no reservation yet. Run may wait for an instance, whose user could be waiting for that reservation.
 func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {

@@ -12,7 +12,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/udf/host"
 )
 
@@ -130,6 +129,9 @@ func WithLog(err error, l *host.Log) error {
 	if !l.HasLines() {
 		return err
 	}
+	if api.CodeOf(err) == api.CodeLimit { // it may be wrapped, or a *keys.LimitError
+		err = api.FromProto(api.ToProto(err))
+	}
 	switch own := err.(type) {
 	case *api.FunctionError:
 		with := *own
@@ -143,10 +145,8 @@ func WithLog(err error, l *host.Log) error {
 		with := *own
 		with.Log = lastLines(l, len(own.What))
 		return &with
-	case *keys.LimitError:
-		return &api.LimitError{What: own.What, Limit: own.Limit, Got: own.Got, Log: lastLines(l, len(own.What))}
 	case *api.PermissionError:
-		with, size := *own, len(own.Function)+len(own.Key)
+		with, size := *own, len(own.Function)+len(own.Keyspace)+len(own.Key)
 		for _, p := range own.Prefixes {
 			size += len(p)
 		}
