@@ -29,7 +29,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(doorstest.Main(m, func(n *server.Node, c *client.DB) { node, db = n, c }, waitFunction, slowFunction, reverseFunction, addProcedure))
+	os.Exit(doorstest.Main(m, func(n *server.Node, c *client.DB) { node, db = n, c }, waitFunction, slowFunction, reverseFunction, addProcedure, reserveProcedure))
 }
 
 // reverseFunction takes and returns raw bytes.

@@ -5,10 +5,13 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server/doors"
+	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
@@ -29,4 +32,26 @@ func TestProcedure(t *testing.T) {
 		require.Equal(t, http.StatusBadRequest, ask(t, address, call+wrong, "5").code, wrong)
 	}
 	require.Equal(t, "5", ask(t, address, "GET /v1/kv/"+ks.Name()+"?key=total", "").body)
+}
+
+var reserveProcedure = udf.Procedure("reserve", func(_ context.Context, tx txn.Tx, _ any) (bool, error) {
+	_, found, err := tx.GetForUpdate("TestProcedureConflict", []byte("busy"))
+	return found, err
+}, udf.Keyspaces("TestProcedureConflict"))
+
+func TestProcedureConflict(t *testing.T) {
+	ks := keyspace(t, client.KeyspaceOptions{})
+	hasty := doors.NewClient(client.Options{Addrs: []string{node.Addr()}, Timeout: 4 * time.Second})
+	_, address := serve(t, httpdoor.Options{Client: hasty}, time.Minute)
+	call := func() answer { return ask(t, address, "POST /v1/call/reserve?home=h&keyspace="+ks.Name(), "null") }
+	require.Equal(t, http.StatusOK, call().code)
+	_, err := db.Transact(t.Context(), func(tx *client.Tx) error {
+		_, _ = tx.GetForUpdate(ks.Key([]byte("busy")))
+		got := call()
+		require.Equal(t, http.StatusConflict, got.code, got.body)
+		require.Contains(t, got.body, `"conflict"`)
+		require.Contains(t, got.body, `key \"busy\"`)
+		return nil
+	})
+	require.NoError(t, err)
 }

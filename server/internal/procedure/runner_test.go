@@ -1,0 +1,42 @@
+package procedure
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/internal/functions"
+)
+
+// Rule T26: calls and their arguments share a quarter of the memory, and a call that ends makes room for another.
+func TestRunningCallsAreBounded(t *testing.T) {
+	finish, done := make(chan struct{}), make(chan *locuspb.Response, 8)
+	r := New(Config{
+		Bytes:     4 * 3 * callBytes,
+		CheckHome: func(*locuspb.Request) error { return nil },
+		Layout: func(context.Context, []byte) (keys.Layout, error) {
+			<-finish
+			return keys.Layout{}, errStopping
+		},
+	})
+	defer r.running.Wait()
+	defer close(finish)
+	start := func(argumentBytes int) error {
+		op := &locuspb.Request_Procedure{Procedure: &locuspb.CallRequest{Argument: make([]byte, argumentBytes)}}
+		req := &locuspb.Request{Op: op, Session: &locuspb.Session{}}
+		return r.Start(t.Context(), req, functions.Function{}, func(resp *locuspb.Response) { done <- resp })
+	}
+	for range 3 {
+		require.NoError(t, start(0))
+	}
+	require.ErrorAs(t, start(0), new(*api.OverloadedError))
+	finish <- struct{}{}
+	<-done
+	require.ErrorAs(t, start(1), new(*api.OverloadedError))
+	require.NoError(t, start(0))
+	require.ErrorAs(t, start(0), new(*api.OverloadedError))
+}
