@@ -1,12 +1,10 @@
 package main
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
-	clusterversion "github.com/locuskv/locus/internal/version"
 )
 
 // TestUpgradeWithNothingToDo: the commands say plainly that there is no later version, and what is wrong with nodes of a
@@ -15,10 +13,10 @@ func TestUpgradeWithNothingToDo(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
-	nothing := fmt.Sprintf("version    %d\nnext       nothing to do: no node supports a later one\n", clusterversion.Supported)
+	const nothing = "version    8\nnext       nothing to do: no node supports a later one\n"
 	do("upgrade status").is(t, nothing)
 	do("upgrade finish").is(t, nothing)
-	do("upgrade finish -o json").is(t, fmt.Sprintf("{\n  \"cluster_version\": %d,\n  \"next_version\": 0,\n  \"preparing\": false,\n  \"awaited\": []\n}\n", clusterversion.Supported))
+	do("upgrade finish -o json").is(t, "{\n  \"cluster_version\": 8,\n  \"next_version\": 0,\n  \"preparing\": false,\n  \"awaited\": []\n}\n")
 	do("upgrade finish now").fails(t, "takes no arguments")
 }
 
