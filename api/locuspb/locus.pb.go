@@ -4692,11 +4692,12 @@ type StatusResponse struct {
 	ClusterVersion *ClusterVersion `protobuf:"bytes,23,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // unset: the driver's release knows no versions
 	NextVersion    uint32          `protobuf:"varint,24,opt,name=next_version,json=nextVersion,proto3" json:"next_version,omitempty"`         // the next version that the cluster can get, or is preparing for; 0: none
 	// awaited are the stores that do not support next_version, or are not ready for the version that is being prepared.
-	Awaited       []uint64  `protobuf:"varint,25,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`
-	Damage        []*Damage `protobuf:"bytes,26,rep,name=damage,proto3" json:"damage,omitempty"`        // the first few hundred damaged replicas
-	Misplaced     uint64    `protobuf:"varint,27,opt,name=misplaced,proto3" json:"misplaced,omitempty"` // ranges whose replicas or lease are not where the rules of their keyspace want them
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Awaited        []uint64        `protobuf:"varint,25,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`
+	Damage         []*Damage       `protobuf:"bytes,26,rep,name=damage,proto3" json:"damage,omitempty"`                                       // the first few hundred damaged replicas
+	Misplaced      uint64          `protobuf:"varint,27,opt,name=misplaced,proto3" json:"misplaced,omitempty"`                                // ranges whose replicas or lease are not where the rules of their keyspace want them
+	FaultTolerance *FaultTolerance `protobuf:"bytes,30,opt,name=fault_tolerance,json=faultTolerance,proto3" json:"fault_tolerance,omitempty"` // absent: the release does not compute it
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -4916,6 +4917,13 @@ func (x *StatusResponse) GetMisplaced() uint64 {
 		return x.Misplaced
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetFaultTolerance() *FaultTolerance {
+	if x != nil {
+		return x.FaultTolerance
+	}
+	return nil
 }
 
 type Damage struct {
@@ -6155,7 +6163,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -6512,7 +6520,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x122\n" +
 	"\n" +
 	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\"\x0f\n" +
-	"\rStatusRequest\"\xce\a\n" +
+	"\rStatusRequest\"\x91\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6547,7 +6555,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\fnext_version\x18\x18 \x01(\rR\vnextVersion\x12\x18\n" +
 	"\aawaited\x18\x19 \x03(\x04R\aawaited\x12(\n" +
 	"\x06damage\x18\x1a \x03(\v2\x10.locus.v1.DamageR\x06damage\x12\x1c\n" +
-	"\tmisplaced\x18\x1b \x01(\x04R\tmisplaced\"\\\n" +
+	"\tmisplaced\x18\x1b \x01(\x04R\tmisplaced\x12A\n" +
+	"\x0ffault_tolerance\x18\x1e \x01(\v2\x18.locus.v1.FaultToleranceR\x0efaultTolerance\"\\\n" +
 	"\x06Damage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1c\n" +
@@ -6644,7 +6653,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xb6\x16\n" +
+	"\x05PROTO\x10\x022\xd7\x17\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -6687,7 +6696,9 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\tChangeJob\x12\x1a.locus.v1.ChangeJobRequest\x1a\x1b.locus.v1.ChangeJobResponse\x12D\n" +
 	"\tClaimSink\x12\x1a.locus.v1.ClaimSinkRequest\x1a\x1b.locus.v1.ClaimSinkResponse\x12G\n" +
 	"\n" +
-	"ReportSink\x12\x1b.locus.v1.ReportSinkRequest\x1a\x1c.locus.v1.ReportSinkResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"ReportSink\x12\x1b.locus.v1.ReportSinkRequest\x1a\x1c.locus.v1.ReportSinkResponse\x12M\n" +
+	"\fPlanRecovery\x12\x1d.locus.v1.PlanRecoveryRequest\x1a\x1e.locus.v1.PlanRecoveryResponse\x12P\n" +
+	"\rApplyRecovery\x12\x1e.locus.v1.ApplyRecoveryRequest\x1a\x1f.locus.v1.ApplyRecoveryResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_locus_proto_rawDescOnce sync.Once
@@ -6810,38 +6821,43 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*GroupRule)(nil),                // 103: locus.v1.GroupRule
 	(*LocalView)(nil),                // 104: locus.v1.LocalView
 	(*ClusterVersion)(nil),           // 105: locus.v1.ClusterVersion
-	(*QueryRowsRequest)(nil),         // 106: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 107: locus.v1.AlterKeyspaceRequest
-	(*DrainNodeRequest)(nil),         // 108: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 109: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 110: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 111: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 112: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 113: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 114: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 115: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 116: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 117: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 118: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 119: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 120: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 121: locus.v1.ReportSinkRequest
-	(*QueryRowsResponse)(nil),        // 122: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 123: locus.v1.AlterKeyspaceResponse
-	(*DrainNodeResponse)(nil),        // 124: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 125: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 126: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 127: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 128: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 129: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 130: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 131: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 132: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 133: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 134: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 135: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 136: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 137: locus.v1.ReportSinkResponse
+	(*FaultTolerance)(nil),           // 106: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 107: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 108: locus.v1.AlterKeyspaceRequest
+	(*DrainNodeRequest)(nil),         // 109: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 110: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 111: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 112: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 113: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 114: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 115: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 116: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 117: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 118: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 119: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 120: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 121: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 122: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 123: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 124: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 125: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 126: locus.v1.AlterKeyspaceResponse
+	(*DrainNodeResponse)(nil),        // 127: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 128: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 129: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 130: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 131: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 132: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 133: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 134: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 135: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 136: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 137: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 138: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 139: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 140: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 141: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 142: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	7,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -6930,97 +6946,102 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	65,  // 83: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
 	105, // 84: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	62,  // 85: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	105, // 86: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	68,  // 87: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	68,  // 88: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	68,  // 89: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	68,  // 90: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	68,  // 91: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	68,  // 92: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	79,  // 93: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	82,  // 94: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	83,  // 95: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	3,   // 96: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	31,  // 97: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	106, // 98: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	37,  // 99: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	39,  // 100: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	41,  // 101: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	43,  // 102: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	45,  // 103: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	47,  // 104: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	107, // 105: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	49,  // 106: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	51,  // 107: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	54,  // 108: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	56,  // 109: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	58,  // 110: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	60,  // 111: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	108, // 112: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	109, // 113: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	110, // 114: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	111, // 115: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	112, // 116: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	113, // 117: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	114, // 118: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	115, // 119: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	63,  // 120: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	66,  // 121: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	69,  // 122: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	73,  // 123: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	75,  // 124: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	77,  // 125: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	80,  // 126: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	116, // 127: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	71,  // 128: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	117, // 129: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	118, // 130: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	119, // 131: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	120, // 132: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	121, // 133: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	4,   // 134: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	32,  // 135: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	122, // 136: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	38,  // 137: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	40,  // 138: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	42,  // 139: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	44,  // 140: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	46,  // 141: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	48,  // 142: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	123, // 143: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	50,  // 144: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	52,  // 145: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	55,  // 146: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	57,  // 147: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	59,  // 148: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	61,  // 149: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	124, // 150: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	125, // 151: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	126, // 152: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	127, // 153: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	128, // 154: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	129, // 155: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	130, // 156: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	131, // 157: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	64,  // 158: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	67,  // 159: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	70,  // 160: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	74,  // 161: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	76,  // 162: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	78,  // 163: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	81,  // 164: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	132, // 165: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	72,  // 166: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	133, // 167: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	134, // 168: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	135, // 169: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	136, // 170: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	137, // 171: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	134, // [134:172] is the sub-list for method output_type
-	96,  // [96:134] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	106, // 86: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	105, // 87: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	68,  // 88: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	68,  // 89: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	68,  // 90: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	68,  // 91: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	68,  // 92: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	68,  // 93: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	79,  // 94: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	82,  // 95: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	83,  // 96: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	3,   // 97: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	31,  // 98: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	107, // 99: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	37,  // 100: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	39,  // 101: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	41,  // 102: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	43,  // 103: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	45,  // 104: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	47,  // 105: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	108, // 106: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	49,  // 107: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	51,  // 108: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	54,  // 109: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	56,  // 110: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	58,  // 111: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	60,  // 112: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	109, // 113: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	110, // 114: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	111, // 115: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	112, // 116: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	113, // 117: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	114, // 118: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	115, // 119: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	116, // 120: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	63,  // 121: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	66,  // 122: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	69,  // 123: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	73,  // 124: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	75,  // 125: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	77,  // 126: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	80,  // 127: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	117, // 128: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	71,  // 129: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	118, // 130: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	119, // 131: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	120, // 132: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	121, // 133: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	122, // 134: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	123, // 135: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	124, // 136: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	4,   // 137: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	32,  // 138: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	125, // 139: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	38,  // 140: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	40,  // 141: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	42,  // 142: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	44,  // 143: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	46,  // 144: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	48,  // 145: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	126, // 146: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	50,  // 147: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	52,  // 148: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	55,  // 149: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	57,  // 150: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	59,  // 151: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	61,  // 152: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	127, // 153: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	128, // 154: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	129, // 155: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	130, // 156: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	131, // 157: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	132, // 158: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	133, // 159: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	134, // 160: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	64,  // 161: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	67,  // 162: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	70,  // 163: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	74,  // 164: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	76,  // 165: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	78,  // 166: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	81,  // 167: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	135, // 168: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	72,  // 169: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	136, // 170: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	137, // 171: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	138, // 172: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	139, // 173: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	140, // 174: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	141, // 175: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	142, // 176: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	137, // [137:177] is the sub-list for method output_type
+	97,  // [97:137] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -7036,6 +7057,7 @@ func file_locus_v1_locus_proto_init() {
 	file_locus_v1_messages_proto_init()
 	file_locus_v1_pipeline_proto_init()
 	file_locus_v1_placement_proto_init()
+	file_locus_v1_recover_proto_init()
 	file_locus_v1_sinks_proto_init()
 	file_locus_v1_tasks_proto_init()
 	file_locus_v1_types_proto_init()

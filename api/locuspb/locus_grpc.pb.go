@@ -57,6 +57,8 @@ const (
 	Locus_ChangeJob_FullMethodName        = "/locus.v1.Locus/ChangeJob"
 	Locus_ClaimSink_FullMethodName        = "/locus.v1.Locus/ClaimSink"
 	Locus_ReportSink_FullMethodName       = "/locus.v1.Locus/ReportSink"
+	Locus_PlanRecovery_FullMethodName     = "/locus.v1.Locus/PlanRecovery"
+	Locus_ApplyRecovery_FullMethodName    = "/locus.v1.Locus/ApplyRecovery"
 )
 
 // LocusClient is the client API for Locus service.
@@ -115,6 +117,10 @@ type LocusClient interface {
 	// ClaimSink makes a process the owner of a sink, unless another one is. The owner calls ReportSink to stay it.
 	ClaimSink(ctx context.Context, in *ClaimSinkRequest, opts ...grpc.CallOption) (*ClaimSinkResponse, error)
 	ReportSink(ctx context.Context, in *ReportSinkRequest, opts ...grpc.CallOption) (*ReportSinkResponse, error)
+	// PlanRecovery says what can be saved if some stores are gone for good. It changes nothing.
+	PlanRecovery(ctx context.Context, in *PlanRecoveryRequest, opts ...grpc.CallOption) (*PlanRecoveryResponse, error)
+	// ApplyRecovery takes the next steps of such a plan.
+	ApplyRecovery(ctx context.Context, in *ApplyRecoveryRequest, opts ...grpc.CallOption) (*ApplyRecoveryResponse, error)
 }
 
 type locusClient struct {
@@ -526,6 +532,26 @@ func (c *locusClient) ReportSink(ctx context.Context, in *ReportSinkRequest, opt
 	return out, nil
 }
 
+func (c *locusClient) PlanRecovery(ctx context.Context, in *PlanRecoveryRequest, opts ...grpc.CallOption) (*PlanRecoveryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlanRecoveryResponse)
+	err := c.cc.Invoke(ctx, Locus_PlanRecovery_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) ApplyRecovery(ctx context.Context, in *ApplyRecoveryRequest, opts ...grpc.CallOption) (*ApplyRecoveryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyRecoveryResponse)
+	err := c.cc.Invoke(ctx, Locus_ApplyRecovery_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LocusServer is the server API for Locus service.
 // All implementations must embed UnimplementedLocusServer
 // for forward compatibility.
@@ -582,6 +608,10 @@ type LocusServer interface {
 	// ClaimSink makes a process the owner of a sink, unless another one is. The owner calls ReportSink to stay it.
 	ClaimSink(context.Context, *ClaimSinkRequest) (*ClaimSinkResponse, error)
 	ReportSink(context.Context, *ReportSinkRequest) (*ReportSinkResponse, error)
+	// PlanRecovery says what can be saved if some stores are gone for good. It changes nothing.
+	PlanRecovery(context.Context, *PlanRecoveryRequest) (*PlanRecoveryResponse, error)
+	// ApplyRecovery takes the next steps of such a plan.
+	ApplyRecovery(context.Context, *ApplyRecoveryRequest) (*ApplyRecoveryResponse, error)
 	mustEmbedUnimplementedLocusServer()
 }
 
@@ -705,6 +735,12 @@ func (UnimplementedLocusServer) ClaimSink(context.Context, *ClaimSinkRequest) (*
 }
 func (UnimplementedLocusServer) ReportSink(context.Context, *ReportSinkRequest) (*ReportSinkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportSink not implemented")
+}
+func (UnimplementedLocusServer) PlanRecovery(context.Context, *PlanRecoveryRequest) (*PlanRecoveryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanRecovery not implemented")
+}
+func (UnimplementedLocusServer) ApplyRecovery(context.Context, *ApplyRecoveryRequest) (*ApplyRecoveryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ApplyRecovery not implemented")
 }
 func (UnimplementedLocusServer) mustEmbedUnimplementedLocusServer() {}
 func (UnimplementedLocusServer) testEmbeddedByValue()               {}
@@ -1386,6 +1422,42 @@ func _Locus_ReportSink_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_PlanRecovery_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanRecoveryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).PlanRecovery(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_PlanRecovery_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).PlanRecovery(ctx, req.(*PlanRecoveryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_ApplyRecovery_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApplyRecoveryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).ApplyRecovery(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_ApplyRecovery_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).ApplyRecovery(ctx, req.(*ApplyRecoveryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Locus_ServiceDesc is the grpc.ServiceDesc for Locus service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1532,6 +1604,14 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportSink",
 			Handler:    _Locus_ReportSink_Handler,
+		},
+		{
+			MethodName: "PlanRecovery",
+			Handler:    _Locus_PlanRecovery_Handler,
+		},
+		{
+			MethodName: "ApplyRecovery",
+			Handler:    _Locus_ApplyRecovery_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -2980,7 +2980,7 @@ var File_locus_v1_node_proto protoreflect.FileDescriptor
 
 const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
+	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
 	"\tRaftFrame\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -3231,7 +3231,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x15FunctionStateResponse\x12.\n" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xe1\b\n" +
+	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xfc\t\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
@@ -3250,7 +3250,9 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\vKeepOutputs\x12\x1c.locus.v1.KeepOutputsRequest\x1a\x1d.locus.v1.KeepOutputsResponse\x12J\n" +
 	"\vDigestRange\x12\x1c.locus.v1.DigestRangeRequest\x1a\x1d.locus.v1.DigestRangeResponse\x12G\n" +
 	"\n" +
-	"RangeLocks\x12\x1b.locus.v1.RangeLocksRequest\x1a\x1c.locus.v1.RangeLocksResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"RangeLocks\x12\x1b.locus.v1.RangeLocksRequest\x1a\x1c.locus.v1.RangeLocksResponse\x12J\n" +
+	"\vSurveyStore\x12\x1c.locus.v1.SurveyStoreRequest\x1a\x1d.locus.v1.SurveyStoreResponse\x12M\n" +
+	"\fRecoverStore\x12\x1d.locus.v1.RecoverStoreRequest\x1a\x1e.locus.v1.RecoverStoreResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_node_proto_rawDescOnce sync.Once
@@ -3328,11 +3330,15 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*KeepOutputsRequest)(nil),      // 59: locus.v1.KeepOutputsRequest
 	(*DigestRangeRequest)(nil),      // 60: locus.v1.DigestRangeRequest
 	(*RangeLocksRequest)(nil),       // 61: locus.v1.RangeLocksRequest
-	(*JobReport)(nil),               // 62: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 63: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 64: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 65: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 66: locus.v1.RangeLocksResponse
+	(*SurveyStoreRequest)(nil),      // 62: locus.v1.SurveyStoreRequest
+	(*RecoverStoreRequest)(nil),     // 63: locus.v1.RecoverStoreRequest
+	(*JobReport)(nil),               // 64: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 65: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 66: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 67: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 68: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 69: locus.v1.SurveyStoreResponse
+	(*RecoverStoreResponse)(nil),    // 70: locus.v1.RecoverStoreResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
@@ -3399,24 +3405,28 @@ var file_locus_v1_node_proto_depIdxs = []int32{
 	59, // 61: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
 	60, // 62: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
 	61, // 63: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	4,  // 64: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 65: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 66: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	19, // 67: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	34, // 68: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	28, // 69: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	32, // 70: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	36, // 71: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	40, // 72: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	38, // 73: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	62, // 74: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	30, // 75: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	63, // 76: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	64, // 77: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	65, // 78: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	66, // 79: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	64, // [64:80] is the sub-list for method output_type
-	48, // [48:64] is the sub-list for method input_type
+	62, // 64: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
+	63, // 65: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
+	4,  // 66: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 67: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 68: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	19, // 69: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	34, // 70: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	28, // 71: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	32, // 72: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	36, // 73: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	40, // 74: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	38, // 75: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	64, // 76: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	30, // 77: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	65, // 78: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	66, // 79: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	67, // 80: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	68, // 81: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	69, // 82: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	70, // 83: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	66, // [66:84] is the sub-list for method output_type
+	48, // [48:66] is the sub-list for method input_type
 	48, // [48:48] is the sub-list for extension type_name
 	48, // [48:48] is the sub-list for extension extendee
 	0,  // [0:48] is the sub-list for field type_name
@@ -3432,6 +3442,7 @@ func file_locus_v1_node_proto_init() {
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_pipeline_proto_init()
 	file_locus_v1_placement_proto_init()
+	file_locus_v1_recover_proto_init()
 	file_locus_v1_types_proto_init()
 	file_locus_v1_locus_proto_init()
 	file_locus_v1_node_proto_msgTypes[21].OneofWrappers = []any{

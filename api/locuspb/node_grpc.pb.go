@@ -35,6 +35,8 @@ const (
 	Node_KeepOutputs_FullMethodName     = "/locus.v1.Node/KeepOutputs"
 	Node_DigestRange_FullMethodName     = "/locus.v1.Node/DigestRange"
 	Node_RangeLocks_FullMethodName      = "/locus.v1.Node/RangeLocks"
+	Node_SurveyStore_FullMethodName     = "/locus.v1.Node/SurveyStore"
+	Node_RecoverStore_FullMethodName    = "/locus.v1.Node/RecoverStore"
 )
 
 // NodeClient is the client API for Node service.
@@ -80,6 +82,10 @@ type NodeClient interface {
 	DigestRange(ctx context.Context, in *DigestRangeRequest, opts ...grpc.CallOption) (*DigestRangeResponse, error)
 	// RangeLocks lists the locks and the undelivered writes of transactions in this node's replica of a range.
 	RangeLocks(ctx context.Context, in *RangeLocksRequest, opts ...grpc.CallOption) (*RangeLocksResponse, error)
+	// SurveyStore lists this node's replicas for a recovery.
+	SurveyStore(ctx context.Context, in *SurveyStoreRequest, opts ...grpc.CallOption) (*SurveyStoreResponse, error)
+	// RecoverStore takes steps of a recovery on this node.
+	RecoverStore(ctx context.Context, in *RecoverStoreRequest, opts ...grpc.CallOption) (*RecoverStoreResponse, error)
 }
 
 type nodeClient struct {
@@ -256,6 +262,26 @@ func (c *nodeClient) RangeLocks(ctx context.Context, in *RangeLocksRequest, opts
 	return out, nil
 }
 
+func (c *nodeClient) SurveyStore(ctx context.Context, in *SurveyStoreRequest, opts ...grpc.CallOption) (*SurveyStoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SurveyStoreResponse)
+	err := c.cc.Invoke(ctx, Node_SurveyStore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) RecoverStore(ctx context.Context, in *RecoverStoreRequest, opts ...grpc.CallOption) (*RecoverStoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecoverStoreResponse)
+	err := c.cc.Invoke(ctx, Node_RecoverStore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NodeServer is the server API for Node service.
 // All implementations must embed UnimplementedNodeServer
 // for forward compatibility.
@@ -299,6 +325,10 @@ type NodeServer interface {
 	DigestRange(context.Context, *DigestRangeRequest) (*DigestRangeResponse, error)
 	// RangeLocks lists the locks and the undelivered writes of transactions in this node's replica of a range.
 	RangeLocks(context.Context, *RangeLocksRequest) (*RangeLocksResponse, error)
+	// SurveyStore lists this node's replicas for a recovery.
+	SurveyStore(context.Context, *SurveyStoreRequest) (*SurveyStoreResponse, error)
+	// RecoverStore takes steps of a recovery on this node.
+	RecoverStore(context.Context, *RecoverStoreRequest) (*RecoverStoreResponse, error)
 	mustEmbedUnimplementedNodeServer()
 }
 
@@ -356,6 +386,12 @@ func (UnimplementedNodeServer) DigestRange(context.Context, *DigestRangeRequest)
 }
 func (UnimplementedNodeServer) RangeLocks(context.Context, *RangeLocksRequest) (*RangeLocksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RangeLocks not implemented")
+}
+func (UnimplementedNodeServer) SurveyStore(context.Context, *SurveyStoreRequest) (*SurveyStoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SurveyStore not implemented")
+}
+func (UnimplementedNodeServer) RecoverStore(context.Context, *RecoverStoreRequest) (*RecoverStoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecoverStore not implemented")
 }
 func (UnimplementedNodeServer) mustEmbedUnimplementedNodeServer() {}
 func (UnimplementedNodeServer) testEmbeddedByValue()              {}
@@ -644,6 +680,42 @@ func _Node_RangeLocks_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_SurveyStore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SurveyStoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).SurveyStore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_SurveyStore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).SurveyStore(ctx, req.(*SurveyStoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Node_RecoverStore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecoverStoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).RecoverStore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_RecoverStore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).RecoverStore(ctx, req.(*RecoverStoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Node_ServiceDesc is the grpc.ServiceDesc for Node service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -706,6 +778,14 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RangeLocks",
 			Handler:    _Node_RangeLocks_Handler,
+		},
+		{
+			MethodName: "SurveyStore",
+			Handler:    _Node_SurveyStore_Handler,
+		},
+		{
+			MethodName: "RecoverStore",
+			Handler:    _Node_RecoverStore_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
