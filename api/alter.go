@@ -5,4 +5,16 @@ const (
 	AlterReplicas  = "replicas"
 	AlterZones     = "zones"
 	AlterLeaseZone = "lease_zone"
+	AlterMerge     = "merge"
+)
+
+// MergePolicy says which small, idle ranges of a keyspace merge automatically. A keyspace whose record has the zero
+// value was created before its cluster could merge ranges, and is treated as MergeOff.
+type MergePolicy uint32
+
+// The merge policies.
+const (
+	MergeOff MergePolicy = 1 // none
+	MergeOn  MergePolicy = 2 // those whose boundary was not requested by a user
+	MergeAll MergePolicy = 3 // all
 )

@@ -3605,6 +3605,7 @@ type CreateKeyspaceRequest struct {
 	// A random number that is the same in all attempts of a request, so that a retry recognizes the keyspace that an earlier
 	// attempt created. If it is 0, the node that receives the request chooses one.
 	RequestId     uint64 `protobuf:"fixed64,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Merge         uint32 `protobuf:"varint,8,opt,name=merge,proto3" json:"merge,omitempty"` // values of api.MergePolicy; 0: the default
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3684,6 +3685,13 @@ func (x *CreateKeyspaceRequest) GetReplicas() uint32 {
 func (x *CreateKeyspaceRequest) GetRequestId() uint64 {
 	if x != nil {
 		return x.RequestId
+	}
+	return 0
+}
+
+func (x *CreateKeyspaceRequest) GetMerge() uint32 {
+	if x != nil {
+		return x.Merge
 	}
 	return 0
 }
@@ -6452,7 +6460,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xe9\x01\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xff\x01\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
@@ -6462,7 +6470,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"split_into\x18\x05 \x01(\rR\tsplitInto\x12\x1a\n" +
 	"\breplicas\x18\x06 \x01(\rR\breplicas\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\a \x01(\x06R\trequestId\"H\n" +
+	"request_id\x18\a \x01(\x06R\trequestId\x12\x14\n" +
+	"\x05merge\x18\b \x01(\rR\x05merge\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"U\n" +
 	"\x14ListKeyspacesRequest\x12+\n" +
@@ -6653,7 +6662,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xd7\x17\n" +
+	"\x05PROTO\x10\x022\xa0\x18\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -6668,7 +6677,9 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04Hold\x12\x15.locus.v1.HoldRequest\x1a\x16.locus.v1.HoldResponse\x12>\n" +
 	"\aRelease\x12\x18.locus.v1.ReleaseRequest\x1a\x19.locus.v1.ReleaseResponse\x12G\n" +
 	"\n" +
-	"SplitRange\x12\x1b.locus.v1.SplitRangeRequest\x1a\x1c.locus.v1.SplitRangeResponse\x12P\n" +
+	"SplitRange\x12\x1b.locus.v1.SplitRangeRequest\x1a\x1c.locus.v1.SplitRangeResponse\x12G\n" +
+	"\n" +
+	"MergeRange\x12\x1b.locus.v1.MergeRangeRequest\x1a\x1c.locus.v1.MergeRangeResponse\x12P\n" +
 	"\rTransferRange\x12\x1e.locus.v1.TransferRangeRequest\x1a\x1f.locus.v1.TransferRangeResponse\x12D\n" +
 	"\tListNodes\x12\x1a.locus.v1.ListNodesRequest\x1a\x1b.locus.v1.ListNodesResponse\x12;\n" +
 	"\x06Status\x12\x17.locus.v1.StatusRequest\x1a\x18.locus.v1.StatusResponse\x12D\n" +
@@ -6824,40 +6835,42 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*FaultTolerance)(nil),           // 106: locus.v1.FaultTolerance
 	(*QueryRowsRequest)(nil),         // 107: locus.v1.QueryRowsRequest
 	(*AlterKeyspaceRequest)(nil),     // 108: locus.v1.AlterKeyspaceRequest
-	(*DrainNodeRequest)(nil),         // 109: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 110: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 111: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 112: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 113: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 114: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 115: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 116: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 117: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 118: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 119: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 120: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 121: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 122: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 123: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 124: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 125: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 126: locus.v1.AlterKeyspaceResponse
-	(*DrainNodeResponse)(nil),        // 127: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 128: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 129: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 130: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 131: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 132: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 133: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 134: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 135: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 136: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 137: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 138: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 139: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 140: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 141: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 142: locus.v1.ApplyRecoveryResponse
+	(*MergeRangeRequest)(nil),        // 109: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 110: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 111: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 112: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 113: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 114: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 115: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 116: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 117: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 118: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 119: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 120: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 121: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 122: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 123: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 124: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 125: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 126: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 127: locus.v1.AlterKeyspaceResponse
+	(*MergeRangeResponse)(nil),       // 128: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 129: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 130: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 131: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 132: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 133: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 134: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 135: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 136: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 137: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 138: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 139: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 140: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 141: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 142: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 143: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 144: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	7,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -6970,75 +6983,77 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	49,  // 107: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
 	51,  // 108: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
 	54,  // 109: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	56,  // 110: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	58,  // 111: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	60,  // 112: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	109, // 113: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	110, // 114: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	111, // 115: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	112, // 116: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	113, // 117: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	114, // 118: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	115, // 119: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	116, // 120: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	63,  // 121: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	66,  // 122: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	69,  // 123: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	73,  // 124: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	75,  // 125: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	77,  // 126: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	80,  // 127: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	117, // 128: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	71,  // 129: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	118, // 130: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	119, // 131: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	120, // 132: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	121, // 133: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	122, // 134: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	123, // 135: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	124, // 136: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	4,   // 137: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	32,  // 138: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	125, // 139: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	38,  // 140: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	40,  // 141: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	42,  // 142: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	44,  // 143: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	46,  // 144: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	48,  // 145: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	126, // 146: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	50,  // 147: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	52,  // 148: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	55,  // 149: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	57,  // 150: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	59,  // 151: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	61,  // 152: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	127, // 153: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	128, // 154: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	129, // 155: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	130, // 156: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	131, // 157: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	132, // 158: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	133, // 159: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	134, // 160: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	64,  // 161: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	67,  // 162: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	70,  // 163: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	74,  // 164: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	76,  // 165: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	78,  // 166: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	81,  // 167: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	135, // 168: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	72,  // 169: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	136, // 170: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	137, // 171: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	138, // 172: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	139, // 173: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	140, // 174: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	141, // 175: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	142, // 176: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	137, // [137:177] is the sub-list for method output_type
-	97,  // [97:137] is the sub-list for method input_type
+	109, // 110: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	56,  // 111: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	58,  // 112: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	60,  // 113: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	110, // 114: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	111, // 115: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	112, // 116: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	113, // 117: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	114, // 118: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	115, // 119: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	116, // 120: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	117, // 121: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	63,  // 122: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	66,  // 123: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	69,  // 124: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	73,  // 125: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	75,  // 126: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	77,  // 127: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	80,  // 128: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	118, // 129: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	71,  // 130: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	119, // 131: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	120, // 132: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	121, // 133: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	122, // 134: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	123, // 135: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	124, // 136: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	125, // 137: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	4,   // 138: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	32,  // 139: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	126, // 140: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	38,  // 141: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	40,  // 142: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	42,  // 143: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	44,  // 144: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	46,  // 145: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	48,  // 146: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	127, // 147: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	50,  // 148: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	52,  // 149: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	55,  // 150: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	128, // 151: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	57,  // 152: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	59,  // 153: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	61,  // 154: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	129, // 155: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	130, // 156: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	131, // 157: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	132, // 158: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	133, // 159: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	134, // 160: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	135, // 161: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	136, // 162: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	64,  // 163: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	67,  // 164: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	70,  // 165: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	74,  // 166: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	76,  // 167: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	78,  // 168: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	81,  // 169: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	137, // 170: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	72,  // 171: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	138, // 172: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	139, // 173: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	140, // 174: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	141, // 175: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	142, // 176: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	143, // 177: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	144, // 178: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	138, // [138:179] is the sub-list for method output_type
+	97,  // [97:138] is the sub-list for method input_type
 	97,  // [97:97] is the sub-list for extension type_name
 	97,  // [97:97] is the sub-list for extension extendee
 	0,   // [0:97] is the sub-list for field type_name

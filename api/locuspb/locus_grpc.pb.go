@@ -32,6 +32,7 @@ const (
 	Locus_Hold_FullMethodName             = "/locus.v1.Locus/Hold"
 	Locus_Release_FullMethodName          = "/locus.v1.Locus/Release"
 	Locus_SplitRange_FullMethodName       = "/locus.v1.Locus/SplitRange"
+	Locus_MergeRange_FullMethodName       = "/locus.v1.Locus/MergeRange"
 	Locus_TransferRange_FullMethodName    = "/locus.v1.Locus/TransferRange"
 	Locus_ListNodes_FullMethodName        = "/locus.v1.Locus/ListNodes"
 	Locus_Status_FullMethodName           = "/locus.v1.Locus/Status"
@@ -84,6 +85,7 @@ type LocusClient interface {
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
 	SplitRange(ctx context.Context, in *SplitRangeRequest, opts ...grpc.CallOption) (*SplitRangeResponse, error)
+	MergeRange(ctx context.Context, in *MergeRangeRequest, opts ...grpc.CallOption) (*MergeRangeResponse, error)
 	TransferRange(ctx context.Context, in *TransferRangeRequest, opts ...grpc.CallOption) (*TransferRangeResponse, error)
 	ListNodes(ctx context.Context, in *ListNodesRequest, opts ...grpc.CallOption) (*ListNodesResponse, error)
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
@@ -276,6 +278,16 @@ func (c *locusClient) SplitRange(ctx context.Context, in *SplitRangeRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SplitRangeResponse)
 	err := c.cc.Invoke(ctx, Locus_SplitRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) MergeRange(ctx context.Context, in *MergeRangeRequest, opts ...grpc.CallOption) (*MergeRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MergeRangeResponse)
+	err := c.cc.Invoke(ctx, Locus_MergeRange_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -575,6 +587,7 @@ type LocusServer interface {
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
 	SplitRange(context.Context, *SplitRangeRequest) (*SplitRangeResponse, error)
+	MergeRange(context.Context, *MergeRangeRequest) (*MergeRangeResponse, error)
 	TransferRange(context.Context, *TransferRangeRequest) (*TransferRangeResponse, error)
 	ListNodes(context.Context, *ListNodesRequest) (*ListNodesResponse, error)
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
@@ -660,6 +673,9 @@ func (UnimplementedLocusServer) Release(context.Context, *ReleaseRequest) (*Rele
 }
 func (UnimplementedLocusServer) SplitRange(context.Context, *SplitRangeRequest) (*SplitRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SplitRange not implemented")
+}
+func (UnimplementedLocusServer) MergeRange(context.Context, *MergeRangeRequest) (*MergeRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MergeRange not implemented")
 }
 func (UnimplementedLocusServer) TransferRange(context.Context, *TransferRangeRequest) (*TransferRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferRange not implemented")
@@ -968,6 +984,24 @@ func _Locus_SplitRange_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LocusServer).SplitRange(ctx, req.(*SplitRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_MergeRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MergeRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).MergeRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_MergeRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).MergeRange(ctx, req.(*MergeRangeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1504,6 +1538,10 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SplitRange",
 			Handler:    _Locus_SplitRange_Handler,
+		},
+		{
+			MethodName: "MergeRange",
+			Handler:    _Locus_MergeRange_Handler,
 		},
 		{
 			MethodName: "TransferRange",

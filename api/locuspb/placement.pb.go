@@ -505,6 +505,7 @@ type AlterKeyspaceRequest struct {
 	Replicas      uint32   `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Zones         []string `protobuf:"bytes,4,rep,name=zones,proto3" json:"zones,omitempty"`                          // empty: any
 	LeaseZone     string   `protobuf:"bytes,5,opt,name=lease_zone,json=leaseZone,proto3" json:"lease_zone,omitempty"` // empty: any
+	Merge         uint32   `protobuf:"varint,6,opt,name=merge,proto3" json:"merge,omitempty"`                         // values of api.MergePolicy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -574,6 +575,13 @@ func (x *AlterKeyspaceRequest) GetLeaseZone() string {
 	return ""
 }
 
+func (x *AlterKeyspaceRequest) GetMerge() uint32 {
+	if x != nil {
+		return x.Merge
+	}
+	return 0
+}
+
 type AlterKeyspaceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      *Keyspace              `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -618,6 +626,121 @@ func (x *AlterKeyspaceResponse) GetKeyspace() *Keyspace {
 	return nil
 }
 
+// MergeRangeRequest merges a range with its right neighbour. A request without `right` has no effect, and returns the
+// neighbour. The caller then repeats the request with that neighbour until the two are merged, so no retry can merge a
+// third range. The placement driver forgets a request that is not repeated within a few seconds.
+type MergeRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Right         *RangeDescriptor       `protobuf:"bytes,2,opt,name=right,proto3" json:"right,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeRangeRequest) Reset() {
+	*x = MergeRangeRequest{}
+	mi := &file_locus_v1_placement_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeRangeRequest) ProtoMessage() {}
+
+func (x *MergeRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_placement_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeRangeRequest.ProtoReflect.Descriptor instead.
+func (*MergeRangeRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *MergeRangeRequest) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *MergeRangeRequest) GetRight() *RangeDescriptor {
+	if x != nil {
+		return x.Right
+	}
+	return nil
+}
+
+type MergeRangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Right         *RangeDescriptor       `protobuf:"bytes,1,opt,name=right,proto3" json:"right,omitempty"`
+	Merged        bool                   `protobuf:"varint,2,opt,name=merged,proto3" json:"merged,omitempty"`
+	Waits         string                 `protobuf:"bytes,3,opt,name=waits,proto3" json:"waits,omitempty"` // what the merge is waiting for
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeRangeResponse) Reset() {
+	*x = MergeRangeResponse{}
+	mi := &file_locus_v1_placement_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeRangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeRangeResponse) ProtoMessage() {}
+
+func (x *MergeRangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_placement_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeRangeResponse.ProtoReflect.Descriptor instead.
+func (*MergeRangeResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *MergeRangeResponse) GetRight() *RangeDescriptor {
+	if x != nil {
+		return x.Right
+	}
+	return nil
+}
+
+func (x *MergeRangeResponse) GetMerged() bool {
+	if x != nil {
+		return x.Merged
+	}
+	return false
+}
+
+func (x *MergeRangeResponse) GetWaits() string {
+	if x != nil {
+		return x.Waits
+	}
+	return ""
+}
+
 type ExplainRangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
@@ -627,7 +750,7 @@ type ExplainRangeRequest struct {
 
 func (x *ExplainRangeRequest) Reset() {
 	*x = ExplainRangeRequest{}
-	mi := &file_locus_v1_placement_proto_msgTypes[10]
+	mi := &file_locus_v1_placement_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +762,7 @@ func (x *ExplainRangeRequest) String() string {
 func (*ExplainRangeRequest) ProtoMessage() {}
 
 func (x *ExplainRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[10]
+	mi := &file_locus_v1_placement_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +775,7 @@ func (x *ExplainRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRangeRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExplainRangeRequest) GetRangeId() uint64 {
@@ -677,7 +800,7 @@ type ExplainRangeResponse struct {
 
 func (x *ExplainRangeResponse) Reset() {
 	*x = ExplainRangeResponse{}
-	mi := &file_locus_v1_placement_proto_msgTypes[11]
+	mi := &file_locus_v1_placement_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -689,7 +812,7 @@ func (x *ExplainRangeResponse) String() string {
 func (*ExplainRangeResponse) ProtoMessage() {}
 
 func (x *ExplainRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[11]
+	mi := &file_locus_v1_placement_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -702,7 +825,7 @@ func (x *ExplainRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRangeResponse.ProtoReflect.Descriptor instead.
 func (*ExplainRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExplainRangeResponse) GetRoute() *Route {
@@ -764,7 +887,7 @@ type RangeLocksRequest struct {
 
 func (x *RangeLocksRequest) Reset() {
 	*x = RangeLocksRequest{}
-	mi := &file_locus_v1_placement_proto_msgTypes[12]
+	mi := &file_locus_v1_placement_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +899,7 @@ func (x *RangeLocksRequest) String() string {
 func (*RangeLocksRequest) ProtoMessage() {}
 
 func (x *RangeLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[12]
+	mi := &file_locus_v1_placement_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +912,7 @@ func (x *RangeLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocksRequest.ProtoReflect.Descriptor instead.
 func (*RangeLocksRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RangeLocksRequest) GetRangeId() uint64 {
@@ -812,7 +935,7 @@ type RangeLocksResponse struct {
 
 func (x *RangeLocksResponse) Reset() {
 	*x = RangeLocksResponse{}
-	mi := &file_locus_v1_placement_proto_msgTypes[13]
+	mi := &file_locus_v1_placement_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -824,7 +947,7 @@ func (x *RangeLocksResponse) String() string {
 func (*RangeLocksResponse) ProtoMessage() {}
 
 func (x *RangeLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[13]
+	mi := &file_locus_v1_placement_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -837,7 +960,7 @@ func (x *RangeLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocksResponse.ProtoReflect.Descriptor instead.
 func (*RangeLocksResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RangeLocksResponse) GetStoreId() uint64 {
@@ -891,7 +1014,7 @@ type TransactionPart struct {
 
 func (x *TransactionPart) Reset() {
 	*x = TransactionPart{}
-	mi := &file_locus_v1_placement_proto_msgTypes[14]
+	mi := &file_locus_v1_placement_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1026,7 @@ func (x *TransactionPart) String() string {
 func (*TransactionPart) ProtoMessage() {}
 
 func (x *TransactionPart) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[14]
+	mi := &file_locus_v1_placement_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1039,7 @@ func (x *TransactionPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionPart.ProtoReflect.Descriptor instead.
 func (*TransactionPart) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TransactionPart) GetAttempt() []byte {
@@ -982,7 +1105,7 @@ type TransactionKey struct {
 
 func (x *TransactionKey) Reset() {
 	*x = TransactionKey{}
-	mi := &file_locus_v1_placement_proto_msgTypes[15]
+	mi := &file_locus_v1_placement_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1117,7 @@ func (x *TransactionKey) String() string {
 func (*TransactionKey) ProtoMessage() {}
 
 func (x *TransactionKey) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[15]
+	mi := &file_locus_v1_placement_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1130,7 @@ func (x *TransactionKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionKey.ProtoReflect.Descriptor instead.
 func (*TransactionKey) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TransactionKey) GetKeyspace() string {
@@ -1056,7 +1179,7 @@ type PlacementLogRequest struct {
 
 func (x *PlacementLogRequest) Reset() {
 	*x = PlacementLogRequest{}
-	mi := &file_locus_v1_placement_proto_msgTypes[16]
+	mi := &file_locus_v1_placement_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1191,7 @@ func (x *PlacementLogRequest) String() string {
 func (*PlacementLogRequest) ProtoMessage() {}
 
 func (x *PlacementLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[16]
+	mi := &file_locus_v1_placement_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1204,7 @@ func (x *PlacementLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementLogRequest.ProtoReflect.Descriptor instead.
 func (*PlacementLogRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{16}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PlacementLogRequest) GetRangeId() uint64 {
@@ -1108,7 +1231,7 @@ type PlacementLogResponse struct {
 
 func (x *PlacementLogResponse) Reset() {
 	*x = PlacementLogResponse{}
-	mi := &file_locus_v1_placement_proto_msgTypes[17]
+	mi := &file_locus_v1_placement_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1243,7 @@ func (x *PlacementLogResponse) String() string {
 func (*PlacementLogResponse) ProtoMessage() {}
 
 func (x *PlacementLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[17]
+	mi := &file_locus_v1_placement_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1256,7 @@ func (x *PlacementLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementLogResponse.ProtoReflect.Descriptor instead.
 func (*PlacementLogResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{17}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PlacementLogResponse) GetOperators() []*LoggedOperator {
@@ -1164,7 +1287,7 @@ type LoggedOperator struct {
 
 func (x *LoggedOperator) Reset() {
 	*x = LoggedOperator{}
-	mi := &file_locus_v1_placement_proto_msgTypes[18]
+	mi := &file_locus_v1_placement_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1299,7 @@ func (x *LoggedOperator) String() string {
 func (*LoggedOperator) ProtoMessage() {}
 
 func (x *LoggedOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[18]
+	mi := &file_locus_v1_placement_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1312,7 @@ func (x *LoggedOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedOperator.ProtoReflect.Descriptor instead.
 func (*LoggedOperator) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{18}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LoggedOperator) GetTime() int64 {
@@ -1245,7 +1368,7 @@ type RepairRangeRequest struct {
 
 func (x *RepairRangeRequest) Reset() {
 	*x = RepairRangeRequest{}
-	mi := &file_locus_v1_placement_proto_msgTypes[19]
+	mi := &file_locus_v1_placement_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1257,7 +1380,7 @@ func (x *RepairRangeRequest) String() string {
 func (*RepairRangeRequest) ProtoMessage() {}
 
 func (x *RepairRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[19]
+	mi := &file_locus_v1_placement_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1270,7 +1393,7 @@ func (x *RepairRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRangeRequest.ProtoReflect.Descriptor instead.
 func (*RepairRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{19}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RepairRangeRequest) GetRangeId() uint64 {
@@ -1289,7 +1412,7 @@ type RepairRangeResponse struct {
 
 func (x *RepairRangeResponse) Reset() {
 	*x = RepairRangeResponse{}
-	mi := &file_locus_v1_placement_proto_msgTypes[20]
+	mi := &file_locus_v1_placement_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1424,7 @@ func (x *RepairRangeResponse) String() string {
 func (*RepairRangeResponse) ProtoMessage() {}
 
 func (x *RepairRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[20]
+	mi := &file_locus_v1_placement_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1437,7 @@ func (x *RepairRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRangeResponse.ProtoReflect.Descriptor instead.
 func (*RepairRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{20}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RepairRangeResponse) GetStores() []uint64 {
@@ -1334,7 +1457,7 @@ type Repairs struct {
 
 func (x *Repairs) Reset() {
 	*x = Repairs{}
-	mi := &file_locus_v1_placement_proto_msgTypes[21]
+	mi := &file_locus_v1_placement_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1469,7 @@ func (x *Repairs) String() string {
 func (*Repairs) ProtoMessage() {}
 
 func (x *Repairs) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[21]
+	mi := &file_locus_v1_placement_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1482,7 @@ func (x *Repairs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repairs.ProtoReflect.Descriptor instead.
 func (*Repairs) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Repairs) GetRepairs() []*Repair {
@@ -1379,7 +1502,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_locus_v1_placement_proto_msgTypes[22]
+	mi := &file_locus_v1_placement_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1514,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_placement_proto_msgTypes[22]
+	mi := &file_locus_v1_placement_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1527,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_locus_v1_placement_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_placement_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Repair) GetStoreId() uint64 {
@@ -1459,16 +1582,24 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x0ewaiting_ranges\x18\r \x01(\x04R\rwaitingRanges\"=\n" +
 	"\bObstacle\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x95\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xab\x01\n" +
 	"\x14AlterKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\achanges\x18\x02 \x03(\tR\achanges\x12\x1a\n" +
 	"\breplicas\x18\x03 \x01(\rR\breplicas\x12\x14\n" +
 	"\x05zones\x18\x04 \x03(\tR\x05zones\x12\x1d\n" +
 	"\n" +
-	"lease_zone\x18\x05 \x01(\tR\tleaseZone\"G\n" +
+	"lease_zone\x18\x05 \x01(\tR\tleaseZone\x12\x14\n" +
+	"\x05merge\x18\x06 \x01(\rR\x05merge\"G\n" +
 	"\x15AlterKeyspaceResponse\x12.\n" +
-	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"0\n" +
+	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"_\n" +
+	"\x11MergeRangeRequest\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12/\n" +
+	"\x05right\x18\x02 \x01(\v2\x19.locus.v1.RangeDescriptorR\x05right\"s\n" +
+	"\x12MergeRangeResponse\x12/\n" +
+	"\x05right\x18\x01 \x01(\v2\x19.locus.v1.RangeDescriptorR\x05right\x12\x16\n" +
+	"\x06merged\x18\x02 \x01(\bR\x06merged\x12\x14\n" +
+	"\x05waits\x18\x03 \x01(\tR\x05waits\"0\n" +
 	"\x13ExplainRangeRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\"\xf9\x01\n" +
 	"\x14ExplainRangeResponse\x12%\n" +
@@ -1537,7 +1668,7 @@ func file_locus_v1_placement_proto_rawDescGZIP() []byte {
 	return file_locus_v1_placement_proto_rawDescData
 }
 
-var file_locus_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_locus_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_locus_v1_placement_proto_goTypes = []any{
 	(*DrainNodeRequest)(nil),         // 0: locus.v1.DrainNodeRequest
 	(*DrainNodeResponse)(nil),        // 1: locus.v1.DrainNodeResponse
@@ -1549,42 +1680,47 @@ var file_locus_v1_placement_proto_goTypes = []any{
 	(*Obstacle)(nil),                 // 7: locus.v1.Obstacle
 	(*AlterKeyspaceRequest)(nil),     // 8: locus.v1.AlterKeyspaceRequest
 	(*AlterKeyspaceResponse)(nil),    // 9: locus.v1.AlterKeyspaceResponse
-	(*ExplainRangeRequest)(nil),      // 10: locus.v1.ExplainRangeRequest
-	(*ExplainRangeResponse)(nil),     // 11: locus.v1.ExplainRangeResponse
-	(*RangeLocksRequest)(nil),        // 12: locus.v1.RangeLocksRequest
-	(*RangeLocksResponse)(nil),       // 13: locus.v1.RangeLocksResponse
-	(*TransactionPart)(nil),          // 14: locus.v1.TransactionPart
-	(*TransactionKey)(nil),           // 15: locus.v1.TransactionKey
-	(*PlacementLogRequest)(nil),      // 16: locus.v1.PlacementLogRequest
-	(*PlacementLogResponse)(nil),     // 17: locus.v1.PlacementLogResponse
-	(*LoggedOperator)(nil),           // 18: locus.v1.LoggedOperator
-	(*RepairRangeRequest)(nil),       // 19: locus.v1.RepairRangeRequest
-	(*RepairRangeResponse)(nil),      // 20: locus.v1.RepairRangeResponse
-	(*Repairs)(nil),                  // 21: locus.v1.Repairs
-	(*Repair)(nil),                   // 22: locus.v1.Repair
-	(*NodeInfo)(nil),                 // 23: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 24: locus.v1.Keyspace
-	(*Route)(nil),                    // 25: locus.v1.Route
+	(*MergeRangeRequest)(nil),        // 10: locus.v1.MergeRangeRequest
+	(*MergeRangeResponse)(nil),       // 11: locus.v1.MergeRangeResponse
+	(*ExplainRangeRequest)(nil),      // 12: locus.v1.ExplainRangeRequest
+	(*ExplainRangeResponse)(nil),     // 13: locus.v1.ExplainRangeResponse
+	(*RangeLocksRequest)(nil),        // 14: locus.v1.RangeLocksRequest
+	(*RangeLocksResponse)(nil),       // 15: locus.v1.RangeLocksResponse
+	(*TransactionPart)(nil),          // 16: locus.v1.TransactionPart
+	(*TransactionKey)(nil),           // 17: locus.v1.TransactionKey
+	(*PlacementLogRequest)(nil),      // 18: locus.v1.PlacementLogRequest
+	(*PlacementLogResponse)(nil),     // 19: locus.v1.PlacementLogResponse
+	(*LoggedOperator)(nil),           // 20: locus.v1.LoggedOperator
+	(*RepairRangeRequest)(nil),       // 21: locus.v1.RepairRangeRequest
+	(*RepairRangeResponse)(nil),      // 22: locus.v1.RepairRangeResponse
+	(*Repairs)(nil),                  // 23: locus.v1.Repairs
+	(*Repair)(nil),                   // 24: locus.v1.Repair
+	(*NodeInfo)(nil),                 // 25: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 26: locus.v1.Keyspace
+	(*RangeDescriptor)(nil),          // 27: locus.v1.RangeDescriptor
+	(*Route)(nil),                    // 28: locus.v1.Route
 }
 var file_locus_v1_placement_proto_depIdxs = []int32{
-	23, // 0: locus.v1.NodeStatusResponse.node:type_name -> locus.v1.NodeInfo
+	25, // 0: locus.v1.NodeStatusResponse.node:type_name -> locus.v1.NodeInfo
 	7,  // 1: locus.v1.NodeStatusResponse.unsafe:type_name -> locus.v1.Obstacle
 	7,  // 2: locus.v1.NodeStatusResponse.waits:type_name -> locus.v1.Obstacle
-	24, // 3: locus.v1.AlterKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	25, // 4: locus.v1.ExplainRangeResponse.route:type_name -> locus.v1.Route
-	23, // 5: locus.v1.ExplainRangeResponse.nodes:type_name -> locus.v1.NodeInfo
-	13, // 6: locus.v1.ExplainRangeResponse.locks:type_name -> locus.v1.RangeLocksResponse
-	14, // 7: locus.v1.RangeLocksResponse.locks:type_name -> locus.v1.TransactionPart
-	14, // 8: locus.v1.RangeLocksResponse.undelivered:type_name -> locus.v1.TransactionPart
-	15, // 9: locus.v1.TransactionPart.anchor:type_name -> locus.v1.TransactionKey
-	15, // 10: locus.v1.TransactionPart.keys:type_name -> locus.v1.TransactionKey
-	18, // 11: locus.v1.PlacementLogResponse.operators:type_name -> locus.v1.LoggedOperator
-	22, // 12: locus.v1.Repairs.repairs:type_name -> locus.v1.Repair
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	26, // 3: locus.v1.AlterKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	27, // 4: locus.v1.MergeRangeRequest.right:type_name -> locus.v1.RangeDescriptor
+	27, // 5: locus.v1.MergeRangeResponse.right:type_name -> locus.v1.RangeDescriptor
+	28, // 6: locus.v1.ExplainRangeResponse.route:type_name -> locus.v1.Route
+	25, // 7: locus.v1.ExplainRangeResponse.nodes:type_name -> locus.v1.NodeInfo
+	15, // 8: locus.v1.ExplainRangeResponse.locks:type_name -> locus.v1.RangeLocksResponse
+	16, // 9: locus.v1.RangeLocksResponse.locks:type_name -> locus.v1.TransactionPart
+	16, // 10: locus.v1.RangeLocksResponse.undelivered:type_name -> locus.v1.TransactionPart
+	17, // 11: locus.v1.TransactionPart.anchor:type_name -> locus.v1.TransactionKey
+	17, // 12: locus.v1.TransactionPart.keys:type_name -> locus.v1.TransactionKey
+	20, // 13: locus.v1.PlacementLogResponse.operators:type_name -> locus.v1.LoggedOperator
+	24, // 14: locus.v1.Repairs.repairs:type_name -> locus.v1.Repair
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_placement_proto_init() }
@@ -1599,7 +1735,7 @@ func file_locus_v1_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_placement_proto_rawDesc), len(file_locus_v1_placement_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
