@@ -79,6 +79,59 @@ func (JobState) EnumDescriptor() ([]byte, []int) {
 	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{0}
 }
 
+// Restored says how a trigger or a window job from a backup begins. It overrides `existing` of the definition.
+type Job_Restored int32
+
+const (
+	Job_NOT_RESTORED  Job_Restored = 0
+	Job_UNDECIDED     Job_Restored = 1 // the first resume must choose
+	Job_FROM_NOW      Job_Restored = 2
+	Job_FROM_EXISTING Job_Restored = 3
+)
+
+// Enum value maps for Job_Restored.
+var (
+	Job_Restored_name = map[int32]string{
+		0: "NOT_RESTORED",
+		1: "UNDECIDED",
+		2: "FROM_NOW",
+		3: "FROM_EXISTING",
+	}
+	Job_Restored_value = map[string]int32{
+		"NOT_RESTORED":  0,
+		"UNDECIDED":     1,
+		"FROM_NOW":      2,
+		"FROM_EXISTING": 3,
+	}
+)
+
+func (x Job_Restored) Enum() *Job_Restored {
+	p := new(Job_Restored)
+	*p = x
+	return p
+}
+
+func (x Job_Restored) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Job_Restored) Descriptor() protoreflect.EnumDescriptor {
+	return file_locus_v1_jobs_proto_enumTypes[1].Descriptor()
+}
+
+func (Job_Restored) Type() protoreflect.EnumType {
+	return &file_locus_v1_jobs_proto_enumTypes[1]
+}
+
+func (x Job_Restored) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Job_Restored.Descriptor instead.
+func (Job_Restored) EnumDescriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{7, 0}
+}
+
 type JobOrder_Kind int32
 
 const (
@@ -118,11 +171,11 @@ func (x JobOrder_Kind) String() string {
 }
 
 func (JobOrder_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_locus_v1_jobs_proto_enumTypes[1].Descriptor()
+	return file_locus_v1_jobs_proto_enumTypes[2].Descriptor()
 }
 
 func (JobOrder_Kind) Type() protoreflect.EnumType {
-	return &file_locus_v1_jobs_proto_enumTypes[1]
+	return &file_locus_v1_jobs_proto_enumTypes[2]
 }
 
 func (x JobOrder_Kind) Number() protoreflect.EnumNumber {
@@ -695,10 +748,11 @@ type Job struct {
 	Late            uint64 `protobuf:"varint,25,opt,name=late,proto3" json:"late,omitempty"` // of the visited puts of a window job, those that came after the lateness of their windows
 	// Once the rows of a pipeline are made: their number, the JSON of the query's result without them, and the sum of their
 	// outputs' key_sum.
-	Rows    *uint64 `protobuf:"varint,31,opt,name=rows,proto3,oneof" json:"rows,omitempty"`
-	Summary []byte  `protobuf:"bytes,32,opt,name=summary,proto3" json:"summary,omitempty"`
-	KeySum  uint64  `protobuf:"fixed64,33,opt,name=key_sum,json=keySum,proto3" json:"key_sum,omitempty"`
-	// The rest is not stored.
+	Rows     *uint64      `protobuf:"varint,31,opt,name=rows,proto3,oneof" json:"rows,omitempty"`
+	Summary  []byte       `protobuf:"bytes,32,opt,name=summary,proto3" json:"summary,omitempty"`
+	KeySum   uint64       `protobuf:"fixed64,33,opt,name=key_sum,json=keySum,proto3" json:"key_sum,omitempty"`
+	Restored Job_Restored `protobuf:"varint,34,opt,name=restored,proto3,enum=locus.v1.Job_Restored" json:"restored,omitempty"`
+	// The rest is computed for each request. keyspace, into and keys are also stored, for the time after a keyspace is dropped.
 	Total         uint64   `protobuf:"varint,17,opt,name=total,proto3" json:"total,omitempty"`                      // approximate number of keys in the span
 	WaitsFor      []string `protobuf:"bytes,18,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // what the job can't reach at the moment
 	Keyspace      string   `protobuf:"bytes,19,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                 // name; failed_key and skipped_keys are then keys of the keyspace
@@ -916,6 +970,13 @@ func (x *Job) GetKeySum() uint64 {
 	return 0
 }
 
+func (x *Job) GetRestored() Job_Restored {
+	if x != nil {
+		return x.Restored
+	}
+	return Job_NOT_RESTORED
+}
+
 func (x *Job) GetTotal() uint64 {
 	if x != nil {
 		return x.Total
@@ -973,13 +1034,17 @@ func (x *Job) GetKeys() *Span {
 }
 
 type CreateJobRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Work          *JobWork               `protobuf:"bytes,2,opt,name=work,proto3" json:"work,omitempty"`
-	Clock         uint64                 `protobuf:"varint,3,opt,name=clock,proto3" json:"clock,omitempty"`
-	Rate          uint64                 `protobuf:"varint,4,opt,name=rate,proto3" json:"rate,omitempty"` // keys per second; 0: no limit
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Work  *JobWork               `protobuf:"bytes,2,opt,name=work,proto3" json:"work,omitempty"`
+	Clock uint64                 `protobuf:"varint,3,opt,name=clock,proto3" json:"clock,omitempty"`
+	Rate  uint64                 `protobuf:"varint,4,opt,name=rate,proto3" json:"rate,omitempty"` // keys per second; 0: no limit
+	// restored takes the place of work for a job from a backup, which is created paused. A node that does not know this field
+	// finds no work and refuses the request, so it never runs the job. It needs cluster version 9.
+	Restored        *JobWork `protobuf:"bytes,5,opt,name=restored,proto3" json:"restored,omitempty"`
+	RestoredVersion uint32   `protobuf:"varint,6,opt,name=restored_version,json=restoredVersion,proto3" json:"restored_version,omitempty"` // of the function; 0: as in the work
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CreateJobRequest) Reset() {
@@ -1036,6 +1101,20 @@ func (x *CreateJobRequest) GetClock() uint64 {
 func (x *CreateJobRequest) GetRate() uint64 {
 	if x != nil {
 		return x.Rate
+	}
+	return 0
+}
+
+func (x *CreateJobRequest) GetRestored() *JobWork {
+	if x != nil {
+		return x.Restored
+	}
+	return nil
+}
+
+func (x *CreateJobRequest) GetRestoredVersion() uint32 {
+	if x != nil {
+		return x.RestoredVersion
 	}
 	return 0
 }
@@ -1691,7 +1770,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xcf\a\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xd1\b\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1719,7 +1798,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04late\x18\x19 \x01(\x04R\x04late\x12\x17\n" +
 	"\x04rows\x18\x1f \x01(\x04H\x00R\x04rows\x88\x01\x01\x12\x18\n" +
 	"\asummary\x18  \x01(\fR\asummary\x12\x17\n" +
-	"\akey_sum\x18! \x01(\x06R\x06keySum\x12\x14\n" +
+	"\akey_sum\x18! \x01(\x06R\x06keySum\x122\n" +
+	"\brestored\x18\" \x01(\x0e2\x16.locus.v1.Job.RestoredR\brestored\x12\x14\n" +
 	"\x05total\x18\x11 \x01(\x04R\x05total\x12\x1b\n" +
 	"\twaits_for\x18\x12 \x03(\tR\bwaitsFor\x12\x1a\n" +
 	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\x12\x15\n" +
@@ -1727,13 +1807,20 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04next\x18\x1b \x01(\x04R\x04next\x12\x1a\n" +
 	"\bfrontier\x18\x1c \x01(\x04R\bfrontier\x12\x12\n" +
 	"\x04into\x18\x1d \x01(\tR\x04into\x12\"\n" +
-	"\x04keys\x18\x1e \x01(\v2\x0e.locus.v1.SpanR\x04keysB\a\n" +
-	"\x05_rows\"s\n" +
+	"\x04keys\x18\x1e \x01(\v2\x0e.locus.v1.SpanR\x04keys\"L\n" +
+	"\bRestored\x12\x10\n" +
+	"\fNOT_RESTORED\x10\x00\x12\r\n" +
+	"\tUNDECIDED\x10\x01\x12\f\n" +
+	"\bFROM_NOW\x10\x02\x12\x11\n" +
+	"\rFROM_EXISTING\x10\x03B\a\n" +
+	"\x05_rows\"\xcd\x01\n" +
 	"\x10CreateJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x04work\x18\x02 \x01(\v2\x11.locus.v1.JobWorkR\x04work\x12\x14\n" +
 	"\x05clock\x18\x03 \x01(\x04R\x05clock\x12\x12\n" +
-	"\x04rate\x18\x04 \x01(\x04R\x04rate\"J\n" +
+	"\x04rate\x18\x04 \x01(\x04R\x04rate\x12-\n" +
+	"\brestored\x18\x05 \x01(\v2\x11.locus.v1.JobWorkR\brestored\x12)\n" +
+	"\x10restored_version\x18\x06 \x01(\rR\x0frestoredVersion\"J\n" +
 	"\x11CreateJobResponse\x12\x1f\n" +
 	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\"Q\n" +
@@ -1810,67 +1897,70 @@ func file_locus_v1_jobs_proto_rawDescGZIP() []byte {
 	return file_locus_v1_jobs_proto_rawDescData
 }
 
-var file_locus_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_locus_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_locus_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_locus_v1_jobs_proto_goTypes = []any{
 	(JobState)(0),             // 0: locus.v1.JobState
-	(JobOrder_Kind)(0),        // 1: locus.v1.JobOrder.Kind
-	(*JobWork)(nil),           // 2: locus.v1.JobWork
-	(*JobOptions)(nil),        // 3: locus.v1.JobOptions
-	(*Trigger)(nil),           // 4: locus.v1.Trigger
-	(*Schedule)(nil),          // 5: locus.v1.Schedule
-	(*Window)(nil),            // 6: locus.v1.Window
-	(*Sink)(nil),              // 7: locus.v1.Sink
-	(*SkippedKey)(nil),        // 8: locus.v1.SkippedKey
-	(*Job)(nil),               // 9: locus.v1.Job
-	(*CreateJobRequest)(nil),  // 10: locus.v1.CreateJobRequest
-	(*CreateJobResponse)(nil), // 11: locus.v1.CreateJobResponse
-	(*ListJobsRequest)(nil),   // 12: locus.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),  // 13: locus.v1.ListJobsResponse
-	(*ChangeJobRequest)(nil),  // 14: locus.v1.ChangeJobRequest
-	(*ChangeJobResponse)(nil), // 15: locus.v1.ChangeJobResponse
-	(*JobOrder)(nil),          // 16: locus.v1.JobOrder
-	(*JobReport)(nil),         // 17: locus.v1.JobReport
-	(*JobPart)(nil),           // 18: locus.v1.JobPart
-	(*Span)(nil),              // 19: locus.v1.Span
-	(*Pipeline)(nil),          // 20: locus.v1.Pipeline
-	(*Error)(nil),             // 21: locus.v1.Error
-	(*Output)(nil),            // 22: locus.v1.Output
-	(*LostOutputs)(nil),       // 23: locus.v1.LostOutputs
+	(Job_Restored)(0),         // 1: locus.v1.Job.Restored
+	(JobOrder_Kind)(0),        // 2: locus.v1.JobOrder.Kind
+	(*JobWork)(nil),           // 3: locus.v1.JobWork
+	(*JobOptions)(nil),        // 4: locus.v1.JobOptions
+	(*Trigger)(nil),           // 5: locus.v1.Trigger
+	(*Schedule)(nil),          // 6: locus.v1.Schedule
+	(*Window)(nil),            // 7: locus.v1.Window
+	(*Sink)(nil),              // 8: locus.v1.Sink
+	(*SkippedKey)(nil),        // 9: locus.v1.SkippedKey
+	(*Job)(nil),               // 10: locus.v1.Job
+	(*CreateJobRequest)(nil),  // 11: locus.v1.CreateJobRequest
+	(*CreateJobResponse)(nil), // 12: locus.v1.CreateJobResponse
+	(*ListJobsRequest)(nil),   // 13: locus.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),  // 14: locus.v1.ListJobsResponse
+	(*ChangeJobRequest)(nil),  // 15: locus.v1.ChangeJobRequest
+	(*ChangeJobResponse)(nil), // 16: locus.v1.ChangeJobResponse
+	(*JobOrder)(nil),          // 17: locus.v1.JobOrder
+	(*JobReport)(nil),         // 18: locus.v1.JobReport
+	(*JobPart)(nil),           // 19: locus.v1.JobPart
+	(*Span)(nil),              // 20: locus.v1.Span
+	(*Pipeline)(nil),          // 21: locus.v1.Pipeline
+	(*Error)(nil),             // 22: locus.v1.Error
+	(*Output)(nil),            // 23: locus.v1.Output
+	(*LostOutputs)(nil),       // 24: locus.v1.LostOutputs
 }
 var file_locus_v1_jobs_proto_depIdxs = []int32{
-	19, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
-	3,  // 1: locus.v1.JobWork.options:type_name -> locus.v1.JobOptions
-	4,  // 2: locus.v1.JobOptions.trigger:type_name -> locus.v1.Trigger
-	5,  // 3: locus.v1.JobOptions.schedule:type_name -> locus.v1.Schedule
-	6,  // 4: locus.v1.JobOptions.window:type_name -> locus.v1.Window
-	7,  // 5: locus.v1.JobOptions.sink:type_name -> locus.v1.Sink
-	20, // 6: locus.v1.JobOptions.pipeline:type_name -> locus.v1.Pipeline
-	2,  // 7: locus.v1.Job.work:type_name -> locus.v1.JobWork
+	20, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
+	4,  // 1: locus.v1.JobWork.options:type_name -> locus.v1.JobOptions
+	5,  // 2: locus.v1.JobOptions.trigger:type_name -> locus.v1.Trigger
+	6,  // 3: locus.v1.JobOptions.schedule:type_name -> locus.v1.Schedule
+	7,  // 4: locus.v1.JobOptions.window:type_name -> locus.v1.Window
+	8,  // 5: locus.v1.JobOptions.sink:type_name -> locus.v1.Sink
+	21, // 6: locus.v1.JobOptions.pipeline:type_name -> locus.v1.Pipeline
+	3,  // 7: locus.v1.Job.work:type_name -> locus.v1.JobWork
 	0,  // 8: locus.v1.Job.wanted:type_name -> locus.v1.JobState
 	0,  // 9: locus.v1.Job.state:type_name -> locus.v1.JobState
-	21, // 10: locus.v1.Job.reason:type_name -> locus.v1.Error
-	8,  // 11: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
-	19, // 12: locus.v1.Job.keys:type_name -> locus.v1.Span
-	2,  // 13: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
-	9,  // 14: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
-	9,  // 15: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
-	0,  // 16: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
-	9,  // 17: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
-	1,  // 18: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
-	9,  // 19: locus.v1.JobOrder.job:type_name -> locus.v1.Job
-	19, // 20: locus.v1.JobOrder.span:type_name -> locus.v1.Span
-	22, // 21: locus.v1.JobOrder.rows:type_name -> locus.v1.Output
-	18, // 22: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
-	21, // 23: locus.v1.JobReport.error:type_name -> locus.v1.Error
-	23, // 24: locus.v1.JobReport.lost:type_name -> locus.v1.LostOutputs
-	19, // 25: locus.v1.JobPart.span:type_name -> locus.v1.Span
-	8,  // 26: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	22, // 10: locus.v1.Job.reason:type_name -> locus.v1.Error
+	9,  // 11: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
+	1,  // 12: locus.v1.Job.restored:type_name -> locus.v1.Job.Restored
+	20, // 13: locus.v1.Job.keys:type_name -> locus.v1.Span
+	3,  // 14: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
+	3,  // 15: locus.v1.CreateJobRequest.restored:type_name -> locus.v1.JobWork
+	10, // 16: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
+	10, // 17: locus.v1.ListJobsResponse.jobs:type_name -> locus.v1.Job
+	0,  // 18: locus.v1.ChangeJobRequest.wanted:type_name -> locus.v1.JobState
+	10, // 19: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
+	2,  // 20: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
+	10, // 21: locus.v1.JobOrder.job:type_name -> locus.v1.Job
+	20, // 22: locus.v1.JobOrder.span:type_name -> locus.v1.Span
+	23, // 23: locus.v1.JobOrder.rows:type_name -> locus.v1.Output
+	19, // 24: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
+	22, // 25: locus.v1.JobReport.error:type_name -> locus.v1.Error
+	24, // 26: locus.v1.JobReport.lost:type_name -> locus.v1.LostOutputs
+	20, // 27: locus.v1.JobPart.span:type_name -> locus.v1.Span
+	9,  // 28: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_jobs_proto_init() }
@@ -1887,7 +1977,7 @@ func file_locus_v1_jobs_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_jobs_proto_rawDesc), len(file_locus_v1_jobs_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
