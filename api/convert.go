@@ -41,6 +41,7 @@ func DescriptorToProto(d *topology.Descriptor) *locuspb.RangeDescriptor {
 		ConfEpoch:     d.Epoch.Conf,
 		BoundsEpoch:   d.Epoch.Bounds,
 		NextReplicaId: uint64(d.NextReplica),
+		Pinned:        d.Pinned,
 	}
 	for _, r := range d.Replicas {
 		m.Replicas = append(m.Replicas, &locuspb.Replica{
@@ -64,6 +65,7 @@ func DescriptorFromProto(m *locuspb.RangeDescriptor) (*topology.Descriptor, erro
 		Span:        SpanFromProto(m.Span),
 		Epoch:       topology.Epoch{Conf: m.ConfEpoch, Bounds: m.BoundsEpoch},
 		NextReplica: ids.ReplicaID(m.NextReplicaId),
+		Pinned:      m.Pinned,
 	}
 	for _, r := range m.Replicas {
 		role := topology.Role(r.GetRole())

@@ -121,7 +121,10 @@ type RaftEnvelope struct {
 	Asks     bool      `protobuf:"varint,14,opt,name=asks,proto3" json:"asks,omitempty"`        // there is no message: the sender asks whether its replica still belongs to the range
 	Measured *Measured `protobuf:"bytes,15,opt,name=measured,proto3" json:"measured,omitempty"` // set with a heartbeat of a leaseholder that has measured its range
 	// replicated is set with a heartbeat: no replica needs the entries up to this index from the log. 0: not known.
-	Replicated    uint64 `protobuf:"varint,16,opt,name=replicated,proto3" json:"replicated,omitempty"`
+	Replicated  uint64 `protobuf:"varint,16,opt,name=replicated,proto3" json:"replicated,omitempty"`
+	BoundsEpoch uint64 `protobuf:"varint,17,opt,name=bounds_epoch,json=boundsEpoch,proto3" json:"bounds_epoch,omitempty"` // of span; 0: not known
+	// merge_promise above 0: there is no message. The sender's store is ready to commit this merge attempt of the range.
+	MergePromise  uint64 `protobuf:"varint,18,opt,name=merge_promise,json=mergePromise,proto3" json:"merge_promise,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -264,6 +267,20 @@ func (x *RaftEnvelope) GetMeasured() *Measured {
 func (x *RaftEnvelope) GetReplicated() uint64 {
 	if x != nil {
 		return x.Replicated
+	}
+	return 0
+}
+
+func (x *RaftEnvelope) GetBoundsEpoch() uint64 {
+	if x != nil {
+		return x.BoundsEpoch
+	}
+	return 0
+}
+
+func (x *RaftEnvelope) GetMergePromise() uint64 {
+	if x != nil {
+		return x.MergePromise
 	}
 	return 0
 }
@@ -829,6 +846,7 @@ type RangeReport struct {
 	Split         *SplitWish             `protobuf:"bytes,7,opt,name=split,proto3" json:"split,omitempty"`                  // unset: none
 	Unsettled     bool                   `protobuf:"varint,8,opt,name=unsettled,proto3" json:"unsettled,omitempty"`         // replicas that are not in the descriptor any more may still be needed
 	WorkUs        uint64                 `protobuf:"varint,9,opt,name=work_us,json=workUs,proto3" json:"work_us,omitempty"` // CPU time that the range needs here in a second; it changes only by large steps
+	Cold          bool                   `protobuf:"varint,10,opt,name=cold,proto3" json:"cold,omitempty"`                  // its data has not changed for the node's --merge-after
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -924,6 +942,13 @@ func (x *RangeReport) GetWorkUs() uint64 {
 		return x.WorkUs
 	}
 	return 0
+}
+
+func (x *RangeReport) GetCold() bool {
+	if x != nil {
+		return x.Cold
+	}
+	return false
 }
 
 // SplitWish is the leaseholder's request to split its range at key, which begins a group. It is for the bounds in the
@@ -1727,6 +1752,7 @@ type Operator struct {
 	//	*Operator_Transfer
 	//	*Operator_Remove
 	//	*Operator_Split
+	//	*Operator_Merge
 	Step   isOperator_Step `protobuf_oneof:"step"`
 	Reason string          `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// repair: replicas are removed even if no other one can be read as far back.
@@ -1838,6 +1864,15 @@ func (x *Operator) GetSplit() *SplitAt {
 	return nil
 }
 
+func (x *Operator) GetMerge() *MergeRight {
+	if x != nil {
+		if x, ok := x.Step.(*Operator_Merge); ok {
+			return x.Merge
+		}
+	}
+	return nil
+}
+
 func (x *Operator) GetReason() string {
 	if x != nil {
 		return x.Reason
@@ -1876,6 +1911,10 @@ type Operator_Split struct {
 	Split *SplitAt `protobuf:"bytes,14,opt,name=split,proto3,oneof"`
 }
 
+type Operator_Merge struct {
+	Merge *MergeRight `protobuf:"bytes,15,opt,name=merge,proto3,oneof"`
+}
+
 func (*Operator_AddLearner) isOperator_Step() {}
 
 func (*Operator_Replace) isOperator_Step() {}
@@ -1885,6 +1924,8 @@ func (*Operator_Transfer) isOperator_Step() {}
 func (*Operator_Remove) isOperator_Step() {}
 
 func (*Operator_Split) isOperator_Step() {}
+
+func (*Operator_Merge) isOperator_Step() {}
 
 type AddLearner struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2075,6 +2116,7 @@ type SplitAt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	NewRangeId    uint64                 `protobuf:"varint,2,opt,name=new_range_id,json=newRangeId,proto3" json:"new_range_id,omitempty"`
+	Pin           bool                   `protobuf:"varint,3,opt,name=pin,proto3" json:"pin,omitempty"` // sets RangeDescriptor.pinned of the new range; needs cluster version 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2123,6 +2165,74 @@ func (x *SplitAt) GetNewRangeId() uint64 {
 	return 0
 }
 
+func (x *SplitAt) GetPin() bool {
+	if x != nil {
+		return x.Pin
+	}
+	return false
+}
+
+// MergeRight makes a range absorb its right neighbor, which must be at these epochs.
+type MergeRight struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	ConfEpoch     uint64                 `protobuf:"varint,2,opt,name=conf_epoch,json=confEpoch,proto3" json:"conf_epoch,omitempty"`
+	BoundsEpoch   uint64                 `protobuf:"varint,3,opt,name=bounds_epoch,json=boundsEpoch,proto3" json:"bounds_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeRight) Reset() {
+	*x = MergeRight{}
+	mi := &file_locus_v1_node_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeRight) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeRight) ProtoMessage() {}
+
+func (x *MergeRight) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeRight.ProtoReflect.Descriptor instead.
+func (*MergeRight) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *MergeRight) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *MergeRight) GetConfEpoch() uint64 {
+	if x != nil {
+		return x.ConfEpoch
+	}
+	return 0
+}
+
+func (x *MergeRight) GetBoundsEpoch() uint64 {
+	if x != nil {
+		return x.BoundsEpoch
+	}
+	return 0
+}
+
 type RunRangeRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Function    string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
@@ -2147,7 +2257,7 @@ type RunRangeRequest struct {
 
 func (x *RunRangeRequest) Reset() {
 	*x = RunRangeRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[27]
+	mi := &file_locus_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2269,7 @@ func (x *RunRangeRequest) String() string {
 func (*RunRangeRequest) ProtoMessage() {}
 
 func (x *RunRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[27]
+	mi := &file_locus_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2282,7 @@ func (x *RunRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRangeRequest.ProtoReflect.Descriptor instead.
 func (*RunRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RunRangeRequest) GetFunction() string {
@@ -2281,7 +2391,7 @@ type RunRangeResponse struct {
 
 func (x *RunRangeResponse) Reset() {
 	*x = RunRangeResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[28]
+	mi := &file_locus_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2403,7 @@ func (x *RunRangeResponse) String() string {
 func (*RunRangeResponse) ProtoMessage() {}
 
 func (x *RunRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[28]
+	mi := &file_locus_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2416,7 @@ func (x *RunRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRangeResponse.ProtoReflect.Descriptor instead.
 func (*RunRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RunRangeResponse) GetError() *Error {
@@ -2410,7 +2520,7 @@ type RunPartRequest struct {
 
 func (x *RunPartRequest) Reset() {
 	*x = RunPartRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[29]
+	mi := &file_locus_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2532,7 @@ func (x *RunPartRequest) String() string {
 func (*RunPartRequest) ProtoMessage() {}
 
 func (x *RunPartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[29]
+	mi := &file_locus_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2545,7 @@ func (x *RunPartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunPartRequest.ProtoReflect.Descriptor instead.
 func (*RunPartRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RunPartRequest) GetPart() *Part {
@@ -2464,7 +2574,7 @@ type RunPartResponse struct {
 
 func (x *RunPartResponse) Reset() {
 	*x = RunPartResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[30]
+	mi := &file_locus_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2586,7 @@ func (x *RunPartResponse) String() string {
 func (*RunPartResponse) ProtoMessage() {}
 
 func (x *RunPartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[30]
+	mi := &file_locus_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2599,7 @@ func (x *RunPartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunPartResponse.ProtoReflect.Descriptor instead.
 func (*RunPartResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RunPartResponse) GetError() *Error {
@@ -2529,7 +2639,7 @@ type AllocateIDsRequest struct {
 
 func (x *AllocateIDsRequest) Reset() {
 	*x = AllocateIDsRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[31]
+	mi := &file_locus_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +2651,7 @@ func (x *AllocateIDsRequest) String() string {
 func (*AllocateIDsRequest) ProtoMessage() {}
 
 func (x *AllocateIDsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[31]
+	mi := &file_locus_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +2664,7 @@ func (x *AllocateIDsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIDsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIDsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AllocateIDsRequest) GetCount() uint64 {
@@ -2573,7 +2683,7 @@ type AllocateIDsResponse struct {
 
 func (x *AllocateIDsResponse) Reset() {
 	*x = AllocateIDsResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[32]
+	mi := &file_locus_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2695,7 @@ func (x *AllocateIDsResponse) String() string {
 func (*AllocateIDsResponse) ProtoMessage() {}
 
 func (x *AllocateIDsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[32]
+	mi := &file_locus_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2708,7 @@ func (x *AllocateIDsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIDsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIDsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AllocateIDsResponse) GetFirst() uint64 {
@@ -2616,7 +2726,7 @@ type AskForHeartbeatRequest struct {
 
 func (x *AskForHeartbeatRequest) Reset() {
 	*x = AskForHeartbeatRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[33]
+	mi := &file_locus_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2738,7 @@ func (x *AskForHeartbeatRequest) String() string {
 func (*AskForHeartbeatRequest) ProtoMessage() {}
 
 func (x *AskForHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[33]
+	mi := &file_locus_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2751,7 @@ func (x *AskForHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskForHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*AskForHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 type AskForHeartbeatResponse struct {
@@ -2652,7 +2762,7 @@ type AskForHeartbeatResponse struct {
 
 func (x *AskForHeartbeatResponse) Reset() {
 	*x = AskForHeartbeatResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[34]
+	mi := &file_locus_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +2774,7 @@ func (x *AskForHeartbeatResponse) String() string {
 func (*AskForHeartbeatResponse) ProtoMessage() {}
 
 func (x *AskForHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[34]
+	mi := &file_locus_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +2787,7 @@ func (x *AskForHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskForHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*AskForHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 type AwaitMapRequest struct {
@@ -2688,7 +2798,7 @@ type AwaitMapRequest struct {
 
 func (x *AwaitMapRequest) Reset() {
 	*x = AwaitMapRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[35]
+	mi := &file_locus_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2810,7 @@ func (x *AwaitMapRequest) String() string {
 func (*AwaitMapRequest) ProtoMessage() {}
 
 func (x *AwaitMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[35]
+	mi := &file_locus_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2823,7 @@ func (x *AwaitMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMapRequest.ProtoReflect.Descriptor instead.
 func (*AwaitMapRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 type AwaitMapResponse struct {
@@ -2724,7 +2834,7 @@ type AwaitMapResponse struct {
 
 func (x *AwaitMapResponse) Reset() {
 	*x = AwaitMapResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[36]
+	mi := &file_locus_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +2846,7 @@ func (x *AwaitMapResponse) String() string {
 func (*AwaitMapResponse) ProtoMessage() {}
 
 func (x *AwaitMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[36]
+	mi := &file_locus_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +2859,7 @@ func (x *AwaitMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMapResponse.ProtoReflect.Descriptor instead.
 func (*AwaitMapResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 type PrepareFunctionRequest struct {
@@ -2763,7 +2873,7 @@ type PrepareFunctionRequest struct {
 
 func (x *PrepareFunctionRequest) Reset() {
 	*x = PrepareFunctionRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[37]
+	mi := &file_locus_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2885,7 @@ func (x *PrepareFunctionRequest) String() string {
 func (*PrepareFunctionRequest) ProtoMessage() {}
 
 func (x *PrepareFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[37]
+	mi := &file_locus_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +2898,7 @@ func (x *PrepareFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFunctionRequest.ProtoReflect.Descriptor instead.
 func (*PrepareFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PrepareFunctionRequest) GetName() string {
@@ -2821,7 +2931,7 @@ type PrepareFunctionResponse struct {
 
 func (x *PrepareFunctionResponse) Reset() {
 	*x = PrepareFunctionResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[38]
+	mi := &file_locus_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2833,7 +2943,7 @@ func (x *PrepareFunctionResponse) String() string {
 func (*PrepareFunctionResponse) ProtoMessage() {}
 
 func (x *PrepareFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[38]
+	mi := &file_locus_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2846,7 +2956,7 @@ func (x *PrepareFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFunctionResponse.ProtoReflect.Descriptor instead.
 func (*PrepareFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PrepareFunctionResponse) GetFinished() bool {
@@ -2867,7 +2977,7 @@ type FunctionStateRequest struct {
 
 func (x *FunctionStateRequest) Reset() {
 	*x = FunctionStateRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[39]
+	mi := &file_locus_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +2989,7 @@ func (x *FunctionStateRequest) String() string {
 func (*FunctionStateRequest) ProtoMessage() {}
 
 func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[39]
+	mi := &file_locus_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3002,7 @@ func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStateRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FunctionStateRequest) GetName() string {
@@ -2927,7 +3037,7 @@ type FunctionStateResponse struct {
 
 func (x *FunctionStateResponse) Reset() {
 	*x = FunctionStateResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[40]
+	mi := &file_locus_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2939,7 +3049,7 @@ func (x *FunctionStateResponse) String() string {
 func (*FunctionStateResponse) ProtoMessage() {}
 
 func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[40]
+	mi := &file_locus_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2952,7 +3062,7 @@ func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStateResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FunctionStateResponse) GetReady() *FunctionOnNode {
@@ -2988,7 +3098,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"from_store\x18\x02 \x01(\x04R\tfromStore\x12\x19\n" +
 	"\bto_store\x18\x03 \x01(\x04R\atoStore\x12\x14\n" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x124\n" +
-	"\tenvelopes\x18\x05 \x03(\v2\x16.locus.v1.RaftEnvelopeR\tenvelopes\"\xf6\x03\n" +
+	"\tenvelopes\x18\x05 \x03(\v2\x16.locus.v1.RaftEnvelopeR\tenvelopes\"\xbe\x04\n" +
 	"\fRaftEnvelope\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12!\n" +
 	"\ffrom_replica\x18\x02 \x01(\x04R\vfromReplica\x12\x1d\n" +
@@ -3011,7 +3121,9 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bmeasured\x18\x0f \x01(\v2\x12.locus.v1.MeasuredR\bmeasured\x12\x1e\n" +
 	"\n" +
 	"replicated\x18\x10 \x01(\x04R\n" +
-	"replicated\"\xea\x01\n" +
+	"replicated\x12!\n" +
+	"\fbounds_epoch\x18\x11 \x01(\x04R\vboundsEpoch\x12#\n" +
+	"\rmerge_promise\x18\x12 \x01(\x04R\fmergePromise\"\xea\x01\n" +
 	"\bMeasured\x12!\n" +
 	"\fbounds_epoch\x18\x01 \x01(\x04R\vboundsEpoch\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
@@ -3058,7 +3170,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12(\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x12\x14\n" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x12A\n" +
-	"\x0fcluster_version\x18\x05 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"\xd9\x02\n" +
+	"\x0fcluster_version\x18\x05 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"\xed\x02\n" +
 	"\vRangeReport\x129\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x19.locus.v1.RangeDescriptorR\n" +
@@ -3070,7 +3182,9 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bprogress\x18\x06 \x03(\v2\x19.locus.v1.ReplicaProgressR\bprogress\x12)\n" +
 	"\x05split\x18\a \x01(\v2\x13.locus.v1.SplitWishR\x05split\x12\x1c\n" +
 	"\tunsettled\x18\b \x01(\bR\tunsettled\x12\x17\n" +
-	"\awork_us\x18\t \x01(\x04R\x06workUs\"l\n" +
+	"\awork_us\x18\t \x01(\x04R\x06workUs\x12\x12\n" +
+	"\x04cold\x18\n" +
+	" \x01(\bR\x04cold\"l\n" +
 	"\tSplitWish\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
@@ -3137,7 +3251,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x04lost\x18\x11 \x03(\v2\x0e.locus.v1.SpanR\x04lost\"P\n" +
 	"\vGoneReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12&\n" +
-	"\x0fnext_replica_id\x18\x02 \x01(\x04R\rnextReplicaId\"\xa2\x03\n" +
+	"\x0fnext_replica_id\x18\x02 \x01(\x04R\rnextReplicaId\"\xd0\x03\n" +
 	"\bOperator\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -3149,7 +3263,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\areplace\x18\v \x01(\v2\x17.locus.v1.ReplaceVotersH\x00R\areplace\x125\n" +
 	"\btransfer\x18\f \x01(\v2\x17.locus.v1.TransferLeaseH\x00R\btransfer\x121\n" +
 	"\x06remove\x18\r \x01(\v2\x17.locus.v1.RemoveReplicaH\x00R\x06remove\x12)\n" +
-	"\x05split\x18\x0e \x01(\v2\x11.locus.v1.SplitAtH\x00R\x05split\x12\x16\n" +
+	"\x05split\x18\x0e \x01(\v2\x11.locus.v1.SplitAtH\x00R\x05split\x12,\n" +
+	"\x05merge\x18\x0f \x01(\v2\x14.locus.v1.MergeRightH\x00R\x05merge\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06repair\x18\x05 \x01(\bR\x06repairB\x06\n" +
 	"\x04step\"'\n" +
@@ -3163,11 +3278,18 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\".\n" +
 	"\rRemoveReplica\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x01 \x01(\x04R\treplicaId\"=\n" +
+	"replica_id\x18\x01 \x01(\x04R\treplicaId\"O\n" +
 	"\aSplitAt\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12 \n" +
 	"\fnew_range_id\x18\x02 \x01(\x04R\n" +
-	"newRangeId\"\xfd\x02\n" +
+	"newRangeId\x12\x10\n" +
+	"\x03pin\x18\x03 \x01(\bR\x03pin\"i\n" +
+	"\n" +
+	"MergeRight\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
+	"\n" +
+	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
+	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\"\xfd\x02\n" +
 	"\x0fRunRangeRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1a\n" +
@@ -3266,7 +3388,7 @@ func file_locus_v1_node_proto_rawDescGZIP() []byte {
 	return file_locus_v1_node_proto_rawDescData
 }
 
-var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_locus_v1_node_proto_goTypes = []any{
 	(*RaftFrame)(nil),               // 0: locus.v1.RaftFrame
 	(*RaftEnvelope)(nil),            // 1: locus.v1.RaftEnvelope
@@ -3295,141 +3417,143 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*TransferLease)(nil),           // 24: locus.v1.TransferLease
 	(*RemoveReplica)(nil),           // 25: locus.v1.RemoveReplica
 	(*SplitAt)(nil),                 // 26: locus.v1.SplitAt
-	(*RunRangeRequest)(nil),         // 27: locus.v1.RunRangeRequest
-	(*RunRangeResponse)(nil),        // 28: locus.v1.RunRangeResponse
-	(*RunPartRequest)(nil),          // 29: locus.v1.RunPartRequest
-	(*RunPartResponse)(nil),         // 30: locus.v1.RunPartResponse
-	(*AllocateIDsRequest)(nil),      // 31: locus.v1.AllocateIDsRequest
-	(*AllocateIDsResponse)(nil),     // 32: locus.v1.AllocateIDsResponse
-	(*AskForHeartbeatRequest)(nil),  // 33: locus.v1.AskForHeartbeatRequest
-	(*AskForHeartbeatResponse)(nil), // 34: locus.v1.AskForHeartbeatResponse
-	(*AwaitMapRequest)(nil),         // 35: locus.v1.AwaitMapRequest
-	(*AwaitMapResponse)(nil),        // 36: locus.v1.AwaitMapResponse
-	(*PrepareFunctionRequest)(nil),  // 37: locus.v1.PrepareFunctionRequest
-	(*PrepareFunctionResponse)(nil), // 38: locus.v1.PrepareFunctionResponse
-	(*FunctionStateRequest)(nil),    // 39: locus.v1.FunctionStateRequest
-	(*FunctionStateResponse)(nil),   // 40: locus.v1.FunctionStateResponse
-	(*Span)(nil),                    // 41: locus.v1.Span
-	(*RangeDescriptor)(nil),         // 42: locus.v1.RangeDescriptor
-	(*NodeInfo)(nil),                // 43: locus.v1.NodeInfo
-	(*ClusterVersion)(nil),          // 44: locus.v1.ClusterVersion
-	(*Error)(nil),                   // 45: locus.v1.Error
-	(*Route)(nil),                   // 46: locus.v1.Route
-	(*Keyspace)(nil),                // 47: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 48: locus.v1.FunctionInfo
-	(Codec)(0),                      // 49: locus.v1.Codec
-	(*Part)(nil),                    // 50: locus.v1.Part
-	(*LostOutputs)(nil),             // 51: locus.v1.LostOutputs
-	(*Output)(nil),                  // 52: locus.v1.Output
-	(*FunctionLogRequest)(nil),      // 53: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 54: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 55: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 56: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 57: locus.v1.JobOrder
-	(*ReadOutputRequest)(nil),       // 58: locus.v1.ReadOutputRequest
-	(*KeepOutputsRequest)(nil),      // 59: locus.v1.KeepOutputsRequest
-	(*DigestRangeRequest)(nil),      // 60: locus.v1.DigestRangeRequest
-	(*RangeLocksRequest)(nil),       // 61: locus.v1.RangeLocksRequest
-	(*SurveyStoreRequest)(nil),      // 62: locus.v1.SurveyStoreRequest
-	(*RecoverStoreRequest)(nil),     // 63: locus.v1.RecoverStoreRequest
-	(*JobReport)(nil),               // 64: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 65: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 66: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 67: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 68: locus.v1.RangeLocksResponse
-	(*SurveyStoreResponse)(nil),     // 69: locus.v1.SurveyStoreResponse
-	(*RecoverStoreResponse)(nil),    // 70: locus.v1.RecoverStoreResponse
+	(*MergeRight)(nil),              // 27: locus.v1.MergeRight
+	(*RunRangeRequest)(nil),         // 28: locus.v1.RunRangeRequest
+	(*RunRangeResponse)(nil),        // 29: locus.v1.RunRangeResponse
+	(*RunPartRequest)(nil),          // 30: locus.v1.RunPartRequest
+	(*RunPartResponse)(nil),         // 31: locus.v1.RunPartResponse
+	(*AllocateIDsRequest)(nil),      // 32: locus.v1.AllocateIDsRequest
+	(*AllocateIDsResponse)(nil),     // 33: locus.v1.AllocateIDsResponse
+	(*AskForHeartbeatRequest)(nil),  // 34: locus.v1.AskForHeartbeatRequest
+	(*AskForHeartbeatResponse)(nil), // 35: locus.v1.AskForHeartbeatResponse
+	(*AwaitMapRequest)(nil),         // 36: locus.v1.AwaitMapRequest
+	(*AwaitMapResponse)(nil),        // 37: locus.v1.AwaitMapResponse
+	(*PrepareFunctionRequest)(nil),  // 38: locus.v1.PrepareFunctionRequest
+	(*PrepareFunctionResponse)(nil), // 39: locus.v1.PrepareFunctionResponse
+	(*FunctionStateRequest)(nil),    // 40: locus.v1.FunctionStateRequest
+	(*FunctionStateResponse)(nil),   // 41: locus.v1.FunctionStateResponse
+	(*Span)(nil),                    // 42: locus.v1.Span
+	(*RangeDescriptor)(nil),         // 43: locus.v1.RangeDescriptor
+	(*NodeInfo)(nil),                // 44: locus.v1.NodeInfo
+	(*ClusterVersion)(nil),          // 45: locus.v1.ClusterVersion
+	(*Error)(nil),                   // 46: locus.v1.Error
+	(*Route)(nil),                   // 47: locus.v1.Route
+	(*Keyspace)(nil),                // 48: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 49: locus.v1.FunctionInfo
+	(Codec)(0),                      // 50: locus.v1.Codec
+	(*Part)(nil),                    // 51: locus.v1.Part
+	(*LostOutputs)(nil),             // 52: locus.v1.LostOutputs
+	(*Output)(nil),                  // 53: locus.v1.Output
+	(*FunctionLogRequest)(nil),      // 54: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 55: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 56: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 57: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 58: locus.v1.JobOrder
+	(*ReadOutputRequest)(nil),       // 59: locus.v1.ReadOutputRequest
+	(*KeepOutputsRequest)(nil),      // 60: locus.v1.KeepOutputsRequest
+	(*DigestRangeRequest)(nil),      // 61: locus.v1.DigestRangeRequest
+	(*RangeLocksRequest)(nil),       // 62: locus.v1.RangeLocksRequest
+	(*SurveyStoreRequest)(nil),      // 63: locus.v1.SurveyStoreRequest
+	(*RecoverStoreRequest)(nil),     // 64: locus.v1.RecoverStoreRequest
+	(*JobReport)(nil),               // 65: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 66: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 67: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 68: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 69: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 70: locus.v1.SurveyStoreResponse
+	(*RecoverStoreResponse)(nil),    // 71: locus.v1.RecoverStoreResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
-	41, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
+	42, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
 	3,  // 2: locus.v1.RaftEnvelope.probe:type_name -> locus.v1.ClockProbe
 	2,  // 3: locus.v1.RaftEnvelope.measured:type_name -> locus.v1.Measured
 	6,  // 4: locus.v1.SnapshotChunk.header:type_name -> locus.v1.SnapshotHeader
 	1,  // 5: locus.v1.SnapshotHeader.envelope:type_name -> locus.v1.RaftEnvelope
-	42, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
-	43, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
-	43, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
-	44, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	42, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
+	43, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
+	44, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
+	44, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
+	45, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	43, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
 	12, // 11: locus.v1.RangeReport.progress:type_name -> locus.v1.ReplicaProgress
 	11, // 12: locus.v1.RangeReport.split:type_name -> locus.v1.SplitWish
-	43, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
+	44, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
 	10, // 14: locus.v1.HeartbeatRequest.leading:type_name -> locus.v1.RangeReport
 	18, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
 	14, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
 	15, // 17: locus.v1.Silences.silent:type_name -> locus.v1.Silence
 	17, // 18: locus.v1.Holds.held:type_name -> locus.v1.Held
-	45, // 19: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	46, // 20: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	43, // 21: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	47, // 22: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	48, // 23: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	46, // 19: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	47, // 20: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	44, // 21: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	48, // 22: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	49, // 23: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
 	21, // 24: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
 	20, // 25: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
 	16, // 26: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
 	14, // 27: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	44, // 28: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	41, // 29: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
+	45, // 28: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	42, // 29: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
 	22, // 30: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
 	23, // 31: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
 	24, // 32: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
 	25, // 33: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
 	26, // 34: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
-	49, // 35: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	41, // 36: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	45, // 37: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	50, // 38: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
-	27, // 39: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
-	45, // 40: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
-	51, // 41: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
-	52, // 42: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
-	28, // 43: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
-	53, // 44: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	54, // 45: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	55, // 46: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	56, // 47: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
-	0,  // 48: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
-	5,  // 49: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
-	8,  // 50: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
-	13, // 51: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	33, // 52: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
-	27, // 53: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	31, // 54: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	35, // 55: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	39, // 56: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	37, // 57: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	57, // 58: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	29, // 59: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
-	58, // 60: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
-	59, // 61: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
-	60, // 62: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	61, // 63: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	62, // 64: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
-	63, // 65: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
-	4,  // 66: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 67: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 68: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	19, // 69: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	34, // 70: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	28, // 71: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	32, // 72: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	36, // 73: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	40, // 74: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	38, // 75: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	64, // 76: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	30, // 77: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	65, // 78: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	66, // 79: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	67, // 80: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	68, // 81: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	69, // 82: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
-	70, // 83: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
-	66, // [66:84] is the sub-list for method output_type
-	48, // [48:66] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	27, // 35: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
+	50, // 36: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	42, // 37: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	46, // 38: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	51, // 39: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	28, // 40: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
+	46, // 41: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	52, // 42: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	53, // 43: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	29, // 44: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
+	54, // 45: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	55, // 46: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	56, // 47: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	57, // 48: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	0,  // 49: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
+	5,  // 50: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
+	8,  // 51: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
+	13, // 52: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
+	34, // 53: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	28, // 54: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	32, // 55: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	36, // 56: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	40, // 57: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	38, // 58: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	58, // 59: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	30, // 60: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	59, // 61: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	60, // 62: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	61, // 63: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	62, // 64: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	63, // 65: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
+	64, // 66: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
+	4,  // 67: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 68: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 69: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	19, // 70: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	35, // 71: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	29, // 72: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	33, // 73: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	37, // 74: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	41, // 75: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	39, // 76: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	65, // 77: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	31, // 78: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	66, // 79: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	67, // 80: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	68, // 81: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	69, // 82: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	70, // 83: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	71, // 84: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	67, // [67:85] is the sub-list for method output_type
+	49, // [49:67] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_node_proto_init() }
@@ -3451,6 +3575,7 @@ func file_locus_v1_node_proto_init() {
 		(*Operator_Transfer)(nil),
 		(*Operator_Remove)(nil),
 		(*Operator_Split)(nil),
+		(*Operator_Merge)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3458,7 +3583,7 @@ func file_locus_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_node_proto_rawDesc), len(file_locus_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

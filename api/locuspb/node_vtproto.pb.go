@@ -117,6 +117,20 @@ func (m *RaftEnvelope) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MergePromise != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MergePromise))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x90
+	}
+	if m.BoundsEpoch != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BoundsEpoch))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x88
+	}
 	if m.Replicated != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Replicated))
 		i--
@@ -452,6 +466,12 @@ func (m *RaftEnvelope) SizeVT() (n int) {
 	}
 	if m.Replicated != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Replicated))
+	}
+	if m.BoundsEpoch != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.BoundsEpoch))
+	}
+	if m.MergePromise != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MergePromise))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1085,6 +1105,44 @@ func (m *RaftEnvelope) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Replicated |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 17:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BoundsEpoch", wireType)
+			}
+			m.BoundsEpoch = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BoundsEpoch |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 18:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MergePromise", wireType)
+			}
+			m.MergePromise = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MergePromise |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -242,8 +242,9 @@ type AppliedIndex struct {
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	Measured      *Measured              `protobuf:"bytes,4,opt,name=measured,proto3" json:"measured,omitempty"`               // the range's last measurement, if there is one
-	NoLocks       bool                   `protobuf:"varint,5,opt,name=no_locks,json=noLocks,proto3" json:"no_locks,omitempty"` // the range has no locks of transactions; false: it may have some
+	Measured      *Measured              `protobuf:"bytes,4,opt,name=measured,proto3" json:"measured,omitempty"`                     // the range's last measurement, if there is one
+	NoLocks       bool                   `protobuf:"varint,5,opt,name=no_locks,json=noLocks,proto3" json:"no_locks,omitempty"`       // the range has no locks of transactions; false: it may have some
+	LastWrite     uint64                 `protobuf:"varint,6,opt,name=last_write,json=lastWrite,proto3" json:"last_write,omitempty"` // no entry above this timestamp has changed data or locks; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,6 +312,13 @@ func (x *AppliedIndex) GetNoLocks() bool {
 		return x.NoLocks
 	}
 	return false
+}
+
+func (x *AppliedIndex) GetLastWrite() uint64 {
+	if x != nil {
+		return x.LastWrite
+	}
+	return 0
 }
 
 type SeqInterval struct {
@@ -411,11 +419,13 @@ func (x *Lineage) GetEntries() []*LineageEntry {
 }
 
 type LineageEntry struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SourceRange   uint64                 `protobuf:"varint,1,opt,name=source_range,json=sourceRange,proto3" json:"source_range,omitempty"` // the range whose applied states map timestamps to sequences
-	LoSeq         uint64                 `protobuf:"varint,2,opt,name=lo_seq,json=loSeq,proto3" json:"lo_seq,omitempty"`                   // exclusive
-	HiSeq         uint64                 `protobuf:"varint,3,opt,name=hi_seq,json=hiSeq,proto3" json:"hi_seq,omitempty"`                   // inclusive; 0: unbounded, for the range itself
-	Oldest        uint64                 `protobuf:"varint,4,opt,name=oldest,proto3" json:"oldest,omitempty"`                              // oldest readable timestamp in this interval
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	SourceRange uint64                 `protobuf:"varint,1,opt,name=source_range,json=sourceRange,proto3" json:"source_range,omitempty"` // the range whose applied states map timestamps to sequences
+	LoSeq       uint64                 `protobuf:"varint,2,opt,name=lo_seq,json=loSeq,proto3" json:"lo_seq,omitempty"`                   // exclusive
+	HiSeq       uint64                 `protobuf:"varint,3,opt,name=hi_seq,json=hiSeq,proto3" json:"hi_seq,omitempty"`                   // inclusive; 0: unbounded, for the range itself
+	Oldest      uint64                 `protobuf:"varint,4,opt,name=oldest,proto3" json:"oldest,omitempty"`                              // oldest readable timestamp in this interval
+	// unchanged is set for the time before a merge, in key order. All readable timestamps of that time map to hi_seq.
+	Unchanged     []*UnchangedSpan `protobuf:"bytes,5,rep,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,6 +488,66 @@ func (x *LineageEntry) GetOldest() uint64 {
 	return 0
 }
 
+func (x *LineageEntry) GetUnchanged() []*UnchangedSpan {
+	if x != nil {
+		return x.Unchanged
+	}
+	return nil
+}
+
+// UnchangedSpan says that the data of a span did not change between a timestamp and a merge.
+type UnchangedSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Span          *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"`
+	Since         uint64                 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnchangedSpan) Reset() {
+	*x = UnchangedSpan{}
+	mi := &file_locus_v1_storage_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnchangedSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnchangedSpan) ProtoMessage() {}
+
+func (x *UnchangedSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_storage_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnchangedSpan.ProtoReflect.Descriptor instead.
+func (*UnchangedSpan) Descriptor() ([]byte, []int) {
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *UnchangedSpan) GetSpan() *Span {
+	if x != nil {
+		return x.Span
+	}
+	return nil
+}
+
+func (x *UnchangedSpan) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
 // Tombstone records that a store's replica of a range was removed.
 type Tombstone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -490,7 +560,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_locus_v1_storage_proto_msgTypes[7]
+	mi := &file_locus_v1_storage_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +572,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[7]
+	mi := &file_locus_v1_storage_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +585,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Tombstone) GetRangeId() uint64 {
@@ -550,7 +620,7 @@ type GroupOrigin struct {
 
 func (x *GroupOrigin) Reset() {
 	*x = GroupOrigin{}
-	mi := &file_locus_v1_storage_proto_msgTypes[8]
+	mi := &file_locus_v1_storage_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -562,7 +632,7 @@ func (x *GroupOrigin) String() string {
 func (*GroupOrigin) ProtoMessage() {}
 
 func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[8]
+	mi := &file_locus_v1_storage_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -575,7 +645,7 @@ func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrigin.ProtoReflect.Descriptor instead.
 func (*GroupOrigin) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GroupOrigin) GetParentRange() uint64 {
@@ -604,7 +674,7 @@ type IngestFlag struct {
 
 func (x *IngestFlag) Reset() {
 	*x = IngestFlag{}
-	mi := &file_locus_v1_storage_proto_msgTypes[9]
+	mi := &file_locus_v1_storage_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +686,7 @@ func (x *IngestFlag) String() string {
 func (*IngestFlag) ProtoMessage() {}
 
 func (x *IngestFlag) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[9]
+	mi := &file_locus_v1_storage_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +699,7 @@ func (x *IngestFlag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IngestFlag.ProtoReflect.Descriptor instead.
 func (*IngestFlag) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *IngestFlag) GetSnapshotId() []byte {
@@ -662,14 +732,15 @@ type SnapshotHead struct {
 	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	Term          uint64                 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
 	AppliedState  []byte                 `protobuf:"bytes,6,opt,name=applied_state,json=appliedState,proto3" json:"applied_state,omitempty"`
-	Oldest        uint64                 `protobuf:"varint,7,opt,name=oldest,proto3" json:"oldest,omitempty"` // the oldest timestamp that the receiver will be able to serve
+	Oldest        uint64                 `protobuf:"varint,7,opt,name=oldest,proto3" json:"oldest,omitempty"`                        // the oldest timestamp that the receiver will be able to serve
+	LastWrite     uint64                 `protobuf:"varint,8,opt,name=last_write,json=lastWrite,proto3" json:"last_write,omitempty"` // as in AppliedIndex
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHead) Reset() {
 	*x = SnapshotHead{}
-	mi := &file_locus_v1_storage_proto_msgTypes[10]
+	mi := &file_locus_v1_storage_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -681,7 +752,7 @@ func (x *SnapshotHead) String() string {
 func (*SnapshotHead) ProtoMessage() {}
 
 func (x *SnapshotHead) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[10]
+	mi := &file_locus_v1_storage_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -694,7 +765,7 @@ func (x *SnapshotHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHead.ProtoReflect.Descriptor instead.
 func (*SnapshotHead) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SnapshotHead) GetFormat() uint32 {
@@ -746,6 +817,13 @@ func (x *SnapshotHead) GetOldest() uint64 {
 	return 0
 }
 
+func (x *SnapshotHead) GetLastWrite() uint64 {
+	if x != nil {
+		return x.LastWrite
+	}
+	return 0
+}
+
 // RunKeys are the keys that encrypt continuation tokens. They are kept in the system keyspace. New tokens use the
 // last one.
 type RunKeys struct {
@@ -757,7 +835,7 @@ type RunKeys struct {
 
 func (x *RunKeys) Reset() {
 	*x = RunKeys{}
-	mi := &file_locus_v1_storage_proto_msgTypes[11]
+	mi := &file_locus_v1_storage_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +847,7 @@ func (x *RunKeys) String() string {
 func (*RunKeys) ProtoMessage() {}
 
 func (x *RunKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[11]
+	mi := &file_locus_v1_storage_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +860,7 @@ func (x *RunKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunKeys.ProtoReflect.Descriptor instead.
 func (*RunKeys) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RunKeys) GetKeys() []*RunKey {
@@ -803,7 +881,7 @@ type RunKey struct {
 
 func (x *RunKey) Reset() {
 	*x = RunKey{}
-	mi := &file_locus_v1_storage_proto_msgTypes[12]
+	mi := &file_locus_v1_storage_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +893,7 @@ func (x *RunKey) String() string {
 func (*RunKey) ProtoMessage() {}
 
 func (x *RunKey) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[12]
+	mi := &file_locus_v1_storage_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +906,7 @@ func (x *RunKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunKey.ProtoReflect.Descriptor instead.
 func (*RunKey) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RunKey) GetId() uint64 {
@@ -873,7 +951,7 @@ type RunState struct {
 
 func (x *RunState) Reset() {
 	*x = RunState{}
-	mi := &file_locus_v1_storage_proto_msgTypes[13]
+	mi := &file_locus_v1_storage_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +963,7 @@ func (x *RunState) String() string {
 func (*RunState) ProtoMessage() {}
 
 func (x *RunState) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[13]
+	mi := &file_locus_v1_storage_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +976,7 @@ func (x *RunState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunState.ProtoReflect.Descriptor instead.
 func (*RunState) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RunState) GetFunction() string {
@@ -993,7 +1071,7 @@ type RunPiece struct {
 
 func (x *RunPiece) Reset() {
 	*x = RunPiece{}
-	mi := &file_locus_v1_storage_proto_msgTypes[14]
+	mi := &file_locus_v1_storage_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1005,7 +1083,7 @@ func (x *RunPiece) String() string {
 func (*RunPiece) ProtoMessage() {}
 
 func (x *RunPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[14]
+	mi := &file_locus_v1_storage_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1018,7 +1096,7 @@ func (x *RunPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunPiece.ProtoReflect.Descriptor instead.
 func (*RunPiece) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RunPiece) GetSpan() *Span {
@@ -1077,7 +1155,7 @@ type FunctionHead struct {
 
 func (x *FunctionHead) Reset() {
 	*x = FunctionHead{}
-	mi := &file_locus_v1_storage_proto_msgTypes[15]
+	mi := &file_locus_v1_storage_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1167,7 @@ func (x *FunctionHead) String() string {
 func (*FunctionHead) ProtoMessage() {}
 
 func (x *FunctionHead) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_storage_proto_msgTypes[15]
+	mi := &file_locus_v1_storage_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1180,7 @@ func (x *FunctionHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionHead.ProtoReflect.Descriptor instead.
 func (*FunctionHead) Descriptor() ([]byte, []int) {
-	return file_locus_v1_storage_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_storage_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FunctionHead) GetName() string {
@@ -1156,23 +1234,29 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\asamples\x18\a \x03(\v2\x13.locus.v1.SeqSampleR\asamples\"3\n" +
 	"\tSeqSample\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\x9e\x01\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xbd\x01\n" +
 	"\fAppliedIndex\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12.\n" +
 	"\bmeasured\x18\x04 \x01(\v2\x12.locus.v1.MeasuredR\bmeasured\x12\x19\n" +
-	"\bno_locks\x18\x05 \x01(\bR\anoLocks\"-\n" +
+	"\bno_locks\x18\x05 \x01(\bR\anoLocks\x12\x1d\n" +
+	"\n" +
+	"last_write\x18\x06 \x01(\x04R\tlastWrite\"-\n" +
 	"\vSeqInterval\x12\x0e\n" +
 	"\x02lo\x18\x01 \x01(\x04R\x02lo\x12\x0e\n" +
 	"\x02hi\x18\x02 \x01(\x04R\x02hi\";\n" +
 	"\aLineage\x120\n" +
-	"\aentries\x18\x01 \x03(\v2\x16.locus.v1.LineageEntryR\aentries\"w\n" +
+	"\aentries\x18\x01 \x03(\v2\x16.locus.v1.LineageEntryR\aentries\"\xae\x01\n" +
 	"\fLineageEntry\x12!\n" +
 	"\fsource_range\x18\x01 \x01(\x04R\vsourceRange\x12\x15\n" +
 	"\x06lo_seq\x18\x02 \x01(\x04R\x05loSeq\x12\x15\n" +
 	"\x06hi_seq\x18\x03 \x01(\x04R\x05hiSeq\x12\x16\n" +
-	"\x06oldest\x18\x04 \x01(\x04R\x06oldest\"r\n" +
+	"\x06oldest\x18\x04 \x01(\x04R\x06oldest\x125\n" +
+	"\tunchanged\x18\x05 \x03(\v2\x17.locus.v1.UnchangedSpanR\tunchanged\"I\n" +
+	"\rUnchangedSpan\x12\"\n" +
+	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x14\n" +
+	"\x05since\x18\x02 \x01(\x04R\x05since\"r\n" +
 	"\tTombstone\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12&\n" +
 	"\x0fnext_replica_id\x18\x02 \x01(\x04R\rnextReplicaId\x12\"\n" +
@@ -1185,7 +1269,7 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\vsnapshot_id\x18\x01 \x01(\fR\n" +
 	"snapshotId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04term\x18\x03 \x01(\x04R\x04term\"\xd8\x01\n" +
+	"\x04term\x18\x03 \x01(\x04R\x04term\"\xf7\x01\n" +
 	"\fSnapshotHead\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x129\n" +
@@ -1195,7 +1279,9 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x05 \x01(\x04R\x04term\x12#\n" +
 	"\rapplied_state\x18\x06 \x01(\fR\fappliedState\x12\x16\n" +
-	"\x06oldest\x18\a \x01(\x04R\x06oldest\"/\n" +
+	"\x06oldest\x18\a \x01(\x04R\x06oldest\x12\x1d\n" +
+	"\n" +
+	"last_write\x18\b \x01(\x04R\tlastWrite\"/\n" +
 	"\aRunKeys\x12$\n" +
 	"\x04keys\x18\x01 \x03(\v2\x10.locus.v1.RunKeyR\x04keys\"J\n" +
 	"\x06RunKey\x12\x0e\n" +
@@ -1240,7 +1326,7 @@ func file_locus_v1_storage_proto_rawDescGZIP() []byte {
 	return file_locus_v1_storage_proto_rawDescData
 }
 
-var file_locus_v1_storage_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_locus_v1_storage_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_locus_v1_storage_proto_goTypes = []any{
 	(*StoreIdent)(nil),      // 0: locus.v1.StoreIdent
 	(*Checkpoint)(nil),      // 1: locus.v1.Checkpoint
@@ -1249,36 +1335,39 @@ var file_locus_v1_storage_proto_goTypes = []any{
 	(*SeqInterval)(nil),     // 4: locus.v1.SeqInterval
 	(*Lineage)(nil),         // 5: locus.v1.Lineage
 	(*LineageEntry)(nil),    // 6: locus.v1.LineageEntry
-	(*Tombstone)(nil),       // 7: locus.v1.Tombstone
-	(*GroupOrigin)(nil),     // 8: locus.v1.GroupOrigin
-	(*IngestFlag)(nil),      // 9: locus.v1.IngestFlag
-	(*SnapshotHead)(nil),    // 10: locus.v1.SnapshotHead
-	(*RunKeys)(nil),         // 11: locus.v1.RunKeys
-	(*RunKey)(nil),          // 12: locus.v1.RunKey
-	(*RunState)(nil),        // 13: locus.v1.RunState
-	(*RunPiece)(nil),        // 14: locus.v1.RunPiece
-	(*FunctionHead)(nil),    // 15: locus.v1.FunctionHead
-	(*Measured)(nil),        // 16: locus.v1.Measured
-	(*Span)(nil),            // 17: locus.v1.Span
-	(*RangeDescriptor)(nil), // 18: locus.v1.RangeDescriptor
+	(*UnchangedSpan)(nil),   // 7: locus.v1.UnchangedSpan
+	(*Tombstone)(nil),       // 8: locus.v1.Tombstone
+	(*GroupOrigin)(nil),     // 9: locus.v1.GroupOrigin
+	(*IngestFlag)(nil),      // 10: locus.v1.IngestFlag
+	(*SnapshotHead)(nil),    // 11: locus.v1.SnapshotHead
+	(*RunKeys)(nil),         // 12: locus.v1.RunKeys
+	(*RunKey)(nil),          // 13: locus.v1.RunKey
+	(*RunState)(nil),        // 14: locus.v1.RunState
+	(*RunPiece)(nil),        // 15: locus.v1.RunPiece
+	(*FunctionHead)(nil),    // 16: locus.v1.FunctionHead
+	(*Measured)(nil),        // 17: locus.v1.Measured
+	(*Span)(nil),            // 18: locus.v1.Span
+	(*RangeDescriptor)(nil), // 19: locus.v1.RangeDescriptor
 }
 var file_locus_v1_storage_proto_depIdxs = []int32{
 	3,  // 0: locus.v1.Checkpoint.applied:type_name -> locus.v1.AppliedIndex
 	4,  // 1: locus.v1.Checkpoint.undone:type_name -> locus.v1.SeqInterval
 	2,  // 2: locus.v1.Checkpoint.samples:type_name -> locus.v1.SeqSample
-	16, // 3: locus.v1.AppliedIndex.measured:type_name -> locus.v1.Measured
+	17, // 3: locus.v1.AppliedIndex.measured:type_name -> locus.v1.Measured
 	6,  // 4: locus.v1.Lineage.entries:type_name -> locus.v1.LineageEntry
-	17, // 5: locus.v1.Tombstone.span:type_name -> locus.v1.Span
-	18, // 6: locus.v1.SnapshotHead.descriptor:type_name -> locus.v1.RangeDescriptor
-	12, // 7: locus.v1.RunKeys.keys:type_name -> locus.v1.RunKey
-	17, // 8: locus.v1.RunState.span:type_name -> locus.v1.Span
-	14, // 9: locus.v1.RunState.done:type_name -> locus.v1.RunPiece
-	17, // 10: locus.v1.RunPiece.span:type_name -> locus.v1.Span
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	7,  // 5: locus.v1.LineageEntry.unchanged:type_name -> locus.v1.UnchangedSpan
+	18, // 6: locus.v1.UnchangedSpan.span:type_name -> locus.v1.Span
+	18, // 7: locus.v1.Tombstone.span:type_name -> locus.v1.Span
+	19, // 8: locus.v1.SnapshotHead.descriptor:type_name -> locus.v1.RangeDescriptor
+	13, // 9: locus.v1.RunKeys.keys:type_name -> locus.v1.RunKey
+	18, // 10: locus.v1.RunState.span:type_name -> locus.v1.Span
+	15, // 11: locus.v1.RunState.done:type_name -> locus.v1.RunPiece
+	18, // 12: locus.v1.RunPiece.span:type_name -> locus.v1.Span
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_storage_proto_init() }
@@ -1294,7 +1383,7 @@ func file_locus_v1_storage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_storage_proto_rawDesc), len(file_locus_v1_storage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

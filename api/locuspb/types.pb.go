@@ -141,6 +141,7 @@ type RangeDescriptor struct {
 	BoundsEpoch   uint64                 `protobuf:"varint,4,opt,name=bounds_epoch,json=boundsEpoch,proto3" json:"bounds_epoch,omitempty"`
 	Replicas      []*Replica             `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	NextReplicaId uint64                 `protobuf:"varint,6,opt,name=next_replica_id,json=nextReplicaId,proto3" json:"next_replica_id,omitempty"`
+	Pinned        bool                   `protobuf:"varint,7,opt,name=pinned,proto3" json:"pinned,omitempty"` // a user asked for the boundary at its start, so automatic merges keep it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +218,13 @@ func (x *RangeDescriptor) GetNextReplicaId() uint64 {
 	return 0
 }
 
+func (x *RangeDescriptor) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
 type GroupRule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Delimiter     uint32                 `protobuf:"varint,1,opt,name=delimiter,proto3" json:"delimiter,omitempty"`
@@ -278,19 +286,23 @@ func (x *GroupRule) GetLength() uint32 {
 }
 
 type Keyspace struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id            uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
-	Partition     uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"` // values of keys.Partition
-	Group         *GroupRule             `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
-	Replicas      uint32                 `protobuf:"varint,5,opt,name=replicas,proto3" json:"replicas,omitempty"`                         // 0 means 3
-	Dropped       bool                   `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`                           // the keyspace was dropped: its data is being deleted, and its name can be used again
-	Creating      bool                   `protobuf:"varint,7,opt,name=creating,proto3" json:"creating,omitempty"`                         // the initial ranges do not have all their replicas yet
-	SplitAt       [][]byte               `protobuf:"bytes,8,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"`             // only while creating: global keys at which the initial ranges are split
-	RenamedFrom   string                 `protobuf:"bytes,9,opt,name=renamed_from,json=renamedFrom,proto3" json:"renamed_from,omitempty"` // the name before RenameKeyspace, by which a repeated request is recognized; empty: none
-	Zones         []string               `protobuf:"bytes,10,rep,name=zones,proto3" json:"zones,omitempty"`                               // where its replicas should be; empty: anywhere
-	LeaseZone     string                 `protobuf:"bytes,11,opt,name=lease_zone,json=leaseZone,proto3" json:"lease_zone,omitempty"`      // where its leases should be; empty: anywhere
-	CreatedBy     uint64                 `protobuf:"fixed64,12,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`    // CreateKeyspaceRequest.request_id; 0: not recorded
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id          uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Partition   uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"` // values of keys.Partition
+	Group       *GroupRule             `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
+	Replicas    uint32                 `protobuf:"varint,5,opt,name=replicas,proto3" json:"replicas,omitempty"`                         // 0 means 3
+	Dropped     bool                   `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`                           // the keyspace was dropped: its data is being deleted, and its name can be used again
+	Creating    bool                   `protobuf:"varint,7,opt,name=creating,proto3" json:"creating,omitempty"`                         // the initial ranges do not have all their replicas yet
+	SplitAt     [][]byte               `protobuf:"bytes,8,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"`             // only while creating: global keys at which the initial ranges are split
+	RenamedFrom string                 `protobuf:"bytes,9,opt,name=renamed_from,json=renamedFrom,proto3" json:"renamed_from,omitempty"` // the name before RenameKeyspace, by which a repeated request is recognized; empty: none
+	Zones       []string               `protobuf:"bytes,10,rep,name=zones,proto3" json:"zones,omitempty"`                               // where its replicas should be; empty: anywhere
+	LeaseZone   string                 `protobuf:"bytes,11,opt,name=lease_zone,json=leaseZone,proto3" json:"lease_zone,omitempty"`      // where its leases should be; empty: anywhere
+	CreatedBy   uint64                 `protobuf:"fixed64,12,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`    // CreateKeyspaceRequest.request_id; 0: not recorded
+	Merge       uint32                 `protobuf:"varint,13,opt,name=merge,proto3" json:"merge,omitempty"`                              // values of api.MergePolicy; 0: ranges do not merge automatically
+	// Timestamps below this one can't be read, because the name may have meant another keyspace then. 0: there is no limit.
+	// The largest value: the driver has not determined it yet (placement/naming.go).
+	NamedAt       uint64 `protobuf:"varint,20,opt,name=named_at,json=namedAt,proto3" json:"named_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -405,6 +417,20 @@ func (x *Keyspace) GetLeaseZone() string {
 func (x *Keyspace) GetCreatedBy() uint64 {
 	if x != nil {
 		return x.CreatedBy
+	}
+	return 0
+}
+
+func (x *Keyspace) GetMerge() uint32 {
+	if x != nil {
+		return x.Merge
+	}
+	return 0
+}
+
+func (x *Keyspace) GetNamedAt() uint64 {
+	if x != nil {
+		return x.NamedAt
 	}
 	return 0
 }
@@ -1508,7 +1534,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x12\n" +
-	"\x04role\x18\x03 \x01(\rR\x04role\"\xe9\x01\n" +
+	"\x04role\x18\x03 \x01(\rR\x04role\"\x81\x02\n" +
 	"\x0fRangeDescriptor\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\"\n" +
 	"\x04span\x18\x02 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1d\n" +
@@ -1516,11 +1542,12 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"conf_epoch\x18\x03 \x01(\x04R\tconfEpoch\x12!\n" +
 	"\fbounds_epoch\x18\x04 \x01(\x04R\vboundsEpoch\x12-\n" +
 	"\breplicas\x18\x05 \x03(\v2\x11.locus.v1.ReplicaR\breplicas\x12&\n" +
-	"\x0fnext_replica_id\x18\x06 \x01(\x04R\rnextReplicaId\"W\n" +
+	"\x0fnext_replica_id\x18\x06 \x01(\x04R\rnextReplicaId\x12\x16\n" +
+	"\x06pinned\x18\a \x01(\bR\x06pinned\"W\n" +
 	"\tGroupRule\x12\x1c\n" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\rR\x06length\"\xdb\x02\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\"\x8c\x03\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1536,7 +1563,9 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"lease_zone\x18\v \x01(\tR\tleaseZone\x12\x1d\n" +
 	"\n" +
-	"created_by\x18\f \x01(\x06R\tcreatedBy\"\x9f\x02\n" +
+	"created_by\x18\f \x01(\x06R\tcreatedBy\x12\x14\n" +
+	"\x05merge\x18\r \x01(\rR\x05merge\x12\x19\n" +
+	"\bnamed_at\x18\x14 \x01(\x04R\anamedAt\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x19.locus.v1.RangeDescriptorR\n" +

@@ -143,6 +143,16 @@ func (m *RangeDescriptor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Pinned {
+		i--
+		if m.Pinned {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.NextReplicaId != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NextReplicaId))
 		i--
@@ -544,6 +554,9 @@ func (m *RangeDescriptor) SizeVT() (n int) {
 	}
 	if m.NextReplicaId != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.NextReplicaId))
+	}
+	if m.Pinned {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1080,6 +1093,26 @@ func (m *RangeDescriptor) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Pinned", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Pinned = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

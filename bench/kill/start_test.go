@@ -211,7 +211,7 @@ func TestStartOnNewerFormat(t *testing.T) {
 		says []string
 	}{
 		{"directory", fixed("LOCUS"), func(text []byte) []byte {
-			return bytes.Replace(text, []byte("format 8"), []byte("format 99"), 1)
+			return bytes.Replace(text, []byte("format 9"), []byte("format 99"), 1)
 		}, []string{"format 99", "use a newer release"}},
 		{"log", oldestSegment, newerSegment, []string{"format 2", "use a newer release"}},
 		{"engine", fixed("engine/MANIFEST"), newerManifest, []string{"format 2", "another format"}},

@@ -13,7 +13,7 @@ func TestUpgradeWithNothingToDo(t *testing.T) {
 	t.Parallel()
 	env := node(t)
 	do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
-	const nothing = "version    8\nnext       nothing to do: no node supports a later one\n"
+	const nothing = "version    9\nnext       nothing to do: no node supports a later one\n"
 	do("upgrade status").is(t, nothing)
 	do("upgrade finish").is(t, nothing)
 	do("upgrade finish -o json").is(t, "{\n  \"cluster_version\": 8,\n  \"next_version\": 0,\n  \"preparing\": false,\n  \"awaited\": []\n}\n")

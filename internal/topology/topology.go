@@ -69,6 +69,8 @@ type Descriptor struct {
 	Replicas []Replica
 	// NextReplica is the id that the next added replica gets (Invariant: I11).
 	NextReplica ids.ReplicaID
+	// Pinned says that a user asked for the boundary at Span.Start, so automatic merges keep it.
+	Pinned bool
 }
 
 // Clone returns a deep copy.
@@ -77,6 +79,12 @@ func (d *Descriptor) Clone() *Descriptor {
 	c.Span = d.Span.Clone()
 	c.Replicas = slices.Clone(d.Replicas)
 	return &c
+}
+
+// Supersedes reports whether d proves that the range of old was merged away: d is another range, and holds old's first
+// key at a higher bounds epoch. A range never changes its start, and the epoch rises whenever a key changes its range.
+func (d *Descriptor) Supersedes(old *Descriptor) bool {
+	return d.ID != old.ID && d.Epoch.Bounds > old.Epoch.Bounds && d.Span.Contains(old.Span.Start)
 }
 
 // On finds the replica on a store.

@@ -48,11 +48,13 @@ const (
 	Columns = Expiry
 	// Procedures adds procedures, and transactions that add to integers.
 	Procedures Number = 8
+	// Merges adds the entries that merge ranges, format 3 of the applied state, and pinned range boundaries.
+	Merges Number = 9
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Procedures
+const Supported = Merges
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
