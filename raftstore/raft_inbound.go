@@ -17,6 +17,9 @@ import (
 // HandleRaft handles messages from another store. It checks their range, replica ids and tombstones, and never an
 // epoch: a lagging replica catches up by messages from newer epochs (rule E8).
 func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
+	if s.Excluded(from) {
+		return
+	}
 	now := s.opts.Monotonic()
 	s.liveness.heard(from, 0, now)
 	for _, env := range envs {
@@ -126,7 +129,7 @@ func mayCreateReplica(t raftpb.MessageType) bool {
 func (s *Store) receiver(env *locuspb.RaftEnvelope, creates bool) (*Replica, error) {
 	id, self := ids.RangeID(env.RangeId), ids.ReplicaID(env.ToReplica)
 	gone := func() (*Replica, error) { return nil, &api.RangeNotFoundError{Range: id} }
-	if id == 0 || self == 0 || env.ToStore != uint64(s.opts.StoreID) || s.stopped() {
+	if id == 0 || self == 0 || env.ToStore != uint64(s.opts.StoreID) || s.stopped() || s.Excluded(ids.StoreID(env.FromStore)) {
 		return gone()
 	}
 	s.mu.Lock()

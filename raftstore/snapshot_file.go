@@ -18,6 +18,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -40,6 +41,8 @@ func (e *CorruptSnapshotError) Error() string {
 type incomingSnapshot struct {
 	path string
 	head *locuspb.SnapshotHead
+	// inPlace: the replica keeps its data (rule N4).
+	inPlace bool
 }
 
 // snapshotSink writes the chunks of an incoming snapshot to a file. Each chunk is preceded by its length and its
@@ -54,6 +57,7 @@ type snapshotSink struct {
 	head    *locuspb.SnapshotHead
 	count   uint64
 	ended   bool
+	inPlace bool
 	once    sync.Once
 }
 
@@ -170,13 +174,13 @@ func (k *snapshotSink) Finish() error {
 		return err
 	}
 	m := k.message
-	in := &incomingSnapshot{path: k.path, head: k.head}
+	in := &incomingSnapshot{path: k.path, head: k.head, inPlace: k.inPlace}
 	r := k.r
 	r.post(raftInput{run: func() {
 		// While this snapshot was being received, another one may have been accepted, or the span may have been given
 		// to another range.
 		span := api.SpanFromProto(in.head.Descriptor_.GetSpan())
-		if r.raft.stopped || r.store.reserveSpan(r, span) != nil {
+		if r.raft.stopped || r.store.Excluded(ids.StoreID(k.header.Envelope.GetFromStore())) || r.store.reserveSpan(r, span) != nil {
 			r.store.removeFile(in.path)
 			return
 		}

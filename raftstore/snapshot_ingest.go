@@ -99,6 +99,9 @@ func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
 		g.wipe = append(append(g.wipe, storefmt.DataSpan(old.Span)), storefmt.RecordSpans(old.Span)...)
 	}
 	g.wipe = append(append(g.wipe, storefmt.DataSpan(g.desc.Span), storefmt.LocalSpan(r.id, storefmt.SuffixSession)), storefmt.RecordSpans(g.desc.Span)...)
+	if in.inPlace {
+		g.wipe = givenUp(r.apply.desc, g.desc)
+	}
 	flag := &locuspb.IngestFlag{SnapshotId: in.head.Id, Index: in.head.Index, Term: in.head.Term}
 	g.put(engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixIngest), Value: storefmt.MustMarshal(flag)})
 	g.next(g.wipeStep)

@@ -46,6 +46,7 @@ type Store struct {
 	// incarnation identifies this process to other stores. It is never 0.
 	incarnation uint64
 	liveness    storeLiveness
+	excluded    exclusions
 	clocks      clockWatch
 	reclaim     reclaimer
 	flow        flowControl

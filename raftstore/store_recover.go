@@ -63,6 +63,7 @@ func Open(o Options) (*Store, error) {
 		return nil, err
 	}
 	o.Gate.Raise(at)
+	s.loadExclusions()
 	checkpoint, err := readCheckpoint(o.Log)
 	if err != nil {
 		return nil, err

@@ -48,6 +48,10 @@ var components = []component{
 		because: "what a message says is read in one way by clients, nodes and ranges: it knows api and leaf packages",
 	},
 	{
+		path: "internal/recovery", knows: with("api"), never: []string{"net", "os"},
+		because: "the steps of a recovery follow from surveys alone, so that the simulation takes the same ones",
+	},
+	{
 		path: "internal/onnode", knows: with("api"), never: []string{"net", "os"},
 		because: "the hooks by which a node uses the client depend on neither of them",
 	},
@@ -60,11 +64,11 @@ var components = []component{
 		because: "the cluster's version is asked where something begins, and answers with an error of api",
 	},
 	{
-		path: "raftstore", knows: with("api", "internal/frontier", "internal/message", "internal/version"), tests: []string{"internal/clientcore"}, never: []string{"net"},
+		path: "raftstore", knows: with("api", "internal/recovery", "internal/frontier", "internal/message", "internal/version"), tests: []string{"internal/clientcore"}, never: []string{"net"},
 		because: "the store knows api and leaf packages; network, functions and placement reach it through its interfaces",
 	},
 	{
-		path: "raftstore/storesim", knows: with("api", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "bench/history", "server/checker"), never: []string{"net", "os"},
+		path: "raftstore/storesim", knows: with("api", "internal/recovery", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "bench/history", "server/checker"), never: []string{"net", "os"},
 		because: "the simulation puts stores and clients into one goroutine: no network, no disk",
 	},
 	{
@@ -166,7 +170,7 @@ var components = []component{
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
-		path: "server", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "sink"},
+		path: "server", knows: with("api", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "sink"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{

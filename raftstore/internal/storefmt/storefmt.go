@@ -47,7 +47,9 @@ const (
 	RecordTombstone  = 3 // locuspb.Tombstone, by range id
 	// RecordClusterVersion is the version at which the cluster runs, if that is not version.First.
 	RecordClusterVersion = 4
-	// RecordGaps lists keys that are followed by many deleted records. NB: 5 is reserved for lost stores.
+	// RecordExcluded marks a store as lost, by store id. Its value is the byte 1.
+	RecordExcluded = 5
+	// RecordGaps lists keys that are followed by many deleted records.
 	RecordGaps = 6
 	// RecordGarbage counts the deleted bytes whose space is not freed yet: garbage.Ledger.
 	RecordGarbage = 9

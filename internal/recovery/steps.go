@@ -1,0 +1,116 @@
+package recovery
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
+)
+
+// Step is one change of one store.
+type Step = locuspb.RecoveryStep
+
+// Steps returns those of the first unfinished phase (rule N6). Any subset of them can be taken, in any order. The caller
+// fills in a new range id where a step's descriptor has none.
+//
+// REQUIRES: all stores had excluded the lost ones before they were surveyed (rule N1), and none was busy.
+func (a *Analysis) Steps() []*Step {
+	var commit, system, revive, create []*Step
+	for _, g := range a.ranges {
+		if !g.lost || g.endedAt != 0 {
+			continue
+		}
+		switch s := g.survivor(); {
+		case s.Applied < s.LastIndex:
+			commit = append(commit, s.step(locuspb.RecoveryStep_COMMIT))
+		case g.desc.ID == ids.SystemRange:
+			system = append(system, g.revive(s))
+		default:
+			revive = append(revive, g.revive(s))
+		}
+	}
+	for _, gap := range a.gaps {
+		if len(gap.Start) == 0 {
+			system = append(system, a.create(ids.SystemRange, keys.Span{End: keys.KeyspacePrefix(1)}))
+		} else {
+			create = append(create, a.create(0, gap))
+		}
+	}
+	for _, phase := range [][]*Step{commit, system, revive, a.removals()} {
+		if len(phase) > 0 {
+			return phase
+		}
+	}
+	return create
+}
+
+func (r replica) step(kind locuspb.RecoveryStep_Kind) *Step {
+	return &Step{Kind: kind, StoreId: uint64(r.store), Replica: r.SurveyedReplica}
+}
+
+// revive makes a survivor the only voter (rule N4).
+func (g *group) revive(s replica) *Step {
+	d := s.desc.Clone()
+	d.Span = g.span
+	d.Replicas = []topology.Replica{{Store: s.store, ID: ids.ReplicaID(s.ReplicaId), Role: topology.Voter}}
+	d.Epoch.Conf += Jump
+	d.Epoch.Bounds += Jump
+	d.NextReplica += Jump
+	step := s.step(locuspb.RecoveryStep_REVIVE)
+	step.Descriptor_ = api.DescriptorToProto(d)
+	return step
+}
+
+// create fills a gap. The store is always the same, so that it refuses the second range if two recoveries run at once.
+func (a *Analysis) create(id ids.RangeID, span keys.Span) *Step {
+	store := slices.Min(slices.Collect(maps.Keys(a.stores)))
+	var known uint64
+	for _, g := range a.ranges {
+		known = max(known, g.desc.Epoch.Bounds)
+	}
+	for _, s := range a.stores {
+		known = max(known, s.Tombstones[uint64(id)])
+	}
+	n := known + Jump
+	return &Step{Kind: locuspb.RecoveryStep_CREATE, StoreId: uint64(store), Descriptor_: api.DescriptorToProto(&topology.Descriptor{
+		ID: id, Span: span, Epoch: topology.Epoch{Conf: n, Bounds: n}, NextReplica: ids.ReplicaID(n + 1),
+		Replicas: []topology.Replica{{Store: store, ID: ids.ReplicaID(n), Role: topology.Voter}},
+	})}
+}
+
+// removals deletes the replicas that nobody will lead again, because they block their spans on their stores.
+func (a *Analysis) removals() (steps []*Step) {
+	for _, g := range slices.Concat(a.ranges, a.blank) {
+		for _, r := range g.replicas {
+			if a.obsolete(g, r) {
+				steps = append(steps, r.step(locuspb.RecoveryStep_REMOVE))
+			}
+		}
+	}
+	return steps
+}
+
+func (a *Analysis) obsolete(g *group, r replica) bool {
+	switch {
+	case g.desc == nil:
+		return !r.Led
+	case g.lost:
+		return g.endedAt != 0 && !a.mayAbsorb(r.store, g)
+	case r.desc == nil:
+		_, member := g.desc.Replica(ids.ReplicaID(r.ReplicaId))
+		return !member && r.ReplicaId+Jump <= uint64(g.desc.NextReplica)
+	}
+	return r.desc.Epoch.Conf+Jump <= g.desc.Epoch.Conf // another replica was revived
+}
+
+// mayAbsorb reports whether a store has a left neighbour of an ended range that may have yet to apply their merge.
+func (a *Analysis) mayAbsorb(store ids.StoreID, g *group) bool {
+	return slices.ContainsFunc(a.stores[store].Replicas, func(m *locuspb.SurveyedReplica) bool {
+		return bytes.Equal(m.Descriptor_.GetSpan().GetEnd(), g.span.Start) && m.Descriptor_.GetBoundsEpoch() < g.endedAt
+	})
+}

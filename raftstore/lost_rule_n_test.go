@@ -1,0 +1,216 @@
+package raftstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/recovery"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// loseStores ends some stores, and makes the others exclude them.
+func (c *testCluster) loseStores(stores ...uint64) {
+	for _, id := range stores {
+		c.node(ids.StoreID(id)).crash(true)
+	}
+	c.messages, c.lose = nil, nil
+	c.heal()
+	for _, n := range c.nodes {
+		if n.Store != nil {
+			n.Exclude(stores, func() {})
+		}
+	}
+	c.tick(25)
+}
+
+func (c *testCluster) analyzeLoss() *recovery.Analysis {
+	var all []*locuspb.SurveyStoreResponse
+	for _, n := range c.nodes {
+		if n.Store != nil {
+			n.Survey(func(s *locuspb.SurveyStoreResponse) { all = append(all, s) })
+		}
+	}
+	c.settle()
+	a, err := recovery.Analyze(all)
+	c.must(err)
+	return a
+}
+
+// recoverRanges recovers all lost ranges, and waits for their elections. Empty ranges get the ids from 100 on.
+func (c *testCluster) recoverRanges() {
+	plan, next := c.analyzeLoss().Plan(), uint64(100)
+	for range 10 {
+		a := c.analyzeLoss()
+		c.must(a.Fits(plan))
+		for _, step := range a.Steps() {
+			if d := step.Descriptor_; d != nil && d.RangeId == 0 {
+				d.RangeId, next = next, next+1
+			}
+			c.node(ids.StoreID(step.StoreId)).Recover(step, nil, c.must)
+			c.settle()
+		}
+	}
+	require.Empty(c.t, c.analyzeLoss().Steps())
+	c.tick(25)
+	c.healthy()
+}
+
+func TestN1LostStoresStayOut(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.loseStores(2, 3)
+	c.node(1).crash(false)
+	for _, n := range c.nodes {
+		n.start()
+	}
+	c.awaitLeaseholder(testRange)
+	c.ok(testRange, put("a", "among the lost"))
+	c.tick(25)
+	c.node(2).crash(true)
+	c.node(3).crash(true)
+	c.recoverRanges()
+	require.Empty(t, c.ok(testRange, get("a")).value())
+}
+
+func TestN2TheLongestLogSurvives(t *testing.T) {
+	c := newTestCluster(t, 4)
+	c.removeOn(testRange, 4)
+	c.tick(20)
+	c.addLearner(testRange, 4)
+	c.cut(2)
+	c.ok(testRange, put("a", "acknowledged"))
+	c.loseStores(1, 3)
+	c.recoverRanges()
+	require.Equal(t, "acknowledged", c.ok(testRange, get("a")).value())
+	require.Nil(t, c.node(2).replica(testRange), "the other replica is removed")
+}
+
+func TestN2TheTermCountsBeforeTheIndex(t *testing.T) {
+	c := newTestCluster(t, 5)
+	c.cut(1)
+	for range 5 {
+		c.forge(c.node(1), testRange, c.node(1).nextEntry(testRange, kv("a", "never committed")))
+	}
+	c.elect(testRange, 2)
+	c.ok(testRange, put("a", "acknowledged"))
+	c.loseStores(3, 4, 5)
+	c.recoverRanges()
+	require.Equal(t, "acknowledged", c.ok(testRange, get("a")).value())
+}
+
+func TestN3TheWholeLogIsCommitted(t *testing.T) {
+	c := newTestCluster(t, 3, func(o *Options) { o.commitAtOnce = false })
+	c.ok(testRange, put("a", "acknowledged"))
+	require.Less(t, c.info(testRange, 2).Applied, c.info(testRange, 1).Applied)
+	c.loseStores(1, 3)
+	c.recoverRanges()
+	require.Equal(t, "acknowledged", c.ok(testRange, get("a")).value())
+}
+
+func TestN4IDsAreNotReused(t *testing.T) {
+	c := newTestCluster(t, 4)
+	c.removeOn(testRange, 4)
+	c.tick(20)
+	c.cut(2)
+	c.addLearner(testRange, 4)
+	c.split(testRange, "m", 10)
+	unseen := c.info(testRange, 1).Descriptor
+	c.loseStores(1, 3, 4)
+	c.recoverRanges()
+	d := c.info(testRange, 2).Descriptor
+	require.True(t, d.Epoch.Newer(unseen.Epoch))
+	require.GreaterOrEqual(t, d.NextReplica, unseen.NextReplica)
+}
+
+func TestN4ACrashAtAnyStep(t *testing.T) {
+	for steps, more := 0, true; more; steps++ {
+		c := newTestCluster(t, 3)
+		c.eval = addOne
+		add := newTestSession(1, c.node(1).clock.Now()).with(1, call("add", "n", ""))
+		add.TimeoutMs = 60_000
+		c.ok(testRange, add)
+		c.loseStores(2, 3)
+		n := c.node(1)
+		n.Recover(c.analyzeLoss().Steps()[0], nil, c.must)
+		for range steps {
+			more = false
+			for _, q := range n.exec.queues {
+				more = more || q.step()
+			}
+		}
+		n.crash(steps%2 == 0)
+		n.start()
+		c.tick(25)
+		c.recoverRanges()
+		require.EqualValues(t, 1, number([]byte(c.ok(testRange, get("n")).value())))
+		require.EqualValues(t, 1, number(c.ok(testRange, add).resp.GetCall().GetResult()), "a retry is recognized")
+	}
+}
+
+// Store 2 has missed two splits. One child has moved to store 4, and nothing is left of the other.
+func TestN5TheSpanEndsAtANewerRange(t *testing.T) {
+	c := newTestCluster(t, 4)
+	c.removeOn(testRange, 4)
+	c.tick(20)
+	for _, k := range []string{"a", "n", "x"} {
+		c.ok(testRange, put(k, "old"))
+	}
+	e := c.node(1).nextEntry(testRange)
+	lock := &locks.Lock{ID: make([]byte, locks.IDLen), Granted: e.TS.Add(time.Hour), Anchor: key("a")}
+	lock.Reads = []keys.Span{{Start: key("b"), End: key("ma")}}
+	e.Records = []entry.RecordWrite{{Key: lock.Record().EncodeKey(), Value: lock.Record().EncodeValue()}}
+	c.forge(c.node(1), testRange, e)
+	c.elect(testRange, 3)
+	c.cut(2)
+	c.split(testRange, "m", 10)
+	c.split(10, "t", 11)
+	c.addLearner(10, 4)
+	c.ok(10, put("n", "new"))
+	c.loseStores(1, 3)
+	a := c.analyzeLoss()
+	require.ErrorContains(t, a.Fits(&locuspb.RecoveryPlan{}), "out of date")
+	c.recoverRanges()
+	require.Equal(t, key("m"), c.info(testRange, 2).Descriptor.Span.End)
+	require.Equal(t, "old", c.ok(testRange, get("a")).value())
+	require.Equal(t, "new", c.ok(10, get("n")).value())
+	require.Empty(t, c.ok(100, get("x")).value())
+	n := c.node(2)
+	_, _, found, err := n.eng.Get(storefmt.DataKey(key("n")), n.eng.MaxSeq())
+	require.NoError(t, err)
+	require.False(t, found)
+	require.Equal(t, key("m"), n.replica(testRange).snapshot().locks.Find(lock.ID).Span().End)
+}
+
+func TestN6ALogEndsWithASplit(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.ok(testRange, put("x", "1"))
+	c.cut(1)
+	c.beginSplit(testRange, "m", 10)
+	c.settle()
+	c.loseStores(2, 3)
+	c.recoverRanges()
+	require.Equal(t, "1", c.ok(10, get("x")).value())
+}
+
+func TestN7HistoryBeginsAnew(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.ok(testRange, put("a", "kept"))
+	c.cut(2)
+	seen := c.ok(testRange, put("a", "lost")).ts()
+	c.loseStores(1, 3)
+	c.recoverRanges()
+	changes := &locuspb.ChangesRequest{Span: api.SpanToProto(keys.KeyspaceSpan(1)), From: uint64(seen)}
+	req := &locuspb.Request{RangeId: uint64(testRange), BoundsEpoch: 1 + recovery.Jump, Op: &locuspb.Request_Changes{Changes: changes}}
+	var watched error
+	c.node(2).ReadChanges(req, Feed{}, func(r *locuspb.Response) { watched = api.FromProto(r.Error) })
+	want[*api.TimestampUnavailableError](t, "a read", c.do(c.node(2), testRange, getAt("a", seen)).err())
+	want[*api.TimestampUnavailableError](t, "a watcher", watched)
+	require.Equal(t, "kept", c.ok(testRange, get("a")).value())
+}
