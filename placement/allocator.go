@@ -22,7 +22,8 @@ import (
 //  3. Splits that leaseholders propose. The caller gives such an operator the id of the new range.
 //  4. In a settled cluster, moves of replicas off disks that are nearly full (fulldisk.go).
 //  5. In a settled cluster without suspects: moves for zones (rules.go), then balancing of replicas by number
-//     (balance.go) and of leases by weight (leases.go).
+//     (balance.go) and of leases by weight (leases.go). Merges, and the moves that they need, come before
+//     balancing (merge.go).
 //
 // Invariant: before and after every removal or promotion, a quorum of voters is up and caught up. Without that there is
 // no operator, so the last healthy replicas are never removed.
@@ -40,6 +41,7 @@ func (p *planner) plan() {
 		p.drainFullStores()
 	}
 	p.moveForZones()
+	p.mergeRanges()
 	if p.settled && p.suspect < 0 {
 		p.balanceReplicas()
 		p.balanceLeases()
@@ -61,6 +63,8 @@ type planner struct {
 	moves     int // ranges that are being moved, and have a replica too many meanwhile
 	transfers int
 	splits    int
+	merges    int
+	pairs     []mergePair // in the order of their priority
 }
 
 // storeLoad is a store with the counts of what it has, all operators under way counted as done.
@@ -97,6 +101,9 @@ type plannedRange struct {
 	victim   int  // index of the voter that is removed when the move under way ends; -1: none
 	forWork  bool // the learner of the move under way is to get the lease (rule L12)
 	free     bool // an operator may be planned
+	paired   bool // it is in planner.pairs, so balancing leaves its replicas alone
+	// mergesInto is the left range of the pair whose right range this is, or nil.
+	mergesInto *plannedRange
 	// explanation collects why the planner does what it does; nil: nobody asks.
 	explanation *Explanation
 }
@@ -141,6 +148,7 @@ func newPlanner(v *View, lim Limits) *planner {
 		arena = p.resolve(&p.ranges[i], &v.Ranges[i], arena)
 		p.count(&p.ranges[i])
 	}
+	p.pairNeighbours()
 	p.countMoves()
 	return p
 }
@@ -278,7 +286,7 @@ func (p *planner) countMoves() {
 	}
 	for _, r := range moving {
 		from, to := r.victimAt(), r.target()
-		if r.forWork = from != none && to != none && p.relieves(r, to) && p.score(r, from, none).compare(p.score(r, to, none)) <= 0; r.forWork {
+		if r.forWork = !r.paired && from != none && to != none && p.relieves(r, to) && p.score(r, from, none).compare(p.score(r, to, none)) <= 0; r.forWork {
 			p.moveLease(r, to)
 		}
 	}

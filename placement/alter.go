@@ -12,8 +12,8 @@ import (
 	"github.com/locuskv/locus/internal/version"
 )
 
-// AlterKeyspace changes the number of a keyspace's replicas, their zones, or the zone of its leases. It calls done when every
-// node that the driver hears from knows of the change; the ranges follow as if they had lost replicas. If the nodes can't keep
+// AlterKeyspace changes the number of a keyspace's replicas, their zones, the zone of its leases, or its merge policy.
+// It calls done when every node that the driver hears from knows of the change; the ranges follow as if they had lost replicas. If the nodes can't keep
 // the new rules, the error is an *api.InvalidArgumentError that says what to do.
 func (d *Driver) AlterKeyspace(req *locuspb.AlterKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
 	d.step(func(c *core) { c.alter(req, done) })
@@ -62,6 +62,11 @@ func (d *core) prepareAlter(req *locuspb.AlterKeyspaceRequest) (*locuspb.Keyspac
 			ks.Zones = slices.Compact(slices.Sorted(slices.Values(req.Zones)))
 		case api.AlterLeaseZone:
 			ks.LeaseZone = req.LeaseZone
+		case api.AlterMerge:
+			if err := d.checkMergePolicy(req.Merge); err != nil {
+				return nil, err
+			}
+			ks.Merge = req.Merge
 		default:
 			return nil, invalid("the release of the node that runs the placement driver can't alter %q of a keyspace", change)
 		}

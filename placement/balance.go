@@ -121,7 +121,7 @@ func (p *planner) beginMoveOf(r *plannedRange, src, dst int, reason string) {
 
 // movable says whether a move for balance may begin.
 func (r *plannedRange) movable() bool {
-	return r.free && !r.MoveCooldown && r.complete() && r.allReady()
+	return r.free && !r.paired && !r.MoveCooldown && r.complete() && r.allReady()
 }
 
 // keepsVoterOn says whether the range's voter on a store must not be removed at present.

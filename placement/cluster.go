@@ -81,6 +81,8 @@ type rangeState struct {
 	claimed  uint64             // the heartbeat, by cluster.beat, in which leader last reported that it leads
 	changed  uint64             // the version of the map in which the route last changed
 	settled  bool               // replicas that desc no longer has are not needed any more
+	cold     bool               // its data has not changed for a long time
+	merge    mergeAttempts
 	// work is what the planner goes by, and reportedWork what the leader has last reported. The first follows the second from
 	// weighedAt on (weight.go).
 	work, reportedWork, weighedAt time.Duration
@@ -248,6 +250,7 @@ func (c *cluster) report(now time.Duration, from ids.StoreID, m *locuspb.RangeRe
 		if r.desc == nil || !r.desc.Span.Equal(d.Span) || r.desc.Epoch.Bounds != d.Epoch.Bounds {
 			c.retile()
 			c.halve(r)
+			r.merge = mergeAttempts{}
 			r.weighAgain(now)
 		}
 		r.desc, r.wire, r.split, r.settled = d, m.Descriptor_, nil, false
@@ -285,7 +288,7 @@ func (c *cluster) updateLeader(now time.Duration, r *rangeState, from ids.StoreI
 	r.reportedWork = time.Duration(min(m.WorkUs, uint64(time.Hour/time.Microsecond))) * time.Microsecond
 	r.leader, r.term, r.applied = from, term, ids.Index(m.Applied)
 	r.bytes, r.records = m.ApproxBytes, m.ApproxRecords
-	r.split = m.Split
+	r.split, r.cold = m.Split, m.Cold
 	r.progress = make([]Progress, 0, len(m.Progress))
 	for _, g := range m.Progress {
 		r.progress = append(r.progress, Progress{Replica: ids.ReplicaID(g.ReplicaId), Match: ids.Index(g.Match), Active: g.Active})

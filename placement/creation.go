@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
 )
 
 // A keyspace is created in steps. The ranges themselves show the effect of each, so any driver can continue from the
@@ -101,7 +102,7 @@ func (d *core) splitAtAll(now time.Duration, begins [][]byte) bool {
 	return all
 }
 
-// split begins a split if the range can take an operator and there is an id for the new range.
+// split begins a split that a user has asked for, if the range can take an operator and there is an id for the new range.
 func (d *core) split(now time.Duration, r *rangeState, key []byte, reason string, done func(error)) bool {
 	if !d.idle(now, r) {
 		return false
@@ -111,6 +112,9 @@ func (d *core) split(now time.Duration, r *rangeState, key []byte, reason string
 		return false
 	}
 	op := splitAt(key, id)
+	// A restore only splits to load in parallel, so its boundaries may be merged away.
+	space, _ := keys.KeyspaceOf(key)
+	op.GetSplit().Pin = d.cat.version.at >= version.Merges && !keys.ForRestores(d.cat.byID[space].GetName())
 	op.RangeId, op.Reason = uint64(r.id), reason
 	op.ConfEpoch, op.BoundsEpoch = r.desc.Epoch.Conf, r.desc.Epoch.Bounds
 	d.begin(now, r, op, done)

@@ -75,6 +75,8 @@ type core struct {
 	unconfirmed  map[string]*propagation
 	propagations []*propagation // of the map, for AwaitMap
 	notices      notices
+	// unannounced is the state before the cluster version was raised, until every live node uses the new version.
+	unannounced *clusterVersion
 }
 
 // NewDriver makes a driver. It does nothing before Start.
@@ -344,12 +346,16 @@ func (d *core) firstRecords() []*locuspb.Mutation {
 		putNumber(keyNextStore, self.StoreId+1),
 		putNumber(keyNextKeyspace, firstFreeKeyspace),
 		putMessage(storeKey(self.StoreId), durableInfo(self)),
-		putMessage(spaceKey(defaultKeyspace), &locuspb.Keyspace{Name: defaultKeyspace, Id: defaultKeyspaceID}),
+		putMessage(spaceKey(defaultKeyspace), firstKeyspace(self)),
 	}
 	if v := firstVersion(self); v.at > version.First {
 		records = append(records, putMessage(recordKey(keyVersion), v.toProto()))
 	}
 	return records
+}
+
+func firstKeyspace(self *locuspb.NodeInfo) *locuspb.Keyspace {
+	return &locuspb.Keyspace{Name: defaultKeyspace, Id: defaultKeyspaceID, Merge: initialMerge(0, firstVersion(self).at)}
 }
 
 // firstVersion is the version of a new cluster: the one for which its first node's data directory was made.
@@ -365,7 +371,7 @@ func (d *core) firstRecordsWritten(err error) {
 	d.cat.nextRange, d.cat.nextStore, d.cat.nextKeyspace = firstFreeRange, d.o.Self.StoreId+1, firstFreeKeyspace
 	d.cat.putStore(durableInfo(d.o.Self))
 	d.cat.version = firstVersion(d.o.Self)
-	d.cat.putSpace(&locuspb.Keyspace{Name: defaultKeyspace, Id: defaultKeyspaceID})
+	d.cat.putSpace(firstKeyspace(d.o.Self))
 	d.serve()
 }
 

@@ -57,6 +57,8 @@ func (r *plannedRange) explainBusy() {
 		r.waits("", "%s", why)
 	case r.Pending != nil:
 		r.takes(r.Pending)
+	case r.mergesInto != nil && r.mergesInto.Pending.GetMerge() != nil:
+		r.explanation.Next = fmt.Sprintf("merge it into range %d", r.mergesInto.Desc.ID)
 	case r.Desc.Joint():
 		r.explanation.Next = "complete the change of its voters"
 	default:

@@ -43,6 +43,7 @@ func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*loc
 	current := d.cl.observe(now, n, req, d.o.SuspectAfter)
 	if current {
 		d.recordAddress(n)
+		d.forgetEnded()
 	}
 	d.replan = d.replan || len(req.Leading)+len(req.Released)+len(req.Refused) > 0
 	d.advance(now)

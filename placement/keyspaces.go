@@ -2,6 +2,7 @@ package placement
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -70,7 +71,7 @@ func (d *Driver) LookupKeyspace(name string) (ks *locuspb.Keyspace, err error) {
 func (d *core) create(req *locuspb.CreateKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
 	err := d.ready()
 	if err == nil {
-		err = validateCreate(req)
+		err = cmp.Or(validateCreate(req), d.checkMergePolicy(req.Merge))
 	}
 	if err != nil {
 		d.effect(func() { done(nil, err) })
@@ -111,6 +112,7 @@ func (d *core) createChecked(req *locuspb.CreateKeyspaceRequest, done func(*locu
 func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keyspace, []*locuspb.Mutation, error) {
 	if old := d.cat.spaces[req.Name]; old != nil {
 		same := newKeyspace(req, old.Id)
+		same.Merge = initialMerge(req.Merge, d.cat.version.at)
 		same.CreatedBy = old.CreatedBy
 		if req.RequestId != 0 && req.RequestId == old.CreatedBy || old.Creating && proto.Equal(old, same) {
 			return old, nil, nil
@@ -121,6 +123,7 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 		return nil, nil, &api.LimitError{What: "number of keyspaces", Limit: math.MaxUint32 - 1, Got: math.MaxUint32}
 	}
 	ks := newKeyspace(req, uint32(d.cat.nextKeyspace))
+	ks.Merge = initialMerge(req.Merge, d.cat.version.at)
 	if d.cat.version.at >= version.Expiry { // an older driver would take the id for a part of the definition
 		ks.CreatedBy = req.RequestId
 	}

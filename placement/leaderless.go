@@ -57,7 +57,7 @@ func (c *cluster) leaderless() (list []*rangeState, unknown []keys.Span) {
 		return nil, nil
 	}
 	states := slices.Collect(maps.Values(c.remembered))
-	states = slices.DeleteFunc(states, func(r *rangeState) bool { return c.ranges[r.id] != nil })
+	states = slices.DeleteFunc(states, func(r *rangeState) bool { return c.ranges[r.id] != nil || t.hasEnded(r.desc) })
 	known := tiling{list: withoutOverlaps(states)}
 	for _, hole := range t.holesIn(keys.Span{}) {
 		list = append(list, known.in(hole)...)
@@ -77,7 +77,7 @@ func (d *core) missed(spans []keys.Span) (n int) {
 }
 
 // withoutOverlaps sorts ranges by key, and drops those that are outdated. Where two ranges overlap, one of them has
-// been split and has not reported since. Both halves of a split have a higher bounds epoch than the range had before,
+// been split or merged since its report. The results of both have a higher bounds epoch than the ranges had before,
 // so the range with the lower bounds epoch is the outdated one.
 func withoutOverlaps(ranges []*rangeState) []*rangeState {
 	slices.SortFunc(ranges, func(a, b *rangeState) int {

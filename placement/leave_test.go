@@ -462,7 +462,7 @@ func TestAlterKeyspace(t *testing.T) {
 			"its zones have 2 nodes":                              {Name: "k", Changes: all, Zones: []string{"a"}},
 			"its leases in zone d, but replicas only in a and b":  {Name: "k", Changes: all, Zones: []string{"b", "a"}, LeaseZone: "d"},
 			"number of replicas":                                  {Name: "k", Changes: all, Replicas: 8},
-			`can't alter "merge"`:                                 {Name: "k", Changes: []string{"merge"}},
+			`can't alter "color"`:                                 {Name: "k", Changes: []string{"color"}},
 			"nothing":                                             {Name: "nothing"},
 		} {
 			require.ErrorContains(t, w.alter(req), want)

@@ -35,7 +35,7 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"a new leaseholder seems idle", "weight.go", "now >= r.weighedAt", "true", "TestWorkFollows"},
 	{"L12 a move for work is given up", "repair.go", "case r.forWork:", "case false:", "TestPlan"},
 	{"L12 balance by number sends the range back", "balance.go", "r.weight > 1 && (r.leader == src || b.relieves(r, src))", "false", "TestPlan"},
-	{"L13 the victim is chosen by load alone", "rules.go", "p.score(r, a.at, none).compare(p.score(r, b.at, none)),", "", "simulate TestMovesEnd"},
+	{"L13 the victim is chosen by load alone", "rules.go", "p.compareRemovals(r, a.at, b.at),", "", "simulate TestMovesEnd"},
 	{"a move is judged before the others are counted", "allocator.go", "for range 2 {", "for range 1 {", "simulate TestMovesEnd"},
 	{"a lost zone fills the other disks", "rules.go", "takeOverPercent = 80", "takeOverPercent = 100", "simulate TestLostZone"},
 	{"L14 zones move replicas while a node has none", "rules.go", "p.unzoned = i", "p.unzoned = none", "TestPlan"},

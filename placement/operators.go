@@ -56,7 +56,7 @@ func (d *core) finishOperators(now time.Duration) {
 			err = &api.RetryError{Reason: "the range's leader changed"}
 		case now-f.created >= d.o.OperatorTimeout:
 			err = &api.UnavailableError{Reason: "the range did not execute the operator in time"}
-			r.backOff(now, f.op)
+			r.backOff(now, f.op, err)
 		default:
 			continue
 		}
@@ -86,7 +86,7 @@ func (d *core) refuse(now time.Duration, n *node, refused []*locuspb.RefusedOper
 		r.op = nil
 		delete(d.running, r.id)
 		err := api.FromProto(m.Error)
-		r.backOff(now, f.op)
+		r.backOff(now, f.op, err)
 		d.keepReplicas(now, r, f.op, err)
 		r.backoffUntil = min(r.backoffUntil, now+maxRefusal)
 		if err == nil || err.Error() == r.refused {
@@ -100,7 +100,11 @@ func (d *core) refuse(now time.Duration, n *node, refused []*locuspb.RefusedOper
 }
 
 // backOff delays the range's next operator after one that failed.
-func (r *rangeState) backOff(now time.Duration, failed *locuspb.Operator) {
+func (r *rangeState) backOff(now time.Duration, failed *locuspb.Operator, why error) {
+	if failed.GetMerge() != nil {
+		r.merge.failed(now, why)
+		return
+	}
 	if failed.GetTransfer() != nil {
 		r.backoffUntil = now + transferRefusal
 		return
@@ -234,7 +238,7 @@ func (d *core) viewOf(now time.Duration, ranges []*rangeState) *View {
 		v.Ranges[i] = RangeView{
 			Desc: r.desc, Leader: d.cl.leaseholder(r), Applied: r.applied, Progress: r.progress, Bytes: r.bytes, Work: r.weigh(now),
 			Wanted: d.wanted(r), Zones: ks.GetZones(), LeaseZone: ks.GetLeaseZone(), Damaged: damaged[r.id], ToRepair: r.toRepair,
-			BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r),
+			BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r), Cold: r.cold, Right: d.neighbourOf(now, r),
 			// A transfer of the system range's lease moves the driver, which is not worth it for balance.
 			LeaseCooldown: now < r.leaseCooldownUntil || r.id == ids.SystemRange,
 			MoveCooldown:  now < r.moveCooldownUntil,

@@ -292,7 +292,7 @@ func (p *planner) finishMove(r *plannedRange) {
 	}
 	l := ready[0]
 	if r.victim == none {
-		if w := p.worst(r); w != none && p.score(r, r.voters[w].at, none).compare(p.score(r, l.at, none)) < 0 {
+		if w := p.worst(r); w != none && p.compareRemovals(r, r.voters[w].at, l.at) < 0 {
 			p.replace(r, ready[:1], nil, fmt.Sprintf("it is to replace the replica on store %s, which has to stay for now", r.voters[w].Store))
 			return
 		}
@@ -322,7 +322,7 @@ func (p *planner) finishMove(r *plannedRange) {
 // the load of the other store includes the learner. A move that only swaps the counts of two stores does not help: it
 // would make a new replica, whose short history keeps others from being removed, and the next plan would begin another.
 func (p *planner) moveHelps(r *plannedRange, from, to int) bool {
-	change := p.score(r, from, none).compare(p.score(r, to, none))
+	change := p.compareRemovals(r, from, to)
 	return p.stores[from].NearlyFull || change < 0 || change == 0 && p.stores[from].replicas >= p.stores[to].replicas
 }
 

@@ -31,6 +31,20 @@ func (d *Driver) TransferRange(req *locuspb.TransferRangeRequest, done func(erro
 	d.step(func(c *core) { c.requestTransfer(req, done) })
 }
 
+// AwaitRange calls done when a leaseholder has reported the range, which a split has just made.
+func (d *Driver) AwaitRange(id ids.RangeID, done func(error)) {
+	d.step(func(c *core) {
+		if err := c.ready(); err != nil || c.cl.ranges[id] != nil {
+			c.effect(func() { done(err) })
+			return
+		}
+		c.addPending(&pendingOperator{rangeID: id, done: done, try: func(time.Duration, *rangeState) (bool, error) {
+			c.effect(func() { done(nil) })
+			return true, nil
+		}})
+	})
+}
+
 func (d *core) requestSplit(req *locuspb.SplitRangeRequest, done func(*locuspb.SplitRangeResponse, error)) {
 	r, key, err := d.splitPoint(req)
 	if err != nil {
@@ -196,7 +210,13 @@ func (d *core) addPending(w *pendingOperator) {
 // the same ranges.
 func (d *core) beginPending(now time.Duration) {
 	d.pending = slices.DeleteFunc(d.pending, func(w *pendingOperator) bool {
-		begun, err := w.try(now, d.cl.ranges[w.rangeID])
+		var begun bool
+		var err error
+		if r := d.cl.ranges[w.rangeID]; r != nil {
+			begun, err = w.try(now, r)
+		} else if d.cl.tile().holes == 0 {
+			err = &api.UnavailableError{Reason: fmt.Sprintf("range %s was merged into another", w.rangeID)}
+		}
 		if !begun && err == nil && now >= w.due {
 			err = &api.UnavailableError{Reason: fmt.Sprintf("range %s was busy or without a leaseholder for too long", w.rangeID)}
 		}

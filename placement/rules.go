@@ -175,7 +175,7 @@ func (p *planner) worst(r *plannedRange) int {
 		sa, sb := &p.stores[a.at], &p.stores[b.at]
 		return cmp.Or(
 			first(sa.NearlyFull && !a.kept, sb.NearlyFull && !b.kept),
-			p.score(r, a.at, none).compare(p.score(r, b.at, none)),
+			p.compareRemovals(r, a.at, b.at),
 			first(!a.kept, !b.kept), first(a.damaged, b.damaged),
 			first(keepsLease && b.leader, keepsLease && a.leader),
 			cmp.Compare(sb.replicas, sa.replicas), first(b.leader, a.leader), cmp.Compare(b.Store, a.Store))

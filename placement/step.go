@@ -24,6 +24,8 @@ func DescribeStep(op *locuspb.Operator, d *topology.Descriptor) string {
 		return describeRemove(ids.ReplicaID(step.Remove.GetReplicaId()), d)
 	case *locuspb.Operator_Split:
 		return "split"
+	case *locuspb.Operator_Merge:
+		return fmt.Sprintf("merge with range %d", step.Merge.GetRangeId())
 	}
 	return "a step that this release does not know"
 }

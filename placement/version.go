@@ -176,8 +176,17 @@ func (d *core) finishPreparing() {
 			next = clusterVersion{at: next.preparing}
 			return []*locuspb.Mutation{putMessage(recordKey(keyVersion), next.toProto())}, nil
 		},
-		commit: func() { d.cat.version = next },
+		commit: func() { d.raiseVersion(next) },
 	})
+}
+
+// raiseVersion applies the recorded version. The status shows it only when every live node has confirmed a later map,
+// which a node does after it has begun to use the version.
+func (d *core) raiseVersion(next clusterVersion) {
+	if before := d.cat.version; next != before {
+		d.cat.version, d.unannounced = next, &before
+		d.awaitMap(func(error) { d.locked(func() { d.unannounced = nil }) })
+	}
 }
 
 // needVersion returns an error that says what to do, unless the cluster is at least at a version. The driver knows that for
@@ -207,6 +216,10 @@ func (d *core) checkProgram(info *locuspb.NodeInfo, member bool) error {
 
 // describeVersion says in the status at which version the cluster is, and what is missing for the next one.
 func (d *core) describeVersion(s *locuspb.StatusResponse) {
+	if v := d.unannounced; v != nil {
+		s.ClusterVersion, s.NextVersion = v.toProto(), uint32(v.preparing)
+		return
+	}
 	s.ClusterVersion = d.cat.version.toProto()
 	members := d.members()
 	if next := d.cat.version.preparing; next != 0 {

@@ -74,6 +74,19 @@ func (b *versionBench) is(at, preparing, next uint32, awaited ...uint64) {
 	require.Equal(b.t, awaited, s.Awaited)
 }
 
+// reaches checks that the status shows a new version once the nodes have confirmed the map, and not before (rule L24).
+func (b *versionBench) reaches(at uint32) {
+	b.t.Helper()
+	s, err := b.Status()
+	require.NoError(b.t, err)
+	require.Equal(b.t, at, s.ClusterVersion.GetPreparing())
+	for _, n := range b.core.cl.nodes {
+		n.mapVersion = b.core.mapVersion()
+	}
+	b.Tick()
+	b.is(at, 0, 0)
+}
+
 func (b *versionBench) passes(d time.Duration) {
 	b.now += d
 	b.Tick()
@@ -130,7 +143,7 @@ func TestUpgradeOfAllNodes(t *testing.T) {
 	b.is(1, 2, 2, 3)
 	report(prepared, prepared, prepared)
 	b.passes(time.Second)
-	b.is(2, 0, 0)
+	b.reaches(2)
 	for _, told := range report(prepared, prepared, prepared) {
 		require.Equal(t, uint32(2), told.GetNumber())
 	}
@@ -164,7 +177,7 @@ func TestUpgradeToVersion3(t *testing.T) {
 		report(ready, program{supports: 2, ready: 2})
 		b.is(from, 3, 3, 2)
 		report(ready, ready)
-		b.is(3, 0, 0)
+		b.reaches(3)
 		_, err = b.says(2, earlier)
 		require.ErrorContains(t, err, "does not support cluster version 3")
 	}
@@ -197,7 +210,7 @@ func TestR4JoinsAreCheckedInTheirTurn(t *testing.T) {
 	b.is(1, 2, 2, 1)
 	b.said(1, prepared, bootstrapped(1)...)
 	wantError[*api.InvalidArgumentError](t, whileWriting(2, func() { b.passes(time.Second) }))
-	b.is(2, 0, 0)
+	b.reaches(2)
 }
 
 // TestR4MembersAreCountedInTheirTurn: a node joins while the members are about to be counted. It was not counted, and the
@@ -220,7 +233,7 @@ func TestR4MembersAreCountedInTheirTurn(t *testing.T) {
 	b.is(1, 2, 2, 2)
 	b.said(2, prepared)
 	b.passes(time.Second)
-	b.is(2, 0, 0)
+	b.reaches(2)
 }
 
 // TestNewNodesSupportTheNextVersion: while the next version is being prepared, a member may come back with an older
@@ -272,7 +285,7 @@ func TestSleepingNodeDelaysTheUpgrade(t *testing.T) {
 	b.is(1, 2, 2, 3)
 	one[2] = report(3, tailSpan, 6, 1, 5, 1, 2)
 	wait()
-	b.is(2, 0, 0)
+	b.reaches(2)
 
 	_, err = b.says(3, older)
 	wantError[*api.InvalidArgumentError](t, err)
@@ -320,7 +333,7 @@ func TestUnknownRangesMayNeedTheDead(t *testing.T) {
 	b.is(1, 2, 2, 2)
 	ranges = bootstrapped(1)
 	wait()
-	b.is(2, 0, 0)
+	b.reaches(2)
 }
 
 // TestNewClusterBeginsAtItsVersion: the version is in the first batch of records.

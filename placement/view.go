@@ -86,6 +86,9 @@ type RangeView struct {
 	Refusal string
 	// Split is the split that the leaseholder proposes, with the reason; nil: none.
 	Split *locuspb.SplitWish
+	// Cold says that its data has not changed for long enough to merge it automatically.
+	Cold  bool
+	Right Neighbour
 	// Pending is the operator that is under way. It is counted as done, and no other is planned.
 	Pending *locuspb.Operator
 	// BackingOff says that an operator had no effect a moment ago, so that nothing is planned for the range yet.
@@ -139,6 +142,10 @@ type Limits struct {
 	// TolerancePercent is the difference between the counts of two stores, in percent of the mean, that balancing
 	// accepts. It always accepts a difference of 1. Default 5.
 	TolerancePercent int
+	// Merges is how many pairs of ranges of the whole cluster are merged at a time. Default 4.
+	Merges int
+	// MaxRangeBytes is the size above which leaseholders propose a split. It limits merges. Default 96 MiB.
+	MaxRangeBytes uint64
 }
 
 // fillSmall and fillLarge are the costs of filling a learner: Limits.FillsPerStore counts large ones.
@@ -154,6 +161,8 @@ func (l Limits) withDefaults() Limits {
 	def(&l.SmallRange, 1<<20)
 	def(&l.BusyPercent, 10)
 	def(&l.Splits, 16)
+	def(&l.Merges, 4)
+	def(&l.MaxRangeBytes, 96<<20)
 	def(&l.TolerancePercent, 5)
 	return l
 }

@@ -53,6 +53,8 @@ type Range struct {
 	Replicas  int      `json:"replicas,omitempty"`
 	Zones     []string `json:"zones,omitempty"`
 	LeaseZone string   `json:"lease_zone,omitempty"`
+	// MergesWith is its right neighbour, if both are cold and their keyspace allows them to merge.
+	MergesWith ids.RangeID `json:"merges_with,omitempty"`
 }
 
 // Bounds of a Cluster, which keep a simulation short and its sums from overflowing.
@@ -93,6 +95,11 @@ func (c *Cluster) Validate() error {
 			return fmt.Errorf("range %d: %w", r.ID, err)
 		}
 		ranges[r.ID] = true
+	}
+	for i, r := range c.Ranges {
+		if r.MergesWith != 0 && (i+1 == len(c.Ranges) || c.Ranges[i+1].ID != r.MergesWith) {
+			return fmt.Errorf("range %d can only merge with the next range in the list", r.ID)
+		}
 	}
 	return nil
 }

@@ -29,6 +29,7 @@ type Result struct {
 	Copies    int           // replicas that were made
 	Bytes     uint64        // in these
 	Transfers int           // of leases
+	Merges    int
 	Stores    []StoreResult // in the order of Cluster.Stores
 	// Unmet are the ranges that are not as they should be in the end, with the reasons.
 	Unmet []placement.Explanation
@@ -79,14 +80,14 @@ type world struct {
 
 // copying is a learner that gets the data of its range.
 type copying struct {
-	r        *placement.RangeView
+	id       ids.RangeID
 	from, to ids.StoreID
 	replica  ids.ReplicaID
 	left     float64 // bytes
 }
 
 type cooldown struct {
-	r     *placement.RangeView
+	id    ids.RangeID
 	until time.Duration
 }
 
@@ -115,6 +116,7 @@ func newWorld(c *Cluster, rate uint64) *world {
 		*v = placement.RangeView{
 			Desc: &topology.Descriptor{ID: r.ID, NextReplica: 1}, Applied: applied, Bytes: r.Bytes, Work: r.Work,
 			Wanted: w.wanted(r, staying), Zones: r.Zones, LeaseZone: r.LeaseZone, LeaseCooldown: r.ID == ids.SystemRange,
+			Cold: true, Right: placement.Neighbour{Range: r.MergesWith},
 		}
 		for _, store := range r.Voters {
 			addReplica(v, store, topology.Voter, applied)
@@ -181,7 +183,7 @@ func (w *world) execute(op *locuspb.Operator) {
 	switch s := op.Step.(type) {
 	case *locuspb.Operator_AddLearner:
 		to := ids.StoreID(s.AddLearner.StoreId)
-		w.copies = append(w.copies, &copying{r, r.Leader, to, addReplica(r, to, topology.Learner, 0), float64(r.Bytes)})
+		w.copies = append(w.copies, &copying{r.Desc.ID, r.Leader, to, addReplica(r, to, topology.Learner, 0), float64(r.Bytes)})
 		w.result.Copies++
 		w.result.Bytes += r.Bytes
 	case *locuspb.Operator_Replace:
@@ -197,9 +199,23 @@ func (w *world) execute(op *locuspb.Operator) {
 		w.remove(r, ids.ReplicaID(s.Remove.ReplicaId))
 	case *locuspb.Operator_Transfer:
 		r.Leader, r.LeaseCooldown = ids.StoreID(s.Transfer.StoreId), true
-		w.cooling = append(w.cooling, cooldown{r, w.now + leaseCooldown})
+		w.cooling = append(w.cooling, cooldown{r.Desc.ID, w.now + leaseCooldown})
 		w.result.Transfers++
+	case *locuspb.Operator_Merge:
+		w.merge(r, w.ranges[r.Right.Range])
 	}
+}
+
+// merge extends a range by its right neighbour, and removes that from the view.
+func (w *world) merge(left, right *placement.RangeView) {
+	left.Bytes, left.Work, left.Right = left.Bytes+right.Bytes, left.Work+right.Work, right.Right
+	w.result.Merges++
+	w.cooling = slices.DeleteFunc(w.cooling, func(c cooldown) bool { return c.id == right.Desc.ID })
+	last := len(w.view.Ranges) - 1
+	ended := right.Desc.ID
+	*right, w.view.Ranges = w.view.Ranges[last], w.view.Ranges[:last]
+	w.ranges[right.Desc.ID] = right
+	delete(w.ranges, ended)
 }
 
 func (w *world) remove(r *placement.RangeView, id ids.ReplicaID) {
@@ -208,7 +224,7 @@ func (w *world) remove(r *placement.RangeView, id ids.ReplicaID) {
 		s.Available += r.Bytes
 		s.NearlyFull = s.Available < s.MinFree
 	} else {
-		w.copies = slices.DeleteFunc(w.copies, func(c *copying) bool { return c.r == r && c.replica == id })
+		w.copies = slices.DeleteFunc(w.copies, func(c *copying) bool { return c.id == r.Desc.ID && c.replica == id })
 	}
 	r.Desc.Replicas, r.Progress = slices.Delete(r.Desc.Replicas, i, i+1), slices.Delete(r.Progress, i, i+1)
 }
@@ -249,13 +265,14 @@ func (w *world) pass(d time.Duration) {
 		if c.left > 0 {
 			return false
 		}
-		c.r.Progress[slices.IndexFunc(c.r.Progress, func(p placement.Progress) bool { return p.Replica == c.replica })].Match = applied
+		r := w.ranges[c.id]
+		r.Progress[slices.IndexFunc(r.Progress, func(p placement.Progress) bool { return p.Replica == c.replica })].Match = applied
 		s := w.store(c.to)
-		s.Available -= min(s.Available, c.r.Bytes)
+		s.Available -= min(s.Available, r.Bytes)
 		return true
 	})
 	for len(w.cooling) > 0 && w.cooling[0].until <= w.now {
-		r := w.cooling[0].r
+		r := w.ranges[w.cooling[0].id]
 		r.LeaseCooldown, w.cooling = r.Desc.ID == ids.SystemRange, w.cooling[1:]
 	}
 }

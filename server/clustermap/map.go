@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/topology"
 )
 
 // Piece is a part of the key space and the route to it. Its Span lies inside the descriptor's span, and is smaller
@@ -173,6 +174,12 @@ func (m *Map) Locate(key []byte) (Piece, bool) {
 	return pieces[i], true
 }
 
+// Owner returns the newest known descriptor that holds a key, or nil.
+func (m *Map) Owner(key []byte) *topology.Descriptor {
+	p, _ := m.Locate(key)
+	return p.Route.Descriptor
+}
+
 // Range finds a route by the range's id.
 func (m *Map) Range(id ids.RangeID) (api.Route, bool) {
 	r, ok := m.load().routes[id]
@@ -321,7 +328,7 @@ func (m *Map) Functions() []*locuspb.FunctionInfo { return m.load().functions }
 // FunctionVersions are the registered versions of one function as of the last heartbeat.
 func (m *Map) FunctionVersions(name string) []*locuspb.FunctionInfo { return m.load().byName[name] }
 
-// merge takes over the routes that are newer than the known ones, and rebuilds the pieces if there were any.
+// merge takes over the routes that are newer than the known ones, rebuilds the pieces, and forgets ended ranges.
 func (s *state) merge(routes []api.Route) {
 	changed := false
 	for _, r := range routes {
@@ -336,9 +343,21 @@ func (s *state) merge(routes []api.Route) {
 			changed = true
 		}
 	}
-	if changed {
+	if !changed {
+		return
+	}
+	s.pieces = buildPieces(s.routes)
+	known := len(s.routes)
+	maps.DeleteFunc(s.routes, func(_ ids.RangeID, r api.Route) bool { return s.hasEnded(r.Descriptor) })
+	if len(s.routes) < known {
 		s.pieces = buildPieces(s.routes)
 	}
+}
+
+// hasEnded reports whether the pieces prove that a range has been merged into another.
+func (s *state) hasEnded(d *topology.Descriptor) bool {
+	i := firstEndingAfter(s.pieces, d.Span.Start)
+	return i < len(s.pieces) && s.pieces[i].Route.Descriptor.Supersedes(d)
 }
 
 // newer combines the known route of a range with another one. The descriptor is taken by its epoch and the

@@ -1,0 +1,167 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+)
+
+// Two neighbours can merge once they have their replicas on the same stores. The planner arranges the candidates in
+// disjoint pairs, and moves the replicas of each right range to the stores of its left range. The closest neighbours are
+// paired first and each move brings a pair closer, so the moves end although no plan remembers the pairs of the last.
+
+// Neighbour is the range on the right of a range, with which it is allowed to merge.
+type Neighbour struct {
+	Range ids.RangeID // 0: there is none
+	// Requested says that a user asked for the merge, so the two need not be small and idle.
+	Requested bool
+	// Refusal is why an attempt failed a moment ago. No other is planned while it is set.
+	Refusal string
+}
+
+// mergePair is two neighbours that should merge.
+type mergePair struct {
+	left, right *plannedRange
+	missing     int // stores of left that have no replica of right
+}
+
+// pairNeighbours chooses the pairs of this plan.
+func (p *planner) pairNeighbours() {
+	candidates := p.mergeCandidates()
+	slices.SortStableFunc(candidates, func(a, b mergePair) int {
+		return cmp.Or(
+			first(a.running(), b.running()), first(a.left.Right.Requested, b.left.Right.Requested),
+			first(!a.right.hasItsVoters(), !b.right.hasItsVoters()), cmp.Compare(a.missing, b.missing))
+	})
+	for _, c := range candidates {
+		if c.left.paired || c.right.paired {
+			continue
+		}
+		c.left.paired, c.right.paired, c.right.mergesInto = true, true, c.left
+		p.pairs = append(p.pairs, c)
+		if c.running() {
+			p.merges++
+			c.right.free = false
+		}
+	}
+}
+
+func (c mergePair) running() bool { return c.left.Pending.GetMerge() != nil }
+
+// mergeCandidates lists all neighbours that should merge. A range can be in two of the pairs.
+func (p *planner) mergeCandidates() (out []mergePair) {
+	lefts := map[ids.RangeID]*plannedRange{} // by the id of the right neighbour
+	for i := range p.ranges {
+		if r := &p.ranges[i]; r.Right.Range != 0 {
+			lefts[r.Right.Range] = r
+		}
+	}
+	for i := range p.ranges {
+		c := mergePair{left: lefts[p.ranges[i].Desc.ID], right: &p.ranges[i]}
+		if c.left == nil {
+			continue
+		}
+		room := true
+		for _, m := range c.left.voters {
+			if !c.right.isOn(m) {
+				c.missing++
+				room = room && m.at != none && p.suits(c.right, m.at, balanceMargin)
+			}
+		}
+		if c.running() || c.left.Right.Requested || room && (c.missing == 0 || c.left.complete()) && p.smallAndIdle(c) {
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+// mergeShare is the ratio of the size at which a range splits to the largest result of an automatic merge. The halves of
+// a split are far above that, so splits and merges don't undo each other.
+const mergeShare = 4
+
+func (p *planner) smallAndIdle(c mergePair) bool {
+	idle := func(r *plannedRange) bool { return r.Cold && r.weight == 1 && r.Split == nil }
+	return idle(c.left) && idle(c.right) && c.left.Bytes+c.right.Bytes < p.lim.MaxRangeBytes/mergeShare
+}
+
+// isOn says whether the range has a replica on the store of m, or is about to get one.
+func (r *plannedRange) isOn(m member) bool {
+	_, has := r.Desc.On(m.Store)
+	return has || m.at != none && m.at == r.adding
+}
+
+// mergeRanges plans the next step of each pair.
+func (p *planner) mergeRanges() {
+	for _, c := range p.pairs {
+		l, r := c.left, c.right
+		if !l.free {
+			continue
+		}
+		step := fmt.Sprintf("merge it with range %d", r.Desc.ID)
+		switch why := cmp.Or(l.Right.Refusal, l.mergeObstacle(), r.mergeObstacle()); {
+		case why != "":
+			l.waits(step, "%s", why)
+		case c.missing > 0 || len(l.voters) != len(r.voters):
+			l.waits(step, "the replicas of range %d have to move to the same stores", r.Desc.ID)
+			p.colocate(c)
+		case p.merges >= p.lim.Merges:
+			l.queues(step, "%d other pairs of ranges are being merged", p.merges)
+		default:
+			reason := "both ranges are small and idle"
+			if l.Right.Requested {
+				reason = "asked for"
+			}
+			p.merges++
+			p.emit(l, mergeWith(r), reason)
+			r.free = false
+		}
+	}
+}
+
+// mergeObstacle says why the range can't take part in a merge at present; empty if it can.
+func (r *plannedRange) mergeObstacle() string {
+	switch i := slices.IndexFunc(r.voters, func(m member) bool { return !m.ready }); {
+	case r.leader == none:
+		return fmt.Sprintf("range %d has no leaseholder", r.Desc.ID)
+	case i >= 0:
+		return r.voters[i].whyNotReady()
+	case !r.free || r.going > 0 || len(r.learners) > 0 || len(r.voters) > r.wanted:
+		return fmt.Sprintf("the replicas or the lease of range %d are being moved", r.Desc.ID)
+	}
+	return ""
+}
+
+// colocate begins to move a replica of the right range to a store of the left range, unless its zones would be worse.
+func (p *planner) colocate(c mergePair) {
+	r := c.right
+	if p.moves >= p.lim.Moves || !p.settled || !r.complete() {
+		return
+	}
+	for _, to := range c.left.voters {
+		for _, from := range r.voters {
+			if !c.left.isOn(from) && p.canHost(r, to.at, balanceMargin) &&
+				p.score(r, from.at, p.stores[to.at].zone).compare(p.score(r, none, none)) <= 0 {
+				p.beginMoveOf(r, from.at, to.at, fmt.Sprintf("it is to be merged into range %d", c.left.Desc.ID))
+				return
+			}
+		}
+	}
+}
+
+// compareRemovals orders two stores of a range by how well it can do without them, the more dispensable first. Zones
+// decide, and then the stores of the range into which it is to be merged.
+func (p *planner) compareRemovals(r *plannedRange, a, b int) int {
+	apart := func(at int) bool {
+		return r.mergesInto != nil && !slices.ContainsFunc(r.mergesInto.voters, func(m member) bool { return m.at == at })
+	}
+	return cmp.Or(p.score(r, a, none).compare(p.score(r, b, none)), first(apart(a), apart(b)))
+}
+
+func mergeWith(right *plannedRange) *locuspb.Operator {
+	d := right.Desc
+	step := &locuspb.MergeRight{RangeId: uint64(d.ID), ConfEpoch: d.Epoch.Conf, BoundsEpoch: d.Epoch.Bounds}
+	return &locuspb.Operator{Step: &locuspb.Operator_Merge{Merge: step}}
+}

@@ -1,0 +1,79 @@
+package placement
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
+)
+
+// splitDefault returns the reports of a cluster whose default keyspace has the cold ranges 2 and 9.
+func splitDefault() (all []*locuspb.RangeReport, right *locuspb.RangeReport) {
+	middle := append(keys.KeyspacePrefix(1), 'm')
+	right = report(9, keys.Span{Start: middle, End: defaultSpan.End}, 1, 2, 5, 1)
+	all = append(bootstrapped(1), right)
+	all[1] = report(2, keys.Span{Start: defaultSpan.Start, End: middle}, 1, 2, 5, 1)
+	for _, r := range all {
+		r.Cold = true
+	}
+	return all, right
+}
+
+func TestWhichRangesMerge(t *testing.T) {
+	type report = locuspb.RangeReport
+	pin := func(r *report) { r.Descriptor_.Pinned = true }
+	for name, c := range map[string]struct {
+		policy api.MergePolicy
+		change func(*report)
+		merges int
+	}{
+		"on":           {api.MergeOn, func(*report) {}, 1},
+		"off":          {api.MergeOff, func(*report) {}, 0},
+		"old keyspace": {0, func(*report) {}, 0},
+		"pinned":       {api.MergeOn, pin, 0},
+		"pinned, all":  {api.MergeAll, pin, 1},
+		"written":      {api.MergeAll, func(r *report) { r.Cold = false }, 0},
+		"large":        {api.MergeAll, func(r *report) { r.ApproxBytes = 24 << 20 }, 0},
+		"busy":         {api.MergeAll, func(r *report) { r.WorkUs = 50_000 }, 0},
+	} {
+		b := started(t, newTable())
+		all, right := splitDefault()
+		c.change(right)
+		b.beat(1, 1, all...)
+		b.core.cat.byID[1].Merge = uint32(c.policy)
+		require.Empty(t, Plan(b.core.view(0), Limits{}), "the cluster version is too low")
+		b.core.cat.version.at = version.Merges
+		require.Len(t, Plan(b.core.view(0), Limits{}), c.merges, name)
+	}
+}
+
+// An ended range would otherwise count as unavailable, and keep its stores from being decommissioned.
+func TestEndedRangesAreForgotten(t *testing.T) {
+	b := started(t, newTable())
+	all, right := splitDefault()
+	b.beat(1, 1, all...)
+	var splitErr error
+	b.SplitRange(&locuspb.SplitRangeRequest{Key: append(keys.KeyspacePrefix(1), 'x')}, func(_ *locuspb.SplitRangeResponse, err error) { splitErr = err })
+	all[1] = report(2, defaultSpan, 1, 3, 5, 1)
+	for clock := range uint64(2) { // range 9 is still reported, as by a store that is behind
+		b.now += time.Second
+		require.Len(t, b.beat(1, 2+clock, all...).Routes, 3)
+		require.Len(t, b.core.cl.ranges, 3)
+		require.EqualValues(t, 3, b.core.cl.replicasByStore()[1])
+	}
+	require.ErrorContains(t, splitErr, "merged")
+
+	b.core.cat.version.at = version.Merges
+	resp, err := b.MergeRange(&locuspb.MergeRangeRequest{RangeId: 2, Right: right.Descriptor_})
+	require.NoError(t, err)
+	require.True(t, resp.Merged, "a repeated request recognizes its effect")
+	for id, why := range map[uint64]string{1: "own data", 2: "last range of its keyspace", 3: "last range of the cluster", 9: "not known"} {
+		_, err := b.MergeRange(&locuspb.MergeRangeRequest{RangeId: id})
+		require.ErrorContains(t, err, why)
+	}
+}

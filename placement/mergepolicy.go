@@ -1,0 +1,92 @@
+package placement
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
+)
+
+// The default merge policies. A keyspace that was created before version.Merges has no policy and does not merge,
+// because the boundaries that its users requested are not marked.
+const (
+	newKeyspaceMerge     = api.MergeOn
+	droppedKeyspaceMerge = api.MergeAll
+)
+
+// initialMerge is the policy in the record of a keyspace that is created at a cluster version.
+func initialMerge(requested uint32, at version.Number) uint32 {
+	if at < version.Merges {
+		return 0
+	}
+	return cmp.Or(requested, uint32(newKeyspaceMerge))
+}
+
+// checkMergePolicy returns an error if the cluster can't follow a policy.
+func (d *core) checkMergePolicy(policy uint32) error {
+	switch api.MergePolicy(policy) {
+	case 0, api.MergeOff:
+		return nil
+	case api.MergeOn, api.MergeAll:
+		return d.needVersion(version.Merges)
+	}
+	return invalid("merge policy %d is not known", policy)
+}
+
+// rightOf returns the range that begins where r ends; nil if none is known.
+func (c *cluster) rightOf(r *rangeState) *rangeState {
+	t, end := c.tile(), r.desc.Span.End
+	if i, ok := t.at(end); ok && end != nil && equalKey(t.list[i].desc.Span.Start, end) {
+		return t.list[i]
+	}
+	return nil
+}
+
+// neighbourOf returns the range with which r is allowed to merge at present.
+func (d *core) neighbourOf(now time.Duration, r *rangeState) (n Neighbour) {
+	requested := now < r.merge.requestedUntil
+	if !requested && !r.cold || d.cat.version.at < version.Merges {
+		return n
+	}
+	right := d.cl.rightOf(r)
+	if right == nil {
+		return n
+	}
+	policy, forbidden := d.mergePolicy(r, right)
+	n.Requested = requested && r.merge.requested == right.id
+	if forbidden == "" && (n.Requested || policy == api.MergeAll || policy == api.MergeOn && !right.desc.Pinned) {
+		n.Range = right.id
+	}
+	if now < r.merge.retryAt {
+		n.Refusal = reasonOf(r.merge.refusal)
+	}
+	return n
+}
+
+// mergePolicy returns the policy for two neighbours, or the reason why they must not merge even on request (rule M1).
+func (d *core) mergePolicy(left, right *rangeState) (policy api.MergePolicy, forbidden string) {
+	both := keys.Span{Start: left.desc.Span.Start, End: right.desc.Span.End}
+	switch ks := d.keyspaceOf(left); {
+	case left.id == ids.SystemRange || IsOwn(ks.GetName()):
+		return 0, "it holds the cluster's own data"
+	case ks == nil:
+	case !keys.KeyspaceSpan(ids.KeyspaceID(ks.Id)).ContainsSpan(both):
+		return 0, "it is the last range of its keyspace"
+	case ks.Creating:
+		return 0, "its keyspace is still being created"
+	default:
+		return api.MergePolicy(ks.Merge), ""
+	}
+	if !d.unused(both) {
+		return 0, "the next range does not belong to a dropped keyspace"
+	}
+	for id := range d.cat.dropped {
+		if both.Overlaps(keys.KeyspaceSpan(id)) {
+			return 0, "the data of a dropped keyspace is still being deleted"
+		}
+	}
+	return droppedKeyspaceMerge, ""
+}
