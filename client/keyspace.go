@@ -57,6 +57,8 @@ type KeyspaceOptions struct {
 	// Replicas is the number of replicas of each range, up to 7. 0 and below stand for 3. A range works while more
 	// than half of its replicas do: 3 survive the loss of one node, 5 that of two, and 2, like 1, that of none.
 	Replicas int
+	// Merge says which ranges merge automatically. 0: the default.
+	Merge MergePolicy
 }
 
 // KeyspaceInfo describes a keyspace.
@@ -69,6 +71,7 @@ type KeyspaceInfo struct {
 	// zones has the names of Zones, separated by commas, so that two descriptions can be compared with ==.
 	zones     string
 	LeaseZone string // where its leases should be; empty: anywhere
+	Merge     MergePolicy
 }
 
 // Zones returns the zones in which the keyspace's replicas should be; nil: all. DB.AlterKeyspace sets them.
@@ -85,7 +88,7 @@ func (k KeyspaceInfo) Zones() []string {
 func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions) error {
 	req := &locuspb.CreateKeyspaceRequest{
 		Name: name, Partition: uint32(o.Partition), SplitAt: o.SplitAt, RequestId: rand.Uint64(),
-		SplitInto: uint32(max(o.SplitInto, 0)), Replicas: uint32(max(o.Replicas, 0)),
+		SplitInto: uint32(max(o.SplitInto, 0)), Replicas: uint32(max(o.Replicas, 0)), Merge: uint32(o.Merge),
 		Group: &locuspb.GroupRule{
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),
 		},
@@ -161,7 +164,7 @@ func (db *DB) listKeyspaces(ctx context.Context) (*locuspb.ListKeyspacesResponse
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
 	return KeyspaceInfo{
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
-		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(),
+		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
 		Group: GroupRule{
 			Delimiter: byte(k.GetGroup().GetDelimiter()), Depth: int(k.GetGroup().GetDepth()), Length: int(k.GetGroup().GetLength()),
 		},

@@ -21,6 +21,8 @@ type KeyspaceChange struct {
 	Zones []string
 	// LeaseZone is the zone whose replicas lead the ranges while they can. An empty name allows all zones.
 	LeaseZone *string
+	// Merge says which ranges merge automatically.
+	Merge MergePolicy
 }
 
 // AlterKeyspace changes where the replicas and leases of a keyspace should be. It returns when the change is recorded; the
@@ -45,6 +47,9 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 	}
 	if c.LeaseZone != nil {
 		req.Changes, req.LeaseZone = append(req.Changes, api.AlterLeaseZone), *c.LeaseZone
+	}
+	if c.Merge != 0 {
+		req.Changes, req.Merge = append(req.Changes, api.AlterMerge), uint32(c.Merge)
 	}
 	for _, zone := range c.Zones {
 		if err := keys.CheckZone(zone); err != nil {

@@ -29,8 +29,10 @@ type RangeInfo struct {
 	Leaseholder StoreID // 0: there is none, or it is not known
 	Term        uint64
 	ConfEpoch   uint64 // rises with each change of replicas
-	BoundsEpoch uint64 // rises with each split
-	Bytes       uint64 // approximate size of keys and values
+	BoundsEpoch uint64 // rises with each split or merge
+	// Pinned says that a user requested the boundary at Start, so that MergeOn keeps it.
+	Pinned bool
+	Bytes  uint64 // approximate size of keys and values
 	// Records does not count deleted and expired ones. It is exact to within 5% some seconds after the last write, or
 	// later if the store has just started.
 	Records uint64
@@ -103,7 +105,7 @@ func (k *Keyspace) Ranges(ctx context.Context) ([]RangeInfo, error) {
 
 // RangeSpan returns the keys of one range of the keyspace, for programs that read several ranges at a time. r is an
 // element of the list that Ranges returns. Each record of the keyspace is in exactly one of the spans of such a list,
-// also if ranges are split or moved later, because a span is about keys and not about the range that has them.
+// also if ranges are split, merged or moved later, because a span is about keys and not about the range that has them.
 //
 // In a hash-partitioned keyspace, too, the span can be scanned, and narrowed with After and Before. There it has whole
 // buckets or parts of them, so its keys are not all those between two others.
@@ -249,6 +251,7 @@ func rangeInfo(r api.Route, span keys.Span, names map[ids.KeyspaceID]string) Ran
 		all := keys.KeyspaceSpan(id)
 		info.Start = userBound(span.Start, all)
 		info.End = userBound(span.End, all)
+		info.Pinned = d.Pinned && info.Start != nil
 	}
 	for _, x := range d.Replicas {
 		info.Replicas = append(info.Replicas, ReplicaInfo{StoreID(x.Store), uint64(x.ID), x.Role.String()})

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 )
@@ -62,6 +63,10 @@ type FeedPart struct {
 	arrived *locuspb.ChangesResponse
 	// rangeEnd is where the range that has answered ends, if that is inside the part.
 	rangeEnd []byte
+	// rangeID is the range that has answered last; 0: none has.
+	rangeID ids.RangeID
+	// absorbed says that a neighbour has taken over its keys, so the answer to its last request is ignored.
+	absorbed bool
 }
 
 // Request returns the request that is to be submitted for the part.
@@ -117,10 +122,18 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 }
 
 // Failed tells that a part's request has failed, and is to be submitted again.
-func (f *Feed) Failed(p *FeedPart) { f.asks = append(f.asks, p) }
+func (f *Feed) Failed(p *FeedPart) {
+	if !p.absorbed {
+		f.asks = append(f.asks, p)
+	}
+}
 
 // Answered brings the result of a part's request. After an error the Feed can't go on.
 func (f *Feed) Answered(p *FeedPart, d Done) error {
+	if p.absorbed {
+		return nil
+	}
+	p.rangeID = d.Range
 	page, asked := d.Response.GetChanges(), api.SpanFromProto(p.request.Span)
 	if err := checkPage(p.request, page); err != nil {
 		return err
@@ -187,6 +200,31 @@ func (f *Feed) divide(p *FeedPart) {
 	f.ask(rest, rest.done)
 }
 
+// join extends p by the neighbours whose ranges were merged with its own. Otherwise the watcher of a queue, whose ranges
+// keep splitting and merging, would have ever more requests under way. REQUIRES: no page is being handed out.
+func (f *Feed) join(p *FeedPart) {
+	joins := func(q *FeedPart) bool { return q.rangeID != 0 && q.rangeID == p.rangeID && q.arrived == nil }
+	from := slices.Index(f.parts, p)
+	to := from + 1
+	for from > 0 && joins(f.parts[from-1]) {
+		from--
+	}
+	for to < len(f.parts) && joins(f.parts[to]) {
+		to++
+	}
+	if to-from == 1 {
+		return
+	}
+	var done frontier.Frontier
+	for _, q := range f.parts[from:to] {
+		for _, piece := range q.done {
+			done = done.Append(piece)
+		}
+		q.absorbed = q != p
+	}
+	p.done, f.parts = done, slices.Replace(f.parts, from, to, p)
+}
+
 // Next hands out the next change; nil if none has arrived. Afterwards there may be Asks.
 func (f *Feed) Next() *locuspb.Change {
 	for f.Begun() {
@@ -204,6 +242,7 @@ func (f *Feed) Next() *locuspb.Change {
 		p := f.pages[0]
 		f.pages[0], f.pages = nil, f.pages[1:]
 		f.divide(p)
+		f.join(p)
 		f.part, f.page, f.taken, p.arrived = p, p.arrived, 0, nil
 		f.ask(p, p.done.After(f.page, len(f.page.Changes)))
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -96,4 +97,34 @@ func TestAllRangesBeginAtOneTimestamp(t *testing.T) {
 	answer(parts[0], 900)
 	require.True(t, f.Begun())
 	require.Equal(t, frontier.Frontier{{Span: all, Done: 900}}, f.Position())
+}
+
+// After a merge one request covers both parts. The abandoned request must not deliver its changes a second time.
+func TestPartsJoinAfterAMerge(t *testing.T) {
+	all := keys.KeyspaceSpan(1)
+	left, right := keys.Span{Start: all.Start, End: modelKey(1)}, keys.Span{Start: modelKey(1), End: all.End}
+	f := NewFeed(frontier.Frontier{{Span: all, Done: 5}}, []keys.Span{left, right}, FeedOptions{})
+	answer := func(p *FeedPart, by ids.RangeID, to uint64, changes ...*locuspb.Change) {
+		page := &locuspb.ChangesResponse{Span: p.request.Span, To: to, Changes: changes}
+		response := &locuspb.Response{Result: &locuspb.Response_Changes{Changes: page}}
+		require.NoError(t, f.Answered(p, Done{Range: by, Covered: api.SpanFromProto(page.Span), Response: response}))
+	}
+	for i, p := range f.Asks() {
+		answer(p, ids.RangeID(7+i), 5)
+	}
+	waiting := f.Asks()
+	answer(waiting[1], 7, 9)
+	require.Nil(t, f.Next())
+	change := &locuspb.Change{Key: modelKey(0), Timestamp: 8}
+	answer(waiting[0], 7, 9, change)
+	require.Nil(t, f.Next())
+
+	behind := f.Asks()[0]
+	require.Equal(t, left, api.SpanFromProto(behind.request.Span))
+	require.EqualValues(t, 5, behind.request.From)
+	answer(behind, 7, 9, change)
+	require.Same(t, change, f.Next())
+	require.Nil(t, f.Next())
+	require.Equal(t, all, api.SpanFromProto(answerFeed(t, f, all).Span))
+	require.Equal(t, frontier.Frontier{{Span: all, Done: 9}}, f.Position())
 }
