@@ -89,6 +89,7 @@ type (
 	//	Key []byte        // the key, or the start of a scan, cut at 64 bytes; for "send" the function to call
 	//	Prefixes [][]byte // prefixes of the keys that it may read, or write, or the functions that it may call; empty: none
 	//	Log string        // as in FunctionError
+	//	Keyspace string   // of Key, if the function is a procedure
 	PermissionError = api.PermissionError
 	// FunctionNotFoundError names a function or version that does not exist.
 	//
