@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/topology"
@@ -16,8 +17,10 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/merge"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/internal/tail"
+	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
 // applier is the only writer of the store's engine. It takes the committed entries of all groups in the order in
@@ -43,6 +46,8 @@ type applier struct {
 	// end, in waiting.
 	ingest  *ingest
 	waiting []func()
+	// ended has the tombstones of absorbed ranges, for the next checkpoint (rule M9).
+	ended []raftlog.StoreRecord
 }
 
 // applyItem is one entry to apply, or a function to run between entries.
@@ -68,6 +73,9 @@ type outcome struct {
 	desc         *topology.Descriptor // nil if the entry did not change it
 	locks        *locks.Table         // after the entry
 	child        *childRange          // nil if the entry is not a split
+	merge        merge.Action         // 0 if the entry is not a step of a merge
+	absorbed     *absorption          // nil if the entry does not commit a merge
+	lastWrite    hlc.Timestamp
 	conf         *raftpb.ConfChangeV2
 	responses    []*raftpb.Message
 	committed    time.Duration // that of the applyItem
@@ -248,12 +256,17 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 			if ops, err = a.effects(r, be, &st, &o); err != nil {
 				return o, nil, err
 			}
+			locked := r.apply.locks.Len() > 0
 			if err := a.planLocks(&o); err != nil {
 				return o, nil, err
+			}
+			if len(be.Data) > 0 || locked || r.apply.locks.Len() > 0 {
+				r.apply.lastWrite = be.TS
 			}
 		}
 	}
 	o.locks = r.apply.locks
+	o.lastWrite = r.apply.lastWrite
 	if !o.accepted {
 		o.conf = nil
 	}
@@ -276,6 +289,7 @@ func (a *applier) raiseFormat(to version.Number) error {
 func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState, o *outcome) ([]engine.Op, error) {
 	invariant.Check(be.TS > st.TS && be.TS > st.Closed, "range %s: entry timestamp %s after %s, closed %s (I4, I5)", r.id, be.TS, st.TS, st.Closed)
 	invariant.Check(be.Closed >= st.Closed && be.Closed <= be.TS, "range %s: entry closes %s after %s", r.id, be.Closed, st.Closed)
+	invariant.Check(!st.Merge.Frozen() || be.Kind == entry.KindMerge, "range %s: entry of kind %d while frozen (M4)", r.id, be.Kind)
 	a.s.clock.Advance(be.TS)
 	st.Count, st.TS, st.Closed = st.Count+1, be.TS, be.Closed
 	ops := make([]engine.Op, 0, len(be.Local)+len(be.Data)+len(be.Records)+4)
@@ -323,6 +337,9 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 	if be.Kind == entry.KindBatch {
 		return ops, nil
 	}
+	if be.Kind == entry.KindMerge {
+		return a.planMerge(o, st, ops)
+	}
 	left, right, err := storefmt.DecodeChange(be.Payload)
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: range %s: descriptor change: %w", r.id, err)
@@ -350,6 +367,10 @@ func (a *applier) publish(o *outcome, last bool) {
 			return
 		}
 	}
+	var absorb func(*replicaState)
+	if o.absorbed != nil {
+		absorb = a.absorb(r, o.absorbed)
+	}
 	var current ids.Term
 	var woken tail.Woken[*feedRequest]
 	locksChanged := false
@@ -359,10 +380,14 @@ func (a *applier) publish(o *outcome, last bool) {
 		}
 		woken = r.feedLocked(o)
 		s.applied, s.visible = o.applied, o.seq
+		s.lastWrite = o.lastWrite
+		if absorb != nil {
+			absorb(s)
+		}
 		if o.desc != nil {
 			s.desc, s.peers = o.desc, nil
 		}
-		if o.child != nil {
+		if o.child != nil || o.merge != 0 {
 			s.frozen = false
 		}
 		if o.accepted {
@@ -370,6 +395,9 @@ func (a *applier) publish(o *outcome, last bool) {
 		}
 		current = s.term
 	})
+	if o.absorbed != nil {
+		a.s.removeWiped(o.absorbed.right.id)
+	}
 	if o.desc != nil {
 		a.s.clocks.stale.Store(true)
 	}
@@ -421,6 +449,9 @@ func (r *Replica) applied(o *outcome, refused bool) {
 	}
 	if o.child != nil && r.snapshot().leaseholder {
 		r.dueQueue.begin() // the child's tasks and messages must not count for the limit of this range (rule Q4)
+	}
+	if o.merge != 0 {
+		r.mergeApplied(o)
 	}
 	r.maybeBecomeLeaseholder()
 	r.seq.schedule()

@@ -38,6 +38,7 @@
 //	executor  worker pools and timers (workers)
 //	raft      the Ready loop, inbound messages, the log, quiescence, leadership transfer
 //	replica   a replica's state and size, splits, membership changes, removal
+//	merge     merging a range with its right neighbor (merge)
 //	snapshot  sending, receiving and ingesting snapshots
 //	eval      the sequencer, which turns commands into entries (entry, overlay, session, fairqueue, keyqueue)
 //	read      leases, ReadIndex, read-only calls, the three caches

@@ -706,6 +706,14 @@ func (b *batch) change(c *command) {
 		c.fail(&api.EpochMismatchError{Range: b.q.r.id, Routes: b.q.r.store.routesOf(b.desc)})
 		return
 	}
+	if b.q.r.snapshot().applied.Merge != ch.mergeFrom {
+		c.fail(errMerging)
+		return
+	}
+	if ch.merge != nil {
+		b.mergeStep(c)
+		return
+	}
 	left, right, err := ch.build(b.desc)
 	if err != nil {
 		c.fail(err)

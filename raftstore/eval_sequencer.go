@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
 	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/merge"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/session"
@@ -51,11 +52,15 @@ type command struct {
 	done    func(*locuspb.Response)
 }
 
-// descriptorChange is a split or a replica change, requested for a certain epoch.
+// descriptorChange is a split, a replica change or a step of a merge, requested for a certain epoch.
 type descriptorChange struct {
 	epoch topology.Epoch
 	// build makes the new descriptor, and that of a split's child, from the current one, or it refuses.
 	build func(current *topology.Descriptor) (left, right *topology.Descriptor, err error)
+	// merge is set instead of build for a step of a merge. mergeFrom is the merge state that the range must have, which
+	// is zero for all other changes (rule M2).
+	merge     *merge.Step
+	mergeFrom merge.State
 }
 
 // retryAfter is the pause that a client is asked to make after it was refused because of too much load.
@@ -140,6 +145,7 @@ type sequencer struct {
 	closed   hlc.Timestamp
 	// lastData is a timestamp above which no entry has written data.
 	lastData hlc.Timestamp
+	frozen   bool // for a merge, as of the view of this step
 	overlay  *overlay.Overlay
 	sessions *session.Table
 	// locks has the range's locks, with those that are proposed. bounds is the epoch at which it was loaded.
@@ -232,6 +238,10 @@ func (q *sequencer) step() {
 	}
 	defer q.r.store.holds.Release(v.seq)
 	q.r.store.yield()
+	if q.frozen {
+		q.stepFrozen(v, desc)
+		return
+	}
 	due := q.postponedDue()
 	if due {
 		defer q.schedule()
@@ -284,6 +294,7 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 		q.loadLocks(s)
 		q.loadExpiring(s)
 	}
+	q.frozen = s.applied.Merge.Frozen()
 	// In an idle range the discard sequence may have passed the visible sequence. It must not pass the sequence that is
 	// being read.
 	return &view{store: r.store, seq: r.store.holds.Acquire(s.visible), rows: s.rowsAt(published), overlay: q.overlay}, s.desc, true
@@ -546,6 +557,18 @@ func (q *sequencer) rejectAll() { q.queue.Post(q.rejectWaiting) }
 
 // rejectWaiting fails all commands that are not evaluated yet, with an error that says where to send them.
 func (q *sequencer) rejectWaiting() {
+	waiting := q.takeWaiting()
+	if len(waiting) == 0 {
+		return
+	}
+	err := q.r.notLeaseholder()
+	for _, c := range waiting {
+		c.fail(err)
+	}
+}
+
+// takeWaiting ends all reservations, and removes and returns the commands that are not evaluated yet.
+func (q *sequencer) takeWaiting() []*command {
 	q.reserved.Clear()
 	q.mu.Lock()
 	waiting := q.mu.waiting
@@ -555,13 +578,7 @@ func (q *sequencer) rejectWaiting() {
 	waiting = append(waiting, q.slow.Clear()...)
 	waiting = append(waiting, q.steps.clear()...)
 	waiting = append(waiting, q.blocked.take(func(*command) bool { return true })...)
-	if len(waiting) == 0 {
-		return
-	}
-	err := q.r.notLeaseholder()
-	for _, c := range waiting {
-		c.fail(err)
-	}
+	return waiting
 }
 
 // reset is called after a proposal was dropped or refused. Everything that was evaluated on top of it is given up, and

@@ -276,12 +276,16 @@ func (p *page) acquireVersions() (*versions, error) {
 	oldest := holds.AcquireOldest()
 	defer holds.Release(oldest)
 	states := retention.States{Engine: r.store.engine, Records: storefmt.AppliedRecords{}, Undone: v.undone}
-	after, ok, err := r.history.At(states, q.from, oldest, s.visible)
+	span := p.span
+	if q.op.Kind == locuspb.ChangesRequest_BEGIN {
+		span = keys.KeySpan(span.Start) // a watcher that resumes names the timestamp of its first piece
+	}
+	after, ok, err := r.history.SpanAt(states, span, q.from, oldest, s.visible)
 	v.view.seq, v.view.at, v.late = after, q.from, after < s.locksSince
 	if q.op.Kind != locuspb.ChangesRequest_CHANGES {
 		v.upTo = after
 	} else if ok && p.to < s.applied.TS && !v.late {
-		v.upTo, ok, err = r.history.At(states, p.to, oldest, s.visible)
+		v.upTo, ok, err = r.history.SpanAt(states, p.span, p.to, oldest, s.visible)
 	}
 	if err != nil {
 		failure = err

@@ -112,6 +112,8 @@ func (r *Replica) feedLocked(o *outcome) (woken tail.Woken[*feedRequest]) {
 	switch {
 	case r.mu.feed == nil || !o.accepted:
 		return woken
+	case o.absorbed != nil:
+		return r.closeFeedLocked() // the tail lacks the changes of the absorbed range
 	case o.child != nil:
 		return r.closeFeedLocked() // the requests are for keys that the range may not have any more
 	}

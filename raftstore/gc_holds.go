@@ -21,10 +21,10 @@ type Hold = retention.Hold
 // hold. The caller must not modify the list afterwards.
 func (s *Store) Retain(holds []Hold) (from hlc.Timestamp) {
 	start := s.holds.Retain(holds)
-	if start == 0 {
-		return 0
+	if start != 0 {
+		start = start.Add(s.clock.MaxOffset())
 	}
-	return start.Add(s.clock.MaxOffset())
+	return max(start, s.holds.MergeFloor())
 }
 
 // ConfirmHolds tells the store that it knows all holds of the cluster: those of the last call of Retain, or none. Until

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -49,7 +50,7 @@ func (s *Store) surveyFrontiersDue() {
 // oldestUnread returns the timestamp from which changes are to be kept for the jobs of this store's ranges; 0: none. It tells each
 // replica that of its own jobs.
 func (s *Store) oldestUnread() (oldest hlc.Timestamp, err error) {
-	frontiers, err := s.frontiers()
+	frontiers, err := s.frontiers(keys.Span{})
 	if err != nil {
 		return 0, err
 	}
@@ -81,7 +82,7 @@ func (r *Replica) oldestUnread(frontiers []keyFrontier) (oldest hlc.Timestamp, e
 		if oldest != 0 && from >= oldest {
 			continue
 		}
-		if keep, err := r.keepsFor(frontiers[i].done, floor); err != nil {
+		if keep, err := r.keepsFor(frontiers[i].span, frontiers[i].done, floor); err != nil {
 			return 0, err
 		} else if keep {
 			oldest = from
@@ -105,18 +106,20 @@ func (r *Replica) oldestWanted() hlc.Timestamp {
 type keyFrontier struct {
 	key  []byte
 	done hlc.Timestamp
+	span keys.Span // of a piece with that timestamp
 }
 
-// frontiers reads the frontiers of all ranges, in key order.
-func (s *Store) frontiers() (out []keyFrontier, failed error) {
+// frontiers reads the frontiers in a span, in key order.
+func (s *Store) frontiers(span keys.Span) (out []keyFrontier, failed error) {
 	seq := s.holds.Acquire(s.engine.MaxSeq())
 	defer s.holds.Release(seq)
 	all := s.storedView(seq)
-	err := all.records(keyrecord.Progress, keys.Span{}, func(r *keyrecord.Record) bool {
+	err := all.records(keyrecord.Progress, span, func(r *keyrecord.Record) bool {
 		var p progress
 		failed = p.join(r)
 		if f := p.frontier(); f != nil {
-			out = append(out, keyFrontier{r.Key, f.Oldest()})
+			oldest := slices.MinFunc(f, func(a, b frontier.Piece) int { return cmp.Compare(a.Done, b.Done) })
+			out = append(out, keyFrontier{r.Key, oldest.Done, oldest.Span})
 		}
 		return failed == nil
 	})
@@ -125,7 +128,7 @@ func (s *Store) frontiers() (out []keyFrontier, failed error) {
 
 // keepsFor reports whether history is to be kept for a job with a frontier. It is not if the job is at rest, or has lost changes
 // already. A frontier below floor may be one that was at rest until a moment ago.
-func (r *Replica) keepsFor(done, floor hlc.Timestamp) (bool, error) {
+func (r *Replica) keepsFor(span keys.Span, done, floor hlc.Timestamp) (bool, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	s, holds := &r.mu.state, r.store.holds
@@ -137,6 +140,6 @@ func (r *Replica) keepsFor(done, floor hlc.Timestamp) (bool, error) {
 	}
 	oldest := holds.AcquireOldest()
 	defer holds.Release(oldest)
-	_, readable, err := r.history.At(retention.States{Engine: r.store.engine, Records: storefmt.AppliedRecords{}, Undone: holds.Undone()}, done, oldest, s.visible)
+	_, readable, err := r.history.SpanAt(retention.States{Engine: r.store.engine, Records: storefmt.AppliedRecords{}, Undone: holds.Undone()}, span, done, oldest, s.visible)
 	return readable, err
 }

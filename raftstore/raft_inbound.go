@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"errors"
 	"maps"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -37,6 +38,10 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 			s.removeGoneReplica(env)
 			continue
 		}
+		if env.MergePromise != 0 {
+			s.heardPromise(from, env)
+			continue
+		}
 		if env.Asks {
 			s.answerMembershipQuery(env)
 			continue
@@ -51,6 +56,9 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 		}
 		r, err := s.receiver(env, mayCreateReplica(m.GetType()))
 		if err != nil {
+			if _, overlaps := errors.AsType[*api.RetryError](err); overlaps {
+				s.removeEndedBy(env)
+			}
 			// The sender may be a replica that was removed long ago and that writes to a replica which is gone as well.
 			// The current replica of the range must tell it of its removal. Otherwise it keeps its span, and its store
 			// can't get another replica there.
@@ -176,7 +184,7 @@ func (s *Store) receiver(env *locuspb.RaftEnvelope, creates bool) (*Replica, err
 // first. State of this same replica is kept.
 func (s *Store) createLocked(id ids.RangeID, self ids.ReplicaID, span keys.Span, env *locuspb.RaftEnvelope) *Replica {
 	r := newReplica(s, id, self)
-	r.mu.state.reserved = span
+	r.mu.state.reserved, r.mu.state.reservedBounds = span, env.BoundsEpoch
 	r.mu.state.notePeer(env)
 	s.setReplicaLocked(id, r)
 	var b raftlog.Batch

@@ -132,7 +132,7 @@ func (r *Replica) canQuiesce(s *replicaState, progress []ReplicaProgress) bool {
 		return false
 	case !r.raft.reads.idle() || s.leaseUntil > r.store.opts.Monotonic():
 		return false
-	case len(progress) != len(s.desc.Replicas):
+	case len(progress) != len(s.desc.Replicas) || s.applied.Merge.Active():
 		return false
 	}
 	for _, p := range progress {

@@ -82,6 +82,10 @@ func (r *Replica) drive() {
 	}
 	defer r.stopOnFailedRead()
 	for i := range inputs {
+		if r.raft.stopped { // by the previous input
+			r.discard(inputs[i:])
+			break
+		}
 		r.input(&inputs[i])
 	}
 	if cap(inputs) <= keptInputs {
@@ -397,6 +401,7 @@ func (r *Replica) roleChanged() {
 // stopServing ends all work of a leaseholder up to a term, and answers those who wait for it.
 func (r *Replica) stopServing(term ids.Term) {
 	r.raft.pendingTransfer.finish(r.notLeaseholder())
+	r.raft.merge.finish(r.notLeaseholder())
 	r.raft.reads.fail(r.notLeaseholder())
 	r.seq.stop(term)
 	r.dueQueue.end()
@@ -484,7 +489,7 @@ func (r *Replica) envelope(s *replicaState, m *raftpb.Message, to ids.StoreID) *
 		e.ConfEpoch = s.desc.Epoch.Conf
 		switch m.GetType() {
 		case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap, raftpb.MsgVote, raftpb.MsgPreVote:
-			e.Span = api.SpanToProto(s.desc.Span)
+			e.Span, e.BoundsEpoch = api.SpanToProto(s.desc.Span), s.desc.Epoch.Bounds
 			if m.GetType() == raftpb.MsgHeartbeat {
 				e.Measured, e.Replicated = s.measuredToProto(), uint64(r.replicatedIndex(s))
 			}
@@ -503,6 +508,7 @@ func (r *Replica) tick() {
 	}
 	r.checkLeaderStore()
 	r.tickRetired()
+	r.advanceMerge()
 	r.raft.promptTicks = max(0, r.raft.promptTicks-1)
 	r.sendDeferredCommits()
 	r.logCommit()

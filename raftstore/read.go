@@ -112,7 +112,7 @@ func (r *Replica) readable(s *replicaState, bounds uint64) error {
 	case s.ingesting, s.frozen && s.leaseholder:
 		// NB: a freeze matters on the leaseholder only. A replica that has lost leadership may never learn whether its
 		// split was applied, and it serves only reads that don't need the leaseholder.
-		return &api.RetryError{Reason: "the range is being split or restored"}
+		return &api.RetryError{Reason: "the range is being split, merged or restored"}
 	case bounds != s.desc.Epoch.Bounds:
 		return &api.EpochMismatchError{Range: r.id} // the caller adds the routes, after releasing the lock
 	}

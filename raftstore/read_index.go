@@ -70,6 +70,10 @@ func (r *Replica) confirmLeadership(token hlc.Timestamp, f func(error)) {
 			f(r.notLeaseholder())
 			return
 		}
+		if s.applied.Merge.Frozen() {
+			f(errMerging) // the left range may already serve these keys (rule M4)
+			return
+		}
 		r.wake()
 		if len(r.raft.reads.next) >= maxWaitingReads {
 			f(&api.OverloadedError{What: "reads of range " + r.id.String(), RetryAfter: retryAfter})

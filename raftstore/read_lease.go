@@ -54,6 +54,9 @@ func (o *Options) leaseLength() time.Duration {
 
 // leased says whether this replica may answer reads without asking a quorum.
 func (s *replicaState) leased(now time.Duration) bool {
+	if s.applied.Merge.Frozen() {
+		return false
+	}
 	return s.leaseholder && !s.frozen && !s.ingesting && !s.gone && !s.leaseVoid && now < s.leaseUntil
 }
 

@@ -61,6 +61,7 @@ type Replica struct {
 		locks *locks.Table
 		// average is the average size of a record as of the counted bytes in averageAt (see recordSize).
 		average, averageAt uint64
+		lastWrite          hlc.Timestamp // as in replicaState
 	}
 	history *retention.History
 	// unread is the timestamp from which the triggers and window jobs of the range have yet to read changes; 0: none (job_retention.go).
@@ -76,10 +77,14 @@ type Replica struct {
 type replicaState struct {
 	desc *topology.Descriptor // nil until the replica is initialized
 	// reserved is the span of an uninitialized replica, as given by the message or snapshot that created it.
-	reserved keys.Span
-	applied  storefmt.AppliedState
-	measured measured
-	visible  ids.Seq // the effects of applied.Index and of all entries before it are visible at this sequence
+	reserved       keys.Span
+	reservedBounds uint64 // the bounds epoch in that message; 0: not known
+	applied        storefmt.AppliedState
+	measured       measured
+	visible        ids.Seq // the effects of applied.Index and of all entries before it are visible at this sequence
+	// lastWrite is a timestamp above which no entry has changed data or locks (rule M6). It is not replicated, but
+	// checkpoints and snapshots carry it.
+	lastWrite hlc.Timestamp
 	// locks has the locks of transactions; nil if there are none. It is never changed, and has been the range's table from the
 	// sequence locksSince on.
 	locks      *locks.Table
@@ -92,7 +97,8 @@ type replicaState struct {
 	isLeader bool
 	// leaseholder: the replica leads this term and has applied an entry of it.
 	leaseholder bool
-	// frozen: a split was proposed and is not yet applied. Until it is, the leaseholder serves no reads (rule D2).
+	// frozen: a split, or the freeze, thaw or commit of a merge, was proposed and is not yet applied. Until it is, the
+	// leaseholder serves no reads (rule D2). The replicated freeze of a merge is in applied.Merge.
 	frozen bool
 	// transferring: leadership is being transferred. Raft would drop proposals, so nothing is evaluated.
 	transferring bool
@@ -191,6 +197,7 @@ func (r *Replica) info() (RangeInfo, bool) {
 		Applied: s.applied.Index, LastIndex: s.lastIndex, Bytes: bytes, Records: records, Closed: s.applied.Closed,
 		Settled: s.change.settled, Sessions: float64(r.seq.filled.Load()) / 1000,
 		Crowded: r.seq.crowded(), Damaged: s.damaged,
+		LastWrite: s.lastWrite, Merge: s.applied.Merge, Merging: s.applied.Merge.Active(), Frozen: s.applied.Merge.Frozen(),
 	}
 	if lead, ok := s.desc.Replica(s.leader); ok {
 		i.Leader = lead.Store
@@ -298,6 +305,7 @@ type raftState struct {
 	late            map[uint64]*raftpb.Message
 	promptTicks     int
 	pendingTransfer pendingTransfer
+	merge           mergeDriver
 	// transferAttempts counts the leadership transfers that this replica began by itself in this term.
 	transferAttempts int
 	// retiredTicks counts the ticks since the replica was retired.

@@ -21,7 +21,7 @@ func (s *Store) RemoveReplica(id ids.RangeID, next ids.ReplicaID) {
 		// call.
 		return
 	}
-	if r := s.replica(id); r != nil && r.self < next {
+	if r := s.replica(id); r != nil && r.self < next && !s.awaited(r) {
 		s.applier.run(func() { s.destroy(r, next) })
 	}
 }
@@ -53,9 +53,23 @@ func (s *Store) destroyNow(r *Replica, next ids.ReplicaID) {
 		span, initialized = d.Span, true
 	}
 	s.metrics.removals.Add(1)
+	if next == endedTombstone {
+		s.metrics.leftovers.Add(1)
+	}
 	s.yield()
 	s.setTombstone(r.id, next)
 	s.yield()
+	r.halt(func() {
+		// The group writes nothing from here on, so its destruction is its last record in the log.
+		t := tombstoneRecord(r.id, next, span, initialized)
+		s.checkpoint(raftlog.Batch{Groups: []raftlog.Write{{Group: r.id, Destroy: true}}, Store: []raftlog.StoreRecord{t}}, func() {
+			s.wipe(r.id, next, span, initialized)
+		})
+	})
+}
+
+// halt stops a replica that is gone and answers everybody who waits for it. It calls stopped once the Raft side has stopped.
+func (r *Replica) halt(stopped func()) {
 	r.seq.stop(^ids.Term(0))
 	r.dueQueue.end()
 	r.wakeAllWaiters()
@@ -65,11 +79,8 @@ func (s *Store) destroyNow(r *Replica, next ids.ReplicaID) {
 		r.raft.blocked = nil
 		r.raft.pendingTransfer.finish(&api.RangeNotFoundError{Range: r.id})
 		r.raft.reads.close(&api.RangeNotFoundError{Range: r.id})
-		// The group writes nothing from here on, so its destruction is its last record in the log.
-		t := tombstoneRecord(r.id, next, span, initialized)
-		s.checkpoint(raftlog.Batch{Groups: []raftlog.Write{{Group: r.id, Destroy: true}}, Store: []raftlog.StoreRecord{t}}, func() {
-			s.wipe(r.id, next, span, initialized)
-		})
+		r.raft.merge.finish(&api.RangeNotFoundError{Range: r.id})
+		stopped()
 	}})
 }
 

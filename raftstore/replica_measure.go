@@ -47,6 +47,14 @@ type measured struct {
 	stale hlc.Timestamp
 }
 
+// add includes the measurement of an absorbed range, so that the size stays right until the next measurement.
+func (m *measured) add(other *measured) {
+	m.bytes += other.bytes
+	m.records += other.records
+	m.counted.Bytes += other.counted.Bytes
+	m.counted.Records += other.counted.Records
+}
+
 // measuredToProto returns the last measurement for the followers; nil if the range was not measured within its present
 // bounds.
 func (s *replicaState) measuredToProto() *locuspb.Measured {

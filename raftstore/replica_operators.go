@@ -23,6 +23,11 @@ func (s *Store) RunOperator(op *locuspb.Operator, done func(error)) {
 		r.transferTo(ids.StoreID(t.Transfer.StoreId), done)
 		return
 	}
+	epoch := topology.Epoch{Conf: op.ConfEpoch, Bounds: op.BoundsEpoch}
+	if m, ok := op.Step.(*locuspb.Operator_Merge); ok {
+		r.beginMerge(epoch, m.Merge, done)
+		return
+	}
 	build, err := buildOperator(op)
 	if err != nil {
 		done(err)
@@ -33,7 +38,7 @@ func (s *Store) RunOperator(op *locuspb.Operator, done func(error)) {
 		build = r.refuseHistoryLoss(build)
 	}
 	r.seq.submit(&command{
-		change: &descriptorChange{epoch: topology.Epoch{Conf: op.ConfEpoch, Bounds: op.BoundsEpoch}, build: build},
+		change: &descriptorChange{epoch: epoch, build: build},
 		done:   func(resp *locuspb.Response) { done(api.FromProto(resp.Error)) },
 	})
 }
@@ -49,7 +54,7 @@ func buildOperator(op *locuspb.Operator) (buildFunc, error) {
 	case *locuspb.Operator_Remove:
 		return replaceVoters(nil, []uint64{step.Remove.ReplicaId}), nil
 	case *locuspb.Operator_Split:
-		return splitDescriptors(step.Split.Key, ids.RangeID(step.Split.NewRangeId)), nil
+		return splitDescriptors(step.Split.Key, ids.RangeID(step.Split.NewRangeId), step.Split.Pin), nil
 	}
 	return nil, &api.InvalidArgumentError{Reason: "the operator has no step"}
 }

@@ -36,7 +36,7 @@ type childRange struct {
 
 // splitDescriptors returns a function that divides a descriptor at key. The child has new replica ids on the same
 // stores.
-func splitDescriptors(key []byte, child ids.RangeID) func(*topology.Descriptor) (left, right *topology.Descriptor, err error) {
+func splitDescriptors(key []byte, child ids.RangeID, pin bool) func(*topology.Descriptor) (left, right *topology.Descriptor, err error) {
 	return func(d *topology.Descriptor) (*topology.Descriptor, *topology.Descriptor, error) {
 		switch {
 		case d.Joint():
@@ -53,6 +53,7 @@ func splitDescriptors(key []byte, child ids.RangeID) func(*topology.Descriptor) 
 		left.Epoch.Bounds++
 		right.ID = child
 		right.Span.Start = key
+		right.Pinned = pin
 		right.Epoch = topology.Epoch{Conf: 1, Bounds: left.Epoch.Bounds}
 		for i := range right.Replicas {
 			right.Replicas[i].ID = ids.ReplicaID(i + 1)
@@ -117,6 +118,7 @@ func (s *Store) openChild(parent *Replica, c *childRange) {
 	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = c.desc, c.state, c.seq
 	r.mu.state.gen = from.gen // the data stays where it is
 	r.mu.state.change.settled = true
+	r.apply.lastWrite, r.mu.state.lastWrite = parent.apply.lastWrite, parent.apply.lastWrite
 	r.mu.state.damaged = from.damaged // the damage may be on either side
 	r.unread.Store(parent.unread.Load())
 	lead := from.isLeader

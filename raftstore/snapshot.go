@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
@@ -41,10 +42,11 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // pinnedSnapshot is a range's applied state. The engine keeps its versions until the snapshot was sent.
 type pinnedSnapshot struct {
-	id      [16]byte
-	desc    *topology.Descriptor
-	applied storefmt.AppliedState
-	seq     ids.Seq
+	id        [16]byte
+	desc      *topology.Descriptor
+	applied   storefmt.AppliedState
+	seq       ids.Seq
+	lastWrite hlc.Timestamp
 	// sent: a message with this snapshot was passed to the transport, which releases it. A snapshot that was not sent
 	// is released after the step that requested it.
 	sent bool
@@ -61,7 +63,7 @@ func (r *Replica) pinSnapshot() (*raftpb.Snapshot, error) {
 	}
 	seq := r.store.holds.Acquire(s.visible)
 	r.mu.RUnlock()
-	p := &pinnedSnapshot{id: r.store.newID(), desc: s.desc, applied: s.applied, seq: seq}
+	p := &pinnedSnapshot{id: r.store.newID(), desc: s.desc, applied: s.applied, seq: seq, lastWrite: s.lastWrite}
 	r.raft.pinned[string(p.id[:])] = p
 	return &raftpb.Snapshot{
 		Data: p.id[:],
@@ -136,7 +138,7 @@ func (sr *snapshotReader) Next() ([]byte, error) {
 		head := &locuspb.SnapshotHead{
 			Format: format, Id: sr.p.id[:], Descriptor_: api.DescriptorToProto(sr.p.desc),
 			Index: uint64(sr.p.applied.Index), Term: uint64(sr.p.applied.Term),
-			AppliedState: sr.p.applied.Encode(), Oldest: uint64(sr.p.applied.TS),
+			AppliedState: sr.p.applied.Encode(), Oldest: uint64(sr.p.applied.TS), LastWrite: uint64(sr.p.lastWrite),
 		}
 		return append([]byte{chunkHead}, storefmt.MustMarshal(head)...), nil
 	case 1:

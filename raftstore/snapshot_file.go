@@ -84,7 +84,7 @@ func (s *Store) BeginSnapshot(h *locuspb.SnapshotHeader) (SnapshotSink, error) {
 		!bytes.Equal(m.GetSnapshot().GetData(), h.Id) || meta.GetIndex() == 0 || !proto.Equal(meta.GetConfState(), confState(desc)) {
 		return nil, &api.InvalidArgumentError{Reason: "snapshot header has no matching Raft message"}
 	}
-	env.Span = api.SpanToProto(desc.Span)
+	env.Span, env.BoundsEpoch = api.SpanToProto(desc.Span), desc.Epoch.Bounds
 	r, err := s.receiver(env, true)
 	if err != nil {
 		return nil, err

@@ -2,9 +2,11 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
@@ -36,6 +38,8 @@ type ingest struct {
 	file    *snapshotFile
 	batch   engine.Batch
 	size    int
+	// absorbed is the frozen neighbor that the snapshot replaces; nil if there is none.
+	absorbed *Replica
 }
 
 // startIngest begins the ingest of the snapshot in a storage message, or queues it if another one is under way.
@@ -91,6 +95,9 @@ func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
 	if err == nil && g.applied.NeedsExpiry() {
 		err = a.raiseFormat(version.Expiry)
 	}
+	if err == nil && g.applied.Merge.Active() {
+		err = a.raiseFormat(version.Merges)
+	}
 	if err != nil {
 		a.s.fatal(err)
 		return
@@ -102,6 +109,7 @@ func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
 	if in.inPlace {
 		g.wipe = givenUp(r.apply.desc, g.desc)
 	}
+	g.replaceAbsorbed()
 	flag := &locuspb.IngestFlag{SnapshotId: in.head.Id, Index: in.head.Index, Term: in.head.Term}
 	g.put(engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixIngest), Value: storefmt.MustMarshal(flag)})
 	g.next(g.wipeStep)
@@ -222,6 +230,8 @@ func (g *ingest) finish() {
 		return
 	}
 	r.apply.state, r.apply.desc, r.apply.locks = g.applied, g.desc, held
+	lastWrite := cmp.Or(hlc.Timestamp(g.in.head.LastWrite), g.applied.TS)
+	r.apply.lastWrite = lastWrite
 	a.ingest = nil
 	w := g.task.write
 	w.Reset = &raftlog.Position{Index: g.applied.Index, Term: g.applied.Term}
@@ -234,9 +244,13 @@ func (g *ingest) finish() {
 		st.desc, st.applied, st.visible, st.ingesting = g.desc, g.applied, seq, false
 		st.gen, st.change = a.s.gens.Add(1), lastChangeOf(g.applied)
 		st.locks, st.locksSince = held, seq
+		st.lastWrite = lastWrite
 		st.reserved = keys.Span{}
 		st.damaged = false // nothing of the old data is left
 		r.mu.Unlock()
+		if g.absorbed != nil {
+			a.s.removeWiped(g.absorbed.id)
+		}
 		a.s.clocks.stale.Store(true)
 		a.s.metrics.restored.Add(1)
 		a.s.removeFile(g.in.path)

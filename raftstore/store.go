@@ -247,6 +247,9 @@ func (s *Store) reserveSpan(r *Replica, span keys.Span) error {
 	if other, ok := s.overlapLocked(r.id, span); ok {
 		return &api.RetryError{Reason: "the span overlaps range " + other.String() + " on this store"}
 	}
+	if s.awaitedLocked(r.snapshot().applied.Merge) {
+		return errMerging
+	}
 	busy := false
 	r.update(func(st *replicaState) {
 		if busy = st.ingesting || st.gone; !busy && st.desc == nil {
@@ -271,6 +274,9 @@ func (s *Store) overlapLocked(id ids.RangeID, span keys.Span) (ids.RangeID, bool
 			continue
 		}
 		st := r.snapshot()
+		if m := st.applied.Merge; m.Peer == id && !st.gone && s.awaitedLocked(m) {
+			continue // a snapshot of the left range replaces it (rule M10)
+		}
 		if sp, ok := st.span(); ok && sp.Overlaps(span) {
 			return other, true
 		}

@@ -39,6 +39,7 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 	cut.Discard, cut.KeptFrom = uint64(discard), uint64(kept)
 	cut.Samples = s.holds.SavedSamples(s.opts.Retention)
 	s.remeasured.Store(false)
+	extra.Store, s.applier.ended = append(extra.Store, s.applier.ended...), nil
 	var applied []coveredLog
 	for _, r := range s.allReplicas() {
 		shared := r.snapshot()
@@ -49,7 +50,7 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 		applied = append(applied, coveredLog{r, st.Index})
 		cut.Applied = append(cut.Applied, &locuspb.AppliedIndex{
 			RangeId: uint64(r.id), Index: uint64(st.Index), Term: uint64(st.Term),
-			Measured: shared.measuredToProto(), NoLocks: r.apply.locks == nil,
+			Measured: shared.measuredToProto(), NoLocks: r.apply.locks == nil, LastWrite: uint64(r.apply.lastWrite),
 		})
 	}
 	for _, u := range s.holds.Undone() {

@@ -46,6 +46,9 @@ type Metrics struct {
 	Checkpoints          uint64
 	ReplicasRemoved      uint64
 	UndoneSequences      uint64
+	// Merges and MergesCanceled count the outcomes of merges that this store has applied. MergesBySnapshot counts the
+	// merges that reached it in a snapshot, and LeftoversRemoved the replicas that had missed the merge of their range.
+	Merges, MergesCanceled, MergesBySnapshot, LeftoversRemoved uint64
 	// SessionRefusals counts the commands that were refused because their range's session table, or the half of it for
 	// long-lived commands, was full.
 	SessionRefusals uint64
@@ -76,6 +79,8 @@ type metrics struct {
 	commitsToEngine, writesToEngine, arrivals, changesRead                                                                                      atomic.Uint64
 	transactions, transactionsRepeated, lockWaits, locksAbandoned                                                                               atomic.Uint64
 	conflicts, reservationWaits, reservationWaitTime                                                                                            atomic.Uint64
+
+	merges, mergesCanceled, mergesBySnapshot, leftovers atomic.Uint64
 
 	evaluation, appending, committing, applying histogram.Histogram
 }
@@ -140,6 +145,7 @@ func (s *Store) Collect() Metrics {
 		Elections: m.elections.Load(), Quiesced: m.quiescences.Load(), OptimisticRuns: m.runs.Load(), OptimisticReruns: m.reruns.Load(), Splits: m.splits.Load(), SnapshotsSent: m.sent.Load(),
 		SnapshotsApplied: m.restored.Load(), Checkpoints: m.checkpoints.Load(), ReplicasRemoved: m.removals.Load(),
 		UndoneSequences: m.undo.Load(), Changes: m.changesRead.Load(), SessionRefusals: m.crowded.Load(),
+		Merges: m.merges.Load(), MergesCanceled: m.mergesCanceled.Load(), MergesBySnapshot: m.mergesBySnapshot.Load(), LeftoversRemoved: m.leftovers.Load(),
 		Transactions: m.transactions.Load(), TransactionsRepeated: m.transactionsRepeated.Load(), LockWaits: m.lockWaits.Load(), LocksAbandoned: m.locksAbandoned.Load(),
 		Conflicts: m.conflicts.Load(), Reservations: s.reservations.Granted.Load(), ReservationsLost: s.reservations.Lost.Load(),
 		ReservationWaits: m.reservationWaits.Load(), ReservationWaitTime: time.Duration(m.reservationWaitTime.Load()),

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 
@@ -93,6 +94,9 @@ func Open(o Options) (*Store, error) {
 	}
 	wipes, err := s.readTombstones()
 	if err != nil {
+		return nil, err
+	}
+	if err := s.dropEndedLogs(); err != nil {
 		return nil, err
 	}
 	if err := s.openReplicas(checkpoint, seq); err != nil {
@@ -260,6 +264,9 @@ func (s *Store) openReplica(id ids.RangeID, seq ids.Seq, saved *locuspb.AppliedI
 	r.mu.state.locks, r.mu.state.locksSince = held, max(version, seq)
 	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = desc, st, max(version, seq)
 	r.mu.state.change = lastChangeOf(st)
+	r.apply.lastWrite = cmp.Or(hlc.Timestamp(saved.GetLastWrite()), st.TS)
+	r.mu.state.lastWrite = r.apply.lastWrite
+	s.holds.RaiseMergeFloor(h.MergeFloor())
 	if m := saved.GetMeasured(); m != nil {
 		r.mu.state.noteMeasured(m)
 	}

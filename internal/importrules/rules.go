@@ -93,6 +93,11 @@ var components = []component{
 		because: "sessions are read from the engine, and change by what the entries of the range write",
 	},
 	{
+		path: "raftstore/internal/merge", knows: with("api", "raftstore/internal/entry"),
+		tests: []string{"raftstore/internal/codectest"}, never: []string{"net", "os"},
+		because: "the next step of a merge depends only on descriptors and applied states",
+	},
+	{
 		path: "raftstore/internal/tail", knows: with("raftstore/internal/entry"), never: []string{"net", "os"},
 		because: "a tail has entries and those who wait for them; the store decides what becomes of both",
 	},

@@ -27,6 +27,8 @@ const (
 	// KindReplicas changes the replica set; it is the context of a Raft configuration change, and its payload is the
 	// new descriptor.
 	KindReplicas Kind = 3
+	// KindMerge is a step of a merge; its payload is a merge.Step.
+	KindMerge Kind = 4
 )
 
 // Batch is the content of one Raft entry of a range. It is accepted if the Raft term is Term, the range's bounds epoch
@@ -196,7 +198,7 @@ func Decode(data []byte) (*Batch, error) {
 	if d.err == nil && format != format1 && format != format2 {
 		return nil, &UnknownEntryError{What: "format", Number: uint64(format)}
 	}
-	if d.err == nil && (e.Kind < KindBatch || e.Kind > KindReplicas) {
+	if d.err == nil && (e.Kind < KindBatch || e.Kind > KindMerge) {
 		return nil, &UnknownEntryError{What: "kind", Number: uint64(e.Kind)}
 	}
 	e.Term = ids.Term(d.Uvarint())

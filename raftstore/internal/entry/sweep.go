@@ -32,6 +32,15 @@ func (x *Expiries) Add(w *DataWrite) {
 	}
 }
 
+// Join accounts for the records of an absorbed range. If either range was never scanned, neither was the result.
+func (x *Expiries) Join(other Expiries) {
+	if x.First == 0 || other.First == 0 {
+		*x = Expiries{}
+		return
+	}
+	x.First, x.Quarter, x.Written = min(x.First, other.First), min(x.Quarter, other.Quarter), x.Written+other.Written
+}
+
 // Append appends the encoding of x to dst.
 func (x *Expiries) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(x.First))

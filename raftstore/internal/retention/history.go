@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -35,6 +36,8 @@ type lineageEntry struct {
 	lo     ids.Seq       // exclusive
 	hi     ids.Seq       // inclusive; 0 for the range itself, whose interval has no end yet
 	oldest hlc.Timestamp // the oldest timestamp that can be read in this interval
+	// unchanged is set for the time before a merge, which is always the last entry of a lineage (see Merged).
+	unchanged []*locuspb.UnchangedSpan
 }
 
 type sample struct {
@@ -69,7 +72,7 @@ func (h *History) Child(parent, id ids.RangeID, seq ids.Seq) *History {
 func (h *History) Encode() []byte {
 	p := &locuspb.Lineage{}
 	for _, e := range h.lineage {
-		p.Entries = append(p.Entries, &locuspb.LineageEntry{SourceRange: uint64(e.source), LoSeq: uint64(e.lo), HiSeq: uint64(e.hi), Oldest: uint64(e.oldest)})
+		p.Entries = append(p.Entries, &locuspb.LineageEntry{SourceRange: uint64(e.source), LoSeq: uint64(e.lo), HiSeq: uint64(e.hi), Oldest: uint64(e.oldest), Unchanged: e.unchanged})
 	}
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(p)
 	if err != nil {
@@ -86,7 +89,7 @@ func DecodeHistory(b []byte) (*History, error) {
 	}
 	h := &History{}
 	for _, e := range p.Entries {
-		h.lineage = append(h.lineage, lineageEntry{source: ids.RangeID(e.SourceRange), lo: ids.Seq(e.LoSeq), hi: ids.Seq(e.HiSeq), oldest: hlc.Timestamp(e.Oldest)})
+		h.lineage = append(h.lineage, lineageEntry{source: ids.RangeID(e.SourceRange), lo: ids.Seq(e.LoSeq), hi: ids.Seq(e.HiSeq), oldest: hlc.Timestamp(e.Oldest), unchanged: e.Unchanged})
 	}
 	if len(h.lineage) == 0 {
 		return nil, fmt.Errorf("raftstore: lineage without an entry")
@@ -148,8 +151,19 @@ type States struct {
 //
 // REQUIRES: the caller has a reader at oldest (Holds.AcquireOldest).
 func (h *History) At(states States, t hlc.Timestamp, oldest, visible ids.Seq) (seq ids.Seq, ok bool, err error) {
+	return h.SpanAt(states, keys.Span{}, t, oldest, visible)
+}
+
+// SpanAt is At for a part of the range. After a merge, a part may be readable further back than the whole range.
+func (h *History) SpanAt(states States, span keys.Span, t hlc.Timestamp, oldest, visible ids.Seq) (seq ids.Seq, ok bool, err error) {
 	for i := range h.lineage {
 		le := &h.lineage[i]
+		if le.unchanged != nil {
+			if le.hi < oldest || t < lastWriteIn(le.unchanged, span) {
+				break
+			}
+			return le.hi, true, nil
+		}
 		if t < le.oldest {
 			continue
 		}

@@ -57,6 +57,8 @@ type Holds struct {
 	// keptFrom is the timestamp from which all versions are kept. Older ones may have been dropped. It never falls. 0:
 	// no version was ever dropped.
 	keptFrom hlc.Timestamp
+	// mergeFloor is the timestamp below which merges have dropped the history of some ranges.
+	mergeFloor hlc.Timestamp
 }
 
 // NewHolds restores the state that a checkpoint names.

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/merge"
 	"github.com/locuskv/locus/raftstore/internal/session"
 )
 
@@ -116,12 +117,15 @@ type AppliedState struct {
 	Expiries entry.Expiries
 	// Swept: the deletes of the entry at Index are those of expired records (rule C10).
 	Swept bool
+	// Merge is the merge attempt in which the range takes part.
+	Merge merge.State
 }
 
-// Formats of the applied state. The second is written only if the first can't express the state.
+// Formats of the applied state. A state is written in the lowest format that can express it.
 const (
 	AppliedFormat   = 1
 	AppliedExpiries = 2
+	AppliedMerge    = 3
 )
 
 // NeedsExpiry reports whether only programs that support version.Expiry can read the state.
@@ -138,14 +142,20 @@ func (a *AppliedState) Encode() []byte {
 	out = binary.AppendUvarint(out, a.Count)
 	out = binary.AppendUvarint(out, a.Bytes)
 	out = binary.AppendUvarint(out, a.Records)
-	if !a.NeedsExpiry() {
+	if !a.NeedsExpiry() && !a.Merge.Active() {
 		return out
 	}
 	out[0] = AppliedExpiries
 	if out = a.Expiries.Append(out); a.Swept {
-		return append(out, 1)
+		out = append(out, 1)
+	} else {
+		out = append(out, 0)
 	}
-	return append(out, 0)
+	if a.Merge.Active() {
+		out[0] = AppliedMerge
+		out = a.Merge.Append(out)
+	}
+	return out
 }
 
 // DecodeApplied is the inverse of AppliedState.Encode.
@@ -153,7 +163,7 @@ func DecodeApplied(b []byte) (AppliedState, error) {
 	d := entry.NewDecoder(b)
 	format := byte(AppliedFormat)
 	if len(b) > 0 && b[0] >= AppliedExpiries {
-		format = AppliedExpiries
+		format = min(b[0], AppliedMerge)
 	}
 	d.Format("applied state", format)
 	var a AppliedState
@@ -164,10 +174,15 @@ func DecodeApplied(b []byte) (AppliedState, error) {
 	a.Count = d.Uvarint()
 	a.Bytes = d.Uvarint()
 	a.Records = d.Uvarint()
-	if format == AppliedExpiries {
+	if format >= AppliedExpiries {
 		a.Expiries = d.Expiries()
 		swept := d.Byte()
-		if a.Swept = swept == 1; swept > 1 || !a.NeedsExpiry() {
+		if a.Swept = swept == 1; swept > 1 || format == AppliedExpiries && !a.NeedsExpiry() {
+			d.Fail()
+		}
+	}
+	if format == AppliedMerge {
+		if a.Merge = merge.DecodeState(&d); !a.Merge.Active() {
 			d.Fail()
 		}
 	}

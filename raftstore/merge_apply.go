@@ -1,0 +1,185 @@
+package raftstore
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/merge"
+	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+	"github.com/locuskv/locus/raftstore/raftlog"
+)
+
+// endedTombstone is the tombstone of a range that was merged away: none of its replicas may ever be created again.
+const endedTombstone = ^ids.ReplicaID(0)
+
+// absorption is the commit of a merge while it is being applied.
+type absorption struct {
+	right   *Replica
+	history *retention.History // of the merged range
+}
+
+// planMerge appends the engine writes of an accepted merge entry to ops, and updates the applied state and the outcome.
+func (a *applier) planMerge(o *outcome, st *storefmt.AppliedState, ops []engine.Op) ([]engine.Op, error) {
+	r := o.r
+	step, err := merge.DecodeStep(o.entry.Payload)
+	if err != nil {
+		return nil, fmt.Errorf("raftstore: range %s: %w", r.id, err)
+	}
+	if err := a.raiseFormat(version.Merges); err != nil {
+		return nil, err
+	}
+	o.merge, o.desc = step.Action, r.apply.desc.Clone()
+	switch step.Action {
+	case merge.Thaw:
+		o.desc.Epoch.Bounds++
+	case merge.Commit:
+		if ops, err = a.planAbsorption(o, st, step, ops); err != nil {
+			return nil, err
+		}
+	}
+	st.Merge, r.apply.desc = step.Next, o.desc
+	return append(ops, engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixDescriptor), Value: storefmt.EncodeDescriptor(o.desc)}), nil
+}
+
+// planAbsorption gives the left range the span of the right one, and deletes the right one's own records (rule M8).
+// Data and key records stay where they are, and the entry itself carries the sessions.
+func (a *applier) planAbsorption(o *outcome, st *storefmt.AppliedState, step merge.Step, ops []engine.Op) ([]engine.Op, error) {
+	left, right := o.r, a.awaitedBy(o.r)
+	if right == nil {
+		return nil, &CorruptStoreError{Range: left.id, Reason: fmt.Sprintf("it absorbs range %s, which is not frozen on this store", st.Merge.Peer)}
+	}
+	from := &right.apply.state
+	// The leaseholder's clock passed the freeze when its store applied that entry, which was before its promise.
+	invariant.Check(st.TS > from.TS, "range %s: merge at %s, but range %s has reached %s (M5)", left.id, st.TS, right.id, from.TS)
+	st.Bytes, st.Records = st.Bytes+from.Bytes, st.Records+from.Records
+	st.Expiries.Join(from.Expiries)
+
+	history := retention.Merged(left.id, a.seq+1, a.s.holds.Discarded(),
+		retention.Side{History: left.history, Span: left.apply.desc.Span, LastWrite: step.LeftWrite},
+		retention.Side{History: right.history, Span: right.apply.desc.Span, LastWrite: step.RightWrite})
+	left.apply.lastWrite = max(step.LeftWrite, step.RightWrite)
+	a.s.holds.RaiseMergeFloor(left.apply.lastWrite)
+	o.desc, o.absorbed = merge.Join(left.apply.desc, right.apply.desc), &absorption{right, history}
+
+	own, _, err := keysIn(a.s.engine, storefmt.LocalSpan(right.id), a.seq, math.MaxInt) // bounded by rule M7
+	for _, key := range own {
+		ops = append(ops, engine.Op{Key: key, Delete: true})
+	}
+	return append(ops, engine.Op{Key: storefmt.LocalKey(left.id, storefmt.SuffixLineage), Value: history.Encode()}), err
+}
+
+// awaitedBy returns the replica that is frozen for a range's undecided merge; nil if there is none.
+func (a *applier) awaitedBy(left *Replica) *Replica {
+	attempt := left.apply.state.Merge
+	if right := a.s.replica(attempt.Peer); right != nil && attempt.Awaits(left.id, right.apply.state.Merge) && !right.snapshot().gone {
+		return right
+	}
+	return nil
+}
+
+// absorb ends the right range of a commit, and returns the update that the left range makes in the critical section
+// that publishes its new descriptor.
+func (a *applier) absorb(left *Replica, m *absorption) func(*replicaState) {
+	from := m.right.snapshot()
+	a.endAbsorbed(m.right)
+	a.s.metrics.merges.Add(1)
+	left.outbox.reset(false) // it lacks the messages of the right range
+	if theirs, ours := m.right.unread.Load(), left.unread.Load(); theirs != 0 && (ours == 0 || theirs < ours) {
+		left.unread.Store(theirs)
+	}
+	return func(s *replicaState) {
+		left.history = m.history
+		s.gen = a.s.gens.Add(1) // rows of the right span may be cached under the old one from before a split
+		s.locksSince = max(s.locksSince, from.locksSince)
+		s.damaged = s.damaged || from.damaged
+		s.measured.add(&from.measured)
+	}
+}
+
+// endAbsorbed stops a replica whose span the left range takes over. The replica keeps the span occupied until the caller
+// has published the left range's descriptor and calls removeWiped.
+//
+// Crash: the next checkpoint has both the merge and the tombstone. Until then, recovery restores the replica, which
+// needs its log (rule M9).
+func (a *applier) endAbsorbed(r *Replica) {
+	r.update(func(st *replicaState) { st.gone, st.leaseholder = true, false })
+	a.s.setTombstone(r.id, endedTombstone)
+	a.ended = append(a.ended, tombstoneRecord(r.id, endedTombstone, keys.Span{}, false))
+	r.halt(func() { a.s.checkpoint(raftlog.Batch{Groups: []raftlog.Write{{Group: r.id, Destroy: true}}}, nil) })
+}
+
+// dropEndedLogs destroys the logs of absorbed ranges that a crash has left behind their tombstones.
+func (s *Store) dropEndedLogs() error {
+	var b raftlog.Batch
+	for _, id := range s.log.Groups() {
+		if s.mu.tombstones[id] == endedTombstone {
+			b.Groups = append(b.Groups, raftlog.Write{Group: id, Destroy: true})
+		}
+	}
+	if len(b.Groups) == 0 {
+		return nil
+	}
+	return appendSync(s.log, b)
+}
+
+// replaceAbsorbed ends the frozen neighbor, and has its data wiped, if the snapshot shows that the range has absorbed it
+// (rule M10).
+func (g *ingest) replaceAbsorbed() {
+	right := g.a.awaitedBy(g.r)
+	if right == nil || !g.desc.Supersedes(right.apply.desc) {
+		return
+	}
+	g.absorbed = right
+	g.a.endAbsorbed(right)
+	g.a.s.metrics.mergesBySnapshot.Add(1)
+	span := right.apply.desc.Span
+	g.wipe = append(append(g.wipe, storefmt.LocalSpan(right.id), storefmt.DataSpan(span)), storefmt.RecordSpans(span)...)
+}
+
+// awaited reports whether a replica is frozen for a merge that is undecided on this store. The log of the left range may
+// still bring the commit, so nothing else may remove or replace the replica. A left replica that is being removed counts
+// until its removal is durable.
+func (s *Store) awaited(r *Replica) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.awaitedLocked(r.snapshot().applied.Merge)
+}
+
+func (s *Store) awaitedLocked(right merge.State) bool {
+	left := s.mu.replicas[right.Peer]
+	return left != nil && left.snapshot().applied.Merge.Awaits(left.id, right)
+}
+
+// RemoveEnded removes the replicas of ranges that were merged away without this store applying the merge (rule M11).
+// owner returns an applied descriptor of any age that holds a global key, or nil if it knows none.
+func (s *Store) RemoveEnded(owner func(key []byte) *topology.Descriptor) {
+	for _, r := range s.allReplicas() {
+		st := r.snapshot()
+		d := st.desc
+		if d == nil && st.reservedBounds != 0 {
+			d = &topology.Descriptor{ID: r.id, Span: st.reserved, Epoch: topology.Epoch{Bounds: st.reservedBounds}}
+		}
+		if d == nil || st.gone {
+			continue
+		}
+		if proof := owner(d.Span.Start); proof != nil && proof.Supersedes(d) {
+			s.RemoveReplica(r.id, endedTombstone)
+		}
+	}
+}
+
+// removeEndedBy is RemoveEnded with the range of a message as the proof. That range may need this store's vote before it
+// can have a leader and appear in a map.
+func (s *Store) removeEndedBy(env *locuspb.RaftEnvelope) {
+	proof := &topology.Descriptor{ID: ids.RangeID(env.RangeId), Span: api.SpanFromProto(env.Span), Epoch: topology.Epoch{Bounds: env.BoundsEpoch}}
+	s.RemoveEnded(func([]byte) *topology.Descriptor { return proof })
+}
