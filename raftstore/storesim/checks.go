@@ -33,6 +33,14 @@ type checks struct {
 	loss *loss
 }
 
+// stretch lengthens the interval of a poll during the quiet hours, in which data changes about once a minute.
+func (c *checks) stretch(d time.Duration) time.Duration {
+	if c.rarely {
+		return 20 * d
+	}
+	return d
+}
+
 type checkedState struct {
 	id, bounds, ts uint64
 }

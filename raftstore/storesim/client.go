@@ -63,6 +63,15 @@ func (cl *Client) Start() {
 func (cl *Client) Finished() bool { return cl.left == 0 && !cl.busy }
 
 func (cl *Client) next() {
+	if cl.c.lull.active && !cl.busy {
+		cl.readInLull()
+		return
+	}
+	cl.operate()
+}
+
+// operate begins one of the client's operations, if it is idle and has one left.
+func (cl *Client) operate() {
 	if cl.left == 0 || cl.busy {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/sim"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/raftstore/internal/merge"
 )
 
 // epoch is the wall clock at the beginning of every simulation.
@@ -40,6 +41,8 @@ type Cluster struct {
 	Faults Faults
 	// cut has the pairs of stores between which messages are lost, from the first to the second.
 	cut map[[2]ids.StoreID]bool
+	// stranded is a store that gets no messages from other stores, whatever Heal does; 0: none.
+	stranded ids.StoreID
 	// lag has the longest additional delay of messages from the first store to the second.
 	lag map[[2]ids.StoreID]time.Duration
 
@@ -52,6 +55,12 @@ type Cluster struct {
 	gapRecords int
 	// tailBytes is how much of its newest entries a watched range keeps in memory.
 	tailBytes int64
+	// retention is the retention window of all stores.
+	retention time.Duration
+	// logBytes is how much of its log a store keeps for followers that are behind.
+	logBytes int64
+	// lull is the current lull, or the next one.
+	lull *lull
 
 	// burstUntil is the end of the current burst. Until then clients increment the counter without a pause. Raft drops
 	// some of these proposals for their size, while others were evaluated on top of them.
@@ -78,15 +87,20 @@ type Cluster struct {
 	onStop func(*Node, error)
 	// onJoint, if not nil, is called when a joint configuration begins, with its leader.
 	onJoint func(*topology.Descriptor, ids.StoreID)
+	// onMergeStep is called when the first store has applied a step of a merge to a range.
+	onMergeStep func(*topology.Descriptor, merge.Phase)
 }
 
 // newCluster makes a cluster of n stores. The first is bootstrapped, and none runs yet.
 func newCluster(w *sim.World, n int, f Faults, logger *slog.Logger) (*Cluster, error) {
 	c := &Cluster{
 		W: w, Faults: f, cut: make(map[[2]ids.StoreID]bool), lag: make(map[[2]ids.StoreID]time.Duration), nextRange: uint64(raftstore.TailRange) + 1,
-		logger: logger, ledger: newLedger(), versions: make(versions), holds: holds{confirmed: make(map[hlc.Timestamp]map[ids.StoreID]bool)},
+		logger: logger, ledger: newLedger(), versions: make(versions),
+		holds: holds{confirmed: make(map[hlc.Timestamp]map[ids.StoreID]bool), granted: make(map[hlc.Timestamp]bool)},
 	}
-	c.watch = newWatch(c)
+	c.watch, c.lull, c.retention = newWatch(c), &lull{}, retentions[w.Rand.IntN(len(retentions))]
+	c.logBytes = []int64{8 << 10, 8 << 10, 512}[w.Rand.IntN(3)]
+	c.onMergeStep = func(*topology.Descriptor, merge.Phase) {}
 	c.checks.digests = make(map[checkedState]storeDigest)
 	for i := range n {
 		if _, err := c.add(i == 0); err != nil {
@@ -148,7 +162,7 @@ func (c *Cluster) carry(from, to ids.StoreID, label string, f func(*Node)) {
 			d += c.W.Between(500*time.Millisecond, 10*time.Second)
 		}
 		c.W.After(d, label, func() {
-			if n := c.node(to); n != nil && n.Up() {
+			if n := c.node(to); n != nil && n.Up() && (to != c.stranded || to == from) {
 				n.proc.Deliver(label, func() { f(n) })
 			}
 		})

@@ -3,7 +3,7 @@
 // All code is that of production except for four parts: the executor (internal/sim instead of a pool of workers), the
 // network, the clocks, and the disks (vfs.Memory under the real log, engine.Memory instead of Badger). nemesis.go
 // injects faults: lost messages, crashes, pauses, wrong clocks, disk errors. placement.go splits and moves ranges and
-// replaces stores.
+// replaces stores. While the workloads pause their writes (lulls.go), merges.go merges ranges and aims faults at each step.
 //
 // During a run, observe.go checks after each relevant step what must hold at every moment, and the store's own
 // invariants stop the run at once. At the end the faults are healed, and every store runs until nothing changes any

@@ -75,7 +75,7 @@ func (t *transport) SendSnapshot(to ids.StoreID, h *locuspb.SnapshotHeader, r ra
 	proc.After(d, "snapshot stream", func() {
 		defer r.Close()
 		target := n.c.node(to)
-		if !ok || target == nil || !target.Up() || target.proc.Paused() {
+		if !ok || to == n.c.stranded || target == nil || !target.Up() || target.proc.Paused() {
 			finish(fmt.Errorf("store %s can't be reached", to))
 			return
 		}

@@ -17,13 +17,12 @@ import (
 	"github.com/locuskv/locus/raftstore"
 )
 
-const (
-	// restAfter is how old a saved frontier gets while there is nothing to do. With the wait for a page that is more than the
-	// retention window, so only rule Y4 keeps its changes.
-	restAfter = 15 * time.Second
-	// followerSilence is the time without an answer after which a follower is replaced.
-	followerSilence = 20 * time.Second
-)
+// followerSilence is the time without an answer after which a follower is replaced.
+const followerSilence = 20 * time.Second
+
+// restAfter is how old a saved frontier gets while there is nothing to do. With the wait for a page that is more than the
+// retention window, so only rule Y4 keeps its changes.
+func (s *standing) restAfter() time.Duration { return s.r.c.retention * 3 / 4 }
 
 // followedJob is a trigger or a window job.
 type followedJob struct {
@@ -160,7 +159,7 @@ func (f *follower) handle(page *locuspb.ChangesResponse) {
 	}
 	f.done = f.done.After(page, len(page.Changes))
 	parts, saved := f.s.partsOf(page.Changes), f.saved.Frontier.Resolved()
-	if len(parts) == 0 && (f.done.Resolved() <= saved || f.job.wanted <= saved && f.s.now().Sub(saved) < restAfter) {
+	if len(parts) == 0 && (f.done.Resolved() <= saved || f.job.wanted <= saved && f.s.now().Sub(saved) < f.s.restAfter()) {
 		f.read()
 		return
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/locuskv/locus/raftstore"
 )
 
-// retention is the retention window of all stores. It is short, so that runs outlast it.
-const retention = 20 * time.Second
+// retentions are the retention windows from which a run draws. They are short, so that runs and lulls outlast them.
+var retentions = []time.Duration{3 * time.Second, 3 * time.Second, 3 * time.Second, 6 * time.Second, 20 * time.Second}
 
 // maxHeld is the largest number of timestamps that are held at a time.
 const maxHeld = 3
@@ -22,6 +22,10 @@ const maxHeld = 3
 // ends when it is deleted here.
 type holds struct {
 	confirmed map[hlc.Timestamp]map[ids.StoreID]bool
+	// granted has the holds that all stores confirmed before any merge of later writes began. No merge may break them (rule
+	// M6). Other holds may lose to a merge, up to mergedWrite: the last write of any range that was seen in one.
+	granted     map[hlc.Timestamp]bool
+	mergedWrite hlc.Timestamp
 }
 
 // holdTimestamps adds and deletes holds at random, and tells all stores.
@@ -34,9 +38,15 @@ func (r *run) holdTimestamps() {
 			clear(c.holds.confirmed)
 		case len(held) > 0 && w.Chance(0.04):
 			delete(c.holds.confirmed, held[w.Rand.IntN(len(held))])
+		case c.lull.active && w.Now() < c.lull.begin+c.retention+5*time.Second: // the last writes may be under way
 		case len(c.past) > 0 && len(held) < maxHeld && w.Chance(0.3):
-			if t := c.past[w.Rand.IntN(len(c.past))]; c.holds.confirmed[t] == nil {
+			t := c.past[w.Rand.IntN(len(c.past))]
+			if c.lull.active { // a hold above the last write allows merges, and has to survive them
+				t = c.past[len(c.past)-1]
+			}
+			if c.holds.confirmed[t] == nil {
 				c.holds.confirmed[t] = make(map[ids.StoreID]bool)
+				delete(c.holds.granted, t)
 			}
 		}
 		for _, n := range c.Nodes {
@@ -61,12 +71,15 @@ func (n *Node) sendHolds() {
 		by := n.c.holds.confirmed[h.Timestamp]
 		switch {
 		case from <= h.Timestamp && by[n.ID]:
-			if epoch.Add(n.c.W.Now()).Sub(h.Timestamp.Time()) > retention {
+			if epoch.Add(n.c.W.Now()).Sub(h.Timestamp.Time()) > n.c.retention {
 				n.c.Stats.HeldBeyond++
 			}
 		case from <= h.Timestamp:
 			by[n.ID] = true
-		case by[n.ID]:
+			if h.Timestamp >= n.c.holds.mergedWrite && !slices.ContainsFunc(n.c.Nodes, func(o *Node) bool { return !o.lost && !by[o.ID] }) {
+				n.c.holds.granted[h.Timestamp] = true
+			}
+		case by[n.ID] && (n.c.holds.granted[h.Timestamp] || from > n.c.holds.mergedWrite):
 			n.c.violate(fmt.Errorf("store %s confirmed the hold of %s and vouches only from %s on", n.ID, h.Timestamp, from))
 		}
 	}

@@ -196,6 +196,9 @@ func (j *jobs) grant() {
 // work sends a step, or removes progress once the job is done, again and again.
 func (j *jobs) work() {
 	w, c := j.r.c.W, j.r.c
+	if c.lull.postpones(j.work) {
+		return
+	}
 	if tiled(j.forgot, jobSpan) {
 		if j.idle = !j.r.chaos; j.idle {
 			return

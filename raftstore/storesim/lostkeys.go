@@ -114,7 +114,10 @@ func (r *run) await(failure string, limit time.Duration, holds func() bool) erro
 
 // rangeOf returns the newest descriptor of the range that has a key.
 func (r *run) rangeOf(key []byte) *topology.Descriptor {
-	all := r.c.Descriptors()
+	return descriptorOf(r.c.Descriptors(), key)
+}
+
+func descriptorOf(all []*topology.Descriptor, key []byte) *topology.Descriptor {
 	return all[slices.IndexFunc(all, func(d *topology.Descriptor) bool { return d.Span.Contains(key) })]
 }
 

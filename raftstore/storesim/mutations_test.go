@@ -371,7 +371,7 @@ var mutations = []mutant{
 		{"replica_split.go", "r.mu.state.damaged = from.damaged", "r.mu.state.damaged = false"},
 	}},
 	{name: "check: a replica with a newer id does not replace the damaged one (O14)", seeds: 40, edits: []edit{
-		{"replica_destroy.go", "r != nil && r.self < next {", "r != nil && r.self < next && !r.snapshot().damaged {"},
+		{"replica_destroy.go", "r != nil && r.self < next &&", "r != nil && r.self < next && !r.snapshot().damaged &&"},
 	}},
 	// In the simulation no follower needs a snapshot while a damaged replica leads, and all replicas are old by then.
 	{name: "check: a damaged replica sends snapshots (O12)", byHand: ". TestO12ADamagedReplicaServesNothing", edits: []edit{

@@ -26,7 +26,7 @@ func (r *run) nemesis() {
 func (r *run) bursts() {
 	c, w := r.c, r.c.W
 	w.After(w.Between(time.Second, 12*time.Second), "faults", func() {
-		if !r.chaos {
+		if !r.chaos || c.lull.postpones(r.bursts) {
 			return
 		}
 		c.burstUntil = w.Now() + w.Between(50*time.Millisecond, 300*time.Millisecond)
@@ -142,6 +142,9 @@ func (r *run) storeStopped(n *Node, err error) {
 		}
 		c.Stats.Replaced++
 		r.start(fresh)
+		if c.lull.active {
+			r.chooseHome()
+		}
 	})
 }
 

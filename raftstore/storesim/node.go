@@ -132,8 +132,8 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		Rand:    rand.New(rand.NewPCG(n.c.W.Rand.Uint64(), 1)),
 		OnFatal: func(err error) { n.failed(proc, err) },
 		// The bounds are small, so that a short run reaches them.
-		RetainedEntries: 20 * uint64(n.ID%2), LogBytes: 8 << 10,
-		CheckpointTicks: 40, MaxLagBytes: 64 << 10, MaxEntryCommands: 8, Retention: retention,
+		RetainedEntries: 20 * uint64(n.ID%2), LogBytes: n.c.logBytes,
+		CheckpointTicks: 40, MaxLagBytes: 64 << 10, MaxEntryCommands: 8, Retention: n.c.retention,
 		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes, Gate: gate,
 		ExpiryBytes: []int64{1, 300, 1 << 20}[n.c.W.Rand.IntN(3)],
 	})
@@ -272,6 +272,8 @@ func (n *Node) collect() {
 	s.Snapshots += m.SnapshotsApplied
 	s.Checkpoints += m.Checkpoints
 	s.Splits += m.Splits
+	s.MergesBySnapshot += m.MergesBySnapshot
+	s.Leftovers += m.LeftoversRemoved
 	s.RepeatedAttempts += m.TransactionsRepeated
 	s.LockWaits += m.LockWaits
 	s.Reservations += m.Reservations

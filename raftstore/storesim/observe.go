@@ -26,6 +26,9 @@ type watch struct {
 	applied map[ids.RangeID]map[ids.Index]appliedAt
 	seen    map[ids.StoreID]map[ids.RangeID]*view
 	ranges  []raftstore.RangeInfo // reused by each check
+	// ended has the last descriptors of the ranges that were merged away, and furthest the newest state of each range.
+	ended    map[ids.RangeID]*topology.Descriptor
+	furthest map[ids.RangeID]raftstore.RangeInfo
 }
 
 type leaderKey struct {
@@ -46,6 +49,7 @@ type appliedAt struct {
 	closed         hlc.Timestamp
 	bytes, records uint64
 	epoch          topology.Epoch
+	merge          raftstore.MergeState
 }
 
 // view is what one store has last reported about a range.
@@ -62,7 +66,8 @@ func newWatch(c *Cluster) *watch {
 	return &watch{
 		c: c, leaders: make(map[leaderKey]ids.StoreID), lives: make(map[ids.RangeID]map[ids.ReplicaID]*replicaLife),
 		newest: make(map[ids.RangeID]*topology.Descriptor), applied: make(map[ids.RangeID]map[ids.Index]appliedAt),
-		seen: make(map[ids.StoreID]map[ids.RangeID]*view),
+		seen:  make(map[ids.StoreID]map[ids.RangeID]*view),
+		ended: make(map[ids.RangeID]*topology.Descriptor), furthest: make(map[ids.RangeID]raftstore.RangeInfo),
 	}
 }
 
@@ -117,6 +122,10 @@ func (x *watch) observe(n *Node, r *raftstore.RangeInfo) {
 		}
 		v.applied = r.Applied
 		x.appliedAt(n, r)
+		x.checkEnded(n, r)
+		if r.Merging {
+			x.c.holds.mergedWrite = max(x.c.holds.mergedWrite, r.LastWrite)
+		}
 	}
 }
 
@@ -154,10 +163,11 @@ func (x *watch) appliedAt(n *Node, r *raftstore.RangeInfo) {
 		x.applied[id] = m
 	}
 	bytes, records := n.Store.Counted(id)
-	at := appliedAt{n.ID, r.Closed, bytes, records, r.Descriptor.Epoch}
+	at := appliedAt{n.ID, r.Closed, bytes, records, r.Descriptor.Epoch, r.Merge}
 	old, ok := m[r.Applied]
 	if !ok {
 		m[r.Applied] = at
+		x.mergeStepped(r)
 		return
 	}
 	old.store = n.ID
@@ -169,9 +179,10 @@ func (x *watch) appliedAt(n *Node, r *raftstore.RangeInfo) {
 // described records the descriptor that a store has, and the leader that it knows.
 func (x *watch) described(d *topology.Descriptor, leader ids.StoreID) {
 	x.replicas(d)
-	if old := x.newest[d.ID]; old != nil && !d.Epoch.Newer(old.Epoch) {
+	if old := x.newest[d.ID]; old != nil && !d.Epoch.Newer(old.Epoch) || x.ended[d.ID] != nil {
 		return
 	}
+	x.endSuperseded(d)
 	x.newest[d.ID], x.sorted, x.changed = d, nil, true
 	if x.c.onJoint != nil && d.Joint() {
 		x.c.onJoint(d, leader)

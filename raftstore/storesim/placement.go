@@ -2,6 +2,7 @@ package storesim
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -11,12 +12,12 @@ import (
 	"github.com/locuskv/locus/raftstore"
 )
 
-// drive plays the part of the placement driver. It gives every range its replicas, and sometimes splits a range, moves
-// a replica or transfers a lease.
+// drive plays the part of the placement driver. It gives every range its replicas, and sometimes splits or merges
+// ranges, moves a replica or transfers a lease.
 func (r *run) drive() {
 	w := r.c.W
-	w.After(w.Between(50*time.Millisecond, 150*time.Millisecond), "driver", func() {
-		var ranges []raftstore.RangeInfo
+	w.After(r.c.checks.stretch(w.Between(50*time.Millisecond, 150*time.Millisecond)), "driver", func() {
+		ranges := make([]raftstore.RangeInfo, 0, maxRanges)
 		for _, n := range r.c.Nodes {
 			if !n.Up() || n.proc.Paused() {
 				continue
@@ -42,10 +43,16 @@ func (r *run) operator(n *Node, d *topology.Descriptor) *locuspb.Operator {
 	w := r.c.W
 	op := &locuspb.Operator{RangeId: uint64(d.ID), ConfEpoch: d.Epoch.Conf, BoundsEpoch: d.Epoch.Bounds}
 	info, _ := n.Store.Range(d.ID)
+	if merge := r.mergeOperator(d); merge != nil {
+		op.Step = merge
+		return op
+	}
 	if d.Joint() {
 		return nil
 	}
 	want, lost := r.voters, r.lost(d)
+	misplaced := r.misplaced(d)
+	leaving := cmp.Or(lost, misplaced.ID)
 	var promote, remove []uint64
 	for _, rep := range d.Replicas {
 		if rep.Role == topology.Learner {
@@ -58,10 +65,12 @@ func (r *run) operator(n *Node, d *topology.Descriptor) *locuspb.Operator {
 	}
 	voters := d.Voters()
 	switch {
+	case lost == 0 && misplaced.Store == n.ID:
+		op.Step = &locuspb.Operator_Transfer{Transfer: &locuspb.TransferLease{StoreId: uint64(voters[w.Rand.IntN(len(voters))].Store)}}
 	case len(promote) > 0:
 		if len(voters)+len(promote) > want {
 			for _, v := range voters {
-				if v.Store != n.ID && (v.ID == lost || lost == 0 && len(remove) == 0) {
+				if v.Store != n.ID && (v.ID == leaving || leaving == 0 && len(remove) == 0) {
 					remove = append(remove, uint64(v.ID))
 				}
 			}
@@ -76,7 +85,8 @@ func (r *run) operator(n *Node, d *topology.Descriptor) *locuspb.Operator {
 		op.Step = &locuspb.Operator_Remove{Remove: &locuspb.RemoveReplica{ReplicaId: uint64(lost)}}
 		r.c.Stats.ReplicaChanges++
 	case len(d.Replicas) < want, len(d.Replicas) == want && lost != 0,
-		r.chaos && len(r.c.Nodes) > want && len(d.Replicas) == want && w.Chance(0.02):
+		len(d.Replicas) == want && leaving != 0 && r.freeStore(d) != 0,
+		r.chaos && !r.gathers(d) && len(r.c.Nodes) > want && len(d.Replicas) == want && w.Chance(0.02):
 		free := r.freeStore(d)
 		if free == 0 {
 			return nil
@@ -94,8 +104,7 @@ func (r *run) operator(n *Node, d *topology.Descriptor) *locuspb.Operator {
 	case r.chaos && w.Chance(0.01):
 		op.Step = &locuspb.Operator_Transfer{Transfer: &locuspb.TransferLease{StoreId: uint64(voters[w.Rand.IntN(len(voters))].Store)}}
 		r.c.Stats.Transfers++
-	case r.chaos && lost == 0 && d.ID != ids.SystemRange && len(r.c.Descriptors()) < maxRanges && w.Chance(0.004):
-		// Splits are rare, so that there are still ranges to split when the clients end.
+	case r.chaos && lost == 0 && d.ID != ids.SystemRange && len(r.c.Descriptors()) < maxRanges && w.Chance(r.splitChance()):
 		points := r.clients[0].allKeys()
 		key := points[w.Rand.IntN(len(points))]
 		if !d.Span.Contains(key) || bytes.Equal(key, d.Span.Start) {
@@ -104,7 +113,9 @@ func (r *run) operator(n *Node, d *topology.Descriptor) *locuspb.Operator {
 		op.Step = &locuspb.Operator_Split{Split: &locuspb.SplitAt{Key: key, NewRangeId: r.c.nextRange}}
 		r.c.nextRange++
 		for _, cl := range r.clients { // so that commands are in the queue, in flight and behind the split
-			cl.startSoon()
+			if !r.c.lull.active || w.Chance(0.2) {
+				cl.startSoon()
+			}
 		}
 	default:
 		return nil
@@ -112,11 +123,20 @@ func (r *run) operator(n *Node, d *topology.Descriptor) *locuspb.Operator {
 	return op
 }
 
+// splitChance is the probability of an attempt to split a range in one round of the driver. Splits keep up with the merges
+// of a lull. Otherwise they are rare, so that there are still ranges to split when the next lull begins.
+func (r *run) splitChance() float64 {
+	if r.c.lull.active || r.c.stranded != 0 {
+		return 0.05
+	}
+	return 0.01
+}
+
 // freeStore draws a store that is up and has no replica of the range, or returns 0.
 func (r *run) freeStore(d *topology.Descriptor) ids.StoreID {
 	var free []ids.StoreID
 	for _, n := range r.c.Nodes {
-		if _, ok := d.On(n.ID); !ok && n.Up() {
+		if _, ok := d.On(n.ID); !ok && n.Up() && n.ID != r.evicted && (!r.gathers(d) || slices.Contains(r.home, n.ID)) {
 			free = append(free, n.ID)
 		}
 	}

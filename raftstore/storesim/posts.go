@@ -54,14 +54,15 @@ func (r *run) startPosts() {
 // next calls post, or creates a task that does, from time to time.
 func (p *posts) next() {
 	w := p.r.c.W
-	if !p.r.chaos {
+	if !p.r.chaos || p.r.c.lull.postpones(p.next) {
 		return
 	}
 	pair := p.pairs[w.Rand.IntN(len(p.pairs))]
 	req := &locuspb.Request{Op: &locuspb.Request_Call{Call: &locuspb.CallRequest{Function: post, Key: pair.from, Argument: pair.to}}}
 	if w.Chance(0.4) {
+		due := p.r.c.lull.avoid(w.Now() + w.Between(0, 20*time.Second))
 		req = &locuspb.Request{Op: &locuspb.Request_Task{Task: &locuspb.TaskRequest{
-			Key: pair.from, DelayMs: w.Between(0, 20*time.Second).Milliseconds(), Task: &locuspb.Task{Function: post, Argument: pair.to},
+			Key: pair.from, DelayMs: (due - w.Now()).Milliseconds(), Task: &locuspb.Task{Function: post, Argument: pair.to},
 		}}}
 	}
 	pair.underWay++
@@ -80,7 +81,7 @@ func (p *posts) next() {
 		return
 	}
 	p.cl.effects()
-	w.After(w.Between(10*time.Millisecond, 2*time.Second), "post", p.next)
+	w.After(w.Between(10*time.Millisecond, 1500*time.Millisecond), "post", p.next)
 }
 
 // idle says whether all calls have ended, and no store has a record of a message or a task.

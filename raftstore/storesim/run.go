@@ -88,7 +88,7 @@ func Run(o Options) (Result, error) {
 	c.scanCache, c.cellBytes = []int64{-1, 64 << 10, 1 << 20}[w.Rand.IntN(3)], []int{100, 1000, 1 << 20}[w.Rand.IntN(3)]
 	c.gapRecords = 1 + w.Rand.IntN(3)
 	c.tailBytes = []int64{1, 2 << 10, 1 << 20}[w.Rand.IntN(3)]
-	c.onStop, c.onJoint = r.storeStopped, r.isolateJointLeader
+	c.onStop, c.onJoint, c.onMergeStep = r.storeStopped, r.isolateJointLeader, r.mergeStepped
 	err = r.guarded()
 	for _, n := range c.Nodes {
 		if n.Up() {
@@ -131,6 +131,10 @@ type run struct {
 	posts    *posts
 	// watchers are all watchers of the run, including those that have ended.
 	watchers []*watcher
+	// home has the stores on which the replicas of the clients' keyspace gather during a lull; nil before the first.
+	home []ids.StoreID
+	// evicted is a stranded store from which these replicas are moved; 0: none.
+	evicted ids.StoreID
 }
 
 var layout = keys.Layout{ID: 1}
@@ -148,7 +152,7 @@ func (r *run) play() error {
 	r.counter = layout.Encode([]byte("key-00-counter"))
 	ops := (r.Operations + r.Clients - 1) / r.Clients
 	for i := range r.Clients {
-		cl := NewClient(c, i+1, ops, 5*r.Chaos/time.Duration(ops), r.keys, r.counter)
+		cl := NewClient(c, i+1, ops, 3*r.Chaos/time.Duration(ops), r.keys, r.counter)
 		for _, k := range []string{"key-00-ttl", "key-02-ttl", "key-04-ttl"} {
 			cl.ttlKeys = append(cl.ttlKeys, layout.Encode([]byte(k)))
 		}
@@ -177,6 +181,7 @@ func (r *run) play() error {
 	if err := r.startBank(); err != nil {
 		return err
 	}
+	r.planLull()
 	r.startPosts()
 	if w.Chance(0.5) { // the history that these jobs keep prevents many moves
 		r.startStanding()
@@ -191,7 +196,11 @@ func (r *run) play() error {
 		r.addWatcher()
 	}
 	r.compare()
-	w.After(r.Chaos, "the end of chaos", func() { r.chaos = false })
+	r.sendMaps()
+	w.After(r.Chaos, "the end of chaos", func() {
+		r.chaos = false
+		r.endLull()
+	})
 	w.Run(func() bool { return r.chaos && c.Violation == nil })
 	if c.Violation != nil {
 		return c.Violation
@@ -220,7 +229,7 @@ func every(w *sim.World, pause time.Duration, ask func() bool) func() bool {
 // compare compares the replicas of a random range from time to time.
 func (r *run) compare() {
 	w := r.c.W
-	w.After(w.Between(500*time.Millisecond, 3*time.Second), "compare", func() {
+	w.After(r.c.checks.stretch(w.Between(500*time.Millisecond, 3*time.Second)), "compare", func() {
 		if r.c.checks.loss != nil {
 			return
 		}
@@ -236,6 +245,7 @@ func (r *run) compare() {
 func (r *run) settle() error {
 	c, w := r.c, r.c.W
 	c.Heal()
+	c.stranded, r.evicted = 0, 0
 	c.Faults.Drop, c.Faults.Duplicate, c.Faults.Late, c.Faults.DamagedSnapshot = 0, 0, 0, 0
 	c.Faults.Skew /= 4 // so that every store may lead
 	for _, n := range c.Nodes {
@@ -268,7 +278,7 @@ func (r *run) settle() error {
 				return false // it has found damage and will be restarted
 			}
 		}
-		return r.replicated() && r.caughtUp()
+		return r.replicated() && r.caughtUp() && r.mergesEnded()
 	}
 	// The state must last for a while, as an operator may still be in a queue.
 	since := w.Now()
@@ -283,8 +293,8 @@ func (r *run) settle() error {
 		return c.Violation
 	}
 	if !rest() {
-		return fmt.Errorf("the cluster did not come to rest (done: visitors %v, jobs %v, posts %v, transactions %v, standing jobs %v, watchers %v, replicas %v, logs %v): %s",
-			r.visitorsGone(), r.jobs.idle, r.posts.idle(), c.bank.idle(), c.standing.idle(), r.watchersEnded(), r.replicated(), r.caughtUp(), r.describe())
+		return fmt.Errorf("the cluster did not come to rest (done: visitors %v, jobs %v, posts %v, transactions %v, standing jobs %v, watchers %v, replicas %v, logs %v, merges %v): %s",
+			r.visitorsGone(), r.jobs.idle, r.posts.idle(), c.bank.idle(), c.standing.idle(), r.watchersEnded(), r.replicated(), r.caughtUp(), r.mergesEnded(), r.describe())
 	}
 	if err := r.awaitSweeps(); err != nil {
 		return err
@@ -430,6 +440,9 @@ func (r *run) describe() string {
 		}
 		for _, i := range n.Store.Ranges() {
 			fmt.Fprintf(&b, "\n  %s lead %s term %d lease %v applied %d of %d", i.Descriptor, i.Leader, i.Term, i.Leaseholder, i.Applied, i.LastIndex)
+			if i.Merging {
+				fmt.Fprintf(&b, " merge %+v", i.Merge)
+			}
 		}
 	}
 	for _, cl := range r.clients {

@@ -53,6 +53,10 @@ func acceptable(err error) bool {
 func (cl *Client) rest() {
 	cl.busy = false
 	pause := cl.c.W.Between(0, cl.think)
+	if cl.c.lull.active {
+		cl.pause(5 * pause)
+		return
+	}
 	// Short pauses make bursts, so that commands of several clients run at the same time.
 	if cl.c.burstUntil > cl.c.W.Now() || cl.c.W.Chance(0.7) {
 		pause /= 200

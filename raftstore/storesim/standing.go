@@ -161,7 +161,7 @@ func (s *standing) work() {
 // write puts or deletes some sources in quick succession, from time to time.
 func (s *standing) write() {
 	w := s.r.c.W
-	if !s.r.chaos {
+	if !s.r.chaos || s.r.c.lull.postpones(s.write) {
 		return
 	}
 	m := &locuspb.Mutation{Key: s.sources[w.Rand.IntN(len(s.sources))], Delete: w.Chance(0.2)}

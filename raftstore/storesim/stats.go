@@ -12,6 +12,10 @@ type Stats struct {
 	Operations        uint64 `must:"happen"`
 	Elections         uint64 `must:"happen"`
 	Splits            uint64 `must:"happen"`
+	Merges            uint64 `must:"happen"`
+	CanceledMerges    uint64 `must:"happen"`
+	MergesBySnapshot  uint64 `must:"happen"` // frozen replicas that a snapshot of their left neighbour replaced
+	Leftovers         uint64 `must:"happen"` // replicas of merged ranges that were removed by the epoch proof
 	Snapshots         uint64 `must:"happen"`
 	ReplicaChanges    uint64 `must:"happen"`
 	Transfers         uint64 `must:"happen"`

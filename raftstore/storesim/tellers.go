@@ -39,6 +39,9 @@ type teller struct {
 
 func (t *teller) next() {
 	w := t.r.c.W
+	if t.r.c.lull.postpones(t.next) {
+		return
+	}
 	if !t.r.chaos || t.left == 0 {
 		t.busy--
 		return
@@ -70,7 +73,7 @@ func (t *teller) rest() {
 	pause := w.Between(0, 10*time.Millisecond)
 	if w.Now() > t.rushUntil {
 		if t.nextRush < w.Now() {
-			t.nextRush = w.Now() + w.Between(0, t.r.Chaos/15)
+			t.nextRush = w.Now() + w.Between(0, t.r.Chaos/25)
 		}
 		pause += t.nextRush - w.Now()
 	}

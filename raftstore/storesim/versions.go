@@ -3,7 +3,6 @@ package storesim
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
 // version is what one entry has written to one key.
@@ -47,11 +47,15 @@ func (e recordingEngine) Apply(batches []engine.Batch) error {
 		if state.Delete || len(state.Key) != 10 || state.Key[0] != 'r' || state.Key[9] != 'a' {
 			continue
 		}
+		applied, err := storefmt.DecodeApplied(state.Value)
+		if err != nil {
+			return err
+		}
 		for _, op := range b.Ops {
-			if op.Key[0] == 'd' && state.Value[0] == 2 && state.Value[len(state.Value)-1] == 1 {
-				e.checkSwept(op, hlc.Timestamp(binary.BigEndian.Uint64(state.Value[1:])))
+			if op.Key[0] == 'd' && applied.Swept {
+				e.checkSwept(op, applied.TS)
 			} else if op.Key[0] == 'd' {
-				e.to.add(op, cmp.Or(commitOf(op, b.Ops), hlc.Timestamp(binary.BigEndian.Uint64(state.Value[1:]))))
+				e.to.add(op, cmp.Or(commitOf(op, b.Ops), applied.TS))
 			}
 		}
 	}

@@ -44,8 +44,8 @@ var errLeft = errors.New("the client closed")
 // startVisitors adds visitors at random until chaos ends.
 func (r *run) startVisitors() {
 	w := r.c.W
-	w.After(w.Between(200*time.Millisecond, 5*time.Second), "visitor", func() {
-		if r.chaos {
+	w.After(w.Between(200*time.Millisecond, 4*time.Second), "visitor", func() {
+		if r.chaos && !r.c.lull.postpones(r.startVisitors) {
 			r.addVisitor(w.Between(0, 20*time.Second))
 			r.startVisitors()
 		}
@@ -96,13 +96,18 @@ func (r *run) handOver() {
 	}
 }
 
-func (r *run) addVisitor(absence time.Duration) {
+func (r *run) newVisitor(absence time.Duration) *visitor {
 	w := r.c.W
 	v := &visitor{r: r, id: len(r.visitors) + 1, absence: absence, left: 1 + w.Rand.IntN(4)}
 	v.key = layout.Encode(fmt.Appendf(nil, "key-%02d-visitor-%d", w.Rand.IntN(r.Keys), v.id))
 	r.visitors = append(r.visitors, v)
 	r.c.Stats.Visitors++
 	v.begin()
+	return v
+}
+
+func (r *run) addVisitor(absence time.Duration) {
+	w, v := r.c.W, r.newVisitor(absence)
 	if w.Chance(0.3) {
 		v.identityUses = 1 + w.Rand.IntN(3)
 		v.incrementOnce()
@@ -239,7 +244,11 @@ func (v *visitor) incrementOnce() {
 		v.later(w.Between(0, 500*time.Millisecond), "dies", func() {
 			v.identityUses--
 			v.begin()
-			v.later(w.Between(0, v.absence/2), "comes back", v.incrementOnce)
+			v.later(w.Between(0, v.absence/2), "comes back", func() {
+				if !v.r.c.lull.postpones(v.incrementOnce) {
+					v.incrementOnce()
+				}
+			})
 		})
 	}
 	v.submit(v.increment(), 10*time.Second, v.identity, func(d clientcore.Done) {

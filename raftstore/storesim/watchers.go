@@ -177,7 +177,7 @@ func (x *watcher) answered(p *clientcore.FeedPart, from hlc.Timestamp, d clientc
 		x.feed.Failed(p)
 	case errors.As(d.Err, new(*api.TimestampUnavailableError)):
 		age := epoch.Add(x.r.c.W.Now()).Sub(from.Time())
-		if age < retention-2*time.Second && len(x.refusers[from]) < 2 {
+		if age < x.r.c.retention-2*time.Second && len(x.refusers[from]) < 2 {
 			x.violate("W3: it ends at a position that is %s old, and has not asked other replicas: %w", age, d.Err)
 		}
 		x.r.c.Stats.WatchesTooOld++
