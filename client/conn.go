@@ -101,7 +101,7 @@ func (c *bufferedConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// conns are the gRPC connections of a DB, one per address.
+// conns are the gRPC connections of a DB, one per address, and its tunnels.
 type conns struct {
 	opts    []grpc.DialOption
 	dialer  func(ctx context.Context, addr string) (net.Conn, error)
@@ -110,10 +110,15 @@ type conns struct {
 	// cluster is the id of the cluster that the DB belongs to, a string; unset until it is known.
 	cluster atomic.Value
 
+	entries  []string                         // the configured addresses, through which tunnels lead
+	spawn    func(func(context.Context)) bool // DB.spawn
+	tunneled atomic.Bool                      // the last path that was chosen is a tunnel
+
 	mu struct {
 		sync.Mutex
-		byAddr map[string]*grpc.ClientConn
-		closed bool
+		byAddr  map[string]*grpc.ClientConn
+		members map[string]*member // by advertised address; empty with Options.DirectOnly
+		closed  bool
 	}
 }
 
@@ -140,6 +145,7 @@ func newConns(creds credentials.TransportCredentials, dialer func(context.Contex
 	}
 	c := &conns{dialer: dialer}
 	c.mu.byAddr = make(map[string]*grpc.ClientConn)
+	c.mu.members = make(map[string]*member)
 	c.opts = []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(c.dial),
@@ -249,6 +255,7 @@ func (c *conns) close() {
 	c.mu.Lock()
 	c.mu.closed = true
 	c.mu.Unlock()
+	c.setMembers(nil)
 	c.retain(nil)
 }
 
@@ -278,12 +285,17 @@ func waitReady(caller context.Context, cc *grpc.ClientConn) error {
 			return &UnavailableError{Reason: "no connection to " + address(cc) + ": it was closed"}
 		}
 		if !cc.WaitForStateChange(ctx, s) {
-			if errors.Is(caller.Err(), context.Canceled) {
-				return endedBefore(caller)
-			}
-			return &UnavailableError{Reason: "no connection to " + address(cc) + " in time"}
+			return notConnected(caller, address(cc))
 		}
 	}
+}
+
+// notConnected is the error of a wait for a connection that was canceled or has timed out.
+func notConnected(caller context.Context, addr string) error {
+	if errors.Is(caller.Err(), context.Canceled) {
+		return endedBefore(caller)
+	}
+	return &UnavailableError{Reason: "no connection to " + addr + " in time"}
 }
 
 // endedBefore is the error of a context that ended before anything was sent. It is never ambiguous, and endError leaves
@@ -301,25 +313,13 @@ const connectWait = 250 * time.Millisecond
 // connectHangs says whether the connection to an address is neither established nor refused within connectWait. The
 // attempt to connect continues.
 func (c *conns) connectHangs(caller context.Context, addr string) bool {
-	cc, err := c.get(addr)
-	if err != nil || caller.Err() != nil {
+	if caller.Err() != nil {
 		return false // the call says why
 	}
 	ctx, cancel := context.WithTimeout(caller, connectWait)
 	defer cancel()
-	for {
-		s := cc.GetState()
-		switch s {
-		case connectivity.Idle:
-			cc.Connect()
-		case connectivity.Connecting:
-		default:
-			return false
-		}
-		if !cc.WaitForStateChange(ctx, s) {
-			return !errors.Is(caller.Err(), context.Canceled)
-		}
-	}
+	_, err := c.connect(ctx, addr)
+	return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 }
 
 // scheme makes gRPC pass host names to the dialer, so that each attempt to connect resolves them again.

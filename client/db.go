@@ -70,6 +70,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	}
 	db.life.ctx, db.life.cancel = context.WithCancel(context.Background())
 	db.nodes.seeds = o.Addrs
+	db.conns.entries, db.conns.spawn = o.Addrs, db.spawn
 	db.nodes.keyspaces = make(map[string]*Keyspace)
 	db.driver = newDriver(clientcore.Options{
 		Rand:           rand.New(rand.NewChaCha8(seed())),
@@ -226,6 +227,9 @@ func (db *DB) fetchRoutes(span keys.Span, limit uint64) {
 // learn records the nodes and routes of a response.
 func (db *DB) learn(m *locuspb.RoutesResponse) {
 	if len(m.Nodes) > 0 {
+		if !db.o.DirectOnly {
+			db.conns.setMembers(m.Nodes)
+		}
 		addrs := db.nodes.set(m.Nodes)
 		db.driver.mu.Lock()
 		for _, n := range m.Nodes {

@@ -19,7 +19,8 @@ import (
 // Options configure Open. Every field but Addrs may be left at its zero value, which stands for the default.
 type Options struct {
 	// Addrs are the addresses, as host:port, of one or more nodes of the cluster. The client learns the addresses of
-	// the other nodes from them. Required.
+	// the other nodes from them, and reaches those nodes through these addresses while it can't connect to them
+	// directly. So the address of a load balancer or a forwarded port is enough. Required.
 	Addrs []string
 	// ClusterID is the id of the cluster to connect to, as "locus status" shows it. With it Open accepts no other
 	// cluster.
@@ -58,6 +59,8 @@ type Options struct {
 	MaxInFlightBytes int
 	// Dial opens the connection to the address of a node, for example through a proxy. Default: TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// DirectOnly turns forwarding off: requests for a node fail while the client can't connect to its advertised address.
+	DirectOnly bool
 }
 
 // RetryOptions set how the client repeats requests that failed. Repeating a write or a call is always safe: each has

@@ -290,18 +290,15 @@ type runResponse[M any] interface {
 func streamFrom[M any, R runResponse[M]](
 	ctx context.Context, db *DB, addr string, open func(context.Context, service) (grpc.ServerStreamingClient[M], error), take func(R) bool,
 ) error {
-	cc, err := db.conns.get(addr)
+	p, err := db.conns.connect(ctx, addr)
 	if err != nil {
-		return err
-	}
-	if err := waitReady(ctx, cc); err != nil {
 		return err
 	}
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s, err := open(ctx, locuspb.NewLocusClient(cc))
+	s, err := open(ctx, locuspb.NewLocusClient(p.cc))
 	if err != nil {
 		return api.FromStatus(err)
 	}

@@ -113,11 +113,8 @@ func callOne[R any](
 	ctx context.Context, db *DB, addr string, repeatable bool, f func(context.Context, service) (R, error),
 ) (R, error) {
 	var zero R
-	cc, err := db.conns.get(addr)
+	p, err := db.conns.connect(ctx, addr)
 	if err != nil {
-		return zero, err
-	}
-	if err := waitReady(ctx, cc); err != nil {
 		return zero, err
 	}
 	whole := ctx
@@ -126,7 +123,7 @@ func callOne[R any](
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	r, err := f(ctx, locuspb.NewLocusClient(cc))
+	r, err := f(ctx, locuspb.NewLocusClient(p.cc))
 	if err == nil {
 		return r, nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // Bounds of a frame. They limit how long the requests behind it have to wait.
@@ -46,7 +47,7 @@ type link struct {
 		sync.Mutex
 		queue  []*locuspb.Request
 		paused bool // between enqueue and flush: more requests may follow
-		dead   bool
+		dead   bool // it takes no more requests
 	}
 	wake    chan struct{} // of capacity 1: the queue was flushed
 	waiting atomic.Int32  // number of queued requests, plus 1 while a frame is being sent
@@ -161,14 +162,14 @@ func (l *link) serve(ctx context.Context, cancel context.CancelFunc) error {
 	if local := l.node.db.local; local != nil && local.Store == l.node.store {
 		return l.serveLocal(ctx, local)
 	}
-	cc, err := l.node.db.conns.get(l.node.addr)
+	p, err := l.node.db.conns.connectMember(ctx, l.node.addr)
 	if err != nil {
 		return err
 	}
 	// Opening the stream waits for the connection until its context ends. The stream needs the same context
 	// afterwards, so it can't have a deadline: a timer cancels it instead.
 	giveUp := time.AfterFunc(dialTimeout, cancel)
-	s, err := locuspb.NewLocusClient(cc).Batch(ctx)
+	s, err := locuspb.NewLocusClient(p.cc).Batch(ctx)
 	if err != nil {
 		return err
 	}
@@ -180,12 +181,30 @@ func (l *link) serve(ctx context.Context, cancel context.CancelFunc) error {
 	}) {
 		return ErrClosed
 	}
+	if p.replaced != nil {
+		l.node.db.spawn(func(context.Context) { l.retire(ctx, p, cancel) })
+	}
 	sendErr := l.send(ctx, s.Send)
 	cancel()
 	if err := <-received; err != nil {
 		return err // Recv returns the reason; Send returns only io.EOF
 	}
 	return sendErr
+}
+
+// retire ends a link whose tunnel is replaced. New requests take a new link at once, while this one lingers for its
+// responses. Requests that are still unanswered after that are retried, as on any stream that ends.
+func (l *link) retire(ctx context.Context, p *path, end context.CancelFunc) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-p.replaced:
+	}
+	l.mu.Lock()
+	l.mu.dead = true
+	l.mu.Unlock()
+	_ = retry.Sleep(ctx, tunnelLinger)
+	end()
 }
 
 // serveLocal passes the requests to the node in this process.

@@ -3,14 +3,18 @@ package server
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/server/internal/founding"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -74,6 +78,38 @@ func (n *Node) listenForOldCluster(ctx context.Context) error {
 		return err
 	}
 	return l.SetDeadline(time.Time{})
+}
+
+// awaitInit serves "locus init" until stop is called, and tells all other callers that the node waits for a cluster.
+func (n *Node) awaitInit() (service *founding.Service, stop func()) {
+	listen := bootstrapListenTime
+	if onLoopback(n.address) {
+		listen = 0 // no cluster probes such an address
+	}
+	pool := rpc.NewPool(n.o.dialOptions(n.creds)...)
+	service = founding.New(n.address, n.o.Join, pool, listen)
+	guard := &rpc.Guard{TLS: !n.o.Insecure, NodeName: n.o.TLSNodeName}
+	s := grpc.NewServer(append(rpc.ServerOptions(n.creds.server),
+		// Clients have to reconnect, so that a load balancer can give them a node that has a cluster.
+		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionAge: time.Second}),
+		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+			if cluster := clusterOf(guard, stream); cluster != "" {
+				service.Sought(cluster)
+			}
+			return api.ToStatus(&api.UnavailableError{Reason: `the node is waiting to join a cluster; if the cluster is new, run "locus init"`})
+		}))...)
+	accesspb.RegisterAccessServer(s, service)
+	l := &reusableListener{TCPListener: n.listener.(*net.TCPListener)}
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = s.Serve(l) }) // the next server reports a broken listener
+	return service, func() {
+		force := time.AfterFunc(graceTime, s.Stop)
+		s.GracefulStop() // delivers the response to Init
+		force.Stop()
+		serving.Wait()
+		pool.Close()
+		_ = l.SetDeadline(time.Time{})
+	}
 }
 
 // clusterOf returns the cluster that a caller claims to be a node of; empty if it can't be a node. A member that is

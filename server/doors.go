@@ -15,7 +15,7 @@ import (
 // The doors' client is one like any other: it reaches this node by its address, and the others by what this one says. With
 // TLS it has the node's certificate, but it does not say that it is a node, so nobody takes it for one (package rpc).
 func (n *Node) openDoors(context.Context) error {
-	n.doorClient = doors.NewClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor})
+	n.doorClient = doors.NewClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true})
 	if n.redis == nil {
 		return nil
 	}

@@ -77,8 +77,8 @@ func (n *Node) openError(err error) error {
 }
 
 // identify determines the node's identity: the one in its log; without one, a new one from the cluster to join;
-// without Join, that of the first node of a new cluster. An empty directory with Join never begins a cluster, however
-// long no node answers.
+// without Join, that of the first node of a new cluster. An empty directory with Join begins a cluster only on
+// "locus init", however long no node answers.
 func (n *Node) identify(ctx context.Context) error {
 	ident, known, err := raftstore.ReadIdent(n.raftLog)
 	switch {
@@ -123,7 +123,8 @@ func (n *Node) completed() error {
 	return nil
 }
 
-// join asks the given nodes for a store id until one answers, or ctx ends.
+// join asks the given nodes for a store id until one answers, "locus init" makes this node create the cluster, or
+// ctx ends.
 func (n *Node) join(ctx context.Context) error {
 	nodeID := uuid.NewString()
 	mac, err := n.o.gossipMAC(nodeID)
@@ -132,6 +133,8 @@ func (n *Node) join(ctx context.Context) error {
 	}
 	req := &locuspb.JoinRequest{Node: n.joining(nodeID), GossipMac: mac}
 	defer n.answerWhileJoining()()
+	founder, stop := n.awaitInit()
+	defer stop()
 	begun, quiet := time.Now(), joinWarnAfter
 	for {
 		resp, err := n.askToJoin(ctx, n.o.Join, req)
@@ -152,6 +155,12 @@ func (n *Node) join(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("server: none of the nodes %v let this node join: %w", n.o.Join, err)
+		case created := <-founder.Create:
+			if err := n.bootstrap(); err != nil {
+				return err
+			}
+			created <- n.ident.ClusterID
+			return nil
 		case <-time.After(joinRetryInterval):
 		}
 	}

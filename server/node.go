@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/version"
@@ -298,6 +299,7 @@ func (n *Node) serve(context.Context) error {
 	n.grpc = grpc.NewServer(append(rpc.ServerOptions(n.creds.server), n.guard.Options()...)...)
 	locuspb.RegisterLocusServer(n.grpc, &locusService{n: n})
 	locuspb.RegisterNodeServer(n.grpc, &nodeService{n: n})
+	accesspb.RegisterAccessServer(n.grpc, newAccessService(n))
 	n.wg.Go(func() {
 		if err := n.grpc.Serve(n.listener); err != nil && n.background.Err() == nil {
 			n.fail(&ListenError{Address: n.o.Listen, Use: "gRPC", Cause: err})

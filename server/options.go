@@ -46,10 +46,11 @@ const (
 	// DefaultMaxRangeRequests is the default of Options.MaxRangeRequests.
 	DefaultMaxRangeRequests = load.DefaultMaxRequests
 
-	gossipOffset    = 10000
-	httpOffset      = 20000
-	maxPort         = 65535
-	defaultHTTPHost = "127.0.0.1"
+	gossipOffset  = 10000
+	httpOffset    = 20000
+	maxPort       = 65535
+	loopbackHost  = "127.0.0.1"
+	exposedListen = "0.0.0.0:7400"
 )
 
 // Options configure a node. The zero value of every field selects a documented default; Validate checks them
@@ -72,6 +73,9 @@ type Options struct {
 	// GossipListen is the host:port of membership gossip (TCP and UDP). Default: Listen's host, its port
 	// plus 10000, or minus 10000 where that is past 65535.
 	GossipListen string
+	// GossipAdvertise is the IP address at which others gossip with this node. Set it if the name in Advertise may be
+	// missing or stale when the node starts, as that of a new pod is. Default: the address of Advertise.
+	GossipAdvertise string
 	// HTTPListen is the host:port of health checks, metrics and profiles and, with Insecure, of data (package
 	// doors/http) and a page about the cluster. On loopback it takes no TLS. Elsewhere, which Insecure forbids, it serves
 	// all of this with TLS, and asks for a client's certificate except for health checks. Default: 127.0.0.1, Listen's port
@@ -84,8 +88,8 @@ type Options struct {
 	RedisListen string
 	// RedisKeyspace is the keyspace that these clients see. Default "default".
 	RedisKeyspace string
-	// Join are gRPC addresses of nodes of the cluster to join. A node with Join never begins a cluster; an
-	// empty directory without Join does.
+	// Join are gRPC addresses of nodes of the cluster to join. Empty nodes that all have the same list wait for
+	// client.Init. An empty directory without Join begins a cluster by itself.
 	Join []string
 
 	// NewCluster begins a cluster at once. Without it, a node that is to begin one listens for 3 s first, unless it
@@ -96,6 +100,9 @@ type Options struct {
 
 	// Insecure turns TLS off, and no gossip key is required. Such a node listens on loopback only.
 	Insecure bool
+	// Expose lets a single Insecure node in a container accept gRPC connections from outside. Anyone who can reach the
+	// port has full access. Listen then defaults to 0.0.0.0:7400, and all other addresses stay on loopback.
+	Expose bool
 	// TLS files (PEM). Required without Insecure.
 	TLS TLSFiles
 	// TLSNodeName is a DNS name that the certificate of every node must be valid for, besides its host. Without it,
@@ -119,7 +126,7 @@ type Options struct {
 	fileSystem func() (capacity, available uint64, err error)
 	// lookup stands in for the system's resolver in tests.
 	lookup lookup
-	// advertiseIP is that of Advertise, once the options are resolved; nil without Advertise.
+	// advertiseIP is GossipAdvertise or the address of Advertise, once the options are resolved; nil without both.
 	advertiseIP net.IP
 	// DeadAfter is how long a store may be silent before its replicas are replaced. A shorter time also replaces those
 	// of nodes that merely restart; a longer one leaves ranges at two replicas for longer. That of the node with the
@@ -219,12 +226,19 @@ func (o Options) withDefaults() Options {
 		}
 	}
 	def(&o.Data, DefaultData)
+	if o.Expose {
+		def(&o.Listen, exposedListen)
+		def(&o.Advertise, loopbackHost)
+	}
 	def(&o.Listen, DefaultListen)
 	def(&o.Version, "dev")
 	def(&o.Reads, readLease)
 	if host, port, err := splitAddress(o.Listen); err == nil {
+		if o.Expose {
+			host = loopbackHost
+		}
 		def(&o.GossipListen, net.JoinHostPort(host, strconv.Itoa(follow(port, gossipOffset))))
-		def(&o.HTTPListen, net.JoinHostPort(defaultHTTPHost, strconv.Itoa(follow(port, httpOffset))))
+		def(&o.HTTPListen, net.JoinHostPort(loopbackHost, strconv.Itoa(follow(port, httpOffset))))
 	}
 	durations := []struct {
 		p *time.Duration
@@ -307,13 +321,16 @@ func (o Options) Validate() error {
 	if o.DialFrom != "" && net.ParseIP(o.DialFrom) == nil {
 		return optionError("--dial-from", "%q is not an IP address", o.DialFrom)
 	}
+	if ip := net.ParseIP(o.GossipAdvertise); o.GossipAdvertise != "" && (ip == nil || ip.IsUnspecified()) {
+		return optionError("--gossip-advertise", "%q is not the IP address of a machine", o.GossipAdvertise)
+	}
 	for _, j := range o.Join {
 		if _, port, err := splitAddress(j); err != nil || port == 0 {
 			return optionError("--join", "%q is not HOST:PORT of a node", j)
 		}
 	}
 	if o.NewCluster && len(o.Join) > 0 {
-		return optionError("--new-cluster", "it conflicts with --join: a node with --join never creates a cluster")
+		return optionError("--new-cluster", "it conflicts with --join: a node with --join creates a cluster only on \"locus init\"")
 	}
 	if o.Insecure && o.exposesHTTP() {
 		return optionError("--http-listen", "%q is not on loopback, and with --insecure anyone who can reach it could read and write all data; give --tls-ca, --tls-cert and --tls-key instead", o.HTTPListen)
@@ -348,6 +365,15 @@ func (o Options) validateSecurity() error {
 	exposed := []struct{ name, value string }{{"--listen", o.Listen}, {"--gossip-listen", o.GossipListen}}
 	if o.Advertise != "" {
 		exposed = append(exposed, struct{ name, value string }{"--advertise", o.advertiseAddress("0")})
+	}
+	if o.GossipAdvertise != "" {
+		exposed = append(exposed, struct{ name, value string }{"--gossip-advertise", net.JoinHostPort(o.GossipAdvertise, "0")})
+	}
+	if o.Expose {
+		if !o.Insecure {
+			return optionError("--expose", "it requires --insecure; with TLS, give --listen and --advertise instead")
+		}
+		exposed = exposed[1:] // all but --listen
 	}
 	if o.Insecure {
 		if !o.TLS.empty() || o.TLSNodeName != "" {

@@ -10,6 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // lookup returns the addresses of a host name.
@@ -52,13 +55,13 @@ func (o Options) resolve(ctx context.Context) (Options, error) {
 		*l.address = net.JoinHostPort(prefer(names[host], nil).String(), strconv.Itoa(port))
 	}
 	checked := o
-	if o.Advertise != "" {
+	if o.advertiseIP = net.ParseIP(o.GossipAdvertise); o.advertiseIP == nil && o.Advertise != "" {
 		host, _, err := splitAddress(o.advertiseAddress("0"))
 		if err != nil {
 			return o, err
 		}
 		if o.advertiseIP = net.ParseIP(host); o.advertiseIP == nil {
-			if err := o.find(ctx, host, names); err != nil {
+			if err := o.findAdvertised(ctx, host, names); err != nil {
 				return o, optionError("--advertise", "%v", err)
 			}
 			bound, _, _ := splitAddress(o.GossipListen)
@@ -87,6 +90,23 @@ func prefer(ips []net.IP, bound net.IP) net.IP {
 		return ips[i]
 	}
 	return ips[0]
+}
+
+// advertiseWait is how long a node with Join waits for its own name to appear: twice the time for which the DNS of
+// Kubernetes caches that a name is missing.
+const advertiseWait = time.Minute
+
+// findAdvertised is find for the node's own name. A node without Join fails at once, since it waits for nothing else.
+func (o Options) findAdvertised(ctx context.Context, host string, names map[string][]net.IP) error {
+	err := o.find(ctx, host, names)
+	if err == nil || len(o.Join) == 0 {
+		return err
+	}
+	o.Logger.Warn("waiting for the name in --advertise to resolve", "error", err, "time", advertiseWait)
+	for end := time.Now().Add(advertiseWait); err != nil && time.Now().Before(end) && retry.Sleep(ctx, joinRetryInterval) == nil; {
+		err = o.find(ctx, host, names)
+	}
+	return err
 }
 
 // find looks a name up unless it is in names already, and fails if it has no address.

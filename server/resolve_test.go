@@ -104,3 +104,28 @@ func TestResolvedOutsideLoopback(t *testing.T) {
 	require.ErrorContains(t, listen, "no such host")
 	require.NoDirExists(t, o.Data)
 }
+
+// TestResolveNewPod: DNS may at first have no address for a pod's name, or that of its predecessor.
+func TestResolveNewPod(t *testing.T) {
+	asked := 0
+	o := Options{Insecure: true, Advertise: "localhost", Join: []string{DefaultListen}}
+	o.lookup = func(context.Context, string) ([]net.IP, error) {
+		if asked++; asked == 1 {
+			return nil, errors.New("no such host")
+		}
+		return []net.IP{net.ParseIP("127.0.0.2")}, nil
+	}
+	got, err := o.withDefaults().resolve(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, "127.0.0.2", got.advertiseIP.String())
+
+	o.GossipAdvertise = "127.0.0.3"
+	got, err = o.withDefaults().resolve(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, "127.0.0.3", got.advertiseIP.String())
+	require.Equal(t, 2, asked)
+
+	for _, o.GossipAdvertise = range []string{"pod", "0.0.0.0", "10.0.0.1"} {
+		require.ErrorContains(t, o.Validate(), "--gossip-advertise")
+	}
+}

@@ -155,7 +155,7 @@ var components = []component{
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
 	{
-		path: "client", knows: with("api", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode"), tests: []string{"locustest", "server", "udf", "examples"},
+		path: "client", knows: with("api", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/version"), tests: []string{"locustest", "server", "udf", "examples"},
 		because: "programs that call a cluster must not link a node",
 	},
 	{

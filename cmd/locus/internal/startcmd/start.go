@@ -1,4 +1,4 @@
-// Package startcmd implements the commands that set up and run nodes: start, demo and cert.
+// Package startcmd implements the commands that set up and run nodes: start, init, demo and cert.
 package startcmd
 
 import (
@@ -40,8 +40,8 @@ func StartCommand(env *cli.Env) *cobra.Command {
 		Long: `Run a node until it receives a signal.
 
 Without --join, a node with an empty directory creates a new cluster. On addresses other than loopback it first listens for
-3 s, and creates no cluster if an existing one still looks for a member at this node's address. With --join it never creates a
-cluster, but asks the given nodes to add it. So give --join to every node, also to the first one as soon as there is a second.
+3 s, and creates no cluster if an existing one still looks for a member at this node's address. With --join it asks the
+given nodes to add it. For a new cluster of several nodes, give all of them the same --join list, and run "locus init" once.
 A directory remembers its cluster, so the flags may stay the same at every start.
 
 SIGINT or SIGTERM, or closing its terminal, stops the node gracefully: it transfers its leases, and needs no recovery at
@@ -53,6 +53,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	}
 	f := c.Flags()
 	f.BoolVar(&o.Insecure, "insecure", false, "accept connections without certificates, and gossip without a key; only on loopback")
+	f.BoolVar(&o.Expose, "expose", false, "with --insecure, listen on 0.0.0.0:7400 or any --listen, for a single node in a container; anyone who can reach the port has full access")
 	f.StringVar(&o.Data, "data", server.DefaultData, "data directory; created if missing")
 	f.StringVar(&o.CompiledDir, "compiled-dir", "", "cache directory for compiled functions; nodes on one machine may share it (default: in --data; LOCUS_COMPILED_DIR)")
 	f.StringVar(&o.Listen, "listen", server.DefaultListen, "HOST:PORT for clients and nodes; port 0 takes a free one")
@@ -60,6 +61,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.StringVar(&o.DialFrom, "dial-from", "", "source IP address for connections to other nodes")
 	_ = f.MarkHidden("dial-from") // for tests that cut the connections between nodes on one machine
 	f.StringVar(&o.GossipListen, "gossip-listen", "", "HOST:PORT of membership gossip, TCP and UDP (default: the port of --listen + 10000)")
+	f.StringVar(&o.GossipAdvertise, "gossip-advertise", "", "IP address at which others gossip with this node (default: that of --advertise, resolved at the start)")
 	f.StringVar(&o.HTTPListen, "http-listen", "", "HOST:PORT of health checks, metrics and, with --insecure, the HTTP API and the dashboard; uses TLS if it is not on loopback (default: the port of --listen + 20000 on loopback)")
 	f.StringVar(&o.RedisListen, "redis-listen", "", "HOST:PORT of the Redis protocol frontend, with TLS unless --insecure (default: none)")
 	f.StringVar(&o.RedisKeyspace, "redis-keyspace", "default", "keyspace that Redis clients use")
@@ -88,6 +90,9 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 		}
 		if o.CompiledDir == "" {
 			o.CompiledDir = env.Getenv(cli.CompiledDirVariable)
+		}
+		if !f.Changed("listen") {
+			o.Listen = "" // the default depends on --expose
 		}
 		o.Version = env.Version
 		err := setFunctions(&o, bench)

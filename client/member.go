@@ -1,0 +1,280 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/version"
+)
+
+const (
+	// headStart is how long a direct connection may take before a tunnel is tried as well.
+	headStart = 100 * time.Millisecond
+	// directRetry is the time between two attempts to replace a tunnel with a direct connection.
+	directRetry = time.Second
+	// tunnelLinger is how long streams stay on a replaced tunnel to receive their responses, and how long a tunnel
+	// without calls stays open.
+	tunnelLinger = 30 * time.Second
+)
+
+// member chooses between the two ways to the node at an advertised address: a direct connection, and a tunnel through
+// one of Options.Addrs (tunnel.go). It uses neither before the node at the other end has identified itself, because on
+// the client's network the address may lead to another node or another cluster.
+type member struct {
+	conns *conns
+	addr  string
+	// nodes are the stores with this address. There are several after a node has lost its data and joined again.
+	nodes atomic.Pointer[[]*locuspb.NodeInfo]
+
+	// conns.mu guards these fields.
+	path   *path            // nil until a caller needs one
+	tunnel *grpc.ClientConn // nil until it is first tried
+}
+
+// path is the result of one choice. It lasts until its connection fails or is replaced.
+type path struct {
+	chosen   chan struct{} // closed once cc or err is set
+	cc       *grpc.ClientConn
+	err      error
+	replaced chan struct{} // closed when a direct connection replaces this tunnel; nil if the path is direct
+}
+
+// setMembers records which stores the advertised addresses stand for.
+func (c *conns) setMembers(nodes []*locuspb.NodeInfo) {
+	byAddr := make(map[string][]*locuspb.NodeInfo)
+	for _, n := range nodes {
+		if n.GetAddress() != "" && n.State != "left" {
+			byAddr[n.Address] = append(byAddr[n.Address], n)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for addr, m := range c.mu.members {
+		if byAddr[addr] == nil {
+			delete(c.mu.members, addr)
+			if m.tunnel != nil {
+				_ = m.tunnel.Close()
+			}
+		}
+	}
+	if c.mu.closed {
+		return
+	}
+	for addr, list := range byAddr {
+		if c.mu.members[addr] == nil {
+			c.mu.members[addr] = &member{conns: c, addr: addr}
+		}
+		c.mu.members[addr].nodes.Store(&list)
+	}
+}
+
+// connect returns an established path for calls that any node can serve. A configured address is used as it is,
+// whichever node it leads to, so the client can always refresh its list of members. After an error, nothing was sent.
+func (c *conns) connect(ctx context.Context, addr string) (*path, error) {
+	if slices.Contains(c.entries, addr) {
+		return c.connectDirectly(ctx, addr)
+	}
+	return c.connectMember(ctx, addr)
+}
+
+func (c *conns) connectDirectly(ctx context.Context, addr string) (*path, error) {
+	cc, err := c.get(addr)
+	if err != nil {
+		return nil, err
+	}
+	return &path{cc: cc}, waitReady(ctx, cc)
+}
+
+// connectMember returns an established path to the member that advertises an address.
+func (c *conns) connectMember(ctx context.Context, addr string) (*path, error) {
+	c.mu.Lock()
+	m := c.mu.members[addr]
+	if m == nil || ctx.Err() != nil {
+		c.mu.Unlock()
+		return c.connectDirectly(ctx, addr)
+	}
+	first := m.path == nil
+	if first {
+		m.path = &path{chosen: make(chan struct{})}
+	}
+	p := m.path
+	c.mu.Unlock()
+	if first && !c.spawn(func(ctx context.Context) { m.maintain(ctx, p) }) {
+		p.err = ErrClosed
+		close(p.chosen)
+	}
+	select {
+	case <-p.chosen:
+		if p.err != nil {
+			return nil, p.err
+		}
+		return p, waitReady(ctx, p.cc)
+	case <-ctx.Done():
+		return nil, notConnected(ctx, addr)
+	}
+}
+
+// maintain chooses the connection of a path, and ends the path when that fails. While it is a tunnel, maintain keeps
+// trying the direct connection.
+func (m *member) maintain(ctx context.Context, p *path) {
+	var tunneled bool
+	if p.cc, tunneled, p.err = m.race(ctx); p.err != nil {
+		m.setPath(nil)
+		close(p.chosen)
+		return
+	}
+	m.conns.tunneled.Store(tunneled)
+	if tunneled {
+		p.replaced = make(chan struct{})
+	}
+	close(p.chosen)
+	defer m.setPath(nil)
+	cc := p.cc
+	if tunneled {
+		if cc = m.awaitDirect(ctx, cc); cc == nil {
+			return
+		}
+		m.setPath(&path{chosen: p.chosen, cc: cc})
+		m.conns.tunneled.Store(false)
+		close(p.replaced)
+	}
+	cc.WaitForStateChange(ctx, connectivity.Ready)
+}
+
+func (m *member) setPath(p *path) {
+	m.conns.mu.Lock()
+	defer m.conns.mu.Unlock()
+	m.path = p
+}
+
+// race returns the first connection on which the member identifies itself. The direct one has a head start, unless the
+// previous race was won by a tunnel.
+func (m *member) race(ctx context.Context) (cc *grpc.ClientConn, tunneled bool, err error) {
+	ctx, finish := context.WithTimeout(ctx, dialTimeout)
+	defer finish()
+	waiting, stopWaiting := context.WithTimeout(ctx, headStart)
+	defer stopWaiting()
+	var tunnel *grpc.ClientConn
+	var tunnelErr error
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if !m.conns.tunneled.Load() {
+			<-waiting.Done()
+		}
+		if tunnel, tunnelErr = m.tryTunnel(ctx); tunnelErr == nil {
+			finish()
+		}
+	})
+	if cc, err = m.tryDirect(ctx); err == nil {
+		finish()
+	}
+	stopWaiting()
+	wg.Wait()
+	switch {
+	case err == nil:
+		return cc, false, nil
+	case tunnelErr == nil:
+		return tunnel, true, nil
+	case errors.Is(ctx.Err(), context.Canceled):
+		return nil, false, ErrClosed
+	}
+	return nil, false, fmt.Errorf("%w; forwarding to this advertised address failed too: %v", err, tunnelErr)
+}
+
+// awaitDirect returns the direct connection once it works, or nil if the tunnel ends first.
+func (m *member) awaitDirect(ctx context.Context, tunnel *grpc.ClientConn) *grpc.ClientConn {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() {
+		tunnel.WaitForStateChange(ctx, connectivity.Ready)
+		cancel()
+	})
+	for {
+		if cc, err := m.tryDirect(ctx); err == nil {
+			return cc
+		}
+		if retry.Sleep(ctx, directRetry) != nil {
+			return nil
+		}
+	}
+}
+
+func (m *member) tryDirect(ctx context.Context) (*grpc.ClientConn, error) {
+	cc, err := m.conns.get(m.addr)
+	if err != nil {
+		return nil, err
+	}
+	return cc, m.verify(ctx, cc)
+}
+
+func (m *member) tryTunnel(ctx context.Context) (*grpc.ClientConn, error) {
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	cc, err := m.getTunnel()
+	if err != nil {
+		return nil, err
+	}
+	return cc, m.verify(ctx, cc)
+}
+
+// getTunnel returns a connection that differs from the direct one only in its dialer. It has the same credentials, and
+// expects the same name in the node's certificate.
+func (m *member) getTunnel() (cc *grpc.ClientConn, err error) {
+	c := m.conns
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.members[m.addr] != m {
+		return nil, errors.New("the node has moved or left")
+	}
+	if m.tunnel == nil {
+		dial := func(ctx context.Context, _ string) (conn net.Conn, err error) {
+			for _, n := range *m.nodes.Load() {
+				if conn, err = c.dialTunnel(ctx, n.StoreId); err == nil {
+					break
+				}
+			}
+			return conn, err
+		}
+		m.tunnel, err = grpc.NewClient(scheme+m.addr, append(slices.Clip(c.opts), grpc.WithContextDialer(dial), grpc.WithIdleTimeout(tunnelLinger))...)
+	}
+	return m.tunnel, err
+}
+
+// verify establishes a connection, and checks that it leads to the member.
+func (m *member) verify(ctx context.Context, cc *grpc.ClientConn) error {
+	if err := waitReady(ctx, cc); err != nil {
+		return err
+	}
+	got, err := accesspb.NewAccessClient(cc).Identify(ctx, &accesspb.IdentifyRequest{})
+	for _, n := range *m.nodes.Load() {
+		earlierRelease := status.Code(err) == codes.Unimplemented && version.Number(n.Supports) < version.Merges
+		if earlierRelease || err == nil && got.ClusterId == m.conns.clusterID() && got.StoreId == n.StoreId {
+			return nil
+		}
+	}
+	if err == nil {
+		return &UnavailableError{Reason: "the address " + m.addr + " leads to another node"}
+	}
+	if err = api.FromStatus(err); api.CodeOf(err) == api.CodeClusterMismatch {
+		return err
+	}
+	return &UnavailableError{Reason: "the node at " + m.addr + " does not identify itself: " + err.Error()}
+}
