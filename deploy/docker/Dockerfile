@@ -10,5 +10,7 @@ COPY --from=build /locus /usr/local/bin/locus
 RUN adduser -D -u 7400 locus && install -d -o locus /data /certs
 USER 7400
 VOLUME ["/data", "/certs"]
+EXPOSE 7400
+# A node needs certificates, or the flags --insecure --expose: see ../README.md.
 ENTRYPOINT ["locus"]
 CMD ["start", "--data", "/data"]

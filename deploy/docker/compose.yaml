@@ -39,15 +39,15 @@ services:
 
   n1:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7400 --advertise 127.0.0.1:7400 --tls-node-name node.locus.internal
+    command: start --data /data --listen 0.0.0.0:7400 --advertise 127.0.0.1:7400 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n1:/data", "certs:/certs:ro"]
   n2:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7401 --advertise 127.0.0.1:7401 --tls-node-name node.locus.internal --join 127.0.0.1:7400
+    command: start --data /data --listen 0.0.0.0:7401 --advertise 127.0.0.1:7401 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n2:/data", "certs:/certs:ro"]
   n3:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7402 --advertise 127.0.0.1:7402 --tls-node-name node.locus.internal --join 127.0.0.1:7400
+    command: start --data /data --listen 0.0.0.0:7402 --advertise 127.0.0.1:7402 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n3:/data", "certs:/certs:ro"]
 
   prometheus:

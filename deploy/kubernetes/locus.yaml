@@ -16,6 +16,17 @@ spec:
     - {name: gossip-udp, port: 17400, protocol: UDP}
     - {name: http, port: 27400}
 ---
+# One address for clients, which leads to pods that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: locus-client
+  labels: {app: locus}
+spec:
+  selector: {app: locus}
+  ports:
+    - {name: grpc, port: 7400}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -56,15 +67,20 @@ spec:
         - name: locus
           image: locus
           imagePullPolicy: IfNotPresent
-          # The first pod begins the cluster, and the others join it.
-          command: [sh, -ec]
+          # All pods have the same --join, so none creates a cluster before "locus init".
           args:
-            - |
-              [ "$POD" = locus-0 ] || join="--join locus-0.locus.$NAMESPACE.svc:7400"
-              exec locus start --data /data --advertise "$POD.locus.$NAMESPACE.svc" \
-                --listen 0.0.0.0:7400 --http-listen 0.0.0.0:27400 --tls-node-name node.locus.internal --log-format json $join
+            - start
+            - --data=/data
+            - --listen=0.0.0.0:7400
+            - --http-listen=0.0.0.0:27400
+            - --advertise=$(POD).locus.$(NAMESPACE).svc
+            - --gossip-advertise=$(POD_IP) # DNS may still have the address of the previous pod
+            - --join=locus-0.locus.$(NAMESPACE).svc:7400,locus-1.locus.$(NAMESPACE).svc:7400,locus-2.locus.$(NAMESPACE).svc:7400
+            - --tls-node-name=node.locus.internal
+            - --log-format=json
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: LOCUS_TLS_CA, value: /certs/ca.pem}
             - {name: LOCUS_TLS_CERT, value: /certs/node.pem}
@@ -76,7 +92,7 @@ spec:
             - {name: gossip, containerPort: 17400}
             - {name: gossip-udp, containerPort: 17400, protocol: UDP}
             - {name: http, containerPort: 27400}
-          # The port is open once the node has opened its data and joined, which may take long.
+          # Opening the data may take long. A node that waits for its cluster is healthy, but not ready.
           startupProbe:
             httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 5
@@ -97,7 +113,10 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: certs, mountPath: /certs, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
+        - name: tmp
+          emptyDir: {sizeLimit: 1Gi}
         - name: certs
           secret: {secretName: locus, defaultMode: 0440}
   volumeClaimTemplates:
