@@ -95,7 +95,7 @@ func (n *Node) storeOptions() raftstore.Options {
 	return raftstore.Options{
 		Ident: n.ident, Engine: n.buffered, Log: n.raftLog, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
 		Clock: n.clock, Monotonic: boottime.Now, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
-		Retention: n.o.retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
+		Retention: cmp.Or(n.o.Retention, n.o.retention), UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.
@@ -128,7 +128,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.driverHost = &heartbeat.DriverHost{
 		Store: s, KV: n.system, Catalog: n.catalog, Self: n.self, Finder: n.finder, Log: n.log,
 		KnownRanges: n.knownRanges, AskForRanges: n.askForRanges, Awaited: make(chan struct{}, 1),
-		Options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter},
+		Options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter, Limits: placement.Limits{MaxRangeBytes: n.o.MaxRangeBytes}},
 		Announce: func(term ids.Term) {
 			if err := n.gossip.SetDriver(term); err != nil {
 				n.log.Debug("gossiping the placement driver's location failed", "error", err)
@@ -141,7 +141,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 		Store: s, Changes: s.Changes, Clock: n.clock, Map: n.cmap, Splitter: n.splitter, Loads: n.loads,
 		Finder: n.finder, DriverHost: n.driverHost, Self: n.self, Log: n.log,
 		Interval: cmp.Or(n.o.regularHeartbeats, n.o.HeartbeatInterval),
-		OnNodes:  n.keepPeers, OnVersion: n.hearVersion,
+		OnNodes:  n.keepPeers, OnVersion: n.hearVersion, MergeAfter: max(n.o.MergeAfter, s.Retention()+2*n.clock.MaxOffset()),
 		OnLeaseRenewed: n.functions.Lease.Renew, LeaseWanted: n.functions.Lease.Wanted,
 		OnFunctions: func(list []*locuspb.FunctionInfo) {
 			n.preparer.Update(list)

@@ -59,11 +59,16 @@ func (s *locusService) DrainNode(ctx context.Context, req *locuspb.DrainNodeRequ
 	switch {
 	case store == s.n.ident.StoreID:
 		s.n.setDraining(ctx, !req.Undo)
+		s.n.propagate(ctx)
 		return &locuspb.DrainNodeResponse{}, nil
 	case heartbeat.Forwarded(ctx):
 		return nil, &api.UnavailableError{Reason: fmt.Sprintf("the node of store %d is at that address", s.n.ident.StoreID)}
 	}
-	return s.n.passDrainOn(ctx, store, req)
+	resp, err := s.n.passDrainOn(ctx, store, req)
+	if err == nil {
+		s.n.propagate(ctx)
+	}
+	return resp, err
 }
 
 // setDraining begins or ends a drain. If there is a driver, it usually knows that when setDraining returns.

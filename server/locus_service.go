@@ -123,7 +123,11 @@ func (s *locusService) CreateKeyspace(ctx context.Context, req *locuspb.CreateKe
 	if placement.IsOwn(req.Name) && !s.n.guard.FromNode(ctx) {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("keyspace name %q is reserved for internal use", req.Name)}
 	}
-	return s.n.createKeyspace(ctx, req)
+	resp, err := s.n.createKeyspace(ctx, req)
+	if err == nil {
+		s.n.propagate(ctx)
+	}
+	return resp, err
 }
 
 // createKeyspace creates a keyspace of a user or of the cluster itself.
@@ -269,12 +273,15 @@ func (s *locusService) SplitRange(ctx context.Context, req *locuspb.SplitRangeRe
 	attempt := noteUnknownOutcome[*locuspb.SplitRangeResponse](ctx, &req.Retry)
 	resp, err := currentDriverCall(ctx, s.n,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.SplitRangeResponse, error) {
-			return attempt(placement.Await(ctx, func(done func(*locuspb.SplitRangeResponse, error)) { d.SplitRange(req, done) }))
+			return attempt(splitRange(ctx, d, req))
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.SplitRangeResponse, error) {
 			return attempt(locuspb.NewLocusClient(conn).SplitRange(ctx, req))
 		})
 	s.n.reporter.Refresh()
+	if err == nil {
+		s.n.propagate(ctx)
+	}
 	return resp, err
 }
 
@@ -290,6 +297,9 @@ func (s *locusService) TransferRange(ctx context.Context, req *locuspb.TransferR
 			return locuspb.NewLocusClient(conn).TransferRange(ctx, req)
 		})
 	s.n.reporter.Refresh()
+	if err == nil {
+		s.n.propagate(ctx)
+	}
 	return resp, err
 }
 

@@ -43,6 +43,8 @@ const (
 	DefaultCheckPeriod = checker.DefaultPeriod
 	// DefaultMaxRangeBytes is the default of Options.MaxRangeBytes.
 	DefaultMaxRangeBytes = 96 << 20
+	// DefaultMergeAfter is the default of Options.MergeAfter.
+	DefaultMergeAfter = time.Hour
 	// DefaultMaxRangeRequests is the default of Options.MaxRangeRequests.
 	DefaultMaxRangeRequests = load.DefaultMaxRequests
 
@@ -160,6 +162,12 @@ type Options struct {
 	// node has more requests than the average of all. So is one that needs a quarter of a core, or more in proportion if
 	// this limit is raised. Default 2,500.
 	MaxRangeRequests uint64
+	// MergeAfter is how long the data of small ranges must be unchanged before they merge automatically. They wait for
+	// the retention window in any case. Default 1 hour.
+	MergeAfter time.Duration
+	// Retention is how long overwritten versions stay readable. It is meant for tests, and must be the same on all
+	// nodes. Default 10 minutes.
+	Retention time.Duration
 	// loadSampling and loadMinBusy stand in for the constants in tests.
 	loadSampling uint32
 	loadMinBusy  time.Duration
@@ -264,6 +272,9 @@ func (o Options) withDefaults() Options {
 	if o.SnapshotRate == 0 {
 		o.SnapshotRate = 64 << 20
 	}
+	if o.MergeAfter == 0 {
+		o.MergeAfter = DefaultMergeAfter
+	}
 	if o.MaxRangeBytes == 0 {
 		o.MaxRangeBytes = DefaultMaxRangeBytes
 	}
@@ -317,6 +328,12 @@ func (o Options) Validate() error {
 		if _, _, err := splitAddress(o.advertiseAddress("0")); err != nil {
 			return optionError("--advertise", "%q: %v", o.Advertise, err)
 		}
+	}
+	if o.MergeAfter < 0 {
+		return optionError("--merge-after", "%s is negative", o.MergeAfter)
+	}
+	if o.Retention != 0 && o.Retention < time.Second {
+		return optionError("--retention", "%s is less than a second", o.Retention)
 	}
 	if o.DialFrom != "" && net.ParseIP(o.DialFrom) == nil {
 		return optionError("--dial-from", "%q is not an IP address", o.DialFrom)

@@ -30,12 +30,40 @@ func driverRPC[Req, Resp any](ctx context.Context, n *Node, req Req, lacks strin
 }
 
 func (s *locusService) DecommissionNode(ctx context.Context, req *locuspb.DecommissionNodeRequest) (*locuspb.DecommissionNodeResponse, error) {
-	return driverRPC(ctx, s.n, req, "can't decommission nodes", locuspb.LocusClient.DecommissionNode,
+	resp, err := driverRPC(ctx, s.n, req, "can't decommission nodes", locuspb.LocusClient.DecommissionNode,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.DecommissionNodeResponse, error) {
 			return placement.Await(ctx, func(done func(*locuspb.DecommissionNodeResponse, error)) {
 				d.Decommission(req, func(err error) { done(&locuspb.DecommissionNodeResponse{}, err) })
 			})
 		})
+	if err == nil {
+		s.n.propagate(ctx)
+	}
+	return resp, err
+}
+
+// splitRange splits a range, and waits until the driver's map has both parts.
+func splitRange(ctx context.Context, d *placement.Driver, req *locuspb.SplitRangeRequest) (*locuspb.SplitRangeResponse, error) {
+	resp, err := placement.Await(ctx, func(done func(*locuspb.SplitRangeResponse, error)) { d.SplitRange(req, done) })
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := propagationContext(ctx)
+	defer cancel()
+	d.AwaitRange(ids.RangeID(resp.Right), func(error) { cancel() }) // the split has been made in any case
+	<-ctx.Done()
+	return resp, nil
+}
+
+func (s *locusService) MergeRange(ctx context.Context, req *locuspb.MergeRangeRequest) (*locuspb.MergeRangeResponse, error) {
+	resp, err := driverRPC(ctx, s.n, req, "can't merge ranges", locuspb.LocusClient.MergeRange,
+		func(_ context.Context, d *placement.Driver) (*locuspb.MergeRangeResponse, error) {
+			return d.MergeRange(req)
+		})
+	if resp.GetMerged() {
+		s.n.propagate(ctx)
+	}
+	return resp, err
 }
 
 func (s *locusService) NodeStatus(ctx context.Context, req *locuspb.NodeStatusRequest) (*locuspb.NodeStatusResponse, error) {

@@ -1,7 +1,10 @@
 package server
 
 import (
+	"time"
+
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 )
@@ -42,6 +45,9 @@ func (n *Node) hearVersion(m *locuspb.ClusterVersion) {
 	if at > n.gate.Version() {
 		n.o.watchVersion(stepRaised)
 		n.store.RaiseClusterVersion(at)
+		// The next heartbeat tells the driver that this node uses the version, so it waits for the write to the log.
+		for n.gate.Version() < at && retry.Sleep(n.background, time.Millisecond) == nil {
+		}
 	}
 }
 

@@ -86,18 +86,18 @@ func TestKeyspacesAndRanges(t *testing.T) {
 
 	a := do("keyspace create flights --split-at K,D")
 	require.Zero(t, a.code, a.err)
-	require.Contains(t, a.out, "keyspace   flights\npartition  range\ngroup      each key\nranges     3\n")
+	require.Contains(t, a.out, "keyspace   flights\npartition  range\ngroup      each key\nmerge      on\nranges     3\n")
 	do("keyspace create flights").fails(t, `keyspace "flights" already exists`)
 	require.Zero(t, do("keyspace create orders --group-delim / --group-depth 1").code)
 	require.Zero(t, do("keyspace create users --group-len 4").code)
 	require.Zero(t, do("keyspace create sessions --partition hash --split-into 4").code)
 	do("keyspace list").is(t, ""+
-		"name      partition  group\n"+
-		"default   range      each key\n"+
-		"flights   range      each key\n"+
-		"orders    range      up to '/' number 1\n"+
-		"sessions  hash       each key\n"+
-		"users     range      first 4 bytes\n")
+		"name      partition  group               merge\n"+
+		"default   range      each key            on\n"+
+		"flights   range      each key            on\n"+
+		"orders    range      up to '/' number 1  on\n"+
+		"sessions  hash       each key            on\n"+
+		"users     range      first 4 bytes       on\n")
 
 	var shown struct {
 		Name   string

@@ -32,7 +32,7 @@ func TestRenameKeyspace(t *testing.T) {
 	do("keyspace rename restoring-5 sales").fails(t, "keyspace restoring-5 may lack records: a restore is filling it, or was interrupted. If none is running, drop it")
 	do("keyspace drop restoring-5").is(t, "")
 	do("keyspace list").is(t, ""+
-		"name     partition  group\n"+
-		"default  range      each key\n"+
-		"orders   range      each key\n")
+		"name     partition  group     merge\n"+
+		"default  range      each key  on\n"+
+		"orders   range      each key  on\n")
 }

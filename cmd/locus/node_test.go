@@ -52,7 +52,7 @@ func TestLifeOfNodes(t *testing.T) {
 	locus(t, env, "put", "-k", "orders", "e", "1").is(t, "")
 	prints(t, env, `version +zone\n +1 +up .* a\n`, "node", "list")
 
-	locus(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --zones or --lease-zone")
+	locus(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --zones, --lease-zone or --merge")
 	locus(t, env, "keyspace", "alter", "orders", "--replicas", "0").fails(t, "at least 1")
 	locus(t, env, "keyspace", "alter", "orders", "--replicas", "5").fails(t, "the cluster has 4 nodes")
 	locus(t, env, "keyspace", "alter", "orders", "--zones", "a,d").fails(t, `no node is in zone "d": the zones are a, b and c`)

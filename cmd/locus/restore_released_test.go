@@ -20,7 +20,7 @@ func TestReleasedBackup(t *testing.T) {
 		locus(t, env, "scan", "-k", "orders").is(t, "ann/1\tbook\nzoe/1\t\n")
 		require.Contains(t, locus(t, env, "get", "lasting", "-k", "sessions", "-o", "json").out, `"expires":"2126-12-03T11:32:`)
 		locus(t, env, "get", "lasting", "-k", "sessions").is(t, "yes\n")
-		require.Regexp(t, `orders +range +up to '/' number 1\nsessions +hash`, locus(t, env, "keyspace", "list").out)
+		require.Regexp(t, `orders +range +up to '/' number 1 +on\nsessions +hash`, locus(t, env, "keyspace", "list").out)
 		locus(t, env, "scan", "-k", "sessions").is(t, "lasting\tyes\n")
 		locus(t, env, "keyspace", "drop", "orders").is(t, "")
 		locus(t, env, "keyspace", "drop", "sessions").is(t, "")

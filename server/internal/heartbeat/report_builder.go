@@ -36,10 +36,11 @@ type replicaReport struct {
 	loadReport
 }
 
-// loadReport is what only a leaseholder says: the range's work, and where it should be split.
+// loadReport is what only a leaseholder says: the range's work, where it should be split, and whether it is cold.
 type loadReport struct {
 	work     time.Duration
 	proposal *locuspb.SplitWish
+	cold     bool
 }
 
 // build adds the ranges to a heartbeat, and returns those that have changed. ranges has all ranges of the store,
@@ -67,7 +68,7 @@ func (l *reportBuilder) build(req *locuspb.HeartbeatRequest, ranges []raftstore.
 		switch {
 		case info.Leaseholder:
 			report := reportOf(info)
-			report.Split, report.WorkUs = now.proposal, uint64(now.work.Microseconds())
+			report.Cold, report.Split, report.WorkUs = now.cold, now.proposal, uint64(now.work.Microseconds())
 			req.Leading = append(req.Leading, report)
 		case !full && l.acked[at].info.Leaseholder:
 			req.Released = append(req.Released, uint64(info.Descriptor.ID))
@@ -98,5 +99,5 @@ func (t replicaReport) same(o replicaReport) bool {
 	a, b := &t.info, &o.info
 	return a.Descriptor == b.Descriptor && a.Term == b.Term && a.Leader == b.Leader && a.Leaseholder == b.Leaseholder &&
 		a.Applied == b.Applied && a.Bytes == b.Bytes && a.Records == b.Records && a.Settled == b.Settled &&
-		slices.Equal(a.Progress, b.Progress) && t.work == o.work && proto.Equal(t.proposal, o.proposal)
+		slices.Equal(a.Progress, b.Progress) && t.work == o.work && t.cold == o.cold && proto.Equal(t.proposal, o.proposal)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
@@ -38,6 +39,7 @@ type Store interface {
 	AppendRanges(out []raftstore.RangeInfo) []raftstore.RangeInfo
 	RunOperator(op *locuspb.Operator, done func(error))
 	RemoveReplica(id ids.RangeID, nextReplica ids.ReplicaID)
+	RemoveEnded(owner func(key []byte) *topology.Descriptor)
 }
 
 // Config holds the dependencies of a Reporter.
@@ -67,6 +69,8 @@ type Config struct {
 	// OnVersion is called with what each answer says of the cluster's version; nil: it says nothing.
 	OnVersion func(*locuspb.ClusterVersion)
 	Loads     *load.Tracker
+	// MergeAfter is how long the data of a range must be unchanged before it is reported as cold.
+	MergeAfter time.Duration
 }
 
 // Reporter sends this node's heartbeats to the placement driver, wherever that runs, and acts on the answers: it
@@ -270,6 +274,7 @@ func (r *Reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) tim
 	r.last.Store(time.Now().UnixNano())
 	r.keepSilences(resp.Silences)
 	r.handleAnswer(began, resp)
+	r.Store.RemoveEnded(r.Map.Owner) // rule M11
 	if resp.NextMs > 0 {
 		return min(r.Interval, time.Duration(resp.NextMs)*time.Millisecond)
 	}
@@ -278,11 +283,13 @@ func (r *Reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) tim
 
 func (r *Reporter) request(ranges []raftstore.RangeInfo) *locuspb.HeartbeatRequest {
 	req := &locuspb.HeartbeatRequest{Node: r.Self(), MapVersion: r.Map.Version()}
+	idle, now := r.Splitter.Idle(), r.Clock.Wall()
 	load := func(i raftstore.RangeInfo) loadReport {
-		return loadReport{work: r.Loads.ReportedWork(i), proposal: r.Splitter.Proposal(i)}
-	}
-	if r.Splitter.Idle() {
-		load = func(raftstore.RangeInfo) loadReport { return loadReport{} }
+		l := loadReport{cold: now.Sub(i.LastWrite) >= r.MergeAfter}
+		if !idle {
+			l.work, l.proposal = r.Loads.ReportedWork(i), r.Splitter.Proposal(i)
+		}
+		return l
 	}
 	for _, i := range ranges {
 		if i.Crowded {

@@ -35,6 +35,7 @@ type keyspaceFlags struct {
 	splitAt   []string
 	splitInto int
 	replicas  int
+	merge     mergeFlag
 }
 
 func keyspaceCreate(env *cli.Env) *cobra.Command {
@@ -59,6 +60,7 @@ key is a group.`,
 	c.Flags().StringSliceVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... (range partitioning)")
 	c.Flags().IntVar(&f.splitInto, "split-into", 0, "initial number of ranges (hash partitioning)")
 	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
+	c.Flags().Var(&f.merge, "merge", mergeUsage+" (default on)")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		o, err := f.options(env.Keys())
 		return func(ctx context.Context, db *client.DB) error {
@@ -87,7 +89,7 @@ func explainMissingReplicas(ctx context.Context, db *client.DB, err error) error
 
 // options validates the flags and translates them to the client's options.
 func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error) {
-	o := client.KeyspaceOptions{SplitInto: f.splitInto}
+	o := client.KeyspaceOptions{SplitInto: f.splitInto, Merge: client.MergePolicy(f.merge)}
 	if f.replicas < 1 {
 		return o, errNoReplicas
 	}
@@ -160,9 +162,10 @@ func keyspaceList(env *cli.Env) *cobra.Command {
 		if slices.ContainsFunc(spaces, hasRules) {
 			headings = append(headings, "replicas")
 		}
-		t := output.NewTable(headings...)
+		t := output.NewTable(append(headings, "merge")...)
 		for _, k := range spaces {
-			t.Row([]string{k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k)}[:len(headings)]...)
+			cells := []string{k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k)}[:len(headings)]
+			t.Row(append(cells, k.Merge.String())...)
 		}
 		return t.Write(env.Out, "")
 	}))
@@ -246,13 +249,14 @@ type keyspaceJSON struct {
 	Replicas   int         `json:"replicas"`
 	Zones      []string    `json:"zones,omitempty"`
 	LeaseZone  string      `json:"lease_zone,omitempty"`
+	Merge      string      `json:"merge"`
 	Ranges     []RangeJSON `json:"ranges,omitempty"`
 }
 
 func toKeyspaceJSON(k client.KeyspaceInfo) keyspaceJSON {
 	out := keyspaceJSON{
 		Name: k.Name, Partition: partitionName(k.Partition), GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
-		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone,
+		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
 	}
 	if k.Group.Depth > 0 {
 		out.GroupDelim = string([]byte{k.Group.Delimiter})
@@ -280,8 +284,8 @@ func showKeyspace(ctx context.Context, env *cli.Env, db *client.DB, name string)
 	if hasRules(info) {
 		rules = "replicas   " + replicasText(info) + "\n"
 	}
-	if _, err := fmt.Fprintf(env.Out, "keyspace   %s\npartition  %s\ngroup      %s\n%sranges     %d\n",
-		info.Name, partitionName(info.Partition), groupText(info.Group), rules, len(ranges)); err != nil {
+	if _, err := fmt.Fprintf(env.Out, "keyspace   %s\npartition  %s\ngroup      %s\n%smerge      %s\nranges     %d\n",
+		info.Name, partitionName(info.Partition), groupText(info.Group), rules, info.Merge, len(ranges)); err != nil {
 		return err
 	}
 	return rangeTable(env, ranges).Write(env.Out, "  ")

@@ -23,23 +23,28 @@ func keyspaceAlter(env *cli.Env) *cobra.Command {
 		replicas  int
 		zones     []string
 		leaseZone string
+		merge     mergeFlag
 	)
 	c := &cobra.Command{
-		Use: "alter NAME", Short: "Change the number of a keyspace's replicas, their zones, or the zone of its leases",
+		Use: "alter NAME", Short: "Change a keyspace's replicas, zones, lease zone or merge policy",
 		Long: `Change where the replicas and leases of a keyspace should be. Omitted settings are unchanged. The command returns when the
 change is recorded. The ranges then follow, each by adding replicas before it removes any; "locus status" counts those that
 have not yet, and "locus range explain" says what one waits for.
 
 A range has a replica outside --zones only while it would have too few otherwise, and has its lease outside --lease-zone only
-while no replica there can lead. An empty value allows all zones again.`,
+while no replica there can lead. An empty value allows all zones again.
+
+With --merge on, small ranges merge after an hour without writes, but the boundaries from --split-at, --split-into and
+"locus range split" stay. --merge all removes those too.`,
 		Example: "  locus keyspace alter orders --replicas 5 --zones a,b,c --lease-zone a\n  locus keyspace alter orders --zones '' --lease-zone ''",
 		Args:    cli.ExactArgs(1),
 	}
 	c.Flags().IntVar(&replicas, "replicas", 0, "replicas of each range, up to 7; an even number survives no more failures than the odd one below it")
 	c.Flags().StringSliceVar(&zones, "zones", nil, "zones over which the replicas are spread, ZONE,...")
 	c.Flags().StringVar(&leaseZone, "lease-zone", "", "preferred zone for leaseholders")
+	c.Flags().Var(&merge, "merge", mergeUsage)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
-		change := client.KeyspaceChange{Replicas: replicas}
+		change := client.KeyspaceChange{Replicas: replicas, Merge: client.MergePolicy(merge)}
 		if c.Flags().Changed("replicas") && replicas < 1 {
 			return nil, errNoReplicas
 		}
@@ -52,8 +57,8 @@ while no replica there can lead. An empty value allows all zones again.`,
 		if c.Flags().Changed("lease-zone") {
 			change.LeaseZone = &leaseZone
 		}
-		if change.Replicas == 0 && change.Zones == nil && change.LeaseZone == nil {
-			return nil, errors.New("locus keyspace alter needs --replicas, --zones or --lease-zone")
+		if change.Replicas == 0 && change.Zones == nil && change.LeaseZone == nil && merge == 0 {
+			return nil, errors.New("locus keyspace alter needs --replicas, --zones, --lease-zone or --merge")
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			if err := db.AlterKeyspace(ctx, args[0], change); err != nil {

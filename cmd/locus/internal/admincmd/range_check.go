@@ -57,7 +57,7 @@ and compares again. The exit status is 1 if a range is left damaged or unclear, 
 				ranges = append(ranges, client.RangeID(id))
 			}
 			return func(ctx context.Context, db *client.DB) error {
-				k := &rangeChecker{env: env, db: db, repair: repair, results: make(map[client.CheckResult]int)}
+				k := &rangeChecker{env: env, db: db, repair: repair, results: make(map[client.RangeID]client.CheckResult)}
 				switch {
 				case len(ranges) > 0:
 					return errors.Join(k.checkEach(ctx, ranges), k.outcome())
@@ -76,12 +76,12 @@ type rangeChecker struct {
 	env     *cli.Env
 	db      *client.DB
 	repair  bool
-	results map[client.CheckResult]int // the last one of each range
+	results map[client.RangeID]client.CheckResult // the last one of each range
 }
 
-// checkAll checks the ranges of a list, and then those that splits have added to it meanwhile.
+// checkAll checks the ranges of a list, and then those that have been added or have changed their bounds meanwhile.
 func (k *rangeChecker) checkAll(ctx context.Context, list func(context.Context) ([]client.RangeInfo, error)) error {
-	seen := make(map[client.RangeID]bool)
+	seen := make(map[client.RangeID]uint64) // bounds epochs
 	for {
 		ranges, err := list(ctx)
 		if err != nil {
@@ -89,15 +89,24 @@ func (k *rangeChecker) checkAll(ctx context.Context, list func(context.Context) 
 		}
 		var todo []client.RangeID
 		for _, r := range ranges {
-			if !seen[r.ID] {
-				seen[r.ID], todo = true, append(todo, r.ID)
+			if at, ok := seen[r.ID]; !ok || at < r.BoundsEpoch {
+				seen[r.ID], todo = r.BoundsEpoch, append(todo, r.ID)
 			}
 		}
 		if len(todo) == 0 {
 			return k.outcome()
 		}
-		if err := k.checkEach(ctx, todo); err != nil {
-			return err
+		for _, id := range todo {
+			err := k.checkEach(ctx, []client.RangeID{id})
+			if err == nil && k.results[id] != client.CheckUnchecked {
+				continue
+			}
+			current, listErr := list(ctx)
+			if listErr == nil && !slices.ContainsFunc(current, func(r client.RangeInfo) bool { return r.ID == id }) {
+				delete(k.results, id) // it was merged into a range that the next round checks
+			} else if err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -113,7 +122,7 @@ func (k *rangeChecker) checkEach(ctx context.Context, ranges []client.RangeID) e
 		if err != nil {
 			return err
 		}
-		k.results[check.Result]++
+		k.results[id] = check.Result
 	}
 	return nil
 }
@@ -172,22 +181,26 @@ func (k *rangeChecker) replace(ctx context.Context, check client.RangeCheck) err
 
 // outcome returns an error unless all ranges are equal.
 func (k *rangeChecker) outcome() error {
+	counts := make(map[client.CheckResult]int)
+	for _, result := range k.results {
+		counts[result]++
+	}
 	var parts []string
 	for _, result := range []client.CheckResult{client.CheckEqual, client.CheckDamaged, client.CheckUnclear, client.CheckUnchecked} {
-		if n := k.results[result]; n > 0 {
+		if n := counts[result]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, result))
 		}
 	}
 	summary := "ranges: " + strings.Join(parts, ", ")
 	switch {
-	case k.results[client.CheckDamaged] > 0 && !k.repair:
+	case counts[client.CheckDamaged] > 0 && !k.repair:
 		return fmt.Errorf(`%s; "locus status" says whether the cluster replaces the damaged replicas automatically, and --repair does so`, summary)
-	case k.results[client.CheckDamaged]+k.results[client.CheckUnclear] > 0:
+	case counts[client.CheckDamaged]+counts[client.CheckUnclear] > 0:
 		return errors.New(summary)
-	case k.results[client.CheckUnchecked] > 0:
+	case counts[client.CheckUnchecked] > 0:
 		fmt.Fprintln(k.env.Err, summary)
 		return cli.Printed(&client.UnavailableError{Reason: summary})
-	case k.results[client.CheckEqual] > 1:
+	case counts[client.CheckEqual] > 1:
 		fmt.Fprintln(k.env.Err, summary)
 	}
 	return nil

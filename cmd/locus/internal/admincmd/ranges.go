@@ -17,8 +17,8 @@ import (
 
 // RangeCommand returns "locus range".
 func RangeCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("range", "List, split and check ranges, and transfer their leases",
-		"  locus range list\n  locus range split --at LAS -k flights", rangeList(env), rangeHot(env), rangeSplit(env), rangeTransfer(env), rangeExplain(env), rangeCheck(env))
+	return cli.CommandGroup("range", "List, split, merge and check ranges, and transfer their leases",
+		"  locus range list\n  locus range split --at LAS -k flights", rangeList(env), rangeHot(env), rangeSplit(env), rangeMerge(env), rangeTransfer(env), rangeExplain(env), rangeCheck(env))
 }
 
 func rangeList(env *cli.Env) *cobra.Command {
@@ -67,6 +67,7 @@ type RangeJSON struct {
 	Term        uint64        `json:"term"`
 	ConfEpoch   uint64        `json:"conf_epoch"`
 	BoundsEpoch uint64        `json:"bounds_epoch"`
+	Pinned      bool          `json:"pinned,omitempty"` // a user requested the boundary at its start
 	Records     uint64        `json:"records"`
 	Bytes       uint64        `json:"bytes"`
 	Requests    uint64        `json:"requests_per_second"`
@@ -94,7 +95,7 @@ func toRangesJSON(env *cli.Env, ranges []client.RangeInfo) []RangeJSON {
 	for _, r := range ranges {
 		j := RangeJSON{
 			ID: uint64(r.ID), Keyspace: r.Keyspace, Start: bound(r.Start), End: bound(r.End),
-			Leaseholder: uint64(r.Leaseholder), Term: r.Term, ConfEpoch: r.ConfEpoch, BoundsEpoch: r.BoundsEpoch,
+			Leaseholder: uint64(r.Leaseholder), Term: r.Term, ConfEpoch: r.ConfEpoch, BoundsEpoch: r.BoundsEpoch, Pinned: r.Pinned,
 			Records: r.Records, Bytes: r.Bytes, Requests: r.Requests, Work: r.Work.Seconds(), HotGroup: bound(r.HotGroup),
 			Replicas: []replicaJSON{}, localViewJSON: toLocalViewJSON(r.LocalView),
 		}

@@ -28,6 +28,7 @@ var flagChoices = map[string][]string{
 	"log-level":   {"debug", "info", "warn", "error"},
 	"log-format":  {"text", "json"},
 	"output":      {"text", "json", "csv"},
+	"merge":       {"off", "on", "all"},
 	"partition":   {"range", "hash"},
 	"quotes":      {"yes", "no"},
 }

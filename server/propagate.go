@@ -1,0 +1,34 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/locuskv/locus/server/internal/heartbeat"
+)
+
+// propagationWait bounds the wait for other nodes. It exceeds the silence after which the driver ignores a node.
+const propagationWait = 6 * time.Second
+
+// propagate follows an administrative request that has succeeded. It waits until every live node has the resulting map,
+// so that the caller's next request sees the change on any node. The change has been made whatever happens here, so a
+// failure is only logged.
+func (n *Node) propagate(ctx context.Context) {
+	if heartbeat.Forwarded(ctx) {
+		return // the node that the client has asked waits
+	}
+	ctx, cancel := propagationContext(ctx)
+	defer cancel()
+	if _, err := n.awaitMap(ctx); err != nil {
+		n.log.Debug("not all nodes have confirmed a change of the cluster map", "error", err)
+	}
+}
+
+// propagationContext returns a context that leaves the caller enough time to receive its response.
+func propagationContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	wait := propagationWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	return context.WithTimeout(ctx, wait)
+}
