@@ -9,7 +9,8 @@ type storage interface {
 	// caller may reuse data afterwards.
 	Put(ctx context.Context, name string, data []byte) error
 	// PutNew is Put for a name that several processes may write. If a file has the name, it stays, and the error
-	// satisfies errors.Is with fs.ErrExist. That may also be the caller's own file, if an answer was lost.
+	// satisfies errors.Is with fs.ErrExist. That may also be the caller's own file, if an answer was lost and
+	// the server keeps no metadata.
 	PutNew(ctx context.Context, name string, data []byte) error
 	// Get returns a file, or its first limit+1 bytes if it is larger.
 	Get(ctx context.Context, name string, limit int64) ([]byte, error)

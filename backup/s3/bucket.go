@@ -1,11 +1,10 @@
 // Package s3 stores the files of backups in a bucket of Amazon S3, or of another server that speaks its protocol.
 //
-// It takes the settings that the tools of Amazon take: credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (with
-// AWS_SESSION_TOKEN) or from the profile AWS_PROFILE of the shared files, the server from AWS_ENDPOINT_URL_S3 or
-// AWS_ENDPOINT_URL, and its region from AWS_REGION or AWS_DEFAULT_REGION.
+// It takes the server, the region, the CAs and the credentials from the AWS_ variables and the profiles of the AWS CLI, as far
+// as docs/operations/backup.md lists them. Operations are retried for five minutes.
 //
 // Guarantees: a file is stored whole or not at all, with a checksum that the server compares. Credentials are in no error,
-// and are sent to the server only as signatures. It never asks the metadata service of a cloud for credentials.
+// and secret keys are sent only as signatures. It never asks the metadata service of a cloud for credentials.
 //
 // It is the only package that knows minio-go. Start reading at Open.
 package s3
@@ -13,9 +12,11 @@ package s3
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
+	"net/http"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -24,34 +25,47 @@ import (
 
 // Bucket is a folder of a bucket. It is safe for concurrent use.
 type Bucket struct {
-	client *minio.Client
-	at     string // the server, for errors
-	name   string
-	prefix string // of all names: empty, or ending in "/"
+	client    *minio.Client
+	transport *transport
+	at        string // the server, for errors
+	name      string
+	prefix    string // of all names: empty, or ending in "/"
 }
 
 // Put stores a file.
 func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
-	return b.explain(b.put(ctx, name, data, minio.PutObjectOptions{}))
+	return b.retry(ctx, func() error { return b.put(ctx, name, data, minio.PutObjectOptions{}) })
 }
 
-// PutNew stores a file if none has the name. Otherwise the error is fs.ErrExist, also if an earlier request of the same
-// call has stored the file, and its answer was lost.
+// writerHeader has a random name of the call of PutNew that stored a file. By it the call recognizes its own file after an
+// answer was lost.
+const writerHeader = "X-Amz-Meta-Locus-Writer"
+
+// PutNew stores a file if none has the name. Otherwise the error is fs.ErrExist.
 //
 // NB: servers that don't know conditional requests replace a file that another process stores at the same moment.
 func (b *Bucket) PutNew(ctx context.Context, name string, data []byte) error {
-	if _, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{}); err == nil {
-		return fs.ErrExist
-	} else if err = b.explain(err); !errors.Is(err, fs.ErrNotExist) {
+	writer := rand.Text()
+	plain := minio.PutObjectOptions{UserMetadata: map[string]string{writerHeader: writer}}
+	ifNew := plain
+	ifNew.SetMatchETagExcept("*")
+	return b.retry(ctx, func() error {
+		found, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+		if err == nil && found.Metadata.Get(writerHeader) != writer {
+			return errTaken
+		}
+		if minio.ToErrorResponse(err).Code != minio.NoSuchKey {
+			return err
+		}
+		err = b.put(ctx, name, data, ifNew)
+		switch answer := minio.ToErrorResponse(err); {
+		case answer.Code == minio.NotImplemented:
+			return b.put(ctx, name, data, plain)
+		case answer.Code == minio.PreconditionFailed, answer.StatusCode == http.StatusConflict:
+			return transientError{err} // the next attempt sees whose file is there
+		}
 		return err
-	}
-	var isNew minio.PutObjectOptions
-	isNew.SetMatchETagExcept("*")
-	err := b.put(ctx, name, data, isNew)
-	if minio.ToErrorResponse(err).Code == minio.NotImplemented {
-		return b.Put(ctx, name, data)
-	}
-	return b.explain(err)
+	})
 }
 
 func (b *Bucket) put(ctx context.Context, name string, data []byte, o minio.PutObjectOptions) error {
@@ -62,25 +76,20 @@ func (b *Bucket) put(ctx context.Context, name string, data []byte, o minio.PutO
 	return err
 }
 
-// readTries is how often a file is requested if the connection breaks while it is read.
-const readTries = 5
-
 // Get returns a file, or its first limit+1 bytes if it is larger.
 func (b *Bucket) Get(ctx context.Context, name string, limit int64) (file []byte, err error) {
-	for range readTries {
-		var broken bool
-		if file, broken, err = b.read(ctx, name, limit); !broken || ctx.Err() != nil {
-			break
-		}
-	}
-	return file, b.explain(err)
+	err = b.retry(ctx, func() (err error) {
+		file, err = b.read(ctx, name, limit)
+		return err
+	})
+	return file, err
 }
 
-// read requests a file once. broken says that the answer began and did not end.
-func (b *Bucket) read(ctx context.Context, name string, limit int64) (file []byte, broken bool, err error) {
+// read requests a file once.
+func (b *Bucket) read(ctx context.Context, name string, limit int64) ([]byte, error) {
 	body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	defer body.Close()
 	var content bytes.Buffer
@@ -89,9 +98,9 @@ func (b *Bucket) read(ctx context.Context, name string, limit int64) (file []byt
 		content.Grow(int(size) + bytes.MinRead)
 	}
 	if _, err = content.ReadFrom(io.LimitReader(body, limit+1)); err == nil && int64(content.Len()) < size {
-		err = io.ErrUnexpectedEOF
+		err = transientError{io.ErrUnexpectedEOF}
 	}
-	return content.Bytes(), err != nil, err
+	return content.Bytes(), err
 }
 
 // knownSize is the size up to which a file gets its memory at once. The size is what the server says.
@@ -99,6 +108,14 @@ const knownSize = 64 << 20
 
 // List returns the names of the files and folders in a folder.
 func (b *Bucket) List(ctx context.Context, folder string) (names []string, err error) {
+	err = b.retry(ctx, func() (err error) {
+		names, err = b.list(ctx, folder)
+		return err
+	})
+	return names, err
+}
+
+func (b *Bucket) list(ctx context.Context, folder string) (names []string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	prefix := b.prefix
@@ -107,13 +124,13 @@ func (b *Bucket) List(ctx context.Context, folder string) (names []string, err e
 	}
 	for object := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
 		if object.Err != nil {
-			return nil, b.explain(object.Err)
+			return nil, object.Err
 		}
 		if name := strings.TrimSuffix(strings.TrimPrefix(object.Key, prefix), "/"); name != "" {
 			names = append(names, name)
 		}
 	}
-	return names, b.explain(ctx.Err())
+	return names, ctx.Err()
 }
 
 // removedAtOnce is how many files are removed at a time. Not all servers take a list of files in one request.
@@ -125,7 +142,7 @@ func (b *Bucket) Remove(ctx context.Context, names []string) error {
 	group.SetLimit(removedAtOnce)
 	for _, name := range names {
 		group.Go(func() error {
-			err := b.explain(b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
+			err := b.retry(ctx, func() error { return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}) })
 			if errors.Is(err, fs.ErrNotExist) {
 				return nil
 			}

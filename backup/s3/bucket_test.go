@@ -102,11 +102,7 @@ func TestBucket(t *testing.T) {
 
 // TestNames refuses wrong names and settings before anything is sent, and repeats no password.
 func TestNames(t *testing.T) {
-	for _, v := range []string{"AWS_ENDPOINT_URL_S3", "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_PROFILE"} {
-		t.Setenv(v, "")
-	}
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", "/nonexistent")
-	t.Setenv("AWS_CONFIG_FILE", "/nonexistent")
+	s3test.Isolate(t)
 	t.Setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:1")
 	_, err := Open("s3://backups")
 	require.ErrorContains(t, err, "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
@@ -140,6 +136,7 @@ func TestNames(t *testing.T) {
 
 // TestServerThatIsGone: the error names the server, and neither file nor key.
 func TestServerThatIsGone(t *testing.T) {
+	s3test.Isolate(t)
 	gone := testport.Reserve(t)
 	t.Setenv("AWS_ENDPOINT_URL_S3", "http://"+gone)
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")

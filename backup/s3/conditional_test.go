@@ -49,6 +49,7 @@ func (s *conditional) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // TestPutNew: of two processes that store the same file the first one wins. Servers that refuse conditional requests get
 // unconditional ones.
 func TestPutNew(t *testing.T) {
+	configure(t, "")
 	for _, answer := range []int{0, http.StatusNotImplemented} {
 		s := &conditional{answer: answer, files: map[string]string{}}
 		server := httptest.NewServer(s)

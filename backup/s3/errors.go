@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,10 +11,23 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
+// errTaken says that a file of another writer has the name.
+var errTaken = minio.ErrorResponse{Code: minio.PreconditionFailed}
+
 // explain replaces an error by one that names the cause and the way out. A file that does not exist is fs.ErrNotExist.
 func (b *Bucket) explain(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
+	}
+	// These are not wrapped, because a missing token or profile must not pass for a file that the bucket does not have.
+	if errors.As(err, new(roleError)) || errors.Is(err, fs.ErrNotExist) {
+		return errors.New(err.Error())
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		return fmt.Errorf("the certificate of the server %s is signed by an unknown CA: name the CA's file in AWS_CA_BUNDLE", b.at)
+	}
+	if cause, ok := errors.AsType[transientError](err); ok {
+		return fmt.Errorf("the server %s: %w", b.at, cause)
 	}
 	if request := (*url.Error)(nil); errors.As(err, &request) {
 		return fmt.Errorf("the server %s does not answer: %w", b.at, request.Err) // without the address of the file

@@ -167,7 +167,7 @@ var components = []component{
 		because: "a bucket keeps files and does not know what is in them",
 	},
 	{
-		path: "backup/s3/s3test", knows: with(),
+		path: "backup/s3/s3test", knows: with("backup/s3/internal/egress"),
 		because: "the server of the tests is a program like any other",
 	},
 	{

@@ -4,11 +4,14 @@ package s3test
 
 import (
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/locuskv/locus/backup/s3/internal/egress"
 	"github.com/locuskv/locus/internal/child"
 )
 
@@ -21,11 +24,24 @@ const (
 // patience is how long a server may take to start on a slow machine. It costs time only if a test fails.
 const patience = 2 * time.Minute
 
+// Isolate hides the machine's AWS variables and files from a test, which therefore can't be parallel. It also confines package
+// s3 to loopback addresses for the rest of the process.
+func Isolate(t *testing.T) {
+	egress.Confine()
+	for _, v := range os.Environ() {
+		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	t.Setenv("HOME", t.TempDir())
+}
+
 // Start starts a server, and sets the environment variables with its address and credentials, so the test can't be
 // parallel. It returns the directory where the server keeps each bucket as a folder. Without the program the test is
 // skipped.
 func Start(t *testing.T) (dir string) {
 	t.Helper()
+	Isolate(t)
 	program, err := exec.LookPath("rclone")
 	if err != nil {
 		t.Skip(`no server for S3: install rclone 1.65 or newer, for example with "micromamba create -p DIR -c conda-forge rclone", and add DIR/bin to PATH`)
@@ -49,11 +65,9 @@ func Start(t *testing.T) (dir string) {
 	t.Cleanup(server.Kill)
 	await(t, server, "http://"+address)
 	t.Setenv("AWS_ENDPOINT_URL", "http://"+address)
-	t.Setenv("AWS_ENDPOINT_URL_S3", "")
 	t.Setenv("AWS_REGION", "us-east-1")
 	t.Setenv("AWS_ACCESS_KEY_ID", AccessKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", SecretKey)
-	t.Setenv("AWS_SESSION_TOKEN", "")
 	return dir
 }
 
