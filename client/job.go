@@ -124,7 +124,7 @@ type JobStatus struct {
 	// Start and End bound the job's keys; nil means unbounded. For a schedule, Start is its key.
 	Start, End []byte
 	Argument   []byte   // of the function, encoded
-	Into       string   // the keyspace of the results of a window job or a query; empty if it was dropped
+	Into       string   // the keyspace of the results of a window job or a query; may be empty if it was dropped
 	Options    []string // human-readable options of a trigger or a window job
 
 	// Late counts the puts that arrived too late for their window. For a window job, Visited, Changed and Skipped count

@@ -153,7 +153,8 @@ func checkTexts(texts ...string) error {
 
 // FromNow is an option of Job.Resume for a trigger or a window job that has paused with a *TimestampUnavailableError,
 // because unread changes have been garbage collected. The job skips the lost changes in the affected ranges, and
-// continues normally in the others. For any other job the option is an *InvalidArgumentError.
+// continues normally in the others. A job from a backup needs this option or FromExisting when it is first resumed.
+// For any other job the option is an *InvalidArgumentError.
 func FromNow() FuncOption { return restartOption{} }
 
 // FromExisting is FromNow for a trigger that first runs for all records of those ranges.

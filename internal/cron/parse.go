@@ -1,6 +1,7 @@
 package cron
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -26,7 +27,7 @@ func Parse(expr string) (*Schedule, error) {
 	}
 	s, err := parse(strings.Fields(expr))
 	if err != nil {
-		return nil, fmt.Errorf("cron: %q: %w", expr, err)
+		return nil, fmt.Errorf("cron: %q: %w", expr, cmp.Or(checkDialect(strings.Fields(expr)), err))
 	}
 	return s, nil
 }

@@ -49,7 +49,11 @@ const restShare = 4
 func follow(r Range, job *locuspb.Job, retention time.Duration) (*follower, error) {
 	f := &follower{Range: r, job: job, restAfter: retention / restShare}
 	o := job.Work.Options
-	_, err := f.step(&raftstore.Follow{Existing: o.GetTrigger().GetExisting() || o.GetWindow().GetExisting()})
+	existing := o.GetTrigger().GetExisting() || o.GetWindow().GetExisting()
+	if job.Restored != locuspb.Job_NOT_RESTORED {
+		existing = job.Restored == locuspb.Job_FROM_EXISTING
+	}
+	_, err := f.step(&raftstore.Follow{Existing: existing})
 	return f, err
 }
 

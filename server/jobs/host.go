@@ -297,7 +297,7 @@ func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
 // otherwise the job could not end.
 func Encode(job *locuspb.Job) ([]byte, error) {
 	job = proto.CloneOf(job)
-	job.Total, job.WaitsFor, job.LagMs, job.Next, job.Frontier, job.Into, job.Keys = 0, nil, 0, 0, 0, "", nil
+	job.Total, job.WaitsFor, job.LagMs, job.Next, job.Frontier = 0, nil, 0, 0, 0
 	if proto.Size(job) > keys.MaxValueLen {
 		job.Summary = nil
 	}

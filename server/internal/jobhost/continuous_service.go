@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/cron"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -31,7 +32,7 @@ func invalid(format string, args ...any) error {
 }
 
 // checkContinuous checks the definition of a continuous job in a keyspace, and returns the version of the function that is to run.
-func (h *Host) checkContinuous(ctx context.Context, w *locuspb.JobWork, l keys.Layout) (uint32, error) {
+func (h *Host) checkContinuous(ctx context.Context, w *locuspb.JobWork, l keys.Layout, wanted uint32) (uint32, error) {
 	if err := h.Gate.Refuse(version.Events); err != nil {
 		return 0, err
 	}
@@ -61,7 +62,7 @@ func (h *Host) checkContinuous(ctx context.Context, w *locuspb.JobWork, l keys.L
 	if err != nil || !calls {
 		return 0, err
 	}
-	return h.checkJobFunction(ctx, w, w.Version)
+	return h.checkJobFunction(ctx, w, wanted)
 }
 
 func checkSchedule(w *locuspb.JobWork, l keys.Layout) error {
@@ -73,6 +74,16 @@ func checkSchedule(w *locuspb.JobWork, l keys.Layout) error {
 	}
 	_, err := events.DueTimes(w.Options.Schedule.Cron)
 	return err
+}
+
+// checkNewSchedule refuses cron expressions that only stored and restored schedules may have.
+func checkNewSchedule(req *locuspb.CreateJobRequest) error {
+	if s := req.Work.Options.GetSchedule(); s != nil && req.Restored == nil {
+		if err := cron.CheckDialect(s.Cron); err != nil {
+			return invalid("%v", err)
+		}
+	}
+	return nil
 }
 
 func (h *Host) checkWindow(ctx context.Context, o *locuspb.JobOptions, on keys.Layout) error {
@@ -112,6 +123,9 @@ func (h *Host) checkResume(ctx context.Context, j *locuspb.Job, req *locuspb.Cha
 			return err
 		}
 	}
+	if j.Restored == locuspb.Job_UNDECIDED {
+		return checkFirstResume(j, req)
+	}
 	switch {
 	case !req.Restart || o.GetSink() != nil:
 		return nil
@@ -129,6 +143,9 @@ func (h *Host) checkResume(ctx context.Context, j *locuspb.Job, req *locuspb.Cha
 func (h *Host) awaitBeginning(ctx context.Context, j *locuspb.Job) error {
 	if !api.ReadsChanges(j.Work) {
 		return nil
+	}
+	if j.Restored == locuspb.Job_UNDECIDED {
+		return invalid("job %q %s", j.Id, restoredAdvice(j))
 	}
 	ctx, cancel := context.WithTimeout(ctx, JobAnswer)
 	defer cancel()

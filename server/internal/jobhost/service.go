@@ -41,12 +41,18 @@ func (h *Host) CreateJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 	if err := h.Clock.Update(hlc.Timestamp(req.Clock)); err != nil {
 		return nil, err
 	}
+	if err := h.admitRestored(req); err != nil {
+		return nil, err
+	}
 	if err := h.EnsureJobKeyspace(ctx); err != nil {
 		return nil, err
 	}
 	job, err := h.createJob(ctx, req)
 	if err != nil {
 		return nil, err
+	}
+	if req.Restored != nil { // it begins when it is resumed
+		return &locuspb.CreateJobResponse{Job: job, Clock: uint64(h.Clock.Hint())}, nil
 	}
 	if api.Standing(job.Work) {
 		if err := h.awaitBeginning(ctx, job); err != nil {
@@ -84,6 +90,9 @@ func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 	if old, err := known(); old != nil || err != nil {
 		return old, err
 	}
+	if err := checkNewSchedule(req); err != nil {
+		return nil, err
+	}
 	if all, err := h.allJobs(ctx); err != nil {
 		return nil, err
 	} else if err := checkRoom(all, req.Work); err != nil {
@@ -100,6 +109,10 @@ func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 	job := &locuspb.Job{
 		Id: req.Id, Created: uint64(created), Work: req.Work, Version: version, Revision: 1, Keyspace: h.Map.NameOf(id), Rate: req.Rate,
 		Wanted: locuspb.JobState_JOB_STATE_RUNNING, State: locuspb.JobState_JOB_STATE_RUNNING,
+	}
+	h.nameKeys(job)
+	if req.Restored != nil {
+		pauseRestored(job)
 	}
 	if ended != nil {
 		if err := records.setAside(ctx, ended, replaced); err != nil {
@@ -165,7 +178,7 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 		return h.checkPipelineJob(ctx, w, l)
 	}
 	if api.Standing(w) {
-		return h.checkContinuous(ctx, w, l)
+		return h.checkContinuous(ctx, w, l, wantedVersion(req))
 	}
 	kinds, function := 0, api.JobFunction(w)
 	for _, set := range []bool{function != "", w.Delete, w.ExpireMs > 0} {
@@ -330,9 +343,7 @@ func (h *Host) present(j *locuspb.Job) {
 	if name := h.Map.NameOf(id); name != "" { // it may have been renamed since, or dropped
 		j.Keyspace = name
 	}
-	if w := j.Work.Options.GetWindow(); w != nil {
-		j.Into = h.Map.NameOf(ids.KeyspaceID(w.Into))
-	}
+	h.nameKeys(j)
 	if def := api.JobPipeline(j.Work); def != nil {
 		defer h.presentPipeline(j, def)
 	}
@@ -341,7 +352,6 @@ func (h *Host) present(j *locuspb.Job) {
 		j.SkippedKeys = nil // they are gone with their keyspace
 		return
 	}
-	j.Keys = userBounds(l, j.Work.Span)
 	if user, err := l.Decode(j.FailedKey); err == nil {
 		j.FailedKey = user
 	}
@@ -349,6 +359,18 @@ func (h *Host) present(j *locuspb.Job) {
 		if user, err := l.Decode(k.Key); err == nil {
 			k.Key = user
 		}
+	}
+}
+
+// nameKeys sets the parts of a job's definition that only its keyspaces can explain. After those are dropped, the values
+// that were stored with the job remain.
+func (h *Host) nameKeys(j *locuspb.Job) {
+	if w := j.Work.Options.GetWindow(); w != nil {
+		j.Into = cmp.Or(h.Map.NameOf(ids.KeyspaceID(w.Into)), j.Into)
+	}
+	id, _ := keys.KeyspaceOf(j.Work.Span.Start)
+	if l, ok := h.Map.Layout(id); ok {
+		j.Keys = userBounds(l, j.Work.Span)
 	}
 }
 
@@ -472,7 +494,8 @@ func (h *Host) ChangeJob(ctx context.Context, req *locuspb.ChangeJobRequest) (*l
 			written = written || err == nil
 			continue
 		case req.Wanted == 0 || j.State == req.Wanted && j.Wanted == req.Wanted || jobs.Ended(j.State):
-			return &locuspb.ChangeJobResponse{Job: j, Done: true}, nil
+			begins := req.Restart && j.Restored != locuspb.Job_NOT_RESTORED && j.State == locuspb.JobState_JOB_STATE_RUNNING
+			return &locuspb.ChangeJobResponse{Job: j, Done: !begins || h.awaitBeginning(ctx, j) == nil}, nil
 		case time.Since(began) > JobAnswer:
 			return &locuspb.ChangeJobResponse{Job: j}, nil
 		}
@@ -515,6 +538,7 @@ func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJ
 		}
 		if req.Restart {
 			next.Restart, next.RestartExisting = uint64(h.Clock.Now()), req.RestartExisting
+			decideBeginning(next)
 		}
 		if req.Version != 0 {
 			if api.JobFunction(j.Work) == "" {

@@ -225,13 +225,13 @@ func showJob(ctx context.Context, env *cli.Env, job *client.Job) error {
 	return err
 }
 
-// argumentText returns the beginning of a job's argument; "" if it has none.
+// argumentText returns a job's argument; "" if it has none. A long one is cut, unless it is needed to create a schedule again.
 func argumentText(j client.JobStatus) string {
 	const most = 200
 	switch {
 	case string(j.Argument) == "null":
 		return ""
-	case len(j.Argument) > most:
+	case len(j.Argument) > most && j.Kind != client.JobSchedule:
 		return output.Printable(j.Argument[:most]) + "..."
 	}
 	return output.Printable(j.Argument)

@@ -1,0 +1,73 @@
+package jobhost
+
+import (
+	"cmp"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/version"
+)
+
+// admitRestored checks a request for a job from a backup, and moves its work to the usual field.
+func (h *Host) admitRestored(req *locuspb.CreateJobRequest) error {
+	w := req.Restored
+	if w == nil {
+		return nil
+	}
+	if !api.ReadsChanges(w) && w.Options.GetSchedule() == nil {
+		return invalid("only triggers, schedules and window jobs can be restored")
+	}
+	req.Work = w
+	return h.Gate.Refuse(version.Merges)
+}
+
+// wantedVersion returns the version of the function that a new job asks for; 0: the active one.
+func wantedVersion(req *locuspb.CreateJobRequest) uint32 {
+	return cmp.Or(req.RestoredVersion, req.Work.Version)
+}
+
+// pauseRestored pauses a job before its record is first written, so it never gets a job lease (rule O10). A job that reads
+// changes has no position in the restored keyspace, which it reports like any other loss of changes.
+func pauseRestored(j *locuspb.Job) {
+	j.Wanted, j.State = locuspb.JobState_JOB_STATE_PAUSED, locuspb.JobState_JOB_STATE_PAUSED
+	if api.ReadsChanges(j.Work) {
+		created := hlc.Timestamp(j.Created)
+		j.Restored = locuspb.Job_UNDECIDED
+		j.Reason = api.ToProto(&api.TimestampUnavailableError{Timestamp: created - 1, Oldest: created, Reason: "the job " + restoredAdvice(j)})
+	}
+}
+
+func restoredAdvice(j *locuspb.Job) string {
+	text := "was restored from a backup, and does not see the changes before it is resumed: resume it with --from-now to skip them"
+	if canReadExisting(j) {
+		text += ", or with --existing to process all records first"
+	}
+	return text
+}
+
+// canReadExisting is false for windows by commit time, which would put all restored records into the window of the restore.
+func canReadExisting(j *locuspb.Job) bool {
+	w := j.Work.Options.Window
+	return w == nil || w.Time != ""
+}
+
+// checkFirstResume requires the first resume of a restored job to say where it begins.
+func checkFirstResume(j *locuspb.Job, req *locuspb.ChangeJobRequest) error {
+	if !req.Restart || req.RestartExisting && !canReadExisting(j) {
+		return invalid("job %q %s", j.Id, restoredAdvice(j))
+	}
+	return nil
+}
+
+// decideBeginning records the choice of the first resume. It outlasts later ones, because the job may be paused again before
+// all of its ranges have begun.
+func decideBeginning(j *locuspb.Job) {
+	switch {
+	case j.Restored != locuspb.Job_UNDECIDED:
+	case j.RestartExisting:
+		j.Restored = locuspb.Job_FROM_EXISTING
+	default:
+		j.Restored = locuspb.Job_FROM_NOW
+	}
+}
