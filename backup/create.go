@@ -31,6 +31,8 @@ type CreateOptions struct {
 	// Init makes the repository, for its first backup. Otherwise a repository that does not exist is a *NoRepositoryError,
 	// because its disk may not be mounted. With Init a repository that exists is an error.
 	Init bool
+	// NoJobs leaves out the definitions of triggers, schedules and window jobs, for a cluster that can't read them.
+	NoJobs bool
 	// BytesPerSecond bounds how fast keys and values are read, to protect other traffic. Default: no limit.
 	BytesPerSecond int64
 	// Progress, if not nil, is called while records are read. It counts bytes of keys and values; the total is an
@@ -67,7 +69,7 @@ func create(ctx context.Context, db *client.DB, r *Repository, o CreateOptions, 
 	if o.BytesPerSecond < 0 {
 		return Info{}, fmt.Errorf("backup: BytesPerSecond %d is negative", o.BytesPerSecond)
 	}
-	c := &creator{db: db, repo: r, process: randomName(), pace: p, limit: rate.NewLimiter(rate.Inf, 0)}
+	c := &creator{db: db, repo: r, process: randomName(), pace: p, noJobs: o.NoJobs, limit: rate.NewLimiter(rate.Inf, 0)}
 	if o.BytesPerSecond > 0 {
 		c.limit = rate.NewLimiter(rate.Limit(o.BytesPerSecond), pageBytes+keys.MaxKeyLen+keys.MaxValueLen)
 		c.packing = rate.NewLimiter(packingRate*rate.Limit(o.BytesPerSecond), packedAtOnce)
@@ -114,6 +116,7 @@ type creator struct {
 	packing  *rate.Limiter // of bytes that are compressed; nil: no limit
 	snapshot *client.Snapshot
 	clock    expiry.Clock
+	noJobs   bool
 	plan     *plan
 	place    place
 	files    [][]file // of each part that is complete; nil for others
@@ -250,11 +253,17 @@ func (c *creator) complete(ctx context.Context) (*manifest, error) {
 	if err != nil {
 		return nil, err
 	}
+	var jobs *savedJobs
+	if !c.noJobs {
+		if jobs, err = c.jobs(ctx); err != nil {
+			return nil, fmt.Errorf("reading jobs and tasks, which --no-jobs (CreateOptions.NoJobs) leaves out: %w", err)
+		}
+	}
 	dropped, err := c.dropped(ctx)
 	if err != nil {
 		return nil, err
 	}
-	m := &manifest{plan: *c.plan, Functions: functions}
+	m := &manifest{plan: *c.plan, Functions: functions, Jobs: jobs}
 	m.Keyspaces, m.Parts = nil, nil
 	for _, k := range c.plan.Keyspaces {
 		if slices.Contains(dropped, k.ID) {

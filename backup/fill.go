@@ -85,6 +85,9 @@ func (f *filler) create(ctx context.Context, createKeyspace func(context.Context
 	o := client.KeyspaceOptions{
 		Group: client.GroupRule{Delimiter: f.Delimiter, Depth: f.Depth, Length: f.Length}, Replicas: f.Replicas,
 	}
+	if f.version >= jobsAndMerges {
+		o.Merge = client.MergePolicy(f.Merge)
+	}
 	starts := f.manifest.starts(f.ID)
 	if f.Hashed {
 		o.Partition, o.SplitInto = client.PartitionHash, min(len(starts)+1, maxRanges)

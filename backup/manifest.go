@@ -48,6 +48,7 @@ type manifest struct {
 	plan                 // its parts have their files
 	Functions []function `json:"functions,omitempty"`
 	Dropped   []string   `json:"dropped,omitempty"` // keyspaces that were dropped while the backup was made
+	Jobs      *savedJobs `json:"jobs,omitempty"`    // nil: the backup did not look at jobs
 }
 
 // keyspace has the options of a keyspace.
@@ -59,6 +60,7 @@ type keyspace struct {
 	Depth     int    `json:"group_depth,omitempty"`
 	Length    int    `json:"group_length,omitempty"`
 	Replicas  int    `json:"replicas"`
+	Merge     uint32 `json:"merge,omitempty"` // a client.MergePolicy; 0: the default
 }
 
 // part is a part of a keyspace: what was one range when the backup began.
@@ -106,7 +108,7 @@ type function struct {
 
 func newKeyspace(k client.KeyspaceInfo) keyspace {
 	return keyspace{
-		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas,
+		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas, Merge: uint32(k.Merge),
 		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length,
 	}
 }

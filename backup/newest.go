@@ -10,29 +10,38 @@ import (
 // find reads the manifest of the backup to restore. Without an id that is the newest complete one that has the wanted
 // keyspaces. One that can't be read is an error, not a reason to take an older one.
 func (s *restorer) find(ctx context.Context, id string) (err error) {
-	if id != "" {
-		s.place, s.manifest, err = s.repo.complete(ctx, id, s.o.Keyspaces...)
-		return err
-	}
 	status, err := s.db.Status(ctx)
 	if err != nil {
 		return err
 	}
-	places, err := s.repo.places(ctx)
+	s.version = status.Upgrade.Version
+	if id != "" {
+		s.place, s.manifest, err = s.repo.complete(ctx, id, s.o.Keyspaces...)
+		return err
+	}
+	places, err := s.repo.placesFor(ctx, status.ClusterID)
 	if err != nil {
 		return err
 	}
-	own := func(p place) bool { return p.cluster == status.ClusterID }
-	if !slices.ContainsFunc(places, own) {
-		first := func(p place) bool { return p.cluster == places[0].cluster }
-		if slices.ContainsFunc(places, func(p place) bool { return !first(p) }) {
-			return errors.New("the repository has backups of several other clusters: name one by its id")
-		}
-		own = first
-	}
-	places = slices.DeleteFunc(places, func(p place) bool { return !own(p) })
 	s.place, s.manifest, err = s.repo.newestWith(ctx, places, s.o.Keyspaces, len(s.o.Keyspaces) == 0)
 	return err
+}
+
+// ErrSeveralClusters says that a backup must be named, because the newest one may be that of the wrong cluster.
+var ErrSeveralClusters = errors.New("the repository has backups of several other clusters: name one by its id")
+
+// placesFor returns the backups of a cluster or, if it has none, those of the repository's only cluster.
+func (r *Repository) placesFor(ctx context.Context, cluster string) ([]place, error) {
+	places, err := r.places(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case slices.ContainsFunc(places, func(p place) bool { return p.cluster == cluster }):
+		return slices.DeleteFunc(places, func(p place) bool { return p.cluster != cluster }), nil
+	case slices.ContainsFunc(places, func(p place) bool { return p.cluster != places[0].cluster }):
+		return nil, ErrSeveralClusters
+	}
+	return places, nil
 }
 
 // newestWith returns the newest complete backup that has some keyspaces. ofAll: it must have been made of all that there were.

@@ -107,6 +107,10 @@ type Info struct {
 	Stored    int64 // size of the files
 	// Dropped are the keyspaces that were dropped while the backup was made. They are not in it.
 	Dropped []string
+	// Jobs are the ids of the triggers, schedules and window jobs whose definitions it has.
+	Jobs []string
+	// Omitted are the sinks, other jobs and tasks that its keyspaces had.
+	Omitted []Omission
 	// Problem says why the description of the backup can't be read. The fields above that come from it are not set.
 	Problem error
 }
@@ -114,6 +118,10 @@ type Info struct {
 func (m *manifest) info() Info {
 	i := m.plan.info()
 	i.Complete, i.Functions, i.Dropped = true, len(m.Functions), m.Dropped
+	i.Omitted = m.jobs().Omitted
+	for _, j := range m.jobs().Definitions {
+		i.Jobs = append(i.Jobs, j.ID)
+	}
 	for _, p := range m.Parts {
 		for _, f := range p.Files {
 			i.Records += f.Records

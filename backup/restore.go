@@ -22,6 +22,8 @@ type RestoreOptions struct {
 	// an error, before anything is written. The cluster's keyspace "default" is replaced without this as long as it has
 	// no records. Don't write to it while the restore runs.
 	Replace bool
+	// NoJobs leaves out the triggers, schedules and window jobs.
+	NoJobs bool
 	// Progress, if not nil, is called while records are written. It counts bytes of keys and values. Checked is called in
 	// the same way while they are read back.
 	Progress, Checked Progress
@@ -32,6 +34,8 @@ type Restored struct {
 	Backup    Info
 	Keyspaces []RestoredKeyspace
 	Functions []string // that were registered
+	Jobs      []RestoredJob
+	Omitted   []Omission // jobs and tasks of the keyspaces that were not restored
 }
 
 // RestoredKeyspace describes a keyspace that was restored.
@@ -52,6 +56,9 @@ type RestoredKeyspace struct {
 //
 // An empty keyspace "default" in the backup is left out unless the options name it, because each cluster has one.
 // Functions are registered unless the cluster has one of the same name.
+//
+// Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see client.DB.RestoreJob). Each
+// replaces a job with its id whose keyspace is gone. If any other job has the id, "." and the keyspace's name are appended.
 func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (Restored, error) {
 	s := &restorer{db: db, repo: r, o: o}
 	if err := s.find(ctx, id); err != nil {
@@ -70,14 +77,19 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	if err != nil {
 		return s.done, s.abandon(ctx, err)
 	}
-	return s.done, s.rename(ctx)
+	err = errors.Join(s.rename(ctx), s.restoreJobs(ctx))
+	return s.done, err
 }
+
+// jobsAndMerges is the cluster version from which jobs and merge policies can be restored.
+const jobsAndMerges = 9
 
 // restorer is one restore.
 type restorer struct {
 	db       *client.DB
 	repo     *Repository
 	o        RestoreOptions
+	version  uint32 // of the cluster
 	place    place
 	manifest *manifest
 	targets  []*target
@@ -108,8 +120,7 @@ func (s *restorer) choose(ctx context.Context) error {
 	taken := make(map[string]bool)
 	for _, k := range s.manifest.Keyspaces {
 		as := s.o.As[k.Name]
-		wanted := len(s.o.Keyspaces) == 0 || slices.Contains(s.o.Keyspaces, k.Name)
-		if !wanted || k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" && s.manifest.isEmpty(k.ID) {
+		if !s.wanted(k.Name) || k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" && s.manifest.isEmpty(k.ID) {
 			continue
 		}
 		t := &target{keyspace: k, name: cmp.Or(as, k.Name)}
@@ -136,6 +147,11 @@ func (s *restorer) choose(ctx context.Context) error {
 		s.targets = append(s.targets, t)
 	}
 	return nil
+}
+
+// wanted reports whether the options select a keyspace of the backup.
+func (s *restorer) wanted(name string) bool {
+	return len(s.o.Keyspaces) == 0 || slices.Contains(s.o.Keyspaces, name)
 }
 
 // isFree says whether t can get its name: no other keyspace has it, or that one may be dropped. Each new cluster has a

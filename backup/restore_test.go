@@ -395,3 +395,32 @@ func savedOrders(t *testing.T) (*client.DB, *Repository, Info) {
 	require.NoError(t, err)
 	return db, r, info
 }
+
+// TestMergePolicyIsRestored: the boundaries that a restore creates were not requested by a user, so they may merge.
+func TestMergePolicyIsRestored(t *testing.T) {
+	t.Parallel()
+	db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+	want := map[string]client.MergePolicy{"off": client.MergeOff, "on": client.MergeOn, "all": client.MergeAll}
+	for name, policy := range want {
+		require.NoError(t, db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Merge: policy, SplitAt: [][]byte{[]byte("m")}}))
+	}
+	pinned := func() bool {
+		ranges, err := db.Keyspace("off").Ranges(ctx)
+		require.NoError(t, err)
+		require.Len(t, ranges, 2)
+		return ranges[1].Pinned
+	}
+	require.True(t, pinned())
+	_, err := Create(ctx, db, r, CreateOptions{})
+	require.NoError(t, err)
+	_, err = Restore(ctx, db, r, "", RestoreOptions{Replace: true})
+	require.NoError(t, err)
+	require.False(t, pinned())
+	all, err := db.Keyspaces(ctx)
+	require.NoError(t, err)
+	got := map[string]client.MergePolicy{}
+	for _, k := range all {
+		got[k.Name] = k.Merge
+	}
+	require.Subset(t, got, want)
+}

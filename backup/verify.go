@@ -19,6 +19,9 @@ type VerifyOptions struct {
 	// Keyspaces must be in the backup. The whole backup is verified in any case.
 	Keyspaces []string
 	Progress  Progress // counts the bytes of the files; nil: not wanted
+	// Cluster is the id of the cluster whose newest backup is meant, as in a restore to that cluster. Without it and without
+	// the id of a backup, the error for a shared repository is ErrSeveralClusters.
+	Cluster string
 }
 
 // find returns the place of a backup, and the names of its files.
@@ -62,15 +65,8 @@ func (e *NotFoundError) Error() string {
 // errIncomplete says that a backup can't be read.
 var errIncomplete = errors.New("it is incomplete: its process was stopped, or is still running")
 
-// complete returns the place and the manifest of a complete backup that has some keyspaces. Without an id it is the newest one.
+// complete returns the place and the manifest of a complete backup that has some keyspaces.
 func (r *Repository) complete(ctx context.Context, id string, keyspaces ...string) (place, *manifest, error) {
-	if id == "" {
-		places, err := r.places(ctx)
-		if err != nil {
-			return place{}, nil, err
-		}
-		return r.newestWith(ctx, places, keyspaces, false)
-	}
 	p, names, err := r.find(ctx, id)
 	if err == nil && !isComplete(names) {
 		err = fmt.Errorf("backup %s: %w", id, errIncomplete)
@@ -87,10 +83,21 @@ func (r *Repository) complete(ctx context.Context, id string, keyspaces ...strin
 	return p, m, err
 }
 
+func (r *Repository) toVerify(ctx context.Context, id string, o VerifyOptions) (place, *manifest, error) {
+	if id != "" {
+		return r.complete(ctx, id, o.Keyspaces...)
+	}
+	places, err := r.placesFor(ctx, o.Cluster)
+	if err != nil {
+		return place{}, nil, err
+	}
+	return r.newestWith(ctx, places, o.Keyspaces, false)
+}
+
 // Verify reads a whole backup, and checks the checksums of its files and the order of its records. It needs no cluster.
 // An empty id selects the newest complete backup that has o.Keyspaces. An error about a file is a *FileError.
 func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (Info, error) {
-	p, m, err := r.complete(ctx, id, o.Keyspaces...)
+	p, m, err := r.toVerify(ctx, id, o)
 	if err == nil {
 		_, err = r.plan(ctx, p) // Keep reads it
 	}

@@ -215,3 +215,14 @@ func TestKilledBackup(t *testing.T) {
 	require.EqualValues(t, 100, done.Records)
 	require.Zero(t, locus(t, nil, "backup", "verify", repo, all[0].ID).code)
 }
+
+// TestVerifyInASharedRepository: the newest backup is another cluster's, which a restore would not use.
+func TestVerifyInASharedRepository(t *testing.T) {
+	t.Parallel()
+	a, b, repo := node(t), node(t), t.TempDir()
+	ofA := strings.Fields(locus(t, a, "backup", "create", repo, "--init").out)[1]
+	ofB := strings.Fields(locus(t, b, "backup", "create", repo).out)[1]
+	require.Contains(t, locus(t, a, "backup", "verify", repo).out, ofA)
+	require.Contains(t, locus(t, b, "backup", "verify", repo).out, ofB)
+	locus(t, node(t), "backup", "verify", repo).fails(t, "name one by its id")
+}

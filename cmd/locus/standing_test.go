@@ -110,10 +110,16 @@ func TestWindowCommand(t *testing.T) {
 	locus(t, env, "job", "resume", "w", "--from-now").fails(t, "has not reported lost changes")
 	repository := t.TempDir()
 	locus(t, env, "backup", "create", repository, "--init", "-k", "stats")
-	require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace").err, "job w does not continue")
+	require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace", "--no-jobs").err, "job w does not continue")
 	require.Eventually(t, func() bool {
 		return strings.Contains(locus(t, env, "job", "resume", "w").err, "cancel the job, and create it again")
 	}, time.Minute, 50*time.Millisecond)
+
+	require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace").out, "restored window w on default, paused")
+	locus(t, env, "job", "resume", "w").fails(t, "restored from a backup")
+	locus(t, env, "delete", "x%2Fy/2001-01-01T10:00:00Z", "-k", "stats").is(t, "")
+	locus(t, env, "job", "resume", "w", "--existing").is(t, "")
+	require.Eventually(t, func() bool { return locus(t, env, "scan", "-k", "stats").out == want }, time.Minute, 50*time.Millisecond)
 }
 
 func TestWindowCommandNamesMistakes(t *testing.T) {

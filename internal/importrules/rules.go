@@ -159,7 +159,7 @@ var components = []component{
 		because: "programs that call a cluster must not link a node",
 	},
 	{
-		path: "backup", knows: with("client"), tests: []string{"locustest", "server"},
+		path: "backup", knows: with("client"), tests: []string{"locustest", "server", "udf"},
 		because: "a backup reads the cluster as every program can, with its user's rights",
 	},
 	{

@@ -43,6 +43,7 @@ type backupOptions struct {
 	leave  []string // keyspaces that are left out
 	resume string
 	init   bool
+	noJobs bool
 	rate   float64 // MB a second
 }
 
@@ -51,11 +52,12 @@ func backupCreate(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create REPO", Short: "Back up all keyspaces at one timestamp",
 		Long: `Save all keyspaces, or with -k one or several (-k orders,users), as they are at one timestamp: their records with expiry
-times, their options, and the active WebAssembly functions. Writes continue meanwhile.
+times, their options, the active WebAssembly functions, and the definitions of triggers, schedules and windows. Sinks, other
+jobs and tasks are named and left out. Writes continue meanwhile.
 
 REPO is a directory, or s3://BUCKET/FOLDER with credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and a server other
-than Amazon's in AWS_ENDPOINT_URL. The first backup creates it with --init. Leave that out of later ones: then a disk that is
-not mounted is noticed.
+than Amazon's in AWS_ENDPOINT_URL, or both in the profile AWS_PROFILE. The first backup creates it with --init. Leave that
+out of later ones: then a disk that is not mounted is noticed.
 
 A backup that fails or is interrupted does not count. --resume continues it, within about an hour. With --keep 14 a
 successful backup deletes older ones until 14 are left, of those that were made of the same keyspaces. --exclude leaves out
@@ -70,6 +72,7 @@ keyspaces that tests drop and create again, which would make a backup fail.`,
 	chosen := keyspacesFlag(c)
 	c.Flags().IntVar(&o.keep, "keep", 0, "delete older backups of the same keyspaces beyond this number; default: none")
 	c.Flags().BoolVar(&o.init, "init", false, "create the repository for its first backup")
+	c.Flags().BoolVar(&o.noJobs, "no-jobs", false, "leave out triggers, schedules and windows")
 	c.Flags().StringSliceVar(&o.leave, "exclude", nil, "keyspaces to exclude from a backup of all keyspaces: NAME,...")
 	c.Flags().StringVar(&o.resume, "resume", "", "resume this incomplete backup")
 	c.Flags().Float64Var(&o.rate, "rate", 0, "read rate limit in MB per second; default: no limit")
@@ -119,12 +122,16 @@ type BackupJSON struct {
 	Problem   string   `json:"problem,omitempty"`
 	Seconds   float64  `json:"seconds,omitempty"` // how long the command took
 	Deleted   []string `json:"deleted,omitempty"` // older backups, by --keep
+
+	Jobs    []string          `json:"jobs,omitempty"`
+	Omitted []backup.Omission `json:"omitted,omitempty"`
 }
 
 func toBackupJSON(i backup.Info) BackupJSON {
 	out := BackupJSON{
 		ID: i.ID, Cluster: i.Cluster, Time: i.Time.UTC().Format(time.RFC3339), Complete: i.Complete, Functions: i.Functions,
 		Keyspaces: append([]string{}, i.Keyspaces...), Dropped: i.Dropped, Records: i.Records, Bytes: i.Bytes, Stored: i.Stored,
+		Jobs: i.Jobs, Omitted: i.Omitted,
 	}
 	if i.Timestamp != 0 {
 		out.Timestamp = i.Timestamp.String()
@@ -139,7 +146,8 @@ func createBackup(ctx context.Context, env *cli.Env, db *client.DB, repo *backup
 	begun, reporter := time.Now(), env.Progress()
 	bar := &sizeBar{reporter: reporter, name: "backing up"}
 	info, err := backup.Create(ctx, db, repo, backup.CreateOptions{
-		Keyspaces: keyspaces, Exclude: o.leave, Resume: o.resume, Init: o.init, BytesPerSecond: int64(o.rate * 1e6), Progress: bar.set,
+		Keyspaces: keyspaces, Exclude: o.leave, Resume: o.resume, Init: o.init, NoJobs: o.noJobs,
+		BytesPerSecond: int64(o.rate * 1e6), Progress: bar.set,
 	})
 	bar.done()
 	if incomplete := (*backup.IncompleteError)(nil); errors.As(err, &incomplete) && incomplete.Resumable {
@@ -173,6 +181,10 @@ func printBackup(env *cli.Env, repo *backup.Repository, i backup.Info, deleted [
 	for _, name := range i.Dropped {
 		fmt.Fprintf(env.Err, "keyspace %s was dropped meanwhile and is not in the backup\n", name)
 	}
+	if len(i.Jobs) > 0 {
+		fmt.Fprintf(env.Err, "saved the definitions of jobs: %s\n", strings.Join(i.Jobs, ", "))
+	}
+	printOmitted(env, i.Omitted)
 	if len(deleted) > 0 {
 		fmt.Fprintf(env.Err, "deleted %s: %s\n", output.Quantity(int64(len(deleted)), "older backup"), strings.Join(deleted, ", "))
 	}
@@ -180,6 +192,12 @@ func printBackup(env *cli.Env, repo *backup.Repository, i backup.Info, deleted [
 		i.ID, strings.Join(i.Keyspaces, ", "), output.Quantity(i.Records, "record"), output.Bytes(i.Bytes), i.Timestamp,
 		output.Bytes(i.Stored), repo.Name(), output.Duration(took), speed(i.Bytes, took))
 	return err
+}
+
+func printOmitted(env *cli.Env, all []backup.Omission) {
+	for _, o := range all {
+		fmt.Fprintf(env.Err, "left out %s\n", output.Printable([]byte(o.String())))
+	}
 }
 
 // speed formats bytes per time.

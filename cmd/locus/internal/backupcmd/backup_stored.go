@@ -82,7 +82,8 @@ func backupVerify(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "verify REPO [ID]", Short: "Read a whole backup, and check that nothing is missing or damaged",
 		Long: `Read a whole backup, and check that every file is present and intact, and every record is in the right place. No
-cluster is needed. Without an ID it is the newest complete backup, or with -k the newest that has these keyspaces.`,
+cluster is needed. Without an ID it is the newest complete backup, or with -k the newest that has these keyspaces.
+If several clusters share the repository, it is the newest of the cluster at --addr, as in a restore.`,
 		Example: "  locus backup verify /mnt/backups/locus\n  locus backup verify /mnt/backups/locus 20261218T035700Z-7c1e09ab",
 		Args:    repositoryAndBackup,
 	}
@@ -91,7 +92,7 @@ cluster is needed. Without an ID it is the newest complete backup, or with -k th
 	c.Flags().Lookup("keyspace").Usage = "keyspaces that the backup must have: NAME,..."
 	c.RunE = inRepository(env, &flags, func(ctx context.Context, repo *backup.Repository, args []string) error {
 		begun, bar := time.Now(), &sizeBar{reporter: env.Progress(), name: "verifying"}
-		info, err := repo.Verify(ctx, strings.Join(args, ""), backup.VerifyOptions{Keyspaces: chosen(), Progress: bar.set})
+		info, err := verify(ctx, env, repo, strings.Join(args, ""), backup.VerifyOptions{Keyspaces: chosen(), Progress: bar.set})
 		bar.done()
 		if err != nil {
 			return err
@@ -106,11 +107,36 @@ cluster is needed. Without an ID it is the newest complete backup, or with -k th
 			out.Seconds = took.Seconds()
 			return output.JSON(env.Out, out)
 		}
+		fmt.Fprintf(env.Err, "the backup is of cluster %s\n", info.Cluster)
 		_, err = fmt.Fprintf(env.Out, "backup %s is whole: %s (%s) in %s, read in %s: %s\n",
 			info.ID, output.Quantity(info.Records, "record"), output.Bytes(info.Bytes), output.Bytes(info.Stored), output.Duration(took), speed(info.Stored, took))
 		return err
 	})
 	return c
+}
+
+// clusterTimeout is how long commands that usually need no cluster wait for one.
+const clusterTimeout = 5 * time.Second
+
+// verify asks the cluster for its id only if the repository is shared.
+func verify(ctx context.Context, env *cli.Env, repo *backup.Repository, id string, o backup.VerifyOptions) (backup.Info, error) {
+	info, err := repo.Verify(ctx, id, o)
+	if !errors.Is(err, backup.ErrSeveralClusters) {
+		return info, err
+	}
+	asking, cancel := context.WithTimeout(ctx, clusterTimeout)
+	defer cancel()
+	err = env.WithClient(asking, func(ctx context.Context, db *client.DB) error {
+		st, err := db.Status(ctx)
+		if err == nil {
+			o.Cluster = st.ClusterID
+		}
+		return err
+	})
+	if err != nil {
+		return info, fmt.Errorf("several clusters share the repository: name a backup by its id, or a node of its cluster with --addr: %w", err)
+	}
+	return repo.Verify(ctx, id, o)
 }
 
 func backupDelete(env *cli.Env) *cobra.Command {
@@ -149,7 +175,7 @@ func backupDelete(env *cli.Env) *cobra.Command {
 // releaseHold ends what an incomplete backup has left in its cluster. It comes before the backup is deleted, because
 // nobody knows the hold afterwards.
 func releaseHold(ctx context.Context, env *cli.Env, cluster string, hold []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	return env.WithClient(ctx, func(ctx context.Context, db *client.DB) error {
 		st, err := db.Status(ctx)

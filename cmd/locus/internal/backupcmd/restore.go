@@ -21,6 +21,7 @@ type restoreFlags struct {
 	repositoryFlags
 	as      string
 	replace bool
+	noJobs  bool
 }
 
 // RestoreCommand returns "locus restore".
@@ -36,7 +37,10 @@ A keyspace gets its name when all of its records are there and were read back. -
 takes the name, and the one that had it is dropped at the same moment.
 
 Records that have expired since the backup are left out. Without -k the active version of each function is restored, if
-the cluster has none of its name; it gets a new number. Triggers, schedules and other jobs are not in a backup.`,
+the cluster has none of its name; it gets a new number.
+
+Triggers, schedules and windows are restored paused: "locus job resume" starts them. Sinks, other jobs and tasks are not in
+a backup, and the restore names those that the keyspaces had.`,
 		Example: "  locus restore /mnt/backups/locus\n" +
 			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +
 			"  locus restore /mnt/backups/locus -k orders --as orders-test",
@@ -46,6 +50,7 @@ the cluster has none of its name; it gets a new number. Triggers, schedules and 
 	chosen := keyspacesFlag(c)
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
 	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
+	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules and windows")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
 			o, err := f.options(chosen())
@@ -61,7 +66,7 @@ the cluster has none of its name; it gets a new number. Triggers, schedules and 
 }
 
 func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error) {
-	o := backup.RestoreOptions{Keyspaces: keyspaces, Replace: f.replace, As: map[string]string{}}
+	o := backup.RestoreOptions{Keyspaces: keyspaces, Replace: f.replace, NoJobs: f.noJobs, As: map[string]string{}}
 	if f.as == "" {
 		return o, nil
 	}
@@ -82,6 +87,8 @@ type RestoredJSON struct {
 	Keyspaces []RestoredKeyspaceJSON `json:"keyspaces"`
 	Functions []string               `json:"functions,omitempty"` // that were registered
 	Seconds   float64                `json:"seconds"`
+	Jobs      []backup.RestoredJob   `json:"jobs,omitempty"`
+	Omitted   []backup.Omission      `json:"omitted,omitempty"`
 }
 
 type RestoredKeyspaceJSON struct {
@@ -105,11 +112,19 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 	writing.done()
 	checking.done()
 	for _, j := range jobs {
+		if slices.ContainsFunc(done.Jobs, func(r backup.RestoredJob) bool { return r.ID == j.ID }) {
+			continue
+		}
 		if j.Ended.IsZero() && slices.ContainsFunc(done.Keyspaces, func(k backup.RestoredKeyspace) bool { return k.Name == j.Keyspace || k.Name == j.Into }) {
-			reporter.Note(fmt.Sprintf(`job %[1]s does not continue with a restored keyspace: see "locus job show %[1]s", cancel it if it has not ended, and create it again`, j.ID))
+			advice := "cancel it if it has not ended, and create it again"
+			if j.Kind == client.JobSink {
+				advice = "restart its process, and resume it with --existing or --from-now"
+			}
+			reporter.Note(fmt.Sprintf(`job %[1]s does not continue with a restored keyspace: see "locus job show %[1]s", %s`, j.ID, advice))
 		}
 	}
-	if len(done.Keyspaces) > 0 {
+	printOmitted(env, done.Omitted)
+	if len(done.Keyspaces) > 0 || len(done.Jobs) > 0 {
 		err = errors.Join(printRestored(env, done, time.Since(begun)), err)
 	} else if err == nil {
 		reporter.Note(fmt.Sprintf(`backup %s has no records; "locus backup list" shows the ids of others, also those of other clusters`, done.Backup.ID))
@@ -119,6 +134,7 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 
 func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 	out := RestoredJSON{Backup: r.Backup.ID, Time: r.Backup.Time.UTC().Format(time.RFC3339), Functions: r.Functions, Seconds: took.Seconds()}
+	out.Jobs, out.Omitted = r.Jobs, r.Omitted
 	for _, k := range r.Keyspaces {
 		out.Keyspaces = append(out.Keyspaces, RestoredKeyspaceJSON(k))
 	}
@@ -139,6 +155,23 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 			return err
 		}
 	}
+	for _, j := range r.Jobs {
+		if _, err := fmt.Fprintln(env.Out, jobText(j)); err != nil {
+			return err
+		}
+	}
 	_, err := fmt.Fprintf(env.Out, "the data is of %s, from backup %s; took %s\n", out.Time, out.Backup, output.Duration(took))
 	return err
+}
+
+// resumeAdvice says how a restored job of each kind is resumed, and what it then misses.
+var resumeAdvice = map[client.JobKind]string{
+	client.JobSchedule: `"locus job resume %s" starts it; runs that were due before the restore are not made up`,
+	client.JobTrigger:  `"locus job resume %s --from-now" skips the changes until then, and --existing runs it for all records first`,
+	client.JobWindow:   `"locus job resume %s --from-now" starts it; open windows lack the puts until then`,
+}
+
+func jobText(j backup.RestoredJob) string {
+	text := fmt.Sprintf("restored %s %s on %s, paused: ", j.Kind, j.ID, j.Keyspace) + fmt.Sprintf(resumeAdvice[j.Kind], j.ID)
+	return strings.Join(append([]string{text}, j.Notes...), "\n  ")
 }

@@ -1,0 +1,167 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/client"
+)
+
+// RestoredJob describes a trigger, a schedule or a window job that was restored. It is paused.
+type RestoredJob struct {
+	ID       string         `json:"id"`
+	From     string         `json:"from"` // its id in the backup
+	Kind     client.JobKind `json:"kind"`
+	Keyspace string         `json:"keyspace"`
+	Notes    []string       `json:"notes,omitempty"` // what to know before resuming it
+}
+
+// skipped is why a job does not fit into this restore. It is reported, and the restore succeeds.
+type skipped string
+
+func (s skipped) Error() string { return string(s) }
+
+// restoreJobs creates the jobs of the keyspaces that have got their names. It follows the renames, because until then
+// the jobs of the replaced keyspaces have the same ids and must keep running.
+func (s *restorer) restoreJobs(ctx context.Context) (failed error) {
+	saved := s.manifest.jobs()
+	for _, o := range saved.Omitted {
+		if o.Keyspace == "" || s.wanted(o.Keyspace) {
+			s.done.Omitted = append(s.done.Omitted, o)
+		}
+	}
+	jobs := slices.DeleteFunc(slices.Clone(saved.Definitions), func(j job) bool { return !s.wanted(j.On.Name) && !s.wanted(j.Into.Name) })
+	if len(jobs) == 0 {
+		return nil
+	}
+	cluster, unable := s.prepareJobs(ctx)
+	for _, j := range jobs {
+		err := unable
+		if err == nil {
+			err = s.restoreJob(ctx, j, cluster)
+		}
+		if err == nil {
+			continue
+		}
+		reason := strings.TrimPrefix(err.Error(), "locus: ")
+		s.done.Omitted = append(s.done.Omitted, Omission{Kind: string(j.Kind), Name: j.ID, Keyspace: j.On.Name, Reason: reason})
+		if failed == nil && !errors.As(err, new(skipped)) {
+			failed = fmt.Errorf("the records are restored, but %s %s is not: %w", j.Kind, j.ID, err)
+		}
+	}
+	return failed
+}
+
+func (s *restorer) prepareJobs(ctx context.Context) (catalog, error) {
+	switch {
+	case s.o.NoJobs:
+		return catalog{}, skipped("--no-jobs (RestoreOptions.NoJobs) was given")
+	case s.version < jobsAndMerges:
+		return catalog{}, skipped(fmt.Sprintf("restoring jobs needs cluster version %d: see locus upgrade", jobsAndMerges))
+	}
+	return readCatalog(ctx, s.db)
+}
+
+// maxJobID is the length of the longest id of a job.
+const maxJobID = 100
+
+func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error {
+	on, err := s.counterpart(j.On, j.Into, cluster)
+	var into keyspace
+	if err == nil && j.Kind == client.JobWindow {
+		into, err = s.counterpart(j.Into, j.On, cluster)
+	}
+	if err != nil {
+		return err
+	}
+	d := client.JobDefinition{Keyspace: on.ID, Into: into.ID, Rate: j.Rate, Work: j.Work}
+	done := RestoredJob{From: j.ID, Kind: j.Kind, Keyspace: on.Name}
+	if j.Function != "" {
+		f, ok := cluster.functionOf(j)
+		if !ok {
+			return skipped(fmt.Sprintf("the cluster has no function %q", j.Function))
+		}
+		if d.Version = f.Version; f.Hash != j.Module {
+			done.Notes = append(done.Notes, fmt.Sprintf("it uses the active version of %s, because the cluster lacks the one that it ran", f.Name))
+		}
+	}
+	if j.Paused {
+		done.Notes = append(done.Notes, "it was already paused when the backup was made")
+	}
+	qualified := j.ID[:min(len(j.ID), maxJobID-len(on.Name)-1)] + "." + on.Name
+	for _, d.ID = range []string{j.ID, qualified} {
+		if err = s.createJob(ctx, d, cluster); !errors.As(err, new(*client.JobExistsError)) {
+			break
+		}
+	}
+	if err == nil {
+		done.ID = d.ID
+		s.done.Jobs = append(s.done.Jobs, done)
+	}
+	return err
+}
+
+// createJob creates a job, in place of one with its id that can never run again.
+func (s *restorer) createJob(ctx context.Context, d client.JobDefinition, cluster catalog) error {
+	if at := slices.IndexFunc(cluster.jobs, func(other client.JobDefinition) bool { return other.ID == d.ID }); at >= 0 {
+		switch other := cluster.jobs[at]; {
+		case other.Keyspace == d.Keyspace && other.Into == d.Into:
+			return skipped("the keyspace already has a job with this id")
+		case !restorable(other.Kind) || !cluster.orphaned(other),
+			slices.ContainsFunc(s.done.Jobs, func(r RestoredJob) bool { return r.ID == d.ID }):
+			return &client.JobExistsError{ID: d.ID}
+		}
+		// The cancellation is refused if the job has just failed by itself.
+		if err := s.db.Job(d.ID).Cancel(ctx); err != nil && !errors.As(err, new(*client.InvalidArgumentError)) {
+			return err
+		}
+	}
+	_, err := s.db.RestoreJob(ctx, d)
+	return err
+}
+
+// counterpart returns the keyspace of the cluster that takes the place of k in a job whose second keyspace, if any, is other.
+// One that is not restored is found by its name, unless other is a renamed copy: a trial must not be connected to live data.
+func (s *restorer) counterpart(k, other keyspace, cluster catalog) (keyspace, error) {
+	name := k.Name
+	if t := s.targetOf(k); t != nil {
+		if name = t.name; !slices.Contains(s.done.Keyspaces, t.result) {
+			return k, skipped(fmt.Sprintf("keyspace %s could not be renamed", name))
+		}
+	} else if t := s.targetOf(other); t != nil && t.name != t.Name {
+		return k, skipped(fmt.Sprintf("keyspace %s is restored under another name, and without %s", t.Name, k.Name))
+	}
+	for _, found := range cluster.keyspaces {
+		if found.Name == name && found.Hashed == k.Hashed && found.layout().Group == k.layout().Group {
+			return found, nil
+		}
+	}
+	return k, skipped(fmt.Sprintf("the cluster has no keyspace %s with the same partitioning and groups", name))
+}
+
+// targetOf returns nil if a keyspace is not restored.
+func (s *restorer) targetOf(k keyspace) *target {
+	for _, t := range s.targets {
+		if t.ID == k.ID {
+			return t
+		}
+	}
+	return nil
+}
+
+// functionOf returns the version of a function that has the module that a job ran, or else the active one.
+func (c catalog) functionOf(j job) (found client.FunctionInfo, ok bool) {
+	for _, f := range c.functions {
+		switch {
+		case f.Name != j.Function:
+		case f.Hash == j.Module:
+			return f, true
+		case f.Active:
+			found, ok = f, true
+		}
+	}
+	return found, ok
+}
