@@ -151,7 +151,7 @@ func TestUnknownContentIsRefused(t *testing.T) {
 	}
 	for name, data := range map[string][]byte{
 		"format":             append(head(3, 1), 0),
-		"kind":               append(head(2, 4), 0),
+		"kind":               append(head(2, 5), 0),
 		"kind 0":             append(head(1, 0), 0, 0, 0),
 		"section":            append(head(2, 1), 1, 6, 1, 'x'),
 		"flag 4 in format 1": append(head(1, 1), 0, 1, 4, 1, 'k', 0, 0, 0, 0, 0, 0, 0, 1, 1, 'v', 0),

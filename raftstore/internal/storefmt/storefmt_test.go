@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/codectest"
+	"github.com/locuskv/locus/raftstore/internal/merge"
 )
 
 func sampleDescriptors() (left, right *topology.Descriptor) {
@@ -26,7 +27,9 @@ var decoders = []codectest.Decoder{
 		a := AppliedState{Index: 1, Term: 2, Count: 3, TS: 4, Closed: 5, Bytes: 6, Records: 1 << 60}
 		swept := a
 		swept.Swept, swept.Expiries.First, swept.Expiries.Quarter, swept.Expiries.Written = true, 7, 8, 9
-		return [][]byte{a.Encode(), swept.Encode(), (&AppliedState{}).Encode()}
+		frozen := a
+		frozen.Merge = merge.State{Phase: merge.Frozen, Peer: 300, Epoch: topology.Epoch{Conf: 2, Bounds: 3}, Attempt: 4}
+		return [][]byte{a.Encode(), swept.Encode(), frozen.Encode(), (&AppliedState{}).Encode()}
 	}, Recode: func(b []byte) ([]byte, error) {
 		a, err := DecodeApplied(b)
 		if err != nil {
