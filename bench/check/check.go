@@ -128,6 +128,9 @@ func Run(ctx context.Context, o Options) (s Summary, err error) {
 	if !o.NoEvents || !o.NoTransactions {
 		o.Args = append(slices.Clone(o.Args), FunctionsFlag)
 	}
+	if slices.Contains(o.Faults, Merge) {
+		o.Args = append(slices.Clone(o.Args), "--retention", o.retention().String())
+	}
 	c, err := cluster.Make(cluster.Options{Binary: o.Binary, Args: o.Args, Links: slices.Contains(o.Faults, Partition)})
 	if err != nil {
 		return s, err
@@ -165,6 +168,11 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 			return err
 		}
 	}
+	if slices.Contains(o.Faults, Merge) {
+		if err := l.startMerges(ctx, o.retention()); err != nil {
+			return err
+		}
+	}
 	if o.Started != nil {
 		o.Started()
 	}
@@ -178,6 +186,9 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 	s.Took = time.Since(begun)
 	s.Seconds = s.Took.Seconds()
 	s.Operations, s.Faults, s.Errors = l.Operations(), n.Counts(), l.errors.String()
+	if l.merges != nil {
+		s.Faults[Merge] = int(l.merges.count.Load())
+	}
 	s.Transactions = l.Transactions()
 	s.LongestPause = l.acks.longestEver()
 	s.LongestPauseMS = s.LongestPause.Milliseconds()
@@ -187,6 +198,8 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 	if err := l.AwaitHealthy(ctx, o.Nodes); err != nil {
 		return err
 	}
-	s.Verdict, err = l.Judge(ctx)
-	return err
+	if s.Verdict, err = l.Judge(ctx); err != nil {
+		return err
+	}
+	return s.checkMerged()
 }

@@ -76,6 +76,23 @@ func (l *Load) digestEachReplica(ctx context.Context) ([]string, error) {
 	return out, nil
 }
 
+// scanEqualReplicas reads a whole keyspace from each replica. It returns a violation if they differ.
+func (l *Load) scanEqualReplicas(ctx context.Context, name string) ([]record, error) {
+	var first []record
+	for round := range copies {
+		records, err := l.scanReplica(ctx, name, round)
+		if err != nil {
+			return nil, err
+		}
+		if round == 0 {
+			first = records
+		} else if digest(records) != digest(first) {
+			return nil, violates("", "replicas of %s differ: round %d read %s, the first %s", name, round, digest(records), digest(first))
+		}
+	}
+	return first, nil
+}
+
 // scanReplica reads a whole keyspace, in each round from another replica of each range.
 func (l *Load) scanReplica(ctx context.Context, name string, round int) (records []record, err error) {
 	// The placement driver may move a lease or a replica during the read. Then the read is repeated.
@@ -255,6 +272,9 @@ func (l *Load) Judge(ctx context.Context) (Verdict, error) {
 		return Verdict{}, err
 	}
 	if err := l.judgeTransactions(ctx); err != nil {
+		return Verdict{}, err
+	}
+	if err := l.judgeMerges(ctx); err != nil {
 		return Verdict{}, err
 	}
 	v, err := l.judgeHistories()

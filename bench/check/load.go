@@ -55,6 +55,9 @@ type Load struct {
 
 	transactions   *transactions // nil: there are no workloads for transactions
 	noTransactions string        // why the cluster can't have them
+
+	merges    *merges      // nil: there is no workload for merges
+	retention atomic.Int64 // the nodes' retention window, as a time.Duration
 }
 
 // worker is one client.
@@ -80,6 +83,7 @@ func writersOfEach(clients int) int { return max(writersPerClient, (prefixes+cli
 // operations; 0 means no limit. The caller must call Stop to end the load, and Close to close its connections.
 func Start(ctx context.Context, c *cluster.Cluster, clients int, every time.Duration) (*Load, error) {
 	l := &Load{cluster: c, every: every, quit: make(chan struct{}), clock: history.NewRecorder()}
+	l.retention.Store(int64(defaultRetention))
 	l.ctx, l.fail = context.WithCancelCause(ctx)
 	if err := l.connect(ctx, clients); err != nil {
 		return nil, errors.Join(err, l.Close())

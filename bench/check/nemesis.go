@@ -17,17 +17,19 @@ import (
 // Fault is a kind of fault.
 type Fault string
 
-// The faults. Transfers and splits are no failures, but they are often what breaks if a real fault happens during them.
+// The faults. Transfers, splits and merges are no failures, but they are often what breaks if a real fault happens
+// during them.
 const (
 	Kill      Fault = "kill"      // SIGKILL of one node or of all, and a restart
 	Pause     Fault = "pause"     // SIGSTOP, and SIGCONT
 	Partition Fault = "partition" // links between nodes are cut, slow or lossy (cluster.Links)
 	Transfer  Fault = "transfer"  // a lease moves
 	Split     Fault = "split"
+	Merge     Fault = "merge" // ranges at rest merge and split again; a workload of Run does this, not the Nemesis
 )
 
 // Faults returns all kinds of faults.
-func Faults() []Fault { return []Fault{Kill, Pause, Partition, Transfer, Split} }
+func Faults() []Fault { return []Fault{Kill, Pause, Partition, Transfer, Split, Merge} }
 
 // Pace configures how fast a Nemesis works.
 type Pace struct {
@@ -119,7 +121,7 @@ func (n *Nemesis) Run(ctx context.Context, kinds []Fault, until time.Time) error
 	for _, f := range kinds {
 		if f == Transfer || f == Split {
 			moves = append(moves, f)
-		} else {
+		} else if f != Merge {
 			faults = append(faults, f)
 		}
 	}

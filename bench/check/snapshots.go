@@ -205,7 +205,7 @@ func parseRegister(key string) (generation, i int, ok bool) {
 // readAgain reads an earlier snapshot again. The result must be the same.
 func (w *worker) readAgain(ctx context.Context, id int, rng *rand.Rand) {
 	list, _ := w.load.cuts.list()
-	list = slices.DeleteFunc(list[max(0, len(list)-remembered*len(w.load.clients)):], func(c *cut) bool { return c.again })
+	list = slices.DeleteFunc(list[max(0, len(list)-remembered*len(w.load.clients)):], func(c *cut) bool { return c.again || !w.load.readable(c) })
 	if len(list) == 0 {
 		return
 	}
@@ -237,14 +237,17 @@ func (w *worker) compare(ctx context.Context, id int, was *cut, scans bool) erro
 	return nil
 }
 
-// readable is for how long snapshots are read again. It is below a node's default retention window of 10 minutes.
-const readable = 8 * time.Minute
+// defaultRetention is a node's default retention window.
+const defaultRetention = 10 * time.Minute
+
+// readable reports whether a snapshot is well within the retention window.
+func (l *Load) readable(c *cut) bool { return int64(l.clock.Now()-c.call) < l.retention.Load()*4/5 }
 
 // readAllAgain reads the newest snapshots again, which are those from the time of the last faults.
 func (l *Load) readAllAgain(ctx context.Context) {
 	list, _ := l.cuts.list()
 	for i, c := range list[max(0, len(list)-4*remembered):] {
-		if time.Duration(l.clock.Now()-c.call) > readable {
+		if !l.readable(c) {
 			continue
 		}
 		client := i % len(l.clients)

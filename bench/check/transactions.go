@@ -212,19 +212,11 @@ func (l *Load) judgeTransactions(ctx context.Context) error {
 	call := l.clock.Now()
 	there := make(map[place]string)
 	for i, name := range txnKeyspaces {
-		var first []record
-		for round := range copies {
-			records, err := l.scanReplica(ctx, name, round)
-			if err != nil {
-				return err
-			}
-			if round == 0 {
-				first = records
-			} else if digest(records) != digest(first) {
-				return violates("", "replicas of %s differ: round %d read %s, the first %s", name, round, digest(records), digest(first))
-			}
+		records, err := l.scanEqualReplicas(ctx, name)
+		if err != nil {
+			return err
 		}
-		for _, r := range first {
+		for _, r := range records {
 			there[place{i, r.key}] = r.value
 		}
 	}

@@ -132,10 +132,11 @@ func (w *watcher) open(by int, p client.Position) (*client.Watcher, error) {
 }
 
 // run watches until the mark of w.until. A watcher that resumes does so by any client. One time in three it acts like a process
-// that crashes before it has saved: it forgets what it has seen since its last position, and resumes there.
+// that crashes before it has saved: it forgets what it has seen since its last position, and resumes there, unless
+// that position may soon leave the retention window.
 func (w *watcher) run(feed *client.Watcher) error {
 	rng := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	saved, length := feed.Position(), 0
+	saved, length, savedAt := feed.Position(), 0, time.Now()
 	for {
 		ended, err := w.consume(feed, 1+rng.IntN(longestWatch))
 		if !ended && err == nil && !w.resumes {
@@ -146,8 +147,8 @@ func (w *watcher) run(feed *client.Watcher) error {
 			return err
 		}
 		w.mu.Lock()
-		if rng.IntN(3) > 0 {
-			saved, length = feed.Position(), len(w.mu.log)
+		if rng.IntN(3) > 0 || time.Since(savedAt) > time.Duration(w.load.retention.Load())/5 {
+			saved, length, savedAt = feed.Position(), len(w.mu.log), time.Now()
 		}
 		w.mu.log = w.mu.log[:length]
 		w.mu.Unlock()

@@ -33,7 +33,8 @@ func CheckCommand(env *cli.Env) *cobra.Command {
 		Use: "check", Short: "Inject faults into a cluster of real processes under load, and check its guarantees",
 		Long: `Start nodes as processes on this machine, with clients that write, read, compare and swap, call functions and run
 transactions. Meanwhile, inject faults: kill nodes (SIGKILL), pause them (SIGSTOP), cut, delay or lose their messages to each
-other while clients still reach all of them, transfer leases and split ranges. Then end all faults, and check that
+other while clients still reach all of them, transfer leases, and split and merge ranges. Then end all faults, and check
+that
 
 - registers are linearizable, counters are exact (also with calls in optimistic mode), and no acknowledged key is missing
 - snapshots of all ranges have exactly the writes at or below their timestamp, are fresh, and never change
@@ -46,6 +47,9 @@ other while clients still reach all of them, transfer leases and split ranges. T
 
 The exit status is 0 if all of this is true. Otherwise it is 1, and the history of the violation is written to a file next to
 the nodes' logs and data. --seed repeats the choice of faults, but not the timing of the processes.
+
+Ranges merge only after a retention window without writes, so with merges the nodes get a window of 30 to 90 seconds. A run of
+five minutes or more fails if no ranges have merged.
 
 Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Linux. On other systems, leave them out of
 --nemesis.`,
@@ -167,7 +171,7 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 	o := s.Operations
 	var faults []string
 	for _, f := range check.Faults() {
-		if n := s.Faults[f]; n > 0 {
+		if n, ok := s.Faults[f]; ok {
 			faults = append(faults, fmt.Sprintf("%d %s", n, f))
 		}
 	}
