@@ -19,9 +19,9 @@ func TestCheck(t *testing.T) {
 		t.Skip("starts three nodes")
 	}
 	t.Parallel()
-	nemesis := "kill,pause,partition,transfer,split"
+	nemesis := "kill,pause,partition,transfer,split,merge"
 	if runtime.GOOS != "linux" {
-		nemesis = "kill,pause,transfer,split"
+		nemesis = "kill,pause,transfer,split,merge"
 	}
 	tmp := t.TempDir()
 	p := spawn(t, []string{"TMPDIR=" + tmp}, "check", "--time", "8s", "--clients", "4", "--nemesis", nemesis, "--output", "json", "--verbose")
@@ -31,7 +31,7 @@ func TestCheck(t *testing.T) {
 	var s benchcmd.CheckJSON
 	require.NoError(t, json.Unmarshal(out, &s))
 	require.True(t, s.OK)
-	require.NotEmpty(t, s.Faults)
+	require.Greater(t, len(s.Faults), 1) // merges are listed even if there were none
 	require.Positive(t, s.Operations.Keys)
 	require.Positive(t, s.Operations.Calls)
 	require.Positive(t, s.Operations.Optimistic)
