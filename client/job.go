@@ -280,7 +280,7 @@ func (db *DB) Jobs(ctx context.Context) ([]JobStatus, error) {
 	return db.jobs(ctx, &locuspb.ListJobsRequest{Progress: true})
 }
 
-// JobStates is like Jobs, but cheaper: it omits the counts and lags of unfinished jobs.
+// JobStates is like Jobs, but cheaper: it omits the counts and lags of unfinished jobs other than sinks.
 func (db *DB) JobStates(ctx context.Context) ([]JobStatus, error) {
 	return db.jobs(ctx, &locuspb.ListJobsRequest{})
 }

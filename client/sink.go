@@ -63,6 +63,8 @@ type SinkStatus struct {
 	Until time.Time
 	// Paused says that nothing is to be sent at the moment.
 	Paused bool
+	// Reason says why the job has paused by itself. It is empty if a user has paused it.
+	Reason string
 	// Restart means that a user has allowed the sink to start over if its position is too old: from the existing
 	// records with RestartExisting, otherwise from the current time.
 	Restart, RestartExisting bool
@@ -78,12 +80,15 @@ type SinkReport struct {
 	WaitsFor string
 	// Lost pauses the job, because the changes after its position can't be read.
 	Lost *TimestampUnavailableError
+	// Pause, if not empty, pauses the job with this reason.
+	Pause string
 	// Release lets another process take over at once.
 	Release bool
 }
 
 // OpenSink creates the job of a sink, or finds the one that has this name and definition. If another job has the name, the
 // error is *JobExistsError, unless that is a sink that has ended. The job goes on until it is canceled, or its keyspace is dropped.
+// A sink that is opened again after its keyspace was replaced is paused, like one that has lost changes.
 func (k *Keyspace) OpenSink(ctx context.Context, name string, span Span, o SinkOptions) (*Sink, error) {
 	if err := k.owns("span", span.ks); err != nil {
 		return nil, err
@@ -128,13 +133,16 @@ func (s *Sink) Report(ctx context.Context, r SinkReport) (SinkStatus, error) {
 	s.sequence++
 	req := &locuspb.ReportSinkRequest{
 		Id: s.id, Created: s.created, Run: s.run, Sequence: s.sequence, LeaseMs: s.lease.Milliseconds(), Pending: uint64(r.Pending),
-		WaitsFor: strings.ToValidUTF8(r.WaitsFor[:min(len(r.WaitsFor), maxSinkText)], "?"),
+		WaitsFor: sinkText(r.WaitsFor),
 	}
 	if p := r.Position.Shorten(maxSinkPosition); len(p) > 0 && !bytes.Equal(p, s.saved) {
 		req.Position, s.saved = p, nil // until the answer it is not known which one the cluster has
 	}
 	if r.Release {
 		req.LeaseMs = 0
+	}
+	if r.Pause != "" {
+		req.Failure = api.ToProto(&api.UnavailableError{Reason: sinkText(r.Pause)})
 	}
 	if e := r.Lost; e != nil {
 		req.Failure = api.ToProto(&api.TimestampUnavailableError{Timestamp: hlc.Timestamp(e.Timestamp), Oldest: hlc.Timestamp(e.Oldest), Reason: e.Reason})
@@ -154,6 +162,8 @@ func (s *Sink) Report(ctx context.Context, r SinkReport) (SinkStatus, error) {
 	return status, err
 }
 
+func sinkText(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxSinkText)], "?") }
+
 func (s *Sink) status(m *locuspb.SinkStatus, asked time.Time) (SinkStatus, error) {
 	if state := jobStates[m.GetWanted()]; state != JobRunning && state != JobPaused {
 		s.replaceHold(hold{})
@@ -161,7 +171,7 @@ func (s *Sink) status(m *locuspb.SinkStatus, asked time.Time) (SinkStatus, error
 	}
 	return SinkStatus{
 		Owner: m.Run != 0, Until: asked.Add(s.lease), Paused: m.Wanted == locuspb.JobState_JOB_STATE_PAUSED,
-		Restart: m.Restart, RestartExisting: m.RestartExisting,
+		Restart: m.Restart, RestartExisting: m.RestartExisting, Reason: m.Reason.GetMessage(),
 	}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/jobhost"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/jobs"
@@ -55,7 +56,8 @@ type sample struct {
 	taskWaiters int
 	watchers    int           // requests for changes that are parked here
 	lag         time.Duration // of the triggers and window jobs in the ranges that are led here
-	deadTasks   uint64        // in the ranges that are led here
+	consumers   jobhost.Consumers
+	deadTasks   uint64 // in the ranges that are led here
 	checks      *locuspb.Checks
 	old         *locuspb.OldTransactions
 	flow        raftstore.FlowStats
@@ -95,7 +97,7 @@ func takeSample(n *Node) *sample {
 		working: n.runner.Working(), runner: n.runner.Stats(), expires: n.creds.own.Expires(), lifetime: n.creds.own.Lifetime(), authority: n.creds.own.CAExpires(),
 		refusesFiles: n.creds.own.ReloadFailed(),
 		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
-		lag: n.jobs.Lag(), checks: n.checks.info(),
+		lag: n.jobs.Lag(), consumers: n.jobs.Consumers(), checks: n.checks.info(),
 		old: n.oldTransactions.Load(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
 	}
 	for _, r := range n.store.Ranges() {
@@ -232,6 +234,8 @@ var metricTable = []struct {
 	{"locus_triggers_paused", "Triggers, window jobs and sinks that are paused, on the nodes that coordinate them; they lose changes after an hour.", gauge, func(s *sample) float64 { return float64(s.jobs.NotReading) }},
 	{"locus_tasks_dead", "Tasks that have used all their attempts, in the ranges that this node leads (locus task list --dead).", gauge, func(s *sample) float64 { return float64(s.deadTasks) }},
 	{"locus_trigger_lag_seconds", "Age of the oldest change that a running trigger or window job is handling in the ranges that are led here; locus job list names the job.", gauge, func(s *sample) float64 { return s.lag.Seconds() }},
+	{"locus_sink_lag_seconds", "Age of the oldest saved position of a running sink, on the node that coordinates it. Up to a minute is normal; changes are lost after an hour without progress.", gauge, func(s *sample) float64 { return s.consumers.SinkLag.Seconds() }},
+	{"locus_jobs_orphaned", "Triggers, schedules, window jobs and sinks that failed within the last hour because a keyspace was replaced, and have not been created again.", gauge, func(s *sample) float64 { return float64(s.consumers.Orphaned) }},
 	{"locus_task_waiters", "Requests waiting here until their task has run; beyond 16,384, or 4,096 per stream, clients poll every second.", gauge, func(s *sample) float64 { return float64(s.taskWaiters) }},
 	{"locus_ready", "1 if the node takes part in its cluster (see /readyz).", gauge, func(s *sample) float64 { return boolValue(s.ready) }},
 	{"locus_tls_certificate_expires_timestamp_seconds", "When the node's certificate expires, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.expires) }},

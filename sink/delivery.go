@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/locuskv/locus/client"
@@ -47,6 +48,10 @@ func (o *owner) deliver(ctx context.Context) error {
 func (o *owner) goOn(ctx context.Context, watches *trouble) error {
 	before, status := o.state()
 	began := time.Now()
+	if o.o.Existing && len(before.Position) > 0 && !status.Restart && !o.followed {
+		o.notes.say("continues from its saved position: --existing applies only to the first start")
+	}
+	o.followed = true
 	err := o.follow(ctx, before.Position, o.o.Existing, watches)
 	// The permission is for the changes that were lost when it was given, not for those that this watch loses much later.
 	if status.Restart && time.Since(began) < time.Minute && errors.As(err, new(*client.TimestampUnavailableError)) {
@@ -72,11 +77,16 @@ func (o *owner) follow(ctx context.Context, at client.Position, existing bool, w
 
 	var batch []client.Change
 	size := 0
+	var marked time.Time
 	for c, err := range w.Changes() {
 		if err != nil {
 			return err
 		}
-		if c.Kind != client.Mark || o.o.Resolved > 0 {
+		wanted := c.Kind != client.Mark && !o.skips(c)
+		if every := o.o.Resolved; c.Kind == client.Mark && every > 0 && (every <= markEvery || time.Since(marked) >= every) {
+			wanted, marked = true, time.Now()
+		}
+		if wanted {
 			batch, size = append(batch, c), size+len(c.Key)+len(c.Value)+len(c.Previous)
 		}
 		if len(batch) < o.o.Batch && size < batchBytes && w.Buffered() {
@@ -94,7 +104,7 @@ func (o *owner) follow(ctx context.Context, at client.Position, existing bool, w
 }
 
 func (o *owner) watch(ctx context.Context, at client.Position, existing bool) (*client.Watcher, error) {
-	opts := []client.WatchOption{client.Resume(at), client.Resolved(cmp.Or(o.o.Resolved, markEvery))}
+	opts := []client.WatchOption{client.Resume(at), client.Resolved(min(cmp.Or(o.o.Resolved, markEvery), markEvery))}
 	if len(at) == 0 { // an idle range would begin at its last entry, which may be too old to be held
 		now, err := o.ks.Fresh(ctx, o.span)
 		if err != nil {
@@ -139,9 +149,16 @@ func (o *owner) send(ctx context.Context, changes []client.Change) error {
 			o.receiver.succeeded()
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case errors.As(err, &refused) && refused.TooLarge && n > 1:
+		case errors.As(err, &refused) && (refused.TooLarge || refused.Invalid) && n > 1:
 			most = n / 2
+		case refused.Gone:
+			if err := o.reportNow(ctx, fmt.Errorf("%s accepts no more changes: %w", o.to.Target(), err)); err != nil {
+				return err
+			}
 		default:
+			if refused.Reason != "" { // a connection that fails says nothing about the changes
+				err = blame(err, changes[:n])
+			}
 			o.update(func(next *client.SinkReport) { next.WaitsFor = o.to.Target() + ": " + err.Error() })
 			o.receiver.failed(err)
 			_ = retry.Sleep(ctx, max(backoff.Next(), min(refused.RetryAfter, longestRetryAfter))) // mayWork returns the error

@@ -15,7 +15,7 @@
 //   - Of the processes that run a sink, one is its owner, and the others stand by. The cluster refuses the position of a
 //     process that was replaced. An owner begins no Send once it may have been replaced.
 //
-// What it never does: skip a change that the receiver refuses, or put more of a receiver's address than Receiver.Target into
+// What it never does: skip a change that Options.Skip does not name, or put more of a receiver's address than Receiver.Target into
 // the cluster or into a note.
 //
 // Lock order: owner.reporting, then owner.mu. Start reading at Run.

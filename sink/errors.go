@@ -12,6 +12,10 @@ type RefusedError struct {
 	RetryAfter time.Duration
 	// TooLarge says that the receiver may take fewer changes at a time.
 	TooLarge bool
+	// Invalid says that the receiver objects to the content. The batch is halved until the change at fault is found.
+	Invalid bool
+	// Gone says that the receiver wants no more requests. The job pauses, and sends the batch again if it is resumed.
+	Gone bool
 }
 
 func (e *RefusedError) Error() string { return e.Reason }

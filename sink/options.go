@@ -40,6 +40,8 @@ type Options struct {
 	// Takeover is how long this process may be unresponsive before another takes over: 1 s to 10 min. A shorter time
 	// also stops the sending sooner while the cluster does not answer. 0: DefaultTakeover.
 	Takeover time.Duration
+	// Skip lists changes that are not sent, by their ChangeID. The job's status has the id of a change that is refused.
+	Skip []string
 	// Note, if set, gets a log message when the sink starts, stands by, waits or resumes. Calls don't overlap.
 	Note func(text string)
 }
@@ -55,6 +57,11 @@ func (o Options) Validate() error {
 		return fmt.Errorf("the interval of resolved marks must be at least 100ms, not %s", o.Resolved)
 	case o.Takeover != 0 && (o.Takeover < minTakeover || o.Takeover > 10*time.Minute):
 		return fmt.Errorf("the takeover timeout must be from 1s to 10m, not %s", o.Takeover)
+	}
+	for _, id := range o.Skip {
+		if !changeIDPattern.MatchString(id) {
+			return fmt.Errorf("%q is not the id of a change: \"locus job show %s\" prints that of a refused change", id, o.Name)
+		}
 	}
 	return nil
 }

@@ -64,12 +64,15 @@ func (o *owner) release(ctx context.Context) {
 	}
 }
 
-// report makes one report. If the cluster does not answer, saved is false. An error ends the time of the owner.
-func (o *owner) report(ctx context.Context, lost *client.TimestampUnavailableError) (saved bool, _ error) {
+// report makes one report, which pauses the job if failure is not nil. If the cluster does not answer, saved is false.
+// An error ends the time of the owner.
+func (o *owner) report(ctx context.Context, failure error) (saved bool, _ error) {
 	o.reporting.Lock()
 	defer o.reporting.Unlock()
 	next, _ := o.state()
-	next.Lost = lost
+	if failure != nil && !errors.As(failure, &next.Lost) {
+		next.Pause = failure.Error()
+	}
 	status, err := o.job.Report(ctx, next)
 	if stop := o.answered(ctx, err); stop != nil || err != nil {
 		return false, stop
@@ -82,9 +85,9 @@ func (o *owner) report(ctx context.Context, lost *client.TimestampUnavailableErr
 }
 
 // reportNow repeats a report until the cluster has answered it.
-func (o *owner) reportNow(ctx context.Context, lost *client.TimestampUnavailableError) error {
+func (o *owner) reportNow(ctx context.Context, failure error) error {
 	for {
-		if saved, err := o.report(ctx, lost); saved || err != nil {
+		if saved, err := o.report(ctx, failure); saved || err != nil {
 			return err
 		}
 		if err := retry.Sleep(ctx, o.o.reportEvery()); err != nil {
@@ -100,6 +103,8 @@ func (o *owner) learn(status client.SinkStatus) {
 	o.mu.status = status
 	o.mu.Unlock()
 	switch {
+	case status.Paused && !wasPaused && status.Reason != "":
+		o.notes.say("is paused until \"locus job resume %s\": %s", o.o.Name, status.Reason)
 	case status.Paused && !wasPaused:
 		o.notes.say("is paused")
 	case wasPaused && !status.Paused:

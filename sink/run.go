@@ -59,6 +59,7 @@ type process struct {
 
 	notes             notes
 	cluster, receiver trouble
+	followed          bool // it has begun a watch
 }
 
 // run stands by and owns the sink in turn, until there is an error.

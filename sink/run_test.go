@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -51,6 +52,10 @@ func (s *story) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		lines = append(lines, l)
 	}
 	assert.Equal(s, "POST /hook", r.Method+" "+r.URL.Path)
+	if slices.ContainsFunc(lines, func(l line) bool { return l.Value == "invalid" }) {
+		w.WriteHeader(http.StatusBadRequest)
+		return
+	}
 	s.mu.Lock()
 	answer := s.answer
 	s.mu.Unlock()
@@ -150,6 +155,7 @@ func TestSinks(t *testing.T) {
 	for name, f := range map[string]func(*story){
 		"failures": receiverFails, "retry-after": receiverAsksForTime, "too-large": receiverTakesLittle, "hand-over": processesHandOver,
 		"pause": jobIsPaused, "drop": keyspaceIsDropped, "fence": replacedProcessSavesNothing,
+		"skip": receiverRefusesOneChange, "gone": receiverIsGone,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -340,4 +346,49 @@ func replacedProcessSavesNothing(s *story) {
 	require.False(s, reports(first, older))
 	_, at := claim()
 	require.Equal(s, newer, at)
+}
+
+// The sink finds the refused change in its batch, and leaves out only that one when a user names it.
+func receiverRefusesOneChange(s *story) {
+	stop, _ := s.start(Options{})
+	s.says("is sending")
+	stop()
+	s.put("a", "1")
+	s.put("bad", "invalid")
+	s.put("bad", "mended")
+	s.put("c", "1")
+	stop, _ = s.start(Options{Existing: true})
+	s.says("--existing applies only to the first start")
+	status := s.waitsFor(`400 Bad Request, for the put of key "bad"`)
+	s.gets("a=1")
+
+	job := s.db.Job(s.name)
+	require.ErrorContains(s, job.Resume(s.Context(), client.FromExisting()), "--skip")
+	require.NoError(s, job.Pause(s.Context()))
+	require.ErrorContains(s, job.Resume(s.Context(), client.FromNow()), "--skip")
+	require.NoError(s, job.Resume(s.Context()))
+	stop()
+
+	require.Error(s, Options{Name: s.name, Skip: []string{"bad"}}.Validate())
+	s.start(Options{Skip: regexp.MustCompile(`--skip (.*)\)`).FindStringSubmatch(status.WaitsFor[0])[1:]})
+	s.says(`has skipped the put of key "bad"`)
+	s.until(func(t *assert.CollectT) {
+		assert.Equal(t, map[string][]string{"a": {"1"}, "bad": {"mended"}, "c": {"1"}}, s.applied)
+	})
+}
+
+func receiverIsGone(s *story) {
+	s.answers(func(w http.ResponseWriter, _ *http.Request, _ int) bool {
+		s.answers(nil)
+		w.WriteHeader(http.StatusGone)
+		return false
+	})
+	s.put("a", "1")
+	s.start(Options{Existing: true})
+	s.says("is paused until")
+	job := s.db.Job(s.name)
+	require.ErrorContains(s, job.Wait(s.Context()), "410 Gone")
+	s.gets()
+	require.NoError(s, job.Resume(s.Context()))
+	s.gets("a=1")
 }

@@ -33,6 +33,11 @@ type WebhookOptions struct {
 	RootCAs *x509.CertPool
 	// Format is the form of the lines.
 	Format Format
+	// Source distinguishes the delivery ids of sinks that post to the same receiver. Use the sink's name.
+	Source string
+	// Secrets returns the secrets that sign a request. It is called for each attempt, so they can be rotated while the
+	// sink runs. If it fails, so does the attempt. nil: requests are not signed.
+	Secrets func() (Secrets, error)
 }
 
 // Webhook is a Receiver that posts each batch as lines of JSON (application/x-ndjson). A 2xx response acknowledges the
@@ -90,6 +95,9 @@ func (w *Webhook) Send(ctx context.Context, changes []client.Change) error {
 		return withoutURL(err)
 	}
 	req.Header, req.Host = w.o.Header.Clone(), cmp.Or(w.o.Header.Get("Host"), req.Host)
+	if err := w.identify(req.Header, body); err != nil {
+		return err
+	}
 	resp, err := w.client.Do(req)
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
@@ -107,6 +115,22 @@ func (w *Webhook) Send(ctx context.Context, changes []client.Change) error {
 	return refusal(resp, time.Now())
 }
 
+// identify sets the headers of Standard Webhooks.
+func (w *Webhook) identify(h http.Header, body []byte) error {
+	id, now := deliveryID(w.o.Source, body), strconv.FormatInt(time.Now().Unix(), 10)
+	h.Set("Webhook-Id", id)
+	h.Set("Webhook-Timestamp", now)
+	if w.o.Secrets == nil {
+		return nil
+	}
+	secrets, err := w.o.Secrets()
+	if err != nil || len(secrets.keys) == 0 {
+		return cmp.Or(err, errNoSecret)
+	}
+	h.Set("Webhook-Signature", secrets.sign(id, now, body))
+	return nil
+}
+
 func withoutURL(err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		return failed.Err
@@ -118,6 +142,8 @@ func refusal(resp *http.Response, now time.Time) *RefusedError {
 	e := &RefusedError{
 		Reason:   strings.TrimSpace(fmt.Sprintf("the response status is %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))),
 		TooLarge: resp.StatusCode == http.StatusRequestEntityTooLarge,
+		Invalid:  resp.StatusCode == http.StatusBadRequest || resp.StatusCode == http.StatusUnprocessableEntity,
+		Gone:     resp.StatusCode == http.StatusGone,
 	}
 	if resp.StatusCode/100 == 3 {
 		e.Reason += ", and redirects are not followed: give the final URL"

@@ -35,6 +35,7 @@ func TestSinkProcesses(t *testing.T) {
 		defer mu.Unlock()
 		user, password, _ := r.BasicAuth()
 		assert.Equal(t, "me:secret1 /secret2?secret3 secret4", fmt.Sprintf("%s:%s %s %s", user, password, r.URL, r.Header.Get("X-Token")))
+		assert.Regexp(t, `^v1,\S{44}$`, r.Header.Get("webhook-signature"))
 		posts[r.Header.Get("X-Process")]++
 		for lines := bufio.NewScanner(r.Body); lines.Scan(); {
 			var c struct{ Value, Timestamp string }
@@ -47,6 +48,7 @@ func TestSinkProcesses(t *testing.T) {
 	t.Cleanup(receiver.Close)
 	env := node(t)
 	env["LOCUS_WEBHOOK_URL"] = strings.Replace(receiver.URL, "//", "//me:secret1@", 1) + "/secret2?secret3"
+	env["LOCUS_WEBHOOK_SECRET"] = "whsec_" + strings.Repeat("secret55", 4)
 	headers := filepath.Join(t.TempDir(), "headers")
 	require.NoError(t, os.WriteFile(headers, []byte("# for the receiver\r\nX-Token: secret4\r\n"), 0o600))
 	start := func(name, await string) *running {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/locuskv/locus/client"
 )
@@ -11,14 +12,19 @@ import (
 // namedJobs bounds the ids in a line.
 const namedJobs = 5
 
+// longLag is the lag from which a consumer of changes is reported, as by the alerts.
+const longLag = 10 * time.Minute
+
 // Jobs warns of jobs that will not go on until somebody acts.
 func Jobs(jobs []client.JobStatus) []Warning {
-	var stuck, unread, failed []string
+	var stuck, unread, behind, failed []string
 	for _, j := range jobs {
 		switch {
 		case j.State == client.JobFailed && errors.As(j.Err, new(*client.KeyspaceNotFoundError)): // somebody has dropped it
 		case j.State == client.JobFailed:
 			failed = append(failed, j.ID)
+		case j.State == client.JobRunning && j.Lag > longLag:
+			behind = append(behind, j.ID)
 		case j.State != client.JobPaused:
 		case j.Err != nil:
 			stuck = append(stuck, j.ID)
@@ -37,6 +43,7 @@ func Jobs(jobs []client.JobStatus) []Warning {
 	}
 	add(stuck, `paused by an error: %s; "locus job show ID" says why`)
 	add(unread, "paused: %s; changes that are not read within an hour are lost")
+	add(behind, `more than 10 minutes behind: %s; changes are lost after an hour, and "locus job show ID" says what it waits for`)
 	add(failed, `failed within the last 7 days: %s; "locus job show ID" says why`)
 	return warning("jobs", lines)
 }

@@ -25,3 +25,10 @@ func TestJobs(t *testing.T) {
 		"paused: a, b, c, d, e, and 2 more; changes that are not read within an hour are lost",
 	}}}, Jobs(jobs))
 }
+
+func TestJobsThatAreBehind(t *testing.T) {
+	sink := client.JobStatus{ID: "crm", Kind: client.JobSink, State: client.JobRunning, Lag: longLag}
+	require.Empty(t, Jobs([]client.JobStatus{sink}))
+	sink.Lag++
+	require.Contains(t, Jobs([]client.JobStatus{sink})[0].Lines[0], "behind: crm")
+}

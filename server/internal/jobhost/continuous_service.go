@@ -127,16 +127,28 @@ func (h *Host) checkResume(ctx context.Context, j *locuspb.Job, req *locuspb.Cha
 		return checkFirstResume(j, req)
 	}
 	switch {
-	case !req.Restart || o.GetSink() != nil:
+	case !req.Restart:
 		return nil
-	case !api.ReadsChanges(j.Work):
+	case !api.ReadsChanges(j.Work) && !isSink(j):
 		return invalid("only a trigger, a window job or a sink can lose changes, and be resumed without them")
 	case req.RestartExisting && o.Window != nil:
 		return invalid("a window job can't be resumed with the existing records: it would count some twice")
-	case api.Code(j.Reason.GetCode()) != api.CodeTimestampUnavailable:
-		return invalid("job %q has not reported lost changes: resume it without this option. To start over, cancel it and create it again", j.Id)
+	case !hasLostChanges(j):
+		return invalid("job %q has not reported lost changes: resume it without this option. To start over, cancel it and create it again%s", j.Id, skipAdvice(j))
 	}
 	return nil
+}
+
+// repeatsRestart reports whether a request may be the one that has just resumed the job. Clients repeat it until the job runs.
+func (h *Host) repeatsRestart(j *locuspb.Job, req *locuspb.ChangeJobRequest) bool {
+	return j.RestartExisting == req.RestartExisting && h.Clock.Now() < hlc.Timestamp(j.Restart).Add(time.Minute)
+}
+
+func skipAdvice(j *locuspb.Job) string {
+	if !isSink(j) {
+		return ""
+	}
+	return ". To leave out a change that the receiver refuses, restart the sink with --skip"
 }
 
 // awaitBeginning waits until a new job has begun in all of its ranges, so that it handles every later write (rule Y2).

@@ -121,6 +121,7 @@ type Host struct {
 	read map[ids.RangeID]jobRange
 	// These are the jobs.Counts of the jobs whose records lie here.
 	unfinished, stuck, notReading atomic.Int64
+	survey                        consumerSurvey
 }
 
 type jobRange struct {
@@ -164,6 +165,7 @@ func (h *Host) countSkipped(ctx context.Context, j *locuspb.Job) (skipped uint64
 
 // Run looks for new and changed records until ctx ends. Then it waits for the coordinators and for the steps of jobs.
 func (h *Host) Run(ctx context.Context) {
+	h.worker.wg.Go(func() { h.watchConsumers(ctx) })
 	timer := time.NewTimer(jobScan)
 	defer timer.Stop()
 	for {
@@ -223,6 +225,7 @@ func (h *Host) look(ctx context.Context) {
 			records[id] = raw
 		}
 	}
+	h.survey.set(records)
 	counts := h.coordinators.Update(ctx, records)
 	h.unfinished.Store(counts.Unfinished)
 	h.stuck.Store(counts.Stuck)

@@ -83,7 +83,7 @@ func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 			return nil, nil
 		}
 		if err == nil && old != nil && !sameJob(old.Work, req.Work) {
-			err = &api.JobExistsError{ID: req.Id}
+			err = cmp.Or(h.endOrphanedSink(ctx, old), error(&api.JobExistsError{ID: req.Id}))
 		}
 		return old, err
 	}
@@ -119,6 +119,7 @@ func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 			return nil, err
 		}
 		job.Revision, job.Run = ended.Revision+1, ended.Run+1 // so the old job's coordinator ends
+		inheritGap(job, ended)
 	}
 	raw, err := jobs.Encode(job)
 	if err != nil {
@@ -285,13 +286,11 @@ func (h *Host) ListJobs(ctx context.Context, req *locuspb.ListJobsRequest) (*loc
 		}
 		out = []*locuspb.Job{j}
 	}
-	if req.Progress {
-		ctx, cancel := context.WithTimeout(ctx, progressWait)
-		defer cancel()
-		for _, j := range out {
-			if !jobs.Ended(j.State) {
-				h.addProgress(ctx, j)
-			}
+	ctx, cancel := context.WithTimeout(ctx, progressWait)
+	defer cancel()
+	for _, j := range out {
+		if !jobs.Ended(j.State) && (req.Progress || isSink(j)) { // a sink's lag costs one read, and "locus status" warns of it
+			h.addProgress(ctx, j)
 		}
 	}
 	for _, j := range out {
@@ -522,6 +521,9 @@ func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJ
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q has ended", j.Id)}
 	case req.Wanted == 0:
 	case req.Wanted == running && j.State == running && j.Wanted == running:
+		if req.Restart && !h.repeatsRestart(j, req) {
+			return nil, invalid("job %q is running and has lost no changes, so --from-now and --existing do not apply%s", j.Id, skipAdvice(j))
+		}
 		if req.Version != 0 && req.Version != j.Version {
 			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q is running: pause it before changing its function version", j.Id)}
 		}

@@ -157,7 +157,7 @@ func (h *Host) loadSink(ctx context.Context, id string, created uint64) (*sinkRe
 		return nil, err
 	case j == nil || created != 0 && created != j.Created:
 		return nil, &api.JobNotFoundError{ID: id}
-	case j.GetWork().GetOptions().GetSink() == nil:
+	case !isSink(j):
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q is not a sink", id)}
 	}
 	r := &sinkRecords{job: j, rawJob: raw}
@@ -181,7 +181,7 @@ func (h *Host) loadSinkState(ctx context.Context, j *locuspb.Job) (*locuspb.Sink
 		return nil, nil, fmt.Errorf("server: the state of sink %q: %w", j.Id, err)
 	}
 	if state.Created != j.Created {
-		state = &locuspb.SinkState{Created: j.Created}
+		state = &locuspb.SinkState{Created: j.Created, Position: firstPosition(j)}
 	}
 	return state, raw, nil
 }
@@ -232,11 +232,11 @@ func (h *Host) addSinkProgress(ctx context.Context, j *locuspb.Job) {
 	// All changes up to the position were sent. Only a running process knows whether there are any after it.
 	behind := hlc.Timestamp(j.Created)
 	if f, err := frontier.Decode(state.Position); err == nil {
-		behind, j.Frontier = f.Oldest(), uint64(f.Resolved())
+		behind, j.Frontier = max(behind, f.Oldest()), uint64(f.Resolved())
 	}
 	switch id, _ := keys.KeyspaceOf(j.Work.Span.Start); {
 	case h.Map.Gone(id):
-		j.WaitsFor = append(j.WaitsFor, "the keyspace was dropped: cancel this sink")
+		j.WaitsFor = append(j.WaitsFor, "the keyspace was dropped: cancel this sink, or restart it if the keyspace was replaced")
 	case !sinkOwned(state, now):
 		j.WaitsFor = append(j.WaitsFor, "no process runs this sink")
 	case state.Pending != 0:

@@ -26,9 +26,9 @@ func SinkCommand(env *cli.Env) *cobra.Command {
 
 // webhookFlags say where and how a webhook posts.
 type webhookFlags struct {
-	url, headerFile, ca string
-	headers             []string
-	timeout             time.Duration
+	url, headerFile, secretFile, ca string
+	headers                         []string
+	timeout                         time.Duration
 }
 
 func webhookCommand(env *cli.Env) *cobra.Command {
@@ -45,7 +45,8 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 			"The sink is the job NAME: \"locus job\" shows, pauses and cancels it. The cluster keeps its position, so the same command\n" +
 			"resumes from it, on any machine, within an hour. A second process stands by, and takes over if the first is unresponsive.\n" +
 			"Only the scheme and the host of the URL are stored or printed. Other users of a machine can read command lines: pass\n" +
-			"secrets with LOCUS_WEBHOOK_URL and --header-file.",
+			"secrets with LOCUS_WEBHOOK_URL and --header-file.\n\n" +
+			"With --secret-file or LOCUS_WEBHOOK_SECRET, requests are signed as Standard Webhooks describes. Status 410 pauses the job.",
 		Example: "  locus sink webhook crm -k users --url https://example.org/hook --header-file token.txt\n" +
 			"  locus sink webhook search -k products --prefix eu/ --existing --url http://127.0.0.1:8080/changes",
 		Args: cli.ExactArgs(1),
@@ -54,6 +55,8 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&hook.url, "url", "", "URL to post to (LOCUS_WEBHOOK_URL)")
 	c.Flags().StringArrayVar(&hook.headers, "header", nil, "HTTP header for each request, 'Name: value'; may be repeated")
 	c.Flags().StringVar(&hook.headerFile, "header-file", "", "file with HTTP headers, one per line")
+	c.Flags().StringVar(&hook.secretFile, "secret-file", "", "file with signing secrets (whsec_...), one per line; or set LOCUS_WEBHOOK_SECRET to the secrets")
+	c.Flags().StringArrayVar(&o.Skip, "skip", nil, "leave out the change with this id, which \"locus job show\" prints for a refused change; may be repeated")
 	c.Flags().StringVar(&hook.ca, "receiver-ca", "", "PEM file of the CA that signed the receiver's certificate, instead of the system CAs")
 	c.Flags().DurationVar(&hook.timeout, "request-timeout", sink.DefaultRequestTimeout, "timeout after which a request is retried")
 	c.Flags().IntVar(&o.Batch, "batch", sink.DefaultBatch, "at most this many changes in a request")
@@ -63,8 +66,11 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 		o.Note = func(text string) {
 			fmt.Fprintf(env.Err, "%s sink %s %s\n", time.Now().Format(time.RFC3339), o.Name, text)
 		}
+		if c.Flag("secret-file").Changed && hook.secretFile == "" { // as from a variable that is not set
+			return nil, errors.New("--secret-file is empty")
+		}
 		span, err1 := feed.part.Span(env)
-		to, err2 := hook.webhook(env)
+		to, err2 := hook.webhook(env, o.Name)
 		return func(ctx context.Context, db *client.DB) error {
 			defer to.Close()
 			ks := db.Keyspace(env.Keyspace)
@@ -78,14 +84,19 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 	return c
 }
 
-func (f *webhookFlags) webhook(env *cli.Env) (*sink.Webhook, error) {
+func (f *webhookFlags) webhook(env *cli.Env, name string) (*sink.Webhook, error) {
 	o := sink.WebhookOptions{
 		URL: cmp.Or(f.url, env.Getenv("LOCUS_WEBHOOK_URL")), Header: http.Header{}, Timeout: f.timeout, Format: sink.Format{HexKeys: env.Hex},
+		Source: name,
 	}
 	if o.URL == "" {
 		return nil, errors.New("locus sink webhook needs --url, or LOCUS_WEBHOOK_URL")
 	}
 	if err := f.addHeaders(o.Header); err != nil {
+		return nil, err
+	}
+	var err error
+	if o.Secrets, err = f.secrets(env); err != nil {
 		return nil, err
 	}
 	if f.ca != "" {
@@ -98,6 +109,32 @@ func (f *webhookFlags) webhook(env *cli.Env) (*sink.Webhook, error) {
 		}
 	}
 	return sink.NewWebhook(o)
+}
+
+// secrets returns the source of the signing secrets, after checking them; nil if there is none.
+func (f *webhookFlags) secrets(env *cli.Env) (func() (sink.Secrets, error), error) {
+	const variable = "LOCUS_WEBHOOK_SECRET"
+	path, text := f.secretFile, env.Getenv(variable)
+	if path == "" && text == "" {
+		return nil, nil
+	}
+	read := func() (s sink.Secrets, err error) {
+		content := []byte(text)
+		if path != "" {
+			if content, err = os.ReadFile(path); err != nil {
+				return s, err
+			}
+		}
+		if s, err = sink.ParseSecrets(string(content)); err != nil {
+			return s, fmt.Errorf("%s: %w", cmp.Or(path, variable), err)
+		}
+		return s, nil
+	}
+	first, err := read()
+	if info, statErr := os.Stat(path); statErr == nil && info.Mode().IsRegular() {
+		return read, err
+	}
+	return func() (sink.Secrets, error) { return first, nil }, err // a pipe can be read only once
 }
 
 func (f *webhookFlags) addHeaders(h http.Header) error {

@@ -140,6 +140,9 @@ func (f *watchFlags) options(env *cli.Env) (o follower.Options, err error) {
 	begun := "watching keyspace " + env.Keyspace
 	if o.File.Exists() {
 		begun += " from the position in " + f.position
+		if f.existing || f.from != "" {
+			begun += "; --existing and --from apply only to the first start"
+		}
 	}
 	o.Begun = func() { fmt.Fprintln(env.Err, begun) }
 	return o, err
