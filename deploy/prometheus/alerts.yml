@@ -9,6 +9,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
+      - alert: LocusNodeMissing
+        # Service discovery removes a pod that has no address, so its series "up" ends instead of becoming 0.
+        expr: max without (instance) (locus_driver_nodes_silent) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} members of the cluster send no heartbeats: locus node list"
+      - alert: LocusClusterAbsent
+        # The first part finds one of several clusters for a day; the second fires as long as there is none at all.
+        expr: |
+          (count without (instance) (count_over_time(up{job=~"locus.*"}[1d])) unless count without (instance) (up{job=~"locus.*"}))
+          or on () absent(up{job=~"locus.*"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus finds no node of the cluster, so no other alert can fire"
       - alert: LocusNodeNotReady
         expr: locus_ready == 0
         for: 2m
@@ -154,6 +170,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A trigger or a window job is {{ $value | humanizeDuration }} behind, and loses changes after an hour: locus job list"
+      - alert: LocusSinkBehind
+        expr: max without (instance) (locus_sink_lag_seconds) > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A sink is {{ $value | humanizeDuration }} behind, and loses changes after an hour: locus job list"
+      - alert: LocusJobOrphaned
+        expr: sum without (instance) (locus_jobs_orphaned) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} continuous jobs have ended because a keyspace was replaced: locus job list"
       - alert: LocusTriggerPaused
         expr: sum without (instance) (locus_triggers_paused) > 0
         for: 10m

@@ -305,3 +305,55 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "The compactions of a do not keep up, so all writes are slowed"}
+
+  - name: service discovery loses one pod of a cluster, and all pods of another
+    interval: 1m
+    input_series:
+      - {series: 'up{job="locus", instance="a"}', values: 1x10}
+      - {series: 'up{job="locus", instance="b"}', values: 1 stale}
+      - {series: 'locus_driver_nodes_silent{job="locus", instance="a"}', values: 0 1x9}
+      - {series: 'up{job="locus-eu", instance="c"}', values: 1 stale}
+    alert_rule_test:
+      - {alertname: LocusNodeMissing, eval_time: 2m}
+      - alertname: LocusNodeMissing
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: locus}
+            exp_annotations: {summary: "1 members of the cluster send no heartbeats: locus node list"}
+      - {alertname: LocusClusterAbsent, eval_time: 2m}
+      - alertname: LocusClusterAbsent
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: locus-eu}
+            exp_annotations: {summary: "Prometheus finds no node of the cluster, so no other alert can fire"}
+
+  - name: no node has ever been discovered
+    interval: 1m
+    input_series:
+      - {series: 'up{job="other", instance="a"}', values: 1x10}
+    alert_rule_test:
+      - alertname: LocusClusterAbsent
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "Prometheus finds no node of the cluster, so no other alert can fire"}
+
+  - name: a sink delivers nothing, and a restore has ended jobs
+    interval: 1m
+    input_series:
+      - {series: 'locus_sink_lag_seconds{job="bad", instance="a"}', values: 0+60x20}
+      - {series: 'locus_sink_lag_seconds{job="well", instance="a"}', values: 45x20}
+      - {series: 'locus_jobs_orphaned{job="bad", instance="a"}', values: 2x20}
+      - {series: 'locus_jobs_orphaned{job="well", instance="a"}', values: 2 2 0x18}
+    alert_rule_test:
+      - {alertname: LocusSinkBehind, eval_time: 11m}
+      - alertname: LocusSinkBehind
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations: {summary: "A sink is 12m 0s behind, and loses changes after an hour: locus job list"}
+      - alertname: LocusJobOrphaned
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations: {summary: "2 continuous jobs have ended because a keyspace was replaced: locus job list"}
