@@ -18,8 +18,8 @@ import (
 )
 
 // Snapshot is the data of the whole cluster as of one timestamp. It can be read for the retention window, 10 minutes
-// by default, or longer with Hold and Renew. After that its reads fail with *TimestampUnavailableError. DB.Snapshot
-// makes it.
+// by default, or longer with Hold and Renew. After that its reads fail with *TimestampUnavailableError. So do those
+// of a keyspace that has been replaced since. DB.Snapshot makes it.
 //
 // A Snapshot is safe for concurrent use.
 type Snapshot struct {

@@ -3,11 +3,10 @@ package client
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"iter"
+	"slices"
 	"sync"
 
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -17,7 +16,7 @@ import (
 // It has the guarantees of DB.Snapshot: f sees every write that was acknowledged before the call, and all or nothing of
 // each transaction. Unlike Transact, it is not strictly serializable. Of two unrelated writes that different clients
 // make during the call, it may see only the later one. It also needs the leaseholders of all ranges, not only of those
-// that f reads. If a keyspace is replaced after f has read it, further reads of it fail with *KeyspaceNotFoundError.
+// that f reads. Reads of a keyspace that has been replaced since the snapshot fail with *TimestampUnavailableError.
 func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (Timestamp, error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
@@ -26,7 +25,7 @@ func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (Timestamp, er
 	if err != nil {
 		return 0, err
 	}
-	tx := &ReadTx{ctx: ctx, db: db, at: s.at, used: make(map[string]ids.KeyspaceID)}
+	tx := &ReadTx{ctx: ctx, db: db, at: s.at}
 	err = f(tx)
 	if failed := tx.fail(nil); failed != nil {
 		err = afterFailure(failed, err)
@@ -46,7 +45,6 @@ type ReadTx struct {
 
 	mu     sync.Mutex
 	failed error
-	used   map[string]ids.KeyspaceID // the keyspaces that have been read, by name
 }
 
 // Get reads a key. If it has no record, the error is ErrNotFound.
@@ -67,12 +65,7 @@ func (tx *ReadTx) GetMany(wanted ...Key) ([]Item, error) {
 	for ks, at := range places {
 		wg.Go(func() {
 			g := getter{ks: ks, keys: convert(at, func(i int) []byte { return wanted[i].key }), consistency: snapshotAt(tx.at)}
-			err := ks.withLayout(tx.ctx, func(l *keys.Layout) error {
-				if err := g.run(tx.ctx, l); err != nil {
-					return err
-				}
-				return tx.use(ks, l)
-			})
+			err := ks.withLayout(tx.ctx, func(l *keys.Layout) error { return g.run(tx.ctx, l) })
 			if tx.fail(err) == nil {
 				for i, item := range g.items {
 					items[at[i]] = item
@@ -90,42 +83,24 @@ func (tx *ReadTx) GetMany(wanted ...Key) ([]Item, error) {
 // Scan yields the records of a span as Keyspace.Scan does. It takes the options Limit, Reverse, KeysOnly and PageBytes.
 func (tx *ReadTx) Scan(span Span, opts ...ReadOption) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		if err := tx.scan(span, readOptionsOf(opts), yield); err != nil {
+		if err := tx.scan(span, opts, yield); err != nil {
 			yield(Item{}, tx.fail(err))
 		}
 	}
 }
 
-func (tx *ReadTx) scan(span Span, o readOptions, yield func(Item, error) bool) error {
-	if o.consistency != nil || span.at != 0 {
+func (tx *ReadTx) scan(span Span, opts []ReadOption, yield func(Item, error) bool) error {
+	if readOptionsOf(opts).consistency != nil || span.at != 0 {
 		return &InvalidArgumentError{Reason: "a view has its own snapshot: its scans take no timestamp or staleness"}
 	}
 	if err := tx.db.checkKeyspace("span", span.ks); err != nil {
 		return err
 	}
-	o.consistency = snapshotAt(tx.at)
-	var failed error
-	err := span.ks.withLayout(tx.ctx, func(l *keys.Layout) error {
-		s := scanner{ks: span.ks, o: o, layout: l}
-		err := s.run(tx.ctx, span, func(item Item, _ error) bool { return tx.use(span.ks, l) == nil && yield(item, nil) })
-		if err != nil && !s.begun {
-			return err // only a scan that has yielded nothing can start over
+	for item, err := range span.ks.Scan(tx.ctx, span, append(slices.Clip(opts), AtTimestamp(tx.at))...) {
+		if err != nil || !yield(item, nil) {
+			return err
 		}
-		failed = cmp.Or(err, tx.use(span.ks, l))
-		return nil
-	})
-	return cmp.Or(err, failed)
-}
-
-// use returns an error if an earlier read has found a different keyspace under the same name. It is called after a
-// read, because a cached layout may belong to a keyspace that was replaced before the view began.
-func (tx *ReadTx) use(ks *Keyspace, l *keys.Layout) error {
-	tx.mu.Lock()
-	defer tx.mu.Unlock()
-	if id, ok := tx.used[ks.name]; ok && id != l.ID {
-		return fmt.Errorf("%w (it was replaced during the view)", &KeyspaceNotFoundError{Name: ks.name})
 	}
-	tx.used[ks.name] = l.ID
 	return nil
 }
 

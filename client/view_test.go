@@ -91,7 +91,7 @@ func TestViewOfAReplacedKeyspace(t *testing.T) {
 			read(tx, ks)
 			return nil
 		})
-		require.Equal(t, name, errorAs[*client.KeyspaceNotFoundError](t, err).Name)
+		require.Contains(t, errorAs[*client.TimestampUnavailableError](t, err).Reason, `"`+name+`" has been replaced`)
 		must(n.View(ctx, func(tx *client.ReadTx) error { return second(tx.Get(keyIn(ks, "k"))) }))
 	}
 }

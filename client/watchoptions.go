@@ -33,7 +33,7 @@ func (f watchOptionFunc) applyWatch(o *watchOptions) { f(o) }
 func Resume(p Position) WatchOption { return watchOptionFunc(func(o *watchOptions) { o.position = p }) }
 
 // From begins with the changes above a timestamp, such as that of a Snapshot or of an Item. It must lie within the
-// retention window.
+// retention window, and not before the keyspace was restored or replaced.
 func From(t Timestamp) WatchOption { return watchOptionFunc(func(o *watchOptions) { o.from = &t }) }
 
 // Existing begins with a Put for each record that the span has, at a fresh timestamp or at that of From. For each key it

@@ -77,6 +77,7 @@ type core struct {
 	notices      notices
 	// unannounced is the state before the cluster version was raised, until every live node uses the new version.
 	unannounced *clusterVersion
+	names       pendingNames
 }
 
 // NewDriver makes a driver. It does nothing before Start.
@@ -140,6 +141,7 @@ func (d *Driver) Tick() {
 			now := c.o.Now()
 			c.advance(now)
 			c.finishPropagations(now)
+			c.sweepNames(now)
 			c.eraseDropped(now)
 			c.expire()
 			c.finishPreparing()

@@ -73,6 +73,8 @@ type bench struct {
 	has map[uint64]uint64
 	// holds is, by store, the version of the holds that it reports, and readable its ReadableFrom.
 	holds, readable map[uint64]uint64
+	// supports is the cluster version that the stores report.
+	supports uint32
 }
 
 func newTable() *table { return &table{world: world{records: map[string][]byte{}}} }
@@ -116,7 +118,7 @@ func (b *bench) allocate(n uint64) (ids.RangeID, error) {
 func (b *bench) beat(s uint64, clock uint64, reports ...*locuspb.RangeReport) *locuspb.HeartbeatResponse {
 	b.t.Helper()
 	req := &locuspb.HeartbeatRequest{
-		Node:  &locuspb.NodeInfo{StoreId: s, NodeId: fmt.Sprintf("n%d", s), Address: fmt.Sprintf("a%d", s)},
+		Node:  &locuspb.NodeInfo{StoreId: s, NodeId: fmt.Sprintf("n%d", s), Address: fmt.Sprintf("a%d", s), Supports: b.supports},
 		Clock: clock, Leading: reports, MapVersion: b.has[s],
 		HoldsVersion: b.holds[s], ReadableFrom: b.readable[s],
 	}

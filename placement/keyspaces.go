@@ -113,7 +113,7 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 	if old := d.cat.spaces[req.Name]; old != nil {
 		same := newKeyspace(req, old.Id)
 		same.Merge = initialMerge(req.Merge, d.cat.version.at)
-		same.CreatedBy = old.CreatedBy
+		same.CreatedBy, same.NamedAt = old.CreatedBy, old.NamedAt
 		if req.RequestId != 0 && req.RequestId == old.CreatedBy || old.Creating && proto.Equal(old, same) {
 			return old, nil, nil
 		}
@@ -126,6 +126,10 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 	ks.Merge = initialMerge(req.Merge, d.cat.version.at)
 	if d.cat.version.at >= version.Expiry { // an older driver would take the id for a part of the definition
 		ks.CreatedBy = req.RequestId
+	}
+	var err error
+	if ks.NamedAt, err = d.namedAtOfNew(ks.Name); err != nil {
+		return nil, nil, err
 	}
 	d.noteFounders(ids.KeyspaceID(ks.Id), d.o.Now())
 	return ks, []*locuspb.Mutation{
@@ -232,15 +236,18 @@ func (d *core) drop(req *locuspb.DropKeyspaceRequest, done func(error)) {
 		return
 	}
 	var gone *locuspb.Keyspace
+	var free func()
 	d.enqueue(job{
 		prepare: func() (m []*locuspb.Mutation, err error) {
 			if gone, err = d.prepareDrop(req); gone != nil {
-				m = []*locuspb.Mutation{deleteKey(spaceKey(gone.Name)), putMessage(droppedKey(gone.Id), gone)}
+				m, free = d.prepareFree(gone.Name)
+				m = append(m, deleteKey(spaceKey(gone.Name)), putMessage(droppedKey(gone.Id), gone))
 			}
 			return m, err
 		},
 		commit: func() {
 			if gone != nil {
+				free()
 				d.commitDrop(gone)
 			}
 			d.awaitVersion(done)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
@@ -26,6 +27,7 @@ import (
 //	keyspace/<name>  Keyspace
 //	leave/<id>       Leave of a store that is being decommissioned, or has left
 //	dropped/<id>     Keyspace whose name is free and whose data is being deleted
+//	freed/<name>     when a keyspace with this name was last dropped
 //	hold/<id>        Hold, its id in hexadecimal
 //	conf/version     ClusterVersion; absent at version 1
 //	conf/repair      Repairs; absent until a damaged replica is found
@@ -37,6 +39,7 @@ const (
 	prefixKeyspace = "keyspace/"
 	prefixLeave    = "leave/"
 	prefixDropped  = "dropped/"
+	prefixFreed    = "freed/"
 	prefixHold     = "hold/"
 	prefixConf     = "conf/"
 
@@ -51,7 +54,8 @@ const (
 // loadedSpans have the records that a driver loads when it begins its term. Neighbours share a request.
 var loadedSpans = []keys.Span{
 	recordSpan(prefixID), recordSpan(prefixStore), {Start: recordSpan(prefixKeyspace).Start, End: recordSpan(prefixLeave).End},
-	{Start: recordSpan(prefixConf).Start, End: recordSpan(prefixDropped).End}, recordSpan(prefixHold),
+	{Start: recordSpan(prefixConf).Start, End: recordSpan(prefixDropped).End},
+	{Start: recordSpan(prefixFreed).Start, End: recordSpan(prefixHold).End},
 }
 
 var systemLayout = keys.Layout{ID: 0}
@@ -102,6 +106,7 @@ type catalog struct {
 	spaces  map[string]*locuspb.Keyspace
 	byID    map[ids.KeyspaceID]*locuspb.Keyspace // without the dropped ones
 	dropped map[ids.KeyspaceID]*locuspb.Keyspace
+	freed   map[string]hlc.Timestamp // by name
 	holds   map[string]*locuspb.Hold // by id
 	leaves  map[ids.StoreID]*locuspb.Leave
 	repairs []*locuspb.Repair
@@ -112,8 +117,8 @@ func newCatalog() catalog {
 	return catalog{
 		stores: map[ids.StoreID]*locuspb.NodeInfo{}, byNode: map[string]ids.StoreID{},
 		spaces: map[string]*locuspb.Keyspace{}, byID: map[ids.KeyspaceID]*locuspb.Keyspace{},
-		dropped: map[ids.KeyspaceID]*locuspb.Keyspace{},
-		holds:   map[string]*locuspb.Hold{}, leaves: map[ids.StoreID]*locuspb.Leave{},
+		dropped: map[ids.KeyspaceID]*locuspb.Keyspace{}, freed: map[string]hlc.Timestamp{},
+		holds: map[string]*locuspb.Hold{}, leaves: map[ids.StoreID]*locuspb.Leave{},
 		version: clusterVersion{at: version.First},
 	}
 }
@@ -151,6 +156,10 @@ func (c *catalog) parse(user string, v []byte) error {
 		} else {
 			c.putSpace(&ks)
 		}
+	case strings.HasPrefix(user, prefixFreed):
+		at, err := parseNumber(v)
+		c.freed[user[len(prefixFreed):]] = hlc.Timestamp(at)
+		return err
 	case strings.HasPrefix(user, prefixHold):
 		var h locuspb.Hold
 		if err := proto.Unmarshal(v, &h); err != nil {

@@ -36,6 +36,15 @@ func (d *core) rename(req *locuspb.RenameKeyspaceRequest, done func(error)) {
 		d.effect(func() { done(err) })
 		return
 	}
+	if d.limitsHistory(req.To) {
+		d.renameInSteps(req, done)
+		return
+	}
+	d.changeName(req, done)
+}
+
+// changeName writes the records of a rename, and calls done when all nodes know them.
+func (d *core) changeName(req *locuspb.RenameKeyspaceRequest, done func(error)) {
 	var renamed, gone *locuspb.Keyspace
 	d.enqueue(job{
 		prepare: func() (m []*locuspb.Mutation, err error) {
@@ -84,6 +93,9 @@ func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest) (renamed, gone 
 	}
 	renamed = proto.CloneOf(from)
 	renamed.Name, renamed.RenamedFrom = req.To, req.From
+	if d.limitsHistory(req.To) {
+		renamed.NamedAt = NamePending
+	}
 	return renamed, gone, nil
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/jobhost"
 	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/rpc"
@@ -155,7 +156,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	}
 	n.dispatcher.procedures = n.newProcedureRunner(s)
 	n.ownCalls.d.Store(n.dispatcher)
-	n.runner = rangerun.New(s, n.clock, n.functions, n.loads, n.dispatcher.awaitLayout)
+	n.runner = rangerun.New(naming.Store{Store: s, Guard: n.dispatcher.names()}, n.clock, n.functions, n.loads, n.dispatcher.awaitLayout)
 	n.runKeys = rangerun.NewKeyring(n.system, n.clock, n.log)
 	n.gateway = gateway.New(gateway.Options{Cluster: gatewayCluster{n}, Clock: n.clock, Keys: n.runKeys, WorkBytes: n.o.workBytes, PendingBytes: int(n.o.memoryPlan().Partials)})
 	n.jobs = jobhost.New(n.background, jobhost.Config{

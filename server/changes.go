@@ -22,6 +22,7 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 	finish := func(resp *locuspb.Response) { done(d.enrich(req, resp)) }
 	op, feed := req.GetChanges(), raftstore.Feed{Pacer: pacer}
 	span := api.SpanFromProto(op.GetSpan())
+	var first *locuspb.Request
 	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
 		l, ready, err := d.layout(ctx, span.Start, wait)
 		switch size := op.SizeVT(); {
@@ -40,9 +41,12 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 			}
 			return nil
 		}
+		if first, err = d.names().Admit(req, span.Start); err != nil {
+			return false, err
+		}
 		feed.Match, err = rangerun.CompileFilter(op.Where, l)
 		return true, err
-	}, func() { d.store.ReadChanges(req, feed, finish) })
+	}, func() { d.after(first, finish, func() { d.store.ReadChanges(req, feed, finish) }) })
 }
 
 // maxPagesMade bounds the pages that are being made for one stream. Their size is not known yet.

@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/server/internal/procedure"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/udf"
@@ -98,7 +99,13 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 		d.read(ctx, req, keys.KeySpan(op.Get.GetKey()), from, arrived, finish)
 	case *locuspb.Request_Scan:
 		d.read(ctx, req, api.SpanFromProto(op.Scan.GetSpan()), from, arrived, finish)
-	case *locuspb.Request_ClockAt, *locuspb.Request_Reservation:
+	case *locuspb.Request_ClockAt:
+		if err := d.names().Check(op.ClockAt.GetSpan().GetStart(), 0); err != nil {
+			finish(kvclient.ErrorResponse(err))
+			return
+		}
+		d.store.Do(req, arrived, finish)
+	case *locuspb.Request_Reservation:
 		d.store.Do(req, arrived, finish)
 	case *locuspb.Request_ReleaseSessions:
 		d.store.ReleaseSessions(req, finish)
@@ -174,7 +181,7 @@ func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.S
 		return
 	}
 	if ok && (id == kvclient.SystemKeyspace || d.cmap.Living(id)) && keys.KeyspaceSpan(id).ContainsSpan(span) {
-		d.startRead(ctx, req, arrived, finish) // fast path: everything needed is known
+		d.guardRead(ctx, req, span.Start, arrived, finish) // fast path: everything needed is known
 		return
 	}
 	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
@@ -183,7 +190,38 @@ func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.S
 			err = &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
 		}
 		return ready, err
-	}, func() { d.startRead(ctx, req, arrived, finish) })
+	}, func() { d.guardRead(ctx, req, span.Start, arrived, finish) })
+}
+
+func (d *dispatcher) names() naming.Guard {
+	return naming.Guard{Map: d.cmap, Clock: d.clock, Ranges: d.store}
+}
+
+// guardRead starts a read that begins at key, unless it is for a time before the keyspace got its name.
+func (d *dispatcher) guardRead(ctx context.Context, req *locuspb.Request, key []byte, arrived time.Duration, finish func(*locuspb.Response)) {
+	switch first, err := d.names().Admit(req, key); {
+	case err != nil:
+		finish(kvclient.ErrorResponse(err))
+	case first == nil: // without allocating a closure
+		d.startRead(ctx, req, arrived, finish)
+	default:
+		d.after(first, finish, func() { d.startRead(ctx, req, 0, finish) })
+	}
+}
+
+// after executes a request, if it is not nil, and then calls next, or failed with its error.
+func (d *dispatcher) after(first *locuspb.Request, failed func(*locuspb.Response), next func()) {
+	if first == nil {
+		next()
+		return
+	}
+	d.store.Do(first, 0, func(resp *locuspb.Response) {
+		if resp.Error != nil {
+			failed(resp)
+			return
+		}
+		next()
+	})
 }
 
 // startRead passes a read to the store. A reservation that it makes ends with its stream.

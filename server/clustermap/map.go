@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
@@ -271,6 +272,14 @@ func (m *Map) Keyspace(name string) (*locuspb.Keyspace, bool) {
 
 // NameOf is the name of a keyspace; empty if it is not known.
 func (m *Map) NameOf(id ids.KeyspaceID) string { return m.load().keyspaces[id].GetName() }
+
+// NamedAt returns the Keyspace.NamedAt of a keyspace; 0 if it is dropped or not known.
+func (m *Map) NamedAt(id ids.KeyspaceID) hlc.Timestamp {
+	if k := m.load().keyspaces[id]; k != nil && !k.Dropped {
+		return hlc.Timestamp(k.NamedAt)
+	}
+	return 0
+}
 
 // LeaseZone returns the zone in which a keyspace wants its leases; empty if it names none, or is not known.
 func (m *Map) LeaseZone(id ids.KeyspaceID) string { return m.load().keyspaces[id].GetLeaseZone() }

@@ -151,7 +151,7 @@ func checkRequest(m *locuspb.RunState, ts hlc.Timestamp, req *locuspb.RunRequest
 	case !bytes.Equal(m.ArgumentSha256, sum[:]) || m.Codec != uint32(req.Codec):
 		return refuse("it was created for a different function argument")
 	case !api.SpanFromProto(m.Span).Equal(api.SpanFromProto(req.Span)):
-		return refuse("it was created for a different span")
+		return refuse("it was created for a different span, or its keyspace has been replaced")
 	case m.Stream != req.Stream || m.KeyOrder != req.KeyOrder:
 		return refuse("it was created for a different result delivery mode")
 	case req.Timestamp != 0 && ts != hlc.Timestamp(req.Timestamp):

@@ -31,30 +31,36 @@ var errLongPattern = redis.Error(fmt.Sprintf("ERR the pattern has more than the 
 type cursors struct {
 	mu         sync.Mutex
 	since      time.Time // when young was begun
-	young, old map[uint64][]byte
+	young, old map[uint64]cursor
+}
+
+// cursor is the last key that a scan has read, and the id of its keyspace.
+type cursor struct {
+	keyspace uint32
+	after    []byte
 }
 
 // add returns a cursor for the keys after one. It is random, so that another node, or this one after a restart, does not
 // take it for one of its own. JavaScript knows no larger integers.
-func (c *cursors) add(key []byte) uint64 {
+func (c *cursors) add(at cursor) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.young) >= maxCursors || time.Since(c.since) > cursorTime {
-		c.old, c.young, c.since = c.young, map[uint64][]byte{}, time.Now()
+		c.old, c.young, c.since = c.young, map[uint64]cursor{}, time.Now()
 	}
 	id := 1 + rand.Uint64N(1<<53-1)
-	c.young[id] = key
+	c.young[id] = at
 	return id
 }
 
-func (c *cursors) find(id uint64) ([]byte, bool) {
+func (c *cursors) find(id uint64) (cursor, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key, ok := c.young[id]
+	at, ok := c.young[id]
 	if !ok {
-		key, ok = c.old[id]
+		at, ok = c.old[id]
 	}
-	return key, ok
+	return at, ok
 }
 
 type scanOptions struct {
@@ -101,17 +107,17 @@ func scan(c *conn, args [][]byte, a *redis.Answer) error {
 	if err != nil {
 		return err
 	}
-	after, known := c.d.cursors.find(id)
+	at, known := c.d.cursors.find(id)
 	if id != 0 && !known {
 		return redis.Error("ERR invalid cursor: cursors are valid on one node for 10 minutes; start again with 0")
 	}
-	found, last, err := c.d.scan(context.Background(), after, o)
+	found, err := c.d.advance(context.Background(), &at, o)
 	if err != nil {
 		return err
 	}
 	next := uint64(0)
-	if last != nil {
-		next = c.d.cursors.add(last)
+	if at.after != nil {
+		next = c.d.cursors.add(at)
 	}
 	a.Array(2)
 	a.Text(strconv.FormatUint(next, 10))
@@ -120,6 +126,34 @@ func scan(c *conn, args [][]byte, a *redis.Answer) error {
 		a.Bulk(key)
 	}
 	return nil
+}
+
+// advance returns the next keys of a scan and moves its cursor, which is zero at the beginning.
+func (d *Door) advance(ctx context.Context, at *cursor, o scanOptions) (found [][]byte, err error) {
+	if at.after == nil {
+		if at.keyspace, err = d.keyspaceID(ctx); err != nil {
+			return nil, err
+		}
+		found, at.after, err = d.scan(ctx, nil, o)
+		return found, err
+	}
+	if found, at.after, err = d.scan(ctx, at.after, o); err != nil {
+		return nil, err
+	}
+	id, err := d.keyspaceID(ctx)
+	if err == nil && id != at.keyspace {
+		err = redis.Error("ERR invalid cursor: the keyspace has been replaced; start again with 0")
+	}
+	return found, err
+}
+
+func (d *Door) keyspaceID(ctx context.Context) (uint32, error) {
+	_, ks, err := d.keyspace(ctx)
+	if err != nil {
+		return 0, err
+	}
+	info, err := ks.Info(ctx)
+	return info.ID, err
 }
 
 // scan returns the keys that fit among the next ones, and the key after which to go on; nil at the end.
