@@ -130,7 +130,7 @@ func (d *digesting) open() (bool, error) {
 	}
 	err := r.readable(s, d.req.BoundsEpoch)
 	if err == nil {
-		d.v, err = r.viewLocked(s, 0, ts)
+		d.v, err = r.viewLocked(s, keys.Span{}, 0, ts)
 	}
 	return err == nil, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/internal/session"
@@ -275,6 +276,29 @@ func TestM6OldTimestampsAreRightOrRefused(t *testing.T) {
 		require.Equal(t, "2", c.do(n, testRange, getAt("x", written)).value())
 		want[*api.TimestampUnavailableError](t, "before the last write", c.do(n, testRange, getAt("x", written-1)).err())
 	}
+}
+
+// The later pages of a scan are read at the timestamp of the first, which in an idle range is that of its last entry.
+func TestM6AScanOfAnIdleRangeContinues(t *testing.T) {
+	c := newMergeCluster(t)
+	c.ok(mergedRange, put("x", "2"))
+	c.rest()
+	next := scan("a", "m")
+	began := c.ok(testRange, next).ts()
+	c.must(c.merge(mergedRange))
+	c.ok(testRange, put("a", "2"))
+	next.Consistency = getAt("a", began).Consistency
+	require.Equal(t, []string{"a=1"}, c.ok(testRange, next).records(t))
+
+	var view View
+	c.node(1).OpenView(testRange, c.info(testRange, 1).Descriptor.Epoch.Bounds, keys.KeySpan(key("a")), began, func(v View, err error) {
+		c.must(err)
+		view = v
+	})
+	c.settle()
+	defer view.Close()
+	_, _, err := view.Get(key("x"))
+	want[*api.TimestampUnavailableError](t, "a key that was written later", err)
 }
 
 func TestM6ReadersOfHistoryPreventAMerge(t *testing.T) {

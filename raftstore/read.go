@@ -34,6 +34,8 @@ type readView struct {
 	// late has the writes to the span completed that belong to the view and have later sequences, in key order (txn_asof.go).
 	late      []lateWrite
 	completed keys.Span
+	// valid is unbounded, unless a merge has left only this part of the range readable at the timestamp.
+	valid keys.Span
 }
 
 func (v *readView) release() { v.r.store.holds.Release(v.seq) }
@@ -41,7 +43,13 @@ func (v *readView) release() { v.r.store.holds.Release(v.seq) }
 // acquireView fixes role, bounds and sequence in one critical section. With ts 0 the view shows the newest data,
 // otherwise the range as of ts, which must be closed here.
 func (r *Replica) acquireView(bounds uint64, ts hlc.Timestamp) (*readView, error) {
-	v, err := r.acquireViewLocked(bounds, ts)
+	return r.acquireViewOf(keys.Span{}, bounds, ts)
+}
+
+// acquireViewOf is acquireView for a reader of one span. A scan of an idle range continues at that range's last entry,
+// which may be older than the last write of a neighbor that has merged with it since (rule M6).
+func (r *Replica) acquireViewOf(span keys.Span, bounds uint64, ts hlc.Timestamp) (*readView, error) {
+	v, err := r.acquireViewLocked(span, bounds, ts)
 	var moved *api.EpochMismatchError
 	if errors.As(err, &moved) {
 		moved.Routes = r.store.routesOf(r.snapshot().desc)
@@ -49,7 +57,7 @@ func (r *Replica) acquireView(bounds uint64, ts hlc.Timestamp) (*readView, error
 	return v, err
 }
 
-func (r *Replica) acquireViewLocked(bounds uint64, ts hlc.Timestamp) (*readView, error) {
+func (r *Replica) acquireViewLocked(span keys.Span, bounds uint64, ts hlc.Timestamp) (*readView, error) {
 	published := ids.Seq(r.store.published.Load())
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -57,11 +65,11 @@ func (r *Replica) acquireViewLocked(bounds uint64, ts hlc.Timestamp) (*readView,
 	if err := r.servable(s, bounds); err != nil {
 		return nil, err
 	}
-	return r.viewLocked(s, published, ts)
+	return r.viewLocked(s, span, published, ts)
 }
 
 // viewLocked fixes the sequence of a view. published is as for rowsAt. REQUIRES: r.mu, and the replica is readable.
-func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestamp) (*readView, error) {
+func (r *Replica) viewLocked(s *replicaState, span keys.Span, published ids.Seq, ts hlc.Timestamp) (*readView, error) {
 	v := r.newView(s)
 	if ts == 0 || ts >= s.applied.TS {
 		if ts > s.applied.Closed {
@@ -75,7 +83,7 @@ func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestam
 	// meanwhile.
 	oldest := r.store.holds.AcquireOldest()
 	states := retention.States{Engine: r.store.engine, Records: storefmt.AppliedRecords{}, Undone: r.store.holds.Undone()}
-	seq, ok, err := r.history.At(states, ts, oldest, s.visible)
+	seq, ok, err := r.history.SpanAt(states, span, ts, oldest, s.visible)
 	r.store.holds.Release(oldest)
 	if err != nil {
 		return nil, r.store.failRead(err)
@@ -88,6 +96,9 @@ func (r *Replica) viewLocked(s *replicaState, published ids.Seq, ts hlc.Timestam
 		return nil, r.tooOld(ts)
 	}
 	v.seq, v.at = seq, ts
+	if ts < r.history.Oldest() {
+		v.valid = span
+	}
 	return v, nil
 }
 
@@ -216,6 +227,11 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, do
 	var resp *locuspb.Response
 	var expiry hlc.Timestamp // the earliest expiry above the view's timestamp that the response depends on
 	q := &lockedRead{r: r, bounds: req.BoundsEpoch, ts: ts}
+	if get := req.GetGet(); get == nil {
+		q.span = api.SpanFromProto(req.GetScan().GetSpan())
+	} else if ts != 0 {
+		q.span = keys.KeySpan(get.Key)
+	}
 	q.look = func(v *readView) (read keys.Span, err error) {
 		switch op := req.Op.(type) {
 		case *locuspb.Request_Get:

@@ -26,6 +26,9 @@ func (o openView) Get(key []byte) ([]byte, bool, error) {
 	if !o.desc.Span.Contains(key) {
 		return nil, false, api.ErrNotOneGroup
 	}
+	if !o.valid.Contains(key) {
+		return nil, false, o.mergedAway()
+	}
 	rec, found, err := o.record(key)
 	if err != nil || !found || rec.Expired(o.at) {
 		return nil, false, err
@@ -71,7 +74,15 @@ func (o openView) covers(span keys.Span) error {
 	if !o.desc.Span.ContainsSpan(span) {
 		return &api.EpochMismatchError{Range: o.r.id, Routes: o.r.store.routesOf(o.desc)}
 	}
+	if !o.valid.ContainsSpan(span) {
+		return o.mergedAway()
+	}
 	return nil
+}
+
+// mergedAway returns the error for keys outside of the view's valid span.
+func (o openView) mergedAway() error {
+	return &api.TimestampUnavailableError{Timestamp: o.at, Oldest: o.r.oldestHere(), Reason: "it is older than what a merge has kept"}
 }
 
 // Result is what a function has made of the records of a piece.

@@ -242,7 +242,7 @@ func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts 
 		done(nil, err)
 		return
 	}
-	q := &lockedRead{r: r, bounds: boundsEpoch, ts: ts}
+	q := &lockedRead{r: r, bounds: boundsEpoch, ts: ts, span: span}
 	q.look = func(v *readView) (keys.Span, error) { return span.Intersect(v.desc.Span), nil }
 	q.done = func(v *readView, err error) {
 		if err != nil {

@@ -36,6 +36,7 @@ type lateWrite struct {
 type lockedRead struct {
 	r      *Replica
 	bounds uint64
+	span   keys.Span // contains all keys that are read
 	ts     hlc.Timestamp
 	look   func(*readView) (keys.Span, error)
 	done   func(*readView, error)
@@ -48,7 +49,7 @@ func (q *lockedRead) read() {
 		q.done(nil, errStopping)
 		return
 	}
-	v, err := r.acquireView(q.bounds, q.ts)
+	v, err := r.acquireViewOf(q.span, q.bounds, q.ts)
 	if err != nil {
 		q.done(nil, err)
 		return

@@ -356,7 +356,7 @@ var mutations = []mutant{
 		{"digest_range.go", "d.resp.Entries = applied.Count", "d.resp.Entries = uint64(applied.Index)"},
 	}},
 	{name: "check: the digest is of the newest state (O11)", seeds: 5, edits: []edit{
-		{"digest_range.go", "r.viewLocked(s, 0, ts)", "r.viewLocked(s, 0, 0)"},
+		{"digest_range.go", "r.viewLocked(s, keys.Span{}, 0, ts)", "r.viewLocked(s, keys.Span{}, 0, 0)"},
 	}},
 	{name: "check: a damaged replica answers reads (O12)", seeds: 40, edits: []edit{
 		{"read.go", "if s.damaged && !s.gone {", "if false {"},
