@@ -37,6 +37,11 @@ const (
 	FormatPrefix = "locus data format "
 )
 
+// volumeNames are entries that file systems, file servers and macOS create in an otherwise empty volume.
+var volumeNames = []string{
+	"lost+found", ".snapshot", ".snapshots", ".zfs", ".DS_Store", ".fseventsd", ".Spotlight-V100", ".TemporaryItems", ".Trashes",
+}
+
 // Dir is a node's data directory, locked against other processes.
 //
 // Invariant: the format in memory is never higher than the one that is durable on disk. The node reports it to the
@@ -94,7 +99,7 @@ func (d *Dir) inspect() (version.Number, error) {
 	}
 	if !slices.Contains(names, FormatFile) {
 		for _, n := range names {
-			if !slices.Contains([]string{lockName, beginsFile, beginsFile + ".tmp", FormatFile + ".tmp"}, n) {
+			if !slices.Contains([]string{lockName, beginsFile, beginsFile + ".tmp", FormatFile + ".tmp"}, n) && !slices.Contains(volumeNames, n) {
 				return 0, fmt.Errorf("it is not empty and not a Locus data directory (it holds %q)", n)
 			}
 		}

@@ -90,3 +90,19 @@ func TestReadyMeansDurable(t *testing.T) {
 	var format *NewerFormatError
 	require.ErrorAs(t, err, &format)
 }
+
+func TestRootOfAVolume(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"lost+found", ".snapshot", "photos"} {
+		require.NoError(t, os.Mkdir(filepath.Join(dir, name), 0o700))
+	}
+	_, err := Open(dir, version.Supported)
+	require.ErrorContains(t, err, `"photos"`)
+	require.NoError(t, os.Remove(filepath.Join(dir, "photos")))
+	for range 2 { // the second start deletes the unfinished store
+		d, err := Open(dir, version.Supported)
+		require.NoError(t, err)
+		require.NoError(t, d.Close())
+		require.DirExists(t, d.File("lost+found"))
+	}
+}
