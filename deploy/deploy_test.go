@@ -69,3 +69,10 @@ func TestService(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte(unit), 0o600))
 	require.Empty(t, run(t, nil, "systemd-analyze", "verify", file))
 }
+
+// A Go panic has the same exit status as invalid flags, so no status may prevent a restart.
+func TestServiceRestartsAfterACrash(t *testing.T) {
+	unit := read(t, "systemd/locus.service")
+	require.Contains(t, unit, "\nRestart=on-failure\n")
+	require.NotContains(t, unit, "RestartPreventExitStatus")
+}
