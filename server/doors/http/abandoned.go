@@ -15,10 +15,15 @@ type connKey struct{}
 // ConnContext is for the field of this name of the http.Server that serves a Door. Without it, the door notices only
 // later that a client has gone.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, socketOf(c))
+}
+
+// socketOf returns a connection without its TLS layer.
+func socketOf(c net.Conn) net.Conn {
 	if secure, ok := c.(*tls.Conn); ok {
-		c = secure.NetConn()
+		return secure.NetConn()
 	}
-	return context.WithValue(ctx, connKey{}, c)
+	return c
 }
 
 var (

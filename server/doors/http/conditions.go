@@ -48,6 +48,18 @@ func tagsOf(h http.Header, name string, weak bool) (t tags, err error) {
 // fit says whether the ETag of a record that exists is among the tags.
 func (t tags) fit(at client.Timestamp) bool { return t.any || slices.Contains(t.list, at) }
 
+var errNoETag = invalid("If-Match and If-None-Match apply only to a single key in /v1/kv; nothing was done")
+
+// unconditional rejects conditions that an operation cannot evaluate. It must not ignore them (RFC 9110, section 13.1).
+func unconditional(serve operation) operation {
+	return func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+		if r.Header.Values("If-Match") != nil || r.Header.Values("If-None-Match") != nil {
+			return errNoETag
+		}
+		return serve(db, w, r)
+	}
+}
+
 // writeTime bounds the attempts of a write for which the cluster has no single condition.
 const writeTime = 10 * time.Second
 

@@ -65,9 +65,9 @@ func New(o Options) *Door {
 	d.handle("/v1/kv/{keyspace}", map[string]operation{
 		http.MethodGet: d.read, http.MethodHead: d.read, http.MethodPut: d.put, http.MethodDelete: d.delete,
 	})
-	d.handle("/v1/request-id", map[string]operation{http.MethodPost: d.requestID})
-	d.handle("/v1/call/{function}", map[string]operation{http.MethodPost: d.call})
-	d.handle("/v1/run/{function}", map[string]operation{http.MethodPost: d.run})
+	d.handle("/v1/request-id", map[string]operation{http.MethodPost: unconditional(d.requestID)})
+	d.handle("/v1/call/{function}", map[string]operation{http.MethodPost: unconditional(d.call)})
+	d.handle("/v1/run/{function}", map[string]operation{http.MethodPost: unconditional(d.run)})
 	d.mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errNoPath) })
 	return d
 }

@@ -123,6 +123,7 @@ func (l *lines) abort() {
 
 // reset closes a connection in a way that the other side sees as a failure.
 func reset(c net.Conn) {
+	c = socketOf(c) // closing a TLS connection would announce a regular end
 	if tcp, ok := c.(interface{ SetLinger(seconds int) error }); ok {
 		_ = tcp.SetLinger(0) // the connection is closed in any case
 	}

@@ -3,9 +3,11 @@ package httpdoor_test
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"syscall"
 	"testing"
@@ -44,6 +46,40 @@ func TestFailedScanBreaksConnection(t *testing.T) {
 			require.ErrorIs(t, err, want)
 		})
 	}
+}
+
+// With HTTP/1.0, the close_notify alert of TLS would make a failed scan look complete.
+func TestFailedScanBreaksTLSConnection(t *testing.T) {
+	ks := keyspace(t, client.KeyspaceOptions{})
+	fill(t, ks, 24, 512<<10)
+	reaches := clientOf(node.Addr())
+	s := httptest.NewTLSServer(httpdoor.New(httpdoor.Options{Client: reaches}))
+	defer s.Close()
+	c, err := tls.Dial("tcp", s.Listener.Addr().String(), s.Client().Transport.(*http.Transport).TLSClientConfig)
+	require.NoError(t, err)
+	defer c.Close()
+	_, err = io.WriteString(c, "GET /v1/kv/"+ks.Name()+" HTTP/1.0\r\n\r\n")
+	require.NoError(t, err)
+	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+	require.NoError(t, err)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	reaches.Close() // ends the scan
+	_, err = io.Copy(io.Discard, resp.Body)
+	require.ErrorIs(t, err, syscall.ECONNRESET)
+}
+
+func TestConditionsAreNotIgnored(t *testing.T) {
+	ks := keyspace(t, client.KeyspaceOptions{})
+	for _, request := range []string{"POST /v1/call/counter?key=a&keyspace=", "POST /v1/run/count?keyspace="} {
+		for _, header := range []string{`If-Match: "1"`, "If-None-Match: *"} {
+			a := ask(t, node.HTTPAddr(), request+ks.Name(), "1", header)
+			require.Equal(t, http.StatusBadRequest, a.code)
+			require.Contains(t, a.body, "If-Match")
+		}
+	}
+	require.Equal(t, http.StatusBadRequest, ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name(), "", `If-Match: "1"`).code)
+	_, err := ks.Get(t.Context(), []byte("a"))
+	require.ErrorIs(t, err, client.ErrNotFound)
 }
 
 // TestOtherWebsitesAreKeptOut: the page of another website, in the browser of somebody on this machine, changes no data;

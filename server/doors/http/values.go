@@ -18,6 +18,9 @@ func (d *Door) read(db *client.DB, w http.ResponseWriter, r *http.Request) error
 	ks, p := db.Keyspace(r.PathValue("keyspace")), parametersOf(r)
 	key, one := p.bytes("key")
 	if !one {
+		if r.Header.Values("If-Match") != nil { // If-None-Match only asks to save a transfer
+			return errNoETag
+		}
 		return scan(ks, w, r, p)
 	}
 	match, err1 := tagsOf(r.Header, "If-Match", false)
