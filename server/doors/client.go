@@ -47,7 +47,7 @@ func (c *Client) DB(ctx context.Context) (*client.DB, error) {
 	c.pauses.recent() // the time until here is no pause
 	life, end := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
-	watcher.Go(func() { c.pauses.watch(life) })
+	watcher.Go(func() { c.pauses.watch(life, pauseTick) })
 	c.mu.unwatch = func() { end(); watcher.Wait() }
 	c.db.Store(db)
 	return db, nil

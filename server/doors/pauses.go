@@ -1,6 +1,7 @@
 package doors
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -8,11 +9,16 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/locuskv/locus/internal/boottime"
 )
 
 // A write that waited for a frozen node may be older than its client's next write, which another node has answered. So
 // doors refuse writes whose client has gone (Gone), and those that may have waited through a pause of the process
 // (Client.Resumed): behind a proxy, the connection stays open when the client goes.
+//
+// Redis clients also close right after a write that they do want, so that door asks Gone only if the write may have
+// waited (Backlog, WatchDelays).
 //
 // A node can also freeze after these checks.
 
@@ -35,7 +41,37 @@ func Gone(c net.Conn) bool {
 	return closed || err != nil
 }
 
+// Backlog says whether a connection is waiting to be accepted.
+func Backlog(l net.Listener) (waiting bool) {
+	if own, ok := l.(*listener); ok {
+		l = own.Listener
+	}
+	s, ok := l.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	if raw, err := s.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // fails only if the listener is closed
+			n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+			waiting = n > 0
+		})
+	}
+	return waiting
+}
+
+// WatchDelays watches for pauses of the process that are too short for Client.Resumed, but long enough for a client to
+// time out. Until stop is called, recent says whether one has just ended.
+func WatchDelays() (recent func() bool, stop func()) {
+	p := &pauses{now: boottime.Now, length: delayLength, last: boottime.Now()}
+	life, end := context.WithCancel(context.Background())
+	var watcher sync.WaitGroup
+	watcher.Go(func() { p.watch(life, delayLength/5) })
+	return p.recent, func() { end(); watcher.Wait() }
+}
+
 const (
+	// delayLength is the shortest pause that WatchDelays reports.
+	delayLength = 500 * time.Millisecond
 	// pauseLength is how long a process must stand still to count as suspended. The client library takes the same time.
 	pauseLength = 5 * time.Second
 	// pauseTick is how often the door looks at the clock. It is far below pauseLength, as a busy machine delays ticks.
@@ -46,8 +82,9 @@ const (
 
 // pauses notices that the process was suspended: then its clock makes a step between two looks at it.
 type pauses struct {
-	now func() time.Duration // boottime.Now
-	mu  sync.Mutex
+	now    func() time.Duration // boottime.Now
+	length time.Duration        // of the shortest pause; default pauseLength
+	mu     sync.Mutex
 	// The last look at the clock, and the first one after the last pause; 0 if there was none.
 	last, resumed time.Duration
 }
@@ -57,7 +94,7 @@ func (p *pauses) recent() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.now()
-	if p.last != 0 && now-p.last >= pauseLength {
+	if p.last != 0 && now-p.last >= cmp.Or(p.length, pauseLength) {
 		p.resumed = now
 	}
 	p.last = now
@@ -65,8 +102,8 @@ func (p *pauses) recent() bool {
 }
 
 // watch looks at the clock until ctx ends. Otherwise a time without requests would look like a pause.
-func (p *pauses) watch(ctx context.Context) {
-	tick := time.NewTicker(pauseTick)
+func (p *pauses) watch(ctx context.Context, every time.Duration) {
+	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
 		select {

@@ -28,6 +28,8 @@ const (
 	sendAfter = time.Millisecond
 	// handshakeTime bounds the TLS handshake.
 	handshakeTime = 10 * time.Second
+	// stuckAfter is how long a command must block its connection to count as stuck. A failover is shorter.
+	stuckAfter = 5 * time.Second
 	// lookAfter is after which time a connection is looked at again before a write; see abandoned.
 	lookAfter = 10 * time.Millisecond
 )
@@ -47,8 +49,10 @@ type conn struct {
 	queued *transaction
 	// watched are the keys of WATCH.
 	watched   []redis.Watched
-	watchCost int64     // the memory that was reserved for them
-	looked    time.Time // when abandoned last looked at the socket
+	watchCost int64       // the memory that was reserved for them
+	looked    time.Time   // when abandoned last looked at the socket
+	waited    bool        // the next commands may have waited for the node to start, or behind a stuck command
+	delayed   func() bool // the process has just paused
 
 	// last has the last command under way for each lane. A key always has the same lane.
 	last    [lanes]*pending
@@ -69,33 +73,10 @@ type pending struct {
 	long   int64         // the memory of values and of the answer that comes on top, as in conn.flow
 }
 
-func newConn(d *Door, raw net.Conn) *conn {
-	c := &conn{d: d, raw: raw, id: d.lastID.Add(1), answers: make(chan *pending, maxPipelined)}
+func newConn(d *Door, raw net.Conn, waited bool, delayed func() bool) *conn {
+	c := &conn{d: d, raw: raw, waited: waited, delayed: delayed, id: d.lastID.Add(1), answers: make(chan *pending, maxPipelined)}
 	c.flow.changed.L = &c.flow.mu
 	return c
-}
-
-// source reads from the socket. In the middle of a command the client must go on within Options.Stall.
-type source struct {
-	c       *conn
-	between bool // between two commands
-	limited bool // the socket has a deadline
-}
-
-var errEnded = errors.New("redis: the node is stopping")
-
-func (s *source) Read(b []byte) (int, error) {
-	switch {
-	case !s.between:
-		_ = s.c.c.SetReadDeadline(time.Now().Add(s.c.d.o.Stall)) // an error comes again from Read
-	case s.limited:
-		_ = s.c.c.SetReadDeadline(time.Time{})
-	}
-	s.limited = !s.between
-	if s.c.ended.Load() { // end may have set a deadline before
-		return 0, errEnded
-	}
-	return s.c.c.Read(b)
 }
 
 // end makes the connection take no further command.
@@ -132,13 +113,16 @@ func (c *conn) serve() {
 			}
 			break
 		}
+		began := time.Now()
 		if !c.handle(cmd) {
 			break
 		}
+		c.waited = c.waited || time.Since(began) >= stuckAfter
 	}
 	c.dropTransaction()
 	close(c.answers)
 	sender.Wait()
+	c.src.discard()
 }
 
 // next waits for the first byte of a command as long as it takes, and then reads the command.
@@ -157,12 +141,8 @@ func (c *conn) next() (command, error) {
 
 // send sends the answers in the order of the commands. If the client takes none, the connection ends.
 func (c *conn) send() {
-	out := bufio.NewWriterSize(c.c, bufferBytes)
-	flush := func() {
-		if out.Flush() != nil {
-			c.end()
-		}
-	}
+	out := bufio.NewWriterSize(newReplyWriter(c), bufferBytes)
+	flush := func() { _ = out.Flush() } // replyWriter handles errors
 	patience := time.NewTimer(sendAfter)
 	defer patience.Stop()
 	for {
@@ -186,9 +166,7 @@ func (c *conn) send() {
 				<-p.done
 			}
 		}
-		if _, err := out.Write(p.answer.Bytes); err != nil {
-			c.end()
-		}
+		_, _ = out.Write(p.answer.Bytes)
 		p.answer = redis.Answer{} // c.last may keep p for long
 		c.d.memory.release(p.cost + p.long)
 		c.flow.sent(p.long)
@@ -334,18 +312,21 @@ var (
 )
 
 // abandoned refuses a write that its client may have given up while the node was frozen. While commands come without a
-// pause, nothing was frozen, and the socket need not be looked at.
+// pause, nothing was frozen, and the socket need not be looked at. A close alone does not mean that the client gave up:
+// it may not want the reply.
 func (c *conn) abandoned() error {
 	now := time.Now()
 	if now.Sub(c.looked) < lookAfter {
 		return nil
 	}
 	switch {
-	case doors.Gone(c.raw):
+	case (c.waited || c.delayed()) && doors.Gone(c.raw):
+		c.waited = true
 		return errGone
 	case c.d.o.Client.Resumed():
 		return errPaused
 	}
+	c.waited = false
 	c.looked = now // only if all is well: the commands that came with this one are as old
 	return nil
 }

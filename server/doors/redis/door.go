@@ -42,6 +42,9 @@ type Options struct {
 	Stall time.Duration
 	// Version is the program's version, for INFO.
 	Version string
+
+	// delayed replaces doors.WatchDelays in tests.
+	delayed *bool
 }
 
 func (o Options) withDefaults() Options {
@@ -90,11 +93,17 @@ func (d *Door) Serve(l net.Listener) error {
 	if closed {
 		return l.Close()
 	}
-	for {
+	delayed, stop := doors.WatchDelays()
+	defer stop()
+	if d.o.delayed != nil {
+		delayed = func() bool { return *d.o.delayed }
+	}
+	for early := true; ; {
+		early = early && doors.Backlog(l)
 		c, err := l.Accept()
 		switch {
 		case err == nil:
-			d.accept(c)
+			d.accept(newConn(d, c, early, delayed))
 		case errors.Is(err, net.ErrClosed):
 			return nil
 		default: // too many open files, for example: it passes
@@ -105,8 +114,8 @@ func (d *Door) Serve(l net.Listener) error {
 
 const errFull = "-ERR max number of clients reached\r\n"
 
-func (d *Door) accept(raw net.Conn) {
-	c := newConn(d, raw)
+func (d *Door) accept(c *conn) {
+	raw := c.raw
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.closed || len(d.mu.conns) >= d.o.MaxConns {

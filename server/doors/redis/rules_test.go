@@ -279,3 +279,32 @@ func TestFunctions(t *testing.T) {
 	require.Contains(t, c.do("FCALL counter 1 n x"), "-ERR ")
 	require.Contains(t, c.do("FCALL counter 2 n m 1"), "-ERR ")
 }
+
+// A client may close without waiting for its replies. Only after a pause of the node does that mean that it gave up.
+func TestWriteThenClose(t *testing.T) {
+	_, address := serve(t, client.KeyspaceOptions{}, redisdoor.Delayed(false))
+	other := dial(t, "tcp", address)
+	require.Equal(t, "+OK\r\n", other.do("SET n 0"))
+	for range 20 {
+		c := dial(t, "tcp", address)
+		c.send("INCR n\r\nMULTI\r\nINCR n\r\nEXEC\r\nINCR n\r\n")
+		require.NoError(t, c.Close())
+	}
+	require.Eventually(t, func() bool { return other.do("GET n") == "$2\r\n60\r\n" }, time.Minute, 10*time.Millisecond)
+}
+
+// A client that sends a whole pipeline before it reads deadlocks with a door that stops reading.
+func TestPipelineLargerThanTheSockets(t *testing.T) {
+	d, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{Stall: time.Minute})
+	c, free := dial(t, "tcp", address), d.Free()
+	const n = 50_000
+	padding := strings.Repeat("v", 1000)
+	for i := range n {
+		c.send(bulk("ECHO", padding+strconv.Itoa(n+i)))
+	}
+	for i := range n {
+		require.Equal(t, "$1005\r\n"+padding+strconv.Itoa(n+i)+"\r\n", c.answer())
+	}
+	require.Equal(t, "+PONG\r\n", c.do("PING"))
+	require.Eventually(t, func() bool { return d.Free() == free }, time.Minute, time.Millisecond)
+}

@@ -1,0 +1,131 @@
+package redisdoor
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+const (
+	// blockedAfter is how long a write must block before the connection reads ahead, and how often it then polls.
+	blockedAfter = 10 * time.Millisecond
+	// aheadBytes is the most that is read ahead at a time.
+	aheadBytes = 16 << 10
+	// chunkOverhead is the memory of a chunk besides its bytes.
+	chunkOverhead = 64
+)
+
+// source reads from the socket. In the middle of a command the client must go on within Options.Stall.
+type source struct {
+	c       *conn
+	between bool // between two commands
+
+	mu      sync.Mutex // held while reading the socket; guards the fields below
+	ahead   [][]byte   // chunks that were read ahead
+	limited bool       // the socket has a deadline
+}
+
+var errEnded = errors.New("redis: the node is stopping")
+
+func (s *source) Read(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.ahead) > 0 {
+		return s.take(b), nil
+	}
+	switch {
+	case !s.between:
+		_ = s.c.c.SetReadDeadline(time.Now().Add(s.c.d.o.Stall)) // an error comes again from Read
+	case s.limited:
+		_ = s.c.c.SetReadDeadline(time.Time{})
+	}
+	s.limited = !s.between
+	if s.c.ended.Load() { // end may have set a deadline before
+		return 0, errEnded
+	}
+	return s.c.c.Read(b)
+}
+
+// take moves bytes from the first chunk to b.
+func (s *source) take(b []byte) int {
+	n := copy(b, s.ahead[0])
+	s.c.d.memory.release(int64(n))
+	if s.ahead[0] = s.ahead[0][n:]; len(s.ahead[0]) == 0 {
+		s.ahead[0], s.ahead = nil, s.ahead[1:]
+		s.c.d.memory.release(chunkOverhead)
+	}
+	return n
+}
+
+// readAhead queues one chunk, and says whether it did. It leaves half of the door's memory for running commands.
+func (s *source) readAhead(buffer []byte) bool {
+	d := s.c.d
+	if d.memory.free.Load() < d.o.MaxBytes/2 || !s.mu.TryLock() {
+		return false
+	}
+	defer s.mu.Unlock()
+	s.limited = true
+	_ = s.c.c.SetReadDeadline(time.Now().Add(blockedAfter))
+	n, _ := s.c.c.Read(buffer) // if the connection has ended, Read fails too
+	if n > 0 {
+		d.memory.add(int64(n + chunkOverhead))
+		s.ahead = append(s.ahead, bytes.Clone(buffer[:n]))
+	}
+	return n > 0
+}
+
+// discard releases the chunks. REQUIRES: nothing reads or writes any more.
+func (s *source) discard() {
+	for _, chunk := range s.ahead {
+		s.c.d.memory.release(int64(len(chunk) + chunkOverhead))
+	}
+	s.ahead = nil
+}
+
+// replyWriter writes to the socket, and reads ahead while a write is blocked. Many clients send a whole pipeline before
+// they read a reply, so both sides would otherwise wait for each other. Commands are queued rather than replies, because
+// a short command can have a very long reply.
+type replyWriter struct {
+	c       *conn
+	writing atomic.Bool
+	blocked *time.Timer   // runs readAhead
+	done    chan struct{} // readAhead has ended
+}
+
+func newReplyWriter(c *conn) *replyWriter { return &replyWriter{c: c, done: make(chan struct{})} }
+
+func (w *replyWriter) Write(b []byte) (int, error) {
+	w.writing.Store(true)
+	if w.blocked == nil {
+		w.blocked = time.AfterFunc(blockedAfter, w.readAhead)
+	} else {
+		w.blocked.Reset(blockedAfter)
+	}
+	n, err := w.c.c.Write(b)
+	w.writing.Store(false)
+	if !w.blocked.Stop() {
+		<-w.done
+	}
+	if err == nil || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) {
+		return n, err // if the client has closed, the commands that have arrived still run
+	}
+	if tcp, ok := w.c.raw.(interface{ SetLinger(int) error }); ok && errors.Is(err, os.ErrDeadlineExceeded) {
+		_ = tcp.SetLinger(0) // a regular close would wait behind the unread replies
+	}
+	w.c.end()
+	return n, err
+}
+
+func (w *replyWriter) readAhead() {
+	buffer := make([]byte, aheadBytes)
+	for w.writing.Load() {
+		if !w.c.src.readAhead(buffer) && w.writing.Load() {
+			time.Sleep(blockedAfter)
+		}
+	}
+	w.done <- struct{}{}
+}
