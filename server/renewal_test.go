@@ -236,7 +236,12 @@ func TestUnusableFilesAreLogged(t *testing.T) {
 			require.Contains(t, log.String(), "keeps using the old ones")
 			now := creds.own.Files.Current()
 			require.Equal(t, before.Certificate.Certificate, now.Certificate.Certificate)
-			require.Equal(t, before.Authorities, now.Authorities)
+			trusted := now.Authorities
+			if c.name == "all files of another authority" { // a rotation begins by trusting both
+				require.Len(t, trusted, 2)
+				trusted = trusted[:1]
+			}
+			require.Equal(t, before.Authorities, trusted)
 
 			s.replace(secretFiles(ours.file, ours.issue(t, t.TempDir(), "renewed", expiring(time.Now().Add(2*time.Hour)))))
 			eventually(t, "the next files are taken", func() bool { return creds.own.Files.Current().Certificate.Leaf.Subject.CommonName == "renewed" })

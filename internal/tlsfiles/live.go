@@ -27,6 +27,7 @@ type Files struct {
 	reading struct {
 		sync.Mutex
 		at       time.Time
+		rotation *rotation // nil unless the CA is being replaced
 		digest   string    // of the files when they were last read
 		reported time.Time // when the problem was last reported; zero: not yet
 	}
@@ -94,11 +95,14 @@ func (f *Files) Problem() error {
 func (f *Files) read() {
 	digest := f.paths.digest()
 	same := digest == f.reading.digest
-	if digest == "" || same && f.Problem() == nil {
+	if digest == "" || same && f.Problem() == nil && f.reading.rotation == nil {
 		return
 	}
 	f.reading.digest = digest
 	next, err := f.choose(f.current.Load())
+	if same && err == nil && f.Problem() == nil && next == f.current.Load() {
+		return // a rotation is between two steps
+	}
 	f.current.Store(next)
 	if err == nil {
 		f.problem.Store(nil)
@@ -133,7 +137,11 @@ func (f *Files) choose(old *Set) (*Set, error) {
 	if wrong != nil {
 		trusted = old
 	}
-	err = errors.Join(err, wrong)
+	if err = errors.Join(err, wrong); err == nil {
+		if step, waiting := f.rotate(old, pair.trusting(trusted)); step != nil {
+			return step, waiting
+		}
+	}
 	worse := f.worse(old, pair.trusting(trusted))
 	if worse == nil {
 		return pair.trusting(trusted), err

@@ -51,3 +51,43 @@ func TestLastingProblemIsReportedAgain(t *testing.T) {
 		require.NoError(t, reports[3])
 	})
 }
+
+// replaceAll writes a new self-signed certificate as both the CA and the certificate.
+func replaceAll(t *testing.T, p Paths) *Set {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	c := &x509.Certificate{SerialNumber: big.NewInt(1), IsCA: true, BasicConstraintsValid: true, NotAfter: time.Now().Add(time.Hour)}
+	der, err := x509.CreateCertificate(rand.Reader, c, c, &key.PublicKey, key)
+	require.NoError(t, err)
+	private, err := x509.MarshalPKCS8PrivateKey(key)
+	require.NoError(t, err)
+	public := &pem.Block{Type: "CERTIFICATE", Bytes: der}
+	for name, block := range map[string]*pem.Block{p.CA: public, p.Cert: public, p.Key: {Type: "PRIVATE KEY", Bytes: private}} {
+		require.NoError(t, os.WriteFile(name, pem.EncodeToMemory(block), 0o600))
+	}
+	s, err := p.Read()
+	require.NoError(t, err)
+	return s
+}
+
+// Files whose CA changes with the certificate are adopted in steps, each of which is compatible with the one before.
+func TestCAChangesWithTheCertificate(t *testing.T) {
+	dir := t.TempDir()
+	p := Paths{CA: filepath.Join(dir, "ca"), Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}
+	synctest.Test(t, func(t *testing.T) {
+		old, use := replaceAll(t, p), Use{Usage: x509.ExtKeyUsageServerAuth}
+		f, err := Open(p, Options{Uses: []Use{use}})
+		require.NoError(t, err)
+		next, before := replaceAll(t, p), old
+		for _, want := range []*Set{old, next, next} {
+			time.Sleep(5 * time.Minute)
+			s := f.Current()
+			require.True(t, want.Certificate.Leaf.Equal(s.Certificate.Leaf))
+			require.Equal(t, want == old, f.Problem() != nil)
+			require.NoError(t, s.trusting(before).fault(use))
+			require.NoError(t, before.trusting(s).fault(use))
+			before = s
+		}
+		require.Error(t, old.trusting(before).fault(use), "the old CA is still trusted")
+	})
+}
