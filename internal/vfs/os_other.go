@@ -10,8 +10,3 @@ func reserve(*os.File, int64) error { return nil }
 
 // Allocate does nothing here.
 func Allocate(*os.File, int64) error { return nil }
-
-// lockFile does nothing here: only Linux is supported for production.
-func lockFile(*os.File) error { return nil }
-
-func unlockFile(*os.File) error { return nil }
