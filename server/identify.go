@@ -39,7 +39,10 @@ const (
 
 // openDirectory locks the directory and opens the log and the engine.
 func (n *Node) openDirectory(context.Context) error {
-	var err error
+	err := n.checkMemory()
+	if err != nil {
+		return err
+	}
 	if n.dir, err = openDirectory(n.o.Data, n.o.supports); err != nil {
 		return err
 	}

@@ -26,6 +26,17 @@ func (o Options) HeapLimit() int64 {
 	return limit + max(0, o.ShuffleMemory-plan.Shuffle) + max(0, o.ScanCacheBytes-plan.ScanCache)
 }
 
+// checkMemory rejects a budget that would get the node killed once its caches fill. The smallest budget cannot be
+// lowered, and a node with little data stays below it, so it only causes a warning.
+func (n *Node) checkMemory() error {
+	err := memory.Check(n.o.Memory)
+	if err != nil && n.o.Memory <= memory.Least {
+		n.log.Warn("the node may run out of memory under load", "error", err)
+		return nil
+	}
+	return err
+}
+
 // raftLogOptions returns the options of the node's Raft log.
 func (n *Node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
 	return raftlog.Options{

@@ -48,7 +48,7 @@ func (m *modules) use(code []byte, dir string) (x *keptModule, compiled bool, er
 		m.list = append(slices.Delete(m.list, i, i+1), x)
 	} else {
 		// Nothing else uses this runtime, so it may have all processors.
-		r, err := wasm.NewRuntime(wasm.Options{Workers: runtime.NumCPU(), CacheDir: dir})
+		r, err := wasm.NewRuntime(wasm.Options{Workers: runtime.GOMAXPROCS(0), CacheDir: dir})
 		if err != nil {
 			return nil, false, err
 		}

@@ -92,7 +92,7 @@ func (o Options) withDefaults() Options {
 	set(&o.OptimisticTimeout, 10*time.Second)
 	set(&o.WriteTimeout, min(o.CallTimeout, 200*time.Millisecond))
 	set(&o.MaxInstances, 4)
-	set(&o.Workers, max(1, runtime.NumCPU()-1))
+	set(&o.Workers, max(1, runtime.GOMAXPROCS(0)-1))
 	set(&o.MaxResultBytes, 4<<20)
 	set(&o.MaxReadBytes, 256<<20)
 	set(&o.MaxWriteBytes, keys.MaxWriteBytes)

@@ -5,6 +5,7 @@
 package memory
 
 import (
+	"fmt"
 	"math/bits"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -31,6 +32,24 @@ func defaultFor(container, machine uint64) int64 {
 		return max(Least, int64(container/2))
 	}
 	return max(Least, int64(machine/4))
+}
+
+// Check returns an error if a budget exceeds the memory of this process's container or machine.
+func Check(budget int64) error {
+	container, _ := memlimit.FromCgroup()
+	machine, _ := memlimit.FromSystem()
+	return checkFor(budget, container, machine)
+}
+
+func checkFor(budget int64, container, machine uint64) error {
+	limit, owner := machine, "machine"
+	if container != 0 && (container < machine || machine == 0) {
+		limit, owner = container, "container (cgroup)"
+	}
+	if limit != 0 && uint64(budget) > limit {
+		return fmt.Errorf("--memory is %d MiB, but the %s has only %d MiB", budget/mib, owner, limit/mib)
+	}
+	return nil
 }
 
 // Plan has the limit of each part, in bytes. Caches and queues allocate memory only as they fill.

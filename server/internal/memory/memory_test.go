@@ -27,3 +27,11 @@ func TestPartsFit(t *testing.T) {
 		require.Less(t, sum, budget*9/10, "budget %d MiB", budget/mib)
 	}
 }
+
+func TestCheck(t *testing.T) {
+	require.NoError(t, checkFor(4*gib, 4*gib, 64*gib))
+	require.NoError(t, checkFor(4*gib, 0, 0))
+	require.ErrorContains(t, checkFor(4*gib, 2*gib, 64*gib), "(cgroup) has only 2048 MiB")
+	require.ErrorContains(t, checkFor(4*gib, 1<<63, gib), "machine has only 1024 MiB")
+	require.Error(t, Check(1<<60))
+}
