@@ -16,8 +16,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/server/doors"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
+	"github.com/locuskv/locus/server/internal/catchup"
 	"github.com/locuskv/locus/server/web"
 )
 
@@ -145,13 +147,27 @@ func (n *Node) unready() string {
 		return fmt.Sprintf("the placement driver last answered %s ago", since.Round(time.Millisecond))
 	}
 	some, lost := n.leaders()
-	if some && n.led.Load() {
+	if lost == "" && !n.caughtUp.Load() {
+		return "the node's replicas are catching up with their leaders"
+	}
+	if some && n.led.Load() && n.caughtUp.Load() {
 		return "" // the node found the leaders of all its ranges: one that is lost since is the matter of other nodes
 	}
 	if lost != "" && n.store.ClockState().Wrong {
 		return "the node's wall clock is too far from the others', and " + lost
 	}
 	return lost
+}
+
+// awaitCatchUp sets caughtUp. A rolling restart that went on earlier would leave ranges without a current majority.
+func (n *Node) awaitCatchUp(ctx context.Context) {
+	t := catchup.Tracker{Self: n.ident.StoreID, Do: n.peers.Do}
+	for t.Behind(ctx, n.store.Ranges()) > 0 {
+		if retry.Sleep(ctx, n.o.TickInterval) != nil {
+			return
+		}
+	}
+	n.caughtUp.Store(true)
 }
 
 // leaders reports whether some range of this node has a known leader, and names one that has none.

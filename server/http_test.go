@@ -13,6 +13,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/catchup"
+
 	"github.com/locuskv/locus/internal/testport"
 )
 
@@ -160,4 +164,45 @@ func TestANodeAnswersWhileItWaitsToJoin(t *testing.T) {
 	startNode(t, first)
 	startNode(t, o)
 	eventually(t, "the node is ready", func() bool { return ask("/readyz") == "200 OK ok\n" })
+}
+
+// A restarted node is ready only once it has applied what it missed.
+func TestReadyAfterCatchingUp(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	writer, last := newTestClient(t, c.nodes), c.nodes()[2]
+	eventually(t, "all ranges are replicated", func() bool { return len(last.store.Ranges()) == 3 && c.status(writer).Underreplicated == 0 })
+	c.set(last.o.Data, nil)
+	stopNode(t, last)
+	for i := range 20 {
+		require.NoError(t, writer.put(defaultLayout, fmt.Sprint(i), strings.Repeat("v", 400<<10)))
+	}
+	missed, _ := c.nodes()[0].store.Lookup(defaultLayout.Encode([]byte("0")))
+	back := startNode(t, testOptions(t, last.o.Data, c.nodes()[0].Addr()))
+	c.set(last.o.Data, back)
+	eventually(t, "it is ready", func() bool { return back.unready() == "" })
+	own, _ := back.store.Range(missed.Descriptor.ID)
+	require.GreaterOrEqual(t, own.LastWrite, missed.LastWrite)
+
+	// The node may have caught up before it was asked, so its answers are also made to lag.
+	back.setDraining(t.Context(), true)
+	lagging := true
+	tracker := catchup.Tracker{Self: back.ident.StoreID}
+	tracker.Do = func(ctx context.Context, store ids.StoreID, reqs []*locuspb.Request) ([]*locuspb.Response, error) {
+		responses, err := back.peers.Do(ctx, store, reqs)
+		for _, r := range responses {
+			if lagging && store == tracker.Self {
+				r.Timestamp = 1
+			}
+		}
+		return responses, err
+	}
+	eventually(t, "the system and default ranges count as behind", func() bool {
+		tracker = catchup.Tracker{Self: tracker.Self, Do: tracker.Do}
+		return tracker.Behind(t.Context(), back.store.Ranges()) >= 2
+	})
+	lagging = false
+	eventually(t, "none is behind", func() bool { return tracker.Behind(t.Context(), back.store.Ranges()) == 0 })
+	back.caughtUp.Store(false)
+	require.NotEmpty(t, back.unready())
 }

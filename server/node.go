@@ -117,6 +117,7 @@ type Node struct {
 
 	stopOnce sync.Once
 	ready    atomic.Bool
+	caughtUp atomic.Bool   // the replicas have applied what they missed before the start
 	led      atomic.Bool   // since the start, all ranges here have had a leader at the same time
 	failed   chan struct{} // closed after a failure that ends the node
 	stopped  chan struct{} // closed once Stop is done
@@ -339,6 +340,7 @@ func (n *Node) startLoops(context.Context) error {
 	})
 	n.wg.Go(func() { n.reporter.Run(n.background) })
 	n.wg.Go(func() { n.askForHeartbeats(n.background, n.driverHost.Awaited) })
+	n.wg.Go(func() { n.awaitCatchUp(n.background) })
 	n.wg.Go(func() { n.drainWhenAsked(n.background) })
 	n.wg.Go(func() { n.runKeys.Run(n.background) })
 	if n.creds.own != nil {
