@@ -20,16 +20,21 @@ type spool struct {
 func (s *spool) Write(p []byte) error {
 	if s.file == nil && len(s.memory)+len(p) > spoolMemory {
 		if err := s.move(); err != nil {
-			return fmt.Errorf("keeping the input in a temporary file: %w", err)
+			return spoolError(err)
 		}
 	}
 	if s.file == nil {
 		s.memory = append(s.memory, p...)
 	} else if _, err := s.file.Write(p); err != nil {
-		return fmt.Errorf("keeping the input in a temporary file (TMPDIR names another folder): %w", err)
+		return spoolError(err)
 	}
 	s.size += int64(len(p))
 	return nil
+}
+
+func spoolError(err error) error {
+	return fmt.Errorf("keeping the input in a temporary file: %w; set TMPDIR to a writable directory with enough space, "+
+		"or give the input as a file", err)
 }
 
 // move moves the contents from memory to a file.
