@@ -21,7 +21,7 @@ type History struct{ dir string }
 const segmentSize = 64 << 10
 
 // StateDir returns the directory for the state of program: below XDG_STATE_HOME or ~/.local/state, or at the usual
-// place of macOS and Windows. It returns "" if the environment names no home directory.
+// place of macOS. It returns "" if the environment names no home directory.
 func StateDir(getenv func(string) string, program string) string {
 	under := func(home string, path ...string) string {
 		if !filepath.IsAbs(home) {
@@ -32,10 +32,7 @@ func StateDir(getenv func(string) string, program string) string {
 	if dir := under(getenv("XDG_STATE_HOME")); dir != "" {
 		return dir
 	}
-	switch runtime.GOOS {
-	case "windows":
-		return under(getenv("LocalAppData"))
-	case "darwin":
+	if runtime.GOOS == "darwin" {
 		return under(getenv("HOME"), "Library", "Application Support")
 	}
 	return under(getenv("HOME"), ".local", "state")
