@@ -42,6 +42,8 @@ type Env struct {
 	WaitForNode bool // wait up to --timeout for a node to start, instead of up to reachTime
 	TLS         struct{ CA, Cert, Key string }
 	Validated   bool // the command line was parsed and is valid
+	// escapeFormulas is the flag that WithCSV adds.
+	escapeFormulas bool
 	// Confirm asks the user whether to proceed. Only the interactive shell sets it.
 	Confirm func(ctx context.Context) bool
 	// SharedClient returns a client that several commands share, and the function that releases it. If it is nil, each
@@ -138,6 +140,7 @@ func (env *Env) Validate(cmd *cobra.Command) error {
 	if env.Timeout < 0 {
 		return fmt.Errorf("--timeout %s is negative", env.Timeout)
 	}
+	env.escapeFormulas, _ = cmd.Flags().GetBool("escape-formulas") // false if the command has no such flag
 	env.Validated = true
 	return nil
 }
@@ -157,7 +160,13 @@ func WithCSV(c *cobra.Command) *cobra.Command {
 		c.Annotations = map[string]string{}
 	}
 	c.Annotations[AnswersCSV] = ""
+	c.Flags().Bool("escape-formulas", false, "with --output csv, put an apostrophe before cells that a spreadsheet would run as formulas")
 	return c
+}
+
+// NewCSV begins CSV on the standard output. It warns of formulas, or escapes them.
+func (env *Env) NewCSV(headings ...string) *output.CSV {
+	return output.NewCSV(env.Out, output.Formulas{Escape: env.escapeFormulas, Warn: env.Err}, headings...)
 }
 
 // Keys returns the notation of keys that --hex selects.

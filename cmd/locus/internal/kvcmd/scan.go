@@ -146,9 +146,9 @@ func (r *records) begin() {
 	switch {
 	case r.table != nil:
 	case r.keysOnly:
-		r.table = output.NewCSV(r.Out, "key")
+		r.table = r.NewCSV("key")
 	default:
-		r.table = output.NewCSV(r.Out, "key", "value")
+		r.table = r.NewCSV("key", "value")
 	}
 }
 

@@ -7,16 +7,18 @@ import (
 )
 
 // CSV writes records as comma-separated values (RFC 4180, but with "\n" at the end of a line). Cells are written
-// unchanged, and quoted if necessary, so line ends, tabs and quotes survive. A null is an empty cell.
+// unchanged unless Formulas says otherwise, and quoted if necessary, so line ends, tabs and quotes survive.
+// A null is an empty cell.
 type CSV struct {
-	buf *bufio.Writer // the csv.Writer writes into this buffer too
-	w   *csv.Writer
+	buf      *bufio.Writer // the csv.Writer writes into this buffer too
+	w        *csv.Writer
+	formulas Formulas
 }
 
 // NewCSV writes a line of headings. It buffers up to 64 KiB until Flush.
-func NewCSV(w io.Writer, headings ...string) *CSV {
+func NewCSV(w io.Writer, formulas Formulas, headings ...string) *CSV {
 	buf := bufio.NewWriterSize(w, 64<<10)
-	c := &CSV{buf: buf, w: csv.NewWriter(buf)}
+	c := &CSV{buf: buf, w: csv.NewWriter(buf), formulas: formulas}
 	_ = c.Row(headings...) // the buffer keeps an error, and returns it from all later writes
 	return c
 }
@@ -28,7 +30,7 @@ func (c *CSV) Row(cells ...string) error {
 		_, err := c.buf.WriteString("\"\"\n")
 		return err
 	}
-	return c.w.Write(cells)
+	return c.w.Write(c.formulas.apply(cells))
 }
 
 // Flush writes the buffered lines.

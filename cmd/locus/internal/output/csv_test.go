@@ -11,7 +11,7 @@ import (
 
 func TestCSV(t *testing.T) {
 	var b strings.Builder
-	c := NewCSV(&b, "key", "count()")
+	c := NewCSV(&b, Formulas{}, "key", "count()")
 	require.NoError(t, c.Row("AT&T", "1"))
 	require.NoError(t, c.Row("a,b \"c\"\td\ne", ""))
 	require.NoError(t, c.Flush())
@@ -21,7 +21,7 @@ func TestCSV(t *testing.T) {
 // TestCSVOfOneEmptyCell: a record with one empty cell is not lost, as it would be if it were written as an empty line.
 func TestCSVOfOneEmptyCell(t *testing.T) {
 	var b strings.Builder
-	c := NewCSV(&b, "name")
+	c := NewCSV(&b, Formulas{}, "name")
 	require.NoError(t, c.Row(""))
 	require.NoError(t, c.Flush())
 	rows, err := csv.NewReader(strings.NewReader(b.String())).ReadAll()
@@ -31,7 +31,7 @@ func TestCSVOfOneEmptyCell(t *testing.T) {
 
 func TestCSVReportsWriteErrors(t *testing.T) {
 	closed := errors.New("closed")
-	c := NewCSV(failing{closed}, "a", "b")
+	c := NewCSV(failing{closed}, Formulas{}, "a", "b")
 	require.ErrorIs(t, c.Flush(), closed)
 	require.ErrorIs(t, c.Row("1", "2"), closed)
 	require.ErrorIs(t, c.Row(""), closed)

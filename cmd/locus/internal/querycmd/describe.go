@@ -149,7 +149,7 @@ func examples(f client.FieldDescription) string {
 }
 
 func describeCSV(env *cli.Env, d *client.Description) error {
-	w := output.NewCSV(env.Out, "field", "records", "types", "least", "greatest")
+	w := env.NewCSV("field", "records", "types", "least", "greatest")
 	for _, f := range d.Fields {
 		if err := w.Row(append([]string{f.Name, fmt.Sprint(f.Records), typeText(f)}, csvRow([]any{f.Least, f.Greatest})...)...); err != nil {
 			return err

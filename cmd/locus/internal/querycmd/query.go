@@ -177,7 +177,7 @@ func query(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span
 
 // answerCSV prints the groups as CSV: numbers with all digits, and bytes unchanged.
 func answerCSV(env *cli.Env, r *client.QueryResult) error {
-	w := output.NewCSV(env.Out, columnNames(r.Columns)...)
+	w := env.NewCSV(columnNames(r.Columns)...)
 	for _, row := range r.Rows {
 		if err := w.Row(csvRow(row)...); err != nil {
 			return err
@@ -258,7 +258,7 @@ type rowWriter struct {
 
 func newRowWriter(env *cli.Env, columns []string) rowWriter {
 	if env.CSV() {
-		w := output.NewCSV(env.Out, columns...)
+		w := env.NewCSV(columns...)
 		return rowWriter{func(row []any) error { return w.Row(csvRow(row)...) }, w.Flush}
 	}
 	w := bufio.NewWriterSize(env.Out, 64<<10)
