@@ -42,6 +42,10 @@ func (p *planner) pairNeighbours() {
 		}
 		c.left.paired, c.right.paired, c.right.mergesInto = true, true, c.left
 		p.pairs = append(p.pairs, c)
+		for i := range c.right.voters { // a founder may have to go, so the leaseholder decides whether its history is needed
+			m := &c.right.voters[i]
+			m.kept = m.kept && slices.Contains(c.right.Kept, m.ID)
+		}
 		if c.running() {
 			p.merges++
 			c.right.free = false

@@ -77,3 +77,21 @@ func TestEndedRangesAreForgotten(t *testing.T) {
 		require.ErrorContains(t, err, why)
 	}
 }
+
+// Balancing keeps the last founder of a range for 11 minutes. That must not hold up a merge.
+func TestAFounderMovesForAMerge(t *testing.T) {
+	view := func(m *locuspb.RangeReport) RangeView {
+		d, err := api.DescriptorFromProto(m.Descriptor_)
+		require.NoError(t, err)
+		v := RangeView{Desc: d, Leader: 1, Cold: true}
+		for _, rep := range d.Replicas {
+			v.Progress = append(v.Progress, Progress{Replica: rep.ID, Match: 1, Active: true})
+		}
+		return v
+	}
+	left, right := view(report(2, defaultSpan, 1, 1, 5, 1, 2, 3)), view(report(9, keys.KeyspaceSpan(2), 1, 1, 5, 1, 2, 3, 4))
+	left.Right.Range, right.Founders = 9, append(right.Founders, 4)
+	ops := Plan(&View{Stores: []StoreView{{ID: 1}, {ID: 2}, {ID: 3}, {ID: 4}}, Ranges: []RangeView{left, right}}, Limits{})
+	require.Len(t, ops, 1)
+	require.Equal(t, []uint64{4}, removedBy(ops[0]))
+}

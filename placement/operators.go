@@ -128,9 +128,9 @@ func (d *core) keepReplicas(now time.Duration, r *rangeState, op *locuspb.Operat
 		r.kept[ids.ReplicaID(id)] = now + keptFor
 		// A new leader also refuses until its followers have reported their history, which takes a Raft heartbeat. A
 		// decommission runs into that, because it removes a replica right after moving the lease away from it. No other
-		// replica can be removed instead, so the first retries come sooner.
+		// replica can be removed instead, so the first retries come sooner. The same goes for the moves before a merge.
 		rep, _ := r.desc.Replica(ids.ReplicaID(id))
-		if n := d.cl.nodes[rep.Store]; n != nil && n.leaving {
+		if n := d.cl.nodes[rep.Store]; r.cold || n != nil && n.leaving {
 			r.kept[rep.ID] = now + backoff(r.failures)
 		}
 		r.moveCooldownUntil = now + moveCooldown
