@@ -152,7 +152,7 @@ func TestKeyspaces(t *testing.T) {
 	require.ErrorAs(t, db.CreateKeyspace(ctx, "nope", o), &exists)
 	info, err := db.Keyspace("nope").Info(ctx)
 	require.NoError(t, err)
-	require.Equal(t, KeyspaceInfo{Name: "nope", ID: 2, Group: GroupRule{Length: 2}}, info)
+	require.Equal(t, KeyspaceInfo{Name: "nope", ID: 2, Group: GroupRule{Length: 2}, Merge: MergeOff}, info)
 
 	ranges, err := db.Keyspace("nope").Ranges(ctx)
 	require.NoError(t, err)
