@@ -49,6 +49,8 @@ func readSharedFile(variable, name string) (*ini.File, error) {
 	return f, nil
 }
 
+var errNoProfile = errors.New("the AWS config and credentials files have no profile")
+
 // profile returns a profile. Only "default" need not exist.
 func (f sharedFiles) profile(name string) (profile, error) {
 	p := profile{name, map[string]string{}}
@@ -57,7 +59,7 @@ func (f sharedFiles) profile(name string) (profile, error) {
 		return p, fmt.Errorf("the section [%s] of the AWS config file must be named [profile %[1]s]", name)
 	}
 	if !p.add(f.credentials, name) && !found && name != "default" {
-		return p, fmt.Errorf("the AWS config and credentials files have no profile %q", name)
+		return p, fmt.Errorf("%w %q", errNoProfile, name)
 	}
 	if services := p.values["services"]; services != "" && !p.add(f.config, "services "+services) {
 		return p, fmt.Errorf("profile %q refers to [services %s], which the AWS config file does not have", name, services)

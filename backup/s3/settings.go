@@ -2,6 +2,7 @@ package s3
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -22,6 +23,9 @@ func readSettings() (s settings, err error) {
 	}
 	if s.files, err = readSharedFiles(); err == nil {
 		s.profile, err = s.files.profile(cmp.Or(name.value, "default"))
+	}
+	if errors.Is(err, errNoProfile) && env("AWS_ACCESS_KEY_ID").set() {
+		return s, nil // containers often inherit AWS_PROFILE without the files, and earlier releases accept that
 	}
 	return s, err
 }

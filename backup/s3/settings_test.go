@@ -67,11 +67,18 @@ func TestProfiles(t *testing.T) {
 	}
 }
 
+func TestKeysInTheEnvironmentNeedNoProfile(t *testing.T) {
+	configure(t, "", "AWS_PROFILE=absent", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=password", "AWS_ENDPOINT_URL=http://127.0.0.1:1")
+	b, err := Open("s3://backups")
+	require.NoError(t, err)
+	require.Equal(t, "127.0.0.1:1", b.at)
+}
+
 // TestRefusedSettings: Open names the setting or the cause, and no secret. None of these cases makes a request.
 func TestRefusedSettings(t *testing.T) {
 	const role = "role_arn = r\nsource_profile = base\n[profile base]\n" + staticKeys
 	for want, c := range map[string][]string{
-		`no profile "typo"`:                   {"", "AWS_PROFILE=typo", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=password"},
+		`no profile "typo"`:                   {"", "AWS_PROFILE=typo"},
 		"must be named [profile r2]":          {"[r2]\nendpoint_url = x", "AWS_PROFILE=r2"},
 		"neither [section] nor":               {"password"},
 		"[services s]":                        {"services = s"},
