@@ -96,7 +96,7 @@ func (n *Node) storeOptions() raftstore.Options {
 	return raftstore.Options{
 		Ident: n.ident, Engine: n.buffered, Log: n.raftLog, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
 		Clock: n.clock, Monotonic: boottime.Now, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
-		Retention: cmp.Or(n.o.Retention, n.o.retention), UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
+		Retention: n.o.Retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.

@@ -22,7 +22,7 @@ func TestHeldSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("three nodes and a retention window")
 	}
-	c := startCluster(t, 3, func(o *Options) { o.retention, o.checkpointTicks = 4*time.Second, 10 })
+	c := startCluster(t, 3, func(o *Options) { o.Retention, o.checkpointTicks = 4*time.Second, 10 })
 	probe := newTestClient(t, c.nodes)
 	eventually(t, "three replicas of everything", func() bool {
 		s := c.status(probe)

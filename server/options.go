@@ -171,8 +171,7 @@ type Options struct {
 	// loadSampling and loadMinBusy stand in for the constants in tests.
 	loadSampling uint32
 	loadMinBusy  time.Duration
-	// retention, unreadKept and checkpointTicks stand in for the store's defaults in tests.
-	retention       time.Duration
+	// unreadKept and checkpointTicks stand in for the store's defaults in tests.
 	unreadKept      time.Duration
 	checkpointTicks int
 	// workBytes stands in for the gateway's default in tests.

@@ -325,7 +325,7 @@ func TestH6RowsAreWrittenOnce(t *testing.T) {
 func TestH5AJobHoldsItsTimestamp(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t, t.TempDir())
-	o.retention = 40 * time.Second
+	o.Retention = 40 * time.Second
 	n := startNode(t, o)
 	db, ctx := openClient(t, []*Node{n}), t.Context()
 	job, err := db.QueryInto(ctx, numbered(t, db, "numbers", 100).All(), client.Query{}, db.Keyspace("default"), "{key}", client.JobRate(1))

@@ -29,7 +29,7 @@ func (r channelReceiver) Send(_ context.Context, changes []client.Change) error 
 func TestASinkThatHasLostChanges(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t, t.TempDir())
-	o.retention, o.checkpointTicks = time.Second, 10
+	o.Retention, o.checkpointTicks = time.Second, 10
 	db := openClient(t, []*Node{startNode(t, o)})
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -69,7 +69,7 @@ func TestASinkThatHasLostChanges(t *testing.T) {
 func TestASinkOutlastsTheRetentionWindow(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t, t.TempDir())
-	o.retention, o.checkpointTicks = time.Second, 10
+	o.Retention, o.checkpointTicks = time.Second, 10
 	ks, ctx := openClient(t, []*Node{startNode(t, o)}).Keyspace("default"), t.Context()
 	process, err := ks.OpenSink(ctx, "held", ks.All(), client.SinkOptions{})
 	require.NoError(t, err)
@@ -85,7 +85,7 @@ func TestASinkOutlastsTheRetentionWindow(t *testing.T) {
 	eventually(t, "three retention windows have passed", func() bool {
 		_, err := ks.Put(ctx, []byte("k"), nil)
 		require.NoError(t, err)
-		return time.Since(saved.Timestamp().Time()) > 3*o.retention
+		return time.Since(saved.Timestamp().Time()) > 3*o.Retention
 	})
 	require.NoError(t, resumeAt(ctx, ks, saved))
 }

@@ -37,7 +37,7 @@ func (e *eventsTest) outdate() {
 
 // Rule Y4: a trigger that has lost changes pauses, and goes on without them only if this Resume says so.
 func TestY4AGapPausesATrigger(t *testing.T) {
-	e := newEventsTest(t, 1, func(o *Options) { o.retention, o.unreadKept, o.checkpointTicks = time.Second, time.Second, 1 })
+	e := newEventsTest(t, 1, func(o *Options) { o.Retention, o.unreadKept, o.checkpointTicks = time.Second, time.Second, 1 })
 	from := map[string]client.FuncOption{"a": client.FromNow(), "b": client.FromExisting()}
 	jobs := make(map[string]*client.Job)
 	for group := range from {
