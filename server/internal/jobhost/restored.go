@@ -27,7 +27,7 @@ func wantedVersion(req *locuspb.CreateJobRequest) uint32 {
 	return cmp.Or(req.RestoredVersion, req.Work.Version)
 }
 
-// pauseRestored pauses a job before its record is first written, so it never gets a job lease (rule O10). A job that reads
+// pauseRestored pauses a job before its record is first written, so it never gets a job lease (rule O16). A job that reads
 // changes has no position in the restored keyspace, which it reports like any other loss of changes.
 func pauseRestored(j *locuspb.Job) {
 	j.Wanted, j.State = locuspb.JobState_JOB_STATE_PAUSED, locuspb.JobState_JOB_STATE_PAUSED
