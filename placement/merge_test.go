@@ -95,3 +95,16 @@ func TestAFounderMovesForAMerge(t *testing.T) {
 	require.Len(t, ops, 1)
 	require.Equal(t, []uint64{4}, removedBy(ops[0]))
 }
+
+// The ranges of a restore are empty and unpinned until they are loaded, and cold like the range they were split from.
+func TestRangesDoNotMergeDuringARestore(t *testing.T) {
+	b := started(t, newTable())
+	all, _ := splitDefault()
+	b.beat(1, 1, all...)
+	b.core.cat.version.at = version.Merges
+	ks := b.core.cat.byID[1]
+	ks.Merge, ks.Name = uint32(api.MergeOn), keys.RestoringPrefix+"orders"
+	require.Empty(t, Plan(b.core.view(0), Limits{}))
+	ks.Name = "orders"
+	require.Len(t, Plan(b.core.view(0), Limits{}), 1)
+}

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -77,6 +78,8 @@ func (d *core) mergePolicy(left, right *rangeState) (policy api.MergePolicy, for
 		return 0, "it is the last range of its keyspace"
 	case ks.Creating:
 		return 0, "its keyspace is still being created"
+	case strings.HasPrefix(ks.Name, keys.RestoringPrefix): // its empty ranges have yet to be loaded
+		return 0, "its keyspace is still being restored"
 	default:
 		return api.MergePolicy(ks.Merge), ""
 	}
