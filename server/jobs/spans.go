@@ -58,14 +58,11 @@ type Total struct {
 }
 
 // Sum adds up the parts that follow each other from the beginning of a span. Nodes answer at different moments, so that
-// parts may overlap after a split or a move. Each key counts once, because all parts were read at one timestamp.
+// parts may overlap after a split, merge or move. Each key counts once, because all parts were read at one timestamp.
 func Sum(parts []*locuspb.JobPart, span keys.Span) Total {
 	t := Total{Rest: span, Frontier: hlc.Max, Begun: true}
 	for !t.Rest.Empty() {
-		i := slices.IndexFunc(parts, func(p *locuspb.JobPart) bool {
-			s := api.SpanFromProto(p.Span)
-			return bytes.Equal(s.Start, t.Rest.Start) && !s.Empty() && t.Rest.ContainsSpan(s)
-		})
+		i := nextPart(parts, t.Rest)
 		if i < 0 {
 			t.Frontier, t.Begun = 0, false // the part that is missing may be behind (rule V3)
 			return t
@@ -79,6 +76,19 @@ func Sum(parts []*locuspb.JobPart, span keys.Span) Total {
 		}
 	}
 	return t
+}
+
+// nextPart returns the index of the longest part at the beginning of rest, or -1. A shorter one may end at a boundary
+// that a merge has removed, from which no part will ever continue.
+func nextPart(parts []*locuspb.JobPart, rest keys.Span) int {
+	best, longest := -1, keys.Span{}
+	for i, p := range parts {
+		s := api.SpanFromProto(p.Span)
+		if bytes.Equal(s.Start, rest.Start) && !s.Empty() && rest.ContainsSpan(s) && (best < 0 || !longest.ContainsSpan(s)) {
+			best, longest = i, s
+		}
+	}
+	return best
 }
 
 func (t *Total) addChanges(p *locuspb.JobPart) {
