@@ -64,6 +64,24 @@ type Status struct {
 	// DB.ExplainRange says what happens to one.
 	Misplaced uint64
 	Damage    []Damage // the first few hundred damaged replicas; see DB.CheckRange
+	// FaultTolerance is nil if the answer is from an earlier release.
+	FaultTolerance *FaultTolerance
+}
+
+// FaultTolerance says how many failures a cluster survives at present.
+type FaultTolerance struct {
+	// Nodes is how many more nodes may fail, whichever they are, without any range losing its majority. It is 0 in a
+	// LocalView.
+	Nodes           int
+	WithoutMajority uint64 // ranges that have lost it already
+	Keyspace        string // one that limits Nodes, if the system range tolerates more
+}
+
+func faultTolerance(m *locuspb.FaultTolerance) *FaultTolerance {
+	if m == nil {
+		return nil
+	}
+	return &FaultTolerance{Nodes: int(m.Nodes), WithoutMajority: m.WithoutMajority, Keyspace: m.Keyspace}
 }
 
 // FullStore describes a store whose disk is nearly full. The cluster moves its replicas to stores that have room.
@@ -90,8 +108,8 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 		return Status{}, public(err, nil)
 	}
 	return Status{
-		CrowdedRanges: idsOf[RangeID](m.CrowdedRanges),
-		Full:          convert(m.Full, fullStore), WithoutRoom: convert(m.WithoutRoom, fullStore), NodesNeeded: m.NodesNeeded, LocalView: localView(m.LocalView),
+		CrowdedRanges: idsOf[RangeID](m.CrowdedRanges), FaultTolerance: faultTolerance(m.FaultTolerance),
+		Full: convert(m.Full, fullStore), WithoutRoom: convert(m.WithoutRoom, fullStore), NodesNeeded: m.NodesNeeded, LocalView: localView(m.LocalView),
 		NearlyFull: idsOf[StoreID](m.NearlyFull), ClockOff: idsOf[StoreID](m.ClockOff),
 		ClusterID: m.ClusterId, NodeID: m.NodeId, Store: StoreID(m.StoreId), Version: m.Version, Ranges: m.Ranges,
 		UnderReplicated: m.Underreplicated, Unavailable: m.Unavailable, LiveNodes: m.LiveNodes, DeadNodes: m.DeadNodes, SuspectNodes: m.SuspectNodes,

@@ -79,7 +79,7 @@ func (d *core) prepareLeave(id ids.StoreID, undo bool) (*locuspb.Leave, error) {
 	for _, r := range ranges {
 		if d.cl.nodes[id].state != Up && !r.desc.Quorum(func(rep topology.Replica) bool { return rep.Store != id }) {
 			return nil, invalid("%s is unresponsive, and range %d of keyspace %s has no majority without it, so its replica can't be replaced: "+
-				"start the node again, or drop the keyspace", id, r.id, cmp.Or(d.keyspaceOf(r).GetName(), "(none)"))
+				"start the node again, or drop the keyspace, or see locus recover", id, r.id, cmp.Or(d.keyspaceOf(r).GetName(), "(none)"))
 		}
 	}
 	replicas := uint64(len(ranges))

@@ -129,6 +129,7 @@ func (d *core) status() *locuspb.StatusResponse {
 			s.Underreplicated++
 		}
 	}
+	s.FaultTolerance = d.faultTolerance(ranges, d.missed(unknown))
 	d.describeDisks(s)
 	d.describeVersion(s)
 	d.describeDamage(s)

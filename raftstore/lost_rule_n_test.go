@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/recovery"
+	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -44,9 +45,9 @@ func (c *testCluster) analyzeLoss() *recovery.Analysis {
 	return a
 }
 
-// recoverRanges recovers all lost ranges, and waits for their elections. Empty ranges get the ids from 100 on.
+// recoverRanges recovers all lost ranges, and waits for their elections. Empty ranges get the ids from 1000 on.
 func (c *testCluster) recoverRanges() {
-	plan, next := c.analyzeLoss().Plan(), uint64(100)
+	plan, next := c.analyzeLoss().Plan(), uint64(1000)
 	for range 10 {
 		a := c.analyzeLoss()
 		c.must(a.Fits(plan))
@@ -180,12 +181,24 @@ func TestN5TheSpanEndsAtANewerRange(t *testing.T) {
 	require.Equal(t, key("m"), c.info(testRange, 2).Descriptor.Span.End)
 	require.Equal(t, "old", c.ok(testRange, get("a")).value())
 	require.Equal(t, "new", c.ok(10, get("n")).value())
-	require.Empty(t, c.ok(100, get("x")).value())
+	require.Empty(t, c.ok(1000, get("x")).value())
 	n := c.node(2)
 	_, _, found, err := n.eng.Get(storefmt.DataKey(key("n")), n.eng.MaxSeq())
 	require.NoError(t, err)
 	require.False(t, found)
 	require.Equal(t, key("m"), n.replica(testRange).snapshot().locks.Find(lock.ID).Span().End)
+}
+
+func TestN5AMapRemovesNoSurvivor(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.ok(testRange, put("x", "1"))
+	c.split(testRange, "m", 10)
+	c.loseStores(2, 3)
+	merged := &topology.Descriptor{ID: testRange, Span: keys.KeyspaceSpan(1), Epoch: topology.Epoch{Bounds: 3}}
+	c.node(1).RemoveEnded(func([]byte) *topology.Descriptor { return merged })
+	c.settle()
+	c.recoverRanges()
+	require.Equal(t, "1", c.ok(10, get("x")).value())
 }
 
 func TestN6ALogEndsWithASplit(t *testing.T) {
@@ -197,6 +210,28 @@ func TestN6ALogEndsWithASplit(t *testing.T) {
 	c.loseStores(2, 3)
 	c.recoverRanges()
 	require.Equal(t, "1", c.ok(10, get("x")).value())
+}
+
+// The majority is lost after each number of messages of a merge. The leader or a follower survives.
+func TestN6AMergeIsInterrupted(t *testing.T) {
+	for _, survivor := range []uint64{1, 2} {
+		for delivered, merged := 0, false; !merged; delivered += 2 {
+			require.Less(t, delivered, 400, "the merge never happens")
+			c, sent := newMergeCluster(t), 0
+			c.lose = func(testMessage) bool { sent++; return sent > delivered }
+			c.beginMerge(mergedRange)
+			c.tickUntil("messages are lost", func() bool { return sent > delivered })
+			n := c.node(ids.StoreID(survivor))
+			merged = n.replica(mergedRange) == nil
+			c.loseStores(3-survivor, 3)
+			c.recoverRanges()
+			for _, k := range []string{"a", "x"} {
+				info, ok := n.Lookup(key(k))
+				require.True(t, ok)
+				c.ok(info.Descriptor.ID, cas(k, "1", "2"))
+			}
+		}
+	}
 }
 
 func TestN7HistoryBeginsAnew(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
@@ -49,6 +50,12 @@ func (s *Store) Exclude(stores []uint64, done func()) {
 // Excluded reports whether a store has been declared lost.
 func (s *Store) Excluded(id ids.StoreID) bool {
 	return slices.Contains(s.excluded.Load().stores, uint64(id))
+}
+
+// awaitsRecovery reports whether a range has lost its majority to exclusions. Its replica may be the last copy of keys that
+// the lost stores had merged into another range (rule N5).
+func (s *Store) awaitsRecovery(d *topology.Descriptor) bool {
+	return d != nil && !d.Quorum(func(r topology.Replica) bool { return !s.Excluded(r.Store) })
 }
 
 // Survey describes the store's replicas for a recovery. It runs between two entries, so it sees both halves of a split or

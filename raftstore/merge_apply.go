@@ -171,7 +171,7 @@ func (s *Store) RemoveEnded(owner func(key []byte) *topology.Descriptor) {
 		if d == nil || st.gone {
 			continue
 		}
-		if proof := owner(d.Span.Start); proof != nil && proof.Supersedes(d) {
+		if proof := owner(d.Span.Start); proof != nil && proof.Supersedes(d) && !s.awaitsRecovery(st.desc) {
 			s.RemoveReplica(r.id, endedTombstone)
 		}
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/recoverer"
 	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/server/shuffle"
@@ -123,6 +124,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 			return m.Address, ok && m.NodeID != n.ident.NodeID
 		},
 	}
+	n.recovery = &recoverer.Local{Store: s, Map: n.cmap, Dir: n.dir, Log: n.log}
 	n.drain.wake = make(chan struct{}, 1)
 	n.system = kvclient.New(n.background, n.peers, s, n.refreshMap)
 	n.catalog = functions.NewCatalog(n.background, n.system, n.clock.Now)
@@ -235,6 +237,9 @@ func (n *Node) self() *locuspb.NodeInfo {
 func (n *Node) keepPeers(nodes []*locuspb.NodeInfo) {
 	if err := n.dir.WritePeers(nodes, uint64(n.ident.StoreID)); err != nil {
 		n.log.Warn("saving the addresses of the other nodes failed", "error", err)
+	}
+	if err := n.recovery.SaveKeyspaces(); err != nil {
+		n.log.Warn("saving the keyspaces failed", "error", err)
 	}
 	keep := make(map[string]bool)
 	for _, m := range nodes {

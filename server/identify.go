@@ -182,6 +182,9 @@ func (n *Node) joined(nodeID string, resp *locuspb.JoinResponse) error {
 	if err := raftstore.WriteIdent(n.raftLog, n.ident); err != nil {
 		return fmt.Errorf("server: writing the node's identity: %w", err)
 	}
+	if len(resp.Nodes) == 2 {
+		n.log.Warn("a cluster of two nodes needs both: if either stops or is deleted, the other serves nothing; add a third node")
+	}
 	n.log.Info("joined", "cluster", n.ident.ClusterID, "store", n.ident.StoreID)
 	return n.completed()
 }

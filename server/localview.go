@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/rpc"
@@ -78,7 +79,6 @@ func (n *Node) buildLocalView() localView {
 		by[ids.StoreID(info.StoreId)] = info
 		info.Replicas, info.Leases, info.SinceHeartbeatMs, info.Unheard = 0, 0, 0, true
 	}
-	up := func(r topology.Replica) bool { return by[r.Store].GetState() == stateUp }
 	n.cmap.Learn(heartbeat.RoutesOf(n.store.Ranges()))
 	for _, p := range n.cmap.Tile(keys.Span{}) {
 		if p.Hole() {
@@ -87,7 +87,7 @@ func (n *Node) buildLocalView() localView {
 	}
 	for _, r := range n.cmap.Routes(keys.Span{}, 0) {
 		leader := by[r.Leaseholder]
-		if r.Descriptor.ID == ids.SystemRange || leader.GetState() != stateUp || !r.Descriptor.Quorum(up) {
+		if r.Descriptor.ID == ids.SystemRange || leader.GetState() != stateUp || !r.Descriptor.Quorum(v.up) {
 			r.Leaseholder = 0 // the system range has none, or there would be a driver
 		} else {
 			leader.Leases++
@@ -100,6 +100,11 @@ func (n *Node) buildLocalView() localView {
 		v.ranges = append(v.ranges, r)
 	}
 	return v
+}
+
+// up reports whether the node of a replica is up.
+func (v localView) up(r topology.Replica) bool {
+	return slices.ContainsFunc(v.nodes, func(n *locuspb.NodeInfo) bool { return n.StoreId == uint64(r.Store) && n.State == stateUp })
 }
 
 // knownNodes returns the nodes of the map that have not left, and this one, ordered by store id.
@@ -127,7 +132,7 @@ func (n *Node) knownNodes() []*locuspb.NodeInfo {
 
 // status sums up the view, as the driver sums up its own.
 func (v localView) status() *locuspb.StatusResponse {
-	s := &locuspb.StatusResponse{Ranges: uint64(len(v.ranges) + v.holes), Unavailable: uint64(v.holes)}
+	s := &locuspb.StatusResponse{Ranges: uint64(len(v.ranges) + v.holes), Unavailable: uint64(v.holes), FaultTolerance: &locuspb.FaultTolerance{}}
 	healthy := make(map[ids.StoreID]bool)
 	for _, info := range v.nodes {
 		switch info.State {
@@ -152,6 +157,9 @@ func (v localView) status() *locuspb.StatusResponse {
 		if r.Leaseholder == 0 {
 			s.Unavailable++
 		}
+		if !r.Descriptor.Quorum(v.up) {
+			s.FaultTolerance.WithoutMajority++
+		}
 		voters := uint64(0)
 		for _, rep := range r.Descriptor.Voters() {
 			if healthy[rep.Store] {
@@ -165,8 +173,7 @@ func (v localView) status() *locuspb.StatusResponse {
 	return s
 }
 
-// knownKeyspaces returns the keyspaces of the map that were not dropped; none if no driver has answered since the
-// node started.
+// knownKeyspaces returns the keyspaces of the map that were not dropped.
 func (n *Node) knownKeyspaces() (out []*locuspb.Keyspace) {
 	for _, k := range n.cmap.Keyspaces() {
 		if !k.Dropped {
@@ -178,3 +185,32 @@ func (n *Node) knownKeyspaces() (out []*locuspb.Keyspace) {
 
 // wantedReplicas is the number of voters of a range whose keyspace does not name another number.
 const wantedReplicas = 3
+
+// assumeKeyspaces gives a node that starts without a quorum the keyspaces that it finds on its disk, so that its replicas
+// can be read with eventual consistency. The first map of a driver replaces them.
+func (n *Node) assumeKeyspaces(ctx context.Context) {
+	for retry.Sleep(ctx, driverWait) == nil && len(n.cmap.Keyspaces()) == 0 {
+		v := n.buildLocalView()
+		if system, known := n.cmap.Range(ids.SystemRange); known && system.Descriptor.Quorum(v.up) {
+			continue
+		}
+		n.cmap.AddNodes([]*locuspb.NodeInfo{n.self()}) // clients need its address
+		if list, _, err := n.recovery.Keyspaces(); err == nil {
+			n.cmap.AddKeyspaces(list)
+		}
+	}
+}
+
+// warnOfQuorum logs that a stop takes the majority from ranges which other running nodes share.
+func (n *Node) warnOfQuorum() {
+	v, needed := localView{nodes: n.knownNodes()}, 0
+	others := func(r topology.Replica) bool { return r.Store != n.ident.StoreID && v.up(r) }
+	for _, r := range n.store.Ranges() {
+		if d := r.Descriptor; d.Quorum(v.up) && !d.Quorum(others) && len(d.Voters()) > 1 {
+			needed++
+		}
+	}
+	if needed > 0 {
+		n.log.Warn("ranges have no majority until this node runs again: keep its data directory, or the other nodes will need locus recover", "ranges", needed)
+	}
+}

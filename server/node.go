@@ -39,6 +39,7 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
 	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/recoverer"
 	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/server/transport"
@@ -88,6 +89,7 @@ type Node struct {
 	finder     *heartbeat.Finder
 	driverHost *heartbeat.DriverHost
 	reporter   *heartbeat.Reporter
+	recovery   *recoverer.Local
 	drain      drainState
 	jobs       *jobhost.Host
 	checks     *checks
@@ -351,6 +353,7 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.pipelines.Run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
 	n.wg.Go(n.system.Wait)
+	n.wg.Go(func() { n.assumeKeyspaces(n.background) })
 	n.wg.Go(func() { n.findOldTransactions(n.background) })
 	n.wg.Go(func() { n.disk.Run(n.background, n.reporter.Refresh) })
 	return nil

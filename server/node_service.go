@@ -44,6 +44,9 @@ func (s *nodeService) Join(ctx context.Context, req *locuspb.JoinRequest) (*locu
 	if c := req.ClusterId; c != "" && c != s.n.ident.ClusterID {
 		return nil, &api.ClusterMismatchError{Want: s.n.ident.ClusterID, Got: c}
 	}
+	if err := s.n.refuseExcluded(req.Node); err != nil {
+		return nil, err
+	}
 	if err := s.n.admitGossip(req); err != nil {
 		return nil, err
 	}
@@ -105,6 +108,9 @@ func (n *Node) joinWithoutDriver(req *locuspb.JoinRequest) *locuspb.JoinResponse
 }
 
 func (s *nodeService) Heartbeat(ctx context.Context, req *locuspb.HeartbeatRequest) (*locuspb.HeartbeatResponse, error) {
+	if s.n.refuseExcluded(req.Node) != nil {
+		return &locuspb.HeartbeatResponse{Left: true}, nil
+	}
 	if err := s.n.clock.Update(hlc.Timestamp(req.Clock)); err != nil {
 		return nil, err
 	}

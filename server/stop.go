@@ -46,6 +46,7 @@ func (n *Node) stop(ctx context.Context) error {
 	n.ready.Store(false)
 	n.log.Info("node stops", "node", n.ident.NodeID)
 	if n.failure() == nil {
+		n.warnOfQuorum()
 		_ = n.handOverToStop(ctx, handOverTime) // the remaining ranges hold elections
 	}
 	n.cancel()

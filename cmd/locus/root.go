@@ -54,7 +54,7 @@ func newRoot(env *cli.Env) *cobra.Command {
 	group("Import, export and backup", importcmd.ImportCommand(env), importcmd.ExportCommand(env),
 		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env))
 	group("Cluster administration", startcmd.InitCommand(env), admincmd.StatusCommand(env), admincmd.NodeCommand(env), admincmd.RangeCommand(env),
-		admincmd.PlacementCommand(env), admincmd.UpgradeCommand(env), startcmd.CertCommand(env))
+		admincmd.PlacementCommand(env), admincmd.UpgradeCommand(env), admincmd.RecoverCommand(env), startcmd.CertCommand(env))
 	group("Benchmarks and fault testing", benchcmd.BenchCommand(env), benchcmd.CheckCommand(env), benchcmd.SimCommand(env))
 	root.AddCommand(versionCommand(env))
 	return env.Bind(root)

@@ -71,7 +71,7 @@ func incomplete(s client.Status) []string {
 		lack := fmt.Sprintf("%d of %d ranges have fewer replicas than they want", s.UnderReplicated, s.Ranges)
 		if short := WithoutRoom(s); short != "" {
 			lack += ": " + short
-		} else if s.DeadNodes > 0 && s.LiveNodes < s.WantedReplicas {
+		} else if s.DeadNodes > 0 && s.LiveNodes < s.WantedReplicas && !withoutQuorum(s) {
 			lack += ": a dead node has to return, or a new one to join"
 		}
 		out = append(out, lack)

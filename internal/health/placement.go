@@ -12,7 +12,7 @@ func placement(s client.Status, nodes []client.NodeInfo) []Warning {
 	var life, zones []string
 	var zoneless []client.StoreID
 	for _, n := range nodes {
-		if line := lifeOf(n); line != "" {
+		if line := lifeOf(s, n); line != "" {
 			life = append(life, line)
 		}
 		other := slices.IndexFunc(nodes, func(o client.NodeInfo) bool { return o.Store != n.Store && o.State == "up" && !o.Leaving })
@@ -35,9 +35,13 @@ func placement(s client.Status, nodes []client.NodeInfo) []Warning {
 }
 
 // lifeOf says what an operator can do about a node that is not simply up; empty if it is.
-func lifeOf(n client.NodeInfo) string {
+func lifeOf(s client.Status, n client.NodeInfo) string {
 	name := fmt.Sprintf("s%d (%s)", n.Store, n.Address)
 	switch {
+	case n.State != "up" && withoutQuorum(s):
+		return name + " does not answer"
+	case s.LocalView != nil: // the commands below need the placement driver
+		return ""
 	case n.Leaving:
 		return fmt.Sprintf(`%s is being decommissioned: see "locus node status %d"`, name, n.Store)
 	case n.State == "suspect":

@@ -39,6 +39,6 @@ func oldTransactions(nodes []client.NodeInfo) []Warning {
 	return []Warning{{"locks", []string{
 		fmt.Sprintf("%s older than 10 s, with locks or undelivered writes in range%s: requests for the locked keys wait or time out", count, ranges),
 		"a transaction ends by itself once all its ranges have a majority again; locus range explain RANGE names the keys, and the range that it waits for",
-		"if that range is lost for good, drop its keyspace and decommission its nodes; half a minute later the locks end",
+		"if that range is lost for good, locus recover brings it back, and the locks end",
 	}}}
 }

@@ -23,11 +23,7 @@ type Warning struct {
 // Warnings lists what is wrong with a cluster and what to do about it, the most urgent first. ranges and nodes may be
 // nil; without them no warning says which nodes would bring lost majorities back, and none is about certificates or locks.
 func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInfo) []Warning {
-	var out []Warning
-	if lost := lostMajorities(ranges, nodes); lost != "" {
-		out = append(out, Warning{"majority", []string{lost}})
-	}
-	out = slices.Concat(out, damage(s, nodes), stalls(nodes), oldTransactions(nodes), warning("disks", disks(s)))
+	out := slices.Concat(quorum(s, ranges, nodes), damage(s, nodes), stalls(nodes), oldTransactions(nodes), warning("disks", disks(s)))
 	if len(s.ClockOff) > 0 {
 		out = append(out, Warning{"clocks", []string{fmt.Sprintf("off on%s: they lead no range until the time is right there", names(s.ClockOff, " s%d"))}})
 	}
@@ -47,7 +43,7 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 		out = append(out, Warning{"holds", []string{fmt.Sprintf("%d, the oldest at %s (%s): what was overwritten since then is kept, for a backup, a sink or a long run; each ends by itself, an hour after it was last renewed",
 			s.Holds, s.OldestHold, s.OldestHold.Time().UTC().Format(time.RFC3339))}})
 	}
-	if todo := Upgrade(s.Upgrade, nodes); todo != "" {
+	if todo := Upgrade(s.Upgrade, nodes); todo != "" && s.LocalView == nil {
 		out = append(out, Warning{"upgrade", []string{todo}})
 	}
 	return out

@@ -98,7 +98,7 @@ func TestEndingCertificates(t *testing.T) {
 	require.Equal(t, []Warning{{"certs", []string{
 		"the CA certificate of s5 expires at 2030-01-02T03:04:05Z, and no new connection works after that: replace it on all nodes and clients",
 		"the certificates of s1 s3 expire at 2030-01-02T03:04:05Z: replace the files, no restart is needed",
-	}}, {"stores", []string{lifeOf(nodes[3])}}}, Warnings(client.Status{}, nil, nodes))
+	}}, {"stores", []string{lifeOf(client.Status{}, nodes[3])}}}, Warnings(client.Status{}, nil, nodes))
 }
 
 // TestEndedCertificate: a live node whose certificate has expired takes no new connection, so the cluster is not healthy.

@@ -41,7 +41,7 @@ func (a *Analysis) Steps() []*Step {
 			create = append(create, a.create(0, gap))
 		}
 	}
-	for _, phase := range [][]*Step{commit, system, revive, a.removals()} {
+	for _, phase := range [][]*Step{commit, system, append(a.removals(), revive...)} {
 		if len(phase) > 0 {
 			return phase
 		}

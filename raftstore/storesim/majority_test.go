@@ -252,6 +252,10 @@ func (m *majorityLoss) check() {
 			if life := lives[info.Descriptor.ID][info.Replica]; life != nil {
 				life.gone = 0 // the removal of a survivor may be among what is lost
 			}
+		}
+	}
+	for _, n := range m.left {
+		for _, info := range n.Store.Ranges() {
 			c.watch.observe(n, &info)
 		}
 	}

@@ -45,7 +45,7 @@ func logNotice(log *slog.Logger, n placement.Notice) {
 	case placement.StoresBack:
 		log.Warn("stores that were considered dead are responding again", "stores", stores)
 	case placement.LostMajority:
-		log.Warn("ranges have lost the majority of their replicas and take no requests; start the stores again",
+		log.Warn("ranges have lost the majority of their replicas and take no requests; start the stores again, or see locus recover if they are gone for good",
 			"ranges", n.Ranges, "lost", n.Lost, "of", n.All, "stores", stores)
 	case placement.RegainedMajority:
 		log.Warn("ranges have a majority of their replicas again", "ranges", n.Ranges, "lost", n.Lost, "of", n.All)

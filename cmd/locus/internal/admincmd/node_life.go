@@ -89,6 +89,9 @@ than that, or has just moved replicas, the last ones wait up to ten minutes.`,
 	}
 	c.Flags().BoolVar(&detach, "detach", false, "return once the decommission has begun")
 	c.RunE = env.WithChosenDeadline(onStore(func(ctx context.Context, db *client.DB, id client.StoreID) error {
+		if st, err := db.Status(ctx); err == nil && st.LocalView != nil && st.FaultTolerance != nil && st.FaultTolerance.WithoutMajority > 0 {
+			return &client.UnavailableError{Reason: `a decommission needs a quorum: start the missing nodes, or see "locus recover" if they are gone for good`}
+		}
 		if err := db.BeginDecommission(ctx, id); err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-// Package admincmd implements the administrative commands: status, node, range, keyspace, placement and upgrade.
+// Package admincmd implements the administrative commands: status, node, range, keyspace, placement, upgrade and recover.
 package admincmd
 
 import (
@@ -23,6 +23,7 @@ import (
 type StatusJSON struct {
 	Cluster              string           `json:"cluster"`
 	Healthy              bool             `json:"healthy"`
+	SurvivesFailures     *int             `json:"survives_failures"` // of any nodes; null: the answer is from an earlier release
 	LiveNodes            uint64           `json:"live_nodes"`
 	SuspectNodes         uint64           `json:"suspect_nodes"`
 	DeadNodes            uint64           `json:"dead_nodes"`
@@ -176,13 +177,17 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, warnin
 	}
 	if env.JSON() {
 		old := health.OldTransactions(nodes)
+		var survives *int
+		if t := st.FaultTolerance; t != nil {
+			survives = &t.Nodes
+		}
 		return output.JSON(env.Out, StatusJSON{
 			OldTransactions: len(old.IDs), OldTransactionRanges: cli.Numbers(old.Ranges),
 			localViewJSON: toLocalViewJSON(st.LocalView), StuckFull: stuck, Warnings: append([]health.Warning{}, warnings...),
 			CrowdedRanges: cli.Numbers(st.CrowdedRanges), DamagedRanges: cli.Numbers(health.DamagedRanges(st, nodes)), UnclearRanges: cli.Numbers(health.Unclear(nodes)),
 			NearlyFull: cli.Numbers(st.NearlyFull), ClockOff: cli.Numbers(st.ClockOff), EndingCertificates: cli.Numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,
 			Cluster: st.ClusterID, Healthy: missing == "", LiveNodes: st.LiveNodes, SuspectNodes: st.SuspectNodes,
-			DeadNodes: st.DeadNodes,
+			DeadNodes: st.DeadNodes, SurvivesFailures: survives,
 			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,
 			UnderReplicated: st.UnderReplicated, Unavailable: st.Unavailable, Misplaced: st.Misplaced, Driver: st.DriverAddress,
 			AnsweredBy: st.NodeID, Version: st.Version, ClusterVersion: st.Upgrade.Version,
@@ -202,10 +207,11 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, warnin
 	_, err := fmt.Fprintf(env.Out, `cluster    %s
 state      %s
 nodes      %d live, %d suspect, %d dead
+survives   %s
 keyspaces  %s
 ranges     %d, %d replicas each wanted, %d with fewer, %d unavailable
 %sdriver     %s
-`, st.ClusterID, state, st.LiveNodes, st.SuspectNodes, st.DeadNodes, keyspaces, st.Ranges, st.WantedReplicas, st.UnderReplicated,
+`, st.ClusterID, state, st.LiveNodes, st.SuspectNodes, st.DeadNodes, health.Survives(st), keyspaces, st.Ranges, st.WantedReplicas, st.UnderReplicated,
 		st.Unavailable, text, driver)
 	return err
 }

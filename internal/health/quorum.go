@@ -1,0 +1,54 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/locuskv/locus/client"
+)
+
+// Survives says in words how many failures a cluster survives.
+func Survives(s client.Status) string {
+	t := s.FaultTolerance
+	switch {
+	case t == nil:
+		return "not known: the answer is from an earlier release"
+	case t.WithoutMajority > 0:
+		return "no failure: the majority is lost already"
+	}
+	text := "no failure of a node"
+	if t.Nodes > 0 {
+		text = "the failure of any " + english.Plural(t.Nodes, "node", "")
+	}
+	if t.Keyspace != "" {
+		text += ", limited by keyspace " + t.Keyspace
+	}
+	return text
+}
+
+// withoutQuorum reports whether the placement driver or some range can't act, so that no replica there can be replaced.
+func withoutQuorum(s client.Status) bool {
+	return s.LocalView != nil || s.FaultTolerance != nil && s.FaultTolerance.WithoutMajority > 0
+}
+
+// quorum warns of lost majorities, and of a cluster of two nodes.
+func quorum(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInfo) []Warning {
+	var lines, silent []string
+	if lost := lostMajorities(ranges, nodes); lost != "" {
+		lines = append(lines, lost)
+	}
+	for _, n := range nodes {
+		if n.State != "up" {
+			silent = append(silent, fmt.Sprint(uint64(n.Store)))
+		}
+	}
+	switch {
+	case len(silent) > 0 && (len(lines) > 0 || s.FaultTolerance != nil && s.FaultTolerance.WithoutMajority > 0):
+		lines = append(lines, fmt.Sprintf(`if the data of the silent nodes is gone for good, "locus recover plan --lost %s" shows what can be saved`, strings.Join(silent, ",")))
+	case s.LiveNodes == 2 && s.WantedReplicas == 2 && s.LocalView == nil:
+		lines = append(lines, "needs both nodes: if either stops or is deleted, the other serves nothing; add a third node")
+	}
+	return warning("majority", lines)
+}

@@ -1,0 +1,132 @@
+package placement
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
+)
+
+// How many ids a recovery skips beyond the highest that a remaining node knows (rule N8). People type the ids of stores,
+// and stores join rarely.
+const (
+	skippedStores = 100
+	skippedIDs    = 100_000
+)
+
+// ReadRecords calls f with the records that one replica of the system range has in a span.
+type ReadRecords func(span keys.Span, f func(key, value []byte) error) error
+
+func (read ReadRecords) catalog() (catalog, error) {
+	c := newCatalog()
+	for _, span := range loadedSpans {
+		if err := read(span, func(key, value []byte) error { return c.read(Record{Key: key, Value: value}) }); err != nil {
+			return c, err
+		}
+	}
+	return c, nil
+}
+
+// RecordedKeyspaces returns the keyspaces that a replica of the system range has, in no order.
+func RecordedKeyspaces(read ReadRecords) ([]*locuspb.Keyspace, error) {
+	c, err := read.catalog()
+	return slices.Collect(maps.Values(c.byID)), err
+}
+
+// RecoveredRecords returns the puts that make an outdated or empty system range safe to serve (rule N8): the counters
+// skip ahead, and the nodes, the keyspaces and the cluster version that it has missed are added.
+func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mutation, error) {
+	c, err := read.catalog()
+	if err != nil {
+		return nil, err
+	}
+	puts := []*locuspb.Mutation{
+		putNumber(keyDriverTerm, max(c.driverTerm, f.GetMapVersion()>>32)+skippedIDs),
+		putNumber(keyNextRange, max(c.nextRange, f.GetMaxRangeId()+1)+skippedIDs),
+		putNumber(keyNextStore, max(c.nextStore, f.GetMaxStoreId()+1)+skippedStores),
+		putNumber(keyNextKeyspace, max(c.nextKeyspace, f.GetMaxKeyspaceId()+1)+skippedIDs),
+	}
+	if at := numberOf(f.GetClusterVersion()); at > c.version.at {
+		puts = append(puts, putMessage(recordKey(keyVersion), clusterVersion{at: at}.toProto()))
+	}
+	for _, n := range f.GetNodes() {
+		if c.stores[ids.StoreID(n.StoreId)] == nil {
+			puts = append(puts, putMessage(storeKey(n.StoreId), durableInfo(n)))
+		}
+	}
+	for _, ks := range f.GetKeyspaces() {
+		if uint64(ks.Id) < c.nextKeyspace || ks.Dropped {
+			continue
+		}
+		if old := c.spaces[ks.Name]; old != nil { // it was renamed or dropped, and nobody knows which
+			old.Name = fmt.Sprintf("recovered-%d", old.Id)
+			puts = append(puts, putMessage(spaceKey(old.Name), old))
+		}
+		c.putSpace(ks)
+		puts = append(puts, putMessage(spaceKey(ks.Name), ks))
+	}
+	if c.spaces[defaultKeyspace] == nil {
+		puts = append(puts, putMessage(spaceKey(defaultKeyspace), &locuspb.Keyspace{Name: defaultKeyspace, Id: defaultKeyspaceID}))
+	}
+	return puts, nil
+}
+
+// FinishRecovery decommissions lost stores, however few nodes remain, and splits keyspaces off again whose bounds were
+// lost (rule N9). It answers *api.UnavailableError until every range has a leaseholder, and can be repeated.
+func (d *Driver) FinishRecovery(lost []uint64, done func(error)) {
+	d.step(func(c *core) { c.finishRecovery(lost, done) })
+}
+
+func (d *core) finishRecovery(lost []uint64, done func(error)) {
+	err := d.ready()
+	unled := func(r *rangeState) bool { return d.cl.leaseholder(r) == 0 || slices.Contains(lost, uint64(r.leader)) }
+	if t := d.cl.tile(); err == nil && (t.holes > 0 || slices.ContainsFunc(t.list, unled)) {
+		err = &api.UnavailableError{Reason: "some ranges have not reported a leaseholder yet"}
+	}
+	if err != nil {
+		d.effect(func() { done(err) })
+		return
+	}
+	var leaves []*locuspb.Leave
+	var spaces []*locuspb.Keyspace
+	d.enqueue(job{
+		prepare: func() (puts []*locuspb.Mutation, _ error) {
+			for _, store := range lost {
+				if id := ids.StoreID(store); d.cat.stores[id] != nil && d.cat.leaves[id] == nil && d.cat.version.at >= version.Placement {
+					l := &locuspb.Leave{StoreId: store, Replicas: uint64(len(d.rangesOn(id)))}
+					leaves, puts = append(leaves, l), append(puts, putMessage(leaveKey(id), l))
+				}
+			}
+			for _, ks := range d.keyspaces(false) {
+				if !ks.Creating && d.sharesRange(ids.KeyspaceID(ks.Id)) {
+					ks = proto.CloneOf(ks)
+					ks.Creating = true
+					spaces, puts = append(spaces, ks), append(puts, putMessage(spaceKey(ks.Name), ks))
+				}
+			}
+			return puts, nil
+		},
+		commit: func() {
+			for _, l := range leaves {
+				d.setLeave(ids.StoreID(l.StoreId), l)
+			}
+			for _, ks := range spaces {
+				d.await(ks, func(*locuspb.Keyspace, error) {})
+			}
+		},
+		done: done,
+	})
+}
+
+// sharesRange reports whether a range reaches beyond a keyspace.
+func (d *core) sharesRange(id ids.KeyspaceID) bool {
+	span := keys.KeyspaceSpan(id)
+	return slices.ContainsFunc(d.cl.tile().in(span), func(r *rangeState) bool { return !span.ContainsSpan(r.desc.Span) })
+}

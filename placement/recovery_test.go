@@ -1,0 +1,58 @@
+package placement
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
+)
+
+func TestN8RecordsCatchUp(t *testing.T) {
+	outdated := []*locuspb.Mutation{
+		putNumber(keyNextKeyspace, 3), putMessage(spaceKey("o"), &locuspb.Keyspace{Name: "o", Id: 2}),
+	}
+	for _, records := range [][]*locuspb.Mutation{nil, outdated} {
+		read := ReadRecords(func(span keys.Span, f func(key, value []byte) error) error {
+			for _, m := range records {
+				if span.Contains(m.Key) {
+					require.NoError(t, f(m.Key, m.Value))
+				}
+			}
+			return nil
+		})
+		puts, err := RecoveredRecords(read, &locuspb.ClusterFacts{
+			Nodes: []*locuspb.NodeInfo{{StoreId: 7, NodeId: "late"}}, Keyspaces: []*locuspb.Keyspace{{Name: "o", Id: 5}},
+			MapVersion: 1e6 << 32, ClusterVersion: 6, MaxRangeId: 1e6, MaxStoreId: 1000, MaxKeyspaceId: 1e6,
+		})
+		require.NoError(t, err)
+		replaced := records != nil
+		records = append(records, puts...)
+		c, err := read.catalog()
+		require.NoError(t, err)
+		require.Greater(t, min(c.driverTerm, c.nextRange, c.nextKeyspace), uint64(1e6+1000))
+		require.Greater(t, c.nextStore, uint64(1010))
+		require.EqualValues(t, 6, c.version.at)
+		require.EqualValues(t, 7, c.byNode["late"])
+		require.EqualValues(t, 5, c.spaces["o"].Id)
+		require.Contains(t, c.spaces, defaultKeyspace)
+		require.Equal(t, replaced, c.spaces["recovered-2"] != nil)
+	}
+}
+
+func TestSpareVoters(t *testing.T) {
+	roles := map[rune]topology.Role{'v': topology.Voter, 'x': topology.Voter, 'l': topology.Learner, 'i': topology.VoterIncoming}
+	for replicas, spare := range map[string]int{"v": 0, "vv": 0, "vx": -1, "vvv": 1, "vvx": 0, "vvl": 0, "vii": 0, "vvvv": 1, "vvvvv": 2} {
+		d := &topology.Descriptor{}
+		for _, c := range replicas {
+			r := topology.Replica{Role: roles[c]}
+			if c != 'x' { // x is down
+				r.Store = 1
+			}
+			d.Replicas = append(d.Replicas, r)
+		}
+		require.Equal(t, spare, spareVoters(d, onStore(1)), replicas)
+	}
+}
