@@ -613,7 +613,7 @@ func TestStatusAtFirst(t *testing.T) {
 		t.Errorf("one range reported: %v", s)
 	}
 	b.beat(1, 2, bootstrapped(1)...)
-	want := &locuspb.StatusResponse{ClusterId: "c1", Ranges: 3, LiveNodes: 1, Keyspaces: 1, WantedReplicas: 1, ClusterVersion: &locuspb.ClusterVersion{Number: 1}}
+	want := &locuspb.StatusResponse{ClusterId: "c1", Ranges: 3, LiveNodes: 1, Keyspaces: 1, WantedReplicas: 1, FaultTolerance: &locuspb.FaultTolerance{}, ClusterVersion: &locuspb.ClusterVersion{Number: 1}}
 	if s, _ := b.Status(); !proto.Equal(s, want) {
 		t.Errorf("all reported: %v", s)
 	}
