@@ -98,6 +98,7 @@ func newMajorityLoss(t *testing.T, w *sim.World) *majorityLoss {
 
 // boot starts a store. The checks of each step pause during the recovery, where the ranges do not tile the keys.
 func (m *majorityLoss) boot(n *Node) {
+	m.c.versions = make(versions) // I14 holds per store: a survivor may commit entries that the lost stores had replaced
 	require.NoError(m.t, n.Start())
 	n.proc.Stepped = func(kind string) {
 		if m.watching {
