@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -40,8 +41,8 @@ func RecordedKeyspaces(read ReadRecords) ([]*locuspb.Keyspace, error) {
 	return slices.Collect(maps.Values(c.byID)), err
 }
 
-// RecoveredRecords returns the puts that make an outdated or empty system range safe to serve (rule N8): the counters
-// skip ahead, and the nodes, the keyspaces and the cluster version that it has missed are added.
+// RecoveredRecords returns the writes that make an outdated or empty system range safe to serve (rule N8): the counters
+// skip ahead, and the nodes, the keyspaces, their renames and the cluster version that it has missed are added.
 func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mutation, error) {
 	c, err := read.catalog()
 	if err != nil {
@@ -62,7 +63,13 @@ func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mut
 		}
 	}
 	for _, ks := range f.GetKeyspaces() {
-		if uint64(ks.Id) < c.nextKeyspace || ks.Dropped {
+		switch was := c.byID[ids.KeyspaceID(ks.Id)]; {
+		case ks.Dropped:
+			continue
+		case was != nil && renamesLeft(ks.Name) < renamesLeft(was.Name):
+			delete(c.spaces, was.Name)
+			puts = append(puts, deleteKey(spaceKey(was.Name)))
+		case uint64(ks.Id) < c.nextKeyspace:
 			continue
 		}
 		if old := c.spaces[ks.Name]; old != nil { // it was renamed or dropped, and nobody knows which
@@ -76,6 +83,17 @@ func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mut
 		puts = append(puts, putMessage(spaceKey(defaultKeyspace), &locuspb.Keyspace{Name: defaultKeyspace, Id: defaultKeyspaceID}))
 	}
 	return puts, nil
+}
+
+// renamesLeft returns how often a keyspace with this name can still be renamed, which tells the later of two names.
+func renamesLeft(name string) int {
+	switch {
+	case strings.HasPrefix(name, keys.RestoringPrefix):
+		return 2
+	case strings.HasPrefix(name, keys.RestoredPrefix):
+		return 1
+	}
+	return 0
 }
 
 // FinishRecovery decommissions lost stores, however few nodes remain, and splits keyspaces off again whose bounds were

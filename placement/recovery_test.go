@@ -42,6 +42,38 @@ func TestN8RecordsCatchUp(t *testing.T) {
 	}
 }
 
+// If a rename is undone, the name means the replaced keyspace again, whose data has been erased.
+func TestN8ARenameIsKept(t *testing.T) {
+	for _, c := range []struct{ recorded, mapped, want string }{
+		{"restored-o", "o", "o"}, {"restoring-o", "o", "o"}, {"restoring-o", "restored-o", "restored-o"},
+		{"restored-o", "restoring-o", "restored-o"}, {"p", "restored-o", "p"},
+	} {
+		records := make(map[string]*locuspb.Mutation)
+		write := func(all ...*locuspb.Mutation) {
+			for _, m := range all {
+				records[string(m.Key)] = m
+			}
+		}
+		read := ReadRecords(func(span keys.Span, f func(key, value []byte) error) error {
+			for _, m := range records {
+				if span.Contains(m.Key) && !m.Delete {
+					require.NoError(t, f(m.Key, m.Value))
+				}
+			}
+			return nil
+		})
+		write(putNumber(keyNextKeyspace, 4), putMessage(spaceKey("o"), &locuspb.Keyspace{Name: "o", Id: 2}),
+			putMessage(spaceKey(c.recorded), &locuspb.Keyspace{Name: c.recorded, Id: 3}))
+		writes, err := RecoveredRecords(read, &locuspb.ClusterFacts{Keyspaces: []*locuspb.Keyspace{{Name: c.mapped, Id: 3}}})
+		require.NoError(t, err)
+		write(writes...)
+		got, err := read.catalog()
+		require.NoError(t, err)
+		require.EqualValues(t, 3, got.spaces[c.want].GetId(), c)
+		require.Len(t, got.spaces, 3, "both keyspaces and the default one have one name each")
+	}
+}
+
 func TestSpareVoters(t *testing.T) {
 	roles := map[rune]topology.Role{'v': topology.Voter, 'x': topology.Voter, 'l': topology.Learner, 'i': topology.VoterIncoming}
 	for replicas, spare := range map[string]int{"v": 0, "vv": 0, "vx": -1, "vvv": 1, "vvx": 0, "vvl": 0, "vii": 0, "vvvv": 1, "vvvvv": 2} {

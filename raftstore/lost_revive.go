@@ -30,16 +30,16 @@ func errChanged(id ids.RangeID) error {
 	return &api.RetryError{Reason: fmt.Sprintf("range %d has changed since the survey", id)}
 }
 
-// Recover begins a step of package recovery. A step that revives or creates a range makes the puts together with that.
+// Recover begins a step of package recovery. A step that revives or creates a range makes the writes together with that.
 // When done is called, a survey shows the effect or that the store is busy. Recover writes a small file before it returns.
-func (s *Store) Recover(step *recovery.Step, puts []*locuspb.Mutation, done func(error)) {
+func (s *Store) Recover(step *recovery.Step, writes []*locuspb.Mutation, done func(error)) {
 	r, err := s.recovering(step)
 	if err == nil {
 		switch step.Kind {
 		case locuspb.RecoveryStep_COMMIT:
 			r.commitLog(step.Replica)
 		case locuspb.RecoveryStep_REVIVE, locuspb.RecoveryStep_CREATE:
-			err = r.revive(step, puts)
+			err = r.revive(step, writes)
 		case locuspb.RecoveryStep_REMOVE:
 			s.RemoveReplica(r.id, r.self+1)
 		default:
@@ -97,7 +97,7 @@ func (r *Replica) commitLog(at *locuspb.SurveyedReplica) {
 
 // revive gives the replica a new descriptor, by a snapshot that leaves its data in place (rule N4). The snapshot has a
 // new timestamp, so the range's history begins anew (rule N7).
-func (r *Replica) revive(step *recovery.Step, puts []*locuspb.Mutation) error {
+func (r *Replica) revive(step *recovery.Step, writes []*locuspb.Mutation) error {
 	desc, err := api.DescriptorFromProto(step.Descriptor_)
 	if err != nil {
 		return err
@@ -124,7 +124,12 @@ func (r *Replica) revive(step *recovery.Step, puts []*locuspb.Mutation) error {
 	if len(ops) > 0 {
 		head.Format = snapshotRecords
 	}
-	for _, m := range puts {
+	var deleted []keys.Span
+	for _, m := range writes {
+		if m.Delete {
+			deleted = append(deleted, storefmt.DataSpan(keys.KeySpan(m.Key)))
+			continue
+		}
 		ops = append(ops, engine.Op{Key: storefmt.DataKey(m.Key), Value: engine.AppendValue(nil, m.Value, ts, 0)})
 	}
 	r.post(raftInput{run: func() {
@@ -132,7 +137,7 @@ func (r *Replica) revive(step *recovery.Step, puts []*locuspb.Mutation) error {
 			r.wake()
 		}
 	}})
-	return r.restoreInPlace(head, desc, ops)
+	return r.restoreInPlace(head, desc, deleted, ops)
 }
 
 // cutRecordsTo returns the writes that end locks and the progress of jobs at the end of a shortened span, as the lost split
@@ -158,12 +163,13 @@ func (r *Replica) cutRecordsTo(span keys.Span) (ops []engine.Op, err error) {
 	return ops, err
 }
 
-// restoreInPlace receives a snapshot from absentLeader whose records are added to those of the replica.
-func (r *Replica) restoreInPlace(head *locuspb.SnapshotHead, desc *topology.Descriptor, ops []engine.Op) (err error) {
+// restoreInPlace receives a snapshot from absentLeader whose records are added to those of the replica, after some
+// engine spans have been deleted.
+func (r *Replica) restoreInPlace(head *locuspb.SnapshotHead, desc *topology.Descriptor, deleted []keys.Span, ops []engine.Op) (err error) {
 	id := r.store.newID()
 	head.Id = id[:]
 	k := &snapshotSink{
-		r: r, header: &locuspb.SnapshotHeader{Id: head.Id}, inPlace: true,
+		r: r, header: &locuspb.SnapshotHeader{Id: head.Id}, inPlace: true, deleted: deleted,
 		path: filepath.Join(r.store.opts.SnapshotDir, fmt.Sprintf("%s-%x%s", r.id, id, snapshotSuffix)),
 		message: &raftpb.Message{
 			Type: raftpb.MsgSnap.Enum(), From: new(absentLeader), To: new(uint64(r.self)), Term: new(head.Term),

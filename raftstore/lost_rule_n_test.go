@@ -45,13 +45,23 @@ func (c *testCluster) analyzeLoss() *recovery.Analysis {
 	return a
 }
 
+// recoveryTime reads the clock of a remaining store.
+func (c *testCluster) recoveryTime() (now time.Time) {
+	for _, n := range c.nodes {
+		if n.Store != nil {
+			now = n.clock.Now().Time()
+		}
+	}
+	return now
+}
+
 // recoverRanges recovers all lost ranges, and waits for their elections. Empty ranges get the ids from 1000 on.
 func (c *testCluster) recoverRanges() {
 	plan, next := c.analyzeLoss().Plan(), uint64(1000)
 	for range 10 {
 		a := c.analyzeLoss()
 		c.must(a.Fits(plan))
-		for _, step := range a.Steps() {
+		for _, step := range a.Steps(c.recoveryTime()) {
 			if d := step.Descriptor_; d != nil && d.RangeId == 0 {
 				d.RangeId, next = next, next+1
 			}
@@ -59,9 +69,23 @@ func (c *testCluster) recoverRanges() {
 			c.settle()
 		}
 	}
-	require.Empty(c.t, c.analyzeLoss().Steps())
+	require.Empty(c.t, c.analyzeLoss().Steps(c.recoveryTime()))
 	c.tick(25)
 	c.healthy()
+}
+
+// revivalOf takes the steps that precede the revival of a range, and returns that step.
+func (c *testCluster) revivalOf(id ids.RangeID) *recovery.Step {
+	for range 10 {
+		step := c.analyzeLoss().Steps(c.recoveryTime())[0]
+		if step.Descriptor_.GetRangeId() == uint64(id) {
+			return step
+		}
+		c.node(ids.StoreID(step.StoreId)).Recover(step, nil, c.must)
+		c.settle()
+	}
+	c.t.Fatalf("range %s is never revived", id)
+	return nil
 }
 
 func TestN1LostStoresStayOut(t *testing.T) {
@@ -115,6 +139,16 @@ func TestN3TheWholeLogIsCommitted(t *testing.T) {
 	require.Equal(t, "acknowledged", c.ok(testRange, get("a")).value())
 }
 
+func TestN3TheLogRemovesTheSurvivor(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.ok(testRange, put("a", "1"))
+	c.lose = func(m testMessage) bool { return m.env.GetGone() }
+	c.removeOn(testRange, 3)
+	c.loseStores(1, 2)
+	c.recoverRanges()
+	c.ok(testRange, cas("a", "1", "2"))
+}
+
 func TestN4IDsAreNotReused(t *testing.T) {
 	c := newTestCluster(t, 4)
 	c.removeOn(testRange, 4)
@@ -130,7 +164,37 @@ func TestN4IDsAreNotReused(t *testing.T) {
 	require.GreaterOrEqual(t, d.NextReplica, unseen.NextReplica)
 }
 
+// Maps remember the epochs of an earlier recovery, which no remaining replica has. They would remove a range with a
+// lower one, together with its data.
+func TestN4ASecondRecovery(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.ok(testRange, put("x", "1"))
+	c.split(testRange, "m", 10)
+	c.removeOn(testRange, 2)
+	c.tick(20)
+	c.loseStores(3)
+	c.recoverRanges()
+	merged := c.info(testRange, 1).Descriptor.Clone() // by a merge that store 2 misses
+	merged.Span, merged.Epoch.Bounds = keys.KeyspaceSpan(1), merged.Epoch.Bounds+1
+	c.tick(50)
+	c.loseStores(1)
+	c.recoverRanges()
+	c.node(2).RemoveEnded(func([]byte) *topology.Descriptor { return merged })
+	c.settle()
+	require.NotNil(t, c.node(2).replica(10), "the survivor was deleted")
+	require.Equal(t, "1", c.ok(10, get("x")).value())
+	empty, ok := c.node(2).Lookup(key("a"))
+	require.True(t, ok)
+	require.True(t, empty.Descriptor.Supersedes(merged))
+}
+
 func TestN4ACrashAtAnyStep(t *testing.T) {
+	crashDuring(t, func(c *testCluster) *recovery.Step { return c.analyzeLoss().Steps(c.recoveryTime())[0] }) // the commit
+	crashDuring(t, func(c *testCluster) *recovery.Step { return c.revivalOf(testRange) })
+}
+
+// crashDuring crashes the survivor at each point of one step of a recovery.
+func crashDuring(t *testing.T, choose func(*testCluster) *recovery.Step) {
 	for steps, more := 0, true; more; steps++ {
 		c := newTestCluster(t, 3)
 		c.eval = addOne
@@ -139,7 +203,7 @@ func TestN4ACrashAtAnyStep(t *testing.T) {
 		c.ok(testRange, add)
 		c.loseStores(2, 3)
 		n := c.node(1)
-		n.Recover(c.analyzeLoss().Steps()[0], nil, c.must)
+		n.Recover(choose(c), nil, c.must)
 		for range steps {
 			more = false
 			for _, q := range n.exec.queues {
@@ -234,6 +298,20 @@ func TestN6AMergeIsInterrupted(t *testing.T) {
 	}
 }
 
+func TestN8ARevivalWritesRecords(t *testing.T) {
+	c := newTestCluster(t, 3)
+	for _, k := range []string{"a", "aa", "b"} {
+		c.ok(testRange, put(k, "old"))
+	}
+	c.loseStores(2, 3)
+	writes := []*locuspb.Mutation{{Key: key("a"), Delete: true}, {Key: key("b"), Value: []byte("new")}}
+	c.node(1).Recover(c.revivalOf(testRange), writes, c.must)
+	c.tick(25)
+	for k, value := range map[string]string{"a": "", "aa": "old", "b": "new"} {
+		require.Equal(t, value, c.ok(testRange, get(k)).value(), k)
+	}
+}
+
 func TestN7HistoryBeginsAnew(t *testing.T) {
 	c := newTestCluster(t, 3)
 	c.ok(testRange, put("a", "kept"))
@@ -242,7 +320,7 @@ func TestN7HistoryBeginsAnew(t *testing.T) {
 	c.loseStores(1, 3)
 	c.recoverRanges()
 	changes := &locuspb.ChangesRequest{Span: api.SpanToProto(keys.KeyspaceSpan(1)), From: uint64(seen)}
-	req := &locuspb.Request{RangeId: uint64(testRange), BoundsEpoch: 1 + recovery.Jump, Op: &locuspb.Request_Changes{Changes: changes}}
+	req := &locuspb.Request{RangeId: uint64(testRange), BoundsEpoch: c.info(testRange, 2).Descriptor.Epoch.Bounds, Op: &locuspb.Request_Changes{Changes: changes}}
 	var watched error
 	c.node(2).ReadChanges(req, Feed{}, func(r *locuspb.Response) { watched = api.FromProto(r.Error) })
 	want[*api.TimestampUnavailableError](t, "a read", c.do(c.node(2), testRange, getAt("a", seen)).err())

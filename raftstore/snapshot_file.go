@@ -41,8 +41,9 @@ func (e *CorruptSnapshotError) Error() string {
 type incomingSnapshot struct {
 	path string
 	head *locuspb.SnapshotHead
-	// inPlace: the replica keeps its data (rule N4).
+	// inPlace: the replica keeps its data (rule N4), except for the engine spans in deleted.
 	inPlace bool
+	deleted []keys.Span
 }
 
 // snapshotSink writes the chunks of an incoming snapshot to a file. Each chunk is preceded by its length and its
@@ -58,6 +59,7 @@ type snapshotSink struct {
 	count   uint64
 	ended   bool
 	inPlace bool
+	deleted []keys.Span
 	once    sync.Once
 }
 
@@ -174,7 +176,7 @@ func (k *snapshotSink) Finish() error {
 		return err
 	}
 	m := k.message
-	in := &incomingSnapshot{path: k.path, head: k.head, inPlace: k.inPlace}
+	in := &incomingSnapshot{path: k.path, head: k.head, inPlace: k.inPlace, deleted: k.deleted}
 	r := k.r
 	r.post(raftInput{run: func() {
 		// While this snapshot was being received, another one may have been accepted, or the span may have been given

@@ -107,7 +107,7 @@ func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
 	}
 	g.wipe = append(append(g.wipe, storefmt.DataSpan(g.desc.Span), storefmt.LocalSpan(r.id, storefmt.SuffixSession)), storefmt.RecordSpans(g.desc.Span)...)
 	if in.inPlace {
-		g.wipe = givenUp(r.apply.desc, g.desc)
+		g.wipe = append(givenUp(r.apply.desc, g.desc), in.deleted...)
 	}
 	g.replaceAbsorbed()
 	flag := &locuspb.IngestFlag{SnapshotId: in.head.Id, Index: in.head.Index, Term: in.head.Term}

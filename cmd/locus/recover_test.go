@@ -185,6 +185,18 @@ func TestRecoverTwoOfThree(t *testing.T) {
 	require.Equal(t, "a\t-1\nfirst\t1\nz\t-1\n", d.ok("scan", "-k", "o"))
 }
 
+// A node that is only restarting would be excluded for ever.
+func TestRecoverLeavesAServingClusterAlone(t *testing.T) {
+	d := newDisaster(t, 3)
+	d.shows("survives   the failure of any 1 node\n", "status")
+	d.kill(3)
+	plan, file := d.plan("3")
+	require.Empty(t, plan.Ranges)
+	locus(t, d.env, "recover", "apply", file, "--confirm", plan.ClusterID).fails(t, "nothing was changed")
+	d.start(3)
+	d.shows("3 live, 0 suspect, 0 dead", "status")
+}
+
 func TestRecoverFromADeletedSecondNode(t *testing.T) {
 	d := newDisaster(t, 2)
 	d.ok("put", "a", "1")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -19,7 +20,7 @@ type Step = locuspb.RecoveryStep
 // fills in a new range id where a step's descriptor has none.
 //
 // REQUIRES: all stores had excluded the lost ones before they were surveyed (rule N1), and none was busy.
-func (a *Analysis) Steps() []*Step {
+func (a *Analysis) Steps(now time.Time) []*Step {
 	var commit, system, revive, create []*Step
 	for _, g := range a.ranges {
 		if !g.lost || g.endedAt != 0 {
@@ -29,16 +30,16 @@ func (a *Analysis) Steps() []*Step {
 		case s.Applied < s.LastIndex:
 			commit = append(commit, s.step(locuspb.RecoveryStep_COMMIT))
 		case g.desc.ID == ids.SystemRange:
-			system = append(system, g.revive(s))
+			system = append(system, g.revive(s, now))
 		default:
-			revive = append(revive, g.revive(s))
+			revive = append(revive, g.revive(s, now))
 		}
 	}
 	for _, gap := range a.gaps {
 		if len(gap.Start) == 0 {
-			system = append(system, a.create(ids.SystemRange, keys.Span{End: keys.KeyspacePrefix(1)}))
+			system = append(system, a.create(ids.SystemRange, keys.Span{End: keys.KeyspacePrefix(1)}, now))
 		} else {
-			create = append(create, a.create(0, gap))
+			create = append(create, a.create(0, gap, now))
 		}
 	}
 	for _, phase := range [][]*Step{commit, system, append(a.removals(), revive...)} {
@@ -53,13 +54,18 @@ func (r replica) step(kind locuspb.RecoveryStep_Kind) *Step {
 	return &Step{Kind: kind, StoreId: uint64(r.store), Replica: r.SurveyedReplica}
 }
 
+// epochAfter returns an epoch above all that the lost stores knew, and that maps and clients may remember. A jump is not
+// enough, because an earlier recovery may have made one that no remaining replica shows. So the clock orders recoveries.
+func epochAfter(known uint64, now time.Time) uint64 {
+	return max(known+Jump, uint64(max(now.UnixMicro(), 0)))
+}
+
 // revive makes a survivor the only voter (rule N4).
-func (g *group) revive(s replica) *Step {
+func (g *group) revive(s replica, now time.Time) *Step {
 	d := s.desc.Clone()
 	d.Span = g.span
 	d.Replicas = []topology.Replica{{Store: s.store, ID: ids.ReplicaID(s.ReplicaId), Role: topology.Voter}}
-	d.Epoch.Conf += Jump
-	d.Epoch.Bounds += Jump
+	d.Epoch = topology.Epoch{Conf: epochAfter(d.Epoch.Conf, now), Bounds: epochAfter(d.Epoch.Bounds, now)}
 	d.NextReplica += Jump
 	step := s.step(locuspb.RecoveryStep_REVIVE)
 	step.Descriptor_ = api.DescriptorToProto(d)
@@ -67,7 +73,7 @@ func (g *group) revive(s replica) *Step {
 }
 
 // create fills a gap. The store is always the same, so that it refuses the second range if two recoveries run at once.
-func (a *Analysis) create(id ids.RangeID, span keys.Span) *Step {
+func (a *Analysis) create(id ids.RangeID, span keys.Span, now time.Time) *Step {
 	store := slices.Min(slices.Collect(maps.Keys(a.stores)))
 	var known uint64
 	for _, g := range a.ranges {
@@ -76,7 +82,7 @@ func (a *Analysis) create(id ids.RangeID, span keys.Span) *Step {
 	for _, s := range a.stores {
 		known = max(known, s.Tombstones[uint64(id)])
 	}
-	n := known + Jump
+	n := epochAfter(known, now)
 	return &Step{Kind: locuspb.RecoveryStep_CREATE, StoreId: uint64(store), Descriptor_: api.DescriptorToProto(&topology.Descriptor{
 		ID: id, Span: span, Epoch: topology.Epoch{Conf: n, Bounds: n}, NextReplica: ids.ReplicaID(n + 1),
 		Replicas: []topology.Replica{{Store: store, ID: ids.ReplicaID(n), Role: topology.Voter}},

@@ -216,7 +216,7 @@ func (m *majorityLoss) recover() {
 			plan = a.Plan()
 		}
 		require.NoError(m.t, a.Fits(plan))
-		steps := a.Steps()
+		steps := a.Steps(time.Unix(1<<30, 0).Add(w.Now()))
 		for _, step := range steps {
 			if d := step.Descriptor_; d != nil && d.RangeId == 0 {
 				d.RangeId, c.nextRange = c.nextRange, c.nextRange+1

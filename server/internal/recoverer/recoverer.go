@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -73,6 +74,10 @@ func (c Coordinator) Apply(ctx context.Context, plan *locuspb.RecoveryPlan) (*lo
 }
 
 func (c Coordinator) advance(ctx context.Context, s *survey) (done bool, err error) {
+	unexcluded := func(store uint64) bool { return !slices.Contains(s.excluded, store) }
+	if slices.ContainsFunc(s.lost, unexcluded) && len(s.Plan().Ranges) == 0 {
+		return false, invalid(`every range has its majority, so nothing was changed: to remove a lost node, use "locus node decommission STORE"`)
+	}
 	requests := make(map[uint64]*locuspb.RecoverStoreRequest)
 	for _, a := range s.answers {
 		if !slices.Equal(a.Excluded, s.lost) {
@@ -82,7 +87,7 @@ func (c Coordinator) advance(ctx context.Context, s *survey) (done bool, err err
 	if len(requests) > 0 {
 		return false, c.send(ctx, s, requests) // rule N1: the steps follow from a later survey
 	}
-	steps := s.Steps()
+	steps := s.Steps(time.Now())
 	if len(steps) == 0 {
 		err := c.Finish(ctx, s.lost)
 		return err == nil, err
