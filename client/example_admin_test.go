@@ -77,6 +77,15 @@ func ExampleDB_Ranges() {
 	// ranges [g,) 1 voter
 }
 
+// Ranges merge only if they were not written within the retention window.
+func ExampleDB_MergeRange() {
+	db, ks := newKeyspace("merge", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("g")}})
+	must(ks.Put(ctx, []byte("k"), []byte("v")))
+	err := db.MergeRange(ctx, must(ks.Ranges(ctx))[0].ID)
+	fmt.Println(errors.As(err, new(*client.InvalidArgumentError)), len(must(ks.Ranges(ctx))))
+	// Output: true 2
+}
+
 func ExampleDB_HotKeys() {
 	db, ks := newKeyspace("hot-keys", client.KeyspaceOptions{})
 	must(ks.Put(ctx, []byte("front-page"), []byte("news")))

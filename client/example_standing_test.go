@@ -55,6 +55,21 @@ func ExampleDB_CreateSchedule() {
 	// Output: 5
 }
 
+func ExampleDB_RestoreJob() {
+	db, ks := newKeyspace("reports", client.KeyspaceOptions{})
+	job := must(db.CreateSchedule(ctx, "report", client.Schedule{Cron: "@daily", Run: "counter", Key: ks.Key([]byte("n")), Argument: 1}))
+	defer job.Cancel(ctx)
+	for _, d := range must(db.JobDefinitions(ctx)) {
+		if d.ID == "report" {
+			d.ID = "report-copy"
+			restored := must(db.RestoreJob(ctx, d))
+			fmt.Println(must(restored.Status(ctx)).State)
+			done(restored.Cancel(ctx))
+		}
+	}
+	// Output: paused
+}
+
 // The orders have times of their own, long ago, so the lateness has to reach back to them.
 func ExampleDB_CreateWindow() {
 	db, orders := newKeyspace("old-orders", client.KeyspaceOptions{})
