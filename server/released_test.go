@@ -26,12 +26,13 @@ import (
 // that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
-// format6 transactions that were under way. format7 has records that expire, and format8 a procedure.
+// format6 transactions that were under way. format7 has records that expire, format8 a procedure, and format9 merged
+// ranges.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
-		"format7/killed", "format8/killed",
+		"format7/killed", "format8/killed", "format9/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -55,8 +56,11 @@ func TestOpensReleased(t *testing.T) {
 			f, err := db.DescribeFunction(ctx, "area")
 			require.NoError(t, err)
 			require.Len(t, f.Versions, 2)
-			latest := strings.HasPrefix(how, "format8")
+			latest := strings.HasPrefix(how, "format9")
 			if latest {
+				requireFormat9(ctx, t, db)
+			}
+			if strings.HasPrefix(how, "format8") {
 				requireFormat8(ctx, t, db) // before the paused job resumes, which also adds to the sales
 			}
 			if strings.HasPrefix(how, "format") {
@@ -90,6 +94,16 @@ func TestOpensReleased(t *testing.T) {
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}
+}
+
+// requireFormat9 checks that both merges in the directory of cluster version 9 hold, and that the remaining boundary is pinned.
+func requireFormat9(ctx context.Context, t *testing.T, db *client.DB) {
+	merged := db.Keyspace("merged")
+	require.Equal(t, map[string]string{"a": "a", "b": "b", "c": "c", "d": "d"}, valuesOf(t, merged))
+	eventually(t, "two ranges are left", func() bool {
+		ranges, err := merged.Ranges(ctx)
+		return err == nil && len(ranges) == 2 && string(ranges[1].Start) == "d" && ranges[1].Pinned
+	})
 }
 
 // requireFormat8 checks that the procedure in the directory of cluster version 8 continues from its first call.

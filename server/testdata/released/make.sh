@@ -9,6 +9,7 @@
 # among which the node is killed. Whether that leaves locks and undelivered writes is chance, and likely. TestOpensReleased fails
 # without a lock of a transaction that has not committed. make.sh BINARY ../format7 has instead a record that was deleted when it
 # expired, and one that expires after the node is killed. make.sh BINARY ../format8 has instead a procedure that was called once.
+# make.sh BINARY ../format9 has instead merged ranges, the last of them just before the kill, and a keyspace that was replaced.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -18,11 +19,12 @@ work=$(mktemp -d)
 trap 'kill -9 $pid 2>/dev/null || true; rm -rf "$work"' EXIT
 address=127.0.0.1:17400
 run() { "$binary" "$@" --addr $address; }
-zone=()
-if [[ ${2:-} == *format4 ]]; then zone=(--zone a); fi
+flags=()
+if [[ ${2:-} == *format4 ]]; then flags=(--zone a); fi
+if [[ ${2:-} == *format9 ]]; then flags=(--retention 20s); fi
 
 for how in stopped killed; do
-	"$binary" start --insecure --data "$work/$how" --listen $address "${zone[@]}" &
+	"$binary" start --insecure --data "$work/$how" --listen $address "${flags[@]}" &
 	pid=$!
 	if [[ ${2:-} == *format4 ]]; then
 		run status --wait
@@ -56,7 +58,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[345678] ]]; then
+	if [[ ${2:-} == *format[3-9] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -102,6 +104,16 @@ for how in stopped killed; do
 		run put -k cache replayed x --ttl 1ms
 		sleep 3
 		run put -k cache pending x --ttl 5s
+	fi
+	if [[ ${2:-} == *format9 ]]; then
+		run keyspace create merged
+		run keyspace drop merged
+		run keyspace create merged --split-at b,c,d
+		for key in a b c d; do run put -k merged $key $key; done
+		first=$(run range list -k merged | awk 'NR == 2 { print $1 }')
+		sleep 21 # the retention window
+		run range merge "$first"
+		run range merge "$first"
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
