@@ -71,7 +71,7 @@ func unknownIn(words []string) string {
 
 var (
 	// started matches the lines of deploy/ with the flags of nodes.
-	started = regexp.MustCompile(`(?m)^.*(\bstart\b|LOCUS_FLAGS=|join\b).*$`)
+	started = regexp.MustCompile(`(?m)^.*(\bstart\b|LOCUS_FLAGS=|join\b|- --).*$`)
 	dashed  = regexp.MustCompile(`--[a-z][a-z-]+`)
 )
 

@@ -119,6 +119,10 @@ func TestTunnelLimits(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
+		if m.Failure == "" { // without a handshake the member would close the connection, which frees its place
+			const prefaceAndSettings = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+			require.NoError(t, s.Send(&accesspb.TunnelRequest{Data: []byte(prefaceAndSettings)}))
+		}
 		return m.Failure
 	}
 	require.Contains(t, open(t.Context(), 99), "not a member")

@@ -85,7 +85,7 @@ func TestWrongUse(t *testing.T) {
 		"check --time 0s":                                    "--time must not be 0",
 		"check --nodes 2":                                    "--nodes 2 is not between 3 and 9",
 		"check --clients 1000":                               "--clients 1000 is not between 1 and 64",
-		"check --nemesis flood":                              `--nemesis "flood" is none of [kill pause partition transfer split]`,
+		"check --nemesis flood":                              `--nemesis "flood" is none of [kill pause partition transfer split merge]`,
 		"put a b --ttl -1s":                                  "--ttl -1s is less than a millisecond",
 		"put a b --ttl 1us":                                  "--ttl 1µs is less than a millisecond",
 		"import usage_test.go --key a//b":                    `key template "a//b": part "" names no field`,
