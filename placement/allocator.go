@@ -65,6 +65,7 @@ type planner struct {
 	splits    int
 	merges    int
 	pairs     []mergePair // in the order of their priority
+	deferred  []mergePair // candidates with a range that is in one of pairs
 }
 
 // storeLoad is a store with the counts of what it has, all operators under way counted as done.

@@ -58,7 +58,7 @@ func (r *plannedRange) explainBusy() {
 	case r.Pending != nil:
 		r.takes(r.Pending)
 	case r.mergesInto != nil && r.mergesInto.Pending.GetMerge() != nil:
-		r.explanation.Next = fmt.Sprintf("merge it into range %d", r.mergesInto.Desc.ID)
+		r.explanation.Next = fmt.Sprintf(mergeIntoStep, r.mergesInto.Desc.ID)
 	case r.Desc.Joint():
 		r.explanation.Next = "complete the change of its voters"
 	default:
@@ -181,6 +181,9 @@ func (d *core) explainRange(id ids.RangeID) (*locuspb.ExplainRangeResponse, erro
 	}
 	r := ranges[i]
 	e := Explain(v, d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == id })[0]
+	if e.Next == "" && e.Waits == "" {
+		e.Next, e.Waits = d.explainUnpaired(r)
+	}
 	resp := &locuspb.ExplainRangeResponse{Route: d.cl.route(r), Wanted: e.Wanted, Next: e.Next, Waits: e.Waits}
 	resp.Route.WorkUs = uint64(r.work.Microseconds())
 	if e.Fault != "" {

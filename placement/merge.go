@@ -38,6 +38,7 @@ func (p *planner) pairNeighbours() {
 	})
 	for _, c := range candidates {
 		if c.left.paired || c.right.paired {
+			p.deferred = append(p.deferred, c)
 			continue
 		}
 		c.left.paired, c.right.paired, c.right.mergesInto = true, true, c.left
@@ -101,18 +102,14 @@ func (r *plannedRange) isOn(m member) bool {
 func (p *planner) mergeRanges() {
 	for _, c := range p.pairs {
 		l, r := c.left, c.right
-		if !l.free {
-			continue
-		}
-		step := fmt.Sprintf("merge it with range %d", r.Desc.ID)
-		switch why := cmp.Or(l.Right.Refusal, l.mergeObstacle(), r.mergeObstacle()); {
+		switch why := c.obstacle(); {
 		case why != "":
-			l.waits(step, "%s", why)
+			c.note((*plannedRange).waits, "%s", why)
 		case c.missing > 0 || len(l.voters) != len(r.voters):
-			l.waits(step, "the replicas of range %d have to move to the same stores", r.Desc.ID)
+			c.note((*plannedRange).waits, "the replicas of range %d have to move to the same stores", r.Desc.ID)
 			p.colocate(c)
 		case p.merges >= p.lim.Merges:
-			l.queues(step, "%d other pairs of ranges are being merged", p.merges)
+			c.note((*plannedRange).queues, "%d other pairs of ranges are being merged", p.merges)
 		default:
 			reason := "both ranges are small and idle"
 			if l.Right.Requested {
@@ -121,8 +118,17 @@ func (p *planner) mergeRanges() {
 			p.merges++
 			p.emit(l, mergeWith(r), reason)
 			r.free = false
+			if e := r.explanation; e != nil {
+				e.Next, e.Waits, e.Queued = fmt.Sprintf(mergeIntoStep, l.Desc.ID), "", false
+			}
 		}
 	}
+	p.explainDeferred()
+}
+
+// obstacle says why the pair can't merge at present; empty if it can.
+func (c mergePair) obstacle() string {
+	return cmp.Or(c.left.Right.Refusal, c.left.mergeObstacle(), c.right.mergeObstacle())
 }
 
 // mergeObstacle says why the range can't take part in a merge at present; empty if it can.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
 )
@@ -107,4 +108,52 @@ func TestRangesDoNotMergeDuringARestore(t *testing.T) {
 	require.Empty(t, Plan(b.core.view(0), Limits{}))
 	ks.Name = "orders"
 	require.Len(t, Plan(b.core.view(0), Limits{}), 1)
+}
+
+func TestExplainNamesWhatAMergeWaitsFor(t *testing.T) {
+	b := started(t, newTable())
+	all, _ := splitDefault()
+	m, x := append(keys.KeyspacePrefix(1), 'm'), append(keys.KeyspacePrefix(1), 'x')
+	all = append(all[:len(all)-1], report(9, keys.Span{Start: m, End: x}, 1, 2, 5, 1), report(10, keys.Span{Start: x, End: defaultSpan.End}, 1, 2, 5, 1))
+	b.beat(1, 1, all...)
+	b.core.cat.version.at = version.Merges
+	explain := func(id ids.RangeID) string {
+		e, err := b.core.explainRange(id)
+		require.NoError(t, err)
+		return e.Next + "|" + e.Waits
+	}
+	b.core.cat.byID[1].Replicas = 1
+	b.core.cat.byID[1].Merge = uint32(api.MergeOff)
+	require.Equal(t, "|", explain(2))
+	b.core.cat.byID[1].Merge = uint32(api.MergeOn)
+	require.Contains(t, explain(2), "merge it with range 9|range 9 was written")
+	require.Contains(t, explain(10), "merge it into range 9|range 9 was written")
+
+	ranges := b.core.cl.ranges
+	ranges[9].cold, ranges[10].cold = true, true
+	require.Equal(t, "merge it into range 2|", explain(9))
+	require.Equal(t, "merge it into range 9|ranges 2 and 9 merge first", explain(10))
+
+	for range 6 {
+		ranges[2].merge.failed(b.now, invalid("a hold"))
+	}
+	for _, id := range []ids.RangeID{2, 9, 10} {
+		require.Contains(t, explain(id), "a hold (at the last attempt; the next is in 32s)")
+	}
+}
+
+func TestExplainNamesTheSuspectNodeOfAMerge(t *testing.T) {
+	v := &View{Stores: []StoreView{{ID: 1}, {ID: 2}, {ID: 3, State: Suspect}}}
+	for id := range ids.RangeID(3) {
+		d, err := api.DescriptorFromProto(report(2, defaultSpan, 1, 1, 5, 1, 2, 3).Descriptor_)
+		require.NoError(t, err)
+		d.ID += id
+		v.Ranges = append(v.Ranges, RangeView{
+			Desc: d, Leader: 1, Cold: true, Right: Neighbour{Range: d.ID + 1},
+			Progress: []Progress{{Replica: 1, Match: 1, Active: true}, {Replica: 2, Match: 1, Active: true}},
+		})
+	}
+	for _, e := range Explain(v, Limits{}, func(*RangeView) bool { return true }) {
+		require.Contains(t, e.Waits, "s3", e.Range)
+	}
 }

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"time"
 
@@ -58,13 +59,19 @@ func (d *core) neighbourOf(now time.Duration, r *rangeState) (n Neighbour) {
 	}
 	policy, forbidden := d.mergePolicy(r, right)
 	n.Requested = requested && r.merge.requested == right.id
-	if forbidden == "" && (n.Requested || policy == api.MergeAll || policy == api.MergeOn && !right.desc.Pinned) {
+	if forbidden == "" && (n.Requested || removesBoundary(policy, right)) {
 		n.Range = right.id
 	}
 	if now < r.merge.retryAt {
-		n.Refusal = reasonOf(r.merge.refusal)
+		pause := max((r.merge.retryAt - now).Round(time.Second), time.Second)
+		n.Refusal = fmt.Sprintf("%s (at the last attempt; the next is in %s)", reasonOf(r.merge.refusal), pause)
 	}
 	return n
+}
+
+// removesBoundary reports whether a policy lets a range merge into its left neighbour automatically.
+func removesBoundary(policy api.MergePolicy, right *rangeState) bool {
+	return policy == api.MergeAll || policy == api.MergeOn && !right.desc.Pinned
 }
 
 // mergePolicy returns the policy for two neighbours, or the reason why they must not merge even on request (rule M1).

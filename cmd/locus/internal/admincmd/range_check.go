@@ -166,7 +166,8 @@ func (k *rangeChecker) replace(ctx context.Context, check client.RangeCheck) err
 		pending := slices.ContainsFunc(e.Range.Replicas, func(r client.ReplicaInfo) bool {
 			return r.Role != "voter" || slices.ContainsFunc(check.Replicas, func(c client.CheckedReplica) bool { return c.Damaged && c.ID == r.ID })
 		})
-		if !pending && (len(e.Range.Replicas) >= len(check.Replicas) || e.Next == "" && e.Waits == "") {
+		placed := e.Next == "" && e.Waits == "" || strings.HasPrefix(e.Next, "merge ") // a merge is no part of the repair
+		if !pending && (len(e.Range.Replicas) >= len(check.Replicas) || placed) {
 			return nil
 		}
 		if e.Waits != "" && e.Waits != said {
