@@ -377,7 +377,8 @@ func (j *Job) Pause(ctx context.Context) error {
 }
 
 // Resume continues a paused job where it stopped. The option Version names another version of its function, which runs
-// from there on. FromNow and FromExisting are for a job that has lost changes.
+// from there on. FromNow and FromExisting are for a job that has lost changes. A sink that has reported such a loss
+// needs one of them.
 func (j *Job) Resume(ctx context.Context, opts ...FuncOption) error {
 	o := funcOptionsOf(opts)
 	return j.change(ctx, &locuspb.ChangeJobRequest{

@@ -68,6 +68,8 @@ type SinkStatus struct {
 	// Restart means that a user has allowed the sink to start over if its position is too old: from the existing
 	// records with RestartExisting, otherwise from the current time.
 	Restart, RestartExisting bool
+	// Lost says that the job has paused because it has lost changes. Job.Resume then needs FromExisting or FromNow.
+	Lost bool
 }
 
 // SinkReport is what the owner of a sink tells the cluster.
@@ -172,6 +174,7 @@ func (s *Sink) status(m *locuspb.SinkStatus, asked time.Time) (SinkStatus, error
 	return SinkStatus{
 		Owner: m.Run != 0, Until: asked.Add(s.lease), Paused: m.Wanted == locuspb.JobState_JOB_STATE_PAUSED,
 		Restart: m.Restart, RestartExisting: m.RestartExisting, Reason: m.Reason.GetMessage(),
+		Lost: api.Code(m.Reason.GetCode()) == api.CodeTimestampUnavailable,
 	}, nil
 }
 

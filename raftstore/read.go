@@ -142,7 +142,8 @@ func (r *Replica) oldestReadable() hlc.Timestamp {
 func (r *Replica) tooOld(ts hlc.Timestamp) error {
 	oldest := r.oldestReadable() // read before oldestWanted, which advances with time
 	elsewhere := !r.store.clock.Anchored() || oldest > r.oldestWanted()
-	return &api.TimestampUnavailableError{Timestamp: ts, Oldest: oldest, Reason: "it is older than what this replica keeps", Elsewhere: elsewhere}
+	const reason = `it is older than what this replica keeps (history expires, and "locus recover" discards it)`
+	return &api.TimestampUnavailableError{Timestamp: ts, Oldest: oldest, Reason: reason, Elsewhere: elsewhere}
 }
 
 // read serves a get or a scan at the consistency level of the request. arrived is as in Store.Do.

@@ -190,7 +190,7 @@ func TestASinkOfAReplacedKeyspace(t *testing.T) {
 	eventually(t, "a sink without a process lags", func() bool { return n.jobs.Consumers().SinkLag > 0 })
 	replace("1")
 	restart()
-	require.NoError(t, job.Resume(ctx))
+	require.ErrorContains(t, job.Resume(ctx), "resume it with --existing")
 	require.ErrorAs(t, job.Wait(ctx), new(*client.TimestampUnavailableError))
 	require.Empty(t, got)
 	require.NoError(t, job.Resume(ctx, client.FromExisting()))

@@ -48,7 +48,7 @@ func TestASinkThatHasLostChanges(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- sink.Run(ctx, ks, ks.All(), got, sink.Options{Name: job.ID(), Takeover: time.Second}) }()
 	require.ErrorAs(t, job.Wait(ctx), new(*client.TimestampUnavailableError))
-	require.NoError(t, job.Resume(ctx))
+	require.ErrorContains(t, job.Resume(ctx), "resume it with --existing")
 	require.ErrorAs(t, job.Wait(ctx), new(*client.TimestampUnavailableError))
 	require.Empty(t, got)
 	require.NoError(t, job.Resume(ctx, client.FromExisting()))

@@ -51,6 +51,7 @@ func TestY4AGapPausesATrigger(t *testing.T) {
 	for group, job := range jobs {
 		require.NoError(t, job.Resume(e.ctx))
 		require.ErrorContains(t, job.Wait(e.ctx), "--from-now")
+		require.Regexp(t, "locus recover.*no deletes", job.Wait(e.ctx))
 		require.NoError(t, job.Resume(e.ctx, from[group]))
 		e.caughtUp(job)
 		e.put(group+"/k", "3")

@@ -32,7 +32,8 @@ func (o *owner) deliver(ctx context.Context) error {
 		case ctx.Err() != nil, errors.Is(err, errReplaced), final(err):
 			return err
 		case lost != nil:
-			o.notes.say("has lost changes: %s; \"locus job resume %s\" with --existing or --from-now restarts it", reason(err), o.o.Name)
+			// The advice follows the report, because the cluster refuses --existing until it knows of the loss.
+			o.notes.say("has lost changes: %s", reason(err))
 			err = o.reportNow(ctx, lost)
 		default:
 			watches.failed(err)

@@ -103,6 +103,9 @@ func (o *owner) learn(status client.SinkStatus) {
 	o.mu.status = status
 	o.mu.Unlock()
 	switch {
+	case status.Paused && !wasPaused && status.Lost:
+		o.notes.say(`is paused until "locus job resume %s --existing" (all records but no deletes, so clear the receiver's copy first) `+
+			"or --from-now (only new changes): %s", o.o.Name, status.Reason)
 	case status.Paused && !wasPaused && status.Reason != "":
 		o.notes.say("is paused until \"locus job resume %s\": %s", o.o.Name, status.Reason)
 	case status.Paused && !wasPaused:

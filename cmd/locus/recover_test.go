@@ -172,12 +172,14 @@ func TestRecoverTwoOfThree(t *testing.T) {
 	require.NoError(t, transfer(t.Context(), -1))
 	w := <-watched
 	require.NotZero(t, w.code)
-	require.Contains(t, w.err, "timestamp")
+	require.Regexp(t, "timestamp.*locus recover.*no deletes", w.err)
+	require.Regexp(t, "(?s)status --wait --survive 1.*no deletes", applied.out)
 
 	back := spawnIn(t, nil, "", nil, d.args[1]...)
 	require.NotZero(t, back.ends(t))
 	require.Contains(t, back.err.String(), "was declared lost")
 	d.grow(2)
+	require.Contains(t, d.ok("status", "--wait", "--survive", "1"), "the failure of any 1 node")
 	d.ok("keyspace", "create", "later")
 	d.shows("3 live, 0 suspect, 0 dead\nsurvives   the failure of any 1 node", "status")
 	d.kill(1)
@@ -211,6 +213,8 @@ func TestRecoverFromADeletedSecondNode(t *testing.T) {
 	d.ok("put", "b", "2")
 	require.Equal(t, "a\t1\nb\t2\n", d.ok("scan"))
 	d.shows("healthy\nnodes      1 live, 0 suspect, 0 dead", "status")
+	require.Contains(t, d.ok("status", "--wait"), "add two nodes")
+	d.shows("not healthy in time: it survives no failure", "status", "--survive", "1", "--timeout", "2s")
 }
 
 // The system range keeps its majority. A keyspace with one replica, and a dropped one, lose all of theirs.

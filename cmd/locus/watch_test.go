@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -222,6 +224,35 @@ func TestWatch(t *testing.T) {
 		cancel()
 		require.NoError(t, <-done)
 	})
+}
+
+// The test follows the advice of each message.
+func TestFeedsOfAReplacedKeyspace(t *testing.T) {
+	t.Parallel()
+	d := &disaster{t: t, env: node(t)}
+	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer receiver.Close()
+	d.ok("keyspace", "create", "big")
+	d.ok("keyspace", "create", "restored-big")
+	sink := []string{"sink", "webhook", "crm", "-k", "big", "--url", receiver.URL, "--takeover", "2s"}
+	feeds := []*running{startCommand(t, d.env, "is sending", sink...), startCommand(t, d.env, "watching", "watch", "-k", "big")}
+	d.ok("keyspace", "rename", "restored-big", "big", "--replace")
+	for _, p := range feeds {
+		status, errs := p.ends()
+		require.Equal(t, 1, status)
+		require.Contains(t, errs, `keyspace "big" was replaced`)
+	}
+	d.shows("keyspace was replaced: crm", "status")
+	locus(t, d.env, "job", "resume", "crm", "--existing").fails(t, "restart the sink's process")
+
+	p := startCommand(t, d.env, `is paused until "locus job resume crm --existing" (all records but no deletes`, sink...)
+	locus(t, d.env, "job", "resume", "crm").fails(t, "resume it with --existing")
+	d.ok("job", "resume", "crm", "--existing")
+	p.says(t, "is sending")
+	require.NotContains(t, d.ok("status"), "crm")
+
+	d.ok("keyspace", "drop", "big")
+	p.says(t, `keyspace "big" does not exist`)
 }
 
 type closedPipe struct{}

@@ -3,6 +3,7 @@ package health
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,12 +16,15 @@ const namedJobs = 5
 // longLag is the lag from which a consumer of changes is reported, as by the alerts.
 const longLag = 10 * time.Minute
 
-// Jobs warns of jobs that will not go on until somebody acts.
-func Jobs(jobs []client.JobStatus) []Warning {
-	var stuck, unread, behind, failed []string
+// Jobs warns of jobs that will not go on until somebody acts. keyspaces tells replaced keyspaces from dropped ones.
+func Jobs(jobs []client.JobStatus, keyspaces []client.KeyspaceInfo) []Warning {
+	var stuck, unread, behind, failed, orphaned []string
 	for _, j := range jobs {
 		switch {
-		case j.State == client.JobFailed && errors.As(j.Err, new(*client.KeyspaceNotFoundError)): // somebody has dropped it
+		case j.State == client.JobFailed && errors.As(j.Err, new(*client.KeyspaceNotFoundError)):
+			if slices.ContainsFunc(keyspaces, func(k client.KeyspaceInfo) bool { return k.Name == j.Keyspace }) {
+				orphaned = append(orphaned, j.ID)
+			}
 		case j.State == client.JobFailed:
 			failed = append(failed, j.ID)
 		case j.State == client.JobRunning && j.Lag > longLag:
@@ -44,6 +48,7 @@ func Jobs(jobs []client.JobStatus) []Warning {
 	add(stuck, `paused by an error: %s; "locus job show ID" says why`)
 	add(unread, "paused: %s; changes that are not read within an hour are lost")
 	add(behind, `more than 10 minutes behind: %s; changes are lost after an hour, and "locus job show ID" says what it waits for`)
+	add(orphaned, "failed because their keyspace was replaced: %s; restart the process of a sink, and create other jobs again")
 	add(failed, `failed within the last 7 days: %s; "locus job show ID" says why`)
 	return warning("jobs", lines)
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -25,7 +26,25 @@ func Survives(s client.Status) string {
 	if t.Keyspace != "" {
 		text += ", limited by keyspace " + t.Keyspace
 	}
+	if s.LiveNodes == 1 && s.WantedReplicas == 1 && s.LocalView == nil {
+		text += "; to replicate the data, add two nodes with --join"
+	}
 	return text
+}
+
+// Surviving wraps status so that it fails until the cluster survives the failure of the given number of nodes.
+func Surviving(status func(context.Context) (client.Status, error), nodes uint) func(context.Context) (client.Status, error) {
+	return func(ctx context.Context) (client.Status, error) {
+		s, err := status(ctx)
+		switch {
+		case err != nil || nodes == 0 || len(incomplete(s)) > 0:
+		case s.FaultTolerance == nil:
+			err = fmt.Errorf("its fault tolerance is %s", Survives(s))
+		case uint(s.FaultTolerance.Nodes) < nodes:
+			err = fmt.Errorf("it survives %s", Survives(s))
+		}
+		return s, err
+	}
 }
 
 // withoutQuorum reports whether the placement driver or some range can't act, so that no replica there can be replaced.

@@ -89,8 +89,9 @@ func (f *follower) read(ctx context.Context, wait time.Duration) (*locuspb.Chang
 }
 
 // gapReason is why a job pauses whose next changes are not kept any more (rule Y4).
-const gapReason = "the changes that the job has not read yet are no longer retained; " +
-	"resume it without them (--from-now), or let a trigger run for all records first (--existing)"
+const gapReason = `the changes that the job has not read yet have expired, or were discarded by "locus recover"; ` +
+	"resume it without them (--from-now), or let a trigger run for all records first (--existing), " +
+	"which sends no deletes, so clear any copy that the trigger maintains beforehand"
 
 // Reader is the part of Range that reads changes.
 type Reader interface {

@@ -127,6 +127,9 @@ func (h *Host) checkResume(ctx context.Context, j *locuspb.Job, req *locuspb.Cha
 		return checkFirstResume(j, req)
 	}
 	switch {
+	case !req.Restart && isSink(j) && hasLostChanges(j):
+		return invalid("sink %q has lost changes: clear the receiver's copy and resume it with --existing, which sends all records "+
+			"but no deletes, or resume it with --from-now to send only new changes", j.Id)
 	case !req.Restart:
 		return nil
 	case !api.ReadsChanges(j.Work) && !isSink(j):

@@ -518,11 +518,16 @@ func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJ
 		if req.Wanted == j.State {
 			return nil, nil
 		}
+		if req.Wanted == running && isSink(j) && j.State == locuspb.JobState_JOB_STATE_FAILED {
+			return nil, invalid("job %q has ended, because its keyspace was dropped or replaced: "+
+				"restart the sink's process, and then resume it with --existing or --from-now", j.Id)
+		}
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q has ended", j.Id)}
 	case req.Wanted == 0:
 	case req.Wanted == running && j.State == running && j.Wanted == running:
 		if req.Restart && !h.repeatsRestart(j, req) {
-			return nil, invalid("job %q is running and has lost no changes, so --from-now and --existing do not apply%s", j.Id, skipAdvice(j))
+			return nil, invalid("job %q is running and has not reported lost changes, so --from-now and --existing do not apply. "+
+				"A job pauses when it notices a loss, for which a sink needs a running process%s", j.Id, skipAdvice(j))
 		}
 		if req.Version != 0 && req.Version != j.Version {
 			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q is running: pause it before changing its function version", j.Id)}

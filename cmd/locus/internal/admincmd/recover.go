@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,6 +25,10 @@ const recoveryLoss = `What may be lost in these ranges:
   - Writes after the time shown, even acknowledged ones. In range 1 these are changes of keyspaces and functions.
   - Parts of recent transactions. Recent tasks, messages and job steps may be missing or run twice.
   - All history. Watchers, sinks, triggers, window jobs and snapshot reads stop with an error.
+`
+
+const openTransactions = `"open transactions": the survivor has keys locked by unfinished transactions. The locks end after the recovery,
+but such a transaction may be applied in only some of its ranges. Check the application's invariants for those keys.
 `
 
 // RecoverCommand returns "locus recover".
@@ -86,6 +91,9 @@ func printRecoveryPlan(w io.Writer, plan client.RecoveryPlan) error {
 	text := fmt.Sprintf("\nRanges that keep their majority: %s\n%s", output.Count(plan.IntactRanges), recoveryLoss)
 	if empty > 0 {
 		text += fmt.Sprintf("  - ALL data of %s without a survivor.\n", output.Quantity(empty, "span"))
+	}
+	if slices.ContainsFunc(plan.Ranges, func(r client.LostRange) bool { return r.Locked }) {
+		text += openTransactions
 	}
 	if err := t.Write(w, ""); err != nil {
 		return err
@@ -151,8 +159,9 @@ func applyRecovery(ctx context.Context, env *cli.Env, db *client.DB, plan client
 	}
 	_, err = fmt.Fprintf(env.Out, `recovered %s; every range serves
 1. Wipe the data directories of %s before their machines start again: among themselves they would serve old data.
-2. Start new nodes with empty directories and --join, and run "locus status --wait".
-3. Run "locus job list", and resynchronize sinks, triggers and watchers with --existing.
+2. Start new nodes with empty directories and --join, and run "locus status --wait --survive 1".
+3. Run "locus job list", and resynchronize sinks, triggers and watchers with --existing. It sends no deletes, so
+   first clear each receiver's copy, which may have writes that are gone.
 `, output.Quantity(len(plan.Ranges), "range"), lostStores(plan))
 	return err
 }

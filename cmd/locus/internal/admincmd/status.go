@@ -89,25 +89,28 @@ const waitTimeout = server.DefaultDeadAfter + time.Minute
 // StatusCommand returns "locus status".
 func StatusCommand(env *cli.Env) *cobra.Command {
 	var await bool
+	var survive uint
 	c := &cobra.Command{
 		Use: "status", Short: "Print the state of the cluster",
 		Long: "Print the state of the cluster. With --wait, first wait until every range has its replicas on live nodes, and\n" +
 			"a leaseholder, until every node has reported or is known to be dead, and until a node answers at all, for up to 6 minutes, or\n" +
 			"--timeout if it is given. " +
 			"A node that was just stopped is therefore not counted as live, and it is safe to stop the next one afterwards.\n\n" +
+			"A single node is healthy too. To wait until nodes have joined and the data is replicated, add --survive 1.\n\n" +
 			"Any live node answers. Without a placement driver, which needs a majority of the replicas of range 1, it says what\n" +
 			"it knows itself, and how old that is. The exit status is 5 then.",
 		Example: "  locus status\n  locus status --wait --timeout 1m\n  locus status --output json",
 		Args:    cli.ExactArgs(0),
 	}
 	c.Flags().BoolVar(&await, "wait", false, "wait until every range has its replicas")
+	c.Flags().UintVar(&survive, "survive", 0, "also wait until the cluster survives the failure of any `N` nodes; implies --wait")
 	ask := env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
 		ask := db.Status
 		if await {
 			step := env.Progress().Step("waiting for replicas", 0, progress.Things)
 			ask = func(ctx context.Context) (client.Status, error) {
 				defer step.Done()
-				return health.Await(ctx, health.WithHeartbeats(db.Status, db.Nodes), 0)
+				return health.Await(ctx, health.Surviving(health.WithHeartbeats(db.Status, db.Nodes), survive), 0)
 			}
 		}
 		st, err := ask(ctx)
@@ -121,18 +124,22 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 			ranges, _ = db.Ranges(ctx)
 		}
 		var jobs []client.JobStatus
+		var keyspaces []client.KeyspaceInfo
 		if st.Unavailable == 0 && st.LocalView == nil {
 			limited, cancel := context.WithTimeout(ctx, jobcmd.JobsWait)
 			defer cancel()
-			jobs, _ = db.JobStates(limited)
+			if jobs, _ = db.JobStates(limited); len(jobs) > 0 {
+				keyspaces, _ = db.Keyspaces(limited)
+			}
 		}
-		err = printStatus(env, st, nodes, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(jobs), ownCertificate(env)))
+		err = printStatus(env, st, nodes, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(jobs, keyspaces), ownCertificate(env)))
 		if err == nil && st.LocalView != nil { // scripts take success to mean that the cluster answers
 			return cli.Printed(&client.UnavailableError{Reason: "no placement driver answers"})
 		}
 		return err
 	}))
 	c.RunE = func(cmd *cobra.Command, args []string) error {
+		await = await || survive > 0
 		env.WaitForNode = await
 		if await && !cmd.Flag("timeout").Changed && env.Timeout == cli.DefaultTimeout {
 			env.Timeout = waitTimeout

@@ -20,7 +20,8 @@ const (
 	// maxFile is more than the position of a million ranges with ordinary keys.
 	maxFile = 64 << 20
 	// beginAnew is the advice for a position that is of no use.
-	beginAnew = "remove the file to start over (--existing then prints the existing records first)"
+	beginAnew      = "remove the file to start over (" + existingAdvice + ")"
+	existingAdvice = "--existing prints all records but no deletes, so clear the receiver's copy first"
 )
 
 // File is a file with the bytes of a client.Position.
@@ -66,12 +67,15 @@ func (f *File) write(p client.Position) error {
 	return nil
 }
 
-// explain adds what to do to the error of a watch whose position is too old.
+// explain adds what to do to the error of a watch that has lost changes. f may be nil.
 func (f *File) explain(err error) error {
 	if !errors.As(err, new(*client.TimestampUnavailableError)) {
 		return err
 	}
-	return fmt.Errorf("the position in %s is too old, and changes are lost: %w; %s; --hold keeps positions usable for longer", f.name, err, beginAnew)
+	if f == nil {
+		return fmt.Errorf("%w; watch again (%s)", err, existingAdvice)
+	}
+	return fmt.Errorf("the changes after the position in %s are lost: %w; %s; if they have expired, --hold keeps them for longer", f.name, err, beginAnew)
 }
 
 // saver writes the newest position that it was offered, in a goroutine of its own.

@@ -52,7 +52,7 @@ func Run(ctx context.Context, ks *client.Keyspace, span client.Span, out io.Writ
 	defer w.Close()
 	if o.File == nil {
 		o.Begun()
-		return o.print(ctx, w, out, func() {})
+		return o.File.explain(o.print(ctx, w, out, func() {}))
 	}
 	if err := o.File.write(w.Position()); err != nil {
 		return err

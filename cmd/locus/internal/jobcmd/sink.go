@@ -78,7 +78,7 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 			if errors.As(err, new(*client.JobExistsError)) {
 				return cli.WithAdvice(err, "a sink's keyspace, keys, --where and host cannot be changed (see \"locus job show "+o.Name+"\"): cancel that job, or choose another name")
 			}
-			return err
+			return explainReplaced(ctx, db, err, "restart this process, clear the receiver's copy, and run \"locus job resume "+o.Name+" --existing\"")
 		}, cmp.Or(err1, err2, feed.validate(), o.Validate())
 	})
 	return c

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -87,10 +88,24 @@ func WatchCommand(env *cli.Env) *cobra.Command {
 		o, err2 := f.options(env)
 		return func(ctx context.Context, db *client.DB) error {
 			ks := db.Keyspace(env.Keyspace)
-			return follower.Run(ctx, ks, span(ks), env.Out, o)
+			advice := "clear the receiver's copy, and watch again with --existing"
+			if f.position != "" {
+				advice = "remove " + f.position + ", " + advice
+			}
+			return explainReplaced(ctx, db, follower.Run(ctx, ks, span(ks), env.Out, o), advice)
 		}, cmp.Or(err1, err2)
 	})
 	return c
+}
+
+// explainReplaced rewords the error of a watch or sink whose keyspace is gone, if another keyspace has taken its name.
+func explainReplaced(ctx context.Context, db *client.DB, err error, advice string) error {
+	if gone, ok := errors.AsType[*client.KeyspaceNotFoundError](err); ok {
+		if names, _ := cli.KeyspaceNames(ctx, db); slices.Contains(names, gone.Name) {
+			return fmt.Errorf("keyspace %q was replaced: %s", gone.Name, advice)
+		}
+	}
+	return err
 }
 
 func (f *watchFlags) span(env *cli.Env, args []string) (func(*client.Keyspace) client.Span, error) {
