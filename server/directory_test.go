@@ -35,7 +35,7 @@ func TestUnusableDirectories(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(foreign, "thesis.txt"), []byte("x"), 0o600))
 	newer := filepath.Join(base, "newer")
 	require.NoError(t, os.Mkdir(newer, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(newer, datadir.FormatFile), []byte(datadir.FormatPrefix+"9\n"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(newer, datadir.FormatFile), []byte(datadir.FormatPrefix+"999\n"), 0o600))
 	garbled := filepath.Join(base, "garbled")
 	require.NoError(t, os.Mkdir(garbled, 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(garbled, datadir.FormatFile), []byte("hello"), 0o600))
@@ -46,7 +46,7 @@ func TestUnusableDirectories(t *testing.T) {
 	}
 	var format *FormatError
 	require.ErrorAs(t, tryStart(t, testOptions(t, newer)), &format)
-	require.Equal(t, 9, format.Have)
+	require.Equal(t, 999, format.Have)
 	for dir, names := range map[string]int{foreign: 1, newer: 1, garbled: 1} {
 		entries, err := os.ReadDir(dir)
 		require.NoError(t, err)

@@ -64,8 +64,12 @@ func (c *jobTest) submit(req *locuspb.CreateJobRequest) (*locuspb.Job, error) {
 func (c *jobTest) change(id string, wanted locuspb.JobState) (*locuspb.Job, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	resp, err := c.locus(c.n).ChangeJob(ctx, &locuspb.ChangeJobRequest{Id: id, Wanted: wanted})
-	return resp.GetJob(), api.FromStatus(err)
+	for { // a node answers after jobhost.JobAnswer at the latest, and a client then asks again
+		resp, err := c.locus(c.n).ChangeJob(ctx, &locuspb.ChangeJobRequest{Id: id, Wanted: wanted})
+		if err != nil || resp.Done {
+			return resp.GetJob(), api.FromStatus(err)
+		}
+	}
 }
 
 func (c *jobTest) show(id string) *locuspb.Job {
