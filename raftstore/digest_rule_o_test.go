@@ -329,6 +329,27 @@ func TestO12ADamagedReplicaHasTheLongestLog(t *testing.T) {
 	}
 }
 
+// Rule O12: the store's log budget does not apply to a damaged replica.
+//
+// *Breaks:* the third voter needs a snapshot, which the damaged replica does not send, so it can never take over.
+func TestO12ADamagedReplicaKeepsItsLog(t *testing.T) {
+	c := newTestCluster(t, 3, func(o *Options) { o.LogBytes = 1 })
+	c.elect(testRange, 1)
+	c.mark(3)
+	c.cut(2)
+	for range 5 {
+		c.ok(testRange, put("x", "1"))
+		c.tick(1)
+	}
+	c.node(3).takeCheckpoint()
+	c.node(1).crash(true)
+	c.heal()
+	c.tick(60)
+	if n := c.leaseholder(testRange); n.id != 2 || c.ok(testRange, get("x")).value() != "1" {
+		t.Fatalf("store %s has the lease", n.id)
+	}
+}
+
 // Rule O12: both sides of a split have the mark.
 func TestO12ASplitKeepsTheMark(t *testing.T) {
 	c := ledByOne(t, 3)
