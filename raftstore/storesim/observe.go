@@ -88,11 +88,20 @@ func (x *watch) stepped(n *Node, kind string) {
 		x.observe(n, &x.ranges[i])
 	}
 	if x.changed {
-		x.changed = false
-		if err := topology.CheckTiling(keys.Span{}, x.descriptors()); err != nil {
+		err := topology.CheckTiling(keys.Span{}, x.descriptors())
+		if x.changed = err != nil && x.unseenRange(); err != nil && !x.changed {
 			x.c.violate(fmt.Errorf("I3: %w", err))
 		}
 	}
+}
+
+// unseenRange reports whether a store has a range that was never observed, because the store has been applying ever
+// since the split. A snapshot can show the shortened parent on another store first, so the tiling is checked again later.
+func (x *watch) unseenRange() bool {
+	unseen := func(r raftstore.RangeInfo) bool {
+		return x.newest[r.Descriptor.ID] == nil && x.ended[r.Descriptor.ID] == nil
+	}
+	return slices.ContainsFunc(x.c.Nodes, func(n *Node) bool { return n.Up() && slices.ContainsFunc(n.Store.Ranges(), unseen) })
 }
 
 // observe compares one range of a store with what is known of it.
