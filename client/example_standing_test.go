@@ -56,7 +56,7 @@ func ExampleDB_CreateSchedule() {
 }
 
 func ExampleDB_RestoreJob() {
-	db, ks := newKeyspace("reports", client.KeyspaceOptions{})
+	db, ks := newKeyspace("restored-jobs", client.KeyspaceOptions{})
 	job := must(db.CreateSchedule(ctx, "report", client.Schedule{Cron: "@daily", Run: "counter", Key: ks.Key([]byte("n")), Argument: 1}))
 	defer job.Cancel(ctx)
 	for _, d := range must(db.JobDefinitions(ctx)) {
