@@ -29,7 +29,8 @@ const (
 type bank struct {
 	r               *run
 	accounts, lists [][]byte
-	busy            int // tellers and single operations that have not ended
+	opened          hlc.Timestamp // from which all accounts exist
+	busy            int           // tellers and single operations that have not ended
 	// Tellers work until rushUntil, and then wait for nextRush.
 	rushUntil, nextRush time.Duration
 	numbers             uint64
@@ -47,16 +48,21 @@ type sighting struct {
 
 func (r *run) startBank() error {
 	b := &bank{r: r, busy: tellers}
-	tx := &locuspb.TransactRequest{}
 	for i := range r.Keys {
 		b.lists = append(b.lists, layout.Encode(fmt.Appendf(nil, "key-%02d-list0", i)))
 		for k := range 2 {
 			b.accounts = append(b.accounts, layout.Encode(fmt.Appendf(nil, "key-%02d-account-%d", i, k)))
-			tx.Mutations = append(tx.Mutations, balance(b.accounts[len(b.accounts)-1], openingBalance))
 		}
 	}
-	if _, err := r.do(&locuspb.Request{Op: &locuspb.Request_Transact{Transact: tx}}); err != nil {
-		return err
+	// A transaction over all ranges could starve: the simulated stores have so little room for uncommitted entries that
+	// they drop the locks of each attempt while the unlocks of the previous one are in flight.
+	for _, key := range b.accounts {
+		write := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{balance(key, openingBalance)}}
+		resp, err := r.do(&locuspb.Request{Op: &locuspb.Request_Write{Write: write}})
+		if err != nil {
+			return err
+		}
+		b.opened = max(b.opened, hlc.Timestamp(resp.Timestamp))
 	}
 	r.c.bank = b
 	for i := range tellers {
@@ -194,7 +200,7 @@ func (b *bank) check() error {
 	moments := make(map[hlc.Timestamp]bool)
 	for _, key := range b.accounts {
 		for _, v := range all[string(key)] {
-			moments[v.ts] = true
+			moments[max(v.ts, b.opened)] = true
 		}
 	}
 	for _, at := range slices.Sorted(maps.Keys(moments)) {
