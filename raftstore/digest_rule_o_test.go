@@ -341,6 +341,8 @@ func TestO12ADamagedReplicaKeepsItsLog(t *testing.T) {
 		c.ok(testRange, put("x", "1"))
 		c.tick(1)
 	}
+	c.node(1).takeCheckpoint() // the leader drops the entries, and reports that no follower needs them
+	c.tick(40)
 	c.node(3).takeCheckpoint()
 	c.node(1).crash(true)
 	c.heal()

@@ -94,11 +94,11 @@ func (k *logKeeper) trim() {
 	}
 	share := min(fairShare(sizes, o.LogBytes), retainedLags*o.MaxLagBytes)
 	for i, c := range k.covered {
-		keep := share
-		if c.r.snapshot().damaged { // it sends no snapshots, so only its log lets another replica catch up (rule O12)
-			keep = retainedLags * o.MaxLagBytes
+		to := min(c.durable, max(unneeded[i], log.Newest(c.r.id, share)))
+		if c.r.snapshot().damaged && !full {
+			// It sends no snapshots, so it also keeps the entries of followers that its leader has given up (rule O12).
+			to = min(c.durable, log.Newest(c.r.id, retainedLags*o.MaxLagBytes))
 		}
-		to := min(c.durable, max(unneeded[i], log.Newest(c.r.id, keep)))
 		if first, _ := log.Bounds(c.r.id); to > first {
 			c.r.post(raftInput{run: func() { c.r.truncate(to) }})
 		}
