@@ -204,7 +204,7 @@ func (t *Table) serve(q *queue, settled func(key string) bool) {
 	}
 }
 
-// timeOut removes the requests that may wait no longer, and reports whether there were any.
+// timeOut removes the requests whose waiting time has expired, and reports whether there were any.
 func (t *Table) timeOut(q *queue) bool {
 	late := q.collect(nil, func(r *Request) bool { return !r.read && t.now-r.since >= r.Wait })
 	for _, r := range late {
