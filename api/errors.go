@@ -53,6 +53,8 @@ const (
 	CodeJobExists            Code = 30
 	CodeJobNotFound          Code = 31
 	CodeConflict             Code = 32
+	CodeUserExists           Code = 33
+	CodeUserNotFound         Code = 34
 )
 
 // Sentinel errors, for errors.Is.

@@ -5,3 +5,9 @@ package api
 // unnoticed: an address may be reused after its node is gone, and ids of ranges, stores and keyspaces are the same in
 // all clusters.
 const ClientClusterKey = "locus-client-of"
+
+// AuthorizationKey is the gRPC metadata key under which a client sends its token, after BearerPrefix.
+const (
+	AuthorizationKey = "authorization"
+	BearerPrefix     = "Bearer "
+)

@@ -44,6 +44,8 @@ var grpcCodes = map[Code]codes.Code{
 	CodeContinuation:         codes.InvalidArgument,
 	CodeJobExists:            codes.AlreadyExists,
 	CodeJobNotFound:          codes.NotFound,
+	CodeUserExists:           codes.AlreadyExists,
+	CodeUserNotFound:         codes.NotFound,
 }
 
 // ToStatus converts err into a gRPC error that carries it as a status detail, to be returned by handlers of unary
@@ -59,6 +61,9 @@ func ToStatus(err error) error {
 	}
 	if Code(m.Code) == CodeDeadline && m.Canceled {
 		code = codes.Canceled
+	}
+	if m.Unauthenticated {
+		code = codes.Unauthenticated
 	}
 	text := message(err.Error())
 	s, failed := status.New(code, text).WithDetails(m)

@@ -49,6 +49,7 @@ func toProto(err error, causes int) *locuspb.Error {
 		m = &locuspb.Error{Code: uint32(CodeInternal), Message: err.Error()}
 	}
 	m.Message, m.What, m.Node, m.Keyspace = message(m.Message), message(m.What), message(m.Node), message(m.Keyspace)
+	m.User = message(m.User)
 	return m
 }
 
@@ -83,7 +84,7 @@ func one(err error, causes int) *locuspb.Error {
 	// Types come before sentinels, because errors.Is also holds for types: a *DeadlineError is
 	// context.DeadlineExceeded.
 	for _, convert := range []func(error) *locuspb.Error{
-		routingError, requestError, dataError, clusterError, sentinelError, leafError, statusError,
+		routingError, authError, requestError, dataError, clusterError, sentinelError, leafError, statusError,
 	} {
 		if m := convert(err); m != nil {
 			return m
@@ -262,6 +263,9 @@ func FromProto(m *locuspb.Error) error { return fromProto(m, maxCauses) }
 func fromProto(m *locuspb.Error, causes int) error {
 	if m == nil {
 		return nil
+	}
+	if err := authErrorFromProto(m); err != nil {
+		return err
 	}
 	if Code(m.Code) == CodeFuelExhausted && m.What != "" {
 		return &FuelError{Function: m.What, Limit: uint64(m.Got), Bound: time.Duration(m.Limit), Step: m.Message, Log: Text(string(m.Value))}

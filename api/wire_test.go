@@ -101,6 +101,13 @@ var wire = []struct {
 	{30, &JobExistsError{ID: "users-v2"}, codes.AlreadyExists},
 	{31, &JobNotFoundError{ID: "users-v2"}, codes.NotFound},
 	{32, &ConflictError{Key: []byte("k")}, codes.Aborted},
+	{6, &DeniedError{User: "alice", Reason: "why", Needs: Grant{
+		Permission: PermissionExecute, Keyspace: "k", Prefix: []byte("p"), Function: "f", Exact: true, Argument: []byte{},
+	}}, codes.PermissionDenied},
+	{6, &AuthenticationError{Reason: "the token has expired"}, codes.Unauthenticated},
+	{10, &RateLimitError{User: "alice", Resource: "fuel", Limit: 5, RetryAfter: time.Second}, codes.ResourceExhausted},
+	{33, &UserExistsError{Name: "alice"}, codes.AlreadyExists},
+	{34, &UserNotFoundError{Name: "alice"}, codes.NotFound},
 }
 
 // cross marshals a message and unmarshals it, as sender and receiver do.
@@ -164,10 +171,14 @@ func TestEveryErrorIsInTheTable(t *testing.T) {
 		have[strings.TrimPrefix(fmt.Sprintf("%T", tc.err), "*api.")] = true
 		numbers[tc.number] = true
 	}
-	file, err := parser.ParseFile(token.NewFileSet(), "errors.go", nil, 0)
-	require.NoError(t, err)
+	var decls []ast.Decl
+	for _, name := range []string{"errors.go", "auth_errors.go"} {
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
+		require.NoError(t, err)
+		decls = append(decls, file.Decls...)
+	}
 	types, vars, consts := 0, 0, 0
-	for _, decl := range file.Decls {
+	for _, decl := range decls {
 		gen, ok := decl.(*ast.GenDecl)
 		if !ok {
 			continue
@@ -190,7 +201,7 @@ func TestEveryErrorIsInTheTable(t *testing.T) {
 		}
 	}
 	require.Equal(t, len(sentinels), vars, "every sentinel has a code")
-	require.Equal(t, consts, types+vars-3, "every code has an error; those of fuel, permission and groups have two, with and without fields")
+	require.Equal(t, consts, types+vars-6, "every code has an error; those of fuel, groups and overload have two, and that of permission has four")
 	require.Len(t, numbers, consts, "every code has a row")
 	require.Len(t, grpcCodes, consts, "every code has a gRPC code")
 	for code := range grpcCodes {

@@ -2852,20 +2852,23 @@ func (x *RunRequest) GetNewest() bool {
 }
 
 type RunResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Clock         uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
-	Progress      *Progress              `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
-	Result        []byte                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"` // with done
-	Done          bool                   `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
-	Error         *Error                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`          // ends the stream
-	Timestamp     uint64                 `protobuf:"varint,6,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // 0: it is sent with the first part that is done
-	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
-	Outputs       [][]byte               `protobuf:"bytes,8,rep,name=outputs,proto3" json:"outputs,omitempty"`            // stream: everything that the function emitted for `covered`
-	Covered       *Span                  `protobuf:"bytes,9,opt,name=covered,proto3" json:"covered,omitempty"`            // stream: the part of the span that this message completes; no other message covers it
-	Continuation  []byte                 `protobuf:"bytes,10,opt,name=continuation,proto3" json:"continuation,omitempty"` // position of the run, after everything in this message (docs/internals/format.md)
-	Rest          []*Span                `protobuf:"bytes,11,rep,name=rest,proto3" json:"rest,omitempty"`                 // stream, first response to a continuation: the parts that are left to do, in key order
-	Plan          *Plan                  `protobuf:"bytes,12,opt,name=plan,proto3" json:"plan,omitempty"`                 // explain: sent before the run begins
-	Account       []*RangeAccount        `protobuf:"bytes,13,rep,name=account,proto3" json:"account,omitempty"`           // explain, with done
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Clock        uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
+	Progress     *Progress              `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	Result       []byte                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"` // with done
+	Done         bool                   `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
+	Error        *Error                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`          // ends the stream
+	Timestamp    uint64                 `protobuf:"varint,6,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // 0: it is sent with the first part that is done
+	Version      uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
+	Outputs      [][]byte               `protobuf:"bytes,8,rep,name=outputs,proto3" json:"outputs,omitempty"`            // stream: everything that the function emitted for `covered`
+	Covered      *Span                  `protobuf:"bytes,9,opt,name=covered,proto3" json:"covered,omitempty"`            // stream: the part of the span that this message completes; no other message covers it
+	Continuation []byte                 `protobuf:"bytes,10,opt,name=continuation,proto3" json:"continuation,omitempty"` // position of the run, after everything in this message (docs/internals/format.md)
+	Rest         []*Span                `protobuf:"bytes,11,rep,name=rest,proto3" json:"rest,omitempty"`                 // stream, first response to a continuation: the parts that are left to do, in key order
+	Plan         *Plan                  `protobuf:"bytes,12,opt,name=plan,proto3" json:"plan,omitempty"`                 // explain: sent before the run begins
+	Account      []*RangeAccount        `protobuf:"bytes,13,rep,name=account,proto3" json:"account,omitempty"`           // explain, with done
+	// restricted: the caller may not read the span, so `covered`, `continuation` and the counts of records are left out.
+	// A stream that has sent outputs can't be resumed.
+	Restricted    bool `protobuf:"varint,14,opt,name=restricted,proto3" json:"restricted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2989,6 +2992,13 @@ func (x *RunResponse) GetAccount() []*RangeAccount {
 		return x.Account
 	}
 	return nil
+}
+
+func (x *RunResponse) GetRestricted() bool {
+	if x != nil {
+		return x.Restricted
+	}
+	return false
 }
 
 // Plan describes the work of a run before it begins.
@@ -6392,7 +6402,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	" \x01(\bR\bkeyOrder\x12\"\n" +
 	"\fcontinuation\x18\f \x01(\fR\fcontinuation\x12\x18\n" +
 	"\aexplain\x18\r \x01(\bR\aexplain\x12\x16\n" +
-	"\x06newest\x18\x0e \x01(\bR\x06newestJ\x04\b\v\x10\f\"\xc0\x03\n" +
+	"\x06newest\x18\x0e \x01(\bR\x06newestJ\x04\b\v\x10\f\"\xe0\x03\n" +
 	"\vRunResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12.\n" +
 	"\bprogress\x18\x02 \x01(\v2\x12.locus.v1.ProgressR\bprogress\x12\x16\n" +
@@ -6407,7 +6417,10 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	" \x01(\fR\fcontinuation\x12\"\n" +
 	"\x04rest\x18\v \x03(\v2\x0e.locus.v1.SpanR\x04rest\x12\"\n" +
 	"\x04plan\x18\f \x01(\v2\x0e.locus.v1.PlanR\x04plan\x120\n" +
-	"\aaccount\x18\r \x03(\v2\x16.locus.v1.RangeAccountR\aaccount\"\xe4\x01\n" +
+	"\aaccount\x18\r \x03(\v2\x16.locus.v1.RangeAccountR\aaccount\x12\x1e\n" +
+	"\n" +
+	"restricted\x18\x0e \x01(\bR\n" +
+	"restricted\"\xe4\x01\n" +
 	"\x04Plan\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.locus.v1.PlannedRangeR\x06ranges\x12%\n" +

@@ -696,7 +696,8 @@ type JoinRequest struct {
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty: the node belongs to no cluster yet
 	Node          *NodeInfo              `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	Clock         uint64                 `protobuf:"varint,3,opt,name=clock,proto3" json:"clock,omitempty"`
-	GossipMac     []byte                 `protobuf:"bytes,4,opt,name=gossip_mac,json=gossipMac,proto3" json:"gossip_mac,omitempty"` // HMAC-SHA256 of node.node_id under the gossip key; empty: no key
+	GossipMac     []byte                 `protobuf:"bytes,4,opt,name=gossip_mac,json=gossipMac,proto3" json:"gossip_mac,omitempty"`         // HMAC-SHA256 of node.node_id under the gossip key; empty: no key
+	TlsNodeName   string                 `protobuf:"bytes,5,opt,name=tls_node_name,json=tlsNodeName,proto3" json:"tls_node_name,omitempty"` // the node's --tls-node-name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -759,6 +760,13 @@ func (x *JoinRequest) GetGossipMac() []byte {
 	return nil
 }
 
+func (x *JoinRequest) GetTlsNodeName() string {
+	if x != nil {
+		return x.TlsNodeName
+	}
+	return ""
+}
+
 type JoinResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId      string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -766,6 +774,7 @@ type JoinResponse struct {
 	Nodes          []*NodeInfo            `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Clock          uint64                 `protobuf:"varint,4,opt,name=clock,proto3" json:"clock,omitempty"`
 	ClusterVersion *ClusterVersion        `protobuf:"bytes,5,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	AuthPolicy     []byte                 `protobuf:"bytes,6,opt,name=auth_policy,json=authPolicy,proto3" json:"auth_policy,omitempty"` // locus.auth.v1.Policy; empty: it has never been changed
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -831,6 +840,13 @@ func (x *JoinResponse) GetClock() uint64 {
 func (x *JoinResponse) GetClusterVersion() *ClusterVersion {
 	if x != nil {
 		return x.ClusterVersion
+	}
+	return nil
+}
+
+func (x *JoinResponse) GetAuthPolicy() []byte {
+	if x != nil {
+		return x.AuthPolicy
 	}
 	return nil
 }
@@ -1098,6 +1114,7 @@ type HeartbeatRequest struct {
 	Released      []uint64               `protobuf:"varint,10,rep,packed,name=released,proto3" json:"released,omitempty"`                         // ids of ranges that the store led in the base report and does not lead any more
 	FunctionsUsed bool                   `protobuf:"varint,11,opt,name=functions_used,json=functionsUsed,proto3" json:"functions_used,omitempty"` // since the last report the node got calls that run the active version of a function
 	Silences      *Silences              `protobuf:"bytes,12,opt,name=silences,proto3" json:"silences,omitempty"`                                 // in full reports: the latest that the store got from a driver, for the next driver
+	Auth          *AuthReport            `protobuf:"bytes,13,opt,name=auth,proto3" json:"auth,omitempty"`                                         // unset: the node's release has no users
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1216,6 +1233,74 @@ func (x *HeartbeatRequest) GetSilences() *Silences {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetAuth() *AuthReport {
+	if x != nil {
+		return x.Auth
+	}
+	return nil
+}
+
+// AuthReport says which policy a node enforces, also after a restart.
+type AuthReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Missing       bool                   `protobuf:"varint,2,opt,name=missing,proto3" json:"missing,omitempty"`                             // the node has no policy, because its file is damaged
+	TlsNodeName   string                 `protobuf:"bytes,3,opt,name=tls_node_name,json=tlsNodeName,proto3" json:"tls_node_name,omitempty"` // the node's --tls-node-name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuthReport) Reset() {
+	*x = AuthReport{}
+	mi := &file_locus_v1_node_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuthReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuthReport) ProtoMessage() {}
+
+func (x *AuthReport) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuthReport.ProtoReflect.Descriptor instead.
+func (*AuthReport) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *AuthReport) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *AuthReport) GetMissing() bool {
+	if x != nil {
+		return x.Missing
+	}
+	return false
+}
+
+func (x *AuthReport) GetTlsNodeName() string {
+	if x != nil {
+		return x.TlsNodeName
+	}
+	return ""
+}
+
 // Silences say for how long nodes have sent no heartbeat, added up over the terms of all drivers. Time without a
 // driver does not count, because no heartbeat could have arrived. Every driver sends them with its heartbeat
 // responses, so that the next driver gets them from the nodes.
@@ -1232,7 +1317,7 @@ type Silences struct {
 
 func (x *Silences) Reset() {
 	*x = Silences{}
-	mi := &file_locus_v1_node_proto_msgTypes[14]
+	mi := &file_locus_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1329,7 @@ func (x *Silences) String() string {
 func (*Silences) ProtoMessage() {}
 
 func (x *Silences) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[14]
+	mi := &file_locus_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1342,7 @@ func (x *Silences) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Silences.ProtoReflect.Descriptor instead.
 func (*Silences) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Silences) GetOffice() uint64 {
@@ -1291,7 +1376,7 @@ type Silence struct {
 
 func (x *Silence) Reset() {
 	*x = Silence{}
-	mi := &file_locus_v1_node_proto_msgTypes[15]
+	mi := &file_locus_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1303,7 +1388,7 @@ func (x *Silence) String() string {
 func (*Silence) ProtoMessage() {}
 
 func (x *Silence) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[15]
+	mi := &file_locus_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1316,7 +1401,7 @@ func (x *Silence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Silence.ProtoReflect.Descriptor instead.
 func (*Silence) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Silence) GetStoreId() uint64 {
@@ -1344,7 +1429,7 @@ type Holds struct {
 
 func (x *Holds) Reset() {
 	*x = Holds{}
-	mi := &file_locus_v1_node_proto_msgTypes[16]
+	mi := &file_locus_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1441,7 @@ func (x *Holds) String() string {
 func (*Holds) ProtoMessage() {}
 
 func (x *Holds) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[16]
+	mi := &file_locus_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1454,7 @@ func (x *Holds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holds.ProtoReflect.Descriptor instead.
 func (*Holds) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Holds) GetVersion() uint64 {
@@ -1396,7 +1481,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_locus_v1_node_proto_msgTypes[17]
+	mi := &file_locus_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1493,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[17]
+	mi := &file_locus_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1506,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Held) GetTimestamp() uint64 {
@@ -1451,7 +1536,7 @@ type RefusedOperator struct {
 
 func (x *RefusedOperator) Reset() {
 	*x = RefusedOperator{}
-	mi := &file_locus_v1_node_proto_msgTypes[18]
+	mi := &file_locus_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1548,7 @@ func (x *RefusedOperator) String() string {
 func (*RefusedOperator) ProtoMessage() {}
 
 func (x *RefusedOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[18]
+	mi := &file_locus_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1561,7 @@ func (x *RefusedOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedOperator.ProtoReflect.Descriptor instead.
 func (*RefusedOperator) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RefusedOperator) GetRangeId() uint64 {
@@ -1530,15 +1615,17 @@ type HeartbeatResponse struct {
 	FunctionsUnconfirmed bool            `protobuf:"varint,13,opt,name=functions_unconfirmed,json=functionsUnconfirmed,proto3" json:"functions_unconfirmed,omitempty"`
 	Silences             *Silences       `protobuf:"bytes,14,opt,name=silences,proto3" json:"silences,omitempty"` // unset: the driver's release does not send silences, and earlier ones are void
 	ClusterVersion       *ClusterVersion `protobuf:"bytes,15,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
-	Left                 bool            `protobuf:"varint,16,opt,name=left,proto3" json:"left,omitempty"` // the store has been decommissioned; the response has nothing else
-	Lost                 []*Span         `protobuf:"bytes,17,rep,name=lost,proto3" json:"lost,omitempty"`  // of ranges that will never answer again (rule T16); sent together with the keyspaces
+	Left                 bool            `protobuf:"varint,16,opt,name=left,proto3" json:"left,omitempty"`                                     // the store has been decommissioned; the response has nothing else
+	Lost                 []*Span         `protobuf:"bytes,17,rep,name=lost,proto3" json:"lost,omitempty"`                                      // of ranges that will never answer again (rule T16); sent together with the keyspaces
+	AuthPolicy           []byte          `protobuf:"bytes,18,opt,name=auth_policy,json=authPolicy,proto3,oneof" json:"auth_policy,omitempty"`  // locus.auth.v1.Policy; only if the node has reported an earlier revision
+	AuthCompared         bool            `protobuf:"varint,19,opt,name=auth_compared,json=authCompared,proto3" json:"auth_compared,omitempty"` // the driver has read the policy, and compared it with the node's
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[19]
+	mi := &file_locus_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1637,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[19]
+	mi := &file_locus_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1650,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HeartbeatResponse) GetClock() uint64 {
@@ -1685,6 +1772,20 @@ func (x *HeartbeatResponse) GetLost() []*Span {
 	return nil
 }
 
+func (x *HeartbeatResponse) GetAuthPolicy() []byte {
+	if x != nil {
+		return x.AuthPolicy
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetAuthCompared() bool {
+	if x != nil {
+		return x.AuthCompared
+	}
+	return false
+}
+
 // GoneReplica tells a store that its replicas of the range with an id below next_replica_id do not belong to the
 // range any more. This follows from the range's descriptor, as the leader reported it.
 type GoneReplica struct {
@@ -1697,7 +1798,7 @@ type GoneReplica struct {
 
 func (x *GoneReplica) Reset() {
 	*x = GoneReplica{}
-	mi := &file_locus_v1_node_proto_msgTypes[20]
+	mi := &file_locus_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1810,7 @@ func (x *GoneReplica) String() string {
 func (*GoneReplica) ProtoMessage() {}
 
 func (x *GoneReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[20]
+	mi := &file_locus_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1823,7 @@ func (x *GoneReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GoneReplica.ProtoReflect.Descriptor instead.
 func (*GoneReplica) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GoneReplica) GetRangeId() uint64 {
@@ -1763,7 +1864,7 @@ type Operator struct {
 
 func (x *Operator) Reset() {
 	*x = Operator{}
-	mi := &file_locus_v1_node_proto_msgTypes[21]
+	mi := &file_locus_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +1876,7 @@ func (x *Operator) String() string {
 func (*Operator) ProtoMessage() {}
 
 func (x *Operator) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[21]
+	mi := &file_locus_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +1889,7 @@ func (x *Operator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operator.ProtoReflect.Descriptor instead.
 func (*Operator) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Operator) GetRangeId() uint64 {
@@ -1936,7 +2037,7 @@ type AddLearner struct {
 
 func (x *AddLearner) Reset() {
 	*x = AddLearner{}
-	mi := &file_locus_v1_node_proto_msgTypes[22]
+	mi := &file_locus_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1948,7 +2049,7 @@ func (x *AddLearner) String() string {
 func (*AddLearner) ProtoMessage() {}
 
 func (x *AddLearner) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[22]
+	mi := &file_locus_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1961,7 +2062,7 @@ func (x *AddLearner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearner.ProtoReflect.Descriptor instead.
 func (*AddLearner) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AddLearner) GetStoreId() uint64 {
@@ -1982,7 +2083,7 @@ type ReplaceVoters struct {
 
 func (x *ReplaceVoters) Reset() {
 	*x = ReplaceVoters{}
-	mi := &file_locus_v1_node_proto_msgTypes[23]
+	mi := &file_locus_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1994,7 +2095,7 @@ func (x *ReplaceVoters) String() string {
 func (*ReplaceVoters) ProtoMessage() {}
 
 func (x *ReplaceVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[23]
+	mi := &file_locus_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2007,7 +2108,7 @@ func (x *ReplaceVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceVoters.ProtoReflect.Descriptor instead.
 func (*ReplaceVoters) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplaceVoters) GetPromote() []uint64 {
@@ -2033,7 +2134,7 @@ type TransferLease struct {
 
 func (x *TransferLease) Reset() {
 	*x = TransferLease{}
-	mi := &file_locus_v1_node_proto_msgTypes[24]
+	mi := &file_locus_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2045,7 +2146,7 @@ func (x *TransferLease) String() string {
 func (*TransferLease) ProtoMessage() {}
 
 func (x *TransferLease) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[24]
+	mi := &file_locus_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2058,7 +2159,7 @@ func (x *TransferLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLease.ProtoReflect.Descriptor instead.
 func (*TransferLease) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TransferLease) GetStoreId() uint64 {
@@ -2077,7 +2178,7 @@ type RemoveReplica struct {
 
 func (x *RemoveReplica) Reset() {
 	*x = RemoveReplica{}
-	mi := &file_locus_v1_node_proto_msgTypes[25]
+	mi := &file_locus_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2190,7 @@ func (x *RemoveReplica) String() string {
 func (*RemoveReplica) ProtoMessage() {}
 
 func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[25]
+	mi := &file_locus_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2203,7 @@ func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveReplica.ProtoReflect.Descriptor instead.
 func (*RemoveReplica) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RemoveReplica) GetReplicaId() uint64 {
@@ -2123,7 +2224,7 @@ type SplitAt struct {
 
 func (x *SplitAt) Reset() {
 	*x = SplitAt{}
-	mi := &file_locus_v1_node_proto_msgTypes[26]
+	mi := &file_locus_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2236,7 @@ func (x *SplitAt) String() string {
 func (*SplitAt) ProtoMessage() {}
 
 func (x *SplitAt) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[26]
+	mi := &file_locus_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2249,7 @@ func (x *SplitAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitAt.ProtoReflect.Descriptor instead.
 func (*SplitAt) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SplitAt) GetKey() []byte {
@@ -2184,7 +2285,7 @@ type MergeRight struct {
 
 func (x *MergeRight) Reset() {
 	*x = MergeRight{}
-	mi := &file_locus_v1_node_proto_msgTypes[27]
+	mi := &file_locus_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2297,7 @@ func (x *MergeRight) String() string {
 func (*MergeRight) ProtoMessage() {}
 
 func (x *MergeRight) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[27]
+	mi := &file_locus_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2310,7 @@ func (x *MergeRight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeRight.ProtoReflect.Descriptor instead.
 func (*MergeRight) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MergeRight) GetRangeId() uint64 {
@@ -2257,7 +2358,7 @@ type RunRangeRequest struct {
 
 func (x *RunRangeRequest) Reset() {
 	*x = RunRangeRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[28]
+	mi := &file_locus_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2370,7 @@ func (x *RunRangeRequest) String() string {
 func (*RunRangeRequest) ProtoMessage() {}
 
 func (x *RunRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[28]
+	mi := &file_locus_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2383,7 @@ func (x *RunRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRangeRequest.ProtoReflect.Descriptor instead.
 func (*RunRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RunRangeRequest) GetFunction() string {
@@ -2391,7 +2492,7 @@ type RunRangeResponse struct {
 
 func (x *RunRangeResponse) Reset() {
 	*x = RunRangeResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[29]
+	mi := &file_locus_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2403,7 +2504,7 @@ func (x *RunRangeResponse) String() string {
 func (*RunRangeResponse) ProtoMessage() {}
 
 func (x *RunRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[29]
+	mi := &file_locus_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2416,7 +2517,7 @@ func (x *RunRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRangeResponse.ProtoReflect.Descriptor instead.
 func (*RunRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RunRangeResponse) GetError() *Error {
@@ -2520,7 +2621,7 @@ type RunPartRequest struct {
 
 func (x *RunPartRequest) Reset() {
 	*x = RunPartRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[30]
+	mi := &file_locus_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2633,7 @@ func (x *RunPartRequest) String() string {
 func (*RunPartRequest) ProtoMessage() {}
 
 func (x *RunPartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[30]
+	mi := &file_locus_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2646,7 @@ func (x *RunPartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunPartRequest.ProtoReflect.Descriptor instead.
 func (*RunPartRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RunPartRequest) GetPart() *Part {
@@ -2574,7 +2675,7 @@ type RunPartResponse struct {
 
 func (x *RunPartResponse) Reset() {
 	*x = RunPartResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[31]
+	mi := &file_locus_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2687,7 @@ func (x *RunPartResponse) String() string {
 func (*RunPartResponse) ProtoMessage() {}
 
 func (x *RunPartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[31]
+	mi := &file_locus_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2700,7 @@ func (x *RunPartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunPartResponse.ProtoReflect.Descriptor instead.
 func (*RunPartResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RunPartResponse) GetError() *Error {
@@ -2639,7 +2740,7 @@ type AllocateIDsRequest struct {
 
 func (x *AllocateIDsRequest) Reset() {
 	*x = AllocateIDsRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[32]
+	mi := &file_locus_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2752,7 @@ func (x *AllocateIDsRequest) String() string {
 func (*AllocateIDsRequest) ProtoMessage() {}
 
 func (x *AllocateIDsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[32]
+	mi := &file_locus_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2765,7 @@ func (x *AllocateIDsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIDsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIDsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AllocateIDsRequest) GetCount() uint64 {
@@ -2683,7 +2784,7 @@ type AllocateIDsResponse struct {
 
 func (x *AllocateIDsResponse) Reset() {
 	*x = AllocateIDsResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[33]
+	mi := &file_locus_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2796,7 @@ func (x *AllocateIDsResponse) String() string {
 func (*AllocateIDsResponse) ProtoMessage() {}
 
 func (x *AllocateIDsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[33]
+	mi := &file_locus_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2809,7 @@ func (x *AllocateIDsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIDsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIDsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AllocateIDsResponse) GetFirst() uint64 {
@@ -2726,7 +2827,7 @@ type AskForHeartbeatRequest struct {
 
 func (x *AskForHeartbeatRequest) Reset() {
 	*x = AskForHeartbeatRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[34]
+	mi := &file_locus_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2839,7 @@ func (x *AskForHeartbeatRequest) String() string {
 func (*AskForHeartbeatRequest) ProtoMessage() {}
 
 func (x *AskForHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[34]
+	mi := &file_locus_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2852,7 @@ func (x *AskForHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskForHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*AskForHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 type AskForHeartbeatResponse struct {
@@ -2762,7 +2863,7 @@ type AskForHeartbeatResponse struct {
 
 func (x *AskForHeartbeatResponse) Reset() {
 	*x = AskForHeartbeatResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[35]
+	mi := &file_locus_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2774,7 +2875,7 @@ func (x *AskForHeartbeatResponse) String() string {
 func (*AskForHeartbeatResponse) ProtoMessage() {}
 
 func (x *AskForHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[35]
+	mi := &file_locus_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2787,7 +2888,7 @@ func (x *AskForHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskForHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*AskForHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 type AwaitMapRequest struct {
@@ -2798,7 +2899,7 @@ type AwaitMapRequest struct {
 
 func (x *AwaitMapRequest) Reset() {
 	*x = AwaitMapRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[36]
+	mi := &file_locus_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2810,7 +2911,7 @@ func (x *AwaitMapRequest) String() string {
 func (*AwaitMapRequest) ProtoMessage() {}
 
 func (x *AwaitMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[36]
+	mi := &file_locus_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2823,7 +2924,7 @@ func (x *AwaitMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMapRequest.ProtoReflect.Descriptor instead.
 func (*AwaitMapRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 type AwaitMapResponse struct {
@@ -2834,7 +2935,7 @@ type AwaitMapResponse struct {
 
 func (x *AwaitMapResponse) Reset() {
 	*x = AwaitMapResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[37]
+	mi := &file_locus_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +2947,7 @@ func (x *AwaitMapResponse) String() string {
 func (*AwaitMapResponse) ProtoMessage() {}
 
 func (x *AwaitMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[37]
+	mi := &file_locus_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +2960,7 @@ func (x *AwaitMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMapResponse.ProtoReflect.Descriptor instead.
 func (*AwaitMapResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 type PrepareFunctionRequest struct {
@@ -2873,7 +2974,7 @@ type PrepareFunctionRequest struct {
 
 func (x *PrepareFunctionRequest) Reset() {
 	*x = PrepareFunctionRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[38]
+	mi := &file_locus_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +2986,7 @@ func (x *PrepareFunctionRequest) String() string {
 func (*PrepareFunctionRequest) ProtoMessage() {}
 
 func (x *PrepareFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[38]
+	mi := &file_locus_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +2999,7 @@ func (x *PrepareFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFunctionRequest.ProtoReflect.Descriptor instead.
 func (*PrepareFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PrepareFunctionRequest) GetName() string {
@@ -2931,7 +3032,7 @@ type PrepareFunctionResponse struct {
 
 func (x *PrepareFunctionResponse) Reset() {
 	*x = PrepareFunctionResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[39]
+	mi := &file_locus_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2943,7 +3044,7 @@ func (x *PrepareFunctionResponse) String() string {
 func (*PrepareFunctionResponse) ProtoMessage() {}
 
 func (x *PrepareFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[39]
+	mi := &file_locus_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2956,7 +3057,7 @@ func (x *PrepareFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFunctionResponse.ProtoReflect.Descriptor instead.
 func (*PrepareFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PrepareFunctionResponse) GetFinished() bool {
@@ -2977,7 +3078,7 @@ type FunctionStateRequest struct {
 
 func (x *FunctionStateRequest) Reset() {
 	*x = FunctionStateRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[40]
+	mi := &file_locus_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2989,7 +3090,7 @@ func (x *FunctionStateRequest) String() string {
 func (*FunctionStateRequest) ProtoMessage() {}
 
 func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[40]
+	mi := &file_locus_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3002,7 +3103,7 @@ func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStateRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FunctionStateRequest) GetName() string {
@@ -3037,7 +3138,7 @@ type FunctionStateResponse struct {
 
 func (x *FunctionStateResponse) Reset() {
 	*x = FunctionStateResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[41]
+	mi := &file_locus_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3049,7 +3150,7 @@ func (x *FunctionStateResponse) String() string {
 func (*FunctionStateResponse) ProtoMessage() {}
 
 func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[41]
+	mi := &file_locus_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3062,7 +3163,7 @@ func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStateResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FunctionStateResponse) GetReady() *FunctionOnNode {
@@ -3156,21 +3257,24 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"descriptor\"A\n" +
 	"\vSnapshotAck\x12\x1a\n" +
 	"\baccepted\x18\x01 \x01(\bR\baccepted\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x89\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xad\x01\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x12.locus.v1.NodeInfoR\x04node\x12\x14\n" +
 	"\x05clock\x18\x03 \x01(\x04R\x05clock\x12\x1d\n" +
 	"\n" +
-	"gossip_mac\x18\x04 \x01(\fR\tgossipMac\"\xcb\x01\n" +
+	"gossip_mac\x18\x04 \x01(\fR\tgossipMac\x12\"\n" +
+	"\rtls_node_name\x18\x05 \x01(\tR\vtlsNodeName\"\xec\x01\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12(\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x12\x14\n" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x12A\n" +
-	"\x0fcluster_version\x18\x05 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"\xed\x02\n" +
+	"\x0fcluster_version\x18\x05 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\x12\x1f\n" +
+	"\vauth_policy\x18\x06 \x01(\fR\n" +
+	"authPolicy\"\xed\x02\n" +
 	"\vRangeReport\x129\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x19.locus.v1.RangeDescriptorR\n" +
@@ -3194,7 +3298,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
-	"\x06active\x18\x03 \x01(\bR\x06active\"\xc2\x03\n" +
+	"\x06active\x18\x03 \x01(\bR\x06active\"\xec\x03\n" +
 	"\x10HeartbeatRequest\x12&\n" +
 	"\x04node\x18\x01 \x01(\v2\x12.locus.v1.NodeInfoR\x04node\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12/\n" +
@@ -3209,7 +3313,13 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\breleased\x18\n" +
 	" \x03(\x04R\breleased\x12%\n" +
 	"\x0efunctions_used\x18\v \x01(\bR\rfunctionsUsed\x12.\n" +
-	"\bsilences\x18\f \x01(\v2\x12.locus.v1.SilencesR\bsilences\"b\n" +
+	"\bsilences\x18\f \x01(\v2\x12.locus.v1.SilencesR\bsilences\x12(\n" +
+	"\x04auth\x18\r \x01(\v2\x14.locus.v1.AuthReportR\x04auth\"f\n" +
+	"\n" +
+	"AuthReport\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
+	"\amissing\x18\x02 \x01(\bR\amissing\x12\"\n" +
+	"\rtls_node_name\x18\x03 \x01(\tR\vtlsNodeName\"b\n" +
 	"\bSilences\x12\x16\n" +
 	"\x06office\x18\x01 \x01(\x04R\x06office\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12)\n" +
@@ -3228,7 +3338,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
 	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\xbb\x05\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\x96\x06\n" +
 	"\x11HeartbeatResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x04R\n" +
@@ -3248,7 +3358,11 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bsilences\x18\x0e \x01(\v2\x12.locus.v1.SilencesR\bsilences\x12A\n" +
 	"\x0fcluster_version\x18\x0f \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\x12\x12\n" +
 	"\x04left\x18\x10 \x01(\bR\x04left\x12\"\n" +
-	"\x04lost\x18\x11 \x03(\v2\x0e.locus.v1.SpanR\x04lost\"P\n" +
+	"\x04lost\x18\x11 \x03(\v2\x0e.locus.v1.SpanR\x04lost\x12$\n" +
+	"\vauth_policy\x18\x12 \x01(\fH\x00R\n" +
+	"authPolicy\x88\x01\x01\x12#\n" +
+	"\rauth_compared\x18\x13 \x01(\bR\fauthComparedB\x0e\n" +
+	"\f_auth_policy\"P\n" +
 	"\vGoneReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12&\n" +
 	"\x0fnext_replica_id\x18\x02 \x01(\x04R\rnextReplicaId\"\xd0\x03\n" +
@@ -3388,7 +3502,7 @@ func file_locus_v1_node_proto_rawDescGZIP() []byte {
 	return file_locus_v1_node_proto_rawDescData
 }
 
-var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_locus_v1_node_proto_goTypes = []any{
 	(*RaftFrame)(nil),               // 0: locus.v1.RaftFrame
 	(*RaftEnvelope)(nil),            // 1: locus.v1.RaftEnvelope
@@ -3404,156 +3518,158 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*SplitWish)(nil),               // 11: locus.v1.SplitWish
 	(*ReplicaProgress)(nil),         // 12: locus.v1.ReplicaProgress
 	(*HeartbeatRequest)(nil),        // 13: locus.v1.HeartbeatRequest
-	(*Silences)(nil),                // 14: locus.v1.Silences
-	(*Silence)(nil),                 // 15: locus.v1.Silence
-	(*Holds)(nil),                   // 16: locus.v1.Holds
-	(*Held)(nil),                    // 17: locus.v1.Held
-	(*RefusedOperator)(nil),         // 18: locus.v1.RefusedOperator
-	(*HeartbeatResponse)(nil),       // 19: locus.v1.HeartbeatResponse
-	(*GoneReplica)(nil),             // 20: locus.v1.GoneReplica
-	(*Operator)(nil),                // 21: locus.v1.Operator
-	(*AddLearner)(nil),              // 22: locus.v1.AddLearner
-	(*ReplaceVoters)(nil),           // 23: locus.v1.ReplaceVoters
-	(*TransferLease)(nil),           // 24: locus.v1.TransferLease
-	(*RemoveReplica)(nil),           // 25: locus.v1.RemoveReplica
-	(*SplitAt)(nil),                 // 26: locus.v1.SplitAt
-	(*MergeRight)(nil),              // 27: locus.v1.MergeRight
-	(*RunRangeRequest)(nil),         // 28: locus.v1.RunRangeRequest
-	(*RunRangeResponse)(nil),        // 29: locus.v1.RunRangeResponse
-	(*RunPartRequest)(nil),          // 30: locus.v1.RunPartRequest
-	(*RunPartResponse)(nil),         // 31: locus.v1.RunPartResponse
-	(*AllocateIDsRequest)(nil),      // 32: locus.v1.AllocateIDsRequest
-	(*AllocateIDsResponse)(nil),     // 33: locus.v1.AllocateIDsResponse
-	(*AskForHeartbeatRequest)(nil),  // 34: locus.v1.AskForHeartbeatRequest
-	(*AskForHeartbeatResponse)(nil), // 35: locus.v1.AskForHeartbeatResponse
-	(*AwaitMapRequest)(nil),         // 36: locus.v1.AwaitMapRequest
-	(*AwaitMapResponse)(nil),        // 37: locus.v1.AwaitMapResponse
-	(*PrepareFunctionRequest)(nil),  // 38: locus.v1.PrepareFunctionRequest
-	(*PrepareFunctionResponse)(nil), // 39: locus.v1.PrepareFunctionResponse
-	(*FunctionStateRequest)(nil),    // 40: locus.v1.FunctionStateRequest
-	(*FunctionStateResponse)(nil),   // 41: locus.v1.FunctionStateResponse
-	(*Span)(nil),                    // 42: locus.v1.Span
-	(*RangeDescriptor)(nil),         // 43: locus.v1.RangeDescriptor
-	(*NodeInfo)(nil),                // 44: locus.v1.NodeInfo
-	(*ClusterVersion)(nil),          // 45: locus.v1.ClusterVersion
-	(*Error)(nil),                   // 46: locus.v1.Error
-	(*Route)(nil),                   // 47: locus.v1.Route
-	(*Keyspace)(nil),                // 48: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 49: locus.v1.FunctionInfo
-	(Codec)(0),                      // 50: locus.v1.Codec
-	(*Part)(nil),                    // 51: locus.v1.Part
-	(*LostOutputs)(nil),             // 52: locus.v1.LostOutputs
-	(*Output)(nil),                  // 53: locus.v1.Output
-	(*FunctionLogRequest)(nil),      // 54: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 55: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 56: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 57: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 58: locus.v1.JobOrder
-	(*ReadOutputRequest)(nil),       // 59: locus.v1.ReadOutputRequest
-	(*KeepOutputsRequest)(nil),      // 60: locus.v1.KeepOutputsRequest
-	(*DigestRangeRequest)(nil),      // 61: locus.v1.DigestRangeRequest
-	(*RangeLocksRequest)(nil),       // 62: locus.v1.RangeLocksRequest
-	(*SurveyStoreRequest)(nil),      // 63: locus.v1.SurveyStoreRequest
-	(*RecoverStoreRequest)(nil),     // 64: locus.v1.RecoverStoreRequest
-	(*JobReport)(nil),               // 65: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 66: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 67: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 68: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 69: locus.v1.RangeLocksResponse
-	(*SurveyStoreResponse)(nil),     // 70: locus.v1.SurveyStoreResponse
-	(*RecoverStoreResponse)(nil),    // 71: locus.v1.RecoverStoreResponse
+	(*AuthReport)(nil),              // 14: locus.v1.AuthReport
+	(*Silences)(nil),                // 15: locus.v1.Silences
+	(*Silence)(nil),                 // 16: locus.v1.Silence
+	(*Holds)(nil),                   // 17: locus.v1.Holds
+	(*Held)(nil),                    // 18: locus.v1.Held
+	(*RefusedOperator)(nil),         // 19: locus.v1.RefusedOperator
+	(*HeartbeatResponse)(nil),       // 20: locus.v1.HeartbeatResponse
+	(*GoneReplica)(nil),             // 21: locus.v1.GoneReplica
+	(*Operator)(nil),                // 22: locus.v1.Operator
+	(*AddLearner)(nil),              // 23: locus.v1.AddLearner
+	(*ReplaceVoters)(nil),           // 24: locus.v1.ReplaceVoters
+	(*TransferLease)(nil),           // 25: locus.v1.TransferLease
+	(*RemoveReplica)(nil),           // 26: locus.v1.RemoveReplica
+	(*SplitAt)(nil),                 // 27: locus.v1.SplitAt
+	(*MergeRight)(nil),              // 28: locus.v1.MergeRight
+	(*RunRangeRequest)(nil),         // 29: locus.v1.RunRangeRequest
+	(*RunRangeResponse)(nil),        // 30: locus.v1.RunRangeResponse
+	(*RunPartRequest)(nil),          // 31: locus.v1.RunPartRequest
+	(*RunPartResponse)(nil),         // 32: locus.v1.RunPartResponse
+	(*AllocateIDsRequest)(nil),      // 33: locus.v1.AllocateIDsRequest
+	(*AllocateIDsResponse)(nil),     // 34: locus.v1.AllocateIDsResponse
+	(*AskForHeartbeatRequest)(nil),  // 35: locus.v1.AskForHeartbeatRequest
+	(*AskForHeartbeatResponse)(nil), // 36: locus.v1.AskForHeartbeatResponse
+	(*AwaitMapRequest)(nil),         // 37: locus.v1.AwaitMapRequest
+	(*AwaitMapResponse)(nil),        // 38: locus.v1.AwaitMapResponse
+	(*PrepareFunctionRequest)(nil),  // 39: locus.v1.PrepareFunctionRequest
+	(*PrepareFunctionResponse)(nil), // 40: locus.v1.PrepareFunctionResponse
+	(*FunctionStateRequest)(nil),    // 41: locus.v1.FunctionStateRequest
+	(*FunctionStateResponse)(nil),   // 42: locus.v1.FunctionStateResponse
+	(*Span)(nil),                    // 43: locus.v1.Span
+	(*RangeDescriptor)(nil),         // 44: locus.v1.RangeDescriptor
+	(*NodeInfo)(nil),                // 45: locus.v1.NodeInfo
+	(*ClusterVersion)(nil),          // 46: locus.v1.ClusterVersion
+	(*Error)(nil),                   // 47: locus.v1.Error
+	(*Route)(nil),                   // 48: locus.v1.Route
+	(*Keyspace)(nil),                // 49: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 50: locus.v1.FunctionInfo
+	(Codec)(0),                      // 51: locus.v1.Codec
+	(*Part)(nil),                    // 52: locus.v1.Part
+	(*LostOutputs)(nil),             // 53: locus.v1.LostOutputs
+	(*Output)(nil),                  // 54: locus.v1.Output
+	(*FunctionLogRequest)(nil),      // 55: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 56: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 57: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 58: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 59: locus.v1.JobOrder
+	(*ReadOutputRequest)(nil),       // 60: locus.v1.ReadOutputRequest
+	(*KeepOutputsRequest)(nil),      // 61: locus.v1.KeepOutputsRequest
+	(*DigestRangeRequest)(nil),      // 62: locus.v1.DigestRangeRequest
+	(*RangeLocksRequest)(nil),       // 63: locus.v1.RangeLocksRequest
+	(*SurveyStoreRequest)(nil),      // 64: locus.v1.SurveyStoreRequest
+	(*RecoverStoreRequest)(nil),     // 65: locus.v1.RecoverStoreRequest
+	(*JobReport)(nil),               // 66: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 67: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 68: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 69: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 70: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 71: locus.v1.SurveyStoreResponse
+	(*RecoverStoreResponse)(nil),    // 72: locus.v1.RecoverStoreResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
-	42, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
+	43, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
 	3,  // 2: locus.v1.RaftEnvelope.probe:type_name -> locus.v1.ClockProbe
 	2,  // 3: locus.v1.RaftEnvelope.measured:type_name -> locus.v1.Measured
 	6,  // 4: locus.v1.SnapshotChunk.header:type_name -> locus.v1.SnapshotHeader
 	1,  // 5: locus.v1.SnapshotHeader.envelope:type_name -> locus.v1.RaftEnvelope
-	43, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
-	44, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
-	44, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
-	45, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	43, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
+	44, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
+	45, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
+	45, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
+	46, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	44, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
 	12, // 11: locus.v1.RangeReport.progress:type_name -> locus.v1.ReplicaProgress
 	11, // 12: locus.v1.RangeReport.split:type_name -> locus.v1.SplitWish
-	44, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
+	45, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
 	10, // 14: locus.v1.HeartbeatRequest.leading:type_name -> locus.v1.RangeReport
-	18, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
-	14, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
-	15, // 17: locus.v1.Silences.silent:type_name -> locus.v1.Silence
-	17, // 18: locus.v1.Holds.held:type_name -> locus.v1.Held
-	46, // 19: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	47, // 20: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	44, // 21: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	48, // 22: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	49, // 23: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
-	21, // 24: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
-	20, // 25: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
-	16, // 26: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
-	14, // 27: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	45, // 28: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	42, // 29: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
-	22, // 30: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
-	23, // 31: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
-	24, // 32: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
-	25, // 33: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
-	26, // 34: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
-	27, // 35: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
-	50, // 36: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	42, // 37: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	46, // 38: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	51, // 39: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
-	28, // 40: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
-	46, // 41: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
-	52, // 42: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
-	53, // 43: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
-	29, // 44: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
-	54, // 45: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	55, // 46: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	56, // 47: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	57, // 48: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
-	0,  // 49: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
-	5,  // 50: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
-	8,  // 51: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
-	13, // 52: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	34, // 53: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
-	28, // 54: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	32, // 55: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	36, // 56: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	40, // 57: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	38, // 58: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	58, // 59: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	30, // 60: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
-	59, // 61: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
-	60, // 62: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
-	61, // 63: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	62, // 64: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	63, // 65: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
-	64, // 66: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
-	4,  // 67: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 68: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 69: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	19, // 70: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	35, // 71: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	29, // 72: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	33, // 73: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	37, // 74: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	41, // 75: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	39, // 76: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	65, // 77: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	31, // 78: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	66, // 79: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	67, // 80: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	68, // 81: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	69, // 82: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	70, // 83: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
-	71, // 84: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
-	67, // [67:85] is the sub-list for method output_type
-	49, // [49:67] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	19, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
+	15, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
+	14, // 17: locus.v1.HeartbeatRequest.auth:type_name -> locus.v1.AuthReport
+	16, // 18: locus.v1.Silences.silent:type_name -> locus.v1.Silence
+	18, // 19: locus.v1.Holds.held:type_name -> locus.v1.Held
+	47, // 20: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	48, // 21: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	45, // 22: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	49, // 23: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	50, // 24: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	22, // 25: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
+	21, // 26: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
+	17, // 27: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
+	15, // 28: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
+	46, // 29: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	43, // 30: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
+	23, // 31: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
+	24, // 32: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
+	25, // 33: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
+	26, // 34: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
+	27, // 35: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
+	28, // 36: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
+	51, // 37: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	43, // 38: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	47, // 39: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	52, // 40: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	29, // 41: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
+	47, // 42: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	53, // 43: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	54, // 44: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	30, // 45: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
+	55, // 46: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	56, // 47: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	57, // 48: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	58, // 49: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	0,  // 50: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
+	5,  // 51: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
+	8,  // 52: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
+	13, // 53: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
+	35, // 54: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	29, // 55: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	33, // 56: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	37, // 57: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	41, // 58: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	39, // 59: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	59, // 60: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	31, // 61: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	60, // 62: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	61, // 63: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	62, // 64: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	63, // 65: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	64, // 66: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
+	65, // 67: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
+	4,  // 68: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 69: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 70: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	20, // 71: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	36, // 72: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	30, // 73: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	34, // 74: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	38, // 75: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	42, // 76: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	40, // 77: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	66, // 78: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	32, // 79: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	67, // 80: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	68, // 81: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	69, // 82: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	70, // 83: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	71, // 84: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	72, // 85: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	68, // [68:86] is the sub-list for method output_type
+	50, // [50:68] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_node_proto_init() }
@@ -3569,7 +3685,8 @@ func file_locus_v1_node_proto_init() {
 	file_locus_v1_recover_proto_init()
 	file_locus_v1_types_proto_init()
 	file_locus_v1_locus_proto_init()
-	file_locus_v1_node_proto_msgTypes[21].OneofWrappers = []any{
+	file_locus_v1_node_proto_msgTypes[20].OneofWrappers = []any{}
+	file_locus_v1_node_proto_msgTypes[22].OneofWrappers = []any{
 		(*Operator_AddLearner)(nil),
 		(*Operator_Replace)(nil),
 		(*Operator_Transfer)(nil),
@@ -3583,7 +3700,7 @@ func file_locus_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_node_proto_rawDesc), len(file_locus_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

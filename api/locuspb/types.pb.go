@@ -1322,13 +1322,16 @@ type Error struct {
 	Key   []byte `protobuf:"bytes,17,opt,name=key,proto3" json:"key,omitempty"`     // ConditionFailed, Conflict, Permission
 	Cause *Error `protobuf:"bytes,18,opt,name=cause,proto3" json:"cause,omitempty"` // Ambiguous, SpanUnavailable
 	// TimestampUnavailable: the requested one; ClockOffset: the local clock; ConditionFailed: when the current record expires
-	OtherTimestamp uint64   `protobuf:"varint,19,opt,name=other_timestamp,json=otherTimestamp,proto3" json:"other_timestamp,omitempty"`
-	Canceled       bool     `protobuf:"varint,20,opt,name=canceled,proto3" json:"canceled,omitempty"`   // Deadline: the caller canceled the request; it did not time out
-	Elsewhere      bool     `protobuf:"varint,21,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"` // TimestampUnavailable: another replica of the range may be able to serve it
-	Prefixes       [][]byte `protobuf:"bytes,22,rep,name=prefixes,proto3" json:"prefixes,omitempty"`    // Permission: of the keys that the function may access
-	Keyspace       string   `protobuf:"bytes,23,opt,name=keyspace,proto3" json:"keyspace,omitempty"`    // Permission: of the key, if the function is a procedure
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	OtherTimestamp  uint64   `protobuf:"varint,19,opt,name=other_timestamp,json=otherTimestamp,proto3" json:"other_timestamp,omitempty"`
+	Canceled        bool     `protobuf:"varint,20,opt,name=canceled,proto3" json:"canceled,omitempty"`               // Deadline: the caller canceled the request; it did not time out
+	Elsewhere       bool     `protobuf:"varint,21,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`             // TimestampUnavailable: another replica of the range may be able to serve it
+	Prefixes        [][]byte `protobuf:"bytes,22,rep,name=prefixes,proto3" json:"prefixes,omitempty"`                // Permission: of the keys that the function may access
+	Keyspace        string   `protobuf:"bytes,23,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                // Permission: of the key, if the function is a procedure
+	User            string   `protobuf:"bytes,24,opt,name=user,proto3" json:"user,omitempty"`                        // Permission: who lacks `grant`; Overloaded: whose limit was reached; UserExists, UserNotFound
+	Grant           *Grant   `protobuf:"bytes,25,opt,name=grant,proto3" json:"grant,omitempty"`                      // Permission: the grant that would allow the request
+	Unauthenticated bool     `protobuf:"varint,26,opt,name=unauthenticated,proto3" json:"unauthenticated,omitempty"` // Permission: the caller has no valid certificate or token
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Error) Reset() {
@@ -1522,6 +1525,113 @@ func (x *Error) GetKeyspace() string {
 	return ""
 }
 
+func (x *Error) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Error) GetGrant() *Grant {
+	if x != nil {
+		return x.Grant
+	}
+	return nil
+}
+
+func (x *Error) GetUnauthenticated() bool {
+	if x != nil {
+		return x.Unauthenticated
+	}
+	return false
+}
+
+// Grant is a permission of a user.
+type Grant struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Permission string                 `protobuf:"bytes,1,opt,name=permission,proto3" json:"permission,omitempty"` // read | write | execute | admin
+	Keyspace   string                 `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`     // name; "*": all keyspaces
+	Prefix     []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`         // of keys in the keyspace
+	// The other fields are only for execute.
+	Function      string `protobuf:"bytes,4,opt,name=function,proto3" json:"function,omitempty"`
+	Exact         bool   `protobuf:"varint,5,opt,name=exact,proto3" json:"exact,omitempty"`            // the span must be that of the prefix, not a part of it
+	Argument      []byte `protobuf:"bytes,6,opt,name=argument,proto3,oneof" json:"argument,omitempty"` // the only argument that is allowed; unset: any
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_locus_v1_types_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Grant) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *Grant) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *Grant) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *Grant) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *Grant) GetExact() bool {
+	if x != nil {
+		return x.Exact
+	}
+	return false
+}
+
+func (x *Grant) GetArgument() []byte {
+	if x != nil {
+		return x.Argument
+	}
+	return nil
+}
+
 var File_locus_v1_types_proto protoreflect.FileDescriptor
 
 const file_locus_v1_types_proto_rawDesc = "" +
@@ -1646,7 +1756,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\aexpired\x18\x06 \x01(\bR\aexpired\"=\n" +
 	"\tLocalView\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x15\n" +
-	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"\x9f\x05\n" +
+	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"\x84\x06\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12'\n" +
@@ -1671,7 +1781,20 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\bcanceled\x18\x14 \x01(\bR\bcanceled\x12\x1c\n" +
 	"\telsewhere\x18\x15 \x01(\bR\telsewhere\x12\x1a\n" +
 	"\bprefixes\x18\x16 \x03(\fR\bprefixes\x12\x1a\n" +
-	"\bkeyspace\x18\x17 \x01(\tR\bkeyspaceB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\bkeyspace\x18\x17 \x01(\tR\bkeyspace\x12\x12\n" +
+	"\x04user\x18\x18 \x01(\tR\x04user\x12%\n" +
+	"\x05grant\x18\x19 \x01(\v2\x0f.locus.v1.GrantR\x05grant\x12(\n" +
+	"\x0funauthenticated\x18\x1a \x01(\bR\x0funauthenticated\"\xbb\x01\n" +
+	"\x05Grant\x12\x1e\n" +
+	"\n" +
+	"permission\x18\x01 \x01(\tR\n" +
+	"permission\x12\x1a\n" +
+	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x1a\n" +
+	"\bfunction\x18\x04 \x01(\tR\bfunction\x12\x14\n" +
+	"\x05exact\x18\x05 \x01(\bR\x05exact\x12\x1f\n" +
+	"\bargument\x18\x06 \x01(\fH\x00R\bargument\x88\x01\x01B\v\n" +
+	"\t_argumentB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_types_proto_rawDescOnce sync.Once
@@ -1685,7 +1808,7 @@ func file_locus_v1_types_proto_rawDescGZIP() []byte {
 	return file_locus_v1_types_proto_rawDescData
 }
 
-var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_locus_v1_types_proto_goTypes = []any{
 	(*Span)(nil),            // 0: locus.v1.Span
 	(*Replica)(nil),         // 1: locus.v1.Replica
@@ -1702,6 +1825,7 @@ var file_locus_v1_types_proto_goTypes = []any{
 	(*CertificateInfo)(nil), // 12: locus.v1.CertificateInfo
 	(*LocalView)(nil),       // 13: locus.v1.LocalView
 	(*Error)(nil),           // 14: locus.v1.Error
+	(*Grant)(nil),           // 15: locus.v1.Grant
 }
 var file_locus_v1_types_proto_depIdxs = []int32{
 	0,  // 0: locus.v1.RangeDescriptor.span:type_name -> locus.v1.Span
@@ -1716,11 +1840,12 @@ var file_locus_v1_types_proto_depIdxs = []int32{
 	5,  // 9: locus.v1.Error.routes:type_name -> locus.v1.Route
 	0,  // 10: locus.v1.Error.span:type_name -> locus.v1.Span
 	14, // 11: locus.v1.Error.cause:type_name -> locus.v1.Error
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	15, // 12: locus.v1.Error.grant:type_name -> locus.v1.Grant
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_types_proto_init() }
@@ -1728,13 +1853,14 @@ func file_locus_v1_types_proto_init() {
 	if File_locus_v1_types_proto != nil {
 		return
 	}
+	file_locus_v1_types_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_types_proto_rawDesc), len(file_locus_v1_types_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -50,11 +50,13 @@ const (
 	Procedures Number = 8
 	// Merges adds the entries that merge ranges, format 3 of the applied state, and pinned range boundaries.
 	Merges Number = 9
+	// Users adds users, tokens and grants: their records, and each node's copy of them.
+	Users Number = 10
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Merges
+const Supported = Users
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

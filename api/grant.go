@@ -1,0 +1,129 @@
+package api
+
+import (
+	"bytes"
+	"encoding/hex"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/locuskv/locus/api/locuspb"
+)
+
+// Permission is what a Grant allows.
+type Permission string
+
+// The permissions. None implies another, except that PermissionAdmin includes PermissionRead and PermissionWrite. On all
+// keyspaces it includes everything.
+const (
+	PermissionRead    Permission = "read"
+	PermissionWrite   Permission = "write"
+	PermissionExecute Permission = "execute"
+	PermissionAdmin   Permission = "admin"
+)
+
+// AllKeyspaces is the Grant.Keyspace that stands for every keyspace, present and future.
+const AllKeyspaces = "*"
+
+// Grant is a permission on the keys of a keyspace that begin with a prefix.
+type Grant struct {
+	Permission Permission
+	Keyspace   string // a name, or AllKeyspaces
+	Prefix     []byte // empty: all keys
+	// The other fields are only for PermissionExecute.
+	Function string
+	Exact    bool   // a run must cover all keys with the prefix, not a part of them
+	Argument []byte // the only argument that is allowed; nil: any
+}
+
+// ClusterAdmin is the grant that allows everything.
+func ClusterAdmin() Grant { return Grant{Permission: PermissionAdmin, Keyspace: AllKeyspaces} }
+
+// Equal reports whether two grants are the same.
+func (g Grant) Equal(o Grant) bool {
+	return g.Permission == o.Permission && g.Keyspace == o.Keyspace && bytes.Equal(g.Prefix, o.Prefix) && g.Function == o.Function &&
+		g.Exact == o.Exact && (g.Argument == nil) == (o.Argument == nil) && bytes.Equal(g.Argument, o.Argument)
+}
+
+// String describes the grant in words, such as `read on prefix "eu/" of keyspace "orders"`.
+func (g Grant) String() string {
+	if g.Equal(ClusterAdmin()) {
+		return "admin on the cluster"
+	}
+	what, where := string(g.Permission), fmt.Sprintf("keyspace %q", g.Keyspace)
+	if g.Function != "" {
+		what += fmt.Sprintf(" of function %q", g.Function)
+	}
+	if g.Keyspace == AllKeyspaces {
+		where = "all keyspaces"
+	}
+	if len(g.Prefix) > 0 {
+		where = "prefix " + Quote(g.Prefix) + " of " + where
+	}
+	if g.Exact {
+		where += " as a whole"
+	}
+	if g.Argument != nil {
+		where += " with the argument " + Quote(g.Argument)
+	}
+	return what + " on " + where
+}
+
+// Command returns the command line that gives the grant to a user, quoted for a POSIX shell.
+func (g Grant) Command(user string) string {
+	words := []string{"locus", "grant", string(g.Permission)}
+	if g.Function != "" {
+		words = append(words, g.Function)
+	}
+	if !g.Equal(ClusterAdmin()) {
+		words = append(words, "-k", g.Keyspace)
+	}
+	switch {
+	case len(g.Prefix) == 0:
+	case printable(g.Prefix):
+		words = append(words, "--prefix", string(g.Prefix))
+	default:
+		words = append(words, "--hex", "--prefix", hex.EncodeToString(g.Prefix))
+	}
+	if g.Exact {
+		words = append(words, "--exact")
+	}
+	if g.Argument != nil {
+		words = append(words, "--arg", string(g.Argument))
+	}
+	words = append(words, "--to", user)
+	for i, w := range words {
+		words[i] = shellWord(w)
+	}
+	return strings.Join(words, " ")
+}
+
+func printable(b []byte) bool {
+	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool { return !unicode.IsPrint(r) })
+}
+
+func shellWord(s string) string {
+	special := func(r rune) bool {
+		return r >= utf8.RuneSelf || !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_./:@", r)
+	}
+	if s != "" && !strings.ContainsFunc(s, special) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// GrantToProto converts a grant into a message, which shares its slices.
+func GrantToProto(g Grant) *locuspb.Grant {
+	return &locuspb.Grant{
+		Permission: string(g.Permission), Keyspace: g.Keyspace, Prefix: g.Prefix, Function: g.Function, Exact: g.Exact, Argument: g.Argument,
+	}
+}
+
+// GrantFromProto is the inverse of GrantToProto.
+func GrantFromProto(m *locuspb.Grant) Grant {
+	return Grant{
+		Permission: Permission(m.GetPermission()), Keyspace: m.GetKeyspace(), Prefix: m.GetPrefix(),
+		Function: m.GetFunction(), Exact: m.GetExact(), Argument: m.GetArgument(),
+	}
+}
