@@ -801,7 +801,7 @@ func TestTheLastErrorIsReported(t *testing.T) {
 	db := newFake(t, 1).open()
 	ctx, cancel := context.WithCancel(ctx)
 	attempts := 0
-	_, err := call(ctx, db, true, func(context.Context, locuspb.LocusClient) (int, error) {
+	_, err := call(ctx, db, true, func(context.Context, service) (int, error) {
 		if attempts++; attempts == 1 {
 			return 0, &UnavailableError{Reason: "the disk is away"}
 		}
@@ -812,7 +812,7 @@ func TestTheLastErrorIsReported(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	require.Equal(t, 2, attempts)
 
-	_, err = call(ctx, db, true, func(context.Context, locuspb.LocusClient) (int, error) {
+	_, err = call(ctx, db, true, func(context.Context, service) (int, error) {
 		return 0, &UnavailableError{Reason: "cut short"}
 	})
 	require.ErrorIs(t, err, context.Canceled)

@@ -106,6 +106,7 @@ type conns struct {
 	opts    []grpc.DialOption
 	dialer  func(ctx context.Context, addr string) (net.Conn, error)
 	traffic traffic
+	token   func(context.Context) (string, error) // Options.Token
 
 	// cluster is the id of the cluster that the DB belongs to, a string; unset until it is known.
 	cluster atomic.Value
@@ -163,9 +164,17 @@ func newConns(creds credentials.TransportCredentials, dialer func(context.Contex
 			if err := api.CheckMessage(req); err != nil {
 				return err
 			}
+			ctx, err := c.withToken(ctx)
+			if err != nil {
+				return err
+			}
 			return unwritable(invoke(c.withCluster(ctx), method, req, reply, cc, opts...), req)
 		}),
 		grpc.WithStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, stream grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+			ctx, err := c.withToken(ctx)
+			if err != nil {
+				return nil, err
+			}
 			s, err := stream(c.withCluster(ctx), desc, cc, method, opts...)
 			if err != nil || desc.ClientStreams {
 				return s, err

@@ -70,7 +70,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	}
 	db.life.ctx, db.life.cancel = context.WithCancel(context.Background())
 	db.nodes.seeds = o.Addrs
-	db.conns.entries, db.conns.spawn = o.Addrs, db.spawn
+	db.conns.entries, db.conns.spawn, db.conns.token = o.Addrs, db.spawn, o.Token
 	db.nodes.keyspaces = make(map[string]*Keyspace)
 	db.driver = newDriver(clientcore.Options{
 		Rand:           rand.New(rand.NewChaCha8(seed())),

@@ -184,6 +184,10 @@ func (d *driver) routesFailed(err error) {
 // linkDown reports the end of a connection. unsent are the requests that were still queued in this process.
 func (d *driver) linkDown(link uint64, unsent []*locuspb.Request, err error) {
 	d.event(func(core *clientcore.Core, now clientcore.Instant) {
+		if refusal := authenticationError(err); refusal != nil {
+			core.LinkRefused(now, link, refusal)
+			return
+		}
 		for _, r := range unsent {
 			core.Fail(now, r.Id, false, err)
 		}

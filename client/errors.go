@@ -91,6 +91,34 @@ type (
 	//	Log string        // as in FunctionError
 	//	Keyspace string   // of Key, if the function is a procedure
 	PermissionError = api.PermissionError
+	// DeniedError says that the user lacks a permission. Its text has the command that grants it. Nothing was done.
+	// errors.Is(err, ErrPermission) holds.
+	//
+	//	User string
+	//	Needs Grant   // the grant that would allow the request
+	//	Reason string // why the request needs it, if that is not obvious
+	DeniedError = api.DeniedError
+	// AuthenticationError says that the client has no valid certificate or token. Nothing was done. errors.Is(err,
+	// ErrPermission) holds.
+	//
+	//	Reason string
+	AuthenticationError = api.AuthenticationError
+	// RateLimitError says that the user has reached a limit on a node. Nothing was done. The client waits and retries
+	// for as long as the deadline allows. It wraps an *OverloadedError.
+	//
+	//	User string
+	//	Resource string // "requests" or "fuel"
+	//	Limit int64     // per second
+	//	RetryAfter time.Duration
+	RateLimitError = api.RateLimitError
+	// UserExistsError names a user that already exists.
+	//
+	//	Name string
+	UserExistsError = api.UserExistsError
+	// UserNotFoundError names a user that does not exist.
+	//
+	//	Name string
+	UserNotFoundError = api.UserNotFoundError
 	// FunctionNotFoundError names a function or version that does not exist.
 	//
 	//	Name string

@@ -52,7 +52,7 @@ func initAt(ctx context.Context, c *conns, addr string) (*accesspb.InitResponse,
 	resp, err := accesspb.NewAccessClient(p.cc).Init(ctx, &accesspb.InitRequest{})
 	if status.Code(err) == codes.Unimplemented { // a node of an earlier release answers only once it has a cluster
 		var routes *locuspb.RoutesResponse
-		routes, err = askRoutes(ctx, locuspb.NewLocusClient(p.cc))
+		routes, err = askRoutes(ctx, serviceOf(p.cc))
 		resp = &accesspb.InitResponse{ClusterId: routes.GetClusterId()}
 	}
 	if err != nil {

@@ -264,6 +264,9 @@ func (m *member) verify(ctx context.Context, cc *grpc.ClientConn) error {
 		return err
 	}
 	got, err := accesspb.NewAccessClient(cc).Identify(ctx, &accesspb.IdentifyRequest{})
+	if authenticationError(err) != nil {
+		return nil // the request that needs the connection is refused too, and reports the reason
+	}
 	for _, n := range *m.nodes.Load() {
 		earlierRelease := status.Code(err) == codes.Unimplemented && version.Number(n.Supports) < version.Merges
 		if earlierRelease || err == nil && got.ClusterId == m.conns.clusterID() && got.StoreId == n.StoreId {

@@ -36,6 +36,11 @@ type Options struct {
 	// TLSFiles is an alternative to TLS. The client reloads the files when they change, and keeps the old certificates
 	// if the new files do not match each other.
 	TLSFiles TLSFiles
+	// Token returns the token that identifies the user, which takes precedence over a client certificate. It is called
+	// for each new stream and each administrative call, so it should cache the token. When a token expires, the client
+	// calls it again and repeats the unanswered requests, exactly once as always. It needs TLS, or a Dial that secures
+	// the connection. See StaticToken and DB.Auth.
+	Token func(context.Context) (string, error)
 	// files is what Validate has read.
 	files struct {
 		of   TLSFiles
@@ -129,6 +134,9 @@ func (o *Options) Validate() error {
 	}
 	if o.Balance.Policy > RoundRobin {
 		return &InvalidArgumentError{Reason: fmt.Sprintf("balance policy %d is unknown", o.Balance.Policy)}
+	}
+	if o.Token != nil && o.TLS == nil && o.TLSFiles == (TLSFiles{}) && o.Dial == nil {
+		return &InvalidArgumentError{Reason: "a token is only sent over TLS: give the CA certificate too (--tls-ca, or Options.TLSFiles)"}
 	}
 	return o.readTLS()
 }

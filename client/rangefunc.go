@@ -200,12 +200,15 @@ func runWithFailover(ctx context.Context, db *DB, req *locuspb.RunRequest, span 
 		if err := api.CheckMessage(req); err != nil {
 			return false, err
 		}
-		return true, streamFrom(ctx, db, addr, open, func(m *locuspb.RunResponse) bool {
+		resumable := true
+		err = streamFrom(ctx, db, addr, open, func(m *locuspb.RunResponse) bool {
 			if best.advance(m) {
 				progressed()
 			}
+			resumable = resumable && !(m.Restricted && len(m.Outputs) > 0)
 			return take(m)
 		})
+		return resumable, err
 	})
 }
 
@@ -298,7 +301,7 @@ func streamFrom[M any, R runResponse[M]](
 	defer watch.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s, err := open(ctx, locuspb.NewLocusClient(p.cc))
+	s, err := open(ctx, serviceOf(p.cc))
 	if err != nil {
 		return api.FromStatus(err)
 	}

@@ -19,7 +19,8 @@ import (
 // was acknowledged before; AtTimestamp sets another timestamp.
 //
 // Each key of the span is visited exactly once, at one timestamp, and its outputs are yielded exactly once, even if
-// ranges split or move, or nodes fail.
+// ranges split or move, or nodes fail. If the user may not read the span, the stream ends with an error when the node
+// that coordinates it fails.
 //
 // The nodes work only some megabytes ahead, so a slow loop slows them down. The timestamp has to stay readable until
 // the end, for 10 minutes by default; use Hold for longer streams. Leaving the loop, or the end of ctx, stops the work
@@ -72,6 +73,8 @@ type mapStream[Out any] struct {
 	begun     bool // at least one output was yielded
 	left      bool // the caller has left the loop
 	failed    error
+	// restricted: the user may not read the span, so the responses don't say which parts they cover.
+	restricted bool
 }
 
 // run streams the function's outputs. If a gateway fails, the next one gets the continuation, which says what is left
@@ -89,7 +92,7 @@ func (s *mapStream[Out]) run(ctx context.Context, db *DB, req *locuspb.RunReques
 		more, bad = s.take(ctx, db, m)
 		return more
 	})
-	if bad == nil && err == nil && !s.left && len(s.rest) > 0 {
+	if bad == nil && err == nil && !s.left && !s.restricted && len(s.rest) > 0 {
 		bad = badStream(fmt.Sprintf("an end before %s was covered", s.rest[0]))
 	}
 	if bad != nil {
@@ -107,14 +110,15 @@ func (s *mapStream[Out]) take(ctx context.Context, db *DB, m *locuspb.RunRespons
 			s.rest = append(s.rest, api.SpanFromProto(r))
 		}
 	}
-	if m.Covered == nil {
-		if len(m.Outputs) > 0 {
-			return false, badStream("outputs without a span")
+	switch {
+	case m.Restricted:
+		s.restricted = true
+	case m.Covered != nil:
+		if s.rest, err = subtractSpan(s.rest, api.SpanFromProto(m.Covered)); err != nil {
+			return false, err
 		}
-		return true, nil
-	}
-	if s.rest, err = subtractSpan(s.rest, api.SpanFromProto(m.Covered)); err != nil {
-		return false, err
+	case len(m.Outputs) > 0:
+		return false, badStream("outputs without a span")
 	}
 	for _, o := range m.Outputs {
 		v, err := decode[Out](s.codec, o)

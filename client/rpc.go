@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/message"
 )
 
@@ -30,8 +31,15 @@ const attemptTimeout = 3 * time.Second
 // pause. Two nodes that name each other would otherwise keep it in a loop.
 const maxDriverRedirects = 3
 
-// service is the gRPC service of one node.
-type service = locuspb.LocusClient
+// service has the gRPC services of one node.
+type service struct {
+	locuspb.LocusClient
+	authpb.AuthClient
+}
+
+func serviceOf(cc *grpc.ClientConn) service {
+	return service{locuspb.NewLocusClient(cc), authpb.NewAuthClient(cc)}
+}
 
 // rpc binds a request to a unary method, such as service.Status, so that call can send it to any node.
 func rpc[Q, R any](method func(service, context.Context, Q, ...grpc.CallOption) (R, error), req Q) func(context.Context, service) (R, error) {
@@ -123,7 +131,7 @@ func callOne[R any](
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	r, err := f(ctx, locuspb.NewLocusClient(p.cc))
+	r, err := f(ctx, serviceOf(p.cc))
 	if err == nil {
 		return r, nil
 	}

@@ -60,6 +60,23 @@ func (c *Core) LinkDown(now Instant, link uint64, err error) {
 	c.settle()
 }
 
+// LinkRefused reports that a node has refused a connection before it read any request, for a reason that other nodes
+// would give too. The operations that were sent on it end with err.
+func (c *Core) LinkRefused(now Instant, link uint64, err error) {
+	c.now = now
+	var refused []*op // ending an operation can end others
+	for o := c.live.first; o != nil; o = o.next {
+		if o.phase == phaseSent && o.link == link {
+			refused = append(refused, o)
+		}
+	}
+	for _, o := range refused {
+		o.refused = true
+		c.end(o, err)
+	}
+	c.settle()
+}
+
 // RoutesArrived answers Effects.Routes. The driver may also call it with routes that were not asked for.
 func (c *Core) RoutesArrived(now Instant, m *locuspb.RoutesResponse) {
 	c.now = now
@@ -139,6 +156,8 @@ func (c *Core) unpark(err error) {
 		case o.phase != phaseRouting:
 		case !c.mustPark(o):
 			c.dispatch(o)
+		case errors.Is(err, api.ErrPermission):
+			c.end(o, err)
 		case asked == nil || asked.Contains(o.key) || o.kind == kindPure:
 			o.lastErr = err
 			c.backOff(o, 0)
@@ -256,6 +275,10 @@ func (c *Core) handleError(o *op, m *locuspb.Error, current bool) {
 		if current {
 			o.refused = true
 			after := time.Duration(m.RetryAfterMs) * time.Millisecond
+			if m.User != "" && after > o.deadline-c.now { // a rate limit, which knows when there will be room
+				c.end(o, api.FromProto(m))
+				return
+			}
 			o.store.restUntil = max(o.store.restUntil, c.now+min(after, maxOverloadDelay))
 			if code == api.CodeOverloaded && after >= noRoomDelay && o.session != nil && o.session.pool == c.long && !o.mayHaveApplied {
 				c.dropNumber(o)
