@@ -30,6 +30,9 @@ type Cluster struct {
 
 	dir       string
 	keyspaces atomic.Uint64 // how many keyspaces Keyspace has created
+
+	issuer       issuer // only with Permissions
+	certificates atomic.Uint64
 }
 
 // Node is a member of a Cluster. Its Stop method shuts it down, and Restart brings it back.
@@ -66,6 +69,16 @@ func (c *Cluster) start(ctx context.Context, cfg config) error {
 	if c.dir, err = os.MkdirTemp("", "locustest-"); err != nil {
 		return err
 	}
+	var nodeFiles server.TLSFiles
+	var adminFiles client.TLSFiles
+	if cfg.permissions {
+		if nodeFiles, err = c.createCA(); err != nil {
+			return err
+		}
+		if adminFiles, err = c.Certificate(Admin, certificateLifetime); err != nil {
+			return err
+		}
+	}
 	for i := range cfg.nodes {
 		// With port 0, the kernel could give the ports of a stopped node to another socket.
 		addrs, err := child.FreeAddresses(3)
@@ -78,6 +91,9 @@ func (c *Cluster) start(ctx context.Context, cfg config) error {
 			TickInterval: 30 * time.Millisecond, HeartbeatInterval: 100 * time.Millisecond,
 			Functions: functions, Logger: slog.New(slog.DiscardHandler),
 		}
+		if cfg.permissions {
+			o.Insecure, o.TLS, o.TLSNodeName = false, nodeFiles, nodeName
+		}
 		for _, change := range cfg.configure {
 			change(i, &o)
 		}
@@ -87,10 +103,14 @@ func (c *Cluster) start(ctx context.Context, cfg config) error {
 		}
 		c.Nodes = append(c.Nodes, &Node{Node: node, Options: o})
 	}
-	if c.DB, err = client.Open(ctx, client.Options{Addrs: c.Addrs(), Timeout: timeout}); err != nil {
+	if c.DB, err = client.Open(ctx, client.Options{Addrs: c.Addrs(), TLSFiles: adminFiles, Timeout: timeout}); err != nil {
 		return err
 	}
-	return c.WaitHealthy(ctx)
+	if err := c.WaitHealthy(ctx); err != nil || !cfg.permissions {
+		return err
+	}
+	_, err = c.DB.Auth().Enable(ctx, Admin)
+	return err
 }
 
 // Addrs returns the gRPC addresses of all nodes, including stopped ones, for client.Options.

@@ -4,8 +4,8 @@
 //	c := locustest.New(t, locustest.Nodes(3))    // a cluster that survives the loss of a node
 //
 // The nodes are real: they replicate with Raft, store their data in a temporary directory, and listen on loopback ports
-// without TLS. They differ from the defaults of package server only in that they tick and send heartbeats more often,
-// discard their log, and do not insist on free disk space.
+// without TLS, unless the option [Permissions] is given. They differ from the defaults of package server only in that
+// they tick and send heartbeats more often, discard their log, and do not insist on free disk space.
 //
 // Tests that do not stop nodes can share a cluster: call [Start] in TestMain, and give each test its own keyspace with
 // [Cluster.Keyspace]. To kill processes or cut network links, use package bench/cluster instead.
@@ -24,9 +24,10 @@ import (
 type Option func(*config)
 
 type config struct {
-	nodes     int
-	functions []udf.Function
-	configure []func(node int, o *server.Options)
+	nodes       int
+	permissions bool
+	functions   []udf.Function
+	configure   []func(node int, o *server.Options)
 }
 
 // Nodes sets the number of nodes. The default is 1.

@@ -21,7 +21,9 @@ import (
 	"github.com/locuskv/locus/server/events"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
+	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/jobhost"
@@ -128,8 +130,12 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.drain.wake = make(chan struct{}, 1)
 	n.system = kvclient.New(n.background, n.peers, s, n.refreshMap)
 	n.catalog = functions.NewCatalog(n.background, n.system, n.clock.Now)
+	n.keeper = auth.NewKeeper(auth.KeeperConfig{
+		Records: n.system, Local: n.authority, Now: n.clock.Now, AskForHeartbeats: func() { n.driverHost.AskForHeartbeats() },
+	})
 	n.driverHost = &heartbeat.DriverHost{
-		Store: s, KV: n.system, Catalog: n.catalog, Self: n.self, Finder: n.finder, Log: n.log,
+		OnHeartbeat: n.keeper.Heartbeat,
+		Store:       s, KV: n.system, Catalog: n.catalog, Self: n.self, Finder: n.finder, Log: n.log,
 		KnownRanges: n.knownRanges, AskForRanges: n.askForRanges, Awaited: make(chan struct{}, 1),
 		Options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter, Limits: placement.Limits{MaxRangeBytes: n.o.MaxRangeBytes}},
 		Announce: func(term ids.Term) {
@@ -145,6 +151,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 		Finder: n.finder, DriverHost: n.driverHost, Self: n.self, Log: n.log,
 		Interval: cmp.Or(n.o.regularHeartbeats, n.o.HeartbeatInterval),
 		OnNodes:  n.keepPeers, OnVersion: n.hearVersion, MergeAfter: max(n.o.MergeAfter, s.Retention()+2*n.clock.MaxOffset()),
+		Auth: n.authority.Report, OnAuth: n.hearPolicy,
 		OnLeaseRenewed: n.functions.Lease.Renew, LeaseWanted: n.functions.Lease.Wanted,
 		OnFunctions: func(list []*locuspb.FunctionInfo) {
 			n.preparer.Update(list)
@@ -201,7 +208,9 @@ func (c gatewayCluster) Do(ctx context.Context, store ids.StoreID, reqs []*locus
 }
 
 func (c gatewayCluster) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
-	return c.n.peers.RunRange(ctx, store, req)
+	resp, err := c.n.peers.RunRange(ctx, store, req)
+	fuel.Charge(ctx, resp.GetFuel())
+	return resp, err
 }
 
 // self describes this node to the others.

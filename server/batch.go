@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/boottime"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
@@ -46,6 +47,8 @@ type batchStream struct {
 	clock  *hlc.Clock
 	stream grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse]
 	from   origin
+	// execute is dispatch, behind the check of the caller's permissions.
+	execute authorize.Executor
 
 	requests *semaphore.Weighted // in flight
 	waits    *semaphore.Weighted // in flight, and perhaps parked
@@ -81,11 +84,13 @@ const (
 )
 
 func newBatchStream(d *dispatcher, stream grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse], from origin) *batchStream {
-	return &batchStream{
+	b := &batchStream{
 		d: d, clock: d.clock, stream: stream, from: from,
 		requests: semaphore.NewWeighted(streamRequests), bytes: semaphore.NewWeighted(streamBytes),
 		waits: semaphore.NewWeighted(streamWaits), wake: make(chan struct{}, 1),
 	}
+	b.execute = b.dispatch
+	return b
 }
 
 // serve runs until the client has ended the stream and all requests but the parked ones are answered, or until the stream
@@ -156,17 +161,21 @@ func (b *batchStream) receive(ctx context.Context) error {
 				done(resp)
 				continue
 			}
-			if slot == slotNone {
-				b.d.changes(ctx, req, &b.pages, done)
-				continue
-			}
 			if arrived == 0 && req.GetGet() != nil {
 				arrived = boottime.Now() // for all gets of the frame
 			}
-			b.d.dispatch(ctx, req, b.from, arrived, done)
+			b.execute(ctx, req, arrived, done)
 		}
 		b.cork(false)
 	}
+}
+
+func (b *batchStream) dispatch(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+	if req.GetChanges() != nil {
+		b.d.changes(ctx, req, &b.pages, done)
+		return
+	}
+	b.d.dispatch(ctx, req, b.from, arrived, done)
 }
 
 // slotOf returns the kind of slot that a request needs. It acquires one of waits for a request that waits for a task. If

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
@@ -453,6 +454,7 @@ func (d *dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *l
 	}
 	began, log := time.Now(), &host.Log{Context: ctx}
 	out, err := f.Runnable.CallPure(log, udf.Codec(call.Codec), call.Argument)
+	fuel.Charge(ctx, out.Fuel)
 	d.functions.Logs.Add(call.Function, log, &locuspb.LoggedCall{Version: f.Version}, err)
 	d.functions.Account(call.Function, f.Version, &functions.Usage{Fuel: out.Fuel, Time: time.Since(began), Err: err})
 	if err != nil {

@@ -134,7 +134,7 @@ func (n *Node) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	req := &locuspb.JoinRequest{Node: n.joining(nodeID), GossipMac: mac}
+	req := &locuspb.JoinRequest{Node: n.joining(nodeID), GossipMac: mac, TlsNodeName: n.o.TLSNodeName}
 	defer n.answerWhileJoining()()
 	founder, stop := n.awaitInit()
 	defer stop()
@@ -175,6 +175,9 @@ func (n *Node) joined(nodeID string, resp *locuspb.JoinResponse) error {
 	n.cmap.AddNodes(resp.Nodes)
 	if err := n.dir.WritePeers(resp.Nodes, resp.StoreId); err != nil {
 		return &DirectoryError{Path: n.dir.Path, Cause: err}
+	}
+	if err := n.authority.Begin(resp.AuthPolicy); err != nil {
+		return &DirectoryError{Path: n.dir.Path, Cause: plain(err)}
 	}
 	if err := n.beginAt(resp.ClusterVersion); err != nil {
 		return err

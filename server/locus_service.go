@@ -34,7 +34,9 @@ func (s *locusService) Batch(stream grpc.BidiStreamingServer[locuspb.BatchReques
 	if s.n.guard.FromNode(stream.Context()) {
 		from = fromNode
 	}
-	return newBatchStream(s.n.dispatcher, stream, from).serve()
+	b := newBatchStream(s.n.dispatcher, stream, from)
+	b.execute = s.n.checker.Requests(stream.Context(), b.execute)
+	return b.serve()
 }
 
 func (s *locusService) Run(req *locuspb.RunRequest, stream grpc.ServerStreamingServer[locuspb.RunResponse]) error {

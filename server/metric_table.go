@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/jobhost"
 	"github.com/locuskv/locus/server/internal/rangerun"
@@ -64,6 +65,7 @@ type sample struct {
 	tree        engine.CompactionStats
 	scrub       engine.ScrubStats
 	memory      int64
+	auth        auth.Stats
 }
 
 // heldStats count held timestamps.
@@ -99,6 +101,7 @@ func takeSample(n *Node) *sample {
 		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 		lag: n.jobs.Lag(), consumers: n.jobs.Consumers(), checks: n.checks.info(),
 		old: n.oldTransactions.Load(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
+		auth: n.authority.Stats(),
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -242,6 +245,10 @@ var metricTable = []struct {
 	{"locus_tls_certificate_lifetime_seconds", "Total validity period of the node's certificate; 0 without TLS.", gauge, func(s *sample) float64 { return s.lifetime.Seconds() }},
 	{"locus_tls_authority_expires_timestamp_seconds", "When the CA that signed the node's certificate expires, in seconds since 1970; 0 without TLS.", gauge, func(s *sample) float64 { return unixSeconds(s.authority) }},
 	{"locus_tls_files_refused", "1 if the files of the node's certificate have changed and can't be used, so that it keeps using the old ones.", gauge, func(s *sample) float64 { return boolValue(s.refusesFiles) }},
+	{"locus_auth_enabled", "1 if the node enforces the permissions of users.", gauge, func(s *sample) float64 { return boolValue(s.auth.Enabled) }},
+	{"locus_auth_refusals_total", "Requests that were refused for their credentials or permissions.", counter, func(s *sample) float64 { return float64(s.auth.Refused) }},
+	{"locus_auth_rate_limited_total", "Requests that were refused because their user had reached a limit.", counter, func(s *sample) float64 { return float64(s.auth.Limited) }},
+	{"locus_audit_write_failures_total", "Events that could not be written to the audit log, and went to the node's log instead.", counter, func(s *sample) float64 { return float64(s.auth.AuditFailures) }},
 	{"locus_driver", "1 if the placement driver runs here.", gauge, func(s *sample) float64 { return boolValue(s.driver) }},
 	{"locus_driver_nodes_silent", "Nodes that have sent no heartbeat for a while, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetDeadNodes() + s.cluster.GetSuspectNodes()) }},
 	{"locus_driver_ranges", "Ranges of the cluster, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetRanges()) }},

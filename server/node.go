@@ -19,8 +19,10 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/tlsfiles"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -32,6 +34,9 @@ import (
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
+	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/server/internal/auth/audit"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
@@ -73,6 +78,11 @@ type Node struct {
 	raft           *transport.Transport
 	receiver       *transport.Receiver
 	store          *raftstore.Store
+
+	auditLog  *audit.Log // nil without Options.AuditLog
+	authority *auth.Authority
+	keeper    *auth.Keeper
+	checker   *authorize.Checker
 
 	splitter   *split.Splitter
 	system     *kvclient.Client
@@ -149,7 +159,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	n.log = n.o.Logger
 	n.background, n.cancel = context.WithCancel(context.Background())
 	steps := []func(context.Context) error{
-		n.listen, n.openDirectory, n.listenForOldCluster, n.identify, n.assemble, n.openStore, n.startGossip, n.serve, n.startLoops, n.openDoors, n.serveHTTP,
+		n.listen, n.openDirectory, n.openAuthority, n.listenForOldCluster, n.identify, n.assemble, n.openStore, n.startGossip, n.serve, n.startLoops, n.openDoors, n.serveHTTP,
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -299,7 +309,15 @@ func (n *Node) serve(context.Context) error {
 		}
 	}
 	n.guard = &rpc.Guard{Cluster: n.ident.ClusterID, TLS: !n.o.Insecure, NodeName: n.o.TLSNodeName, AmbiguousCertificate: n.warnAmbiguousCertificate}
-	n.grpc = grpc.NewServer(append(rpc.ServerOptions(n.creds.server), n.guard.Options()...)...)
+	n.checker = &authorize.Checker{
+		Authority: n.authority, Guard: n.guard, Map: n.cmap, Functions: n.functions, Refetch: n.refetchKeyspaces, Jobs: n.jobs.ListJobs,
+	}
+	creds := n.creds.server
+	if n.creds.own != nil {
+		creds = tlsfiles.Credentials(n.serverTLS)
+	}
+	n.grpc = grpc.NewServer(slices.Concat(rpc.ServerOptions(creds), n.guard.Options(), n.checker.Options())...)
+	authpb.RegisterAuthServer(n.grpc, &authService{n: n})
 	locuspb.RegisterLocusServer(n.grpc, &locusService{n: n})
 	locuspb.RegisterNodeServer(n.grpc, &nodeService{n: n})
 	accesspb.RegisterAccessServer(n.grpc, newAccessService(n))
@@ -345,6 +363,7 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.awaitCatchUp(n.background) })
 	n.wg.Go(func() { n.drainWhenAsked(n.background) })
 	n.wg.Go(func() { n.runKeys.Run(n.background) })
+	n.wg.Go(func() { n.keeper.Run(n.background) })
 	if n.creds.own != nil {
 		n.wg.Go(func() { n.creds.own.Watch(n.background, n.log) })
 	}

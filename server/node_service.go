@@ -58,7 +58,15 @@ func (s *nodeService) Join(ctx context.Context, req *locuspb.JoinRequest) (*locu
 	}
 	resp, err := driverCall(ctx, s.n,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.JoinResponse, error) {
-			return placement.Await(ctx, func(done func(*locuspb.JoinResponse, error)) { d.Join(req, done) })
+			policy, err := s.n.admitJoin(ctx, d, req)
+			if err != nil {
+				return nil, err
+			}
+			resp, err := placement.Await(ctx, func(done func(*locuspb.JoinResponse, error)) { d.Join(req, done) })
+			if err == nil {
+				resp.AuthPolicy = policy
+			}
+			return resp, err
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.JoinResponse, error) {
 			return locuspb.NewNodeClient(conn).Join(ctx, req)
@@ -71,7 +79,7 @@ func (s *nodeService) Join(ctx context.Context, req *locuspb.JoinRequest) (*locu
 	}
 	return &locuspb.JoinResponse{
 		ClusterId: resp.ClusterId, StoreId: resp.StoreId, Nodes: resp.Nodes, Clock: uint64(s.n.clock.Hint()),
-		ClusterVersion: resp.ClusterVersion,
+		ClusterVersion: resp.ClusterVersion, AuthPolicy: resp.AuthPolicy,
 	}, nil
 }
 

@@ -109,9 +109,12 @@ type Options struct {
 	TLS TLSFiles
 	// TLSNodeName is a DNS name that the certificate of every node must be valid for, besides its host. Without it,
 	// whoever has a certificate that names a host and allows serverAuth can act as a node. Set it if clients have such
-	// certificates: first give all nodes certificates with the name, then set it, one node after another. Default:
-	// none.
+	// certificates: first give all nodes certificates with the name, then set it, one node after another. Users and
+	// permissions require it. Default: none.
 	TLSNodeName string
+	// AuditLog is the file to which the node appends its audit log: administrative actions and refusals, as JSON lines.
+	// Default: none.
+	AuditLog string
 	// GossipKey encrypts gossip: base64 of 16, 24 or 32 bytes. Required outside loopback.
 	GossipKey string
 

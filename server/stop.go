@@ -130,6 +130,7 @@ func (n *Node) closeFiles() error {
 	if n.raftLog != nil {
 		err = errors.Join(err, n.raftLog.Close())
 	}
+	err = errors.Join(err, n.auditLog.Close())
 	if n.dir != nil {
 		err = errors.Join(err, n.dir.Close())
 	}

@@ -175,7 +175,7 @@ var components = []component{
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
-		path: "server", knows: with("api", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "sink"},
+		path: "server", knows: with("api", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "locustest", "sink"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{

@@ -22,6 +22,9 @@ const clusterKey = "locus-cluster"
 
 var nodeService = "/" + locuspb.Node_ServiceDesc.ServiceName + "/"
 
+// NodeMethod reports whether a method belongs to the service that nodes offer only to each other.
+func NodeMethod(method string) bool { return strings.HasPrefix(method, nodeService) }
+
 // Identify makes every call of a connection carry the id of the caller's cluster.
 func Identify(cluster string) []grpc.DialOption {
 	mark := func(ctx context.Context) context.Context {
@@ -123,7 +126,7 @@ func canServe(chain []*x509.Certificate) bool {
 func (g *Guard) check(ctx context.Context, method string) error {
 	got := callerCluster(ctx)
 	switch {
-	case strings.HasPrefix(method, nodeService):
+	case NodeMethod(method):
 		if !g.mayBeNode(ctx) {
 			return api.ToStatus(api.ErrPermission)
 		}

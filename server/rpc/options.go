@@ -40,7 +40,7 @@ const (
 // ServerOptions are those of a node's gRPC server.
 func ServerOptions(creds credentials.TransportCredentials) []grpc.ServerOption {
 	return append(limitAnswers(),
-		grpc.Creds(creds),
+		grpc.Creds(disconnectable{creds}),
 		grpc.ForceServerCodecV2(api.Codec()),
 		grpc.MaxRecvMsgSize(maxReceived),
 		grpc.MaxSendMsgSize(MaxMessage),

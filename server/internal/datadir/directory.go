@@ -22,6 +22,7 @@ import (
 // Names in a data directory.
 const (
 	FormatFile   = "LOCUS"         // "locus data format N": marks a directory as Locus's, for programs that support version N
+	AuthFile     = "AUTH"          // the node's copy of the users, grants and token hashes
 	lockName     = "LOCK"          // held while a process has the directory open
 	beginsFile   = "INITIALIZING"  // exists until a new directory is complete
 	peersFile    = "peers.json"    // addresses of the cluster's nodes, for the next start

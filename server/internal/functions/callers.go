@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/server/internal/fuel"
 )
 
 // Callers holds the contexts of the optimistic calls under way, by their requests, because the store passes no context
@@ -14,6 +15,8 @@ import (
 //
 // The timeout of a request is that of one attempt of the client. It does not end a running call, whose work would be
 // lost. But a call that has waited for longer does not begin.
+//
+// It also holds the contexts of calls whose fuel is metered.
 //
 // The dispatcher adds a call before the store gets it, and removes it when it is answered.
 type Callers struct {
@@ -29,7 +32,7 @@ type caller struct {
 // Add keeps the context of a call that has just arrived, with the request's timeout. done must be called when the call
 // is answered.
 func (c *Callers) Add(ctx context.Context, call *locuspb.CallRequest, timeout time.Duration) (done func()) {
-	if !call.GetOptimistic() {
+	if !call.GetOptimistic() && !fuel.Metered(ctx) {
 		return func() {}
 	}
 	c.calls.Store(call, caller{ctx, time.Now().Add(timeout)})
@@ -52,4 +55,14 @@ func (c *Callers) contextOf(call *locuspb.CallRequest) context.Context {
 		return ctx
 	}
 	return from.ctx
+}
+
+// charge passes the fuel of one execution of a call to its caller's meter.
+func (c *Callers) charge(call *locuspb.CallRequest, used uint64) {
+	if used == 0 {
+		return
+	}
+	if v, ok := c.calls.Load(call); ok {
+		fuel.Charge(v.(caller).ctx, used)
+	}
 }

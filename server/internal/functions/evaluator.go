@@ -54,6 +54,7 @@ func (e *evaluator) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 	}
 	ctx := e.functions.Callers.contextOf(call)
 	out, err := c.Run(ctx)
+	e.functions.Callers.charge(call, out.Fuel)
 	if errors.Is(err, raftstore.ErrLocked) {
 		return nil, raftstore.ErrLocked // it has not failed, and runs again
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
@@ -57,6 +58,7 @@ func (r *Reducer) Hash() string { return r.Function.Hash }
 func (r *Reducer) Merge(ctx context.Context, accs [][]byte) ([]byte, uint64, error) {
 	began, log := time.Now(), &host.Log{Context: ctx}
 	out, err := r.Function.Runnable.Merge(log, r.codec, r.arg, accs)
+	fuel.Charge(ctx, out.Fuel)
 	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version}, err)
 	r.used.Fuel, r.used.Time = r.used.Fuel+out.Fuel, r.used.Time+time.Since(began)
 	return out.Result, out.Fuel, WithLog(err, log)
@@ -65,6 +67,7 @@ func (r *Reducer) Merge(ctx context.Context, accs [][]byte) ([]byte, uint64, err
 func (r *Reducer) Result(ctx context.Context, accs [][]byte) ([]byte, uint64, error) {
 	began, log := time.Now(), &host.Log{Context: ctx}
 	out, err := r.Function.Runnable.Result(log, r.codec, r.arg, accs)
+	fuel.Charge(ctx, out.Fuel)
 	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version}, err)
 	r.used.Fuel, r.used.Time = r.used.Fuel+out.Fuel, r.used.Time+time.Since(began)
 	return out.Result, out.Fuel, WithLog(err, log)

@@ -35,6 +35,8 @@ type DriverHost struct {
 	KnownRanges    func() []*topology.Descriptor
 	AskForRanges   func(ctx context.Context)
 	askedForRanges time.Time // used by Run only
+	// OnHeartbeat is called with each heartbeat that the driver has accepted, and may add to the response. It may be nil.
+	OnHeartbeat func(term *locuspb.Condition, req *locuspb.HeartbeatRequest, resp *locuspb.HeartbeatResponse)
 	// Awaited is signaled when a caller starts waiting for the heartbeats of all nodes.
 	Awaited chan struct{}
 	Log     *slog.Logger
@@ -120,12 +122,7 @@ func (h *DriverHost) Open(number ids.Term) *term {
 	options.OnRefused = func(op *locuspb.Operator, reason error) {
 		h.Log.Info("operator refused; it is tried again later", "range", op.RangeId, "wanted", op.Reason, "why", reason)
 	}
-	options.OnAwaited = func() {
-		select {
-		case h.Awaited <- struct{}{}:
-		default:
-		}
-	}
+	options.OnAwaited = h.AskForHeartbeats
 	options.OnNotice = func(n placement.Notice) { logNotice(h.Log, n) }
 	options.OnLost = func(err error) {
 		h.Log.Info("placement driver has lost its term", "term", number, "error", err)
@@ -140,6 +137,14 @@ func (h *DriverHost) Open(number ids.Term) *term {
 	}
 	t.Driver = driver
 	return t
+}
+
+// AskForHeartbeats signals Awaited. It does not block.
+func (h *DriverHost) AskForHeartbeats() {
+	select {
+	case h.Awaited <- struct{}{}:
+	default:
+	}
 }
 
 func (t *term) End() {
@@ -183,6 +188,9 @@ func (h *DriverHost) Heartbeat(ctx context.Context, req *locuspb.HeartbeatReques
 	condition, err := d.TermCondition()
 	if err != nil {
 		return nil, err
+	}
+	if h.OnHeartbeat != nil && !resp.Left {
+		h.OnHeartbeat(condition, req, resp)
 	}
 	// After the driver's part. Invariant: an answer with a version of the map has the functions as they were when the
 	// map got that version, or newer ones (placement.Driver.AwaitMap).

@@ -68,7 +68,10 @@ type Config struct {
 	OnFunctions    func(list []*locuspb.FunctionInfo)
 	// OnVersion is called with what each answer says of the cluster's version; nil: it says nothing.
 	OnVersion func(*locuspb.ClusterVersion)
-	Loads     *load.Tracker
+	// Auth returns what a heartbeat says about the node's copy of the users, and OnAuth is called with each answer.
+	Auth   func() *locuspb.AuthReport
+	OnAuth func(*locuspb.HeartbeatResponse)
+	Loads  *load.Tracker
 	// MergeAfter is how long the data of a range must be unchanged before it is reported as cold.
 	MergeAfter time.Duration
 }
@@ -282,7 +285,7 @@ func (r *Reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) tim
 }
 
 func (r *Reporter) request(ranges []raftstore.RangeInfo) *locuspb.HeartbeatRequest {
-	req := &locuspb.HeartbeatRequest{Node: r.Self(), MapVersion: r.Map.Version()}
+	req := &locuspb.HeartbeatRequest{Node: r.Self(), MapVersion: r.Map.Version(), Auth: r.Auth()}
 	idle, now := r.Splitter.Idle(), r.Clock.Wall()
 	load := func(i raftstore.RangeInfo) loadReport {
 		l := loadReport{cold: now.Sub(i.LastWrite) >= r.MergeAfter}
@@ -339,6 +342,7 @@ func RoutesOf(ranges []raftstore.RangeInfo) []api.Route {
 
 // handleAnswer applies a heartbeat response.
 func (r *Reporter) handleAnswer(began time.Duration, resp *locuspb.HeartbeatResponse) {
+	r.OnAuth(resp)
 	if r.Map.Apply(resp) {
 		if !resp.FunctionsUnconfirmed {
 			r.OnLeaseRenewed(began, time.Duration(resp.FunctionsMs)*time.Millisecond)

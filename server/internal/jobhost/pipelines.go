@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/pipeline"
 	"github.com/locuskv/locus/server/rpc"
@@ -75,7 +76,8 @@ func (p *Pipelines) options() pipeline.Options {
 
 func (p *Pipelines) Stores() []ids.StoreID { return p.host.Cluster().Nodes() }
 
-func (p *Pipelines) RunPart(ctx context.Context, store ids.StoreID, req *locuspb.RunPartRequest) (*locuspb.RunPartResponse, error) {
+func (p *Pipelines) RunPart(ctx context.Context, store ids.StoreID, req *locuspb.RunPartRequest) (resp *locuspb.RunPartResponse, err error) {
+	defer func() { fuel.Charge(ctx, resp.GetRead().GetFuel()) }()
 	if store == p.host.Self {
 		return p.Worker.RunPart(ctx, req), nil
 	}

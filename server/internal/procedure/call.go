@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/udf"
@@ -134,6 +135,7 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	c.last = &host.Procedure{Function: c.function, Info: info, Codec: udf.Codec(q.Codec), Argument: bytes.Clone(q.Argument)}
 	began := time.Now()
 	out, err := c.last.Run(ctx, meteredTx{tx.Portable(), &c.memory})
+	fuel.Charge(ctx, out.Fuel)
 	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
 	c.result = &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}
 	c.runs++

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
@@ -82,9 +83,10 @@ func (r *Runner) Working() int { return len(r.Slots) }
 
 // Run executes one request; an error is part of the response.
 func (r *Runner) Run(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {
-	resp, err := r.try(ctx, req)
+	var wasted uint64 // by a part that has failed
+	resp, err := r.try(fuel.With(ctx, func(n uint64) { wasted += n }), req)
 	if err != nil {
-		resp = &locuspb.RunRangeResponse{Error: api.ToProto(err)}
+		resp = &locuspb.RunRangeResponse{Error: api.ToProto(err), Fuel: wasted}
 	}
 	resp.Clock = uint64(r.clock.Hint())
 	return resp
@@ -205,6 +207,7 @@ func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locu
 	r.functions.Account(w.req.Function, f.Version, u)
 	r.loads.Spend(u.RangeID, nil, w.lastingLoad(u.Time))
 	if err != nil {
+		fuel.Charge(ctx, w.resp.Fuel)
 		return nil, functions.WithLog(err, log)
 	}
 	return w.resp, nil

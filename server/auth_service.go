@@ -1,0 +1,135 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/authpb"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/server/internal/auth/audit"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
+	"github.com/locuskv/locus/server/internal/datadir"
+)
+
+// authService implements the RPCs about users. Package auth does the work.
+type authService struct {
+	authpb.UnimplementedAuthServer
+	n *Node
+}
+
+func (s *authService) Change(ctx context.Context, req *authpb.ChangeRequest) (*authpb.ChangeResponse, error) {
+	if err := s.n.gate.Refuse(version.Users); err != nil && authorize.CallerOf(ctx) != nil {
+		return nil, err
+	}
+	return currentDriverCall(ctx, s.n,
+		func(ctx context.Context, d *placement.Driver) (*authpb.ChangeResponse, error) {
+			return s.n.keeper.Change(ctx, d, req)
+		},
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*authpb.ChangeResponse, error) {
+			return authpb.NewAuthClient(conn).Change(ctx, req)
+		})
+}
+
+func (s *authService) GetPolicy(ctx context.Context, req *authpb.GetPolicyRequest) (*authpb.GetPolicyResponse, error) {
+	if s.n.gate.Version() < version.Users && authorize.CallerOf(ctx) != nil { // the driver's release may not know the RPC
+		return &authpb.GetPolicyResponse{}, nil
+	}
+	return currentDriverCall(ctx, s.n,
+		func(ctx context.Context, d *placement.Driver) (*authpb.GetPolicyResponse, error) {
+			p, err := s.n.keeper.Policy(ctx, d)
+			if err != nil {
+				return nil, err
+			}
+			return &authpb.GetPolicyResponse{Policy: p.Public(s.n.authority.Now())}, nil
+		},
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*authpb.GetPolicyResponse, error) {
+			return authpb.NewAuthClient(conn).GetPolicy(ctx, req)
+		})
+}
+
+func (s *authService) WhoAmI(ctx context.Context, _ *authpb.WhoAmIRequest) (*authpb.WhoAmIResponse, error) {
+	resp := &authpb.WhoAmIResponse{Enabled: s.n.authority.Stats().Enabled}
+	caller := authorize.CallerOf(ctx)
+	if caller == nil {
+		return resp, nil
+	}
+	u, err := caller.User()
+	if err != nil {
+		return nil, err
+	}
+	resp.Credential = caller.Credential()
+	resp.User = &authpb.User{Name: api.Text(u.Name), Limits: &authpb.Limits{RequestsPerSecond: u.Limits.Requests, FuelPerSecond: u.Limits.Fuel}}
+	for _, g := range u.Grants {
+		resp.User.Grants = append(resp.User.Grants, api.GrantToProto(g))
+	}
+	return resp, nil
+}
+
+// openAuthority opens the audit log and the node's copy of the users.
+func (n *Node) openAuthority(context.Context) (err error) {
+	if n.o.AuditLog != "" {
+		if n.auditLog, err = audit.Open(n.o.AuditLog, n.log); err != nil {
+			return optionError("--audit-log", "%v", err)
+		}
+	}
+	n.authority, err = auth.Open(auth.Config{
+		FS: n.dir.FS, Path: n.dir.File(datadir.AuthFile), Predates: n.dir.Fresh || n.dir.Format() < version.Users,
+		NodeName: n.o.TLSNodeName, Audit: n.auditLog, Log: n.log, Now: n.clusterTime,
+	})
+	if err != nil {
+		return optionError("--tls-node-name", "%v", err)
+	}
+	return nil
+}
+
+// clusterTime is the time by which tokens expire.
+func (n *Node) clusterTime() time.Time { return n.clock.Wall().Time() }
+
+// hearPolicy acts on the part of a heartbeat's response that is about users.
+func (n *Node) hearPolicy(resp *locuspb.HeartbeatResponse) {
+	if resp.AuthCompared {
+		defer n.authority.Confirm()
+	}
+	if resp.AuthPolicy == nil {
+		return
+	}
+	switch saved, err := n.authority.Apply(resp.AuthPolicy); {
+	case err != nil:
+		n.fail(fmt.Errorf("server: %w", err))
+		go n.grpc.Stop() // it would take some users for nodes
+	case saved:
+		n.reporter.Refresh() // a change waits for the report
+	}
+}
+
+// admitJoin refuses a node that could not enforce the permissions (rule U6), and returns the policy that it must begin with.
+func (n *Node) admitJoin(ctx context.Context, d *placement.Driver, req *locuspb.JoinRequest) ([]byte, error) {
+	if req.ClusterId != "" { // a member has its own copy
+		return nil, nil
+	}
+	p, err := n.keeper.Policy(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	if p.Enabled() && req.TlsNodeName == "" {
+		return nil, &api.InvalidArgumentError{Reason: auth.ErrNoNodeName.Error()}
+	}
+	return p.Encoded(), nil
+}
+
+// serverTLS is the configuration of connections from clients and nodes. A client with a token needs no certificate.
+func (n *Node) serverTLS() *tls.Config {
+	config := n.creds.own.ServerConfig()
+	if n.authority.AcceptsTokens() {
+		config.ClientAuth = tls.VerifyClientCertIfGiven
+	}
+	return config
+}

@@ -1,0 +1,237 @@
+package authorize
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/udf"
+)
+
+// Executor executes a request of a Batch stream, and calls done once. arrived is passed on unchanged, or as 0.
+type Executor func(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
+
+// Requests returns an executor that checks the requests of the Batch stream with the context ctx, and passes them on
+// to next. Requests of nodes are not checked.
+func (c *Checker) Requests(ctx context.Context, next Executor) Executor {
+	caller := CallerOf(ctx)
+	if caller == nil {
+		return next
+	}
+	return (&stream{c, caller, next}).execute
+}
+
+// stream is the Batch stream of one caller.
+type stream struct {
+	*Checker
+	caller *auth.Caller
+	next   Executor
+}
+
+// execute does not block, and allocates nothing for a get or a put that is allowed.
+func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+	u, err := userOf(b.caller, counts(req))
+	if err == nil && callOf(req) != nil {
+		ctx, err = b.caller.AdmitFunction(ctx)
+	}
+	if err != nil {
+		if errors.Is(err, api.ErrPermission) { // the stream is about to end, and the next one may have a new token
+			err = &api.UnavailableError{Reason: "the token or the certificate of the stream is not valid any more"}
+		}
+		b.refuse(req, err, done)
+		return
+	}
+	b.caller.BindSessions(req)
+	if u.Admin() {
+		b.next(ctx, req, arrived, done)
+		return
+	}
+	s := scope{Checker: b.Checker, user: u}
+	if s.request(req); s.err != errUnknownKeyspace {
+		b.proceed(ctx, s, req, arrived, done)
+		return
+	}
+	go func(ctx context.Context) { // bounded by the stream's limit of requests
+		if s, err := b.decide(ctx, u, func(s *scope) { s.request(req) }); err != nil {
+			b.refuse(req, err, done)
+		} else {
+			b.proceed(ctx, *s, req, 0, done)
+		}
+	}(ctx)
+}
+
+// counts reports whether a request counts against a user's limit. The others only maintain or end what it has begun.
+func counts(req *locuspb.Request) bool {
+	switch req.Op.(type) {
+	case *locuspb.Request_ClockAt, *locuspb.Request_ReleaseSessions, *locuspb.Request_Reservation:
+		return false
+	}
+	return true
+}
+
+func callOf(req *locuspb.Request) *locuspb.CallRequest {
+	return cmp.Or(req.GetCall(), req.GetProcedure(), req.GetTransact().GetCall(), req.GetTransactAdds().GetCall())
+}
+
+func (b *stream) proceed(ctx context.Context, s scope, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+	switch {
+	case s.err != nil:
+		b.refuse(req, s.err, done)
+	case req.GetTask() != nil:
+		b.task(ctx, s, req, done)
+	case req.GetProcedure() != nil:
+		b.procedure(ctx, s, req, done)
+	case s.restricted:
+		call := callOf(req)
+		b.next(ctx, req, arrived, func(resp *locuspb.Response) { done(b.redactCall(resp, call, udf.KindReadWrite)) })
+	default:
+		b.next(ctx, req, arrived, done)
+	}
+}
+
+// procedure executes the call of a procedure, whose errors can describe any data that it may read.
+func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, done func(*locuspb.Response)) {
+	call := req.GetProcedure()
+	b.next(ctx, req, 0, func(resp *locuspb.Response) {
+		if !s.readsAllOf(call) {
+			resp = b.redactCall(resp, call, udf.KindProcedure)
+		}
+		done(resp)
+	})
+}
+
+// task executes a request about tasks. Before it changes one, it reads the task to learn its function.
+func (b *stream) task(ctx context.Context, s scope, req *locuspb.Request, done func(*locuspb.Response)) {
+	t := req.GetTask()
+	filtered := func(then func(*locuspb.Response)) func(*locuspb.Response) {
+		return func(resp *locuspb.Response) {
+			if resp, err := s.visibleTasks(resp, t); err != nil {
+				b.refuse(req, err, done)
+			} else {
+				then(resp)
+			}
+		}
+	}
+	if !changesTask(t) {
+		b.next(ctx, req, 0, filtered(done))
+		return
+	}
+	get := &locuspb.Request{
+		Id: req.Id, RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, Token: req.Token, TimeoutMs: req.TimeoutMs,
+		Op: &locuspb.Request_Task{Task: &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: t.Key, Id: t.Id}},
+	}
+	b.next(ctx, get, 0, filtered(func(resp *locuspb.Response) {
+		if resp.Error != nil {
+			done(resp)
+			return
+		}
+		go b.next(ctx, req, 0, filtered(done)) // not on the store's goroutine
+	}))
+}
+
+func (b *stream) refuse(req *locuspb.Request, err error, done func(*locuspb.Response)) {
+	if errors.Is(err, api.ErrPermission) {
+		b.caller.Refused(operationOf(req), err)
+	}
+	done(&locuspb.Response{Id: req.Id, Error: api.ToProto(err)})
+}
+
+// operationOf returns the name of a request's operation, for the audit log.
+func operationOf(req *locuspb.Request) string {
+	m := req.ProtoReflect()
+	if field := m.WhichOneof(m.Descriptor().Oneofs().ByName("op")); field != nil {
+		return string(field.Name())
+	}
+	return "unknown"
+}
+
+// request checks an operation of the Batch stream.
+func (s *scope) request(req *locuspb.Request) {
+	switch op := req.Op.(type) {
+	case *locuspb.Request_Get:
+		s.key(api.PermissionRead, op.Get.GetKey(), "")
+		if op.Get.GetReserve() != nil && !s.allowsKey(api.PermissionWrite, op.Get.Key) {
+			op.Get.Reserve = nil // it is only advice, and would let a reader hold up the writers
+		}
+	case *locuspb.Request_Scan:
+		s.span(api.PermissionRead, api.SpanFromProto(op.Scan.GetSpan()), "")
+	case *locuspb.Request_Changes:
+		s.span(api.PermissionRead, api.SpanFromProto(op.Changes.GetSpan()), "")
+	case *locuspb.Request_Write:
+		s.write(op.Write)
+	case *locuspb.Request_Transact:
+		s.transact(op.Transact)
+	case *locuspb.Request_TransactAdds:
+		s.transact(op.TransactAdds)
+	case *locuspb.Request_Call:
+		s.call(op.Call)
+	case *locuspb.Request_Procedure:
+		s.call(op.Procedure)
+	case *locuspb.Request_Task:
+		s.task(op.Task)
+	case *locuspb.Request_Reservation:
+		for _, key := range op.Reservation.GetKeys() {
+			s.key(api.PermissionRead, key, "")
+		}
+	case *locuspb.Request_ClockAt, *locuspb.Request_ReleaseSessions: // any user; they access no records
+	case nil:
+		s.fail(&api.InvalidArgumentError{Reason: api.NoOperation})
+	default: // only nodes send the others
+		s.fail(api.ErrPermission)
+	}
+}
+
+func (s *scope) write(w *locuspb.WriteRequest) {
+	if w.GetDeleteSpan() {
+		s.fail(api.ErrPermission)
+	}
+	s.mutations(w.GetMutations(), w.GetConditions())
+	if s.err != nil || w == nil {
+		return
+	}
+	lacks := func(p api.Permission, list []*locuspb.Mutation) bool {
+		return slices.ContainsFunc(list, func(m *locuspb.Mutation) bool { return !s.allowsKey(p, m.GetKey()) })
+	}
+	if lacks(api.PermissionWrite, w.Extra) || w.ExtraIfAbsent && lacks(api.PermissionRead, w.Extra) {
+		w.Extra = nil // the client sends them one by one, so that the refusal names the right record (rule B7)
+	}
+	if w.TellReplaced && (lacks(api.PermissionRead, w.Mutations) || lacks(api.PermissionRead, w.Extra)) {
+		w.TellReplaced = false // it would tell which keys exist; clients do without it on older nodes too
+	}
+}
+
+func (s *scope) mutations(mutations []*locuspb.Mutation, conditions []*locuspb.Condition) {
+	for _, m := range mutations {
+		s.key(api.PermissionWrite, m.GetKey(), "")
+	}
+	for _, c := range conditions {
+		s.key(api.PermissionRead, c.GetKey(), "a condition reads the key")
+	}
+}
+
+func (s *scope) transact(t *locuspb.TransactRequest) {
+	s.mutations(t.GetMutations(), t.GetConditions())
+	for _, r := range t.GetReads() {
+		if len(r.GetEnd()) == 0 {
+			s.key(api.PermissionRead, r.GetKey(), "")
+		} else {
+			s.span(api.PermissionRead, keys.Span{Start: r.Key, End: r.End}, "")
+		}
+	}
+	for _, a := range t.GetAdds() {
+		s.key(api.PermissionWrite, a.GetKey(), "")
+		s.key(api.PermissionRead, a.GetKey(), "an addition reads the key")
+	}
+	if len(t.GetAnchor()) > 0 {
+		s.key(api.PermissionWrite, t.Anchor, "")
+	}
+	if t.GetCall() != nil {
+		s.call(t.Call)
+	}
+}

@@ -1,0 +1,196 @@
+package authorize
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/server/internal/auth/policy"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/udf"
+)
+
+// invocation is the use of a function by a call, a run, a task or a job.
+type invocation struct {
+	function string
+	version  uint32 // 0: the active one
+	// argument is replaced if a grant fixes it. nil: the function gets other arguments than one that the user names.
+	argument *[]byte
+	readOnly bool // the request can't write, whatever the function does
+}
+
+// builtins say whether an invocation of a built-in function may write. They all return records, so they need read on
+// their span. No grant of execute names them.
+var builtins = map[string]func(invocation) (writes bool){
+	api.FunctionQuery:    func(invocation) bool { return false },
+	api.FunctionSelect:   func(invocation) bool { return false },
+	api.FunctionDescribe: func(invocation) bool { return false },
+	redis.Function:       redisWrites,
+}
+
+func redisWrites(in invocation) bool {
+	if in.argument == nil {
+		return true
+	}
+	r, err := redis.DecodeRequest(*in.argument)
+	return err != nil || slices.ContainsFunc(r.Commands, func(args [][]byte) bool {
+		if len(args) == 0 {
+			return true
+		}
+		c := redis.Lookup(args[0])
+		return c == nil || c.Writes
+	})
+}
+
+// execute requires what an invocation needs on the span that the function can access.
+func (s *scope) execute(in invocation, span keys.Span) {
+	k, ok := s.keyspace(span.Start)
+	if !ok {
+		return
+	}
+	if strings.HasPrefix(in.function, udf.ReservedPrefix) {
+		s.builtin(in, span)
+		return
+	}
+	needs := api.Grant{Permission: api.PermissionExecute, Function: in.function, Keyspace: k.Name, Prefix: policy.PrefixOf(k, span)}
+	s.granted(in, needs, func(g api.Grant) bool { return policy.Covers(g, k, span) })
+	s.restricted = s.restricted || !s.user.AllowsSpan(api.PermissionRead, k, span)
+	if !s.active(in) { // an earlier version may reveal or allow what the approved one does not
+		const reason = "to choose a version of a function other than the active one"
+		if s.span(api.PermissionRead, span, reason); !in.readOnly {
+			s.span(api.PermissionWrite, span, reason)
+		}
+	}
+}
+
+func (s *scope) builtin(in invocation, span keys.Span) {
+	writes, listed := builtins[in.function]
+	if !listed {
+		s.adminOnly()
+		return
+	}
+	if s.span(api.PermissionRead, span, ""); !s.allowsSpan(api.PermissionWrite, span) && writes(in) {
+		s.span(api.PermissionWrite, span, "")
+	}
+}
+
+// executeAnywhere requires what a function needs that is called on no key, and so can access no data.
+func (s *scope) executeAnywhere(in invocation) {
+	needs := api.Grant{Permission: api.PermissionExecute, Function: in.function, Keyspace: api.AllKeyspaces}
+	s.granted(in, needs, func(api.Grant) bool { return true })
+}
+
+// granted requires a grant of execute that applies, and allows the argument.
+func (s *scope) granted(in invocation, needs api.Grant, applies func(api.Grant) bool) {
+	grants := s.user.Executable(in.function)
+	for _, g := range grants {
+		if g.Argument == nil && applies(g) {
+			return
+		}
+	}
+	for _, g := range grants {
+		if in.argument != nil && applies(g) && sameArgument(*in.argument, g.Argument) {
+			*in.argument = bytes.Clone(g.Argument) // so it does not matter how the function would parse the caller's text
+			return
+		}
+	}
+	reason := ""
+	if len(grants) > 0 {
+		reason = fmt.Sprintf("it has only %s", grants[0])
+	}
+	if len(grants) > 1 {
+		reason += fmt.Sprintf(", and %d more grants of the function", len(grants)-1)
+	}
+	s.deny(needs, reason)
+}
+
+// sameArgument reports whether two arguments are the same bytes, or the same JSON value.
+func sameArgument(got, fixed []byte) bool {
+	const slack = 1 << 10 // for white space; a large argument is not worth parsing
+	if bytes.Equal(got, fixed) {
+		return true
+	}
+	parse := func(b []byte) (v any) {
+		d := json.NewDecoder(bytes.NewReader(b))
+		d.UseNumber()
+		_ = d.Decode(&v) // it is valid
+		return v
+	}
+	return len(got) < 4*len(fixed)+slack && json.Valid(got) && json.Valid(fixed) && reflect.DeepEqual(parse(got), parse(fixed))
+}
+
+func (s *scope) active(in invocation) bool {
+	if in.version == 0 {
+		return true
+	}
+	info, ok := functions.Choose(s.Map.FunctionVersions(in.function), in.function, 0)
+	return ok && info.Version == in.version
+}
+
+// call checks the call of a function or a procedure.
+func (s *scope) call(c *locuspb.CallRequest) {
+	in := invocation{function: c.GetFunction(), version: c.GetVersion()}
+	if c != nil {
+		in.argument = &c.Argument
+	}
+	if len(c.GetKey()) == 0 && len(c.GetKeys()) == 0 {
+		s.executeAnywhere(in)
+		return
+	}
+	for _, key := range append([][]byte{c.Key}, c.Keys...) {
+		group := s.groupOf(key)
+		if s.execute(in, group); c.DryRun {
+			s.span(api.PermissionRead, group, "a dry run shows what the function would write")
+		}
+	}
+}
+
+// run checks the run of a function over a span.
+func (s *scope) run(r *locuspb.RunRequest) {
+	span := api.SpanFromProto(r.Span)
+	s.execute(invocation{function: r.Function, version: r.Version, argument: &r.Argument, readOnly: true}, span)
+	if r.Explain || len(r.Continuation) > 0 {
+		s.span(api.PermissionRead, span, "plans and continuations describe the records")
+	}
+}
+
+// pipeline checks the sources of a pipeline.
+func (s *scope) pipeline(p *locuspb.Pipeline) {
+	source := api.SpanFromProto(p.GetSource().GetSpan())
+	s.span(api.PermissionRead, source, "")
+	for _, j := range p.GetJoins() {
+		s.span(api.PermissionRead, api.SpanFromProto(j.GetSource().GetSpan()), "the query joins it")
+	}
+	if p.GetMap() != "" {
+		s.execute(invocation{function: p.Map, version: p.MapVersion, argument: &p.MapArgument, readOnly: true}, source)
+	}
+}
+
+// readsAllOf reports whether the user may read everything that a procedure can.
+func (s *scope) readsAllOf(c *locuspb.CallRequest) bool {
+	if s.user.AllowsKeyspace(api.PermissionRead, api.AllKeyspaces) {
+		return true
+	}
+	f, ready := s.Functions.Pinned(c.Function, c.Version) // the dispatcher has set the version
+	if !ready {
+		return false
+	}
+	defer f.Release()
+	declared, ok := f.Runnable.(interface{ Capabilities() udf.Capabilities })
+	if !ok {
+		return false
+	}
+	for _, k := range declared.Capabilities().Keyspaces {
+		if !s.user.AllowsKeyspace(api.PermissionRead, k.Name) { // no grant has the name of a pattern
+			return false
+		}
+	}
+	return true
+}

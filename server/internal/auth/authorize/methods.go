@@ -1,0 +1,165 @@
+package authorize
+
+import (
+	"context"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/api/locuspb/authpb"
+)
+
+// rule says what an RPC needs. Administrators of the cluster may call all RPCs that have one, and get whole responses.
+type rule struct {
+	// check fails the scope if the user may not make the request; nil: every user may.
+	check func(ctx context.Context, s *scope, req any)
+	// filter returns a response as the user may see it; nil: all of it.
+	filter func(s *scope, req, resp any) any
+	// audited is set for administrative actions, which are written to the audit log.
+	audited bool
+	// free is set for what a client needs to keep working, which does not count against its user's limit.
+	free bool
+	// functions is set if the RPC may run functions, and so uses fuel.
+	functions bool
+}
+
+var (
+	anyUser        = rule{}
+	plumbing       = rule{free: true}
+	inspection     = rule{check: func(_ context.Context, s *scope, _ any) { s.adminOnly() }}
+	administration = rule{check: inspection.check, audited: true}
+)
+
+// methods has a rule for each RPC that clients may call.
+var methods = map[string]rule{
+	accesspb.Access_Identify_FullMethodName: plumbing,
+	accesspb.Access_Init_FullMethodName:     plumbing, // a member only says which cluster it belongs to
+	accesspb.Access_Tunnel_FullMethodName:   plumbing, // the node at the other end checks the calls inside
+
+	authpb.Auth_WhoAmI_FullMethodName:    plumbing,
+	authpb.Auth_GetPolicy_FullMethodName: inspection,
+	authpb.Auth_Change_FullMethodName:    {check: inspection.check, audited: true, free: true}, // or a limit could not be lifted
+
+	locuspb.Locus_Batch_FullMethodName:     plumbing, // see Checker.Requests
+	locuspb.Locus_Run_FullMethodName:       {check: on((*scope).run), filter: filterRun, functions: true},
+	locuspb.Locus_QueryRows_FullMethodName: {check: on(func(s *scope, r *locuspb.QueryRowsRequest) { s.pipeline(r.Pipeline) }), functions: true},
+
+	locuspb.Locus_Routes_FullMethodName:           {filter: filterRoutes, free: true},
+	locuspb.Locus_LookupKeyspace_FullMethodName:   plumbing,
+	locuspb.Locus_Release_FullMethodName:          plumbing, // only whoever has made a hold knows its id
+	locuspb.Locus_Hold_FullMethodName:             anyUser,
+	locuspb.Locus_ListKeyspaces_FullMethodName:    anyUser,
+	locuspb.Locus_ListNodes_FullMethodName:        anyUser,
+	locuspb.Locus_NodeStatus_FullMethodName:       anyUser,
+	locuspb.Locus_Status_FullMethodName:           anyUser,
+	locuspb.Locus_ListFunctions_FullMethodName:    anyUser,
+	locuspb.Locus_DescribeFunction_FullMethodName: anyUser,
+	locuspb.Locus_HotKeys_FullMethodName:          {check: on(checkHotKeys), filter: filterHotKeys},
+
+	locuspb.Locus_CreateKeyspace_FullMethodName: keyspaceAdministration,
+	locuspb.Locus_DropKeyspace_FullMethodName:   keyspaceAdministration,
+	locuspb.Locus_AlterKeyspace_FullMethodName:  keyspaceAdministration,
+
+	locuspb.Locus_RenameKeyspace_FullMethodName:   administration,
+	locuspb.Locus_SplitRange_FullMethodName:       administration,
+	locuspb.Locus_MergeRange_FullMethodName:       administration,
+	locuspb.Locus_TransferRange_FullMethodName:    administration,
+	locuspb.Locus_CheckRange_FullMethodName:       administration,
+	locuspb.Locus_RepairRange_FullMethodName:      administration,
+	locuspb.Locus_DrainNode_FullMethodName:        administration,
+	locuspb.Locus_DecommissionNode_FullMethodName: administration,
+	locuspb.Locus_FinishUpgrade_FullMethodName:    administration,
+	locuspb.Locus_ApplyRecovery_FullMethodName:    administration,
+	locuspb.Locus_RegisterFunction_FullMethodName: administration,
+	locuspb.Locus_ActivateFunction_FullMethodName: administration,
+	locuspb.Locus_RemoveFunction_FullMethodName:   administration,
+
+	// These show keys, log lines, code, or how many records were read.
+	locuspb.Locus_ExplainRange_FullMethodName:  inspection,
+	locuspb.Locus_PlacementLog_FullMethodName:  inspection,
+	locuspb.Locus_PlanRecovery_FullMethodName:  inspection,
+	locuspb.Locus_FunctionLog_FullMethodName:   inspection,
+	locuspb.Locus_FunctionStats_FullMethodName: inspection,
+	locuspb.Locus_FetchModule_FullMethodName:   inspection,
+
+	locuspb.Locus_CreateJob_FullMethodName:  {check: on((*scope).createJob), filter: filterJobs, audited: true},
+	locuspb.Locus_ChangeJob_FullMethodName:  {check: checkChangeJob, filter: filterJobs, audited: true},
+	locuspb.Locus_ListJobs_FullMethodName:   {check: checkListJobs, filter: filterJobs},
+	locuspb.Locus_ClaimSink_FullMethodName:  {check: checkSink},
+	locuspb.Locus_ReportSink_FullMethodName: {check: checkSink, free: true},
+}
+
+var keyspaceAdministration = rule{
+	check:   on(func(s *scope, r interface{ GetName() string }) { s.named(api.PermissionAdmin, r.GetName()) }),
+	audited: true,
+}
+
+// on adapts a check of one type of request.
+func on[R any](check func(*scope, R)) func(context.Context, *scope, any) {
+	return func(_ context.Context, s *scope, req any) { check(s, req.(R)) }
+}
+
+func filterRun(s *scope, req, resp any) any {
+	if !s.restricted {
+		return resp
+	}
+	return s.redactRun(resp.(*locuspb.RunResponse), req.(*locuspb.RunRequest))
+}
+
+func filterRoutes(s *scope, _, resp any) any {
+	for _, r := range resp.(*locuspb.RoutesResponse).Routes {
+		if len(r.HotGroup) > 0 && !s.allowsKey(api.PermissionRead, r.HotGroup) {
+			r.HotGroup = nil
+		}
+	}
+	return resp
+}
+
+// checkHotKeys moves the limit behind the filter, so that other users' keys take no places.
+func checkHotKeys(s *scope, r *locuspb.HotKeysRequest) { s.limit, r.Limit = int(r.Limit), 0 }
+
+func filterHotKeys(s *scope, _, resp any) any {
+	readable := func(list []*locuspb.HotKey) []*locuspb.HotKey {
+		list = slices.DeleteFunc(list, func(k *locuspb.HotKey) bool { return !s.allowsKey(api.PermissionRead, k.Key) })
+		if s.limit > 0 {
+			list = list[:min(len(list), s.limit)]
+		}
+		return list
+	}
+	r := resp.(*locuspb.HotKeysResponse)
+	r.Busiest, r.Contended = readable(r.Busiest), readable(r.Contended)
+	return r
+}
+
+func checkChangeJob(ctx context.Context, s *scope, req any) {
+	s.changeJob(ctx, req.(*locuspb.ChangeJobRequest))
+}
+
+func checkListJobs(ctx context.Context, s *scope, req any) {
+	if id := req.(*locuspb.ListJobsRequest).Id; id != "" {
+		s.manageByID(ctx, id)
+	}
+}
+
+func checkSink(ctx context.Context, s *scope, req any) {
+	s.manageByID(ctx, req.(interface{ GetId() string }).GetId())
+}
+
+func filterJobs(s *scope, _, resp any) any {
+	switch r := resp.(type) {
+	case *locuspb.CreateJobResponse:
+		r.Job = s.visible(r.Job)
+	case *locuspb.ChangeJobResponse:
+		r.Job = s.visible(r.Job)
+	case *locuspb.ListJobsResponse:
+		var jobs []*locuspb.Job
+		for _, j := range r.Jobs {
+			if j = s.visible(j); j != nil {
+				jobs = append(jobs, j)
+			}
+		}
+		r.Jobs = jobs
+	}
+	return resp
+}

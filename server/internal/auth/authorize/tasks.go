@@ -1,0 +1,70 @@
+package authorize
+
+import (
+	"bytes"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+)
+
+// task checks a request about tasks, as far as that is possible without the task. What it needs depends on its function.
+func (s *scope) task(t *locuspb.TaskRequest) {
+	switch t.GetAction() {
+	case locuspb.TaskRequest_LATER:
+		task := t.GetTask()
+		if task == nil || task.Change != nil || len(task.Job) > 0 { // only triggers set these
+			s.adminOnly()
+			return
+		}
+		s.execute(invocation{function: task.Function, version: task.Version, argument: &task.Argument}, s.groupOf(t.Key))
+	case locuspb.TaskRequest_LIST:
+		s.key(api.PermissionRead, t.Key, "a list of tasks shows their keys")
+		s.span(api.PermissionRead, api.SpanFromProto(t.Span), "a list of tasks shows their keys")
+	case locuspb.TaskRequest_GET, locuspb.TaskRequest_CANCEL, locuspb.TaskRequest_RETRY, locuspb.TaskRequest_DISCARD:
+		s.keyspace(t.GetKey())
+	default:
+		s.adminOnly()
+	}
+}
+
+// changesTask reports whether a request changes a task that exists.
+func changesTask(t *locuspb.TaskRequest) bool {
+	switch t.GetAction() {
+	case locuspb.TaskRequest_CANCEL, locuspb.TaskRequest_RETRY, locuspb.TaskRequest_DISCARD:
+		return true
+	}
+	return false
+}
+
+// manageTask requires what creating a task needs, or admin on its group.
+func (s *scope) manageTask(t *locuspb.Task, key []byte) {
+	if len(t.Key) > 0 {
+		key = t.Key
+	}
+	if group := s.groupOf(key); !s.allowsSpan(api.PermissionAdmin, group) {
+		s.execute(invocation{function: t.Function, argument: new(bytes.Clone(t.Argument))}, group)
+	}
+}
+
+// visibleTasks returns a response as the user may see it. A list leaves out the tasks that the user may not manage; other
+// requests for such a task are refused.
+func (s *scope) visibleTasks(resp *locuspb.Response, req *locuspb.TaskRequest) (*locuspb.Response, error) {
+	got := resp.GetTask()
+	if got == nil || req.Action == locuspb.TaskRequest_LATER { // which returns only the id
+		return resp, nil
+	}
+	out := &locuspb.TaskResponse{NextKey: got.NextKey, NextId: got.NextId}
+	for _, t := range got.Tasks {
+		one := &scope{Checker: s.Checker, user: s.user, fetched: true}
+		switch one.manageTask(t, req.Key); {
+		case one.err != nil && req.Action != locuspb.TaskRequest_LIST:
+			return nil, one.err
+		case one.err != nil:
+		case one.restricted:
+			out.Tasks = append(out.Tasks, redactTask(t))
+		default:
+			out.Tasks = append(out.Tasks, t)
+		}
+	}
+	return &locuspb.Response{Id: resp.Id, Timestamp: resp.Timestamp, Place: resp.Place, Result: &locuspb.Response_Task{Task: out}}, nil
+}

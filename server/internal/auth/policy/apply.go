@@ -1,0 +1,243 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/authpb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/udf"
+)
+
+const (
+	// MaxBytes bounds a policy, which is stored as one value.
+	MaxBytes = keys.MaxValueLen - 1<<10
+	// NodePrefix begins the names under which node certificates appear. No user can have such a name.
+	NodePrefix = "node:"
+
+	maxName     = 64 // the longest common name that X.509 allows
+	maxArgument = 16 << 10
+	maxFunction = 256
+	// keptRequests is how many changes can follow a request before a late copy of it is not recognized.
+	keptRequests = 64
+)
+
+// Apply returns the policy that results from a request, or p itself if it has the request already.
+func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp) (*Policy, error) {
+	if req.Id == 0 {
+		return nil, invalid("the request has no id")
+	}
+	if slices.Contains(p.message.Requests, req.Id) {
+		return p, nil
+	}
+	e := edit{Policy: proto.CloneOf(p.message), now: now.Time()}
+	e.Revision = max(e.Revision+1, uint64(now))
+	e.Requests = append(e.Requests[max(0, len(e.Requests)-keptRequests+1):], req.Id)
+	dropExpired(e.Policy, e.now)
+	for _, op := range req.Operations {
+		if err := e.apply(op); err != nil {
+			return nil, err
+		}
+	}
+	b, err := proto.Marshal(e.Policy)
+	if err != nil {
+		return nil, err
+	}
+	// The reserve lets a change that only removes something succeed, although it adds its id.
+	if len(b) > MaxBytes && slices.ContainsFunc(req.Operations, grows) {
+		return nil, &api.LimitError{What: "size of all users, grants and tokens", Limit: MaxBytes, Got: int64(len(b))}
+	}
+	return Decode(b)
+}
+
+func grows(op *authpb.Operation) bool {
+	switch op.GetKind().(type) {
+	case *authpb.Operation_RemoveUser, *authpb.Operation_Revoke, *authpb.Operation_RevokeToken, *authpb.Operation_Disable:
+		return false
+	}
+	return true
+}
+
+// edit is a policy that is being changed.
+type edit struct {
+	*authpb.Policy
+	now time.Time
+}
+
+func (e edit) apply(op *authpb.Operation) error {
+	switch kind := op.GetKind().(type) {
+	case *authpb.Operation_CreateUser:
+		return e.createUser(op.User, kind.CreateUser.GetIfMissing())
+	case *authpb.Operation_RevokeToken:
+		return e.revokeToken(kind.RevokeToken)
+	case *authpb.Operation_Disable:
+		e.Enabled = false
+		return nil
+	case *authpb.Operation_Enable:
+		if err := e.createUser(op.User, true); err != nil {
+			return err
+		}
+		e.Enabled, e.FirstEnabled = true, cmp.Or(e.FirstEnabled, e.Revision)
+		op = &authpb.Operation{User: op.User, Kind: &authpb.Operation_Grant{Grant: api.GrantToProto(api.ClusterAdmin())}}
+	case nil:
+		return invalid("the request has an operation that this release does not know")
+	}
+	i, ok := e.find(op.User)
+	if !ok {
+		return &api.UserNotFoundError{Name: op.User}
+	}
+	switch u := e.Users[i]; kind := op.Kind.(type) {
+	case *authpb.Operation_RemoveUser:
+		e.Users = slices.Delete(e.Users, i, i+1)
+	case *authpb.Operation_Grant:
+		return grant(u, kind.Grant)
+	case *authpb.Operation_Revoke:
+		return revoke(u, api.GrantFromProto(kind.Revoke))
+	case *authpb.Operation_CreateToken:
+		return e.createToken(u, kind.CreateToken)
+	case *authpb.Operation_SetLimits:
+		u.Limits = kind.SetLimits
+	}
+	return nil
+}
+
+func (e edit) find(name string) (int, bool) {
+	return slices.BinarySearchFunc(e.Users, name, func(u *authpb.User, name string) int { return strings.Compare(u.Name, name) })
+}
+
+func (e edit) createUser(name string, ifMissing bool) error {
+	i, exists := e.find(name)
+	switch {
+	case exists && ifMissing:
+		return nil
+	case exists:
+		return &api.UserExistsError{Name: name}
+	case name == "":
+		return invalid("a user needs a name")
+	case len(name) > maxName:
+		return &api.LimitError{What: "length of a user's name", Limit: maxName, Got: int64(len(name))}
+	case strings.HasPrefix(name, NodePrefix), name[0] == '-':
+		return invalid("a user's name can't begin with %q or \"-\"", NodePrefix)
+	case name != strings.TrimSpace(name), strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
+		return invalid("the user name %q has a control character, or begins or ends with a space", name)
+	}
+	e.Users = slices.Insert(e.Users, i, &authpb.User{Name: name})
+	return nil
+}
+
+func (e edit) createToken(u *authpb.User, t *authpb.CreateToken) error {
+	const longest = 100 * 365 * 24 * time.Hour
+	if len(t.GetHash()) != len(api.TokenHash{}) || t.TtlMs < 0 || t.TtlMs > longest.Milliseconds() {
+		return invalid("a token needs a SHA-256 hash, and a time to live of at most 100 years")
+	}
+	if owner, _ := e.findToken(api.TokenHash(t.Hash).ID()); owner != nil {
+		return invalid("the token exists already")
+	}
+	token := &authpb.Token{Hash: t.Hash, CreatedMs: e.now.UnixMilli()}
+	if t.TtlMs > 0 {
+		token.ExpiresMs = token.CreatedMs + t.TtlMs
+	}
+	u.Tokens = append(u.Tokens, token)
+	return nil
+}
+
+func (e edit) revokeToken(id string) error {
+	if strings.HasPrefix(id, api.TokenPrefix) { // the error must not repeat a secret
+		return invalid("a token is revoked by its id, not by its text: see locus token list")
+	}
+	u, i := e.findToken(id)
+	if u == nil {
+		return invalid("no token has the id %q: it may have expired; see locus token list", id)
+	}
+	u.Tokens = slices.Delete(u.Tokens, i, i+1)
+	return nil
+}
+
+func (e edit) findToken(id string) (*authpb.User, int) {
+	for _, u := range e.Users {
+		if i := slices.IndexFunc(u.Tokens, func(t *authpb.Token) bool { return api.TokenHash(t.Hash).ID() == id }); i >= 0 {
+			return u, i
+		}
+	}
+	return nil, 0
+}
+
+func dropExpired(m *authpb.Policy, now time.Time) {
+	for _, u := range m.Users {
+		u.Tokens = slices.DeleteFunc(u.Tokens, func(t *authpb.Token) bool { return t.ExpiresMs != 0 && t.ExpiresMs <= now.UnixMilli() })
+	}
+}
+
+func grant(u *authpb.User, m *locuspb.Grant) error {
+	if len(m.ProtoReflect().GetUnknown()) > 0 { // ignoring it could allow more than was meant (rule R3)
+		return invalid("the grant has a restriction that this release does not know")
+	}
+	g := api.GrantFromProto(m)
+	if err := checkGrant(g); err != nil {
+		return err
+	}
+	if indexOf(u, g) < 0 {
+		u.Grants = append(u.Grants, m)
+	}
+	return nil
+}
+
+func revoke(u *authpb.User, g api.Grant) error {
+	if i := indexOf(u, g); i >= 0 {
+		u.Grants = slices.Delete(u.Grants, i, i+1)
+		return nil
+	}
+	return invalid("user %q has no grant of %s; a grant can only be revoked exactly as it was given: see locus user show", u.Name, g)
+}
+
+func indexOf(u *authpb.User, g api.Grant) int {
+	return slices.IndexFunc(u.Grants, func(m *locuspb.Grant) bool { return g.Equal(api.GrantFromProto(m)) })
+}
+
+func checkGrant(g api.Grant) error {
+	if g.Keyspace != api.AllKeyspaces {
+		if err := keys.CheckName(g.Keyspace); err != nil {
+			return invalid("%v; %q stands for all keyspaces", err, api.AllKeyspaces)
+		}
+	}
+	switch {
+	case len(g.Prefix) > keys.MaxKeyLen:
+		return &api.LimitError{What: "length of a grant's prefix", Limit: keys.MaxKeyLen, Got: int64(len(g.Prefix))}
+	case g.Permission == api.PermissionExecute:
+		return checkExecute(g)
+	case !slices.Contains([]api.Permission{api.PermissionRead, api.PermissionWrite, api.PermissionAdmin}, g.Permission):
+		return invalid("the permission %q is not read, write, execute or admin", g.Permission)
+	case g.Function != "" || g.Exact || g.Argument != nil:
+		return invalid("only a grant of execute has a function, an exact span or an argument")
+	}
+	return nil
+}
+
+func checkExecute(g api.Grant) error {
+	switch {
+	case g.Function == "":
+		return invalid("a grant of execute needs the name of a function")
+	case strings.HasPrefix(g.Function, udf.ReservedPrefix):
+		return invalid("the built-in function %q returns records, so it needs read instead of execute", g.Function)
+	case len(g.Argument) > maxArgument:
+		return &api.LimitError{What: "size of a grant's argument", Limit: maxArgument, Got: int64(len(g.Argument))}
+	case strings.Contains(g.Function, "*"): // a procedure can reach other keyspaces than that of the grant
+		return invalid("a grant of execute names one function, without wildcards")
+	case len(g.Function) > maxFunction:
+		return &api.LimitError{What: "length of a function's name", Limit: maxFunction, Got: int64(len(g.Function))}
+	}
+	return nil
+}
+
+func invalid(format string, args ...any) error {
+	return &api.InvalidArgumentError{Reason: fmt.Sprintf(format, args...)}
+}

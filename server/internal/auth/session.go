@@ -1,0 +1,59 @@
+package auth
+
+import (
+	"crypto/sha256"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/server/internal/auth/policy"
+)
+
+const (
+	// sessionIDLen is the length of a session's id, and clientIDLen that of its first part, which is the same for all
+	// sessions of a client.
+	sessionIDLen, clientIDLen = 16, 14
+	// spreadMargin is the time that nodes get to learn that permissions were enabled.
+	spreadMargin = 5 * time.Minute
+	// commandLife exceeds the time from Session.first_attempt to the last evaluation of a command.
+	commandLife = time.Hour + time.Minute
+)
+
+// BindSessions replaces the session ids in a request with ones that only the caller's user can produce (rule U13). An id
+// is no secret: functions see it as a part of the call's id, and may store it.
+//
+// All attempts of a command need the same id, so commands that may have begun before permissions were first enabled
+// keep theirs.
+func (c *Caller) BindSessions(req *locuspb.Request) {
+	release := req.GetReleaseSessions()
+	if req.Session == nil && release == nil {
+		return
+	}
+	s := c.standing()
+	if s.user == nil || s.policy == nil || s.policy.FirstEnabled() == 0 {
+		return
+	}
+	from := hlc.Timestamp(s.policy.FirstEnabled()).Add(spreadMargin)
+	transition := c.a.Now().Before(from.Time().Add(commandLife))
+	if session := req.Session; session != nil && (!transition || hlc.Timestamp(session.FirstAttempt) > from) {
+		session.Id = bind(s.user.Name, session.Id)
+	}
+	for _, r := range release.GetSessions() {
+		if transition {
+			release.Sessions = append(release.Sessions, &locuspb.ReleasedSession{Id: r.Id, Floor: r.Floor, Ended: r.Ended})
+		}
+		r.Id = bind(s.user.Name, r.Id)
+	}
+}
+
+func bind(user string, id []byte) []byte {
+	if len(id) != sessionIDLen {
+		return id // the range refuses it
+	}
+	if strings.HasPrefix(user, policy.NodePrefix) {
+		user = policy.NodePrefix // all nodes are one user
+	}
+	sum := sha256.Sum256(append(append(make([]byte, 0, 96), id[:clientIDLen]...), user...))
+	return append(append(make([]byte, 0, sessionIDLen), sum[:clientIDLen]...), id[clientIDLen:]...)
+}

@@ -1,0 +1,41 @@
+package rpc
+
+import (
+	"net"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+)
+
+// Disconnect starts to close the connection of a call, and reports whether it can. A client must open a new connection
+// to present a renewed certificate.
+func Disconnect(p *peer.Peer) bool {
+	a, ok := p.Addr.(connAddr)
+	if ok {
+		go a.conn.Close() // TLS waits up to 5 s for room to send its alert
+	}
+	return ok
+}
+
+// disconnectable are server credentials whose connections Disconnect can close. The peer's address is all that gRPC
+// reveals of a connection, so the address leads to it.
+type disconnectable struct {
+	credentials.TransportCredentials
+}
+
+func (d disconnectable) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := d.TransportCredentials.ServerHandshake(raw)
+	if err != nil || info.AuthType() != "tls" {
+		return conn, info, err
+	}
+	return addressedConn{conn}, info, nil
+}
+
+type addressedConn struct{ net.Conn }
+
+func (c addressedConn) RemoteAddr() net.Addr { return connAddr{c.Conn.RemoteAddr(), c.Conn} }
+
+type connAddr struct {
+	net.Addr
+	conn net.Conn
+}
