@@ -109,7 +109,7 @@ func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, d
 // task executes a request about tasks. Before it changes one, it reads the task to learn its function.
 func (b *stream) task(ctx context.Context, s scope, req *locuspb.Request, done func(*locuspb.Response)) {
 	t := req.GetTask()
-	filtered := func(then func(*locuspb.Response)) func(*locuspb.Response) {
+	filtered := func(t *locuspb.TaskRequest, then func(*locuspb.Response)) func(*locuspb.Response) {
 		return func(resp *locuspb.Response) {
 			if resp, err := s.visibleTasks(resp, t); err != nil {
 				b.refuse(req, err, done)
@@ -119,19 +119,19 @@ func (b *stream) task(ctx context.Context, s scope, req *locuspb.Request, done f
 		}
 	}
 	if !changesTask(t) {
-		b.next(ctx, req, 0, filtered(done))
+		b.next(ctx, req, 0, filtered(t, done))
 		return
 	}
 	get := &locuspb.Request{
 		Id: req.Id, RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, Token: req.Token, TimeoutMs: req.TimeoutMs,
 		Op: &locuspb.Request_Task{Task: &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: t.Key, Id: t.Id}},
 	}
-	b.next(ctx, get, 0, filtered(func(resp *locuspb.Response) {
+	b.next(ctx, get, 0, filtered(get.GetTask(), func(resp *locuspb.Response) {
 		if resp.Error != nil {
 			done(resp)
 			return
 		}
-		go b.next(ctx, req, 0, filtered(done)) // not on the store's goroutine
+		go b.next(ctx, req, 0, done) // not on the store's goroutine
 	}))
 }
 

@@ -1,13 +1,14 @@
 package authorize
 
 import (
-	"bytes"
-
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 )
 
 // task checks a request about tasks, as far as that is possible without the task. What it needs depends on its function.
+//
+// A grant that fixes the argument allows no tasks: a task that is done has lost its argument, so nothing would say who may
+// see its result.
 func (s *scope) task(t *locuspb.TaskRequest) {
 	switch t.GetAction() {
 	case locuspb.TaskRequest_LATER:
@@ -16,7 +17,7 @@ func (s *scope) task(t *locuspb.TaskRequest) {
 			s.adminOnly()
 			return
 		}
-		s.execute(invocation{function: task.Function, version: task.Version, argument: &task.Argument}, s.groupOf(t.Key))
+		s.execute(invocation{function: task.Function, version: task.Version}, s.groupOf(t.Key))
 	case locuspb.TaskRequest_LIST:
 		s.key(api.PermissionRead, t.Key, "a list of tasks shows their keys")
 		s.span(api.PermissionRead, api.SpanFromProto(t.Span), "a list of tasks shows their keys")
@@ -42,7 +43,7 @@ func (s *scope) manageTask(t *locuspb.Task, key []byte) {
 		key = t.Key
 	}
 	if group := s.groupOf(key); !s.allowsSpan(api.PermissionAdmin, group) {
-		s.execute(invocation{function: t.Function, argument: new(bytes.Clone(t.Argument))}, group)
+		s.execute(invocation{function: t.Function}, group)
 	}
 }
 
