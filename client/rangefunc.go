@@ -217,6 +217,7 @@ func runWithFailover(ctx context.Context, db *DB, req *locuspb.RunRequest, span 
 func (db *DB) failOver(ctx context.Context, attempt func(addr string, progressed func()) (again bool, err error)) error {
 	stallDeadline := time.Now().Add(runStallTimeout)
 	for {
+		var limited *RateLimitError // the refusal with the shortest wait
 		for _, addr := range db.nodes.order() {
 			again, err := attempt(addr, func() { stallDeadline = time.Now().Add(runStallTimeout) })
 			if err == nil {
@@ -228,13 +229,22 @@ func (db *DB) failOver(ctx context.Context, attempt func(addr string, progressed
 			if !again || !retryable(err) || db.future(err) || time.Now().After(stallDeadline) {
 				return err
 			}
+			if e, ok := errors.AsType[*RateLimitError](err); ok && (limited == nil || e.RetryAfter < limited.RetryAfter) {
+				limited = e
+			}
+		}
+		pause := roundPause
+		if limited != nil {
+			if pause = limited.RetryAfter; pause >= min(budget(ctx, unlimited), time.Until(stallDeadline)) {
+				return limited
+			}
 		}
 		select {
 		case <-ctx.Done():
 			return contextError(ctx)
 		case <-db.life.ctx.Done():
 			return ErrClosed
-		case <-time.After(roundPause):
+		case <-time.After(pause):
 		}
 	}
 }
