@@ -33,6 +33,9 @@ type CreateOptions struct {
 	Init bool
 	// NoJobs leaves out the definitions of triggers, schedules and window jobs, for a cluster that can't read them.
 	NoJobs bool
+	// Users adds all users with their grants and limits, as they are when the backup ends, but never their tokens. It needs
+	// an administrator of the cluster.
+	Users bool
 	// BytesPerSecond bounds how fast keys and values are read, to protect other traffic. Default: no limit.
 	BytesPerSecond int64
 	// Progress, if not nil, is called while records are read. It counts bytes of keys and values; the total is an
@@ -69,7 +72,7 @@ func create(ctx context.Context, db *client.DB, r *Repository, o CreateOptions, 
 	if o.BytesPerSecond < 0 {
 		return Info{}, fmt.Errorf("backup: BytesPerSecond %d is negative", o.BytesPerSecond)
 	}
-	c := &creator{db: db, repo: r, process: randomName(), pace: p, noJobs: o.NoJobs, limit: rate.NewLimiter(rate.Inf, 0)}
+	c := &creator{db: db, repo: r, process: randomName(), pace: p, noJobs: o.NoJobs, users: o.Users, limit: rate.NewLimiter(rate.Inf, 0)}
 	if o.BytesPerSecond > 0 {
 		c.limit = rate.NewLimiter(rate.Limit(o.BytesPerSecond), pageBytes+keys.MaxKeyLen+keys.MaxValueLen)
 		c.packing = rate.NewLimiter(packingRate*rate.Limit(o.BytesPerSecond), packedAtOnce)
@@ -109,17 +112,19 @@ func (e *IncompleteError) Unwrap() error { return e.Cause }
 type creator struct {
 	*counter
 	pace
-	db       *client.DB
-	repo     *Repository
-	process  string        // a random name of this process, which is in the names of its files (rule O3)
-	limit    *rate.Limiter // of bytes that are read
-	packing  *rate.Limiter // of bytes that are compressed; nil: no limit
-	snapshot *client.Snapshot
-	clock    expiry.Clock
-	noJobs   bool
-	plan     *plan
-	place    place
-	files    [][]file // of each part that is complete; nil for others
+	db         *client.DB
+	repo       *Repository
+	process    string        // a random name of this process, which is in the names of its files (rule O3)
+	limit      *rate.Limiter // of bytes that are read
+	packing    *rate.Limiter // of bytes that are compressed; nil: no limit
+	snapshot   *client.Snapshot
+	clock      expiry.Clock
+	noJobs     bool
+	users      bool
+	restricted bool // the user does not administer the cluster
+	plan       *plan
+	place      place
+	files      [][]file // of each part that is complete; nil for others
 }
 
 // packingRate is how much faster than they are read records may be compressed. A file is compressed while the next one of
@@ -145,10 +150,18 @@ func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 	if err := c.enoughRoom(ctx, status); err != nil {
 		return err
 	}
+	if c.restricted, err = restricted(ctx, c.db, status.Upgrade.Version); err != nil {
+		return err
+	}
+	if o.Users { // fail before the records are read
+		if _, err := savedUsers(ctx, c.db); err != nil {
+			return err
+		}
+	}
 	if o.Resume != "" {
 		return c.resume(ctx, status.ClusterID, o)
 	}
-	c.plan = &plan{Cluster: status.ClusterID, Selected: nameSet(o.Keyspaces), Excluded: nameSet(o.Exclude)}
+	c.plan = &plan{Cluster: status.ClusterID, Selected: nameSet(o.Keyspaces), Excluded: nameSet(o.Exclude), WithUsers: o.Users}
 	if c.plan.Selected != nil && c.plan.Excluded != nil {
 		return errors.New("a backup of selected keyspaces already excludes all others")
 	}
@@ -249,7 +262,7 @@ func (c *creator) save(ctx context.Context) (*manifest, error) {
 
 // complete writes the manifest.
 func (c *creator) complete(ctx context.Context) (*manifest, error) {
-	functions, err := c.functions(ctx)
+	functions, omitted, err := c.functions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -258,12 +271,20 @@ func (c *creator) complete(ctx context.Context) (*manifest, error) {
 		if jobs, err = c.jobs(ctx); err != nil {
 			return nil, fmt.Errorf("reading jobs and tasks, which --no-jobs (CreateOptions.NoJobs) leaves out: %w", err)
 		}
+		if c.restricted {
+			omitted = append(omitted, Omission{Kind: "jobs", Reason: "any triggers, schedules, windows, sinks and tasks that the backup's user may not manage"})
+		}
 	}
 	dropped, err := c.dropped(ctx)
 	if err != nil {
 		return nil, err
 	}
-	m := &manifest{plan: *c.plan, Functions: functions, Jobs: jobs}
+	m := &manifest{plan: *c.plan, Functions: functions, Jobs: jobs, Omitted: omitted}
+	if c.users || c.plan.WithUsers {
+		if m.Users, err = savedUsers(ctx, c.db); err != nil {
+			return nil, err
+		}
+	}
 	m.Keyspaces, m.Parts = nil, nil
 	for _, k := range c.plan.Keyspaces {
 		if slices.Contains(dropped, k.ID) {

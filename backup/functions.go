@@ -10,24 +10,28 @@ import (
 // maxModule is the greatest size of a WebAssembly module, in bytes.
 const maxModule = 64 << 20
 
-// functions saves the modules of the active functions. Native functions are part of the nodes' program.
-func (c *creator) functions(ctx context.Context) ([]function, error) {
+// functions saves the modules of the active functions. Native functions are part of the nodes' program. Only
+// administrators may fetch modules, so a backup by another user names them instead.
+func (c *creator) functions(ctx context.Context) (saved []function, omitted []Omission, err error) {
 	all, err := c.db.Functions(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var saved []function
 	for _, f := range all {
 		if !f.Active || f.Hash == "" {
 			continue
 		}
+		if c.restricted {
+			omitted = append(omitted, Omission{Kind: "function", Name: f.Name, Reason: "only an administrator of the cluster can back up its code"})
+			continue
+		}
 		one, err := c.function(ctx, f, len(saved))
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		saved = append(saved, one)
 	}
-	return saved, nil
+	return saved, omitted, nil
 }
 
 func (c *creator) function(ctx context.Context, f client.FunctionInfo, n int) (function, error) {

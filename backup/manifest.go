@@ -36,6 +36,8 @@ type plan struct {
 	Keyspaces []keyspace `json:"keyspaces"`
 	// Unfinished are the ids of the keyspaces that restores were filling at the timestamp. They are not in the backup.
 	Unfinished []uint32 `json:"unfinished,omitempty"`
+	// WithUsers says that the manifest gets the users, also if the backup is resumed.
+	WithUsers bool `json:"with_users,omitempty"`
 	// Hold is the id of the hold on the timestamp. A process that resumes the backup takes one of its own, and releases this.
 	Hold []byte `json:"hold,omitempty"`
 	// Parts are the spans of the keyspaces that are read by themselves. Those of a keyspace follow each other in the
@@ -49,6 +51,10 @@ type manifest struct {
 	Functions []function `json:"functions,omitempty"`
 	Dropped   []string   `json:"dropped,omitempty"` // keyspaces that were dropped while the backup was made
 	Jobs      *savedJobs `json:"jobs,omitempty"`    // nil: the backup did not look at jobs
+	// Users is a list of user; nil: the backup did not look at users. Releases without users ignore it.
+	Users json.RawMessage `json:"users,omitempty"`
+	// Omitted is what the user who made the backup was not allowed to see.
+	Omitted []Omission `json:"omitted,omitempty"`
 }
 
 // keyspace has the options of a keyspace.

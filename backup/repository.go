@@ -109,8 +109,10 @@ type Info struct {
 	Dropped []string
 	// Jobs are the ids of the triggers, schedules and window jobs whose definitions it has.
 	Jobs []string
-	// Omitted are the sinks, other jobs and tasks that its keyspaces had.
+	// Omitted are the sinks, other jobs and tasks that its keyspaces had, and what its user was not allowed to see.
 	Omitted []Omission
+	// Users says that it has the users, with their grants and limits.
+	Users bool
 	// Problem says why the description of the backup can't be read. The fields above that come from it are not set.
 	Problem error
 }
@@ -118,7 +120,7 @@ type Info struct {
 func (m *manifest) info() Info {
 	i := m.plan.info()
 	i.Complete, i.Functions, i.Dropped = true, len(m.Functions), m.Dropped
-	i.Omitted = m.jobs().Omitted
+	i.Omitted, i.Users = slices.Concat(m.Omitted, m.jobs().Omitted), m.Users != nil
 	for _, j := range m.jobs().Definitions {
 		i.Jobs = append(i.Jobs, j.ID)
 	}

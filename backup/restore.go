@@ -24,6 +24,9 @@ type RestoreOptions struct {
 	Replace bool
 	// NoJobs leaves out the triggers, schedules and window jobs.
 	NoJobs bool
+	// Users creates the backup's users that the cluster lacks, adds their grants and sets their limits. Grants keep the
+	// names of their keyspaces, whatever Keyspaces and As say. It does not enable permissions, and restores no tokens.
+	Users bool
 	// Progress, if not nil, is called while records are written. It counts bytes of keys and values. Checked is called in
 	// the same way while they are read back.
 	Progress, Checked Progress
@@ -35,7 +38,9 @@ type Restored struct {
 	Keyspaces []RestoredKeyspace
 	Functions []string // that were registered
 	Jobs      []RestoredJob
-	Omitted   []Omission // jobs and tasks of the keyspaces that were not restored
+	Omitted   []Omission       // jobs and tasks of the keyspaces that were not restored, and what else was left out
+	Users     []string         // that were created or merged
+	Pending   []client.StoreID // that have not confirmed the users yet
 }
 
 // RestoredKeyspace describes a keyspace that was restored.
@@ -67,6 +72,10 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	if err := s.choose(ctx); err != nil {
 		return Restored{}, err
 	}
+	s.done.Omitted = slices.Clone(s.manifest.Omitted)
+	if err := s.chooseUsers(ctx); err != nil {
+		return Restored{}, err
+	}
 	err := s.fill(ctx)
 	if err == nil && len(o.Keyspaces) == 0 {
 		err = s.register(ctx)
@@ -77,7 +86,7 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	if err != nil {
 		return s.done, s.abandon(ctx, err)
 	}
-	err = errors.Join(s.rename(ctx), s.restoreJobs(ctx))
+	err = errors.Join(s.rename(ctx), s.restoreJobs(ctx), s.restoreUsers(ctx))
 	return s.done, err
 }
 
@@ -93,6 +102,7 @@ type restorer struct {
 	place    place
 	manifest *manifest
 	targets  []*target
+	users    []client.User
 	done     Restored
 }
 

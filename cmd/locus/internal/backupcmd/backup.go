@@ -44,6 +44,7 @@ type backupOptions struct {
 	resume string
 	init   bool
 	noJobs bool
+	users  bool
 	rate   float64 // MB a second
 }
 
@@ -73,6 +74,7 @@ keyspaces that tests drop and create again, which would make a backup fail.`,
 	c.Flags().IntVar(&o.keep, "keep", 0, "delete older backups of the same keyspaces beyond this number; default: none")
 	c.Flags().BoolVar(&o.init, "init", false, "create the repository for its first backup")
 	c.Flags().BoolVar(&o.noJobs, "no-jobs", false, "leave out triggers, schedules and windows")
+	c.Flags().BoolVar(&o.users, "users", false, "also save all users with their grants and limits, but not their tokens")
 	c.Flags().StringSliceVar(&o.leave, "exclude", nil, "keyspaces to exclude from a backup of all keyspaces: NAME,...")
 	c.Flags().StringVar(&o.resume, "resume", "", "resume this incomplete backup")
 	c.Flags().Float64Var(&o.rate, "rate", 0, "read rate limit in MB per second; default: no limit")
@@ -123,6 +125,7 @@ type BackupJSON struct {
 	Seconds   float64  `json:"seconds,omitempty"` // how long the command took
 	Deleted   []string `json:"deleted,omitempty"` // older backups, by --keep
 
+	Users   bool              `json:"users,omitempty"`
 	Jobs    []string          `json:"jobs,omitempty"`
 	Omitted []backup.Omission `json:"omitted,omitempty"`
 }
@@ -131,7 +134,7 @@ func toBackupJSON(i backup.Info) BackupJSON {
 	out := BackupJSON{
 		ID: i.ID, Cluster: i.Cluster, Time: i.Time.UTC().Format(time.RFC3339), Complete: i.Complete, Functions: i.Functions,
 		Keyspaces: append([]string{}, i.Keyspaces...), Dropped: i.Dropped, Records: i.Records, Bytes: i.Bytes, Stored: i.Stored,
-		Jobs: i.Jobs, Omitted: i.Omitted,
+		Jobs: i.Jobs, Omitted: i.Omitted, Users: i.Users,
 	}
 	if i.Timestamp != 0 {
 		out.Timestamp = i.Timestamp.String()
@@ -146,7 +149,7 @@ func createBackup(ctx context.Context, env *cli.Env, db *client.DB, repo *backup
 	begun, reporter := time.Now(), env.Progress()
 	bar := &sizeBar{reporter: reporter, name: "backing up"}
 	info, err := backup.Create(ctx, db, repo, backup.CreateOptions{
-		Keyspaces: keyspaces, Exclude: o.leave, Resume: o.resume, Init: o.init, NoJobs: o.noJobs,
+		Keyspaces: keyspaces, Exclude: o.leave, Resume: o.resume, Init: o.init, NoJobs: o.noJobs, Users: o.users,
 		BytesPerSecond: int64(o.rate * 1e6), Progress: bar.set,
 	})
 	bar.done()
@@ -183,6 +186,9 @@ func printBackup(env *cli.Env, repo *backup.Repository, i backup.Info, deleted [
 	}
 	if len(i.Jobs) > 0 {
 		fmt.Fprintf(env.Err, "saved the definitions of jobs: %s\n", strings.Join(i.Jobs, ", "))
+	}
+	if i.Users {
+		fmt.Fprintln(env.Err, "saved the users with their grants and limits, but not their tokens")
 	}
 	printOmitted(env, i.Omitted)
 	if len(deleted) > 0 {

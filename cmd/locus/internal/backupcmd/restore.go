@@ -22,6 +22,7 @@ type restoreFlags struct {
 	as      string
 	replace bool
 	noJobs  bool
+	users   bool
 }
 
 // RestoreCommand returns "locus restore".
@@ -51,6 +52,7 @@ a backup, and the restore names those that the keyspaces had.`,
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
 	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
 	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules and windows")
+	c.Flags().BoolVar(&f.users, "users", false, "also add the backup's users, grants and limits; does not enable permissions")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
 			o, err := f.options(chosen())
@@ -66,7 +68,7 @@ a backup, and the restore names those that the keyspaces had.`,
 }
 
 func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error) {
-	o := backup.RestoreOptions{Keyspaces: keyspaces, Replace: f.replace, NoJobs: f.noJobs, As: map[string]string{}}
+	o := backup.RestoreOptions{Keyspaces: keyspaces, Replace: f.replace, NoJobs: f.noJobs, Users: f.users, As: map[string]string{}}
 	if f.as == "" {
 		return o, nil
 	}
@@ -88,6 +90,7 @@ type RestoredJSON struct {
 	Functions []string               `json:"functions,omitempty"` // that were registered
 	Seconds   float64                `json:"seconds"`
 	Jobs      []backup.RestoredJob   `json:"jobs,omitempty"`
+	Users     []string               `json:"users,omitempty"`
 	Omitted   []backup.Omission      `json:"omitted,omitempty"`
 }
 
@@ -124,7 +127,13 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 		}
 	}
 	printOmitted(env, done.Omitted)
-	if len(done.Keyspaces) > 0 || len(done.Jobs) > 0 {
+	if len(done.Users) > 0 {
+		reporter.Note(`a restore does not enable permissions or bring back tokens: see "locus auth status" and "locus token create"`)
+	}
+	if len(done.Pending) > 0 {
+		reporter.Note(fmt.Sprintf("the users are pending on the stores %v, until their nodes reach the placement driver", done.Pending))
+	}
+	if len(done.Keyspaces) > 0 || len(done.Jobs) > 0 || len(done.Users) > 0 {
 		err = errors.Join(printRestored(env, done, time.Since(begun)), err)
 	} else if err == nil {
 		reporter.Note(fmt.Sprintf(`backup %s has no records; "locus backup list" shows the ids of others, also those of other clusters`, done.Backup.ID))
@@ -134,7 +143,7 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 
 func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 	out := RestoredJSON{Backup: r.Backup.ID, Time: r.Backup.Time.UTC().Format(time.RFC3339), Functions: r.Functions, Seconds: took.Seconds()}
-	out.Jobs, out.Omitted = r.Jobs, r.Omitted
+	out.Jobs, out.Omitted, out.Users = r.Jobs, r.Omitted, r.Users
 	for _, k := range r.Keyspaces {
 		out.Keyspaces = append(out.Keyspaces, RestoredKeyspaceJSON(k))
 	}
@@ -152,6 +161,11 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 	}
 	if len(r.Functions) > 0 {
 		if _, err := fmt.Fprintf(env.Out, "registered functions: %s\n", strings.Join(r.Functions, ", ")); err != nil {
+			return err
+		}
+	}
+	if len(r.Users) > 0 {
+		if _, err := fmt.Fprintf(env.Out, "restored users: %s\n", strings.Join(r.Users, ", ")); err != nil {
 			return err
 		}
 	}
