@@ -23,15 +23,24 @@ var errorLog = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Leve
 // Run starts a node with some functions on a free port of the loopback address, and calls example with a client of the node.
 // Afterwards it stops the node and removes its data. If the example has failed, Run prints why and exits with status 1.
 func Run(example func(context.Context, *client.DB), functions ...udf.Function) {
+	run(func(ctx context.Context, c *locustest.Cluster) { example(ctx, c.DB) }, locustest.Functions(functions...))
+}
+
+// RunWithPermissions is Run for a node that uses TLS and enforces permissions. Cluster.DB is its administrator.
+func RunWithPermissions(example func(context.Context, *locustest.Cluster), functions ...udf.Function) {
+	run(example, locustest.Functions(functions...), locustest.Permissions())
+}
+
+func run(example func(context.Context, *locustest.Cluster), options ...locustest.Option) {
 	flag.Parse()
 	defer report()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	c := Must(locustest.Start(ctx, locustest.Functions(functions...), locustest.Configure(func(_ int, o *server.Options) {
+	c := Must(locustest.Start(ctx, append(options, locustest.Configure(func(_ int, o *server.Options) {
 		o.Logger, o.MinFreeBytes = errorLog, 0 // a file of the user's must not fill the disk
-	})))
+	}))...))
 	defer c.Close()
-	example(ctx, c.DB)
+	example(ctx, c)
 }
 
 // Keyspace creates a keyspace and returns its handle.
