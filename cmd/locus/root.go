@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
+	"github.com/locuskv/locus/cmd/locus/internal/authcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/benchcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
@@ -55,6 +56,8 @@ func newRoot(env *cli.Env) *cobra.Command {
 		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env))
 	group("Cluster administration", startcmd.InitCommand(env), admincmd.StatusCommand(env), admincmd.NodeCommand(env), admincmd.RangeCommand(env),
 		admincmd.PlacementCommand(env), admincmd.UpgradeCommand(env), admincmd.RecoverCommand(env), startcmd.CertCommand(env))
+	group("Users and permissions", authcmd.AuthCommand(env), authcmd.UserCommand(env), authcmd.TokenCommand(env),
+		authcmd.GrantCommand(env), authcmd.RevokeCommand(env))
 	group("Benchmarks and fault testing", benchcmd.BenchCommand(env), benchcmd.CheckCommand(env), benchcmd.SimCommand(env))
 	root.AddCommand(versionCommand(env))
 	return env.Bind(root)

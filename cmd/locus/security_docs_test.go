@@ -16,17 +16,31 @@ import (
 // their own, so the ports are those of the page.
 func TestSecurityPage(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts three nodes")
-	}
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("needs curl")
 	}
-	page, err := os.ReadFile("../../docs/operations/security.md")
+	// The nodes of the page start while its next commands run, so all three are there only some time later.
+	out := runPage(t, "security.md", "until locus status | grep '3 live, 0 suspect, 0 dead'; do sleep 0.1; done\n")
+	require.Equal(t, 2, strings.Count(out, "\nhello"), "from the command line and by HTTP: %s", out)
+}
+
+func TestPermissionsPage(t *testing.T) {
+	t.Parallel()
+	out := runPage(t, "permissions.md", "cat p0.audit\n")
+	require.Contains(t, out, "\npaid\nrefused with status 7\n")
+	require.Regexp(t, `user +rescue\n(.*\n)+grant +admin on the cluster\n`, out)
+	require.Contains(t, out, `"object":"create user \"shop\"","outcome":"succeeded"`)
+}
+
+// runPage runs the shell blocks of a page in docs/operations and then some more commands, and returns their output.
+func runPage(t *testing.T, name, more string) string {
+	if testing.Short() {
+		t.Skip("starts three nodes")
+	}
+	page, err := os.ReadFile("../../docs/operations/" + name)
 	require.NoError(t, err)
 	network := clustertest.NewNetwork(t)
-	// The nodes of the page start while its next commands run, so all three are there only some time later.
-	script := "set -e\n" + flags + shellBlocks(string(page)) + "until locus status | grep '3 live, 0 suspect, 0 dead'; do sleep 0.1; done\n"
+	script := "set -e\n" + flags + shellBlocks(string(page)) + more
 	require.Contains(t, script, "locus cert create-ca\n")
 	c := exec.Command("sh", "-c", script)
 	c.Dir, c.Env = t.TempDir(), append(os.Environ(), newTour(t).env...)
@@ -41,7 +55,7 @@ func TestSecurityPage(t *testing.T) {
 	_ = c.Wait() // the output is complete after this
 	require.NoError(t, err)
 	require.True(t, shell.Success(), "%s%s", out.String(), notes.String())
-	require.Equal(t, 2, strings.Count(out.String(), "\nhello"), "from the command line and by HTTP: %s", out.String())
+	return out.String()
 }
 
 // flags are added to the commands of the page: the free space of the machine does not matter, and the first node has the

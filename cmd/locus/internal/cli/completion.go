@@ -34,7 +34,9 @@ var flagChoices = map[string][]string{
 }
 
 // flagFiles lists the flags whose values are files or directories. The user's shell completes these by itself.
-var flagFiles = []string{"data", "file", "header-file", "key-file", "position", "receiver-ca", "resume", "tls-ca", "tls-cert", "tls-key"}
+var flagFiles = []string{
+	"audit-log", "data", "file", "header-file", "key-file", "position", "receiver-ca", "resume", "tls-ca", "tls-cert", "tls-key", "token-file",
+}
 
 // completions registers completion functions for a command and all commands below it. Arguments are completed by the
 // words of the command's use line: KEY stands for a key, NAME for a function or a keyspace, FROM and TO for keyspaces,
@@ -88,7 +90,7 @@ func (env *Env) arguments(cmd *cobra.Command, args []string, typed string) ([]co
 		if cmd.Parent().Name() == "keyspace" {
 			return env.CompleteNames(KeyspaceNames)(cmd, args, typed)
 		}
-		return env.CompleteNames(functionNames)(cmd, args, typed)
+		return env.CompleteNames(FunctionNames)(cmd, args, typed)
 	}
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }

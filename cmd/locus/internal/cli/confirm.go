@@ -57,6 +57,10 @@ func (env *Env) Guard(c *cobra.Command, describe Describe, run func(Prepare) Run
 // question it goes to standard error, so that the user sees it even if the output is redirected.
 func (env *Env) preview(ctx context.Context, db *client.DB, r Removal, dry bool) error {
 	count, err := db.Query(ctx, r.Span, client.Query{Where: r.Where})
+	if !dry && errors.As(err, new(*client.DeniedError)) { // a user may be allowed to delete records but not to read them
+		_, err = fmt.Fprintf(env.Err, "would %s records in keyspace %q; a preview needs the permission to read them\n", r.Action, r.Keyspace)
+		return err
+	}
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,15 +126,21 @@ func (env *Env) client(ctx context.Context) (db *client.DB, done func() error, e
 	return db, db.Close, nil
 }
 
+// ClientOptions returns the validated options that the global flags describe.
+func (env *Env) ClientOptions() (client.Options, error) {
+	token, err := env.tokenSource()
+	o := client.Options{Addrs: env.Addrs, TLSFiles: env.ClientTLS(), Token: token, Timeout: cmp.Or(env.Timeout, Never)}
+	if err == nil {
+		err = o.Validate()
+	}
+	return o, Usage(err)
+}
+
 // Open opens a new client, which the caller must close.
 func (env *Env) Open(ctx context.Context) (*client.DB, error) {
-	timeout := env.Timeout
-	if timeout == 0 {
-		timeout = Never
-	}
-	o := client.Options{Addrs: env.Addrs, TLSFiles: env.ClientTLS(), Timeout: timeout}
-	if err := o.Validate(); err != nil {
-		return nil, Usage(err)
+	o, err := env.ClientOptions()
+	if err != nil {
+		return nil, err
 	}
 	if err := env.Reach(ctx); err != nil {
 		return nil, err

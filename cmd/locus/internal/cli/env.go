@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/cmd/locus/internal/secret"
 )
 
 // DefaultTimeout bounds a command that makes one request. It is longer than any failover takes.
@@ -41,7 +42,9 @@ type Env struct {
 	Timeout     time.Duration
 	WaitForNode bool // wait up to --timeout for a node to start, instead of up to reachTime
 	TLS         struct{ CA, Cert, Key string }
-	Validated   bool // the command line was parsed and is valid
+	TokenFile   string
+	token       string // from LOCUS_TOKEN; TokenFile takes precedence
+	Validated   bool   // the command line was parsed and is valid
 	// escapeFormulas is the flag that WithCSV adds.
 	escapeFormulas bool
 	// Confirm asks the user whether to proceed. Only the interactive shell sets it.
@@ -67,7 +70,7 @@ func (env *Env) Execute(ctx context.Context, root *cobra.Command, args []string)
 	return ExitStatus(err)
 }
 
-// ErrorLine formats an error as one line, without repeated parts.
+// ErrorLine formats an error as one line, without repeated parts and without tokens.
 func ErrorLine(err error) string {
 	if errors.Is(err, ErrInterrupted) {
 		return ErrInterrupted.Error()
@@ -78,7 +81,7 @@ func ErrorLine(err error) string {
 			parts = append(parts, line)
 		}
 	}
-	return strings.Join(parts, "; ")
+	return secret.Redact(strings.Join(parts, "; "))
 }
 
 // Bind gives a command tree the streams, the global flags and completion, and returns its root.
@@ -109,6 +112,7 @@ func (env *Env) rootFlags(root *cobra.Command) {
 	f.StringVar(&env.TLS.CA, "tls-ca", "", "PEM file of the CA that signed the nodes' and clients' certificates (LOCUS_TLS_CA)")
 	f.StringVar(&env.TLS.Cert, "tls-cert", "", "PEM file of this node's or client's certificate (LOCUS_TLS_CERT)")
 	f.StringVar(&env.TLS.Key, "tls-key", "", "PEM file of this node's or client's key (LOCUS_TLS_KEY)")
+	f.StringVar(&env.TokenFile, "token-file", "", "file with the token of a user (LOCUS_TOKEN_FILE, or the token itself in LOCUS_TOKEN)")
 }
 
 // environment takes values from environment variables for flags that are not given.
@@ -123,6 +127,8 @@ func (env *Env) environment(cmd *cobra.Command) {
 	fallback("tls-ca", "LOCUS_TLS_CA", func(v string) { env.TLS.CA = v })
 	fallback("tls-cert", "LOCUS_TLS_CERT", func(v string) { env.TLS.Cert = v })
 	fallback("tls-key", "LOCUS_TLS_KEY", func(v string) { env.TLS.Key = v })
+	fallback("token-file", "LOCUS_TOKEN_FILE", func(v string) { env.TokenFile = v })
+	fallback("token-file", "LOCUS_TOKEN", func(v string) { env.token = v })
 }
 
 // Validate completes and validates the flags that all commands share.
@@ -136,6 +142,9 @@ func (env *Env) Validate(cmd *cobra.Command) error {
 		}
 	default:
 		return fmt.Errorf("--output %q must be text, json or csv", env.Output)
+	}
+	if secret.In(env.TokenFile) {
+		return errors.New("--token-file and LOCUS_TOKEN_FILE take the name of a file; put the token itself in LOCUS_TOKEN")
 	}
 	if env.Timeout < 0 {
 		return fmt.Errorf("--timeout %s is negative", env.Timeout)

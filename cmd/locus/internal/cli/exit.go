@@ -20,6 +20,7 @@ const (
 	StatusCondition   = 4
 	StatusUnavailable = 5
 	StatusUnknown     = 6
+	StatusDenied      = 7
 	statusSignal      = 128 // plus the signal's number, as in shells
 )
 
@@ -31,6 +32,7 @@ const ExitHelp = `Exit status:
   4    a condition failed (--if-absent, --if-value and so on); nothing was written
   5    unavailable or timed out; the operation was not performed
   6    the outcome is unknown: the operation may or may not have taken effect
+  7    permission denied, or the token or the user is not valid
   130  interrupted by Ctrl-C (143: by SIGTERM)`
 
 // usageError marks an error in the command line.
@@ -81,6 +83,10 @@ func ExitStatus(err error) int {
 		return StatusUsage
 	case errors.As(err, &ambiguous), errors.Is(err, client.ErrSessionExpired):
 		return StatusUnknown // even if the error also wraps one of those below
+	case errors.As(err, new(*client.DeniedError)), errors.As(err, new(*client.AuthenticationError)):
+		return StatusDenied
+	case errors.As(err, new(*client.RateLimitError)):
+		return StatusUnavailable
 	case errors.Is(err, ErrKeyNotFound):
 		return StatusNotFound
 	case errors.As(err, &condition):

@@ -85,7 +85,7 @@ func suggestName(ctx context.Context, db *client.DB, err error) error {
 		names, _ = KeyspaceNames(ctx, db) // if this fails, nothing is suggested
 	case errors.As(err, &function):
 		name = function.Name
-		names, _ = functionNames(ctx, db)
+		names, _ = FunctionNames(ctx, db)
 	}
 	if near := Nearest(name, names); near != "" {
 		return fmt.Errorf("%w; did you mean %q?", err, near)
@@ -101,7 +101,7 @@ func KeyspaceNames(ctx context.Context, db *client.DB) (names []string, err erro
 	return names, err
 }
 
-func functionNames(ctx context.Context, db *client.DB) (names []string, err error) {
+func FunctionNames(ctx context.Context, db *client.DB) (names []string, err error) {
 	functions, err := db.Functions(ctx)
 	for _, f := range functions {
 		names = append(names, f.Name)

@@ -141,7 +141,7 @@ func notInTxn(word string) error {
 func txnFlagError(c *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		switch name := unknown.GetSpecifiedName(); name {
-		case "addr", "output", "timeout", "tls-ca", "tls-cert", "tls-key":
+		case "addr", "output", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file":
 			return fmt.Errorf("--%s is for the whole transaction: give it to locus txn", name)
 		case "o":
 			return errors.New("-o is for the whole transaction: give it to locus txn")

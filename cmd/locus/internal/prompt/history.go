@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/locuskv/locus/cmd/locus/internal/secret"
 )
 
 // History holds the lines of earlier sessions, in a directory that only its user can read.
@@ -58,7 +60,7 @@ func (h *History) Lines() []string {
 	return out
 }
 
-// Add stores a line, unless it begins with a space.
+// Add stores a line, unless it begins with a space or contains a token.
 func (h *History) Add(line string) error {
 	if h.dir == "" || !Kept(line) {
 		return nil
@@ -79,8 +81,9 @@ func (h *History) Add(line string) error {
 }
 
 // Kept says whether the history stores a line. Users begin a line with a space to keep it out of the history.
+// A line with a token is never stored.
 func Kept(line string) bool {
-	return line != "" && line[0] != ' ' && !strings.ContainsAny(line, "\r\n")
+	return line != "" && line[0] != ' ' && !strings.ContainsAny(line, "\r\n") && !secret.In(line)
 }
 
 // newest opens the file for the next line, and removes files that are too old.

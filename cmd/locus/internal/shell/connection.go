@@ -23,7 +23,7 @@ type connection struct {
 func (c *connection) client(ctx context.Context, env *cli.Env) (db *client.DB, done func() error, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	to := fmt.Sprint(env.Addrs, env.TLS, env.Timeout)
+	to := fmt.Sprint(env.Addrs, env.TLS, env.TokenFile, env.Timeout)
 	if c.db == nil || c.to != to || !c.alive(ctx, env) {
 		if err := c.close(); err != nil {
 			return nil, nil, err

@@ -1,7 +1,6 @@
 package startcmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -23,9 +22,9 @@ If one of them already belongs to a cluster, the command changes nothing and suc
 		Example: "  locus init --addr n1.example.com:7400",
 		Args:    cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			o := client.Options{Addrs: env.Addrs, TLSFiles: env.ClientTLS(), Timeout: cmp.Or(env.Timeout, cli.Never)}
-			if err := o.Validate(); err != nil {
-				return cli.Usage(err)
+			o, err := env.ClientOptions()
+			if err != nil {
+				return err
 			}
 			return cli.Interruptible(cmd.Context(), cli.InterruptGrace, func(ctx context.Context) error {
 				id, created, err := client.Init(ctx, o)

@@ -70,6 +70,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.DurationVar(&o.DeadAfter, "dead-after", server.DefaultDeadAfter, "how long a node may be unresponsive before its replicas are rebuilt elsewhere; the same on all nodes")
 	f.DurationVar(&o.CheckPeriod, "check-period", server.DefaultCheckPeriod, "interval between consistency checks of a range's replicas; if negative, only \"locus range check\" runs them")
 	f.StringVar(&o.TLSNodeName, "tls-node-name", "", "DNS name that identifies node certificates; required if client certificates also contain host names")
+	f.StringVar(&o.AuditLog, "audit-log", "", "append administrative actions and refusals to this `FILE`, as JSON lines (default: none)")
 	f.BoolVar(&o.NewCluster, "new-cluster", false, "create a new cluster immediately, without listening for an old cluster that this node may belong to; only for manual starts")
 	f.StringVar(&o.GossipKey, "gossip-key", "", "gossip encryption key: 16, 24 or 32 bytes in base64 (LOCUS_GOSSIP_KEY)")
 	f.StringVar(&o.Reads, "reads", "lease", "how reads are confirmed: lease, or index, which asks a quorum each time; choose index if virtual machines are paused or migrated while they run")

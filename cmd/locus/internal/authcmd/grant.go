@@ -1,0 +1,232 @@
+package authcmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+)
+
+var permissions = []string{"read", "write", "execute", "admin"}
+
+// GrantCommand returns "locus grant". It accepts every command line that api.Grant.Command returns.
+func GrantCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "grant PERMISSIONS [FUNCTION]", Short: "Give a user permissions on a keyspace or a prefix",
+		Long: `Give a user permissions. PERMISSIONS is one of these, or several with commas between them:
+
+  read     get, scan, query, watch, export and back up
+  write    put, delete and import; conditions and additions need read too
+  execute  call or run FUNCTION, even on records that the user may not read
+  admin    read and write, and create, alter and drop the keyspace
+
+-k is required, and '*' stands for all keyspaces. LOCUS_KEYSPACE and the shell's keyspace are ignored. "admin" alone,
+without -k, is the permission to do everything in the cluster.`,
+		Example: "  locus grant read,write -k orders --prefix eu/ --to shop\n" +
+			"  locus grant execute mean-salary -k staff --exact --arg '{\"min_group\":5}' --to ann\n" +
+			"  locus grant admin --to ops",
+	}
+	f := newGrantFlags(env, c, "to", "the user who gets the permissions")
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		grants, err := f.grants(args)
+		return func(ctx context.Context, db *client.DB) error {
+			change, err := db.Auth().Grant(ctx, f.user, grants...)
+			if err != nil {
+				return err
+			}
+			warnOfGrants(ctx, env, db, f.user, grants)
+			return printChange(env, change, "granted %s to %q", grantsText(grants), f.user)
+		}, err
+	})
+	return c
+}
+
+// RevokeCommand returns "locus revoke".
+func RevokeCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "revoke PERMISSIONS [FUNCTION]", Short: "Take back permissions that were granted",
+		Long: "Take back permissions, and end the watches and runs that relied on them. Jobs go on. A grant is revoked with the\n" +
+			"arguments that it was given with, which \"locus user show\" lists. If the user lacks some grants of a list, the others\n" +
+			"are revoked and the command fails.",
+		Example: "  locus revoke write -k orders --prefix eu/ --from shop\n  locus revoke admin --from ops",
+	}
+	f := newGrantFlags(env, c, "from", "the user who loses the permissions")
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		grants, err := f.grants(args)
+		return func(ctx context.Context, db *client.DB) error { return revoke(ctx, env, db, f.user, grants) }, err
+	})
+	return c
+}
+
+func revoke(ctx context.Context, env *cli.Env, db *client.DB, user string, grants []client.Grant) (failed error) {
+	var revoked []client.Grant
+	var last client.AuthChange // a node that has confirmed the last change has the earlier ones too
+	for _, g := range grants {
+		if change, err := db.Auth().Revoke(ctx, user, g); err != nil {
+			failed = errors.Join(failed, err)
+		} else {
+			revoked, last = append(revoked, g), change
+		}
+	}
+	if len(revoked) == 0 {
+		return failed
+	}
+	return errors.Join(failed, printChange(env, last, "revoked %s from %q", grantsText(revoked), user))
+}
+
+// grantFlags are the flags that grant and revoke share.
+type grantFlags struct {
+	env                              *cli.Env
+	cmd                              *cobra.Command
+	userFlag                         string
+	user, keyspace, prefix, argument string
+	exact                            bool
+}
+
+func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFlags {
+	f := &grantFlags{env: env, cmd: c, userFlag: flag}
+	userFlag(env, c, &f.user, flag, usage)
+	// This hides the global -k, whose default would make a grant apply to a keyspace that nobody has named.
+	c.Flags().StringVarP(&f.keyspace, "keyspace", "k", "", "the keyspace, or '*' for all; required except for admin on the cluster")
+	c.Flags().StringVar(&f.prefix, "prefix", "", "only the keys that begin with this")
+	c.Flags().BoolVar(&f.exact, "exact", false, "with execute: a run must cover the whole keyspace or prefix, not a part of it")
+	c.Flags().StringVar(&f.argument, "arg", "", "with execute: the only argument that is allowed, usually `JSON`")
+	c.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 || len(args) > 2 {
+			return fmt.Errorf("%s takes 1 or 2 arguments, not %d: locus %s", cmd.CommandPath(), len(args), cli.UseLine(cmd))
+		}
+		return nil
+	}
+	c.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		switch {
+		case len(args) == 0:
+			return permissions, cobra.ShellCompDirectiveNoFileComp
+		case len(args) == 1 && strings.Contains(args[0], "execute"):
+			return env.CompleteNames(cli.FunctionNames)(cmd, args, typed)
+		}
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return f
+}
+
+// grants returns one grant for each permission of the command line. Admin comes last, so that administrators who revoke
+// their own grants can finish.
+func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
+	names, changed := strings.Split(args[0], ","), f.cmd.Flags().Changed
+	for _, name := range names {
+		if !slices.Contains(permissions, name) {
+			return nil, fmt.Errorf("the permission %q is not read, write, execute or admin", name)
+		}
+	}
+	prefix, err := f.env.Keys().Parse(f.prefix)
+	keyspace, execute := f.keyspace, slices.Contains(names, "execute")
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("--prefix: %w", err)
+	case changed("prefix") && len(prefix) == 0: // probably an unset variable
+		return nil, errors.New("--prefix is empty: leave it out to cover all keys")
+	case execute && len(args) == 1:
+		return nil, fmt.Errorf("execute needs the name of a function: %s execute FUNCTION", f.cmd.CommandPath())
+	case !execute && len(args) == 2:
+		return nil, fmt.Errorf("only execute takes a function, and %q is no flag; write several permissions as read,write", args[1])
+	case !execute && (f.exact || changed("arg")):
+		return nil, errors.New("--exact and --arg are only for execute")
+	case args[0] == "admin" && !changed("keyspace") && !changed("prefix"):
+		keyspace = client.AllKeyspaces
+	case keyspace == "":
+		return nil, errors.New("-k KEYSPACE is required, or -k '*' for all keyspaces; LOCUS_KEYSPACE and the shell's keyspace do not apply")
+	}
+	var grants []client.Grant
+	for _, name := range permissions {
+		if !slices.Contains(names, name) {
+			continue
+		}
+		g := client.Grant{Permission: client.Permission(name), Keyspace: keyspace, Prefix: prefix}
+		if g.Permission == client.PermissionExecute {
+			if g.Function, g.Exact = args[1], f.exact; changed("arg") {
+				g.Argument = append([]byte{}, f.argument...) // an empty argument is not nil
+			}
+		}
+		grants = append(grants, g)
+	}
+	return grants, required("--"+f.userFlag+" USER", f.user)
+}
+
+// warnOfGrants names what may be a mistake in the grants of one command. They have been given, so a failed lookup only
+// costs its warning.
+func warnOfGrants(ctx context.Context, env *cli.Env, db *client.DB, user string, grants []client.Grant) {
+	if name := grants[0].Keyspace; name != client.AllKeyspaces {
+		if names, err := cli.KeyspaceNames(ctx, db); err == nil && !slices.Contains(names, name) {
+			warn(env, "keyspace %q does not exist yet; the grant applies when it does", name)
+		}
+	}
+	i := slices.IndexFunc(grants, func(g client.Grant) bool { return g.Permission == client.PermissionExecute })
+	if i < 0 {
+		return
+	}
+	g := grants[i]
+	if names, err := cli.FunctionNames(ctx, db); err == nil && !slices.Contains(names, g.Function) {
+		warn(env, "function %q does not exist yet; the grant applies when it does", g.Function)
+	}
+	if g.Argument != nil && !json.Valid(g.Argument) {
+		warn(env, "--arg is not JSON, so it allows only calls with exactly these bytes")
+	}
+	if g.Exact {
+		return
+	}
+	if u, err := findUser(ctx, db, user); err == nil && !slices.ContainsFunc(u.Grants, func(r client.Grant) bool { return reads(r, g) }) {
+		warn(env, "%q may not read these records, but may run %q on any part of them, even on one record; --exact prevents that", user, g.Function)
+	}
+}
+
+// reads reports whether r allows reading all keys of g.
+func reads(r, g client.Grant) bool {
+	return (r.Permission == client.PermissionRead || r.Permission == client.PermissionAdmin) &&
+		(r.Keyspace == client.AllKeyspaces || r.Keyspace == g.Keyspace) && bytes.HasPrefix(g.Prefix, r.Prefix)
+}
+
+func grantsText(grants []client.Grant) string {
+	var parts []string
+	for _, g := range grants {
+		parts = append(parts, g.String())
+	}
+	return strings.Join(parts, " and ")
+}
+
+// grantJSON is a grant in --output json. Bytes that are not UTF-8 are in the fields that end in _hex.
+type grantJSON struct {
+	Permission  client.Permission `json:"permission"`
+	Keyspace    string            `json:"keyspace"`
+	Prefix      string            `json:"prefix,omitempty"`
+	PrefixHex   string            `json:"prefix_hex,omitempty"`
+	Function    string            `json:"function,omitempty"`
+	Exact       bool              `json:"exact,omitempty"`
+	Argument    *string           `json:"argument,omitempty"`
+	ArgumentHex string            `json:"argument_hex,omitempty"`
+	Command     string            `json:"command"` // that gives the grant
+}
+
+func toGrantJSON(g client.Grant, user string) grantJSON {
+	out := grantJSON{Permission: g.Permission, Keyspace: g.Keyspace, Function: g.Function, Exact: g.Exact, Command: g.Command(user)}
+	if utf8.Valid(g.Prefix) {
+		out.Prefix = string(g.Prefix)
+	} else {
+		out.PrefixHex = hex.EncodeToString(g.Prefix)
+	}
+	if !utf8.Valid(g.Argument) {
+		out.ArgumentHex = hex.EncodeToString(g.Argument)
+	} else if g.Argument != nil {
+		out.Argument = new(string(g.Argument))
+	}
+	return out
+}
