@@ -56,6 +56,7 @@ func TestPermissions(t *testing.T) {
 	t.Run("grants", s.testGrants)
 	t.Run("tokens", s.testTokens)
 	t.Run("everyday commands", s.testEverydayCommands)
+	t.Run("backup", s.testBackup)
 	t.Run("lock-out", s.testLockOut)
 }
 
@@ -201,13 +202,20 @@ func (s secured) testEverydayCommands(t *testing.T) {
 	require.Contains(t, locusWith(t, "get a\n", env, "shell").out, `"n":1`)
 	require.Contains(t, succeeds(t, env, "__complete get a").out, "a\n")
 
-	require.Contains(t, succeeds(t, env, "watch --existing --limit 1").out, `"n":1`)
+	require.Contains(t, succeeds(t, env, "watch --existing --limit 1").out, `"key":"a"`)
 	succeeds(t, env, "fn call counter 1 --key visits")
-	succeeds(t, env, "job run counter 1 --prefix visits")
+	succeeds(t, env, "fn apply counter 1 --prefix visits")
 	succeeds(t, env, "delete visits")
 
 	writer := s.withToken(s.Token(t, "writer", client.Grant{Permission: client.PermissionWrite, Keyspace: "shop"}))
 	succeeds(t, writer, "import "+dir+"/in.csv --key id -k shop")
+	succeeds(t, writer, "import "+dir+"/out.jsonl -k shop")
+	require.NoError(t, os.WriteFile(dir+"/a.csv", []byte("id,n\na,1\n"), 0o600))
+	partial := s.withToken(s.Token(t, "partial"))
+	succeeds(t, s.root, "grant read,write -k shop --prefix a --to partial")
+	for _, line := range []string{"import " + dir + "/a.csv --key id", "export " + dir + "/a.jsonl --prefix a", "query --prefix a --where n>0"} {
+		succeeds(t, partial, line+" -k shop")
+	}
 	var notes strings.Builder
 	asking := &cli.Env{
 		Streams: cli.Streams{Out: io.Discard, Err: &notes, Getenv: func(k string) string { return writer[k] }},
@@ -218,9 +226,18 @@ func (s secured) testEverydayCommands(t *testing.T) {
 
 	analyst := s.withToken(s.Token(t, "analyst"))
 	succeeds(t, s.root, "grant execute count-records -k shop --exact --to analyst")
-	locus(t, analyst, "fn", "run", "count-records", "-k", "shop").is(t, "2\n")
+	locus(t, analyst, "fn", "run", "count-records", "-k", "shop").is(t, "3\n") // a, b, and c from the export
 	require.Equal(t, cli.StatusDenied, locus(t, analyst, "fn", "run", "count-records", "-k", "shop", "--prefix", "a").code)
 	require.Equal(t, cli.StatusDenied, locus(t, analyst, "fn", "run", "count-records", "-k", "shop", "--explain").code)
+}
+
+func (s secured) testBackup(t *testing.T) {
+	repo := t.TempDir() + "/backups"
+	succeeds(t, s.root, "user create kept")
+	require.Contains(t, succeeds(t, s.root, "backup create "+repo+" --init --users").err, "but not their tokens")
+	succeeds(t, s.root, "user remove kept")
+	require.Contains(t, succeeds(t, s.root, "restore "+repo+" --users -k shop --as copy").err, "does not enable permissions")
+	succeeds(t, s.root, "user show kept")
 }
 
 func (s secured) testLockOut(t *testing.T) {

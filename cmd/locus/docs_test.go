@@ -20,7 +20,7 @@ var spoken = regexp.MustCompile("(?m)^(?:\\$ |    )?locus ([^\n#|&>]+)|`locus ([
 
 // written matches texts that only look like command lines: ones that Locus writes into modules and files or at its
 // prompt.
-var written = regexp.MustCompile(`^(1|backup, format 1|continuation token, format 1|data format N|v\d.* at .*)$`)
+var written = regexp.MustCompile(`^(1|auth 1|backup, format 1|continuation token, format 1|data format N|v\d.* at .*)$`)
 
 // TestDocumentedCommandsExist: every command and flag in the documentation exists.
 func TestDocumentedCommandsExist(t *testing.T) {

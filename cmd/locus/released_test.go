@@ -47,7 +47,7 @@ func TestReleasedNodes(t *testing.T) {
 	begun := start("", filepath.Join(dir, "new"), "").serves(t).Address
 	refused := start(released, filepath.Join(dir, "late"), begun)
 	require.NotZero(t, refused.ends(t))
-	require.Contains(t, refused.err.String(), "does not support cluster version 9")
+	require.Contains(t, refused.err.String(), "does not support cluster version 10")
 }
 
 // environment converts the environment of a process for command lines that run in this process.

@@ -183,9 +183,12 @@ func withCreate(err error) error {
 }
 
 // isEmpty says whether the keyspace is empty. Then the import can only replace its own records, or ones that others
-// write meanwhile.
+// write meanwhile. For a user who may not read all of it, it counts as not empty.
 func isEmpty(ctx context.Context, ks *client.Keyspace) (bool, error) {
 	for _, err := range ks.Scan(ctx, ks.All(), client.Limit(1), client.KeysOnly()) {
+		if errors.As(err, new(*client.DeniedError)) {
+			return false, nil
+		}
 		return false, err
 	}
 	return true, nil

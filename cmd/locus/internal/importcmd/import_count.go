@@ -197,7 +197,7 @@ func (j *ImportedJSON) notes() []string {
 		notes = append(notes, fmt.Sprintf("%s replaced %s, first %s", output.Quantity(j.ReplacedEarlier, "record"), what, j.FirstEarlier))
 	}
 	if j.ReplacedUnknown > 0 {
-		notes = append(notes, fmt.Sprintf("%s may have replaced others: the nodes run a release that does not report it", output.Quantity(j.ReplacedUnknown, "record")))
+		notes = append(notes, fmt.Sprintf("%s may have replaced others: the nodes run a release that does not report it, or the user may not read them", output.Quantity(j.ReplacedUnknown, "record")))
 	}
 	return notes
 }
