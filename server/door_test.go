@@ -115,7 +115,7 @@ func TestDoorsOfACluster(t *testing.T) {
 			require.Equal(t, fmt.Sprint(i), body)
 		}
 	}
-	reaches := doors.NewClient(client.Options{Addrs: []string{nodes[0].Addr()}, Timeout: 500 * time.Millisecond})
+	reaches := doors.NewClient(client.Options{Addrs: []string{nodes[0].Addr()}, Dial: nodes[0].dialFromDoor, Timeout: 500 * time.Millisecond}, doorAuthority{nodes[0]})
 	t.Cleanup(reaches.Close)
 	left := httpdoor.New(httpdoor.Options{Client: reaches})
 	ask := func(method string) (int, string) {

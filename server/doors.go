@@ -12,16 +12,16 @@ import (
 
 // openDoors prepares what the doors share, and opens the one for Redis's protocol.
 //
-// The doors' client is one like any other: it reaches this node by its address, and the others by what this one says. With
-// TLS it has the node's certificate, but it does not say that it is a node, so nobody takes it for one (package rpc).
+// The doors' clients are like any other: they reach this node by its address, and the others by what this one says. With
+// TLS they have the node's certificate, but each names the user for whom it acts, and has only that user's permissions.
 func (n *Node) openDoors(context.Context) error {
-	n.doorClient = doors.NewClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true})
+	n.doorClient = doors.NewClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}, doorAuthority{n})
 	if n.redis == nil {
 		return nil
 	}
 	o := redisdoor.Options{Client: n.doorClient, Keyspace: n.o.RedisKeyspace, Version: n.o.Version, MaxBytes: n.o.memoryPlan().Frontend}
 	if n.creds.own != nil {
-		o.TLS = n.creds.own.ServerConfig
+		o.TLS = n.serverTLS
 	}
 	n.redisDoor = redisdoor.New(o)
 	n.wg.Go(func() { _ = n.redisDoor.Serve(doors.Listener(n.redis, doors.Stall)) }) // ends with the door, without an error

@@ -30,7 +30,7 @@ var schedulerMetric = regexp.MustCompile(`^/sched/latencies:seconds$`)
 //
 // On loopback, health checks, metrics and profiles are for everybody on this machine. The data is too, but only if the node
 // runs with --insecure: with TLS, it belongs to those who have a certificate, and the HTTP port asks for none. Elsewhere
-// it asks for one (https.go).
+// it asks for a certificate or a token (https.go).
 func (n *Node) serveHTTP(context.Context) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(newCollector(n), n.functions.Collector(),
@@ -38,30 +38,37 @@ func (n *Node) serveHTTP(context.Context) error {
 		collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(collectors.GoRuntimeMetricsRule{Matcher: schedulerMetric})))
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	profiles := http.NewServeMux()
+	profiles.HandleFunc("GET /debug/pprof/", pprof.Index)
+	profiles.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
+	profiles.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
+	profiles.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	// Health checks may come by any name: they tell next to nothing, and load balancers use the names of machines.
 	open := http.NewServeMux()
 	open.HandleFunc("GET /healthz", n.healthz)
 	open.HandleFunc("GET /readyz", n.readyz)
-	if n.o.exposesHTTP() {
-		open.Handle("/", mux)
-	} else {
-		mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline) // the command line may have the key of gossip
-		open.Handle("/", httpdoor.OnlyLocal(mux))
-	}
 	handler := http.Handler(open)
 	if n.o.Insecure || n.o.exposesHTTP() {
 		n.door = httpdoor.New(httpdoor.Options{Client: n.doorClient, MaxBodyBytes: n.o.memoryPlan().Frontend})
+		n.page = web.NewPages(client.StoreID(n.ident.StoreID), n.viewerOf)
 		handler = n.door.Beside(open)
-		n.servePage(mux)
+	}
+	if n.o.exposesHTTP() {
+		mux.Handle("GET /debug/pprof/", httpdoor.OnlyAdmin(profiles))
+		servePage(mux, n.page)
+		open.Handle("/", n.door.Guard(mux))
+	} else {
+		profiles.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline) // the command line may have the key of gossip
+		mux.Handle("GET /debug/pprof/", profiles)
+		if n.o.Insecure {
+			servePage(mux, n.door.Guard(n.page))
+		}
+		open.Handle("/", httpdoor.OnlyLocal(mux))
 	}
 	listener := doors.Listener(n.web, doors.Stall)
 	n.http = &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, ConnContext: httpdoor.ConnContext}
 	if n.o.exposesHTTP() {
-		n.http.Handler = httpdoor.OnlyCertified(handler, map[string]http.HandlerFunc{"/healthz": n.healthz, "/readyz": n.readyz})
+		n.http.Handler = httpdoor.OnlyIdentified(n.doorClient, handler, map[string]http.HandlerFunc{"/healthz": n.healthz, "/readyz": n.readyz})
 		listener = secure(n.creds.own, n.http, listener, n.log)
 	}
 	n.wg.Go(func() {
@@ -102,11 +109,10 @@ type lentListener struct{ *net.TCPListener }
 
 func (l lentListener) Close() error { return l.SetDeadline(time.Unix(1, 0)) }
 
-// servePage adds the page about the cluster. It tells names and keys, so mux must be for those who may read the data.
-func (n *Node) servePage(mux *http.ServeMux) {
-	n.page = web.New(client.StoreID(n.ident.StoreID), func(ctx context.Context) (web.Cluster, error) { return n.doorClient.DB(ctx) })
-	mux.Handle("GET /{$}", n.page)
-	mux.Handle("GET /cluster.json", n.page)
+// servePage adds the paths of the dashboard.
+func servePage(mux *http.ServeMux, page http.Handler) {
+	mux.Handle("GET /{$}", page)
+	mux.Handle("GET /cluster.json", page)
 }
 
 // healthz reports whether the node has failed. A restart cures what it reports.

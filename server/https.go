@@ -12,18 +12,19 @@ import (
 	"sync"
 	"time"
 
+	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/server/internal/certs"
 )
 
 // Other machines can reach the HTTP port if --http-listen is not on loopback. Then it takes TLS, and whoever shows no
-// certificate gets the health checks alone. A certificate makes a client, never a node: what is served here goes through
-// the doors' client.
+// certificate and no valid token gets the health checks alone. A certificate makes a client, never a node: what is served
+// here goes through the doors' clients.
 
 // exposesHTTP reports whether other machines can reach the HTTP port.
 func (o Options) exposesHTTP() bool { return o.exposedHTTP || !onLoopback(o.HTTPListen) }
 
 const (
-	// maxStrangers bounds the connections to the HTTP port that have shown no certificate. Each has 10 s for the
+	// maxStrangers bounds the connections to the HTTP port that have shown no credentials. Each has 10 s for the
 	// handshake and 10 s for a request, and ends with the answer.
 	maxStrangers = 1024
 	// maxHeader has room for the longest key, in the longest of its encodings.
@@ -36,7 +37,11 @@ const (
 func secure(c *certs.Certificate, s *http.Server, l net.Listener, log *slog.Logger) net.Listener {
 	s.MaxHeaderBytes, s.IdleTimeout, s.ErrorLog = maxHeader, maxIdle, httpLog(log)
 	s.DisableGeneralOptionsHandler = true // it would answer strangers, and keep their connections
-	s.ConnState = (&strangers{max: maxStrangers}).observe
+	unknown := &strangers{max: maxStrangers}
+	s.ConnState = unknown.observe
+	s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		return httpdoor.OnIdentified(httpdoor.ConnContext(ctx, c), func() { unknown.identified(c) })
+	}
 	return tls.NewListener(l, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		conf := c.ServerConfig()
 		conf.ClientAuth = tls.VerifyClientCertIfGiven
@@ -45,8 +50,8 @@ func secure(c *certs.Certificate, s *http.Server, l net.Listener, log *slog.Logg
 	}})
 }
 
-// strangers are the connections that have shown no certificate. If there are too many, the oldest is closed: an honest
-// client needs some milliseconds to show its certificate, and who holds many connections open loses them first.
+// strangers are the connections that have shown no certificate and no valid token. If there are too many, the oldest is
+// closed: an honest client needs some milliseconds to show one, and who holds many connections open loses them first.
 type strangers struct {
 	max int
 
@@ -75,6 +80,13 @@ func (s *strangers) observe(c net.Conn, state http.ConnState) {
 	if oldest != nil {
 		_ = oldest.(*tls.Conn).NetConn().Close() // without waiting for the other end
 	}
+}
+
+// identified notes that a connection has presented a valid token.
+func (s *strangers) identified(c net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.remove(c)
 }
 
 func (s *strangers) remove(c net.Conn) {

@@ -117,7 +117,7 @@ type Node struct {
 	web        net.Listener
 	doorClient *doors.Client
 	door       *httpdoor.Door // nil with TLS on loopback
-	page       *web.Page      // as door
+	page       *web.Pages     // as door
 	redis      net.Listener   // nil without Options.RedisListen, like redisDoor
 	redisDoor  *redisdoor.Door
 

@@ -44,7 +44,7 @@ func (d *dispatcher) procedure(ctx context.Context, req *locuspb.Request, finish
 // newProcedureRunner returns a runner whose reads have the permissions of a client, on this node as on the others.
 func (n *Node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 	return procedure.New(procedure.Config{
-		Client: doors.NewClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}),
+		Client: doors.NewUndelegatedClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}),
 		Local: &onnode.Local{
 			Store: n.ident.StoreID, Clock: func() uint64 { return uint64(n.clock.Now()) },
 			Do: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {

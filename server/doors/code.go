@@ -20,6 +20,8 @@ const (
 	CodeFunctionNotFound     = "function_not_found"
 	CodeTooLarge             = "too_large"
 	CodePermissionDenied     = "permission_denied"
+	CodeUnauthenticated      = "unauthenticated"
+	CodeRateLimited          = "rate_limited" // nothing was done
 	CodeFunctionFailed       = "function_failed"
 	CodeFunctionStopped      = "function_stopped"
 	CodeNotOneGroup          = "not_one_group"
@@ -47,6 +49,8 @@ var kinds = []struct {
 	{as[*client.KeyspaceNotFoundError], CodeKeyspaceNotFound},
 	{as[*client.FunctionNotFoundError], CodeFunctionNotFound},
 	{as[*client.LimitError], CodeTooLarge},
+	{as[*client.AuthenticationError], CodeUnauthenticated},
+	{as[*client.RateLimitError], CodeRateLimited},
 	{is(client.ErrPermission), CodePermissionDenied},
 	{as[*client.FunctionError], CodeFunctionFailed},
 	{is(client.ErrFuelExhausted), CodeFunctionStopped},

@@ -6,5 +6,7 @@
 // A door is a client like any other, and can do only what any program can. It must not import gRPC or the nodes' own
 // calls, by which a node would take it for a node (U2).
 //
+// A door checks no permissions. It identifies its Caller, and sends the request with a client that acts for that user.
+//
 // Start reading at Client.
 package doors

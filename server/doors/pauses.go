@@ -101,6 +101,13 @@ func (p *pauses) recent() bool {
 	return p.resumed != 0 && now-p.resumed < pauseSettle
 }
 
+// restart makes the time since the last look at the clock count as no pause.
+func (p *pauses) restart() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.last = p.now()
+}
+
 // watch looks at the clock until ctx ends. Otherwise a time without requests would look like a pause.
 func (p *pauses) watch(ctx context.Context, every time.Duration) {
 	tick := time.NewTicker(every)

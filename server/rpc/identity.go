@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"crypto/x509"
 	"slices"
 	"strings"
@@ -100,7 +101,12 @@ func (g *Guard) nodeCertificate(ctx context.Context) *x509.Certificate {
 	if !ok {
 		return nil
 	}
-	for _, chain := range info.State.VerifiedChains {
+	return g.NodeCertificate(&info.State)
+}
+
+// NodeCertificate returns the certificate of a connection's peer if a node could use it, else nil.
+func (g *Guard) NodeCertificate(state *tls.ConnectionState) *x509.Certificate {
+	for _, chain := range state.VerifiedChains {
 		if canServe(chain) && (g.NodeName == "" || chain[0].VerifyHostname(g.NodeName) == nil) {
 			return chain[0]
 		}

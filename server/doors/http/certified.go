@@ -1,27 +1,52 @@
 package httpdoor
 
 import (
+	"context"
 	"net/http"
 	"time"
+
+	"github.com/locuskv/locus/server/doors"
 )
 
 var errNoCertificate = &problem{http.StatusForbidden, "certificate_required", "a client certificate signed by the cluster's CA is required: curl --cert FILE --key FILE"}
 
-// OnlyCertified returns a handler for a port with TLS that other machines can reach: clients with a certificate get all,
-// and others only the paths that are open. REQUIRES: the server verifies the certificates that it is shown.
-func OnlyCertified(all http.Handler, open map[string]http.HandlerFunc) http.Handler {
+type identifiedKey struct{}
+
+// OnIdentified returns a context for a connection. OnlyIdentified calls f when the connection presents a valid token.
+func OnIdentified(ctx context.Context, f func()) context.Context {
+	return context.WithValue(ctx, identifiedKey{}, f)
+}
+
+// OnlyIdentified returns a handler for a port with TLS that other machines can reach. Requests with a certificate or a
+// valid token go to all, and others get only the paths that are open.
+// REQUIRES: the server verifies the certificates that it is shown.
+func OnlyIdentified(a doors.Authority, all http.Handler, open map[string]http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+			all.ServeHTTP(w, r)
+			return
+		}
+		caller, err := authenticate(a, r)
+		if err == nil {
+			if identified, ok := r.Context().Value(identifiedKey{}).(func()); ok {
+				identified()
+			}
 			all.ServeHTTP(w, r)
 			return
 		}
 		// Strangers hold no connection: neither with further requests, nor with a body that never ends.
 		w.Header().Set("Connection", "close")
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
-		if open[r.URL.Path] == nil {
+		switch {
+		case open[r.URL.Path] != nil:
+			open[r.URL.Path](w, r)
+		case !a.AcceptsTokens():
+			audit(r, caller, err)
 			writeError(w, errNoCertificate)
-			return
+		case fromOtherSite(r): // a challenge would let that site make the browser ask for a token
+			writeError(w, errCrossOrigin)
+		default:
+			refuse(w, r, caller, err)
 		}
-		open[r.URL.Path](w, r)
 	})
 }

@@ -93,7 +93,7 @@ func (d *Door) write(r *http.Request, what [][]byte, do func(context.Context, ..
 	var opts []client.WriteOption
 	if id != nil {
 		what = append(what, []byte(strings.Join(h.Values("If-Match"), ",")), []byte(strings.Join(h.Values("If-None-Match"), ",")))
-		done, reused := d.used.claim(*id, what)
+		done, reused := d.used.claim(*id, d.userOf(r), what)
 		if reused != nil {
 			return 0, reused
 		}

@@ -13,6 +13,7 @@
 //   - A door is a client like any other, and can do only what any program can. It is given the options of a client and
 //     must not import gRPC or the nodes' own calls, by which a node would take it for a node (U2).
 //   - An answer that can't be completed breaks its connection, so that a part is never taken for the whole (U3).
+//   - Every request has a caller, runs with its permissions, and ends when it loses one (callers.go).
 //   - Pages of other websites are kept out (U4).
 //   - A request that fails with the status 503 has done nothing, so it may be repeated.
 //   - A write whose client has gone before it begins is refused: the client may have made a newer one (abandoned.go).

@@ -51,6 +51,7 @@ func (o Options) withDefaults() Options {
 type Door struct {
 	o      Options
 	mux    *http.ServeMux
+	routes []string
 	others http.CrossOriginProtection
 	slots  *semaphore.Weighted // one for each request that is served
 	bodies *bodies
@@ -82,6 +83,9 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 		allowed = append(allowed, m)
 	}
 	slices.Sort(allowed)
+	for _, m := range allowed {
+		d.routes = append(d.routes, m+" "+pattern)
+	}
 	allow := strings.Join(allowed, ", ")
 	d.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		serve := methods[r.Method]
@@ -90,15 +94,22 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 			writeError(w, &problem{http.StatusMethodNotAllowed, "method_not_allowed", "this path takes " + allow})
 			return
 		}
-		db, err := d.client(r.Context())
-		if err == nil {
-			err = serve(db, w, r)
-		}
-		if err != nil {
-			writeError(w, err)
-		}
+		d.guard(w, r, func(r *http.Request) error {
+			if d.closed.Load() {
+				return client.ErrClosed
+			}
+			db, release, err := d.o.Client.Acquire(r.Context(), CallerOf(r))
+			if err != nil {
+				return err
+			}
+			defer release()
+			return serve(db, w, r)
+		})
 	})
 }
+
+// Routes lists what the door serves, as "METHOD pattern".
+func (d *Door) Routes() []string { return slices.Clone(d.routes) }
 
 // Beside returns a handler that gives the door what is below /v1/, and all else to another one.
 //
@@ -138,14 +149,6 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	d.mux.ServeHTTP(w, r)
-}
-
-// client returns the door's client, unless the door is closed.
-func (d *Door) client(ctx context.Context) (*client.DB, error) {
-	if d.closed.Load() {
-		return nil, client.ErrClosed
-	}
-	return d.o.Client.DB(ctx)
 }
 
 // Close refuses new requests, and gives those under way until the end of ctx. What is left then ends with the client:

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server/doors"
+	"github.com/locuskv/locus/server/doors/doorstest"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
 )
 
@@ -312,7 +312,7 @@ var long = strings.Repeat("k", 4097)
 
 // TestNoNode: if no node answers in time, the error says so, and why.
 func TestNoNode(t *testing.T) {
-	_, address := serve(t, httpdoor.Options{Client: doors.NewClient(client.Options{Addrs: []string{"127.0.0.1:1"}, Timeout: 100 * time.Millisecond})}, time.Minute)
+	_, address := serve(t, httpdoor.Options{Client: doorstest.NewClient(client.Options{Addrs: []string{"127.0.0.1:1"}, Timeout: 100 * time.Millisecond})}, time.Minute)
 	a := ask(t, address, "PUT /v1/kv/default?key=a", "1")
 	require.Equal(t, http.StatusGatewayTimeout, a.code, a.body)
 	require.Contains(t, a.body, `"timeout"`)

@@ -42,6 +42,8 @@ var statuses = map[string]int{
 	doors.CodeFunctionNotFound:     http.StatusNotFound,
 	doors.CodeTooLarge:             http.StatusRequestEntityTooLarge,
 	doors.CodePermissionDenied:     http.StatusForbidden,
+	doors.CodeUnauthenticated:      http.StatusUnauthorized,
+	doors.CodeRateLimited:          http.StatusTooManyRequests,
 	doors.CodeFunctionFailed:       http.StatusUnprocessableEntity,
 	doors.CodeFunctionStopped:      http.StatusUnprocessableEntity,
 	doors.CodeNotOneGroup:          http.StatusUnprocessableEntity,
@@ -74,6 +76,10 @@ type failure struct {
 	// FunctionCode and Log are what a function returned with its error, and what it logged.
 	FunctionCode int64  `json:"function_code,omitempty"`
 	Log          string `json:"log,omitempty"`
+	// User lacks the grant Needs, which an administrator can add with Command.
+	User    string `json:"user,omitempty"`
+	Needs   string `json:"needs,omitempty"`
+	Command string `json:"command,omitempty"`
 }
 
 // writeError answers a request with an error. REQUIRES: nothing was written before.
@@ -83,9 +89,16 @@ func writeError(w http.ResponseWriter, err error) {
 	if f := (*client.FunctionError)(nil); errors.As(err, &f) {
 		body.FunctionCode = f.Code
 	}
+	if denied, ok := errors.AsType[*client.DeniedError](err); ok {
+		body.User, body.Needs, body.Command = denied.User, denied.Needs.String(), denied.Needs.Command(denied.User)
+	}
 	text, _ := json.Marshal(body) // texts and a number: it can't fail
 	h := w.Header()
-	if p.status == http.StatusServiceUnavailable {
+	switch p.status {
+	case http.StatusUnauthorized:
+		h.Add("WWW-Authenticate", `Basic realm="Locus", charset="UTF-8"`)
+		h.Add("WWW-Authenticate", `Bearer realm="Locus"`)
+	case http.StatusServiceUnavailable, http.StatusTooManyRequests:
 		h.Set("Retry-After", strconv.Itoa(retryAfter(err)))
 	}
 	if failed := (*client.ConditionError)(nil); errors.As(err, &failed) && failed.Exists {

@@ -115,7 +115,7 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	}
 	var opts []client.CallOption
 	if id != nil {
-		done, reused := d.used.claim(*id, [][]byte{[]byte(r.Method), []byte(r.PathValue("function")), []byte(name), key, argument})
+		done, reused := d.used.claim(*id, d.userOf(r), [][]byte{[]byte(r.Method), []byte(r.PathValue("function")), []byte(name), key, argument})
 		if reused != nil {
 			return reused
 		}

@@ -85,6 +85,9 @@ func (l *lines) send(least int) {
 	if !l.begun {
 		l.begin()
 	}
+	if l.r.Context().Err() != nil { // the caller may have lost the permission for what was fetched ahead
+		l.abort()
+	}
 	if _, err := l.w.Write(l.part); err != nil {
 		l.abort()
 	}
@@ -102,6 +105,7 @@ func (l *lines) end() {
 // fail ends an answer that can't be completed. If nothing was sent yet, the answer becomes the error.
 func (l *lines) fail(err error) error {
 	if l.begun {
+		audit(l.r, CallerOf(l.r), err)
 		l.abort()
 	}
 	return err

@@ -40,7 +40,7 @@ var reverseFunction = udf.Pure("reverse", func(_ context.Context, b []byte) ([]b
 
 // clientOf returns the client of a door that reaches the cluster by a node's address.
 func clientOf(addr string) *doors.Client {
-	return doors.NewClient(client.Options{Addrs: []string{addr}})
+	return doorstest.NewClient(client.Options{Addrs: []string{addr}})
 }
 
 // keyspace creates a keyspace for one test.

@@ -18,9 +18,19 @@ func (d *Door) checkOrigin(r *http.Request) error {
 		return &problem{http.StatusForbidden, "foreign_host", foreignHost}
 	}
 	if err := d.others.Check(r); err != nil {
-		return &problem{http.StatusForbidden, "cross_origin", "cross-origin browser requests are not allowed"}
+		return errCrossOrigin
 	}
 	return nil
+}
+
+var errCrossOrigin = &problem{http.StatusForbidden, "cross_origin", "cross-origin browser requests are not allowed"}
+
+// fromOtherSite reports whether another website has caused a request, other than by a link to the dashboard. A browser
+// adds the credentials that it remembers to such requests, and even the duration of a GET can tell something about data.
+func fromOtherSite(r *http.Request) bool {
+	site := r.Header.Get("Sec-Fetch-Site")
+	link := r.Method == http.MethodGet && r.URL.Path == "/" && r.Header.Get("Sec-Fetch-Dest") == "document"
+	return (site == "cross-site" || site == "same-site") && !link
 }
 
 // foreignHost is the cause and the cure.

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server/doors"
+	"github.com/locuskv/locus/server/doors/doorstest"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
@@ -41,7 +41,7 @@ var reserveProcedure = udf.Procedure("reserve", func(_ context.Context, tx txn.T
 
 func TestProcedureConflict(t *testing.T) {
 	ks := keyspace(t, client.KeyspaceOptions{})
-	hasty := doors.NewClient(client.Options{Addrs: []string{node.Addr()}, Timeout: 4 * time.Second})
+	hasty := doorstest.NewClient(client.Options{Addrs: []string{node.Addr()}, Timeout: 4 * time.Second})
 	_, address := serve(t, httpdoor.Options{Client: hasty}, time.Minute)
 	call := func() answer { return ask(t, address, "POST /v1/call/reserve?home=h&keyspace="+ks.Name(), "null") }
 	require.Equal(t, http.StatusOK, call().code)

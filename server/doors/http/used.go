@@ -14,7 +14,7 @@ import (
 const (
 	// usedTime is how long the cluster returns the first result of a request id.
 	usedTime = time.Hour
-	// maxUsed is how many ids each of the two tables of usedIDs has. Both take about 10 MB when they are full.
+	// maxUsed is how many ids each of the two tables of usedIDs has. Both take about 15 MB when they are full.
 	maxUsed = 100_000
 )
 
@@ -30,29 +30,35 @@ type usedIDs struct {
 	mu    struct {
 		sync.Mutex
 		since      time.Time // when young was begun
-		young, old map[client.RequestID]uint64
+		young, old map[client.RequestID]use
 	}
+}
+
+// use is the write that an id belongs to.
+type use struct {
+	sum  uint64
+	user string // empty: permissions were off
 }
 
 func newUsedIDs(limit int) *usedIDs { return &usedIDs{limit: limit, seed: maphash.MakeSeed()} }
 
 // claim notes that an id belongs to a write, which its parts describe. It returns errReused if the id belongs to another
-// one. The caller calls done with the result of the write: the id becomes free again if the cluster keeps none for it, or
+// write or user. The caller calls done with the result of the write: the id becomes free again if the cluster keeps none for it, or
 // one of another write (errReused).
-func (u *usedIDs) claim(id client.RequestID, write [][]byte) (done func(error), err error) {
+func (u *usedIDs) claim(id client.RequestID, user string, write [][]byte) (done func(error), err error) {
 	sum := u.sum(write)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if known, found := u.find(id); found {
-		if known != sum {
+		if known.sum != sum || known.user != user && known.user != "" && user != "" {
 			return nil, errReused
 		}
 		return func(error) {}, nil
 	}
 	if len(u.mu.young) >= u.limit || time.Since(u.mu.since) > usedTime {
-		u.mu.old, u.mu.young, u.mu.since = u.mu.young, map[client.RequestID]uint64{}, time.Now()
+		u.mu.old, u.mu.young, u.mu.since = u.mu.young, map[client.RequestID]use{}, time.Now()
 	}
-	u.mu.young[id] = sum
+	u.mu.young[id] = use{sum, user}
 	return func(err error) {
 		if err != nil && (err == errReused || slices.Contains(unkept, problemOf(err).status)) {
 			u.mu.Lock()
@@ -66,15 +72,15 @@ func (u *usedIDs) claim(id client.RequestID, write [][]byte) (done func(error), 
 // unkept are the statuses of writes that were refused before the cluster looked at their id.
 var unkept = []int{
 	http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusRequestEntityTooLarge,
-	http.StatusServiceUnavailable, http.StatusInsufficientStorage,
+	http.StatusUnauthorized, http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusInsufficientStorage,
 }
 
 // find looks up an id. REQUIRES: u.mu is locked.
-func (u *usedIDs) find(id client.RequestID) (sum uint64, found bool) {
-	if sum, found = u.mu.young[id]; !found {
-		sum, found = u.mu.old[id]
+func (u *usedIDs) find(id client.RequestID) (known use, found bool) {
+	if known, found = u.mu.young[id]; !found {
+		known, found = u.mu.old[id]
 	}
-	return sum, found
+	return known, found
 }
 
 // sum is a hash of the parts of a write, with their lengths.

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server/doors"
+	"github.com/locuskv/locus/server/doors/doorstest"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
 
@@ -107,7 +107,7 @@ func (l stuckListener) Accept() (net.Conn, error) {
 func TestLostAnswer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	reaches := doors.NewClient(client.Options{Addrs: []string{node.Addr()}})
+	reaches := doorstest.NewClient(client.Options{Addrs: []string{node.Addr()}})
 	defer reaches.Close()
 	d := redisdoor.New(redisdoor.Options{Client: reaches})
 	go func() { _ = d.Serve(stuckListener{l}) }()

@@ -43,6 +43,10 @@ type conn struct {
 	in  reader
 	src source
 
+	caller   doors.Caller
+	stranger atomic.Bool // the caller has no valid credentials
+	deadline *time.Timer // ends the connection of a stranger
+
 	id     int64
 	name   string
 	v3     bool // the client has asked for version 3 of the protocol
@@ -67,6 +71,7 @@ type conn struct {
 // pending is a command whose answer was not sent yet.
 type pending struct {
 	answer redis.Answer
+	caller doors.Caller  // of the connection when the command was read
 	number uint64        // counts the commands of the connection
 	done   chan struct{} // closed once the answer is complete; nil: it was when the command was queued
 	cost   int64         // the memory that was reserved for the command
@@ -100,6 +105,7 @@ func (c *conn) serve() {
 	}
 	c.src = source{c: c}
 	c.in = reader{in: bufio.NewReaderSize(&c.src, bufferBytes), memory: &c.d.memory}
+	c.logOut()
 	var sender sync.WaitGroup
 	sender.Go(c.send)
 	for !c.ended.Load() {
@@ -119,6 +125,9 @@ func (c *conn) serve() {
 		}
 		c.waited = c.waited || time.Since(began) >= stuckAfter
 	}
+	if c.deadline != nil {
+		c.deadline.Stop()
+	}
 	c.dropTransaction()
 	close(c.answers)
 	sender.Wait()
@@ -128,10 +137,12 @@ func (c *conn) serve() {
 // next waits for the first byte of a command as long as it takes, and then reads the command.
 func (c *conn) next() (command, error) {
 	for {
+		c.review()
 		c.src.between = true
 		if _, err := c.in.in.Peek(1); err != nil {
 			return command{}, err
 		}
+		c.review() // the credentials may have been revoked during the wait
 		c.src.between = false
 		if cmd, err := c.in.next(); err != nil || len(cmd.args) > 0 || cmd.refused != nil {
 			return cmd, err
@@ -192,7 +203,7 @@ func (c *conn) hold(p *pending, n int64) {
 }
 
 func (c *conn) pending(cmd command) *pending {
-	p := &pending{number: c.begun, cost: cmd.cost, answer: redis.Answer{V3: c.v3}}
+	p := &pending{caller: c.caller, number: c.begun, cost: cmd.cost, answer: redis.Answer{V3: c.v3}}
 	c.begun++
 	return p
 }
@@ -207,6 +218,10 @@ func (c *conn) handle(cmd command) bool {
 	default:
 		goOn = c.dispatch(p, cmd.args)
 	}
+	if c.in.small { // a stranger that reads no answers must not hold the memory of its commands
+		c.d.memory.release(p.cost)
+		p.cost = 0
+	}
 	c.answers <- p
 	return goOn
 }
@@ -219,11 +234,29 @@ func (c *conn) refuse(p *pending, err error) {
 	p.answer.Fail(errorOf(err))
 }
 
+// fail answers a command with an error, and audits it if it concerns credentials or permissions.
+func (p *pending) fail(name string, err error) {
+	p.caller.Refused("Redis "+name, err)
+	p.answer.Fail(errorOf(err))
+}
+
+// turnAway answers a command that was not admitted. As in Redis, a refused EXEC ends its transaction.
+func (c *conn) turnAway(p *pending, name string, err error) {
+	p.caller.Refused("Redis "+name, err)
+	if c.queued != nil && (name == "exec" || name == "discard") {
+		c.dropTransaction()
+		err = "EXECABORT Transaction discarded because of: " + errorOf(err)
+	}
+	c.refuse(p, err)
+}
+
 // dispatch runs a command, or begins it.
 func (c *conn) dispatch(p *pending, args [][]byte) bool {
 	if k := redis.Lookup(args[0]); k != nil {
 		if err := redis.CheckArity(k.Name, k.Arity, len(args)); err != nil {
 			c.refuse(p, err)
+		} else if err := c.admit(counted); err != nil {
+			c.turnAway(p, k.Name, err)
 		} else if c.queued != nil {
 			c.queue(p, queuedCommand{args: args, onKeys: true})
 		} else {
@@ -244,6 +277,10 @@ func (c *conn) dispatch(p *pending, args [][]byte) bool {
 		c.refuse(p, err)
 		return true
 	}
+	if err := c.admit(s.admission); err != nil {
+		c.turnAway(p, name, err)
+		return true
+	}
 	if c.queued != nil && s.alone {
 		c.refuse(p, errAlone)
 		return true
@@ -256,7 +293,7 @@ func (c *conn) dispatch(p *pending, args [][]byte) bool {
 		c.running.Wait() // it may concern any key
 	}
 	if err := s.run(c, args, &p.answer); err != nil {
-		p.answer.Fail(errorOf(err))
+		p.fail(name, err)
 	}
 	c.finish(p)
 	return name != "quit"
@@ -289,7 +326,7 @@ func (c *conn) begin(p *pending, k *redis.Command, args [][]byte) {
 			<-b.done
 		}
 		if err := c.try(context.Background(), p, k, args); err != nil {
-			p.answer.Fail(errorOf(err))
+			p.fail(k.Name, err)
 		}
 		c.finish(p)
 	}

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/server/doors"
 )
 
@@ -20,6 +19,7 @@ const (
 	defaultMaxConns = 10_000
 	defaultMaxBytes = 256 << 20
 	defaultMaxReads = 1024
+	defaultAuthTime = 10 * time.Second
 )
 
 // Options configure a Door. The zero value of every field but Client is the documented default.
@@ -40,6 +40,8 @@ type Options struct {
 	MaxReads int
 	// Stall is how long a client may send nothing in the middle of a command. Default: doors.Stall.
 	Stall time.Duration
+	// AuthTime is how long a connection may stay open without valid credentials. Default 10 s.
+	AuthTime time.Duration
 	// Version is the program's version, for INFO.
 	Version string
 
@@ -53,6 +55,7 @@ func (o Options) withDefaults() Options {
 	o.MaxBytes = cmp.Or(o.MaxBytes, defaultMaxBytes)
 	o.MaxReads = cmp.Or(o.MaxReads, defaultMaxReads)
 	o.Stall = cmp.Or(o.Stall, doors.Stall)
+	o.AuthTime = cmp.Or(o.AuthTime, defaultAuthTime)
 	return o
 }
 
@@ -139,14 +142,6 @@ func (d *Door) clients() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.mu.conns)
-}
-
-func (d *Door) keyspace(ctx context.Context) (*client.DB, *client.Keyspace, error) {
-	db, err := d.o.Client.DB(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	return db, db.Keyspace(d.o.Keyspace), nil
 }
 
 // Close takes no new connections and commands, and gives commands under way until the end of ctx. What is left then ends

@@ -16,6 +16,7 @@ import (
 var words = map[string]string{
 	doors.CodeNotOneGroup:      "CROSSSLOT Keys in request don't hash to the same slot:",
 	doors.CodePermissionDenied: "NOPERM",
+	doors.CodeRateLimited:      "TRYAGAIN",
 	doors.CodeDiskFull:         "OOM",
 	doors.CodeOverloaded:       "TRYAGAIN",
 	doors.CodeStopping:         "TRYAGAIN",
@@ -31,6 +32,9 @@ func errorOf(err error) redis.Error {
 	}
 	if missing := (*client.FunctionNotFoundError)(nil); errors.As(err, &missing) && missing.Name == redis.Function {
 		return redis.Error(fmt.Sprintf("ERR node %s runs an older release, which does not support this command: upgrade it", missing.Node))
+	}
+	if refusal, ok := errors.AsType[*client.AuthenticationError](err); ok && doors.Code(err) == doors.CodeUnauthenticated {
+		return redis.Error("NOAUTH Authentication required: " + refusal.Reason)
 	}
 	word, ok := words[doors.Code(err)]
 	if !ok {

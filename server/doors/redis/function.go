@@ -30,13 +30,14 @@ func (c *conn) callFunction(args [][]byte, a *redis.Answer, readOnly bool) error
 		return err
 	}
 	ctx := context.Background()
-	db, ks, err := c.d.keyspace(ctx)
+	db, release, err := c.d.o.Client.Acquire(ctx, c.caller)
 	if err != nil {
 		return err
 	}
+	defer release()
 	target := client.Target(db)
 	if n == 1 {
-		target = ks.Key(args[3])
+		target = db.Keyspace(c.d.o.Keyspace).Key(args[3])
 	}
 	var opts []client.CallOption
 	if readOnly && n == 1 {

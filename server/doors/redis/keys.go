@@ -32,10 +32,11 @@ func (c *conn) try(ctx context.Context, p *pending, k *redis.Command, args [][]b
 	if err != nil {
 		return err
 	}
-	_, ks, err := c.d.keyspace(ctx)
+	ks, release, err := c.d.keyspace(ctx, p.caller)
 	if err != nil {
 		return err
 	}
+	defer release()
 	keys := k.Keys(args)
 	switch {
 	case !k.Writes:

@@ -39,7 +39,7 @@ func serve(t testing.TB, ks client.KeyspaceOptions, o redisdoor.Options) (*redis
 	t.Cleanup(func() { _ = db.DropKeyspace(context.Background(), o.Keyspace) })
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	o.Client = doors.NewClient(client.Options{Addrs: []string{node.Addr()}})
+	o.Client = doorstest.NewClient(client.Options{Addrs: []string{node.Addr()}})
 	d := redisdoor.New(o)
 	done := make(chan struct{})
 	go func() {

@@ -17,6 +17,8 @@ const (
 	maxBulk = 512 << 20
 	// maxCommand bounds the bytes of a command, with argumentOverhead for each argument. A longer one is read over.
 	maxCommand = 16 << 20
+	// maxSmallArguments and maxSmallBulk bound a command before authentication.
+	maxSmallArguments, maxSmallBulk = 10, 16 << 10
 	// argumentOverhead is the memory for an argument besides its bytes.
 	argumentOverhead = 32
 	// commandOverhead is the memory for a command besides its arguments.
@@ -54,6 +56,7 @@ type reader struct {
 	in     *bufio.Reader
 	memory *memory
 	piece  []byte // for small arguments
+	small  bool   // the client has not authenticated
 }
 
 // next returns the next command. It has no arguments if it was refused, or if the client has sent an empty one, which gets no
@@ -75,6 +78,8 @@ func (r *reader) next() (command, error) {
 	switch {
 	case !ok || n > math.MaxInt32:
 		return command{}, protocolError("invalid multibulk length")
+	case r.small && n > maxSmallArguments:
+		return command{}, protocolError("unauthenticated multibulk length")
 	case n <= 0:
 		return command{}, nil
 	}
@@ -99,6 +104,9 @@ func (r *reader) bulks(n int) (c command, err error) {
 		size, ok := redis.ParseInt(line[1:])
 		if !ok || size < 0 || size > maxBulk {
 			return c, protocolError("invalid bulk length")
+		}
+		if r.small && size > maxSmallBulk {
+			return c, protocolError("unauthenticated bulk length")
 		}
 		if err := r.argument(&c, int(size)); err != nil {
 			return c, err

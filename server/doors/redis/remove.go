@@ -32,7 +32,11 @@ func removeAll(ctx context.Context, ks *client.Keyspace, keys [][]byte, a *redis
 		a.Int(removed.Load())
 	case len(keys) > 1:
 		// The error may be that nothing was done, which is true of one key only.
-		err = redis.Error("ERR some of the keys may have been deleted: " + string(errorOf(err)))
+		word := redis.Error("ERR")
+		if errors.As(err, new(*client.DeniedError)) {
+			word = "NOPERM"
+		}
+		err = errors.Join(word+" some of the keys may have been deleted: "+errorOf(err), err) // the cause is audited
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server/doors"
+	"github.com/locuskv/locus/server/doors/doorstest"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
 
@@ -158,7 +158,7 @@ func TestAbandonedWrites(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, c.Close())
 	}
-	reaches := doors.NewClient(client.Options{Addrs: []string{node.Addr()}})
+	reaches := doorstest.NewClient(client.Options{Addrs: []string{node.Addr()}})
 	defer reaches.Close()
 	d := redisdoor.New(redisdoor.Options{Client: reaches})
 	go func() { _ = d.Serve(l) }() // the node goes on

@@ -36,6 +36,7 @@ type cursors struct {
 
 // cursor is the last key that a scan has read, and the id of its keyspace.
 type cursor struct {
+	owner    string // the delegation of the only user who may continue
 	keyspace uint32
 	after    []byte
 }
@@ -108,10 +109,18 @@ func scan(c *conn, args [][]byte, a *redis.Answer) error {
 		return err
 	}
 	at, known := c.d.cursors.find(id)
-	if id != 0 && !known {
+	owner := c.caller.Delegation()
+	if id != 0 && (!known || at.owner != owner) {
 		return redis.Error("ERR invalid cursor: cursors are valid on one node for 10 minutes; start again with 0")
 	}
-	found, err := c.d.advance(context.Background(), &at, o)
+	ctx := context.Background()
+	ks, release, err := c.d.keyspace(ctx, c.caller)
+	if err != nil {
+		return err
+	}
+	defer release()
+	at.owner = owner
+	found, err := advance(ctx, ks, &at, o)
 	if err != nil {
 		return err
 	}
@@ -129,41 +138,33 @@ func scan(c *conn, args [][]byte, a *redis.Answer) error {
 }
 
 // advance returns the next keys of a scan and moves its cursor, which is zero at the beginning.
-func (d *Door) advance(ctx context.Context, at *cursor, o scanOptions) (found [][]byte, err error) {
+func advance(ctx context.Context, ks *client.Keyspace, at *cursor, o scanOptions) (found [][]byte, err error) {
 	if at.after == nil {
-		if at.keyspace, err = d.keyspaceID(ctx); err != nil {
+		if at.keyspace, err = keyspaceID(ctx, ks); err != nil {
 			return nil, err
 		}
-		found, at.after, err = d.scan(ctx, nil, o)
+		found, at.after, err = scanNext(ctx, ks, nil, o)
 		return found, err
 	}
-	if found, at.after, err = d.scan(ctx, at.after, o); err != nil {
+	if found, at.after, err = scanNext(ctx, ks, at.after, o); err != nil {
 		return nil, err
 	}
-	id, err := d.keyspaceID(ctx)
+	id, err := keyspaceID(ctx, ks)
 	if err == nil && id != at.keyspace {
 		err = redis.Error("ERR invalid cursor: the keyspace has been replaced; start again with 0")
 	}
 	return found, err
 }
 
-func (d *Door) keyspaceID(ctx context.Context) (uint32, error) {
-	_, ks, err := d.keyspace(ctx)
-	if err != nil {
-		return 0, err
-	}
+func keyspaceID(ctx context.Context, ks *client.Keyspace) (uint32, error) {
 	info, err := ks.Info(ctx)
 	return info.ID, err
 }
 
-// scan returns the keys that fit among the next ones, and the key after which to go on; nil at the end.
-func (d *Door) scan(ctx context.Context, after []byte, o scanOptions) (found [][]byte, last []byte, err error) {
+// scanNext returns the keys that fit among the next ones, and the key after which to go on; nil at the end.
+func scanNext(ctx context.Context, ks *client.Keyspace, after []byte, o scanOptions) (found [][]byte, last []byte, err error) {
 	if o.none {
 		return nil, nil, nil
-	}
-	_, ks, err := d.keyspace(ctx)
-	if err != nil {
-		return nil, nil, err
 	}
 	if prefix := redis.Prefix(o.match); len(prefix) > 0 {
 		found, last, err = scanSpan(ctx, ks, ks.Prefix(prefix).After(after), o)

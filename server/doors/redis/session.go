@@ -25,6 +25,7 @@ type sessionCommand struct {
 	data bool
 	// atOnce says that the command runs between MULTI and EXEC, and alone that it is refused there. Others are queued.
 	atOnce, alone bool
+	admission     admission
 }
 
 // sessionCommands is a table by name. init sets it, because exec uses it.
@@ -32,24 +33,25 @@ var sessionCommands map[string]sessionCommand
 
 func init() {
 	sessionCommands = map[string]sessionCommand{
-		"auth":     {arity: -2, run: auth},
+		"acl":      {arity: -2, run: aclCommand},
+		"auth":     {arity: -2, run: auth, admission: anonymous},
 		"client":   {arity: -2, run: clientCommand},
 		"command":  {arity: -1, run: commandCommand},
 		"config":   {arity: -2, run: configCommand},
-		"discard":  {arity: 1, run: discard, atOnce: true},
+		"discard":  {arity: 1, run: discard, admission: uncounted, atOnce: true},
 		"echo":     {arity: 2, run: func(_ *conn, args [][]byte, a *redis.Answer) error { a.Bulk(args[1]); return nil }},
 		"exec":     {arity: 1, run: exec, atOnce: true, data: true},
 		"fcall":    {arity: -3, run: fcall, alone: true, data: true},
 		"fcall_ro": {arity: -3, run: fcallRO, alone: true, data: true},
-		"hello":    {arity: -1, run: hello},
+		"hello":    {arity: -1, run: hello, admission: anonymous},
 		"info":     {arity: -1, run: info},
-		"multi":    {arity: 1, run: multi, atOnce: true},
+		"multi":    {arity: 1, run: multi, admission: uncounted, atOnce: true},
 		"ping":     {arity: -1, run: ping},
-		"quit":     {arity: -1, run: ok, atOnce: true},
-		"reset":    {arity: 1, run: reset, atOnce: true},
+		"quit":     {arity: -1, run: ok, admission: anonymous, atOnce: true},
+		"reset":    {arity: 1, run: reset, admission: anonymous, atOnce: true},
 		"scan":     {arity: -2, run: scan, alone: true, data: true},
 		"select":   {arity: 2, run: selectCommand},
-		"unwatch":  {arity: 1, run: unwatch},
+		"unwatch":  {arity: 1, run: unwatch, admission: uncounted},
 		"watch":    {arity: -2, run: watch, atOnce: true, data: true},
 	}
 }
@@ -84,30 +86,14 @@ func selectCommand(c *conn, args [][]byte, a *redis.Answer) error {
 
 func reset(c *conn, _ [][]byte, a *redis.Answer) error {
 	c.dropTransaction()
+	c.logOut()
 	c.v3, c.name = false, ""
 	a.V3 = false
 	a.Status("RESET")
 	return nil
 }
 
-const (
-	errPassword   = redis.Error("WRONGPASS invalid username-password pair or user is disabled.")
-	errNoPassword = redis.Error("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
-	errName       = redis.Error("ERR Client names cannot contain spaces, newlines or special characters.")
-)
-
-// auth answers as a Redis without passwords does: with TLS, a client's certificate says who it is.
-func auth(c *conn, args [][]byte, a *redis.Answer) error {
-	switch {
-	case len(args) > 3:
-		return redis.Error("ERR syntax error")
-	case len(args) == 2:
-		return errNoPassword
-	case string(args[1]) != "default":
-		return errPassword
-	}
-	return ok(c, args, a)
-}
+const errName = redis.Error("ERR Client names cannot contain spaces, newlines or special characters.")
 
 func hello(c *conn, args [][]byte, a *redis.Answer) error {
 	v3, name := c.v3, c.name
@@ -124,8 +110,8 @@ func hello(c *conn, args [][]byte, a *redis.Answer) error {
 	for options := args[min(2, len(args)):]; len(options) > 0; {
 		switch option := redis.Lower(options[0]); {
 		case option == "auth" && len(options) > 2:
-			if string(options[1]) != "default" {
-				return errPassword
+			if err := c.logIn(string(options[1]), string(options[2])); err != nil {
+				return err
 			}
 			options = options[3:]
 		case option == "setname" && len(options) > 1:
@@ -134,8 +120,11 @@ func hello(c *conn, args [][]byte, a *redis.Answer) error {
 			}
 			name, options = string(options[1]), options[2:]
 		default:
-			return redis.Error(fmt.Sprintf("ERR Syntax error in HELLO option '%s'", options[0]))
+			return redis.Error(fmt.Sprintf("ERR Syntax error in HELLO option '%.128s'", options[0]))
 		}
+	}
+	if err := c.admit(uncounted); err != nil {
+		return err
 	}
 	c.v3, c.name = v3, name
 	a.V3 = v3

@@ -64,7 +64,7 @@ func (s *source) take(b []byte) int {
 // readAhead queues one chunk, and says whether it did. It leaves half of the door's memory for running commands.
 func (s *source) readAhead(buffer []byte) bool {
 	d := s.c.d
-	if d.memory.free.Load() < d.o.MaxBytes/2 || !s.mu.TryLock() {
+	if s.c.stranger.Load() || d.memory.free.Load() < d.o.MaxBytes/2 || !s.mu.TryLock() {
 		return false
 	}
 	defer s.mu.Unlock()

@@ -85,10 +85,11 @@ func watch(c *conn, args [][]byte, a *redis.Answer) error {
 		return redis.Error(fmt.Sprintf("ERR a connection can watch at most %d keys", maxWatched))
 	}
 	ctx := context.Background()
-	_, ks, err := c.d.keyspace(ctx)
+	ks, release, err := c.d.keyspace(ctx, c.caller)
 	if err != nil {
 		return err
 	}
+	defer release()
 	for _, key := range args[1:] {
 		if slices.ContainsFunc(c.watched, func(w redis.Watched) bool { return string(w.Key) == string(key) }) {
 			continue
@@ -167,9 +168,10 @@ func (c *conn) execOnKeys(t *transaction, watched []redis.Watched) (answers [][]
 		return nil, false, err
 	}
 	ctx := context.Background()
-	_, ks, err := c.d.keyspace(ctx)
+	ks, release, err := c.d.keyspace(ctx, c.caller)
 	if err != nil {
 		return nil, false, err
 	}
+	defer release()
 	return call(ctx, ks, r, key)
 }

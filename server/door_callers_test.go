@@ -1,0 +1,398 @@
+package server
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/udf"
+)
+
+// frontends is a node with TLS, whose HTTP and Redis ports ask for credentials.
+type frontends struct {
+	*Node
+	ca     authority
+	root   TLSFiles
+	db     *client.DB        // of root
+	tokens map[string]string // by user
+}
+
+// The users who may do something.
+const (
+	everyUser = "none read write both execute admin"
+	readers   = "read both admin"
+	writers   = "write both admin"
+	updaters  = "both admin"
+	executors = "execute admin"
+)
+
+func TestFrontendPermissions(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := &frontends{ca: newAuthority(t, dir, "ca"), tokens: map[string]string{}}
+	f.root = f.ca.issue(t, dir, "root", clientOnly, nameless)
+	o := secureOptions(t, filepath.Join(dir, "n"), f.ca.issue(t, dir, "node", alsoNamed("node.test")))
+	o.exposedHTTP, o.TLSNodeName, o.RedisListen, o.AuditLog = true, "node.test", "127.0.0.1:0", filepath.Join(dir, "audit")
+	var err error
+	o.Functions, err = udf.NewRegistry(
+		udf.ReadWrite("peek", func(_ context.Context, tx udf.Tx, _ any) (bool, error) {
+			_, found, err := tx.Get(tx.Call().Key)
+			return found, err
+		}),
+		udf.Map("sizes", func(_ context.Context, _ any, b udf.Batch, emit func(int) error) error { return emit(b.Len()) }))
+	require.NoError(t, err)
+	f.Node = startNode(t, o)
+	eventually(t, "it is ready", func() bool { return f.unready() == "" })
+	f.db, err = client.Open(t.Context(), client.Options{Addrs: []string{f.Addr()}, TLSFiles: client.TLSFiles(f.root)})
+	require.NoError(t, err)
+	defer f.db.Close()
+
+	stranger := f.ca.issue(t, dir, "stranger", clientOnly, nameless)
+	early, earlyHTTP := f.redis(t, &stranger), browser(t, f.ca, &stranger)
+	require.Equal(t, "+OK", early.do("SET k 1"))
+	require.Contains(t, early.do("AUTH x"), "without any password configured")
+	require.Equal(t, http.StatusOK, f.ask(t, earlyHTTP, "GET /v1/kv/default?key=k").StatusCode)
+	_, err = f.db.Auth().Enable(t.Context(), "root")
+	require.NoError(t, err)
+	require.Contains(t, early.do("GET k"), "-NOAUTH")
+	require.Equal(t, http.StatusUnauthorized, f.ask(t, earlyHTTP, "GET /v1/kv/default?key=k").StatusCode)
+
+	read, write := grantOn(client.PermissionRead, ""), grantOn(client.PermissionWrite, "")
+	peek, sizes := grantOn(client.PermissionExecute, ""), grantOn(client.PermissionExecute, "")
+	peek.Function, sizes.Function = "peek", "sizes"
+	for name, grants := range map[string][]client.Grant{
+		"none": nil, "read": {read}, "write": {write}, "both": {read, write}, "execute": {peek, sizes},
+		"admin": {{Permission: client.PermissionAdmin, Keyspace: client.AllKeyspaces}}, "prefix": {grantOn(client.PermissionRead, "p/")},
+	} {
+		f.user(t, name, grants...)
+	}
+	t.Run("audit", f.testAudit) // first, because the log omits refusals beyond a rate
+	t.Run("routes", f.testRoutes)
+	t.Run("commands", f.testCommands)
+	t.Run("HTTP credentials", f.testHTTPCredentials)
+	t.Run("Redis credentials", f.testRedisCredentials)
+	t.Run("remembered state", f.testRememberedState)
+	t.Run("rate limit", f.testRateLimit)
+	t.Run("revocation", f.testRevocation)
+}
+
+func (f *frontends) testRoutes(t *testing.T) {
+	c := browser(t, f.ca, nil)
+	var listed []string
+	for _, r := range []struct{ route, request, allowed string }{
+		{"GET /v1/kv/{keyspace}", "GET /v1/kv/default?key=k", readers},
+		{"GET /v1/kv/{keyspace}", "GET /v1/kv/default", readers},
+		{"HEAD /v1/kv/{keyspace}", "HEAD /v1/kv/default?key=k", readers},
+		{"PUT /v1/kv/{keyspace}", "PUT /v1/kv/default?key=h&ttl=1h", writers},
+		{"DELETE /v1/kv/{keyspace}", "DELETE /v1/kv/default?key=h", writers},
+		{"POST /v1/request-id", "POST /v1/request-id", everyUser},
+		{"POST /v1/call/{function}", "POST /v1/call/peek?keyspace=default&key=k", executors},
+		{"POST /v1/run/{function}", "POST /v1/run/sizes?keyspace=default&stream=true", executors},
+		{"", "GET /", everyUser},
+		{"", "GET /cluster.json", everyUser},
+		{"", "GET /metrics", everyUser},
+		{"", "GET /debug/pprof/", "admin"},
+		{"", "GET /debug/pprof/heap", "admin"},
+		{"", "GET /debug/pprof/symbol", "admin"},
+	} {
+		listed = append(listed, r.route)
+		require.Equal(t, http.StatusUnauthorized, f.ask(t, c, r.request).StatusCode, r.request)
+		for user := range strings.FieldsSeq(everyUser) {
+			a := f.ask(t, c, r.request, f.bearer(user))
+			if slices.Contains(strings.Fields(r.allowed), user) {
+				require.Less(t, a.StatusCode, 300, "%s as %s: %s", r.request, user, a.text)
+			} else {
+				require.Equal(t, http.StatusForbidden, a.StatusCode, "%s as %s: %s", r.request, user, a.text)
+			}
+		}
+	}
+	require.Subset(t, listed, f.door.Routes())
+}
+
+func (f *frontends) testCommands(t *testing.T) {
+	const anybody = everyUser + " stranger"
+	table := map[string]string{ // the last answer of each sequence counts
+		"set k 1": writers, "multi;get k;exec": readers, "multi;set k 1;exec": updaters, "fcall peek 1 k": executors, "fcall_ro peek 1 k": "admin",
+		"auth " + f.tokens["none"]: anybody, "reset": anybody, "quit": anybody,
+	}
+	for allowed, lines := range map[string]string{
+		readers: "get k,mget k j,exists k,touch k,ttl k,pttl k,expiretime k,pexpiretime k,strlen k,type k,getrange k 0 1,substr k 0 1,scan 0,watch k",
+		updaters: "append a 1,incr n,decr n,incrby n 1,decrby n 1,del d,del d e,unlink d,expire d 9,pexpire d 9,expireat d 9,pexpireat d 9,persist d," +
+			"getdel d,getex d,getset d 1,mset d 1,msetnx d 1,set d 1 ex 9,setex d 9 1,psetex d 9 1,setnx d 1,setrange d 0 1",
+		everyUser: "acl whoami,client id,command count,config get save,echo a,hello 2,info,ping,select 0,unwatch,multi;discard",
+	} {
+		for line := range strings.SplitSeq(lines, ",") {
+			table[line] = allowed
+		}
+	}
+	names := map[string]bool{}
+	for user := range strings.FieldsSeq(anybody) {
+		for sequence, allowed := range table {
+			c, want, answer := f.redis(t, nil), "-NOAUTH", ""
+			if user != "stranger" {
+				want = "-NOPERM"
+				require.Equal(t, "+OK", c.do("AUTH "+f.tokens[user]))
+			}
+			for line := range strings.SplitSeq(sequence, ";") {
+				names[strings.Fields(line)[0]], answer = true, c.do(line)
+			}
+			if slices.Contains(strings.Fields(allowed), user) {
+				require.NotRegexp(t, "^-", answer, "%s as %s", sequence, user)
+			} else {
+				require.Regexp(t, "^"+want, answer, "%s as %s", sequence, user)
+			}
+			c.Close()
+		}
+	}
+	require.Equal(t, fmt.Sprint(":", len(names)), f.redis(t, &f.root).do("COMMAND COUNT"), "the table has only %v", slices.Sorted(maps.Keys(names)))
+}
+
+func (f *frontends) testHTTPCredentials(t *testing.T) {
+	const get = "GET /v1/kv/default?key=k"
+	c, root := browser(t, f.ca, nil), browser(t, f.ca, &f.root)
+	a := f.ask(t, c, get, "Authorization: Bearer for:"+fmt.Sprintf("%x", "root"))
+	require.Contains(t, a.text, `"unauthenticated"`)
+	require.Contains(t, a.Header.Get("WWW-Authenticate"), "Basic")
+	require.True(t, a.Close)
+
+	basic := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte("x:"+f.tokens["read"]))
+	a = f.ask(t, c, get, basic)
+	require.Equal(t, "1", a.text)
+	require.False(t, a.Close)
+	require.Contains(t, f.ask(t, c, get, basic, "Sec-Fetch-Site: cross-site").text, `"cross_origin"`)
+	require.Equal(t, http.StatusOK, f.ask(t, c, "GET /", basic, "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: document").StatusCode)
+
+	require.Equal(t, "1", f.ask(t, root, get).text)
+	require.Equal(t, http.StatusUnauthorized, f.ask(t, root, get, "Authorization: Bearer wrong").StatusCode)
+	var denied struct{ Code, User, Needs, Command string }
+	require.NoError(t, json.Unmarshal([]byte(f.ask(t, root, get, f.bearer("none")).text), &denied))
+	require.Equal(t, "permission_denied none", denied.Code+" "+denied.User)
+	require.Contains(t, denied.Needs, "read")
+	require.Contains(t, denied.Command, "locus ")
+}
+
+func (f *frontends) testRedisCredentials(t *testing.T) {
+	c := f.redis(t, &f.root)
+	require.Equal(t, "root", c.do("ACL WHOAMI"))
+	for _, wrong := range []string{"AUTH wrong", `AUTH ""`, "AUTH admin " + f.tokens["read"], "HELLO 3 AUTH default wrong"} {
+		require.Contains(t, c.do(wrong), "-WRONGPASS", wrong)
+	}
+	require.Contains(t, c.do("HELLO 3 AUTH read "+f.tokens["read"]), "proto :3")
+	require.Equal(t, "read", c.do("ACL WHOAMI"))
+	require.Equal(t, "+RESET", c.do("RESET"))
+	require.Equal(t, "root", c.do("ACL WHOAMI"))
+
+	// Each command of a pipeline runs as the user before it.
+	c.send(strings.Repeat("AUTH "+f.tokens["none"]+"\r\nGET k\r\nAUTH "+f.tokens["read"]+"\r\nGET k\r\n", 20))
+	for range 20 {
+		require.Regexp(t, `^\+OK -NOPERM .* \+OK 1$`, strings.Join([]string{c.answer(), c.answer(), c.answer(), c.answer()}, " "))
+	}
+
+	c = f.redis(t, nil)
+	c.send("*2\r\n$4\r\nAUTH\r\n$100000\r\n")
+	require.Contains(t, c.answer(), "unauthenticated bulk length")
+}
+
+func (f *frontends) testRememberedState(t *testing.T) {
+	c := f.redis(t, &f.root)
+	c.do("SET p/1 1")
+	c.do("SET p/2 1")
+	c.do("AUTH " + f.tokens["prefix"])
+	require.Contains(t, c.do("SCAN 0"), "-NOPERM")
+	cursor, key, _ := strings.Cut(c.do("SCAN 0 MATCH p/* COUNT 1"), " ")
+	require.Equal(t, "p/1", key)
+	require.Contains(t, c.do("SCAN "+cursor+" MATCH p/*"), "p/2")
+	c.do("AUTH " + f.tokens["read"])
+	require.Contains(t, c.do("SCAN "+cursor+" MATCH p/*"), "invalid cursor")
+
+	web := browser(t, f.ca, nil)
+	id := "Idempotency-Key: " + strings.TrimSpace(f.ask(t, web, "POST /v1/request-id", f.bearer("write")).text)
+	for _, user := range []string{"write", "both", "write"} {
+		a := f.ask(t, web, "PUT /v1/kv/default?key=once", f.bearer(user), id)
+		require.Equal(t, user == "write", a.StatusCode == http.StatusNoContent, a.text)
+	}
+
+	// Only administrators get the statistics of functions.
+	f.user(t, "viewer", client.Grant{Permission: client.PermissionAdmin, Keyspace: client.AllKeyspaces})
+	require.Contains(t, f.ask(t, web, "GET /cluster.json", f.bearer("viewer")).text, `"peek"`)
+	a := f.ask(t, web, "GET /cluster.json", f.bearer("prefix"))
+	require.Contains(t, a.text, `"default"`)
+	require.NotContains(t, a.text, `"peek"`)
+	_, err := f.db.Auth().Revoke(t.Context(), "viewer", client.Grant{Permission: client.PermissionAdmin, Keyspace: client.AllKeyspaces})
+	require.NoError(t, err)
+	require.NotContains(t, f.ask(t, web, "GET /cluster.json", f.bearer("viewer")).text, `"peek"`)
+}
+
+func (f *frontends) testRateLimit(t *testing.T) {
+	f.user(t, "limited")
+	_, err := f.db.Auth().SetLimits(t.Context(), "limited", client.UserLimits{RequestsPerSecond: 1})
+	require.NoError(t, err)
+	c, web := f.redis(t, nil), browser(t, f.ca, nil)
+	c.do("AUTH " + f.tokens["limited"])
+	eventually(t, "Redis refuses", func() bool { return strings.HasPrefix(c.do("PING"), "-TRYAGAIN") })
+	require.Equal(t, "+OK", c.do("MULTI"), "or the commands behind it would run one by one")
+	eventually(t, "HTTP refuses", func() bool {
+		a := f.ask(t, web, "GET /", f.bearer("limited"))
+		return a.StatusCode == http.StatusTooManyRequests && a.Header.Get("Retry-After") == "1" && strings.Contains(a.text, `"rate_limited"`)
+	})
+}
+
+func (f *frontends) testRevocation(t *testing.T) {
+	const records, size = 96, 256 << 10 // more than the sockets hold
+	for i := range records {
+		_, err := f.db.Keyspace("default").Put(t.Context(), fmt.Append(nil, "big/", i), []byte(strings.Repeat("v", size)))
+		require.NoError(t, err)
+	}
+	id := f.user(t, "leaver", grantOn(client.PermissionRead, ""))
+	c, web := f.redis(t, nil), browser(t, f.ca, nil)
+	c.do("AUTH " + f.tokens["leaver"])
+	require.Equal(t, "1", c.do("GET k"))
+	scan := f.begin(t, web, "GET /v1/kv/default?prefix=big/", f.bearer("leaver"))
+	defer scan.Body.Close()
+	require.Equal(t, http.StatusOK, scan.StatusCode)
+
+	_, err := f.db.Auth().RevokeToken(t.Context(), id)
+	require.NoError(t, err)
+	require.Contains(t, c.do("GET k"), "-NOAUTH")
+	_, err = io.Copy(io.Discard, scan.Body)
+	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+}
+
+// testAudit checks that a refusal is logged once, with the user's own address.
+func (f *frontends) testAudit(t *testing.T) {
+	f.user(t, "audited")
+	c, web := f.redis(t, nil), f.dial(t, f.HTTPAddr(), nil)
+	c.do("AUTH " + f.tokens["audited"])
+	require.Contains(t, c.do("GET k"), "-NOPERM")
+	web.send("PUT /v1/kv/default?key=k HTTP/1.1\r\nHost: n\r\n" + f.bearer("audited") + "\r\n\r\n")
+	require.Contains(t, web.answer(), "403")
+	var got []string
+	eventually(t, "the refusals are logged", func() bool {
+		text, err := os.ReadFile(f.o.AuditLog)
+		require.NoError(t, err)
+		got = nil
+		for line := range strings.Lines(string(text)) {
+			var e struct{ User, Action, Address string }
+			if json.Unmarshal([]byte(line), &e) == nil && e.User == "audited" {
+				got = append(got, e.Action+" "+e.Address)
+			}
+		}
+		return len(got) >= 2
+	})
+	require.Equal(t, []string{"Redis get " + c.LocalAddr().String(), "HTTP PUT /v1/kv/default " + web.LocalAddr().String()}, got)
+}
+
+func grantOn(p client.Permission, prefix string) client.Grant {
+	return client.Grant{Permission: p, Keyspace: "default", Prefix: []byte(prefix)}
+}
+
+// user creates a user with a token, and returns the token's id.
+func (f *frontends) user(t *testing.T, name string, grants ...client.Grant) string {
+	t.Helper()
+	_, err := f.db.Auth().CreateUser(t.Context(), name, grants...)
+	require.NoError(t, err)
+	token, err := f.db.Auth().CreateToken(t.Context(), name, 0)
+	require.NoError(t, err)
+	f.tokens[name] = token.Secret
+	return token.ID
+}
+
+func (f *frontends) bearer(user string) string { return "Authorization: Bearer " + f.tokens[user] }
+
+// begin sends "METHOD path" with headers, which are written as "Name: value".
+func (f *frontends) begin(t *testing.T, c *http.Client, request string, headers ...string) *http.Response {
+	t.Helper()
+	method, path, _ := strings.Cut(request, " ")
+	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+f.HTTPAddr()+path, nil)
+	require.NoError(t, err)
+	for _, h := range headers {
+		name, value, _ := strings.Cut(h, ": ")
+		r.Header.Set(name, value)
+	}
+	resp, err := c.Do(r)
+	require.NoError(t, err)
+	return resp
+}
+
+type wholeResponse struct {
+	*http.Response
+	text string
+}
+
+func (f *frontends) ask(t *testing.T, c *http.Client, request string, headers ...string) wholeResponse {
+	t.Helper()
+	resp := f.begin(t, c, request, headers...)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	return wholeResponse{resp, string(text)}
+}
+
+type textConn struct {
+	*tls.Conn
+	t  *testing.T
+	in *bufio.Reader
+}
+
+func (f *frontends) redis(t *testing.T, files *TLSFiles) textConn {
+	return f.dial(t, f.RedisAddr(), files)
+}
+
+func (f *frontends) dial(t *testing.T, address string, files *TLSFiles) textConn {
+	t.Helper()
+	c, err := tls.Dial("tcp", address, browser(t, f.ca, files).Transport.(*http.Transport).TLSClientConfig)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	require.NoError(t, c.SetDeadline(time.Now().Add(testTimeout)))
+	return textConn{c, t, bufio.NewReader(c)}
+}
+
+func (c textConn) send(text string) {
+	_, err := io.WriteString(c, text)
+	require.NoError(c.t, err)
+}
+
+func (c textConn) do(line string) string {
+	c.send(line + "\r\n")
+	return c.answer()
+}
+
+// answer returns a Redis reply, with spaces between its elements, or any other line.
+func (c textConn) answer() string {
+	line, err := c.in.ReadString('\n')
+	require.NoError(c.t, err)
+	line = strings.TrimSpace(line)
+	n, _ := strconv.Atoi(line[1:])
+	switch {
+	case line[0] == '$' && n >= 0:
+		text := make([]byte, n+2)
+		_, err := io.ReadFull(c.in, text)
+		require.NoError(c.t, err)
+		return string(text[:n])
+	case line[0] == '%':
+		n *= 2
+	case line[0] != '*':
+		return line
+	}
+	var elements []string
+	for range n {
+		elements = append(elements, c.answer())
+	}
+	return strings.Join(elements, " ")
+}
