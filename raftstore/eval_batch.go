@@ -260,7 +260,10 @@ func (b *batch) answerRetry(c *command, prior *session.Result) {
 		resp.Error = api.ToProto(api.ErrResultNotKept)
 	case prior.Kind == session.Refused:
 		resp.Error = &locuspb.Error{}
-		err = proto.Unmarshal(prior.Result, resp.Error)
+		if err := proto.Unmarshal(prior.Result, resp.Error); err != nil {
+			b.failed = fmt.Errorf("raftstore: session result of range %s: %w", b.q.r.id, err)
+			return
+		}
 	case message.Call(c.req) != nil || isProcedure(c.req):
 		call := &locuspb.CallResponse{}
 		err = proto.Unmarshal(prior.Result, call)
@@ -278,9 +281,10 @@ func (b *batch) answerRetry(c *command, prior *session.Result) {
 		err = proto.Unmarshal(prior.Result, write)
 		resp.Result = &locuspb.Response_Write{Write: write}
 	}
-	if err != nil {
-		b.failed = fmt.Errorf("raftstore: session result of range %s: %w", b.q.r.id, err)
-		return
+	if err != nil { // the client chooses the kind of a retry, so this is no damage
+		resp.Result, resp.Error = nil, api.ToProto(&api.InvalidArgumentError{
+			Reason: "the request id belongs to another kind of command that was applied before; this one did nothing and needs a request id of its own",
+		})
 	}
 	b.addAnswer(c, resp)
 }
