@@ -64,8 +64,8 @@ func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, erro
 }
 
 // freshOfAll returns a fresh timestamp of all keyspaces. The ranges of a dropped one may be lost for good, so if any range is slow
-// to answer, it finds out which keyspaces there are, and leaves the others out from then on. Without the placement driver it has to
-// wait for all ranges.
+// to answer, it finds out which keyspaces there are, and leaves the others out from then on. While the placement driver does not
+// answer, it has to wait for all ranges.
 func (db *DB) freshOfAll(ctx context.Context, all keys.Span) (Timestamp, error) {
 	const least, most = 100 * time.Millisecond, time.Second
 	spans := []keys.Span{all}
@@ -80,13 +80,18 @@ func (db *DB) freshOfAll(ctx context.Context, all keys.Span) (Timestamp, error) 
 		}
 		return at, err
 	}
-	first, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := db.limited(ctx)
 	defer cancel()
-	if at, err := db.freshOfSpans(first, spans); err == nil {
-		return at, nil
-	}
-	if living := db.livingSpans(ctx, patience); living != nil {
-		spans = living
+	for first := true; first || 3*patience < budget(ctx, 0) && ctx.Err() == nil; first, patience = false, 2*patience {
+		attempt, cancel := context.WithTimeout(ctx, patience)
+		at, err := db.freshOfSpans(attempt, spans)
+		if cancel(); err == nil {
+			return at, nil
+		}
+		if living := db.livingSpans(ctx, patience); living != nil {
+			spans = living
+			break
+		}
 	}
 	return db.freshOfSpans(ctx, spans)
 }
