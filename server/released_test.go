@@ -26,13 +26,13 @@ import (
 // that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
-// format6 transactions that were under way. format7 has records that expire, format8 a procedure, and format9 merged
-// ranges.
+// format6 transactions that were under way. format7 has records that expire, format8 a procedure, format9 merged
+// ranges, and format10 a user.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
-		"format7/killed", "format8/killed", "format9/killed",
+		"format7/killed", "format8/killed", "format9/killed", "format10/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -56,8 +56,11 @@ func TestOpensReleased(t *testing.T) {
 			f, err := db.DescribeFunction(ctx, "area")
 			require.NoError(t, err)
 			require.Len(t, f.Versions, 2)
-			latest := strings.HasPrefix(how, "format9")
+			latest := strings.HasPrefix(how, "format10")
 			if latest {
+				requireFormat10(ctx, t, db)
+			}
+			if strings.HasPrefix(how, "format9") {
 				requireFormat9(ctx, t, db)
 			}
 			if strings.HasPrefix(how, "format8") {
@@ -66,7 +69,7 @@ func TestOpensReleased(t *testing.T) {
 			if strings.HasPrefix(how, "format") {
 				requireFormat2(ctx, t, db)
 			}
-			if strings.HasPrefix(how, "format") && how >= "format3" {
+			if strings.HasPrefix(how, "format") && (how >= "format3" || latest) {
 				requireFormat3(ctx, t, db)
 			}
 			if strings.HasPrefix(how, "format4") {
@@ -94,6 +97,15 @@ func TestOpensReleased(t *testing.T) {
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}
+}
+
+// requireFormat10 reads the user in the directory of cluster version 10.
+func requireFormat10(ctx context.Context, t *testing.T, db *client.DB) {
+	p, err := db.Auth().Policy(ctx)
+	require.NoError(t, err)
+	require.Len(t, p.Users, 1)
+	require.Len(t, p.Users[0].Tokens, 1)
+	require.Equal(t, []client.Grant{{Permission: client.PermissionRead, Keyspace: "carts", Prefix: []byte("ann/")}}, p.Users[0].Grants)
 }
 
 // requireFormat9 checks that both merges in the directory of cluster version 9 hold, and that the remaining boundary is pinned.

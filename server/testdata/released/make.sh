@@ -10,6 +10,7 @@
 # without a lock of a transaction that has not committed. make.sh BINARY ../format7 has instead a record that was deleted when it
 # expired, and one that expires after the node is killed. make.sh BINARY ../format8 has instead a procedure that was called once.
 # make.sh BINARY ../format9 has instead merged ranges, the last of them just before the kill, and a keyspace that was replaced.
+# make.sh BINARY ../format10 has instead a user with a grant and a token.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -58,7 +59,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format10 ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -114,6 +115,11 @@ for how in stopped killed; do
 		sleep 21 # the retention window
 		run range merge "$first"
 		run range merge "$first"
+	fi
+	if [[ ${2:-} == *format10 ]]; then
+		run user create ann
+		run grant read -k carts --prefix ann/ --to ann
+		run token create --user ann --ttl 0 >/dev/null
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
