@@ -105,13 +105,15 @@ type JobStatus struct {
 	State    JobState
 	Err      error  // why the job paused or failed by itself
 	Key      []byte // key on which the function failed; nil: none
-	Visited  uint64 // keys
-	Changed  uint64 // of them, keys that were written or deleted
-	Skipped  uint64 // of them, keys that were skipped because the function failed
-	Total    uint64 // approximate number of keys in the ranges of the span; 0: not counted
-	Rate     uint64 // most keys per second; 0: no limit
-	Created  time.Time
-	Ended    time.Time // zero: it has not ended
+	// Restricted says that the user may not read the job's span. The counts, keys and details of errors are left out.
+	Restricted bool
+	Visited    uint64 // keys
+	Changed    uint64 // of them, keys that were written or deleted
+	Skipped    uint64 // of them, keys that were skipped because the function failed
+	Total      uint64 // approximate number of keys in the ranges of the span; 0: not counted
+	Rate       uint64 // most keys per second; 0: no limit
+	Created    time.Time
+	Ended      time.Time // zero: it has not ended
 	// WaitsFor names what the job can't reach at the moment, or what else holds it up, such as a full disk.
 	WaitsFor []string
 	// Where, ByGroup and MaxErrors are the options of these names.
@@ -300,7 +302,7 @@ func (db *DB) jobs(ctx context.Context, req *locuspb.ListJobsRequest) ([]JobStat
 func jobStatus(j *locuspb.Job) JobStatus {
 	s := JobStatus{
 		ID: j.Id, Keyspace: j.Keyspace, Work: api.JobFunction(j.Work), Version: j.Version, State: jobStates[j.State],
-		Err: public(api.FromProto(j.Reason), nil), Key: j.FailedKey, Visited: j.Visited, Changed: j.Changed, Total: j.Total, Rate: j.Rate,
+		Err: public(api.FromProto(j.Reason), nil), Restricted: j.Restricted, Key: j.FailedKey, Visited: j.Visited, Changed: j.Changed, Total: j.Total, Rate: j.Rate,
 		Created: Timestamp(j.Created).Time(), WaitsFor: j.WaitsFor, Skipped: j.Skipped,
 	}
 	o := j.GetWork().GetOptions()

@@ -264,10 +264,18 @@ type TaskInfo struct {
 
 // Tasks returns the tasks of a keyspace by key, or only the dead ones.
 func (k *Keyspace) Tasks(ctx context.Context, onlyDead bool) iter.Seq2[TaskInfo, error] {
+	return k.TasksIn(ctx, k.All(), onlyDead)
+}
+
+// TasksIn is Tasks for the keys of a span.
+func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq2[TaskInfo, error] {
 	return func(yield func(TaskInfo, error) bool) {
 		stopped := false
 		err := k.withLayout(ctx, func(l *keys.Layout) error {
-			span := keys.KeyspaceSpan(l.ID)
+			span, err := in.in(l)
+			if err != nil || span.Empty() {
+				return err
+			}
 			req := &locuspb.TaskRequest{Action: locuspb.TaskRequest_LIST, Key: span.Start, Span: api.SpanToProto(span), Dead: onlyDead, Limit: 1000}
 			for len(req.Key) > 0 && !stopped {
 				resp, err := k.db.run(ctx, k, taskRequest(req), nil)

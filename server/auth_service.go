@@ -119,8 +119,8 @@ func (n *Node) admitJoin(ctx context.Context, d *placement.Driver, req *locuspb.
 	if err != nil {
 		return nil, err
 	}
-	if p.Enabled() && req.TlsNodeName == "" {
-		return nil, &api.InvalidArgumentError{Reason: auth.ErrNoNodeName.Error()}
+	if err := p.CheckNode(req.TlsNodeName); err != nil {
+		return nil, &api.InvalidArgumentError{Reason: err.Error()}
 	}
 	return p.Encoded(), nil
 }

@@ -58,13 +58,12 @@ func (s *nodeService) Join(ctx context.Context, req *locuspb.JoinRequest) (*locu
 	}
 	resp, err := driverCall(ctx, s.n,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.JoinResponse, error) {
-			policy, err := s.n.admitJoin(ctx, d, req)
-			if err != nil {
+			if _, err := s.n.admitJoin(ctx, d, req); err != nil {
 				return nil, err
 			}
 			resp, err := placement.Await(ctx, func(done func(*locuspb.JoinResponse, error)) { d.Join(req, done) })
-			if err == nil {
-				resp.AuthPolicy = policy
+			if err == nil { // a change that comes after this read waits for the new member
+				resp.AuthPolicy, err = s.n.admitJoin(ctx, d, req)
 			}
 			return resp, err
 		},

@@ -761,6 +761,7 @@ type Job struct {
 	Frontier      uint64   `protobuf:"varint,28,opt,name=frontier,proto3" json:"frontier,omitempty"`                // the lowest of its parts (JobPart.frontier)
 	Into          string   `protobuf:"bytes,29,opt,name=into,proto3" json:"into,omitempty"`                         // name of the keyspace of a window job's results
 	Keys          *Span    `protobuf:"bytes,30,opt,name=keys,proto3" json:"keys,omitempty"`                         // the span in keys of the keyspace; a bound that is missing is that of the keyspace
+	Restricted    bool     `protobuf:"varint,35,opt,name=restricted,proto3" json:"restricted,omitempty"`            // the caller may not read the span, so the counts are left out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1031,6 +1032,13 @@ func (x *Job) GetKeys() *Span {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *Job) GetRestricted() bool {
+	if x != nil {
+		return x.Restricted
+	}
+	return false
 }
 
 type CreateJobRequest struct {
@@ -1770,7 +1778,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xd1\b\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xf1\b\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1807,7 +1815,10 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04next\x18\x1b \x01(\x04R\x04next\x12\x1a\n" +
 	"\bfrontier\x18\x1c \x01(\x04R\bfrontier\x12\x12\n" +
 	"\x04into\x18\x1d \x01(\tR\x04into\x12\"\n" +
-	"\x04keys\x18\x1e \x01(\v2\x0e.locus.v1.SpanR\x04keys\"L\n" +
+	"\x04keys\x18\x1e \x01(\v2\x0e.locus.v1.SpanR\x04keys\x12\x1e\n" +
+	"\n" +
+	"restricted\x18# \x01(\bR\n" +
+	"restricted\"L\n" +
 	"\bRestored\x12\x10\n" +
 	"\fNOT_RESTORED\x10\x00\x12\r\n" +
 	"\tUNDECIDED\x10\x01\x12\f\n" +

@@ -1839,9 +1839,11 @@ type CallRequest struct {
 	DryRun   bool                   `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// optimistic: the call runs on a snapshot, concurrently with other commands, and commits if nothing that it has
 	// read has changed. Otherwise it runs again.
-	Optimistic    bool     `protobuf:"varint,7,opt,name=optimistic,proto3" json:"optimistic,omitempty"`
-	ReadOnly      bool     `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"` // set by the node, from the function's kind: the call is a read
-	Keys          [][]byte `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"`                          // in a TransactRequest only: the global keys that the function may access; the first is `key`
+	Optimistic bool     `protobuf:"varint,7,opt,name=optimistic,proto3" json:"optimistic,omitempty"`
+	ReadOnly   bool     `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"` // set by the node, from the function's kind: the call is a read
+	Keys       [][]byte `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"`                          // in a TransactRequest only: the global keys that the function may access; the first is `key`
+	// restricted is set by the node if the caller may not read all that the function can. The outcome then has no details.
+	Restricted    bool `protobuf:"varint,10,opt,name=restricted,proto3" json:"restricted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1937,6 +1939,13 @@ func (x *CallRequest) GetKeys() [][]byte {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *CallRequest) GetRestricted() bool {
+	if x != nil {
+		return x.Restricted
+	}
+	return false
 }
 
 type CallResponse struct {
@@ -6311,7 +6320,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\breplaced\x18\x0f \x01(\x04H\x00R\breplaced\x88\x01\x01\x12#\n" +
 	"\rextra_written\x18\x0e \x03(\bR\fextraWritten\x12%\n" +
 	"\x0eextra_replaced\x18\r \x03(\x04R\rextraReplacedB\v\n" +
-	"\t_replaced\"\x82\x02\n" +
+	"\t_replaced\"\xa2\x02\n" +
 	"\vCallRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x10\n" +
@@ -6323,7 +6332,11 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"optimistic\x18\a \x01(\bR\n" +
 	"optimistic\x12\x1b\n" +
 	"\tread_only\x18\b \x01(\bR\breadOnly\x12\x12\n" +
-	"\x04keys\x18\t \x03(\fR\x04keys\"\x9e\x01\n" +
+	"\x04keys\x18\t \x03(\fR\x04keys\x12\x1e\n" +
+	"\n" +
+	"restricted\x18\n" +
+	" \x01(\bR\n" +
+	"restricted\"\x9e\x01\n" +
 	"\fCallResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12\x12\n" +
 	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\x12\x18\n" +

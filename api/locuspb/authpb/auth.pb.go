@@ -30,6 +30,7 @@ type Policy struct {
 	FirstEnabled  uint64                 `protobuf:"varint,3,opt,name=first_enabled,json=firstEnabled,proto3" json:"first_enabled,omitempty"` // the revision that first set `enabled`; 0: none has
 	Users         []*User                `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`                                    // sorted by name
 	Requests      []uint64               `protobuf:"fixed64,5,rep,packed,name=requests,proto3" json:"requests,omitempty"`                     // ChangeRequest.id of the latest changes
+	NodeName      string                 `protobuf:"bytes,6,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`              // with `enabled`: the --tls-node-name that every node must have
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,6 +98,13 @@ func (x *Policy) GetRequests() []uint64 {
 		return x.Requests
 	}
 	return nil
+}
+
+func (x *Policy) GetNodeName() string {
+	if x != nil {
+		return x.NodeName
+	}
+	return ""
 }
 
 type User struct {
@@ -987,13 +995,14 @@ var File_locus_auth_v1_auth_proto protoreflect.FileDescriptor
 
 const file_locus_auth_v1_auth_proto_rawDesc = "" +
 	"\n" +
-	"\x18locus/auth/v1/auth.proto\x12\rlocus.auth.v1\x1a\x14locus/v1/types.proto\"\xaa\x01\n" +
+	"\x18locus/auth/v1/auth.proto\x12\rlocus.auth.v1\x1a\x14locus/v1/types.proto\"\xc7\x01\n" +
 	"\x06Policy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12#\n" +
 	"\rfirst_enabled\x18\x03 \x01(\x04R\ffirstEnabled\x12)\n" +
 	"\x05users\x18\x04 \x03(\v2\x13.locus.auth.v1.UserR\x05users\x12\x1a\n" +
-	"\brequests\x18\x05 \x03(\x06R\brequests\"\xa0\x01\n" +
+	"\brequests\x18\x05 \x03(\x06R\brequests\x12\x1b\n" +
+	"\tnode_name\x18\x06 \x01(\tR\bnodeName\"\xa0\x01\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x06grants\x18\x02 \x03(\v2\x0f.locus.v1.GrantR\x06grants\x12,\n" +

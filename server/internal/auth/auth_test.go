@@ -46,7 +46,7 @@ func changed(t *testing.T, p *policy.Policy, ops ...*authpb.Operation) *policy.P
 		p, err = policy.Decode(nil)
 		require.NoError(t, err)
 	}
-	p, err = policy.Apply(p, request(ops...), hlc.FromTime(epoch))
+	p, err = policy.Apply(p, request(ops...), hlc.FromTime(epoch), "node")
 	require.NoError(t, err)
 	return p
 }
@@ -142,12 +142,12 @@ func TestU5DamagedCopyServesNoUser(t *testing.T) {
 
 func TestU6NodeWithoutNodeNameStops(t *testing.T) {
 	c := testConfig(t)
-	c.NodeName = ""
+	c.NodeName = "other"
 	_, err := open(t, c, nil).Apply(changed(t, nil, enable("root")).Encoded())
-	require.ErrorIs(t, err, ErrNoNodeName)
+	require.ErrorContains(t, err, "--tls-node-name node")
 	c.Predates = false
 	_, err = Open(c)
-	require.ErrorIs(t, err, ErrNoNodeName)
+	require.ErrorContains(t, err, "--tls-node-name node")
 }
 
 func TestU12DelegationNeedsANodeCertificate(t *testing.T) {

@@ -23,9 +23,6 @@ const fileHeader = "locus auth 1\n"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrNoNodeName is the error of a node that can't tell nodes from users by their certificates (rule U6).
-var ErrNoNodeName = errors.New("the cluster enforces permissions, so every node needs TLS and --tls-node-name")
-
 // Config holds the dependencies of an Authority.
 type Config struct {
 	FS   vfs.FS
@@ -72,8 +69,9 @@ func Open(c Config) (*Authority, error) {
 		c.Log.Warn("this node's copy of the users and grants can't be read; it serves no client until the placement driver sends another",
 			"file", c.Path, "error", err)
 		return a, nil
-	case p.Enabled() && c.NodeName == "":
-		return nil, ErrNoNodeName
+	}
+	if err := p.CheckNode(c.NodeName); err != nil {
+		return nil, err
 	}
 	a.durable.Store(p)
 	a.install(p)
@@ -103,14 +101,10 @@ func (a *Authority) Apply(encoded []byte) (saved bool, err error) {
 	defer a.applying.Unlock()
 	if now := a.current.Load(); now != nil && now.Revision() >= p.Revision() {
 		p = now
-	} else if !p.Enabled() || a.NodeName != "" {
+	} else if p.CheckNode(a.NodeName) == nil {
 		a.install(p) // first, so that a disk that stalls or is full does not keep a revoked grant alive
 	}
-	saved = a.durable.Load() != p && a.save(p)
-	if p.Enabled() && a.NodeName == "" {
-		return saved, ErrNoNodeName
-	}
-	return saved, nil
+	return a.durable.Load() != p && a.save(p), p.CheckNode(a.NodeName)
 }
 
 // Begin is Apply for a node that joins a cluster, and must not exist without the cluster's policy.

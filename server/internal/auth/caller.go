@@ -57,8 +57,8 @@ type standing struct {
 func (a *Authority) Authenticate(shown Credentials) (*Caller, error) {
 	c := &Caller{a: a, shown: shown}
 	c.shown.Token = ""
-	if shown.Certificate != nil {
-		c.name = shown.Certificate.Subject.CommonName
+	if cert := shown.Certificate; cert != nil && !strings.HasPrefix(cert.Subject.CommonName, policy.NodePrefix) {
+		c.name = cert.Subject.CommonName
 	}
 	encoded, delegation := strings.CutPrefix(shown.Token, delegationPrefix)
 	switch name, err := hex.DecodeString(encoded); {

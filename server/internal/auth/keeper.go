@@ -117,7 +117,7 @@ func (k *Keeper) Change(ctx context.Context, d Driver, req *authpb.ChangeRequest
 	}
 	var next *policy.Policy
 	err = k.withRecords(ctx, term, func(s stored) (err error) {
-		if next, err = policy.Apply(s.policy, req, k.Now()); err != nil || next == s.policy {
+		if next, err = policy.Apply(s.policy, req, k.Now(), k.Local.NodeName); err != nil || next == s.policy {
 			return err
 		}
 		if unready != nil && !s.policy.Enabled() {

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/redact"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
@@ -31,9 +32,19 @@ func NewEvaluator(life context.Context, f *Manager, l *load.Tracker, refetch fun
 	return &evaluator{functions: f, loads: l, absences: &missingKeyspaces{refetch: refetch, life: life, now: time.Now}}
 }
 
-// Evaluate runs one call. The dispatcher resolved and compiled the function before the call was queued, and pinned
-// its version, so the call runs even if another version was activated since, or if this one was removed.
+// Evaluate runs one call, and returns its outcome as the caller may see it.
 func (e *evaluator) Evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locuspb.CallResponse, error) {
+	result, err := e.evaluate(call, tx)
+	if !call.Restricted || errors.Is(err, raftstore.ErrLocked) {
+		return result, err
+	}
+	result, failure := redact.Outcome(call, result, api.ToProto(err))
+	return result, api.FromProto(failure)
+}
+
+// evaluate runs one call. The dispatcher resolved and compiled the function before the call was queued, and pinned
+// its version, so the call runs even if another version was activated since, or if this one was removed.
+func (e *evaluator) evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locuspb.CallResponse, error) {
 	f, ok := e.functions.Pinned(call.Function, call.Version)
 	switch {
 	case !ok && call.Version == 0:

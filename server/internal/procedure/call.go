@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/redact"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
@@ -65,7 +66,8 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 	case err == nil:
 		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Result: c.result}})
 	case isOutcome(err):
-		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Error: api.ToProto(err)}})
+		_, failure := redact.Outcome(c.req.GetProcedure(), nil, api.ToProto(err))
+		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Error: failure}})
 	case api.CodeOf(err) == api.CodeOverloaded:
 		c.answer = kvclient.ErrorResponse(err)
 	default:
@@ -137,7 +139,7 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	out, err := c.last.Run(ctx, meteredTx{tx.Portable(), &c.memory})
 	fuel.Charge(ctx, out.Fuel)
 	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
-	c.result = &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}
+	c.result, _ = redact.Outcome(q, &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}, nil)
 	c.runs++
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err() // the interruption may have caused the error (rule T25)

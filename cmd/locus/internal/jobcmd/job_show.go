@@ -18,23 +18,24 @@ import (
 
 // JobJSON is a job in --output json.
 type JobJSON struct {
-	ID       string   `json:"id"`
-	Kind     string   `json:"kind"`
-	Keyspace string   `json:"keyspace"`
-	Work     string   `json:"work"`
-	Version  uint32   `json:"version,omitempty"`
-	State    string   `json:"state"`
-	Visited  uint64   `json:"visited"`
-	Changed  uint64   `json:"changed"`
-	Spared   uint64   `json:"spared,omitempty"`
-	Total    uint64   `json:"total,omitempty"`
-	Left     float64  `json:"left_seconds,omitempty"`
-	Rate     uint64   `json:"rate,omitempty"`
-	Created  string   `json:"created"`
-	Ended    string   `json:"ended,omitempty"`
-	Key      string   `json:"key,omitempty"`
-	Error    string   `json:"error,omitempty"`
-	WaitsFor []string `json:"waits_for,omitempty"`
+	ID         string   `json:"id"`
+	Kind       string   `json:"kind"`
+	Keyspace   string   `json:"keyspace"`
+	Work       string   `json:"work"`
+	Version    uint32   `json:"version,omitempty"`
+	State      string   `json:"state"`
+	Restricted bool     `json:"restricted,omitempty"` // the counts are hidden
+	Visited    uint64   `json:"visited"`
+	Changed    uint64   `json:"changed"`
+	Spared     uint64   `json:"spared,omitempty"`
+	Total      uint64   `json:"total,omitempty"`
+	Left       float64  `json:"left_seconds,omitempty"`
+	Rate       uint64   `json:"rate,omitempty"`
+	Created    string   `json:"created"`
+	Ended      string   `json:"ended,omitempty"`
+	Key        string   `json:"key,omitempty"`
+	Error      string   `json:"error,omitempty"`
+	WaitsFor   []string `json:"waits_for,omitempty"`
 
 	Where       string           `json:"where,omitempty"`
 	ByGroup     bool             `json:"by_group,omitempty"`
@@ -63,7 +64,7 @@ type skippedKeyJSON struct {
 
 func toJobJSON(j client.JobStatus, form output.Keys) JobJSON {
 	out := JobJSON{
-		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Visited: j.Visited, Changed: j.Changed, Spared: spared(j), Total: j.Total,
+		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Restricted: j.Restricted, Visited: j.Visited, Changed: j.Changed, Spared: spared(j), Total: j.Total,
 		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
 		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped, Kind: string(j.Kind), Late: j.Late, Cron: j.Cron,
 		Start: form.Text(j.Start), End: form.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options, Notes: cli.ProblemNotes(j.Query),
@@ -112,7 +113,7 @@ func jobList(env *cli.Env) *cobra.Command {
 		for i, j := range list {
 			out[i] = toJobJSON(j, env.Keys())
 			visited := output.Count(j.Visited)
-			if j.Kind == client.JobSink { // its process counts nothing
+			if j.Kind == client.JobSink || j.Restricted { // the process of a sink counts nothing
 				visited = ""
 			}
 			t.Row(j.ID, j.Keyspace, workText(j), string(j.State), visited, leftText(j))
@@ -250,6 +251,10 @@ func (l *jobLines) addSpan(j client.JobStatus, form output.Keys) {
 }
 
 func (l *jobLines) addCounts(j client.JobStatus, form output.Keys) {
+	if j.Restricted {
+		l.add("counts", "hidden, because the user may not read the keys")
+		return
+	}
 	names := countNames[j.Kind]
 	visited, skipped := output.Count(j.Visited), output.Count(j.Skipped)
 	if j.Query != nil {

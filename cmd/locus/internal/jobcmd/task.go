@@ -40,9 +40,15 @@ func taskList(env *cli.Env) *cobra.Command {
 		Example: "  locus task list -k images\n  locus task list -k images --dead -o json", Args: cli.ExactArgs(0),
 	}
 	c.Flags().BoolVar(&dead, "dead", false, "only dead tasks")
+	var keys cli.SpanFlags
+	keys.Register(c)
 	c.RunE = env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
-		tasks := []TaskJSON{}
-		for t, err := range db.Keyspace(env.Keyspace).Tasks(ctx, dead) {
+		span, err := keys.Span(env)
+		if err != nil {
+			return err
+		}
+		tasks, ks := []TaskJSON{}, db.Keyspace(env.Keyspace)
+		for t, err := range ks.TasksIn(ctx, span(ks), dead) {
 			if err != nil {
 				return err
 			}

@@ -11,6 +11,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/redact"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -87,23 +89,49 @@ func (b *stream) proceed(ctx context.Context, s scope, req *locuspb.Request, arr
 		b.task(ctx, s, req, done)
 	case req.GetProcedure() != nil:
 		b.procedure(ctx, s, req, done)
+	case req.GetClockAt() != nil: // it may have waited for a lock, whose key the error names
+		b.next(ctx, req, arrived, func(resp *locuspb.Response) {
+			if resp.Error != nil && !s.allowsSpan(api.PermissionRead, api.SpanFromProto(req.GetClockAt().GetSpan())) {
+				resp = &locuspb.Response{Id: resp.Id, Error: redact.Error(resp.Error, "")}
+			}
+			done(resp)
+		})
 	case s.restricted:
-		call := callOf(req)
-		b.next(ctx, req, arrived, func(resp *locuspb.Response) { done(b.redactCall(resp, call, udf.KindReadWrite)) })
+		b.restricted(ctx, req, udf.KindReadWrite, done)
 	default:
 		b.next(ctx, req, arrived, done)
 	}
 }
 
-// procedure executes the call of a procedure, whose errors can describe any data that it may read.
+// restricted executes the call of a function on data that the user may not read.
+func (b *stream) restricted(ctx context.Context, req *locuspb.Request, as udf.Kind, done func(*locuspb.Response)) {
+	call := callOf(req)
+	call.Restricted = true
+	b.next(ctx, req, 0, func(resp *locuspb.Response) { done(b.redactCall(resp, call, as)) })
+}
+
+// procedure executes the call of a procedure, whose errors can describe any keyspace in its manifest.
 func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, done func(*locuspb.Response)) {
 	call := req.GetProcedure()
-	b.next(ctx, req, 0, func(resp *locuspb.Response) {
-		if !s.readsAllOf(call) {
-			resp = b.redactCall(resp, call, udf.KindProcedure)
+	execute := func(f functions.Function) {
+		defer f.Release()
+		if call.Version = f.Version; s.readsAllOf(f.Runnable) {
+			b.next(ctx, req, 0, done)
+		} else {
+			b.restricted(ctx, req, udf.KindProcedure, done)
 		}
-		done(resp)
-	})
+	}
+	if f, ready := b.Functions.Ready(call.Function, call.Version); ready {
+		execute(f)
+		return
+	}
+	go func() { // bounded by the stream's limit of requests
+		if f, err := b.Functions.Resolve(ctx, call.Function, call.Version); err != nil {
+			b.refuse(req, err, done)
+		} else {
+			execute(f)
+		}
+	}()
 }
 
 // task executes a request about tasks. Before it changes one, it reads the task to learn its function.

@@ -174,21 +174,13 @@ func (s *scope) pipeline(p *locuspb.Pipeline) {
 }
 
 // readsAllOf reports whether the user may read everything that a procedure can.
-func (s *scope) readsAllOf(c *locuspb.CallRequest) bool {
-	if s.user.AllowsKeyspace(api.PermissionRead, api.AllKeyspaces) {
-		return true
-	}
-	f, ready := s.Functions.Pinned(c.Function, c.Version) // the dispatcher has set the version
-	if !ready {
-		return false
-	}
-	defer f.Release()
-	declared, ok := f.Runnable.(interface{ Capabilities() udf.Capabilities })
+func (s *scope) readsAllOf(procedure udf.Runnable) bool {
+	declared, ok := procedure.(interface{ Capabilities() udf.Capabilities })
 	if !ok {
 		return false
 	}
 	for _, k := range declared.Capabilities().Keyspaces {
-		if !s.user.AllowsKeyspace(api.PermissionRead, k.Name) { // no grant has the name of a pattern
+		if !s.user.AllowsKeyspace(api.PermissionRead, k.Name) { // a pattern needs a grant on all keyspaces
 			return false
 		}
 	}

@@ -2,7 +2,9 @@ package authorize
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 
 	"google.golang.org/protobuf/proto"
 
@@ -10,17 +12,14 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/internal/auth/policy"
 )
 
 // createJob checks a new job. It then runs with the cluster's own permissions.
 func (s *scope) createJob(req *locuspb.CreateJobRequest) {
-	if w := req.Restored; w != nil {
-		s.work(w, w.Version)
-		s.work(w, req.RestoredVersion)
-	}
-	if req.Work != nil || req.Restored == nil {
-		s.work(req.Work, req.Work.GetVersion())
-	}
+	w := cmp.Or(req.Restored, req.Work)
+	s.work(w, w.GetVersion())
+	s.work(w, req.RestoredVersion)
 }
 
 // work requires what each part of a job's definition needs, with a version of its function. It does not rely on the
@@ -87,9 +86,21 @@ func (s *scope) manage(j *locuspb.Job) {
 		s.restricted = creator.restricted
 	case s.allowsSpan(api.PermissionAdmin, span):
 		s.restricted = api.JobPipeline(w) != nil || !s.allowsSpan(api.PermissionRead, s.wholeGroups(span))
-	default:
-		s.fail(creator.err)
+	case errors.As(creator.err, new(*api.KeyspaceNotFoundError)) && s.readDropped(j):
+		s.restricted = w.GetOptions().GetSink() == nil
+	default: // the job's span and function are not named, because the user may not know them
+		keyspace := j.Keyspace
+		if api.JobPipeline(w) != nil {
+			keyspace = cmp.Or(j.Into, keyspace)
+		}
+		s.deny(api.Grant{Permission: api.PermissionAdmin, Keyspace: keyspace}, "or the permissions that creating the job needs")
 	}
+}
+
+// readDropped reports whether the user could read the span of a job in a keyspace that has been dropped.
+func (s *scope) readDropped(j *locuspb.Job) bool {
+	k := policy.Keyspace{Name: j.Keyspace}
+	return s.user.AllowsSpan(api.PermissionRead, k, k.Span(j.Keys.GetStart(), j.Keys.GetEnd()))
 }
 
 // lookUp returns the job with an id, or fails the request.

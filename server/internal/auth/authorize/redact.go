@@ -3,41 +3,12 @@ package authorize
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/server/internal/redact"
 	"github.com/locuskv/locus/udf"
 )
 
 // The functions of this file make the responses for a user who may run a function, but not read its data (rule U15). They
 // copy the fields that are known to be harmless, so a new field is hidden until it is listed here.
-
-const hidden = "the details are hidden, because the user may not read the data; an administrator can see them with locus fn logs"
-
-// redactError keeps the kind of an error, and what a client needs to retry.
-func redactError(m *locuspb.Error, function string) *locuspb.Error {
-	if m == nil {
-		return nil
-	}
-	out := &locuspb.Error{Code: m.Code, Message: hidden}
-	switch api.Code(m.Code) {
-	case api.CodeRangeNotFound, api.CodeEpochMismatch, api.CodeNotLeaseholder, api.CodeFunctionNotFound, api.CodeKeyspaceNotFound,
-		api.CodeTimestampUnavailable, api.CodeClockOffset, api.CodeDiskFull, api.CodeSessionExpired, api.CodeResultNotKept:
-		return m // they are about the request and the cluster
-	case api.CodeFunction:
-		out.What, out.FunctionCode = function, m.FunctionCode // the function's author has chosen the code
-	case api.CodeFuelExhausted:
-		out.What, out.Limit, out.Got, out.Message = function, m.Limit, m.Got, ""
-	case api.CodeLimit:
-		out.What, out.Limit, out.Got = "a size in function "+function+" (the details are hidden)", m.Limit, m.Limit+1
-	case api.CodeOverloaded:
-		out.What, out.RetryAfterMs = "the node", m.RetryAfterMs
-	case api.CodeDeadline:
-		out.Canceled = m.Canceled
-	case api.CodeAmbiguous:
-		out.Cause = redactError(m.Cause, function)
-	case api.CodeSpanUnavailable: // its span may begin at a record
-		out.Code = uint32(api.CodeUnavailable)
-	}
-	return out
-}
 
 // misuse replaces a redacted error with the reason why a function can't be called in some way, if there is one. That
 // depends on no data.
@@ -57,13 +28,10 @@ func (c *Checker) misuse(redacted *locuspb.Error, function string, version uint3
 }
 
 func (c *Checker) redactCall(resp *locuspb.Response, call *locuspb.CallRequest, as udf.Kind) *locuspb.Response {
-	out := &locuspb.Response{Id: resp.Id, Timestamp: resp.Timestamp}
-	out.Error = c.misuse(redactError(resp.Error, call.Function), call.Function, call.Version, as, call.Codec)
-	if api.Code(out.Error.GetCode()) == api.CodeConflict {
-		out.Error.Key = call.Key
-	}
-	if r := resp.GetCall(); r != nil {
-		out.Result = &locuspb.Response_Call{Call: &locuspb.CallResponse{Result: r.Result, Version: r.Version}}
+	result, err := redact.Outcome(call, resp.GetCall(), resp.Error)
+	out := &locuspb.Response{Id: resp.Id, Timestamp: resp.Timestamp, Error: c.misuse(err, call.Function, call.Version, as, call.Codec)}
+	if result != nil {
+		out.Result = &locuspb.Response_Call{Call: result}
 	}
 	return out
 }
@@ -75,7 +43,7 @@ func (c *Checker) redactRun(m *locuspb.RunResponse, run *locuspb.RunRequest) *lo
 	}
 	out := &locuspb.RunResponse{
 		Restricted: true, Clock: m.Clock, Result: m.Result, Outputs: m.Outputs, Done: m.Done, Timestamp: m.Timestamp, Version: m.Version,
-		Error: c.misuse(redactError(m.Error, run.Function), run.Function, run.Version, as, run.Codec),
+		Error: c.misuse(redact.Error(m.Error, run.Function), run.Function, run.Version, as, run.Codec),
 	}
 	if p := m.Progress; p != nil {
 		out.Progress = &locuspb.Progress{RangesDone: p.RangesDone, RangesTotal: p.RangesTotal}
@@ -86,19 +54,21 @@ func (c *Checker) redactRun(m *locuspb.RunResponse, run *locuspb.RunRequest) *lo
 func redactTask(t *locuspb.Task) *locuspb.Task {
 	return &locuspb.Task{
 		Function: t.Function, Version: t.Version, Codec: t.Codec, Optimistic: t.Optimistic, KeepResult: t.KeepResult, Created: t.Created,
-		State: t.State, Attempts: t.Attempts, Result: t.Result, Error: redactError(t.Error, t.Function), Key: t.Key, Id: t.Id, Due: t.Due,
+		State: t.State, Attempts: t.Attempts, Result: t.Result, Error: redact.Error(t.Error, t.Function), Key: t.Key, Id: t.Id, Due: t.Due,
 	}
 }
 
 func redactJob(j *locuspb.Job) *locuspb.Job {
 	function := api.JobFunction(j.Work)
 	out := &locuspb.Job{
-		Id: j.Id, Created: j.Created, Work: j.Work, Version: j.Version, Wanted: j.Wanted, State: j.State, Reason: redactError(j.Reason, function),
+		Id: j.Id, Created: j.Created, Work: j.Work, Version: j.Version, Wanted: j.Wanted, State: j.State, Reason: redact.Error(j.Reason, function),
 		Rate: j.Rate, Run: j.Run, Revision: j.Revision, EndedMs: j.EndedMs, Restored: j.Restored, Keyspace: j.Keyspace, Into: j.Into, Keys: j.Keys,
 		LagMs: j.LagMs, Next: j.Next, Frontier: j.Frontier,
 	}
 	if j.Work.GetDelete() || j.Work.GetExpireMs() > 0 { // whoever deletes records may know how many
 		out.Visited, out.Changed, out.PartlyCounted = j.Visited, j.Changed, j.PartlyCounted
+	} else {
+		out.Restricted = true
 	}
 	return out
 }

@@ -19,8 +19,9 @@ func (s *scope) task(t *locuspb.TaskRequest) {
 		}
 		s.execute(invocation{function: task.Function, version: task.Version}, s.groupOf(t.Key))
 	case locuspb.TaskRequest_LIST:
-		s.key(api.PermissionRead, t.Key, "a list of tasks shows their keys")
-		s.span(api.PermissionRead, api.SpanFromProto(t.Span), "a list of tasks shows their keys")
+		span := api.SpanFromProto(t.Span)
+		span.Start = t.Key // the range begins there
+		s.span(api.PermissionRead, span, "a list of tasks shows their keys")
 	case locuspb.TaskRequest_GET, locuspb.TaskRequest_CANCEL, locuspb.TaskRequest_RETRY, locuspb.TaskRequest_DISCARD:
 		s.keyspace(t.GetKey())
 	default:

@@ -31,8 +31,9 @@ const (
 	keptRequests = 64
 )
 
-// Apply returns the policy that results from a request, or p itself if it has the request already.
-func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp) (*Policy, error) {
+// Apply returns the policy that results from a request, or p itself if it has the request already. nodeName is the
+// --tls-node-name that all nodes have.
+func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp, nodeName string) (*Policy, error) {
 	if req.Id == 0 {
 		return nil, invalid("the request has no id")
 	}
@@ -47,6 +48,9 @@ func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp) (*Policy, er
 		if err := e.apply(op); err != nil {
 			return nil, err
 		}
+	}
+	if e.NodeName = ""; e.Enabled {
+		e.NodeName = nodeName
 	}
 	b, err := proto.Marshal(e.Policy)
 	if err != nil {

@@ -64,6 +64,14 @@ func (p *Policy) Enabled() bool { return p.message.Enabled }
 // FirstEnabled is the revision that first enforced permissions; 0 if none has.
 func (p *Policy) FirstEnabled() uint64 { return p.message.FirstEnabled }
 
+// CheckNode returns an error unless a node with this --tls-node-name would tell nodes from users as the others do (rule U6).
+func (p *Policy) CheckNode(name string) error {
+	if p.Enabled() && name != p.message.NodeName {
+		return fmt.Errorf("the cluster enforces permissions, so every node needs TLS and --tls-node-name %s", p.message.NodeName)
+	}
+	return nil
+}
+
 // User returns a user, or nil.
 func (p *Policy) User(name string) *User { return p.users[name] }
 

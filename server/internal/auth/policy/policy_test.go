@@ -20,7 +20,7 @@ import (
 var now = hlc.FromTime(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
 
 func apply(p *Policy, at hlc.Timestamp, ops ...*authpb.Operation) (*Policy, error) {
-	return Apply(p, &authpb.ChangeRequest{Id: rand.Uint64() | 1, Operations: ops}, at)
+	return Apply(p, &authpb.ChangeRequest{Id: rand.Uint64() | 1, Operations: ops}, at, "node")
 }
 
 func createOp(name string) *authpb.Operation {
