@@ -324,11 +324,17 @@ func (m *Map) Living(id ids.KeyspaceID) bool {
 
 // Layout returns how keys of a keyspace are encoded; false if the keyspace is unknown or dropped.
 func (m *Map) Layout(id ids.KeyspaceID) (keys.Layout, bool) {
+	_, l, ok := m.Named(id)
+	return l, ok
+}
+
+// Named is Layout together with the keyspace's name.
+func (m *Map) Named(id ids.KeyspaceID) (string, keys.Layout, bool) {
 	k, ok := m.load().keyspaces[id]
 	if !ok || k.Dropped {
-		return keys.Layout{}, false
+		return "", keys.Layout{}, false
 	}
-	return message.Layout(k), true
+	return k.Name, message.Layout(k), true
 }
 
 // Functions lists the registered functions as of the last heartbeat.

@@ -44,10 +44,27 @@ func (a *Authority) budgetOf(u *policy.User) *budget {
 // reached. A frontend's requests were counted when they arrived there.
 func (c *Caller) Admit() (*policy.User, error) {
 	s, err := c.valid()
-	if err != nil || s.budget == nil || c.delegated {
+	if err != nil {
 		return s.user, err
 	}
-	return s.user, c.limited(s, "requests", s.budget.limits.Requests, s.budget.takeRequest(boottime.Now()))
+	return s.user, c.count(s)
+}
+
+// AdmitOnStream is Admit or User for a request on a stream under Watch. The stream ends when the credential expires, so
+// the clock is not read.
+func (c *Caller) AdmitOnStream(counts bool) (*policy.User, error) {
+	s := c.standing()
+	if s.err != nil || !counts {
+		return s.user, s.err
+	}
+	return s.user, c.count(s)
+}
+
+func (c *Caller) count(s *standing) error {
+	if s.budget == nil || c.delegated {
+		return nil
+	}
+	return c.limited(s, "requests", s.budget.limits.Requests, s.budget.takeRequest(boottime.Now()))
 }
 
 // AdmitFunction returns an *api.RateLimitError if the user has used up its fuel. Otherwise it returns the context in

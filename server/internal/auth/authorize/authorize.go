@@ -51,14 +51,6 @@ type scope struct {
 	limit int
 }
 
-// userOf returns a caller's user for one request, which may count against its limit.
-func userOf(caller *auth.Caller, counts bool) (*policy.User, error) {
-	if counts {
-		return caller.Admit()
-	}
-	return caller.User()
-}
-
 // decide runs a check, and repeats it if it needs a keyspace that the node does not know yet.
 func (c *Checker) decide(ctx context.Context, u *policy.User, check func(*scope)) (*scope, error) {
 	s := &scope{Checker: c, user: u}
@@ -106,11 +98,10 @@ func (s *scope) keyspace(key []byte) (policy.Keyspace, bool) {
 }
 
 func (s *scope) keyspaceByID(id ids.KeyspaceID) (policy.Keyspace, bool) {
-	l, known := s.Map.Layout(id)
-	switch name := s.Map.NameOf(id); {
+	switch name, l, known := s.Map.Named(id); {
 	case id == kvclient.SystemKeyspace || s.Map.Own(id):
 		s.adminOnly()
-	case known && name != "":
+	case known:
 		return policy.Keyspace{Name: name, Layout: l}, true
 	case s.fetched || s.Map.Gone(id):
 		s.fail(&api.KeyspaceNotFoundError{Name: "#" + strconv.FormatUint(uint64(id), 10)})

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/redact"
 	"github.com/locuskv/locus/udf"
@@ -38,7 +39,7 @@ type stream struct {
 
 // execute does not block, and allocates nothing for a get or a put that is allowed.
 func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
-	u, err := userOf(b.caller, counts(req))
+	u, err := b.caller.AdmitOnStream(counts(req))
 	if err == nil && callOf(req) != nil {
 		ctx, err = b.caller.AdmitFunction(ctx)
 	}
@@ -55,17 +56,19 @@ func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 		return
 	}
 	s := scope{Checker: b.Checker, user: u}
-	if s.request(req); s.err != errUnknownKeyspace {
-		b.proceed(ctx, s, req, arrived, done)
+	if s.request(req); s.err == errUnknownKeyspace {
+		go b.fetchAndExecute(ctx, u, req, done) // bounded by the stream's limit of requests
 		return
 	}
-	go func(ctx context.Context) { // bounded by the stream's limit of requests
-		if s, err := b.decide(ctx, u, func(s *scope) { s.request(req) }); err != nil {
-			b.refuse(req, err, done)
-		} else {
-			b.proceed(ctx, *s, req, 0, done)
-		}
-	}(ctx)
+	b.proceed(ctx, &s, req, arrived, done)
+}
+
+func (b *stream) fetchAndExecute(ctx context.Context, u *policy.User, req *locuspb.Request, done func(*locuspb.Response)) {
+	if s, err := b.decide(ctx, u, func(s *scope) { s.request(req) }); err != nil {
+		b.refuse(req, err, done)
+	} else {
+		b.proceed(ctx, s, req, 0, done)
+	}
 }
 
 // counts reports whether a request counts against a user's limit. The others only maintain or end what it has begun.
@@ -81,17 +84,18 @@ func callOf(req *locuspb.Request) *locuspb.CallRequest {
 	return cmp.Or(req.GetCall(), req.GetProcedure(), req.GetTransact().GetCall(), req.GetTransactAdds().GetCall())
 }
 
-func (b *stream) proceed(ctx context.Context, s scope, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+// proceed executes a request that has been checked. It passes on copies of the scope, so that this stays on the stack.
+func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
 	switch {
 	case s.err != nil:
 		b.refuse(req, s.err, done)
 	case req.GetTask() != nil:
-		b.task(ctx, s, req, done)
+		b.task(ctx, *s, req, done)
 	case req.GetProcedure() != nil:
-		b.procedure(ctx, s, req, done)
-	case req.GetClockAt() != nil: // it may have waited for a lock, whose key the error names
+		b.procedure(ctx, *s, req, done)
+	case req.GetClockAt() != nil && !s.allowsSpan(api.PermissionRead, api.SpanFromProto(req.GetClockAt().GetSpan())):
 		b.next(ctx, req, arrived, func(resp *locuspb.Response) {
-			if resp.Error != nil && !s.allowsSpan(api.PermissionRead, api.SpanFromProto(req.GetClockAt().GetSpan())) {
+			if resp.Error != nil { // it may name the key of a lock
 				resp = &locuspb.Response{Id: resp.Id, Error: redact.Error(resp.Error, "")}
 			}
 			done(resp)

@@ -94,7 +94,10 @@ func (c *Checker) admit(ctx context.Context, caller *auth.Caller, method string,
 	if !listed {
 		return ctx, nil, api.ErrPermission
 	}
-	u, err := userOf(caller, !r.free)
+	u, err := caller.User()
+	if err == nil && !r.free {
+		u, err = caller.Admit()
+	}
 	if err == nil && r.functions {
 		ctx, err = caller.AdmitFunction(ctx)
 	}
