@@ -50,3 +50,15 @@ func ExampleKeyspace_Tasks() {
 	// false <nil>
 	// false <nil>
 }
+
+// A user whose grants cover only a prefix lists the tasks of that prefix.
+func ExampleKeyspace_TasksIn() {
+	_, ks := newKeyspace("tasks-in", client.KeyspaceOptions{})
+	for _, key := range []string{"eu/1", "us/1"} {
+		must(client.NewFunc[int64, int64]("counter").Later(ctx, ks.Key([]byte(key)), 1, client.Delay(time.Hour)))
+	}
+	for task, err := range ks.TasksIn(ctx, ks.Prefix([]byte("eu/")), false) {
+		fmt.Printf("%s %v\n", task.Key, err)
+	}
+	// Output: eu/1 <nil>
+}

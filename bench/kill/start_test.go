@@ -210,8 +210,8 @@ func TestStartOnNewerFormat(t *testing.T) {
 		edit func(text []byte) []byte
 		says []string
 	}{
-		{"directory", fixed("LOCUS"), func(text []byte) []byte {
-			return bytes.Replace(text, []byte("format 9"), []byte("format 99"), 1)
+		{"directory", fixed("LOCUS"), func([]byte) []byte {
+			return []byte("locus data format 99\n")
 		}, []string{"format 99", "use a newer release"}},
 		{"log", oldestSegment, newerSegment, []string{"format 2", "use a newer release"}},
 		{"engine", fixed("engine/MANIFEST"), newerManifest, []string{"format 2", "another format"}},
