@@ -312,6 +312,9 @@ func (n *Node) serve(context.Context) error {
 	n.checker = &authorize.Checker{
 		Authority: n.authority, Guard: n.guard, Map: n.cmap, Functions: n.functions, Refetch: n.refetchKeyspaces, Jobs: n.jobs.ListJobs,
 	}
+	if n.dir.Format() >= version.Users { // an earlier driver would never confirm
+		n.authority.AwaitConfirmation()
+	}
 	creds := n.creds.server
 	if n.creds.own != nil {
 		creds = tlsfiles.Credentials(n.serverTLS)
@@ -334,6 +337,9 @@ func (n *Node) serve(context.Context) error {
 //
 // The doors of a node are clients with the node's own certificate, which is no cause for a warning.
 func (n *Node) warnAmbiguousCertificate(c *x509.Certificate) {
+	if n.o.TLSNodeName != "" { // the certificate has that name, so it was issued for a node
+		return
+	}
 	hash := sha256.Sum256(c.Raw)
 	if slices.ContainsFunc(n.cmap.Nodes(), func(i *locuspb.NodeInfo) bool { return bytes.Equal(i.GetCertificate().GetHash(), hash[:]) }) {
 		return

@@ -73,7 +73,7 @@ func testConfig(t *testing.T) Config {
 func open(t *testing.T, c Config, p *policy.Policy) *Authority {
 	a, err := Open(c)
 	require.NoError(t, err)
-	if a.Confirm(); p != nil {
+	if p != nil {
 		_, err = a.Apply(p.Encoded())
 		require.NoError(t, err)
 	}
@@ -138,6 +138,14 @@ func TestU5DamagedCopyServesNoUser(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, refusal(a, certificate("root")), name)
 	}
+}
+
+func TestU8NodeThatStartsWaitsForTheDriver(t *testing.T) {
+	a := open(t, testConfig(t), changed(t, nil, enable("root")))
+	a.AwaitConfirmation()
+	require.ErrorIs(t, refusal(a, certificate("root")), errNoPolicy)
+	a.Confirm()
+	require.NoError(t, refusal(a, certificate("root")))
 }
 
 func TestU6NodeWithoutNodeNameStops(t *testing.T) {

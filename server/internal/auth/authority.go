@@ -38,10 +38,9 @@ type Config struct {
 // Authority is a node's copy of the policy, with the state of its callers. It is safe for concurrent use.
 type Authority struct {
 	Config
-	opened  time.Time
 	current atomic.Pointer[policy.Policy] // nil while the file is damaged
 
-	confirmed        atomic.Bool
+	catchingUp       atomic.Bool
 	refused, limited atomic.Uint64
 
 	applying sync.Mutex                    // held by Apply
@@ -58,7 +57,7 @@ type Authority struct {
 // Open reads the node's copy of the policy. If that is damaged or missing, the node serves no user until it gets the
 // policy again (rule U5).
 func Open(c Config) (*Authority, error) {
-	a := &Authority{Config: c, opened: time.Now()}
+	a := &Authority{Config: c}
 	a.mu.watches, a.mu.budgets = make(map[*watch]struct{}), make(map[string]*budget)
 	p, err := a.read()
 	switch {
@@ -158,15 +157,20 @@ func (a *Authority) Report() *locuspb.AuthReport {
 	return r
 }
 
-// Confirm records that the driver has compared the node's policy with its own, and sent that if it was later.
-func (a *Authority) Confirm() { a.confirmed.Store(true) }
-
-// startGrace is how long after its start a node without a confirmation assumes that it may have missed changes.
+// startGrace is how long a node that starts waits for the changes that it may have missed, before it serves users.
 const startGrace = 5 * time.Second
 
-func (a *Authority) catchingUp() bool {
-	return !a.confirmed.Load() && time.Since(a.opened) < startGrace
+// AwaitConfirmation keeps users out until Confirm is called, for at most startGrace (rule U8). It does nothing on a node
+// that can't enforce permissions.
+func (a *Authority) AwaitConfirmation() {
+	if a.NodeName != "" {
+		a.catchingUp.Store(true)
+		time.AfterFunc(startGrace, a.Confirm)
+	}
 }
+
+// Confirm records that the driver has compared the node's policy with its own, and sent that if it was later.
+func (a *Authority) Confirm() { a.catchingUp.Store(false) }
 
 // Policy returns the current policy; nil if the node has none.
 func (a *Authority) Policy() *policy.Policy { return a.current.Load() }

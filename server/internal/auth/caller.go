@@ -70,9 +70,6 @@ func (a *Authority) Authenticate(shown Credentials) (*Caller, error) {
 		c.name = policy.NodePrefix + c.name
 	}
 	_, err := c.User()
-	if err != nil && a.catchingUp() && (c.hasToken || c.name != "") {
-		err = &api.UnavailableError{Reason: "the node has just started, and may not know the latest users: " + strings.TrimPrefix(err.Error(), "locus: ")}
-	}
 	return c, err
 }
 
@@ -85,6 +82,8 @@ func (c *Caller) User() (*policy.User, error) {
 func (c *Caller) valid() (*standing, error) {
 	s := c.standing()
 	switch {
+	case c.a.catchingUp.Load() && !c.IsNode():
+		return s, errNoPolicy
 	case s.err != nil:
 		return s, s.err
 	case s.expires.IsZero() || c.a.Now().Before(s.expires):

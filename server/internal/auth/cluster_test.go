@@ -37,7 +37,13 @@ func TestU8NodesDecideWithoutTheDriver(t *testing.T) {
 		require.ErrorAs(t, connect(ctx, c, n.Addr(), alice), new(*client.AuthenticationError))
 	}
 
-	late := c.Nodes[2]
+	late, dave := c.Nodes[2], c.Token(t, "dave")
+	require.NoError(t, late.Stop(ctx))
+	_, err = c.DB.Auth().RemoveUser(ctx, "dave")
+	require.NoError(t, err)
+	require.NoError(t, late.Restart(ctx))
+	require.ErrorAs(t, connect(ctx, c, late.Addr(), dave), new(*client.AuthenticationError), "a node that starts first asks the driver")
+
 	require.NoError(t, late.Stop(ctx))
 	done, err = c.DB.Auth().RemoveUser(ctx, "bob")
 	require.NoError(t, err)

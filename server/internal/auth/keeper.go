@@ -85,11 +85,11 @@ func (k *Keeper) Run(ctx context.Context) {
 			return
 		case term := <-k.loads:
 			attempt, cancel := context.WithTimeout(ctx, kvclient.WriteTimeout)
-			p, err := k.load(attempt, term)
+			_, err := k.load(attempt, term)
 			cancel()
 			if err != nil { // the next heartbeat asks again
 				k.Local.Log.Debug("reading the users and grants failed", "error", err)
-			} else if k.anyBehind(p) {
+			} else if k.Local.NodeName != "" { // nodes that have just started may be waiting
 				k.AskForHeartbeats()
 			}
 		}

@@ -46,17 +46,6 @@ func (k *Keeper) Heartbeat(term *locuspb.Condition, req *locuspb.HeartbeatReques
 
 func (r report) has(p *policy.Policy) bool { return !r.GetMissing() && r.GetRevision() >= p.Revision() }
 
-func (k *Keeper) anyBehind(p *policy.Policy) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, r := range k.mu.reports {
-		if !r.has(p) {
-			return true
-		}
-	}
-	return false
-}
-
 // awaitNodes returns the stores that have not confirmed a policy in time.
 func (k *Keeper) awaitNodes(ctx context.Context, d Driver, p *policy.Policy) (pending []uint64, err error) {
 	late, err := k.await(ctx, d, func(r report) bool { return r.has(p) })

@@ -22,7 +22,8 @@ import (
 const recoverExample = "  locus recover plan --lost 2,3 > plan.json\n  locus recover apply plan.json"
 
 const recoveryLoss = `What may be lost in these ranges:
-  - Writes after the time shown, even acknowledged ones. In range 1 these are changes of keyspaces and functions.
+  - Writes after the time shown, even acknowledged ones. In range 1 these are changes of keyspaces, functions and
+    users, so a revoked grant or token may be valid again.
   - Parts of recent transactions. Recent tasks, messages and job steps may be missing or run twice.
   - All history. Watchers, sinks, triggers, window jobs and snapshot reads stop with an error.
 `
@@ -162,6 +163,7 @@ func applyRecovery(ctx context.Context, env *cli.Env, db *client.DB, plan client
 2. Start new nodes with empty directories and --join, and run "locus status --wait --survive 1".
 3. Run "locus job list", and resynchronize sinks, triggers and watchers with --existing. It sends no deletes, so
    first clear each receiver's copy, which may have writes that are gone.
+4. If the cluster has users, check "locus user list" and "locus token list", and repeat recent revocations.
 `, output.Quantity(len(plan.Ranges), "range"), lostStores(plan))
 	return err
 }

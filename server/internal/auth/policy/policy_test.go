@@ -111,6 +111,15 @@ func TestInvalidChanges(t *testing.T) {
 	}
 }
 
+func TestTheLastAdministratorStays(t *testing.T) {
+	p := withUser(t, &authpb.Operation{User: "u", Kind: &authpb.Operation_Enable{}})
+	remove := &authpb.Operation{User: "u", Kind: &authpb.Operation_RemoveUser{}}
+	_, err := apply(p, now, remove)
+	require.ErrorContains(t, err, "no administrator left")
+	_, err = apply(p, now, remove, &authpb.Operation{User: "v", Kind: &authpb.Operation_Enable{}})
+	require.NoError(t, err)
+}
+
 func TestExpiredTokensAreDropped(t *testing.T) {
 	hash := api.HashToken("t")
 	p := withUser(t, &authpb.Operation{User: "u", Kind: &authpb.Operation_CreateToken{CreateToken: &authpb.CreateToken{Hash: hash[:], TtlMs: 1000}}})
