@@ -119,18 +119,24 @@ func TestStoresThatCannotBeDrained(t *testing.T) {
 	n := startNode(t, testOptions(t, t.TempDir()))
 	drain := func(store uint64) error {
 		_, err := (&locusService{n: n}).DrainNode(t.Context(), &locuspb.DrainNodeRequest{StoreId: store})
-		require.ErrorAs(t, err, new(*api.InvalidArgumentError))
+		require.Error(t, err)
 		return err
 	}
-	require.ErrorContains(t, drain(7), "the cluster has no store 7")
+	err := drain(7)
+	require.ErrorAs(t, err, new(*api.InvalidArgumentError))
+	require.ErrorContains(t, err, "the cluster has no store 7")
 
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	earlier := grpc.NewServer() // it knows no method
 	go func() { _ = earlier.Serve(listener) }()
 	defer earlier.Stop()
-	eventually(t, "the refusal names the release", func() bool { // a heartbeat may bring a map without the store
+	// The driver does not know the store, so any heartbeat removes it from the map again and closes its connection,
+	// also during the call.
+	eventually(t, "the refusal names the release", func() bool {
 		n.cmap.AddNodes([]*locuspb.NodeInfo{{StoreId: 7, Address: listener.Addr().String()}})
-		return strings.Contains(drain(7).Error(), "store 7 runs an earlier release")
+		err = drain(7)
+		return strings.Contains(err.Error(), "store 7 runs an earlier release")
 	})
+	require.ErrorAs(t, err, new(*api.InvalidArgumentError))
 }
