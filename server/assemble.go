@@ -37,6 +37,7 @@ import (
 	"github.com/locuskv/locus/server/transport"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/operators"
+	queuefunc "github.com/locuskv/locus/udf/queue"
 	redisfunc "github.com/locuskv/locus/udf/redis"
 	"github.com/locuskv/locus/udf/wasm"
 )
@@ -64,7 +65,7 @@ func (n *Node) assemble(context.Context) error {
 		compiler = n.o.watchCompiler(compiler)
 	}
 	n.functions = functions.NewManager(functions.Config{
-		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function())...),
+		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), NeedRecords: n.needRecords, NeedProcedures: n.needProcedures,
 		NeedColumns: func() error { return n.gate.Refuse(version.Columns) },

@@ -171,6 +171,10 @@ var components = []component{
 		because: "the server of the tests is a program like any other",
 	},
 	{
+		path: "queue", knows: with("client"), tests: []string{"locustest", "udf"},
+		because: "producers and workers are clients, and must not link a node",
+	},
+	{
 		path: "sink", knows: with("client"), tests: []string{"locustest", "server"},
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
@@ -225,7 +229,7 @@ var components = []component{
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
-		path: "bench", knows: with("api", "client", "examples", "internal/health", "internal/version", "server", "sink", "udf"),
+		path: "bench", knows: with("api", "queue", "client", "examples", "internal/health", "internal/version", "server", "sink", "udf"),
 		tests:   []string{"locustest"},
 		because: "load generators and checkers see a cluster from outside",
 	},

@@ -1,0 +1,93 @@
+// Package queuefmt defines the stored form of a work queue and the messages of its built-in function. The public
+// package queue and the function in udf/queue share it.
+//
+// A queue is one group, whose prefix is its escaped name and a slash. Numbers in keys are 16 hexadecimal digits.
+//
+//	state            State
+//	job/ID           the payload, which is written once
+//	in               a signal without a value, which wakes waiting workers
+//	in/ID            Incoming: enqueued by a transaction, and not yet seen by a claim
+//	ready/POSITION   Ready: positions are consecutive, so a claim reads the first job without a scan
+//	timer/TIME/ID    Timer: the end of a delay or of a visibility timeout
+//	owner/ID         Delivery: the delivery that owns the job
+//	dead/ID          Dead
+//
+// Invariant: a job has its payload and exactly one record under in/, ready/, timer/ or dead/. It has an owner if and
+// only if that record is a Timer with InFlight set. All times are Unix milliseconds of the cluster's clock.
+package queuefmt
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"strings"
+)
+
+// Delimiter ends the group prefix of a queue.
+const Delimiter = '/'
+
+// ID identifies a job.
+type ID [16]byte
+
+func (id ID) String() string { return hex.EncodeToString(id[:]) }
+
+// ParseID is the inverse of ID.String.
+func ParseID(s string) (ID, error) {
+	b, err := hex.DecodeString(s)
+	if err != nil || len(b) != len(ID{}) {
+		return ID{}, fmt.Errorf("%.64q is not a job ID, which has 32 hexadecimal digits", s)
+	}
+	return ID(b), nil
+}
+
+// Keys is the group prefix of a queue. Its methods return the keys of the queue's records.
+type Keys string
+
+var escaper = strings.NewReplacer("%", "%25", "/", "%2F")
+
+// KeysOf returns the keys of the queue with a name.
+func KeysOf(name string) Keys { return Keys(escaper.Replace(name) + string(Delimiter)) }
+
+// State returns the key of the queue's State.
+func (k Keys) State() []byte { return k.with("state") }
+
+// Signal returns the key that wakes waiting workers. It is a prefix of Inbox, so one watch covers both.
+func (k Keys) Signal() []byte { return k.with("in") }
+
+// Inbox returns the prefix of the Incoming records.
+func (k Keys) Inbox() []byte { return k.with("in/") }
+
+// Timers returns the prefix of the Timer records.
+func (k Keys) Timers() []byte { return k.with("timer/") }
+
+// DeadLetters returns the prefix of the Dead records.
+func (k Keys) DeadLetters() []byte { return k.with("dead/") }
+
+// Payload returns the key of a job's payload.
+func (k Keys) Payload(id ID) []byte { return hex.AppendEncode(k.with("job/"), id[:]) }
+
+// Incoming returns the key of a job's Incoming record.
+func (k Keys) Incoming(id ID) []byte { return hex.AppendEncode(k.Inbox(), id[:]) }
+
+// Owner returns the key of a job's Delivery.
+func (k Keys) Owner(id ID) []byte { return hex.AppendEncode(k.with("owner/"), id[:]) }
+
+// Dead returns the key of a job's Dead record.
+func (k Keys) Dead(id ID) []byte { return hex.AppendEncode(k.DeadLetters(), id[:]) }
+
+// Ready returns the key of a position in the list of ready jobs.
+func (k Keys) Ready(position uint64) []byte { return appendNumber(k.with("ready/"), position) }
+
+// Timer returns the key of a job's Timer.
+func (k Keys) Timer(due int64, id ID) []byte {
+	return hex.AppendEncode(append(appendNumber(k.Timers(), uint64(due)), '/'), id[:])
+}
+
+func (k Keys) with(part string) []byte {
+	const room = 16 + 1 + 32 // for a number and an ID
+	return append(append(make([]byte, 0, len(k)+len(part)+room), k...), part...)
+}
+
+func appendNumber(b []byte, n uint64) []byte {
+	return hex.AppendEncode(b, binary.BigEndian.AppendUint64(nil, n))
+}

@@ -1,0 +1,113 @@
+package queuefmt
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+)
+
+// Function is the name of the built-in function. Its argument is a Request, and its result a Response.
+const Function = "locus.queue"
+
+// Never is State.NextDue when there is no timer.
+const Never = math.MaxInt64
+
+// State is the record that only the function reads and writes, so transactions never conflict on it.
+type State struct {
+	Head, Tail uint64 // the ready jobs have the positions [Head, Tail)
+	NextDue    int64  // no timer is due earlier
+	NextSweep  int64  // when a claim looks at the inbox and the timers even if jobs are ready
+}
+
+// Incoming is a job that a transaction has enqueued. Its delay begins at the timestamp of the record.
+type Incoming struct {
+	ID    ID
+	Delay int64
+}
+
+// Ready is a job that can be claimed.
+type Ready struct {
+	ID         ID
+	Deliveries uint32 // so far
+}
+
+// Timer makes a job ready, or dead, when it is due.
+type Timer struct {
+	Ready
+	Due      int64
+	InFlight bool
+	Last     bool // the job has no deliveries left
+}
+
+// Delivery is the ownership of a job.
+type Delivery struct {
+	Timer
+	Token uint64 // the position from which the job was claimed, which no other delivery has
+}
+
+// Dead is a dead letter. It is followed by the reason.
+type Dead struct {
+	Ready
+	Died int64
+}
+
+// Op is an operation of the function.
+type Op uint8
+
+// The operations. Their numbers are part of the protocol.
+const (
+	Enqueue Op = iota + 1
+	Claim
+	Extend
+	Ack
+	Release
+	Retry
+	Discard
+)
+
+// Request is followed by the payload for Enqueue, and by the reason for Release.
+type Request struct {
+	Op            Op
+	ID            ID
+	Token         uint64
+	Millis        int64 // the delay or the visibility timeout
+	MaxDeliveries uint32
+}
+
+// Response is followed by the payload of a claimed job.
+type Response struct {
+	// Found is false if no job was ready, the delivery does not own the job, or there is no such dead letter.
+	Found bool
+	Ready
+	Token uint64
+	// Wait is the number of milliseconds after which a claim that found nothing should be repeated, or Never.
+	Wait int64
+}
+
+// Record is a stored record or a message.
+type Record interface {
+	State | Incoming | Ready | Timer | Delivery | Dead | Request | Response
+}
+
+// format is the first byte of every record.
+const format = 1
+
+// Encode returns a record followed by rest.
+func Encode[R Record](r R, rest []byte) []byte {
+	b := append(make([]byte, 0, 64+len(rest)), format)
+	b, err := binary.Append(b, binary.BigEndian, r)
+	if err != nil {
+		panic(err) // every Record has a fixed size
+	}
+	return append(b, rest...)
+}
+
+// Decode is the inverse of Encode. rest is a part of b.
+func Decode[R Record](b []byte) (r R, rest []byte, err error) {
+	if len(b) > 0 && b[0] == format {
+		if n, err := binary.Decode(b[1:], binary.BigEndian, &r); err == nil {
+			return r, b[1+n:], nil
+		}
+	}
+	return r, nil, fmt.Errorf("%.32q is not a valid %T: it is missing, or was not written by this release's queue package", b, r)
+}

@@ -1,0 +1,119 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/queuefmt"
+)
+
+// Counts are the numbers of jobs in each state.
+type Counts struct {
+	Ready    int // including those whose delay has ended
+	Delayed  int
+	InFlight int // including those whose timeout has expired, until a claim takes them back
+	Dead     int
+}
+
+// Counts counts the jobs at one timestamp. It reads a small record for each job that is delayed, in flight or dead, or
+// that a transaction has enqueued since the last claim.
+func (q *Queue) Counts(ctx context.Context) (Counts, error) {
+	at, err := q.ks.Fresh(ctx, q.ks.Prefix([]byte(q.keys)))
+	if err != nil {
+		return Counts{}, err
+	}
+	var c Counts
+	waiting := func(due int64) {
+		if due > at.Time().UnixMilli() {
+			c.Delayed++
+		} else {
+			c.Ready++
+		}
+	}
+	err = each(ctx, q, at, q.keys.State(), func(s queuefmt.State, _ client.Item) { c.Ready += int(s.Tail - s.Head) })
+	if err == nil {
+		err = each(ctx, q, at, q.keys.Inbox(), func(job queuefmt.Incoming, item client.Item) {
+			waiting(item.Timestamp.Time().UnixMilli() + job.Delay)
+		})
+	}
+	if err == nil {
+		err = each(ctx, q, at, q.keys.Timers(), func(t queuefmt.Timer, _ client.Item) {
+			if t.InFlight {
+				c.InFlight++
+			} else {
+				waiting(t.Due)
+			}
+		})
+	}
+	if err == nil {
+		err = each(ctx, q, at, q.keys.DeadLetters(), func(queuefmt.Dead, client.Item) { c.Dead++ })
+	}
+	if err != nil {
+		return Counts{}, err
+	}
+	return c, nil
+}
+
+func each[R queuefmt.Record](ctx context.Context, q *Queue, at client.Timestamp, prefix []byte, visit func(R, client.Item)) error {
+	for item, err := range q.ks.Scan(ctx, q.ks.Prefix(prefix), client.AtTimestamp(at)) {
+		if err != nil {
+			return err
+		}
+		r, _, err := queuefmt.Decode[R](item.Value)
+		if err != nil {
+			return err
+		}
+		visit(r, item)
+	}
+	return nil
+}
+
+// DeadLetter is a job that was not acknowledged in any of its deliveries. It stays until it is retried or discarded.
+type DeadLetter struct {
+	ID         string
+	Payload    []byte
+	Deliveries int
+	Reason     string // why the last delivery failed
+	Died       time.Time
+}
+
+// DeadLetters yields the dead letters in the order of their IDs. An error ends the sequence. The body of the loop may
+// call Retry and Discard.
+func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
+	return func(yield func(DeadLetter, error) bool) {
+		for item, err := range q.ks.Scan(ctx, q.ks.Prefix(q.keys.DeadLetters())) {
+			var letter DeadLetter
+			if err == nil {
+				letter, err = q.deadLetter(ctx, item.Value)
+			}
+			if errors.Is(err, client.ErrNotFound) {
+				continue // it was removed after the scan began
+			}
+			if !yield(letter, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (q *Queue) deadLetter(ctx context.Context, record []byte) (DeadLetter, error) {
+	d, reason, err := queuefmt.Decode[queuefmt.Dead](record)
+	if err != nil {
+		return DeadLetter{}, err
+	}
+	payload, err := q.ks.Get(ctx, q.keys.Payload(d.ID))
+	return DeadLetter{d.ID.String(), payload.Value, int(d.Deliveries), string(reason), time.UnixMilli(d.Died)}, err
+}
+
+// Retry makes a dead letter ready again, and resets its count of deliveries.
+func (q *Queue) Retry(ctx context.Context, id string) error {
+	return q.change(ctx, id, queuefmt.Request{Op: queuefmt.Retry}, nil, ErrNoDeadLetter)
+}
+
+// Discard deletes a dead letter.
+func (q *Queue) Discard(ctx context.Context, id string) error {
+	return q.change(ctx, id, queuefmt.Request{Op: queuefmt.Discard}, nil, ErrNoDeadLetter)
+}
