@@ -46,7 +46,8 @@
 //	every change of a span       Keyspace.Watch
 //	a function on changes, times DB.CreateTrigger, CreateSchedule, CreateWindow
 //	the cluster itself           DB.Status, Nodes, Ranges, Keyspaces, Functions
-//	a queue, a lock, an update   the package's examples, in example_patterns_test.go
+//	a work queue                 package queue
+//	a lock, an update            the package's examples, in example_patterns_test.go
 //
 // # Guarantees
 //

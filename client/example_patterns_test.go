@@ -9,43 +9,6 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-// Of several workers one gets each job: who deletes it first. The keys are in the order in which the jobs are taken. A worker
-// that may fail puts the job back, or writes down what it works on in the same group by a Batch.
-func Example_queue() {
-	_, ks := newKeyspace("jobs", client.KeyspaceOptions{})
-	for _, job := range []string{"0001 resize", "0002 mail"} {
-		must(ks.Put(ctx, []byte(job[:4]), []byte(job[5:])))
-	}
-
-	take := func() (job string, err error) {
-		for {
-			first := ks.Scan(ctx, ks.All(), client.Limit(1))
-			taken := false
-			for item, err := range first {
-				if err != nil {
-					return "", err
-				}
-				_, err = ks.Delete(ctx, item.Key, client.IfTimestamp(item.Timestamp))
-				if lost := (*client.ConditionError)(nil); errors.As(err, &lost) {
-					taken = true // another worker was faster: look for the next job
-					continue
-				}
-				return string(item.Value), err
-			}
-			if !taken {
-				return "", nil // there is no job
-			}
-		}
-	}
-	for range 3 {
-		fmt.Printf("%q\n", must(take()))
-	}
-	// Output:
-	// "resize"
-	// "mail"
-	// ""
-}
-
 // A lock belongs to whoever wrote its record, until it is released or its time is over. The holder renews it in time. The
 // timestamp of the record can accompany what the holder does elsewhere, so that a holder who was too slow is refused there.
 func Example_lock() {
