@@ -47,6 +47,7 @@ type transactions struct {
 	begun  atomic.Int64     // operations on lists, which determine the generation
 	// procedures is set if the cluster supports procedures, and with them Tx.Add on the nodes.
 	procedures bool
+	queue      *queueLoad // nil if the nodes may lack the function of queues
 
 	mu struct {
 		sync.Mutex
@@ -103,6 +104,11 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 	}
 	if err := t.openAccounts(ctx); err != nil {
 		return fmt.Errorf("creating the accounts: %w", err)
+	}
+	if version.Number(s.Upgrade.Version) >= version.Users {
+		if t.queue, err = l.startQueue(ctx); err != nil {
+			return fmt.Errorf("creating the queue: %w", err)
+		}
 	}
 	l.transactions = t
 	for i, w := range l.clients {
@@ -208,6 +214,9 @@ func (l *Load) judgeTransactions(ctx context.Context) error {
 		if err := t.viewLeases(ctx, l.admin); err != nil {
 			return err
 		}
+	}
+	if err := t.queue.judge(ctx); err != nil {
+		return err
 	}
 	call := l.clock.Now()
 	there := make(map[place]string)
