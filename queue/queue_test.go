@@ -48,11 +48,11 @@ func TestMain(m *testing.M) {
 var names atomic.Int64
 
 func open(t *testing.T, o Options) *Queue {
-	return openNamed(t, fmt.Sprint(t.Name(), names.Add(1)), o)
+	return openNamed(t, "queues", fmt.Sprint(t.Name(), names.Add(1)), o)
 }
 
-func openNamed(t *testing.T, name string, o Options) *Queue {
-	q, err := Open(t.Context(), SharedDB, "queues", name, o)
+func openNamed(t *testing.T, keyspace, name string, o Options) *Queue {
+	q, err := Open(t.Context(), SharedDB, keyspace, name, o)
 	require.NoError(t, err)
 	t.Cleanup(q.Close)
 	return q
@@ -279,8 +279,10 @@ func TestWork(t *testing.T) {
 }
 
 func TestNamesAreText(t *testing.T) {
+	keyspace := fmt.Sprint("names-", names.Add(1))
+	require.NoError(t, CreateKeyspace(t.Context(), SharedDB, keyspace))
 	for _, name := range []string{"a", "a/", "a%2F", "a/in/", "\xff\x00 ü", strings.Repeat("/", MaxNameLen)} {
-		q := openNamed(t, name, Options{})
+		q := openNamed(t, keyspace, name, Options{})
 		enqueueTx(t, q, 300, name)
 		require.Equal(t, name, string(claim(t, q).Payload))
 		requireCounts(t, q, Counts{Ready: 299, InFlight: 1})
