@@ -47,7 +47,8 @@
 //	a function on changes, times DB.CreateTrigger, CreateSchedule, CreateWindow
 //	the cluster itself           DB.Status, Nodes, Ranges, Keyspaces, Functions
 //	a work queue                 package queue
-//	a lock, an update            the package's examples, in example_patterns_test.go
+//	a lock, a leader election    package lock
+//	an update                    the package's examples, in example_patterns_test.go
 //
 // # Guarantees
 //

@@ -4,36 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/locuskv/locus/client"
 )
-
-// A lock belongs to whoever wrote its record, until it is released or its time is over. The holder renews it in time. The
-// timestamp of the record can accompany what the holder does elsewhere, so that a holder who was too slow is refused there.
-func Example_lock() {
-	_, db := startNode()
-	ks, key, ttl := db.Keyspace("default"), []byte("lock/report"), client.TTL(30*time.Second)
-
-	held, err := ks.Put(ctx, key, []byte("ann"), client.IfAbsent(), ttl)
-	fmt.Println("ann:", err)
-
-	_, err = ks.Put(ctx, key, []byte("bob"), client.IfAbsent(), ttl)
-	if taken := (*client.ConditionError)(nil); errors.As(err, &taken) {
-		left := time.Until(taken.Current.Expires.Time())
-		fmt.Printf("bob: it belongs to %s for %s\n", taken.Current.Value, left.Round(30*time.Second))
-	}
-
-	held, err = ks.Put(ctx, key, []byte("ann"), client.IfTimestamp(held), ttl)
-	fmt.Println("renewed:", err)
-	_, err = ks.Delete(ctx, key, client.IfTimestamp(held))
-	fmt.Println("released:", err)
-	// Output:
-	// ann: <nil>
-	// bob: it belongs to ann for 30s
-	// renewed: <nil>
-	// released: <nil>
-}
 
 // A value that depends on the old one is written on the condition that nobody has written meanwhile, and computed again if
 // somebody has. A function on the key, such as counter, does the same in one step, however many callers there are.

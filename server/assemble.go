@@ -36,6 +36,7 @@ import (
 	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/server/transport"
 	"github.com/locuskv/locus/udf"
+	lockfunc "github.com/locuskv/locus/udf/lock"
 	"github.com/locuskv/locus/udf/operators"
 	queuefunc "github.com/locuskv/locus/udf/queue"
 	redisfunc "github.com/locuskv/locus/udf/redis"
@@ -65,7 +66,7 @@ func (n *Node) assemble(context.Context) error {
 		compiler = n.o.watchCompiler(compiler)
 	}
 	n.functions = functions.NewManager(functions.Config{
-		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function())...),
+		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(), lockfunc.Function())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), NeedRecords: n.needRecords, NeedProcedures: n.needProcedures,
 		NeedColumns: func() error { return n.gate.Refuse(version.Columns) },

@@ -175,6 +175,10 @@ var components = []component{
 		because: "producers and workers are clients, and must not link a node",
 	},
 	{
+		path: "lock", knows: with("client"), tests: []string{"locustest"},
+		because: "locks use the cluster as every program can, with its user's rights",
+	},
+	{
 		path: "sink", knows: with("client"), tests: []string{"locustest", "server"},
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
@@ -216,7 +220,7 @@ var components = []component{
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{
-		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "placement/simulate", "raftstore/storesim", "server", "sink", "udf"),
+		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "lock", "placement/simulate", "raftstore/storesim", "server", "sink", "udf"),
 		tests:   []string{"locustest"},
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},
@@ -229,7 +233,7 @@ var components = []component{
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
-		path: "bench", knows: with("api", "queue", "client", "examples", "internal/health", "internal/version", "server", "sink", "udf"),
+		path: "bench", knows: with("api", "queue", "client", "examples", "internal/health", "lock", "internal/version", "server", "sink", "udf"),
 		tests:   []string{"locustest"},
 		because: "load generators and checkers see a cluster from outside",
 	},
@@ -255,7 +259,7 @@ var components = []component{
 		because: "a child process is one process, whatever it serves",
 	},
 	{
-		path: "bench/load/sidebyside", knows: with("client", "bench/cluster", "bench/load", "bench/tpcc", "internal/health"),
+		path: "bench/load/sidebyside", knows: with("client", "bench/cluster", "bench/load", "bench/tpcc", "internal/health", "lock"),
 		because: "both stores are driven as processes, in the same way",
 	},
 	{

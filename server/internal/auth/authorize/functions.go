@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/lockqueue"
 	"github.com/locuskv/locus/internal/queuefmt"
 	"github.com/locuskv/locus/internal/redis"
 	"github.com/locuskv/locus/server/internal/auth/policy"
@@ -34,6 +35,7 @@ var builtins = map[string]func(invocation) (writes bool){
 	api.FunctionSelect:   func(invocation) bool { return false },
 	api.FunctionDescribe: func(invocation) bool { return false },
 	queuefmt.Function:    func(invocation) bool { return true },
+	lockqueue.Function:   func(invocation) bool { return true },
 	redis.Function:       redisWrites,
 }
 

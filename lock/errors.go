@@ -1,0 +1,16 @@
+package lock
+
+import "errors"
+
+var (
+	// ErrLocked is returned by TryLock if the lock is held.
+	ErrLocked = errors.New("lock: the lock is held")
+	// ErrLost means that a lease could not be renewed in time, so another process may hold the lock.
+	ErrLost = errors.New("lock: the lock may have been lost")
+	// ErrReleased is the cause with which the context of a lease ends after Unlock or Resign.
+	ErrReleased = errors.New("lock: the lock was released")
+	// ErrNotHeld means that a token does not belong to the current holder.
+	ErrNotHeld = errors.New("lock: the token does not hold the lock")
+	// ErrNoLeader is returned by Election.Leader if there is no leader.
+	ErrNoLeader = errors.New("lock: the election has no leader")
+)

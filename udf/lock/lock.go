@@ -1,0 +1,62 @@
+// Package lockfunc has the built-in function that changes the records of a distributed lock in one atomic step. The
+// rules are in internal/lockqueue.
+package lockfunc
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/udf"
+)
+
+// Function returns the function.
+func Function() udf.Function { return udf.ReadWrite(lockqueue.Function, call) }
+
+func call(_ context.Context, tx udf.Tx, r lockqueue.Request) (reply lockqueue.Reply, err error) {
+	keys, now := tx.Call().Keys, hlc.Timestamp(tx.Call().Timestamp)
+	if len(keys) != 2 {
+		return reply, &api.InvalidArgumentError{Reason: lockqueue.Function + " must be called on the two keys of a lock"}
+	}
+	var q lockqueue.Queue
+	var holder lockqueue.Holder
+	if err := read(tx, keys[0], &q); err != nil {
+		return reply, err
+	}
+	if err := read(tx, keys[1], &holder); err != nil {
+		return reply, err
+	}
+	reply = q.Apply(r, now)
+	queue, err := json.Marshal(q)
+	if err != nil {
+		return reply, err
+	}
+	if r.Op == lockqueue.Join && len(queue) > lockqueue.MaxBytes {
+		return reply, &api.LimitError{What: "bytes in the queue of a lock", Limit: lockqueue.MaxBytes, Got: int64(len(queue))}
+	}
+	if err := tx.PutTTL(keys[0], queue, q.TTL(now)); err != nil || q.Holder() == holder {
+		return reply, err
+	}
+	if len(q.Entries) == 0 {
+		return reply, tx.Delete(keys[1])
+	}
+	next, err := json.Marshal(q.Holder())
+	if err != nil {
+		return reply, err
+	}
+	return reply, tx.Put(keys[1], next)
+}
+
+func read(tx udf.Tx, key []byte, into any) error {
+	value, found, err := tx.Get(key)
+	if err != nil || !found {
+		return err
+	}
+	if err := json.Unmarshal(value, into); err != nil {
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the record %q does not belong to a lock", key)}
+	}
+	return nil
+}
