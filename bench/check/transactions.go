@@ -70,6 +70,9 @@ type TransactionCounts struct {
 	// Procedures counts acknowledged calls, and LeaseViews the checks of all leases. Both need cluster version 8.
 	Procedures int64 `json:"procedures"`
 	LeaseViews int64 `json:"lease_views"`
+	// FencedWrites counts the writes of the holders of a lock, and FencedOff the rejected ones of former holders.
+	FencedWrites int64 `json:"fenced_writes"`
+	FencedOff    int64 `json:"fenced_off"`
 	// Kills is the number of kills of a single node, and Unavailable the longest time from one of them until every
 	// account had been read and written again.
 	Kills         int           `json:"kills"`
@@ -114,6 +117,11 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 	for i, w := range l.clients {
 		l.run(w.useAccounts, i)
 		l.run(w.useLists, i)
+	}
+	if version.Number(s.Upgrade.Version) >= version.Users { // every node has the built-in function
+		if err := t.startLocks(ctx); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 			"  locus bench peers --ranges 64 --rows put/256/1000/zipfian,ycsb-a/64 --output json",
 		Args: cli.ExactArgs(0),
 	}
-	c.AddCommand(benchPeersTPCC(env))
+	c.AddCommand(benchPeersLock(env), benchPeersTPCC(env))
 	f := c.Flags()
 	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of measurements per row")
 	f.DurationVar(&o.Duration, "duration", o.Duration, "duration of each measurement")

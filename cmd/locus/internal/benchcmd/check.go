@@ -205,6 +205,7 @@ func printTransactions(w io.Writer, c check.TransactionCounts) {
 	}
 	fmt.Fprintf(w, "accounts       %s transfers, %s sums checked\n", output.Count(c.Transfers), output.Count(c.Sums))
 	fmt.Fprintf(w, "lists          %s transactions that appended, %s reads\n", output.Count(c.Appends), output.Count(c.ListReads))
+	fmt.Fprintf(w, "locks          %s fenced writes, %s of former holders rejected\n", output.Count(c.FencedWrites), output.Count(c.FencedOff))
 	fmt.Fprintf(w, "transactions   %s runs repeated, %s outcomes unknown, %s refused\n",
 		output.Count(c.Reruns), output.Count(c.Ambiguous), output.Count(c.Refused))
 	if c.Kills > 0 {

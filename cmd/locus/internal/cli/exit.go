@@ -61,9 +61,19 @@ func Printed(err error) error { return &PrintedError{err} }
 
 func (e *PrintedError) Unwrap() error { return e.error }
 
+// statusError is an error with an exit status of its own.
+type statusError struct {
+	error
+	status int
+}
+
+// WithStatus returns an error that ends the process with the given status.
+func WithStatus(err error, status int) error { return &statusError{err, status} }
+
 // ExitStatus returns the exit status that an error ends the process with.
 func ExitStatus(err error) int {
 	var (
+		chosen      *statusError
 		stopped     *interruption
 		usage       *usageError
 		ambiguous   *client.AmbiguousError
@@ -75,6 +85,8 @@ func ExitStatus(err error) int {
 	switch {
 	case err == nil:
 		return 0
+	case errors.As(err, &chosen):
+		return chosen.status
 	case errors.As(err, &stopped):
 		return statusSignal + int(stopped.signal)
 	case errors.Is(err, ErrInterrupted):
@@ -155,8 +167,7 @@ func Interruptible(ctx context.Context, grace time.Duration, f func(ctx context.
 // Exit ends the process. An interrupted process ends by the signal itself, as if it had not been caught: a shell that
 // runs a loop then ends the loop too, where it would go on after a mere exit status.
 func Exit(status int) {
-	if status > statusSignal {
-		s := syscall.Signal(status - statusSignal)
+	if s := syscall.Signal(status - statusSignal); s == syscall.SIGINT || s == syscall.SIGTERM {
 		signal.Reset(s)
 		if p, err := os.FindProcess(os.Getpid()); err == nil && p.Signal(s) == nil {
 			<-time.After(time.Second) // the signal arrives at once; some systems can't deliver it

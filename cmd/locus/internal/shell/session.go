@@ -135,6 +135,7 @@ func (noInput) Read([]byte) (int, error) {
 var notInShell = map[string]string{
 	"start":      "a node runs until it is stopped: start it in a terminal of its own",
 	"demo":       "the demo runs its own nodes: start it in a terminal of its own",
+	"lock":       "the command that it runs needs the terminal: start it in a terminal of its own",
 	"sink":       "a sink runs until it is stopped: start it in a terminal of its own",
 	"shell":      "already in the shell",
 	"completion": "tab completion is built in; the scripts are for other shells",
