@@ -35,6 +35,22 @@ func ExampleKeyspace_Watch() {
 	// delete ada "", was "Paris", <nil>
 }
 
+// The watcher learns which sessions of administrators have timed out.
+func ExampleExpiries() {
+	_, sessions := newKeyspace("expiring-sessions", client.KeyspaceOptions{})
+	w := must(sessions.Watch(ctx, sessions.All(), client.Expiries(), client.Previous(), client.Where(`role == "admin"`)))
+	defer w.Close()
+	must(sessions.Put(ctx, []byte("bob"), []byte(`{"role":"guest"}`), client.TTL(time.Millisecond)))
+	must(sessions.Put(ctx, []byte("ada"), []byte(`{"role":"admin"}`), client.TTL(100*time.Millisecond)))
+	for range 2 {
+		c := firstChange(w)
+		fmt.Printf("%s %s, expired: %v, was %q\n", c.Kind, c.Key, c.Expired(), c.Previous)
+	}
+	// Output:
+	// put ada, expired: false, was ""
+	// delete ada, expired: true, was "{\"role\":\"admin\"}"
+}
+
 // A copy of all open orders: first those that are there, then each one that is opened or closed.
 func ExampleExisting() {
 	_, orders := newKeyspace("open-orders", client.KeyspaceOptions{})

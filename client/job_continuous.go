@@ -30,6 +30,8 @@ type Trigger struct {
 	Where string
 	// Previous sets udf.Change.Previous.
 	Previous bool
+	// Expiries also runs the function when an expired record is removed (see udf.Change.Expired). It needs cluster version 10.
+	Expiries bool
 	// Existing runs the function first for each existing record.
 	Existing bool
 	// Recursive runs the function for its own writes, too. A chain of more than 16 calls ends in a dead task.
@@ -51,7 +53,7 @@ func (db *DB) CreateTrigger(ctx context.Context, name string, t Trigger) (*Job, 
 	}
 	w := &locuspb.JobWork{Function: t.Run, Version: t.Version, Codec: uint32(locuspb.Codec_JSON)}
 	api.SetJobOptions(w, &locuspb.JobOptions{Where: t.Where, Trigger: &locuspb.Trigger{
-		Previous: t.Previous, Existing: t.Existing, Recursive: t.Recursive, Optimistic: t.Optimistic,
+		Previous: t.Previous, Existing: t.Existing, Recursive: t.Recursive, Optimistic: t.Optimistic, Expiries: t.Expiries,
 	}})
 	return createJob(ctx, t.On.ks, name, w, 0, t.On.in)
 }
@@ -190,6 +192,7 @@ func (s *JobStatus) describe(j *locuspb.Job) {
 	case o.GetTrigger() != nil:
 		s.Kind = JobTrigger
 		option(o.Trigger.Previous, "previous")
+		option(o.Trigger.Expiries, "expiries")
 		option(o.Trigger.Existing, "existing")
 		option(o.Trigger.Recursive, "recursive")
 		option(o.Trigger.Optimistic, "optimistic")

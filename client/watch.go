@@ -49,8 +49,12 @@ type Change struct {
 	// Previous is the value that was replaced or deleted; nil if there was none, or without the option Previous.
 	Previous  []byte
 	Timestamp Timestamp
-	Expires   Timestamp // of a Put; 0: never. Expiry itself produces no change.
+	// Expires is when the value of a Put expires; 0: never. A Delete has it only if it removes an expired record.
+	Expires Timestamp
 }
+
+// Expired reports whether the change is the removal of an expired record. Only the option Expiries delivers those.
+func (c Change) Expired() bool { return c.Kind == Delete && c.Expires != 0 }
 
 // Watcher delivers the changes of a span. Keyspace.Watch makes it. One goroutine at a time may loop over Changes; the other
 // methods may be called by any.
@@ -156,7 +160,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	db := w.ks.db
 	ctx, cancel := context.WithTimeout(w.ctx, min(db.o.Timeout, unlimited))
 	defer cancel()
-	fo := clientcore.FeedOptions{Previous: o.previous}
+	fo := clientcore.FeedOptions{Previous: o.previous, Expiries: o.expiries}
 	whole, err := span.in(w.layout)
 	if err == nil {
 		fo.Where, err = oneCondition(o.where)
@@ -370,8 +374,8 @@ func (w *Watcher) mark() (c Change, in time.Duration) {
 // change converts a change of a page. Its slices were allocated for it alone when the page was decoded.
 func (w *Watcher) change(m *locuspb.Change) Change {
 	c := Change{Kind: Delete, Key: m.Key[min(len(m.Key), w.layout.HeaderLen()):], Previous: m.Previous, Timestamp: Timestamp(m.Timestamp)}
-	if !m.Deleted {
-		c.Kind, c.Value, c.Expires = Put, nonNil(m.Value), Timestamp(m.Expires)
+	if c.Expires = Timestamp(m.Expires); !m.Deleted {
+		c.Kind, c.Value = Put, nonNil(m.Value)
 	}
 	return c
 }

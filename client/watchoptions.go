@@ -8,13 +8,14 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Resolved or Hold.
+// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, Resolved or Hold.
 type WatchOption interface{ applyWatch(*watchOptions) }
 
 type watchOptions struct {
 	position           Position
 	from               *Timestamp
 	existing, previous bool
+	expiries           bool
 	where              []string
 	resolved           *time.Duration
 	hold               time.Duration
@@ -42,6 +43,11 @@ func Existing() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.e
 
 // Previous sets Change.Previous.
 func Previous() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.previous = true }) }
+
+// Expiries also delivers a Delete when an expired record is removed, which is usually about a second after it has expired.
+// Change.Expired tells it from other deletes. Where is applied to the expired value, and Previous delivers that value. A record
+// that is overwritten or deleted before it is removed has no such change. All nodes must support cluster version 10.
+func Expiries() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.expiries = true }) }
 
 // minResolved is the shortest interval of marks. Nodes end the time of a parked request with their next tick.
 const minResolved = 100 * time.Millisecond

@@ -155,6 +155,7 @@ func (q *feedRequest) serve() {
 		q.fail(err)
 		return
 	}
+	q.awaitExpiries()
 	feed := q.r.openFeed()
 	p := newPage(q)
 	err := p.read(feed)
@@ -216,5 +217,6 @@ func (q *feedRequest) answer(p *page) {
 	q.r.store.metrics.changesRead.Add(uint64(len(p.changes)))
 	q.reply(&locuspb.Response{Timestamp: uint64(p.to), Result: &locuspb.Response_Changes{Changes: &locuspb.ChangesResponse{
 		Span: api.SpanToProto(p.span), To: uint64(p.to), Changes: p.changes, Existing: q.op.Kind == locuspb.ChangesRequest_EXISTING,
+		Expiries: q.op.Expiries,
 	}}})
 }

@@ -60,7 +60,7 @@ func (p *page) read(feed *rangeFeed) error {
 	if feed != nil && q.op.Kind == locuspb.ChangesRequest_CHANGES {
 		if entries, _, ok := feed.Read(q.from, 0); ok { // also those above the page, which may end locks
 			p.end(&st)
-			if len(entries) == 0 || q.Match == nil && !q.op.Previous {
+			if len(entries) == 0 || q.Match == nil && !q.op.Previous && !q.op.Expiries {
 				return p.addEntries(entries)
 			}
 			if before := entries[0].Seq - 1; p.store.holds.AcquireOld(before) { // the values before are in the engine
@@ -138,11 +138,7 @@ func (p *page) add(key []byte, v engine.Value, deleted bool, seq ids.Seq) (added
 	if q.Match != nil && deleted && previous == nil {
 		return nil, nil
 	}
-	if len(p.spare) == 0 {
-		p.spare = make([]locuspb.Change, min(len(p.changes)+1, 256))
-	}
-	c := &p.spare[0]
-	p.spare, p.changes = p.spare[1:], append(p.changes, c)
+	c := p.next()
 	c.Key, c.Deleted, c.Timestamp = key, deleted, uint64(v.Timestamp)
 	if !deleted {
 		c.Value, c.Expires = v.Data, uint64(v.Expires)
@@ -151,6 +147,16 @@ func (p *page) add(key []byte, v engine.Value, deleted bool, seq ids.Seq) (added
 		c.Previous = previous
 	}
 	return c, nil
+}
+
+// next appends an empty change to the page.
+func (p *page) next() *locuspb.Change {
+	if len(p.spare) == 0 {
+		p.spare = make([]locuspb.Change, min(len(p.changes)+1, 256))
+	}
+	c := &p.spare[0]
+	p.spare, p.changes = p.spare[1:], append(p.changes, c)
+	return c
 }
 
 // before returns the value that an entry has replaced; nil if there was none, or if the filter does not select it.
@@ -192,8 +198,8 @@ func (p *page) addEntries(entries []tail.Entry) (err error) {
 	var changes []tailChange
 	for i := range entries {
 		e := &entries[i]
-		if e.Sweep != nil {
-			continue // an expiry is not a change (rule C10)
+		if e.Sweep != nil && !p.q.op.Expiries {
+			continue // rule C10
 		}
 		for j := range e.Data {
 			if w, ts := &e.Data[j], e.Timestamp(&e.Data[j]); p.q.from < ts && ts <= p.to && p.span.Contains(w.Key) {
@@ -224,6 +230,12 @@ func (p *page) addEntries(entries []tail.Entry) (err error) {
 			if causes, err = decodeCauses(causesIn(w.in.Batch)); err != nil {
 				return p.damaged(err)
 			}
+		}
+		if w.in.Sweep != nil {
+			if err := p.addExpiry(w.Key, w.ts, w.in.Seq); err != nil {
+				return err
+			}
+			continue
 		}
 		c, err := p.add(w.Key, engine.Value{Timestamp: w.ts, Expires: w.Expires, Data: w.Value}, w.Delete, w.in.Seq)
 		if err != nil {
@@ -411,8 +423,10 @@ func (p *page) addKey(k *keyVersions, v *versions) (more bool, err error) {
 			p.span.End, p.changes = k.key, p.changes[:kept]
 			return false, nil
 		case facts.swept:
-			// An expiry is not a change (rule C10). It counts for the page's size, which bounds the work and k.list.
-			p.bytes, last = p.bytes+changeOverhead, value.Timestamp
+			if err := p.addExpiry(k.key, value.Timestamp, r.Version); err != nil {
+				return false, err
+			}
+			last = value.Timestamp
 			continue
 		}
 		c, err := p.add(k.key, value, r.Deleted, r.Version)

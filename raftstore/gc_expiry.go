@@ -48,6 +48,9 @@ func (w *sweeper) plan(s *Store) {
 	var due []sweep.Range
 	for _, r := range s.allReplicas() {
 		if x := r.seq.expiring.Load(); x != nil {
+			if uint64(now) <= r.seq.expiriesAwaited.Load() {
+				x.Hurry()
+			}
 			st := r.snapshot()
 			size, _ := st.size()
 			if d := x.Due(size); min(d.Listed, d.Scan) <= now {

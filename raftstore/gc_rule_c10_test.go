@@ -138,6 +138,49 @@ func TestC10WatchersSeeNoSweep(t *testing.T) {
 	})
 }
 
+// A reader that asks for expiries gets the sweep's deletes, except for a record that was replaced first.
+func TestC10ExpiryEvents(t *testing.T) {
+	inBothPlaces(t, func(t *testing.T, c *testCluster, n *testNode, from hlc.Timestamp) {
+		for _, k := range []string{"j", "k", "l"} {
+			c.ok(testRange, putFor(k, "old "+k, time.Second))
+		}
+		c.tick(20)
+		c.ok(testRange, put("l", "new"))
+		c.beginSweeps()
+		req := changesOf("a", "z", from)
+		req.Expiries, req.Previous = true, true
+		page := n.readChanges(testRange, req).page()
+		require.True(t, page.Expiries)
+		require.Len(t, page.Changes, 6)
+		for i, gone := range page.Changes[4:] {
+			written := page.Changes[i]
+			require.True(t, gone.Deleted)
+			require.Equal(t, written.Key, gone.Key)
+			require.Equal(t, written.Value, gone.Previous)
+			require.Equal(t, written.Expires, gone.Expires)
+			require.GreaterOrEqual(t, gone.Timestamp, gone.Expires)
+		}
+
+		onlyK := Feed{Match: func(_, value []byte) (bool, error) { return string(value) == "old k", nil }}
+		filtered := n.sendChanges(testRange, req, onlyK)
+		c.settle()
+		require.Equal(t, []*locuspb.Change{page.Changes[1], page.Changes[5]}, filtered.page().GetChanges())
+	})
+}
+
+// While a reader waits for expiries, a record outside the index does not wait for the scan of its large range.
+func TestC10AwaitedExpiriesAreNotDelayed(t *testing.T) {
+	c := newTestCluster(t, 1, func(o *Options) { o.ExpiryBytes = 1 })
+	c.beginSweeps()
+	c.putManyFor("large", 1000, 0)
+	from := c.ok(testRange, putFor("k", "v", time.Second)).ts()
+	req := parking(changesOf("k", "l", from))
+	req.Expiries = true
+	waiting := c.node(1).readChanges(testRange, req)
+	c.tick(30)
+	c.wantChanges(waiting, "-k")
+}
+
 // No range is scanned before a record expires in it, whatever has become of its leaseholder, and no record is missed.
 func TestC10ScheduleIsReplicated(t *testing.T) {
 	for name, change := range map[string]func(c *testCluster){

@@ -394,3 +394,19 @@ func TestADeadChangeKeepsItsValue(t *testing.T) {
 	e.becomes(e.on, "a/524288", "0 true")
 	e.becomes(e.on, "a/3", "0 true")
 }
+
+// Only the trigger that asks for them is called for expired records, and only for those that its condition selects.
+func TestATriggerForExpiries(t *testing.T) {
+	e := newEventsTest(t, 1)
+	asking := e.trigger("asking", client.Trigger{On: e.on.Prefix([]byte("a/k")), Run: "note", Where: `value != "x"`, Expiries: true})
+	other := e.trigger("other", client.Trigger{On: e.on.Prefix([]byte("b/k")), Run: "note"})
+	for _, r := range [][2]string{{"b/k", "1"}, {"a/k1", "x"}, {"a/k2", "2"}} {
+		_, err := e.on.Put(e.ctx, []byte(r[0]), []byte(r[1]), client.TTL(200*time.Millisecond))
+		require.NoError(t, err)
+	}
+	e.becomes(e.on, "a/log", "2 - ")
+	require.Contains(t, e.caughtUp(asking).Options, "expiries")
+	e.caughtUp(other)
+	require.Equal(t, "2 - ", e.value(e.on, "a/log"))
+	require.Equal(t, "1 ", e.value(e.on, "b/log"))
+}

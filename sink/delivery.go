@@ -119,6 +119,9 @@ func (o *owner) watch(ctx context.Context, at client.Position, existing bool) (*
 	if o.o.Previous {
 		opts = append(opts, client.Previous())
 	}
+	if o.o.Expiries {
+		opts = append(opts, client.Expiries())
+	}
 	if existing {
 		opts = append(opts, client.Existing())
 	}

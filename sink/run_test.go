@@ -155,7 +155,7 @@ func TestSinks(t *testing.T) {
 	for name, f := range map[string]func(*story){
 		"failures": receiverFails, "retry-after": receiverAsksForTime, "too-large": receiverTakesLittle, "hand-over": processesHandOver,
 		"pause": jobIsPaused, "drop": keyspaceIsDropped, "fence": replacedProcessSavesNothing,
-		"skip": receiverRefusesOneChange, "gone": receiverIsGone,
+		"skip": receiverRefusesOneChange, "gone": receiverIsGone, "expiries": expiriesAreSent,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -274,6 +274,14 @@ func processesHandOver(s *story) {
 	<-stalled
 	stop()
 	s.gets("a=0", "a=1<0")
+}
+
+func expiriesAreSent(s *story) {
+	s.start(Options{Expiries: true, Previous: true})
+	s.says("is sending")
+	_, err := s.ks.Put(s.Context(), []byte("a"), []byte("1"), client.TTL(100*time.Millisecond))
+	require.NoError(s, err)
+	s.gets("a=1", "a=<1")
 }
 
 func jobIsPaused(s *story) {

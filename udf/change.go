@@ -16,13 +16,16 @@ type Change struct {
 	Previous []byte `json:"previous"`
 	// Timestamp is when the change was written.
 	Timestamp Timestamp `json:"timestamp"`
-	// Expires is when the value expires; 0 means never.
+	// Expires is when the value expires; 0 means never. A delete has it only if it removes an expired record.
 	Expires Timestamp `json:"expires,omitempty"`
 	// Retried says that the change had become a dead task and was retried. Later changes of the key may have been handled since.
 	Retried bool `json:"retried,omitempty"`
 	// Truncated says that Previous of a retried change is nil because it was not kept: with Value it had more than 512 KiB.
 	Truncated bool `json:"truncated,omitempty"`
 }
+
+// Expired reports whether the change is the removal of an expired record. Only a trigger that asks for expiries gets those.
+func (c *Change) Expired() bool { return c.Deleted && c.Expires != 0 }
 
 // AppendJSON appends the bytes that encoding/json gives for the change. It allocates only if dst has no room for them.
 func (c *Change) AppendJSON(dst []byte) []byte {

@@ -89,6 +89,7 @@ type ChangesRequest struct {
 	Previous      bool   `protobuf:"varint,9,opt,name=previous,proto3" json:"previous,omitempty"`                        // send the values that the changes have replaced
 	AnyReplica    bool   `protobuf:"varint,10,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // a follower may answer, because the leaseholder's history does not reach back to `from`
 	Causes        bool   `protobuf:"varint,11,opt,name=causes,proto3" json:"causes,omitempty"`                           // say which trigger or message has written a change (rule Y6)
+	Expiries      bool   `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -200,6 +201,13 @@ func (x *ChangesRequest) GetCauses() bool {
 	return false
 }
 
+func (x *ChangesRequest) GetExpiries() bool {
+	if x != nil {
+		return x.Expiries
+	}
+	return false
+}
+
 // ChangesResponse is a page: all changes of `span` above the request's `from`, up to `to`.
 type ChangesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -207,6 +215,7 @@ type ChangesResponse struct {
 	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
 	Changes       []*Change              `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`    // by timestamp and key; if `existing`, by key
 	Existing      bool                   `protobuf:"varint,4,opt,name=existing,proto3" json:"existing,omitempty"` // the request was for the records as of `to`
+	Expiries      bool                   `protobuf:"varint,5,opt,name=expiries,proto3" json:"expiries,omitempty"` // the request's `expiries` was understood; nodes of earlier releases ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,13 +278,20 @@ func (x *ChangesResponse) GetExisting() bool {
 	return false
 }
 
+func (x *ChangesResponse) GetExpiries() bool {
+	if x != nil {
+		return x.Expiries
+	}
+	return false
+}
+
 type Change struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key
 	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	Deleted       bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	Expires       uint64                 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	Expires       uint64                 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`        // a delete has it only if it removes an expired record
 	Previous      []byte                 `protobuf:"bytes,6,opt,name=previous,proto3,oneof" json:"previous,omitempty"` // unset: there was no record, or the request has not asked
 	Job           []byte                 `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`                 // the trigger whose function has written it
 	Depth         uint32                 `protobuf:"varint,8,opt,name=depth,proto3" json:"depth,omitempty"`            // number of calls that led to it, by triggers and messages
@@ -479,7 +495,7 @@ var File_locus_v1_changes_proto protoreflect.FileDescriptor
 
 const file_locus_v1_changes_proto_rawDesc = "" +
 	"\n" +
-	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xfd\x02\n" +
+	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x99\x03\n" +
 	"\x0eChangesRequest\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.locus.v1.ChangesRequest.KindR\x04kind\x12\"\n" +
 	"\x04span\x18\x02 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x12\n" +
@@ -494,16 +510,18 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\vany_replica\x18\n" +
 	" \x01(\bR\n" +
 	"anyReplica\x12\x16\n" +
-	"\x06causes\x18\v \x01(\bR\x06causes\",\n" +
+	"\x06causes\x18\v \x01(\bR\x06causes\x12\x1a\n" +
+	"\bexpiries\x18\f \x01(\bR\bexpiries\",\n" +
 	"\x04Kind\x12\v\n" +
 	"\aCHANGES\x10\x00\x12\f\n" +
 	"\bEXISTING\x10\x01\x12\t\n" +
-	"\x05BEGIN\x10\x02\"\x8d\x01\n" +
+	"\x05BEGIN\x10\x02\"\xa9\x01\n" +
 	"\x0fChangesResponse\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12*\n" +
 	"\achanges\x18\x03 \x03(\v2\x10.locus.v1.ChangeR\achanges\x12\x1a\n" +
-	"\bexisting\x18\x04 \x01(\bR\bexisting\"\xd8\x01\n" +
+	"\bexisting\x18\x04 \x01(\bR\bexisting\x12\x1a\n" +
+	"\bexpiries\x18\x05 \x01(\bR\bexpiries\"\xd8\x01\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +

@@ -410,6 +410,7 @@ type Trigger struct {
 	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"`     // first for the records that are there
 	Recursive     bool                   `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"`   // also for its own writes
 	Optimistic    bool                   `protobuf:"varint,4,opt,name=optimistic,proto3" json:"optimistic,omitempty"` // the function runs beside the range's other commands (rule A7)
+	Expiries      bool                   `protobuf:"varint,5,opt,name=expiries,proto3" json:"expiries,omitempty"`     // also for the deletes of expired records; from cluster version 10
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,6 +469,13 @@ func (x *Trigger) GetRecursive() bool {
 func (x *Trigger) GetOptimistic() bool {
 	if x != nil {
 		return x.Optimistic
+	}
+	return false
+}
+
+func (x *Trigger) GetExpiries() bool {
+	if x != nil {
+		return x.Expiries
 	}
 	return false
 }
@@ -1751,14 +1759,15 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\bschedule\x18\x06 \x01(\v2\x12.locus.v1.ScheduleR\bschedule\x12(\n" +
 	"\x06window\x18\a \x01(\v2\x10.locus.v1.WindowR\x06window\x12\"\n" +
 	"\x04sink\x18\b \x01(\v2\x0e.locus.v1.SinkR\x04sink\x12.\n" +
-	"\bpipeline\x18\t \x01(\v2\x12.locus.v1.PipelineR\bpipeline\"\x7f\n" +
+	"\bpipeline\x18\t \x01(\v2\x12.locus.v1.PipelineR\bpipeline\"\x9b\x01\n" +
 	"\aTrigger\x12\x1a\n" +
 	"\bprevious\x18\x01 \x01(\bR\bprevious\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12\x1c\n" +
 	"\trecursive\x18\x03 \x01(\bR\trecursive\x12\x1e\n" +
 	"\n" +
 	"optimistic\x18\x04 \x01(\bR\n" +
-	"optimistic\"\x1e\n" +
+	"optimistic\x12\x1a\n" +
+	"\bexpiries\x18\x05 \x01(\bR\bexpiries\"\x1e\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\"\xdc\x01\n" +
 	"\x06Window\x12\x17\n" +

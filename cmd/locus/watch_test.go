@@ -116,6 +116,13 @@ func TestWatch(t *testing.T) {
 	}
 	put := func(t *testing.T, args ...string) { locus(t, env, append([]string{"put"}, args...)...).is(t, "") }
 
+	t.Run("an expired record is a delete with its expiry time", func(t *testing.T) {
+		p := startCommand(t, env, "watching keyspace default", "watch", "brief", "--expiries", "--previous")
+		put(t, "brief", "v", "--ttl", "100ms")
+		require.Contains(t, p.line(t), `"kind":"put"`)
+		require.Regexp(t, `^{"kind":"delete","key":"brief","previous":"v","expires":"20.*Z"}`, withoutTimestamps(p.line(t)))
+	})
+
 	t.Run("lines come at once, and outlast --timeout", func(t *testing.T) {
 		p := startCommand(t, env, "watching keyspace default", "watch", "--prefix", "a/", "--previous", "--resolved", "100ms", "--timeout", "1")
 		next := func() (line string) {

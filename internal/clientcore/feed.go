@@ -24,6 +24,7 @@ const (
 type FeedOptions struct {
 	Where    string
 	Previous bool
+	Expiries bool
 	// Progress is about how often the position of a range without changes advances. 0: only when others write to the range.
 	Progress time.Duration
 	// PageBytes bounds a page. 0: as the nodes do.
@@ -108,6 +109,7 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 		r = &locuspb.ChangesRequest{Kind: locuspb.ChangesRequest_BEGIN, Span: api.SpanToProto(done.Span()), From: uint64(done[0].Done)}
 	}
 	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, feedBytes/len(f.parts)))
+	r.Expiries = f.o.Expiries
 	if f.o.PageBytes > 0 {
 		r.MaxBytes = f.o.PageBytes
 	}
@@ -181,6 +183,9 @@ func checkPage(r *locuspb.ChangesRequest, page *locuspb.ChangesResponse) error {
 		!slices.ContainsFunc(page.Changes, func(c *locuspb.Change) bool { return !span.Contains(c.GetKey()) })
 	if !ok {
 		return &api.InternalError{Reason: "a node answered with changes that were not requested"}
+	}
+	if r.Expiries && !page.Expiries {
+		return &api.InvalidArgumentError{Reason: "a node of an earlier release can't report expired records: upgrade all nodes first"}
 	}
 	return nil
 }

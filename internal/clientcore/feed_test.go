@@ -128,3 +128,15 @@ func TestPartsJoinAfterAMerge(t *testing.T) {
 	require.Equal(t, all, api.SpanFromProto(answerFeed(t, f, all).Span))
 	require.Equal(t, frontier.Frontier{{Span: all, Done: 9}}, f.Position())
 }
+
+// A node of an earlier release ignores the option. Its pages would lack the expiries without saying so.
+func TestExpiriesMustBeConfirmed(t *testing.T) {
+	all := keys.KeyspaceSpan(1)
+	f := NewFeed(frontier.Frontier{{Span: all, Done: 5}}, []keys.Span{all}, FeedOptions{Expiries: true})
+	p := f.Asks()[0]
+	page := &locuspb.ChangesResponse{Span: p.request.Span, To: 5}
+	answer := Done{Covered: all, Response: &locuspb.Response{Result: &locuspb.Response_Changes{Changes: page}}}
+	require.ErrorContains(t, f.Answered(p, answer), "upgrade all nodes")
+	page.Expiries = true
+	require.NoError(t, f.Answered(p, answer))
+}

@@ -50,7 +50,8 @@ const (
 	Procedures Number = 8
 	// Merges adds the entries that merge ranges, format 3 of the applied state, and pinned range boundaries.
 	Merges Number = 9
-	// Users adds users, tokens and grants: their records, and each node's copy of them.
+	// Users adds users, tokens and grants: their records, and each node's copy of them. It also adds triggers for
+	// expired records.
 	Users Number = 10
 )
 

@@ -48,6 +48,7 @@ type Stats struct {
 	ToldReplaced      uint64 `must:"happen"` // writes that reported a replaced record
 	ExtraWritten      uint64 `must:"happen"` // extra mutations of writes that were applied
 	ExtraSkipped      uint64 `must:"happen"` // and those that were not
+	WatchedExpiries   uint64 `must:"happen"` // expiry events that were due to watchers
 	Swept             uint64 `must:"happen"` // expired records that replicas have deleted
 	Visitors          uint64 `must:"happen"` // short-lived clients (visitors.go)
 	Repeated          uint64 `must:"happen"` // commands that a restarted client repeated, and that got their first result

@@ -16,6 +16,7 @@ import (
 
 // version is what one entry has written to one key.
 type version struct {
+	swept       hlc.Timestamp // when a sweep has deleted it; 0: none has
 	ts, expires hlc.Timestamp
 	value       string
 	deleted     bool
@@ -62,11 +63,18 @@ func (e recordingEngine) Apply(batches []engine.Batch) error {
 	return e.Memory.Apply(batches)
 }
 
-// checkSwept checks that a write of a sweep deletes an expired record. It adds no version, so the checks of watchers,
-// triggers and reads fail if any of them notices the delete (rule C10).
+// checkSwept checks that a write of a sweep deletes an expired record. It adds no version, so the checks of triggers,
+// reads and watchers that don't ask for expiries fail if any of them notices the delete (rule C10).
 func (e recordingEngine) checkSwept(op engine.Op, ts hlc.Timestamp) {
 	if v := e.to.asOf(string(op.Key[1:]), ts); !op.Delete || v.deleted || v.aliveAt(ts) {
 		panic(fmt.Sprintf("C10: the sweep at %s writes %q, whose version is %+v", ts, op.Key[1:], v))
+	}
+	list := e.to[string(op.Key[1:])]
+	i, _ := findVersion(list, ts+1)
+	if v := &list[i-1]; v.swept == 0 {
+		v.swept = ts
+	} else if v.swept != ts {
+		panic(fmt.Sprintf("C10: %q is swept at %s and at %s", op.Key[1:], v.swept, ts))
 	}
 	e.stats.Swept++
 }

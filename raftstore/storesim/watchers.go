@@ -75,7 +75,7 @@ func (r *run) addWatcher() {
 		r: r, id: len(r.watchers) + 1, span: r.drawSpan(), filtered: w.Chance(0.3), got: make(map[string][]change),
 		stops: []float64{0, 0.02, 0.1}[w.Rand.IntN(3)], stalls: []float64{0, 0.02, 0.05}[w.Rand.IntN(3)],
 		until: w.Now() + w.Between(10*time.Second, 2*time.Minute), refusers: make(map[hlc.Timestamp]map[ids.StoreID]bool),
-		o: clientcore.FeedOptions{Previous: w.Chance(0.4), PageBytes: []uint64{0, 1, 100, 1000}[w.Rand.IntN(4)]},
+		o: clientcore.FeedOptions{Previous: w.Chance(0.4), Expiries: len(r.watchers)%2 == 0, PageBytes: []uint64{0, 1, 100, 1000}[w.Rand.IntN(4)]},
 	}
 	if w.Chance(0.5) { // the positions of the others age beyond the retention window while their requests are parked
 		x.o.Progress = w.Between(3*time.Second, 8*time.Second)
@@ -446,9 +446,24 @@ func (x *watcher) due(key string, from, to frontier.Piece) (out []change) {
 	i, _ := findVersion(list, from.Done+1)
 	if from.Existing && i > 0 && shown(list[i-1], from.Done) {
 		out = append(out, change{version: list[i-1]})
+		out[0].swept = 0
+	}
+	addExpiry := func(v version) {
+		if x.o.Expiries && from.Done < v.swept && v.swept <= to.Done && shown(v, 0) {
+			c := change{version: version{ts: v.swept, expires: v.expires, deleted: true}}
+			if x.o.Previous {
+				c.previous, c.hasPrevious = v.value, true
+			}
+			out = append(out, c)
+			x.r.c.Stats.WatchedExpiries++
+		}
+	}
+	if i > 0 {
+		addExpiry(list[i-1])
 	}
 	for ; i < len(list) && list[i].ts <= to.Done; i++ {
 		c, was := change{version: list[i]}, i > 0 && shown(list[i-1], list[i].ts)
+		c.swept = 0
 		if x.filtered && !shown(c.version, 0) {
 			if !was {
 				continue
@@ -459,6 +474,7 @@ func (x *watcher) due(key string, from, to frontier.Piece) (out []change) {
 			c.previous, c.hasPrevious = list[i-1].value, true
 		}
 		out = append(out, c)
+		addExpiry(list[i])
 	}
 	return out
 }

@@ -103,7 +103,7 @@ func Read(ctx context.Context, r Reader, job *locuspb.Job, done frontier.Frontie
 	req, t := done.Request(), job.Work.Options.GetTrigger()
 	req.WaitMs = wait.Milliseconds()
 	if t != nil { // a window job has no use for the deletes that a condition makes of puts, and applies it by itself
-		req.Where, req.Previous, req.Causes = job.Work.Options.Where, t.Previous, true
+		req.Where, req.Previous, req.Expiries, req.Causes = job.Work.Options.Where, t.Previous, t.Expiries, true
 	}
 	page, err := r.Changes(ctx, req)
 	if err != nil || t == nil || t.Recursive {

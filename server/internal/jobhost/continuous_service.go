@@ -36,6 +36,11 @@ func (h *Host) checkContinuous(ctx context.Context, w *locuspb.JobWork, l keys.L
 	if err := h.Gate.Refuse(version.Events); err != nil {
 		return 0, err
 	}
+	if w.Options.GetTrigger().GetExpiries() {
+		if err := h.Gate.Refuse(version.Users); err != nil {
+			return 0, err
+		}
+	}
 	o, kinds := w.Options, 0
 	for _, set := range []bool{o.Trigger != nil, o.Schedule != nil, o.Window != nil, o.Sink != nil, w.Delete, w.ExpireMs != 0, o.ByGroup, o.MaxErrors > 0} {
 		if set {

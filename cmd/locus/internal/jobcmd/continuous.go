@@ -71,6 +71,7 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 		Args:    cli.ExactArgs(2),
 	}
 	on.register(c)
+	c.Flags().BoolVar(&t.Expiries, "expiries", false, "also call the function when an expired record is removed")
 	c.Flags().BoolVar(&t.Previous, "previous", false, "pass the previous value with each change")
 	c.Flags().BoolVar(&t.Recursive, "recursive", false, "call the function for its own writes, too")
 	c.Flags().BoolVar(&t.Optimistic, "optimistic", false, "run the function concurrently with the range's other commands; for long-running functions")

@@ -24,6 +24,7 @@ type feedFlags struct {
 	part               cli.SpanFlags
 	where              whereFlag
 	existing, previous bool
+	expiries           bool
 	resolved           time.Duration
 }
 
@@ -32,6 +33,7 @@ func (f *feedFlags) register(c *cobra.Command) {
 	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\"; a record that stops matching is reported as a delete")
 	c.Flags().BoolVar(&f.existing, "existing", false, "at the first start, begin with a put for each existing record")
 	c.Flags().BoolVar(&f.previous, "previous", false, "include the previous value with each change")
+	c.Flags().BoolVar(&f.expiries, "expiries", false, "also report expired records, as deletes that have the field \"expires\"")
 	c.Flags().DurationVar(&f.resolved, "resolved", 0, "interval between resolved lines, which confirm that all changes up to their timestamp were delivered")
 }
 
@@ -141,6 +143,9 @@ func (f *watchFlags) options(env *cli.Env) (o follower.Options, err error) {
 	}
 	if f.previous {
 		o.Watch = append(o.Watch, client.Previous())
+	}
+	if f.expiries {
+		o.Watch = append(o.Watch, client.Expiries())
 	}
 	if f.from != "" {
 		from, err := parseFrom(f.from, time.Now())

@@ -1,0 +1,56 @@
+package raftstore
+
+import (
+	"fmt"
+
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// An expiry event is the delete of a sweep (rule C10), shown to a request that asks for it.
+
+// expiriesAwaitedFor is how long after such a request the range deletes expired records without delay. It outlasts a parked
+// request, so a reader that stays renews it in time.
+const expiriesAwaitedFor = 2 * message.MaxWait
+
+// awaitExpiries tells the range's sweeps that a reader is waiting for them.
+func (q *feedRequest) awaitExpiries() {
+	if q.op.Expiries {
+		q.r.seq.expiriesAwaited.Store(uint64(q.r.store.clock.Wall().Add(expiriesAwaitedFor)))
+	}
+}
+
+// addExpiry adds a delete that the sweep with the given sequence has made, if the request asks for it and the filter selects
+// the expired value. A delete that is left out still counts for the page's size, which bounds the work.
+func (p *page) addExpiry(key []byte, at hlc.Timestamp, seq ids.Seq) error {
+	p.bytes += changeOverhead
+	if !p.q.op.Expiries {
+		return nil
+	}
+	stored, _, found, err := p.store.engine.Get(storefmt.DataKey(key), seq-1)
+	if err != nil {
+		return p.damaged(err)
+	}
+	if !found {
+		return fmt.Errorf("raftstore: range %s lacks the expired record that the entry of sequence %d has deleted", p.q.r.id, seq)
+	}
+	expired, err := engine.ParseValue(stored)
+	if err != nil {
+		return p.damaged(err)
+	}
+	p.bytes += len(key) + len(expired.Data)
+	if p.q.Match != nil {
+		if matches, err := p.q.Match(key, expired.Data); err != nil || !matches {
+			return err
+		}
+	}
+	c := p.next()
+	c.Key, c.Deleted, c.Timestamp, c.Expires = key, true, uint64(at), uint64(expired.Expires)
+	if p.q.op.Previous {
+		c.Previous = expired.Data
+	}
+	return nil
+}
