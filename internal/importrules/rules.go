@@ -60,6 +60,10 @@ var components = []component{
 		because: "the interface of transactions is compiled into clients, nodes and WebAssembly modules",
 	},
 	{
+		path: "tuple", knows: nil, never: []string{"net", "os"},
+		because: "keys are encoded in the same way in clients, nodes and WebAssembly modules",
+	},
+	{
 		path: "internal/version", knows: with("api"), never: []string{"net", "os"},
 		because: "the cluster's version is asked where something begins, and answers with an error of api",
 	},
