@@ -3,7 +3,6 @@ package lock
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
@@ -160,9 +159,9 @@ func (e *Election) inspect(ctx context.Context) (state, error) {
 
 func stateOf(record []byte, at client.Timestamp) (state, error) {
 	s := state{at: at, left: MaxTTL}
-	var q lockqueue.Queue
-	if err := json.Unmarshal(record, &q); err != nil && record != nil {
-		return s, fmt.Errorf("lock: decoding the queue: %w", err)
+	q, err := lockqueue.Decode(record)
+	if err != nil {
+		return s, fmt.Errorf("lock: %w", err)
 	}
 	if len(q.Entries) > 0 {
 		first := q.Entries[0]

@@ -2,7 +2,6 @@ package lock
 
 import (
 	"context"
-	"encoding/json"
 	"iter"
 	"sync/atomic"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/lockqueue"
 	"github.com/locuskv/locus/locustest"
 )
@@ -27,9 +27,8 @@ func must[T any](v T, err error) T {
 
 func awaitEntries(t *testing.T, m *Mutex, n int) {
 	require.Eventually(t, func() bool {
-		var q lockqueue.Queue
 		item, err := m.ks.Get(t.Context(), queueKey(m.name))
-		return err == nil && json.Unmarshal(item.Value, &q) == nil && len(q.Entries) == n
+		return err == nil && len(must(lockqueue.Decode(item.Value)).Entries) == n
 	}, time.Minute, time.Millisecond)
 }
 
@@ -126,6 +125,18 @@ func TestLocks(t *testing.T) {
 			require.Eventually(t, func() bool { return l.age() == 0 }, time.Minute, time.Millisecond)
 		}
 		require.NoError(t, l.Unlock(ctx))
+	})
+
+	t.Run("a full queue refuses a waiter", func(t *testing.T) {
+		m := NewMutex(ks, "full", patient)
+		var q lockqueue.Queue
+		expires := hlc.Timestamp(must(ks.Put(ctx, []byte("now"), nil))).Add(time.Hour)
+		for i := range uint64(lockqueue.MaxEntries) {
+			q.Entries = append(q.Entries, lockqueue.Entry{Ticket: lockqueue.Ticket{Number: i}, Expires: expires})
+		}
+		must(ks.Put(ctx, queueKey(m.name), q.Encode()))
+		_, err := m.Lock(ctx)
+		require.ErrorAs(t, err, new(*client.LimitError))
 	})
 
 	t.Run("an observer sees a leader expire", func(t *testing.T) {

@@ -59,7 +59,13 @@ func (w *waiter) renew(ctx context.Context) (Token, time.Duration, error) {
 	if reply.Token == 0 {
 		w.listener.start(w.m, result.Timestamp-1) // the grant can share the timestamp of this call
 	}
-	return Token(reply.Token), min(reply.Wait, w.m.renewalInterval()), nil
+	return Token(reply.Token), min(reply.Wait, untilMultiple(result.Timestamp, w.m.renewalInterval())), nil
+}
+
+// untilMultiple returns the time from a timestamp to the next multiple of an interval. Waiters renew at these common
+// moments, because calls that share a log entry store only one version of the queue.
+func untilMultiple(now client.Timestamp, interval time.Duration) time.Duration {
+	return interval - time.Duration(now.Time().UnixNano())%interval
 }
 
 // listener watches for the grants to one owner. The nodes filter the changes, so a handover wakes only one waiter. One
@@ -79,7 +85,8 @@ func (m *Mutex) takeListener() *listener {
 	if l := m.idle.Swap(nil); l != nil && l.linger.Stop() {
 		return l
 	}
-	return &listener{ticket: lockqueue.Ticket{Owner: rand.Text()}, grants: make(chan lockqueue.Holder, 1)}
+	const ownerLen = 13 // 65 random bits
+	return &listener{ticket: lockqueue.Ticket{Owner: rand.Text()[:ownerLen]}, grants: make(chan lockqueue.Holder, 1)}
 }
 
 func (m *Mutex) keepListener(l *listener) {

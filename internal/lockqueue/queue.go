@@ -15,8 +15,11 @@ import (
 // Function is the name of the built-in function. It is called on the keys of the Queue and the Holder, in this order.
 const Function = "locus.lock"
 
-// MaxBytes is the size of an encoded Queue above which no request may join it.
-const MaxBytes = 256 << 10
+// No request may join a Queue that would then exceed these limits. Each request rewrites the whole record.
+const (
+	MaxEntries = 2000
+	MaxBytes   = 256 << 10
+)
 
 // Op is the operation of a Request.
 type Op string
@@ -64,16 +67,17 @@ type Holder struct {
 // Entry is a holder or a waiter.
 type Entry struct {
 	Ticket
-	Expires hlc.Timestamp `json:"expires"`
-	Token   uint64        `json:"token,omitempty"`
-	Value   []byte        `json:"value,omitempty"`
+	Expires hlc.Timestamp
+	Token   uint64
+	Value   []byte
 }
 
-// Queue is the record that lists the entries in arrival order. Invariant: the first entry, and no other, has a token.
+// Queue is the record that lists the entries in arrival order. Invariant: the first entry, and no other, has a token,
+// which is LastToken.
 type Queue struct {
-	Entries []Entry `json:"entries"`
+	Entries []Entry
 	// LastToken makes tokens rise when several calls share a timestamp.
-	LastToken uint64 `json:"last_token"`
+	LastToken uint64
 }
 
 // Apply executes a request at a timestamp.

@@ -21,20 +21,21 @@ func call(_ context.Context, tx udf.Tx, r lockqueue.Request) (reply lockqueue.Re
 	if len(keys) != 2 {
 		return reply, &api.InvalidArgumentError{Reason: lockqueue.Function + " must be called on the two keys of a lock"}
 	}
-	var q lockqueue.Queue
-	var holder lockqueue.Holder
-	if err := read(tx, keys[0], &q); err != nil {
-		return reply, err
-	}
-	if err := read(tx, keys[1], &holder); err != nil {
-		return reply, err
-	}
-	reply = q.Apply(r, now)
-	queue, err := json.Marshal(q)
+	q, err := read(tx, keys[0], lockqueue.Decode)
 	if err != nil {
 		return reply, err
 	}
-	if r.Op == lockqueue.Join && len(queue) > lockqueue.MaxBytes {
+	holder, err := read(tx, keys[1], decodeHolder)
+	if err != nil {
+		return reply, err
+	}
+	reply = q.Apply(r, now)
+	queue := q.Encode()
+	switch {
+	case r.Op != lockqueue.Join:
+	case len(q.Entries) > lockqueue.MaxEntries:
+		return reply, &api.LimitError{What: "contenders for a lock", Limit: lockqueue.MaxEntries, Got: int64(len(q.Entries))}
+	case len(queue) > lockqueue.MaxBytes:
 		return reply, &api.LimitError{What: "bytes in the queue of a lock", Limit: lockqueue.MaxBytes, Got: int64(len(queue))}
 	}
 	if err := tx.PutTTL(keys[0], queue, q.TTL(now)); err != nil || q.Holder() == holder {
@@ -50,13 +51,18 @@ func call(_ context.Context, tx udf.Tx, r lockqueue.Request) (reply lockqueue.Re
 	return reply, tx.Put(keys[1], next)
 }
 
-func read(tx udf.Tx, key []byte, into any) error {
+func read[R any](tx udf.Tx, key []byte, decode func([]byte) (R, error)) (r R, _ error) {
 	value, found, err := tx.Get(key)
 	if err != nil || !found {
-		return err
+		return r, err
 	}
-	if err := json.Unmarshal(value, into); err != nil {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the record %q does not belong to a lock", key)}
+	if r, err = decode(value); err != nil {
+		return r, &api.InvalidArgumentError{Reason: fmt.Sprintf("the record %q does not belong to a lock", key)}
 	}
-	return nil
+	return r, nil
+}
+
+func decodeHolder(record []byte) (h lockqueue.Holder, err error) {
+	err = json.Unmarshal(record, &h)
+	return h, err
 }
