@@ -59,21 +59,15 @@ func (r Receipt) AckTx(tx txn.Tx) error {
 		return invalid("%v", err)
 	}
 	keys := queuefmt.KeysOf(r.Queue.Name)
-	value, found, err := tx.Get(r.Queue.Keyspace, keys.Owner(id))
+	record, _, err := tx.Get(r.Queue.Keyspace, keys.Position(r.Token))
 	if err != nil {
 		return err
 	}
-	if !found {
+	d, owns := queuefmt.DeliveryOf(id, record)
+	if !owns {
 		return ErrNotOwner
 	}
-	d, _, err := queuefmt.Decode[queuefmt.Delivery](value)
-	if err != nil {
-		return err
-	}
-	if d.Token != r.Token {
-		return ErrNotOwner
-	}
-	for _, key := range [][]byte{keys.Owner(id), keys.Timer(d.Due, id), keys.Payload(id)} {
+	for _, key := range [][]byte{keys.Position(r.Token), keys.Timer(d.Due, id), keys.Payload(id)} {
 		if err := tx.Delete(r.Queue.Keyspace, key); err != nil {
 			return err
 		}

@@ -18,7 +18,7 @@ var passedJobs = flag.Int("aims.jobs", 1_000_000, "the jobs that pass through th
 // BenchmarkWorkers measures how many jobs per second are claimed and acknowledged on three nodes: by one worker, by 16,
 // and by 16 after many jobs have passed through the same queue.
 func BenchmarkWorkers(b *testing.B) {
-	const pumps = 512
+	const pumps, rounds = 512, 7
 	db, _ := start(b, 3)
 	require.NoError(b, workqueue.CreateKeyspace(b.Context(), db, "queues"))
 	f, turn := figures{}, 0
@@ -29,15 +29,21 @@ func BenchmarkWorkers(b *testing.B) {
 			repeat(b, pumps, jobs, q.produce)
 			return float64(jobs) / timed(func() { repeat(b, workers, jobs, q.consume) }).Seconds()
 		}
-		one, many := rate(1, 2000), rate(16, 20_000)
+		var many []float64
+		for range rounds {
+			one, sixteen := rate(1, 500), rate(16, 5000)
+			many = append(many, sixteen)
+			f.add("1-worker-jobs/s", one)
+			f.add("16-workers-jobs/s", sixteen)
+			f.add("16/1", sixteen/one)
+		}
 		pumping := timed(func() { repeat(b, pumps, *passedJobs, q.produce, q.consume) })
-		later := rate(16, 20_000)
-		f.add("1-worker-jobs/s", one)
-		f.add("16-workers-jobs/s", many)
-		f.add("16-later-jobs/s", later)
 		f.add("pumped-jobs/s", float64(*passedJobs)/pumping.Seconds())
-		f.add("16/1", many/one)
-		f.add("later/16", later/many)
+		for range rounds {
+			later := rate(16, 5000)
+			f.add("16-later-jobs/s", later)
+			f.add("later/16", later/quantile(many, 0.5))
+		}
 	}
 	f.report(b)
 }

@@ -7,13 +7,14 @@
 //	job/ID           the payload, which is written once
 //	in               a signal without a value, which wakes waiting workers
 //	in/ID            Incoming: enqueued by a transaction, and not yet seen by a claim
-//	ready/POSITION   Ready: positions are consecutive, so a claim reads the first job without a scan
+//	list/POSITION    Ready: positions are consecutive, so a claim reads the first job without a scan. The claim
+//	                 replaces the record with a copy of its Timer, and the position is the token of that delivery.
 //	timer/TIME/ID    Timer: the end of a delay or of a visibility timeout
-//	owner/ID         Delivery: the delivery that owns the job
 //	dead/ID          Dead
 //
-// Invariant: a job has its payload and exactly one record under in/, ready/, timer/ or dead/. It has an owner if and
-// only if that record is a Timer with InFlight set. All times are Unix milliseconds of the cluster's clock.
+// Invariant: a job has its payload and exactly one record under in/, timer/ or dead/, or under list/ from State.Head
+// on. It also has one below State.Head if and only if it has a Timer with InFlight set.
+// All times are Unix milliseconds of the cluster's clock.
 package queuefmt
 
 import (
@@ -69,14 +70,11 @@ func (k Keys) Payload(id ID) []byte { return hex.AppendEncode(k.with("job/"), id
 // Incoming returns the key of a job's Incoming record.
 func (k Keys) Incoming(id ID) []byte { return hex.AppendEncode(k.Inbox(), id[:]) }
 
-// Owner returns the key of a job's Delivery.
-func (k Keys) Owner(id ID) []byte { return hex.AppendEncode(k.with("owner/"), id[:]) }
-
 // Dead returns the key of a job's Dead record.
 func (k Keys) Dead(id ID) []byte { return hex.AppendEncode(k.DeadLetters(), id[:]) }
 
-// Ready returns the key of a position in the list of ready jobs.
-func (k Keys) Ready(position uint64) []byte { return appendNumber(k.with("ready/"), position) }
+// Position returns the key of a position in the list of jobs that are in flight or ready.
+func (k Keys) Position(position uint64) []byte { return appendNumber(k.with("list/"), position) }
 
 // Timer returns the key of a job's Timer.
 func (k Keys) Timer(due int64, id ID) []byte {

@@ -36,13 +36,8 @@ type Timer struct {
 	Ready
 	Due      int64
 	InFlight bool
-	Last     bool // the job has no deliveries left
-}
-
-// Delivery is the ownership of a job.
-type Delivery struct {
-	Timer
-	Token uint64 // the position from which the job was claimed, which no other delivery has
+	Last     bool   // the job has no deliveries left
+	Token    uint64 // if InFlight: the position from which the job was claimed, which no other delivery has
 }
 
 // Dead is a dead letter. It is followed by the reason.
@@ -86,7 +81,7 @@ type Response struct {
 
 // Record is a stored record or a message.
 type Record interface {
-	State | Incoming | Ready | Timer | Delivery | Dead | Request | Response
+	State | Incoming | Ready | Timer | Dead | Request | Response
 }
 
 // format is the first byte of every record.
@@ -110,4 +105,11 @@ func Decode[R Record](b []byte) (r R, rest []byte, err error) {
 		}
 	}
 	return r, nil, fmt.Errorf("%.32q is not a valid %T: it is missing, or was not written by this release's queue package", b, r)
+}
+
+// DeliveryOf decodes the record at a position, and reports whether it is a delivery of the job. It is not if the record
+// is missing, or is the shorter one of a ready job.
+func DeliveryOf(id ID, record []byte) (Timer, bool) {
+	t, _, err := Decode[Timer](record)
+	return t, err == nil && t.ID == id
 }

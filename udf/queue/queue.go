@@ -90,22 +90,22 @@ func (c *call) claim(r queuefmt.Request) (queuefmt.Response, []byte) {
 	}
 	position := c.state.Head
 	c.state.Head++
-	job, found := load[queuefmt.Ready](c, c.keys.Ready(position))
-	c.delete(c.keys.Ready(position))
+	job, found := load[queuefmt.Ready](c, c.keys.Position(position))
 	payload, complete := c.get(c.keys.Payload(job.ID))
 	if !found || !complete {
-		return queuefmt.Response{}, nil // the job was deleted by hand, which must not block the queue
+		c.delete(c.keys.Position(position)) // the job was deleted by hand, which must not block the queue
+		return queuefmt.Response{}, nil
 	}
 	job.Deliveries++
-	timer := queuefmt.Timer{Ready: job, Due: c.now + r.Millis, InFlight: true, Last: job.Deliveries >= r.MaxDeliveries}
-	c.own(queuefmt.Delivery{Timer: timer, Token: position})
+	c.own(queuefmt.Timer{Ready: job, Due: c.now + r.Millis, InFlight: true, Last: job.Deliveries >= r.MaxDeliveries, Token: position})
 	return queuefmt.Response{Found: true, Ready: job, Token: position}, payload
 }
 
 // settle extends, acknowledges or releases a delivery, and reports whether it owned the job.
 func (c *call) settle(r queuefmt.Request, reason []byte) bool {
-	d, found := load[queuefmt.Delivery](c, c.keys.Owner(r.ID))
-	if !found || d.Token != r.Token {
+	record, _ := c.get(c.keys.Position(r.Token))
+	d, owns := queuefmt.DeliveryOf(r.ID, record)
+	if !owns {
 		return false
 	}
 	c.delete(c.keys.Timer(d.Due, d.ID))
@@ -114,10 +114,10 @@ func (c *call) settle(r queuefmt.Request, reason []byte) bool {
 		d.Due = c.now + r.Millis
 		c.own(d)
 	case queuefmt.Ack:
-		c.delete(c.keys.Owner(d.ID))
+		c.delete(c.keys.Position(d.Token))
 		c.delete(c.keys.Payload(d.ID))
 	default:
-		c.fail(d.Timer, c.now+r.Millis, reason)
+		c.fail(d, c.now+r.Millis, reason)
 	}
 	return true
 }
@@ -138,7 +138,7 @@ func (c *call) removeDead(r queuefmt.Request) bool {
 
 // fail ends a delivery whose timer has been deleted. The job is due again, unless it has no deliveries left.
 func (c *call) fail(t queuefmt.Timer, due int64, reason []byte) {
-	c.delete(c.keys.Owner(t.ID))
+	c.delete(c.keys.Position(t.Token))
 	if t.Last {
 		c.put(c.keys.Dead(t.ID), queuefmt.Encode(queuefmt.Dead{Ready: t.Ready, Died: c.now}, reason))
 	} else {
@@ -152,13 +152,13 @@ func (c *call) schedule(job queuefmt.Ready, due int64) {
 		c.setTimer(queuefmt.Timer{Ready: job, Due: due})
 		return
 	}
-	c.put(c.keys.Ready(c.state.Tail), queuefmt.Encode(job, nil))
+	c.put(c.keys.Position(c.state.Tail), queuefmt.Encode(job, nil))
 	c.state.Tail++
 }
 
-func (c *call) own(d queuefmt.Delivery) {
-	c.put(c.keys.Owner(d.ID), queuefmt.Encode(d, nil))
-	c.setTimer(d.Timer)
+func (c *call) own(d queuefmt.Timer) {
+	c.put(c.keys.Position(d.Token), queuefmt.Encode(d, nil))
+	c.setTimer(d)
 }
 
 func (c *call) setTimer(t queuefmt.Timer) {
