@@ -168,6 +168,21 @@ func TestC10ExpiryEvents(t *testing.T) {
 	})
 }
 
+// An expiry event needs the expired record, so it is refused if the engine may have dropped that, although the tail still
+// has the sweep (rule W3).
+func TestC10DroppedExpiriesAreRefused(t *testing.T) {
+	c := newTestCluster(t, 1, func(o *Options) { o.Retention = time.Minute })
+	n := c.node(1)
+	req := changesOf("a", "z", c.ok(testRange, putFor("k", "v", time.Second)).ts())
+	req.Expiries = true
+	n.readChanges(testRange, req)
+	c.tick(20)
+	c.beginSweeps()
+	c.wantChanges(n.readChanges(testRange, req), "-k")
+	c.age(n)
+	want[*api.TimestampUnavailableError](t, "after the retention window", n.readChanges(testRange, req).err())
+}
+
 // While a reader waits for expiries, a record outside the index does not wait for the scan of its large range.
 func TestC10AwaitedExpiriesAreNotDelayed(t *testing.T) {
 	c := newTestCluster(t, 1, func(o *Options) { o.ExpiryBytes = 1 })

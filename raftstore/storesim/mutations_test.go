@@ -271,7 +271,7 @@ var mutations = []mutant{
 	}},
 	// It needs a tail whose entries are older than the retention window.
 	{name: "the values before are read without a hold (W3)", byHand: ". TestW3DroppedHistoryIsRefused", edits: []edit{
-		{"feed_page.go", "q.Match == nil && !q.op.Previous {", "true {"},
+		{"feed_page.go", "q.Match == nil && !q.op.Previous && !q.op.Expiries {", "true {"},
 	}},
 	// A watcher that is refused for long enough ends because its position is too old, which is no violation.
 	{name: "only the leaseholder answers for changes (W3)", byHand: ". TestW3AYoungReplicaRefersToOthers", edits: []edit{
