@@ -426,6 +426,9 @@ type Request struct {
 	// A hint that the command is part of a bulk load. A store that has to slow its writers delays these first. Nodes that
 	// do not know the field ignore it.
 	Bulk bool `protobuf:"varint,8,opt,name=bulk,proto3" json:"bulk,omitempty"`
+	// The caller's span, as the traceparent header of W3C Trace Context. Nodes ignore it if it is malformed, or if they do
+	// not know the field.
+	Traceparent string `protobuf:"bytes,9,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Request_Get
@@ -534,6 +537,13 @@ func (x *Request) GetBulk() bool {
 		return x.Bulk
 	}
 	return false
+}
+
+func (x *Request) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
+	}
+	return ""
 }
 
 func (x *Request) GetOp() isRequest_Op {
@@ -2734,7 +2744,8 @@ type RunRequest struct {
 	Explain      bool   `protobuf:"varint,13,opt,name=explain,proto3" json:"explain,omitempty"` // send a plan before the run begins, and the cost of each range at its end
 	// newest: if there is no timestamp and one range has the whole span, the run may read the newest data of that
 	// range. The timestamp in the response may then be as old as the last write to the range.
-	Newest        bool `protobuf:"varint,14,opt,name=newest,proto3" json:"newest,omitempty"`
+	Newest        bool   `protobuf:"varint,14,opt,name=newest,proto3" json:"newest,omitempty"`
+	Traceparent   string `protobuf:"bytes,15,opt,name=traceparent,proto3" json:"traceparent,omitempty"` // as in Request; it may differ in a continuation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2858,6 +2869,13 @@ func (x *RunRequest) GetNewest() bool {
 		return x.Newest
 	}
 	return false
+}
+
+func (x *RunRequest) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
+	}
+	return ""
 }
 
 type RunResponse struct {
@@ -6206,7 +6224,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vConsistency\x120\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.locus.v1.ConsistencyLevelR\x05level\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12(\n" +
-	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\x93\t\n" +
+	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xb5\t\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12!\n" +
@@ -6216,7 +6234,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"timeout_ms\x18\x05 \x01(\x03R\ttimeoutMs\x12+\n" +
 	"\asession\x18\x06 \x01(\v2\x11.locus.v1.SessionR\asession\x127\n" +
 	"\vconsistency\x18\a \x01(\v2\x15.locus.v1.ConsistencyR\vconsistency\x12\x12\n" +
-	"\x04bulk\x18\b \x01(\bR\x04bulk\x12(\n" +
+	"\x04bulk\x18\b \x01(\bR\x04bulk\x12 \n" +
+	"\vtraceparent\x18\t \x01(\tR\vtraceparent\x12(\n" +
 	"\x03get\x18\n" +
 	" \x01(\v2\x14.locus.v1.GetRequestH\x00R\x03get\x12+\n" +
 	"\x04scan\x18\v \x01(\v2\x15.locus.v1.ScanRequestH\x00R\x04scan\x12.\n" +
@@ -6398,7 +6417,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"'\n" +
 	"\x0fAdvanceResponse\x12\x14\n" +
-	"\x05store\x18\x01 \x01(\x04R\x05store\"\x8d\x03\n" +
+	"\x05store\x18\x01 \x01(\x04R\x05store\"\xaf\x03\n" +
 	"\n" +
 	"RunRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
@@ -6415,7 +6434,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	" \x01(\bR\bkeyOrder\x12\"\n" +
 	"\fcontinuation\x18\f \x01(\fR\fcontinuation\x12\x18\n" +
 	"\aexplain\x18\r \x01(\bR\aexplain\x12\x16\n" +
-	"\x06newest\x18\x0e \x01(\bR\x06newestJ\x04\b\v\x10\f\"\xe0\x03\n" +
+	"\x06newest\x18\x0e \x01(\bR\x06newest\x12 \n" +
+	"\vtraceparent\x18\x0f \x01(\tR\vtraceparentJ\x04\b\v\x10\f\"\xe0\x03\n" +
 	"\vRunResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12.\n" +
 	"\bprogress\x18\x02 \x01(\v2\x12.locus.v1.ProgressR\bprogress\x12\x16\n" +

@@ -374,6 +374,7 @@ type QueryRowsRequest struct {
 	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`               // 0: a fresh one
 	KeyOrder      bool                   `protobuf:"varint,4,opt,name=key_order,json=keyOrder,proto3" json:"key_order,omitempty"` // rows of a projection without `by` come in the order of their records
+	Traceparent   string                 `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`            // as in Request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -434,6 +435,13 @@ func (x *QueryRowsRequest) GetKeyOrder() bool {
 		return x.KeyOrder
 	}
 	return false
+}
+
+func (x *QueryRowsRequest) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
+	}
+	return ""
 }
 
 type QueryRowsResponse struct {
@@ -1108,12 +1116,13 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\x06source\x18\x01 \x01(\v2\x10.locus.v1.SourceR\x06source\x12\x0e\n" +
 	"\x02as\x18\x02 \x01(\tR\x02as\x12\x0e\n" +
 	"\x02on\x18\x03 \x01(\tR\x02on\x12\x12\n" +
-	"\x04left\x18\x04 \x01(\bR\x04left\"\x93\x01\n" +
+	"\x04left\x18\x04 \x01(\bR\x04left\"\xb5\x01\n" +
 	"\x10QueryRowsRequest\x12.\n" +
 	"\bpipeline\x18\x01 \x01(\v2\x12.locus.v1.PipelineR\bpipeline\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1b\n" +
-	"\tkey_order\x18\x04 \x01(\bR\bkeyOrder\"\xe2\x01\n" +
+	"\tkey_order\x18\x04 \x01(\bR\bkeyOrder\x12 \n" +
+	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\"\xe2\x01\n" +
 	"\x11QueryRowsResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12%\n" +
