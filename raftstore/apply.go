@@ -92,6 +92,9 @@ func (a *applier) entries(r *Replica, m *raftpb.Message) {
 	items, now := make([]applyItem, len(m.GetEntries())), a.s.opts.Stopwatch()
 	for i, e := range m.GetEntries() {
 		items[i] = applyItem{r: r, entry: e, committed: now}
+		if onlyData(e) {
+			r.seq.onCommitted(e.GetData(), now)
+		}
 	}
 	items[len(items)-1].responses = m.GetResponses()
 	a.s.metrics.commits.Add(uint64(len(items)))

@@ -136,7 +136,7 @@ func (b *batch) command(c *command) {
 		if !ok {
 			// The call runs again once this batch is answered. By then the writes that it conflicts with are applied,
 			// so that its next snapshot shows them, or they were given up together with this batch.
-			b.addAnswer(&command{done: func(*locuspb.Response) { c.attempt.rerun() }}, &locuspb.Response{})
+			b.addAnswer(&command{timeline: c.timeline, done: func(*locuspb.Response) { c.attempt.rerun() }}, &locuspb.Response{})
 			return
 		}
 	}

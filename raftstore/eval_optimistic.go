@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
@@ -72,7 +73,7 @@ type optimisticWrite struct {
 
 // callOptimistically runs a call on a snapshot and queues the outcome for validation. tries is the number of earlier
 // runs, and task that of the command.
-func (s *Store) callOptimistically(r *Replica, req *locuspb.Request, task *taskRun, tries int, reply func(*locuspb.Response)) {
+func (s *Store) callOptimistically(r *Replica, req *locuspb.Request, task *taskRun, tries int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
 	if tries >= maxAttempts {
 		fail(&api.RetryError{Reason: fmt.Sprintf("other writes changed what the call had read, in %d runs", tries)})
@@ -83,7 +84,9 @@ func (s *Store) callOptimistically(r *Replica, req *locuspb.Request, task *taskR
 		fail(&api.OverloadedError{What: "optimistic calls of this node", RetryAfter: retryAfter})
 		return
 	}
+	tl.Enter(timeline.Queue)
 	s.exec.Go(QueueCall, func() {
+		tl.Enter(timeline.Function)
 		a, size, err := s.attempt(r, req)
 		if err != nil {
 			s.optimistic.Add(-1)
@@ -92,10 +95,11 @@ func (s *Store) callOptimistically(r *Replica, req *locuspb.Request, task *taskR
 		}
 		a.rerun = func() {
 			s.optimistic.Add(-1)
-			s.callOptimistically(r, req, task, tries+1, reply)
+			s.callOptimistically(r, req, task, tries+1, tl, reply)
 		}
 		s.metrics.optimisticRun(tries > 0)
-		r.seq.submit(&command{req: req, task: task, attempt: a, bytes: size, done: func(resp *locuspb.Response) {
+		tl.Enter(timeline.Queue)
+		r.seq.submit(&command{req: req, task: task, attempt: a, bytes: size, timeline: tl, done: func(resp *locuspb.Response) {
 			s.optimistic.Add(-1)
 			reply(resp)
 		}})

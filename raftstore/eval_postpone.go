@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyqueue"
 )
@@ -110,6 +111,7 @@ func (b *batch) mustPostpone(w *locuspb.WriteRequest, key []byte) bool {
 func (b *batch) postpone(c *command) {
 	p, limits := &b.q.postponed, &b.q.r.store.opts
 	b.postponed = true
+	c.timeline.Enter(timeline.Queue)
 	n, size := b.q.backlog()
 	switch {
 	case p.served: // it is still the head of the queue

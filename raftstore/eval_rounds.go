@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
 )
 
@@ -56,17 +57,23 @@ func (q *sequencer) enqueue(c *command) {
 // command is also the beginning of the next.
 func (q *sequencer) evaluateTimed(b *batch, c *command, began time.Duration) (now time.Duration) {
 	b.postponed = false
+	answered := len(b.answers)
 	defer func() {
 		if !b.postponed {
 			q.r.store.evaluated(c)
 		}
+		if len(b.answers) > answered { // otherwise it waits elsewhere, or was refused and has no timeline any more
+			c.timeline.EnterAt(timeline.Batch, now)
+		}
 	}()
 	if message.Call(c.req) == nil || c.attempt != nil {
+		c.timeline.EnterAt(timeline.Evaluate, began)
 		b.command(c)
 		return q.timer.Elapsed()
 	}
 	s := q.r.store
-	ticks, answered := s.ticks.Load(), len(b.answers)
+	ticks := s.ticks.Load()
+	c.timeline.EnterAt(timeline.Function, began)
 	b.command(c)
 	now = q.timer.Elapsed()
 	if len(b.answers) == answered {

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
@@ -49,7 +50,9 @@ type command struct {
 	backlog bool
 	bytes   int
 	arrived time.Duration // Options.Stopwatch when it came, or 0: it is not timed
-	done    func(*locuspb.Response)
+	// timeline records the stages of the request that waits for the command, until done is called. It may be nil.
+	timeline *timeline.Timeline
+	done     func(*locuspb.Response)
 }
 
 // descriptorChange is a split, a replica change or a step of a merge, requested for a certain epoch.
@@ -87,6 +90,13 @@ type inflight struct {
 	// applied: the entry was accepted and its writes are visible. read, for a batch without an entry: a leadership
 	// check that was made after its evaluation has succeeded or failed (rule A3).
 	applied, read bool
+}
+
+// enter begins a stage for all commands of the batch.
+func (f *inflight) enter(stage timeline.Stage, now time.Duration) {
+	for _, a := range f.answers {
+		a.cmd.timeline.EnterAt(stage, now)
+	}
 }
 
 func (f *inflight) complete() bool {
@@ -444,6 +454,7 @@ func (q *sequencer) propose(b *batch) {
 	e := b.entry
 	invariant.Check(e.TS > q.lastTS && e.TS > q.closed, "range %s: entry timestamp %s not above %s and closed %s (I4, I5)", q.r.id, e.TS, q.lastTS, q.closed)
 	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers, postponed: q.postponed.served, bytes: b.bytes}
+	f.enter(timeline.Replication, f.proposed)
 	q.base, q.lastTS, q.closed = e.Base+1, e.TS, e.Closed
 	if len(e.Data) > 0 {
 		q.lastData = e.TS
@@ -464,6 +475,7 @@ func (q *sequencer) propose(b *batch) {
 // overlay is applied, and for a leadership check that begins now (rule A3).
 func (q *sequencer) answerUnwritten(b *batch) {
 	f := &inflight{base: q.base, answers: b.answers, postponed: q.postponed.served}
+	f.enter(timeline.ReadIndex, q.r.store.opts.Stopwatch())
 	q.mu.Lock()
 	q.mu.inflight = append(q.mu.inflight, f)
 	q.mu.Unlock()
@@ -496,6 +508,18 @@ func (q *sequencer) popLocked() []answer {
 		q.scheduleLocked()
 	}
 	return out
+}
+
+// onCommitted is called when an entry of this range is queued to be applied, at the time now of Options.Stopwatch.
+func (q *sequencer) onCommitted(data []byte, now time.Duration) {
+	term, base := entry.Identify(data)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, f := range q.mu.inflight {
+		if f.entry != nil && f.entry.Term == term && f.base == base {
+			f.enter(timeline.Apply, now)
+		}
+	}
 }
 
 // onAccepted is called for each accepted entry of this range, in order, once its writes are visible. It may be called

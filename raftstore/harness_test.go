@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -666,8 +667,9 @@ func key(user string) []byte { return keys.Layout{ID: 1}.Encode([]byte(user)) }
 
 // pending is a request that was sent, and its response.
 type pending struct {
-	resp  *locuspb.Response
-	calls int
+	resp     *locuspb.Response
+	calls    int
+	timeline *timeline.Timeline
 }
 
 func (p *pending) answered() bool { return p.calls > 0 }
@@ -681,13 +683,15 @@ func (p *pending) ts() hlc.Timestamp { return hlc.Timestamp(p.resp.GetTimestamp(
 
 // send hands a request to a store and does not settle. If the request has no bounds epoch, it gets the store's.
 func (n *testNode) send(id ids.RangeID, req *locuspb.Request) *pending {
-	p := &pending{}
+	tl, answered := n.newTimeline()
+	p := &pending{timeline: tl}
 	req = proto.Clone(req).(*locuspb.Request)
 	req.RangeId = uint64(id)
 	if i, ok := n.Range(id); ok && req.BoundsEpoch == 0 {
 		req.BoundsEpoch = i.Descriptor.Epoch.Bounds
 	}
-	n.Do(req, 0, func(r *locuspb.Response) {
+	n.DoWith(req, RequestOptions{Timeline: tl}, func(r *locuspb.Response) {
+		answered()
 		p.resp = r
 		if p.calls++; p.calls > 1 {
 			n.c.t.Errorf("a request was answered %d times: %v", p.calls, r)

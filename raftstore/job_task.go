@@ -82,7 +82,7 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 			done(s.againAfter(api.FromProto(resp.Error)))
 		}
 		if task.Optimistic {
-			s.callOptimistically(r, req, run, 0, reply)
+			s.callOptimistically(r, req, run, 0, nil, reply)
 			return
 		}
 		r.seq.submit(&command{req: req, task: run, bytes: keys.CallBytes(d.key, req.GetCall().Argument), done: reply})

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/locks"
@@ -147,21 +148,23 @@ func (r *Replica) tooOld(ts hlc.Timestamp) error {
 }
 
 // read serves a get or a scan at the consistency level of the request. arrived is as in Store.Do.
-func (r *Replica) read(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline.Timeline, done func(*locuspb.Response)) {
 	fail := func(err error) { done(&locuspb.Response{Error: api.ToProto(err)}) }
 	c := req.Consistency
 	serve := func(ts hlc.Timestamp) {
-		r.store.exec.Go(QueueRead, func() { r.serve(req, ts, false, done) })
+		tl.Enter(timeline.Queue)
+		r.store.exec.Go(QueueRead, func() { r.serve(req, ts, false, tl, done) })
 	}
 	switch c.GetLevel() {
 	case locuspb.ConsistencyLevel_LINEARIZABLE:
 		if get := req.GetGet(); get != nil {
 			if resp, ok := r.getCached(req, get.Key, arrived); ok {
+				tl.Rename(timeline.Read)
 				done(resp)
 				return
 			}
 		}
-		r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
+		r.confirmLeadershipFor(tl, hlc.Timestamp(req.Token), func(err error) {
 			if err != nil {
 				fail(err)
 				return
@@ -173,7 +176,7 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, done func(*l
 			fail(&api.InvalidArgumentError{Reason: "a snapshot read needs a timestamp"})
 			return
 		}
-		r.whenClosed(hlc.Timestamp(c.Timestamp), func(err error) {
+		r.whenClosedFor(tl, hlc.Timestamp(c.Timestamp), func(err error) {
 			if err != nil {
 				fail(err)
 				return
@@ -193,7 +196,7 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, done func(*l
 		least := max(r.store.clock.Now().AddMillis(-c.MaxStalenessMs), hlc.Timestamp(req.Token))
 		// The timestamp that is closed here may be too old for the requested staleness. Then the leaseholder closes a
 		// sufficient one.
-		r.whenClosed(least, func(err error) {
+		r.whenClosedFor(tl, least, func(err error) {
 			if err != nil {
 				fail(err)
 				return
@@ -208,7 +211,10 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, done func(*l
 }
 
 // whenClosed calls f once ts is closed here. If it is not, the leaseholder proposes an entry that closes it (rule C1).
-func (r *Replica) whenClosed(ts hlc.Timestamp, f func(error)) {
+func (r *Replica) whenClosed(ts hlc.Timestamp, f func(error)) { r.whenClosedFor(nil, ts, f) }
+
+// whenClosedFor is whenClosed for a request with a timeline, which passes through the stages of that entry.
+func (r *Replica) whenClosedFor(tl *timeline.Timeline, ts hlc.Timestamp, f func(error)) {
 	s := r.snapshot()
 	switch {
 	case s.applied.Closed >= ts:
@@ -218,16 +224,17 @@ func (r *Replica) whenClosed(ts hlc.Timestamp, f func(error)) {
 	case ts > r.store.clock.Now():
 		f(&api.ClockOffsetError{Remote: ts, Local: r.store.clock.Last(), Max: r.store.clock.MaxOffset()})
 	default:
-		r.seq.submit(&command{closeTo: ts, done: func(resp *locuspb.Response) { f(api.FromProto(resp.Error)) }})
+		tl.Enter(timeline.Queue)
+		r.seq.submit(&command{closeTo: ts, timeline: tl, done: func(resp *locuspb.Response) { f(api.FromProto(resp.Error)) }})
 	}
 }
 
 // serve executes a read on a reader's worker. settled: an entry of the log already has a timestamp past everything that
 // had expired when the read began.
-func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, done func(*locuspb.Response)) {
+func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, tl *timeline.Timeline, done func(*locuspb.Response)) {
 	var resp *locuspb.Response
 	var expiry hlc.Timestamp // the earliest expiry above the view's timestamp that the response depends on
-	q := &lockedRead{r: r, bounds: req.BoundsEpoch, ts: ts}
+	q := &lockedRead{r: r, bounds: req.BoundsEpoch, ts: ts, timeline: tl}
 	if get := req.GetGet(); get == nil {
 		q.span = api.SpanFromProto(req.GetScan().GetSpan())
 	} else if ts != 0 {
@@ -260,13 +267,13 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, do
 		}
 		v.release()
 		resp.Timestamp = uint64(v.at)
-		r.answerRead(req, resp, expiry, q.ts != 0 || settled, done)
+		r.answerRead(req, resp, expiry, q.ts != 0 || settled, tl, done)
 	}
 	q.read()
 }
 
 // answerRead answers a read, unless a record in the response has expired by now. settled is as in serve.
-func (r *Replica) answerRead(req *locuspb.Request, resp *locuspb.Response, expiry hlc.Timestamp, settled bool, done func(*locuspb.Response)) {
+func (r *Replica) answerRead(req *locuspb.Request, resp *locuspb.Response, expiry hlc.Timestamp, settled bool, tl *timeline.Timeline, done func(*locuspb.Response)) {
 	if !settled && expiry != 0 && req.Consistency.GetLevel() == locuspb.ConsistencyLevel_LINEARIZABLE {
 		if !r.store.clock.Anchored() {
 			done(&locuspb.Response{Error: api.ToProto(&api.RetryError{Reason: "the store has just started and does not know the time"})})
@@ -276,12 +283,13 @@ func (r *Replica) answerRead(req *locuspb.Request, resp *locuspb.Response, expir
 			// The value has expired by the clock, but not yet by the log, which decides (rule C7). An entry with the
 			// current time settles this. That is done only once: a value that expires while the read continues may be
 			// returned.
-			r.whenClosed(now, func(err error) {
+			r.whenClosedFor(tl, now, func(err error) {
 				if err != nil {
 					done(&locuspb.Response{Error: api.ToProto(err)})
 					return
 				}
-				r.store.exec.Go(QueueRead, func() { r.serve(req, 0, true, done) })
+				tl.Enter(timeline.Queue)
+				r.store.exec.Go(QueueRead, func() { r.serve(req, 0, true, tl, done) })
 			})
 			return
 		}

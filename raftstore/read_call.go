@@ -5,6 +5,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
 )
@@ -16,7 +17,7 @@ var errReading = &api.InvalidArgumentError{Reason: "a read-only function can't w
 const maxReadCalls = 4096
 
 // readCall runs a read-only call as a linearizable read. It runs beside the sequencer, so no write waits for it.
-func (r *Replica) readCall(req *locuspb.Request, reply func(*locuspb.Response)) {
+func (r *Replica) readCall(req *locuspb.Request, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	s := r.store
 	done := func(resp *locuspb.Response) {
 		s.readCalls.Add(-1)
@@ -26,19 +27,21 @@ func (r *Replica) readCall(req *locuspb.Request, reply func(*locuspb.Response)) 
 		done(&locuspb.Response{Error: api.ToProto(&api.OverloadedError{What: "read-only calls of this node", RetryAfter: retryAfter})})
 		return
 	}
-	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
+	r.confirmLeadershipFor(tl, hlc.Timestamp(req.Token), func(err error) {
 		if err != nil {
 			done(&locuspb.Response{Error: api.ToProto(err)})
 			return
 		}
-		s.exec.Go(QueueReadCall, func() { r.runReadCall(req, false, done) })
+		tl.Enter(timeline.Queue)
+		s.exec.Go(QueueReadCall, func() { r.runReadCall(req, false, tl, done) })
 	})
 }
 
 // runReadCall evaluates a read-only call. settled: an entry of the log already has a timestamp past everything that had
 // expired when the call began.
-func (r *Replica) runReadCall(req *locuspb.Request, settled bool, done func(*locuspb.Response)) {
+func (r *Replica) runReadCall(req *locuspb.Request, settled bool, tl *timeline.Timeline, done func(*locuspb.Response)) {
 	s := r.store
+	tl.Enter(timeline.Function)
 	fail := func(err error) { done(&locuspb.Response{Error: api.ToProto(err)}) }
 	switch {
 	case s.stopped():
@@ -74,17 +77,18 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, done func(*loc
 	case tx.failed != nil:
 		fail(s.failRead(tx.failed))
 	case tx.locked:
-		s.command(r, req, done) // there it waits for the lock, and no younger transaction takes its keys meanwhile (rule T10)
+		s.command(r, req, tl, done) // there it waits for the lock, and no younger transaction takes its keys meanwhile (rule T10)
 	case tx.view.expiredByClock:
 		// A record that the call has read has expired by the clock, but not yet by the log, which decides (rule C7). An
 		// entry with the current time settles this, and then the call runs again, because the record may have been
 		// overwritten in the meantime.
-		r.whenClosed(now, func(err error) {
+		r.whenClosedFor(tl, now, func(err error) {
 			if err != nil {
 				fail(err)
 				return
 			}
-			s.exec.Go(QueueReadCall, func() { r.runReadCall(req, true, done) })
+			tl.Enter(timeline.Queue)
+			s.exec.Go(QueueReadCall, func() { r.runReadCall(req, true, tl, done) })
 		})
 	case err != nil:
 		s.metrics.reads.Add(1)

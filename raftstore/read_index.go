@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/timeline"
 )
 
 // readWaiter is a read that waits for a confirmation that this replica leads now, and for everything that was committed
@@ -45,11 +46,18 @@ const maxWaitingReads = 1 << 16
 // every write that was acknowledged by that time, or that a client with the timestamp token may have read. Otherwise it
 // calls f with an error. Under a lease it does not ask a quorum.
 func (r *Replica) confirmLeadership(token hlc.Timestamp, f func(error)) {
-	if index, ok := r.underLease(token); ok {
-		if index == 0 {
-			f(nil)
-			return
-		}
+	r.confirmLeadershipFor(nil, token, f)
+}
+
+// confirmLeadershipFor is confirmLeadership for a request with a timeline.
+func (r *Replica) confirmLeadershipFor(tl *timeline.Timeline, token hlc.Timestamp, f func(error)) {
+	index, leased := r.underLease(token)
+	if leased && index == 0 {
+		f(nil)
+		return
+	}
+	tl.Enter(timeline.ReadIndex)
+	if leased {
 		r.post(raftInput{run: func() {
 			if r.raft.stopped {
 				f(r.notLeaseholder())

@@ -11,17 +11,33 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
 )
 
 // Do executes one data request. It calls done exactly once, on an arbitrary worker. arrived is a reading of
 // Options.Monotonic after the request had arrived here, or 0. Requests that arrive together share one, because reading
 // that clock is a system call.
 func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
-	s.DoWhile(nil, req, arrived, done)
+	s.DoWith(req, RequestOptions{Arrived: arrived}, done)
 }
 
 // DoWhile is Do for a client with a connection. A reservation that the request makes ends when gone is closed.
 func (s *Store) DoWhile(gone <-chan struct{}, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+	s.DoWith(req, RequestOptions{Arrived: arrived, Gone: gone}, done)
+}
+
+// RequestOptions are what the caller knows about a request besides its message. All are optional.
+type RequestOptions struct {
+	Arrived time.Duration   // as in Store.Do
+	Gone    <-chan struct{} // as in Store.DoWhile
+	// Timeline records the stages of the request until it is answered. It must be in the stage Queue. Its clock must be
+	// both Options.Stopwatch and the Executor's Timer, whose readings the commands of an entry share.
+	Timeline *timeline.Timeline
+}
+
+// DoWith is Do with options.
+func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
+	tl := o.Timeline
 	reply := func(resp *locuspb.Response) {
 		resp.Id = req.Id
 		done(resp)
@@ -35,9 +51,9 @@ func (s *Store) DoWhile(gone <-chan struct{}, req *locuspb.Request, arrived time
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get, *locuspb.Request_Scan:
 		if req.GetGet().GetReserve() != nil {
-			r.readInTurn(req, arrived, gone, reply)
+			r.readInTurn(req, o, reply)
 		} else {
-			r.read(req, arrived, reply)
+			r.read(req, o.Arrived, tl, reply)
 		}
 	case *locuspb.Request_Reservation:
 		r.changeReservations(req, reply)
@@ -45,31 +61,32 @@ func (s *Store) DoWhile(gone <-chan struct{}, req *locuspb.Request, arrived time
 		// Optimistic calls may take seconds, so they don't run as read-only calls. A retry goes to the sequencer, which
 		// knows the result of an earlier attempt: that may have run a version of the function that writes (rule B1).
 		if op.Call.ReadOnly && !op.Call.Optimistic && !req.Session.GetRetry() {
-			r.readCall(req, reply)
+			r.readCall(req, tl, reply)
 		} else {
-			s.command(r, req, reply)
+			s.command(r, req, tl, reply)
 		}
 	case *locuspb.Request_Write:
-		s.command(r, req, reply)
+		s.command(r, req, tl, reply)
 	case *locuspb.Request_Task:
 		if message.Wait(req) > 0 {
 			r.awaitTask(req, reply)
 		} else if readsTasks(op.Task) {
+			tl.Rename(timeline.Read)
 			r.showTasks(req, reply)
 		} else if err := checkTask(op.Task, req.Session); err != nil {
 			fail(err)
 		} else {
-			s.command(r, req, reply)
+			s.command(r, req, tl, reply)
 		}
 	case *locuspb.Request_Deliver, *locuspb.Request_Settle, *locuspb.Request_Transact, *locuspb.Request_Lock:
-		s.command(r, req, reply)
+		s.command(r, req, tl, reply)
 	case *locuspb.Request_Unlock:
 		s.clock.Advance(hlc.Timestamp(op.Unlock.Commit)) // the entry is above the writes that it makes (rule T8)
-		s.command(r, req, reply)
+		s.command(r, req, tl, reply)
 	case *locuspb.Request_Advance:
 		reply(s.advanceClock(op.Advance))
 	case *locuspb.Request_ClockAt:
-		r.clockAt(req, reply)
+		r.clockAt(req, tl, reply)
 	default:
 		fail(&api.InvalidArgumentError{Reason: "the request has no operation"})
 	}
@@ -105,7 +122,7 @@ func (s *Store) observeToken(token hlc.Timestamp) error {
 }
 
 // command validates a write or a call and passes it to admission control.
-func (s *Store) command(r *Replica, req *locuspb.Request, reply func(*locuspb.Response)) {
+func (s *Store) command(r *Replica, req *locuspb.Request, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
 	st := r.snapshot()
 	if err := r.checkCommand(&st, req.BoundsEpoch); err != nil {
@@ -117,21 +134,22 @@ func (s *Store) command(r *Replica, req *locuspb.Request, reply func(*locuspb.Re
 		fail(err)
 		return
 	}
-	r.admit(st.desc, req, size, reply)
+	r.admit(st.desc, req, size, tl, reply)
 }
 
 // startCommand starts a command that was admitted.
-func (r *Replica) startCommand(req *locuspb.Request, size int, reply func(*locuspb.Response)) {
+func (r *Replica) startCommand(req *locuspb.Request, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	s := r.store
+	tl.Enter(timeline.Queue)
 	if req.GetTransact() != nil {
-		r.transact(req, size, reply)
+		r.transact(req, size, tl, reply)
 		return
 	}
 	if req.GetCall().GetOptimistic() {
-		s.callOptimistically(r, req, nil, 0, reply)
+		s.callOptimistically(r, req, nil, 0, tl, reply)
 		return
 	}
-	r.seq.submit(&command{req: req, bytes: size, arrived: s.arrival(), done: reply})
+	r.seq.submit(&command{req: req, bytes: size, arrived: s.arrival(), timeline: tl, done: reply})
 }
 
 // checkCommand returns an error if this replica can't take a command for a range with these bounds.
@@ -205,7 +223,7 @@ func checkSize(size, limit int) (int, error) {
 
 // clockAt returns this store's clock, read after a leadership check (rule C2). A transaction that has locked keys of the span
 // may have committed above the clock, so it waits for those that it finds (rule T11).
-func (r *Replica) clockAt(req *locuspb.Request, reply func(*locuspb.Response)) {
+func (r *Replica) clockAt(req *locuspb.Request, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	answer := func(err error) {
 		st := r.snapshot()
 		if err == nil {
@@ -221,8 +239,10 @@ func (r *Replica) clockAt(req *locuspb.Request, reply func(*locuspb.Response)) {
 		now := uint64(r.store.clock.Now())
 		reply(&locuspb.Response{Timestamp: now, Result: &locuspb.Response_ClockAt{ClockAt: &locuspb.ClockResponse{Clock: now}}})
 	}
+	tl.Rename(timeline.ReadIndex)
 	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
 		if held := r.snapshot().locks.ExclusiveIn(api.SpanFromProto(req.GetClockAt().GetSpan())); err == nil && len(held) > 0 {
+			tl.Enter(timeline.LockWait)
 			r.awaitLocks(held, req.GetClockAt().GetSpan().GetStart(), endedOrBehind, answer)
 			return
 		}

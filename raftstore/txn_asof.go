@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/locks"
@@ -41,10 +42,13 @@ type lockedRead struct {
 	look   func(*readView) (keys.Span, error)
 	done   func(*readView, error)
 	waited bool
+	// timeline is that of the request; it may be nil.
+	timeline *timeline.Timeline
 }
 
 func (q *lockedRead) read() {
 	r := q.r
+	q.timeline.Enter(timeline.Read)
 	if r.store.stopped() {
 		q.done(nil, errStopping)
 		return
@@ -71,15 +75,17 @@ func (q *lockedRead) read() {
 	case err != nil:
 		q.done(nil, err)
 	case q.ts != 0:
+		q.timeline.Enter(timeline.LockWait)
 		r.awaitLocks(held, span.Start, ended, q.resume)
 	case !q.waited:
 		q.waited = true
+		q.timeline.Enter(timeline.LockWait)
 		r.awaitLocks(held, span.Start, endedOrBehind, q.resume)
 	default:
 		// There may never be a moment without a lock. The clock is above the commits of the locks that the read met when it began,
 		// so its time will do (rule T10).
 		q.ts = r.store.clock.Now()
-		r.whenClosed(q.ts, q.resume)
+		r.whenClosedFor(q.timeline, q.ts, q.resume)
 	}
 }
 
@@ -88,6 +94,7 @@ func (q *lockedRead) resume(err error) {
 		q.done(nil, err)
 		return
 	}
+	q.timeline.Enter(timeline.Queue)
 	q.r.store.exec.Go(QueueRead, q.read)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/internal/footprint"
 	"github.com/locuskv/locus/raftstore/internal/locks"
@@ -45,6 +46,9 @@ type transaction struct {
 	req   *locuspb.Request
 	size  int
 	reply func(*locuspb.Response)
+	// timeline may be nil, and is valid until reply is called. traceparent is its trace context, for the requests to participants.
+	timeline    *timeline.Timeline
+	traceparent string
 	// since is when it arrived. All its attempts are so old, so that they get through in the end (rule T4).
 	since hlc.Timestamp
 	// until is when it is given up, on the store's monotonic clock.
@@ -86,15 +90,15 @@ type part struct {
 }
 
 // transact executes a TransactRequest whose anchor is in this range.
-func (r *Replica) transact(req *locuspb.Request, size int, reply func(*locuspb.Response)) {
+func (r *Replica) transact(req *locuspb.Request, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	s := r.store
-	t := &transaction{r: r, req: req, size: size, reply: reply}
+	t := &transaction{r: r, req: req, size: size, reply: reply, timeline: tl, traceparent: tl.Traceparent()}
 	if own, others, err := t.divide(func([]byte) []byte { return nil }); err == nil && len(others) == 0 {
 		a := &try{transaction: t, own: own}
 		if isProcedure(req) {
 			reply = a.concluded
 		}
-		r.seq.submit(&command{req: req, try: a, bytes: size, arrived: s.arrival(), done: reply})
+		r.seq.submit(&command{req: req, try: a, bytes: size, arrived: s.arrival(), timeline: tl, done: reply})
 		return
 	}
 	t.reply = func(resp *locuspb.Response) {
@@ -159,6 +163,7 @@ func (t *transaction) begin() {
 		t.fail(err)
 		return
 	}
+	t.timeline.Enter(timeline.Ranges)
 	id := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, s.incarnation), s.tries.Add(1))
 	a := &try{transaction: t, age: slices.Concat(t.rank(), id), own: own, waiting: len(others)}
 	for i, keys := range others {
@@ -187,6 +192,7 @@ func ageAt(ts hlc.Timestamp) []byte { return binary.BigEndian.AppendUint64(nil, 
 
 // ask sends a request to another range, and calls f with the answer on the queue of transactions.
 func (t *transaction) ask(req *locuspb.Request, f func(*locuspb.Response)) {
+	req.Traceparent = t.traceparent
 	t.r.store.opts.Carry(req, func(resp *locuspb.Response) { t.r.transactions.Post(func() { f(resp) }) })
 }
 
@@ -256,6 +262,7 @@ func (t *transaction) again() {
 		t.fail(&api.OverloadedError{What: "a range of the transaction, which has locked keys or is unresponsive,", RetryAfter: retryAfter})
 		return
 	}
+	t.timeline.Enter(timeline.LockWait)
 	t.after(t.pause, t.begin)
 	t.pause = min(2*t.pause, longestAttemptPause)
 }
@@ -266,7 +273,8 @@ func (a *try) submit() {
 	for _, p := range a.parts {
 		a.r.store.clock.Advance(hlc.Timestamp(p.grant.GetGranted())) // the commit is above every lock (rule T8)
 	}
-	a.r.seq.submit(&command{req: a.req, try: a, bytes: a.size, done: func(resp *locuspb.Response) {
+	a.timeline.Enter(timeline.Queue)
+	a.r.seq.submit(&command{req: a.req, try: a, bytes: a.size, timeline: a.timeline, done: func(resp *locuspb.Response) {
 		a.r.transactions.Post(func() { a.submitted(resp) })
 	}})
 }
@@ -296,7 +304,9 @@ func (a *try) submitted(resp *locuspb.Response) {
 	case a.commit != 0 && resp.Error != nil:
 		a.reply(resp) // the entry may still be accepted, so the locks are left to the log (rule T2)
 	case a.commit != 0:
-		a.answer = resp
+		if a.answer = resp; a.waiting > 0 {
+			a.timeline.Enter(timeline.Ranges)
+		}
 		a.acknowledge()
 	case a.outdated:
 		a.drop()
@@ -331,6 +341,7 @@ func (t *transaction) awaitUnlocked(resp *locuspb.Response) {
 		// NB: other errors would tell the client that nothing was done.
 		t.fail(&api.RetryError{Reason: "the transaction has committed, but not all of its ranges have been notified yet"})
 	default:
+		t.timeline.Enter(timeline.Ranges)
 		t.after(t.pause, func() { t.awaitUnlocked(resp) })
 		t.pause = min(2*t.pause, longestAttemptPause)
 	}

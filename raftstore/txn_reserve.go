@@ -5,6 +5,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 )
 
@@ -24,11 +25,11 @@ func txnOf(t *locuspb.Txn) (reserve.Txn, bool) {
 	return reserve.Txn{ID: reserve.ID(t.Id), Age: t.Age, Run: t.Run}, true
 }
 
-// readInTurn serves the get of a transaction. arrived and gone are as in Store.DoWhile.
-func (r *Replica) readInTurn(req *locuspb.Request, arrived time.Duration, gone <-chan struct{}, done func(*locuspb.Response)) {
+// readInTurn serves the get of a transaction.
+func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
 	s, q, key, ask := r.store, r.seq, req.GetGet().Key, req.GetGet().Reserve
 	if !ask.Always && !s.contended.Has(key) || req.Consistency.GetLevel() != locuspb.ConsistencyLevel_LINEARIZABLE {
-		r.read(req, arrived, done)
+		r.read(req, o.Arrived, o.Timeline, done)
 		return
 	}
 	txn, ok := txnOf(ask.Txn)
@@ -37,9 +38,9 @@ func (r *Replica) readInTurn(req *locuspb.Request, arrived time.Duration, gone <
 		return
 	}
 	want := &reserve.Request{
-		Txn: txn, Shared: ask.Shared, Holding: len(ask.Held) > 0, Bytes: req.SizeVT(), Gone: gone,
+		Txn: txn, Shared: ask.Shared, Holding: len(ask.Held) > 0, Bytes: req.SizeVT(), Gone: o.Gone,
 		Wait: time.Duration(min(max(ask.WaitMs, 0), maxReserveWait.Milliseconds())) * time.Millisecond,
-		Done: func(o reserve.Outcome, waited time.Duration) { r.answerTurn(req, o, waited, done) },
+		Done: func(turn reserve.Outcome, waited time.Duration) { r.answerTurn(req, turn, waited, o.Timeline, done) },
 	}
 	q.queue.Post(func() {
 		if st := r.snapshot(); q.term == 0 || r.checkCommand(&st, req.BoundsEpoch) != nil || !st.desc.Span.Contains(key) {
@@ -47,6 +48,7 @@ func (r *Replica) readInTurn(req *locuspb.Request, arrived time.Duration, gone <
 			return
 		}
 		now := s.opts.Monotonic()
+		o.Timeline.Enter(timeline.LockWait)
 		q.reserved.Acquire(key, want, now)
 		if len(q.leaving) > 0 {
 			q.schedule() // only a step removes applied writes from the overlay
@@ -56,7 +58,7 @@ func (r *Replica) readInTurn(req *locuspb.Request, arrived time.Duration, gone <
 }
 
 // answerTurn answers a get whose wait for a reservation is over.
-func (r *Replica) answerTurn(req *locuspb.Request, o reserve.Outcome, waited time.Duration, done func(*locuspb.Response)) {
+func (r *Replica) answerTurn(req *locuspb.Request, o reserve.Outcome, waited time.Duration, tl *timeline.Timeline, done func(*locuspb.Response)) {
 	if waited > 0 {
 		r.store.contended.Note(req.GetGet().Key) // the queue prevents the conflicts that would keep the key contended
 		r.noteReservationWait(req.GetGet().Key, waited)
@@ -65,7 +67,8 @@ func (r *Replica) answerTurn(req *locuspb.Request, o reserve.Outcome, waited tim
 		done(&locuspb.Response{Result: &locuspb.Response_Get{Get: &locuspb.GetResponse{Queued: true, WaitedUs: waited.Microseconds()}}})
 		return
 	}
-	r.read(req, 0, func(resp *locuspb.Response) {
+	tl.Enter(timeline.Queue)
+	r.read(req, 0, tl, func(resp *locuspb.Response) {
 		if get := resp.GetGet(); get != nil {
 			get.Reserved, get.WaitedUs = o == reserve.Granted, waited.Microseconds()
 		}

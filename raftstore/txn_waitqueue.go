@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 )
@@ -196,6 +197,7 @@ func (b *batch) block(c *command) {
 		w.age = ageAt(b.entry.TS)
 	}
 	c.wait = &w
+	c.timeline.Enter(timeline.LockWait)
 	a.waiting, a.bytes = append(a.waiting, c), a.bytes+c.bytes
 	if a.length.Add(1); c.backlog {
 		a.backlog, a.backlogBytes = a.backlog+1, a.backlogBytes+c.bytes
@@ -259,6 +261,9 @@ func (q *sequencer) resumeBlocked() {
 		default:
 			resumed = append(resumed, c)
 		}
+	}
+	for _, c := range resumed {
+		c.timeline.Enter(timeline.Queue)
 	}
 	if len(resumed) > 0 {
 		q.putBack(resumed)

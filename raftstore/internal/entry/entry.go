@@ -134,6 +134,14 @@ func appendHeader(dst []byte, format byte, e *Batch) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(e.Closed))
 }
 
+// Identify returns the term and the base of an encoded entry, without decoding or validating the rest.
+func Identify(data []byte) (term ids.Term, base uint64) {
+	d := NewDecoder(data)
+	d.Byte() // format
+	d.Byte() // kind
+	return ids.Term(d.Uvarint()), d.Uvarint()
+}
+
 func appendLocal(dst []byte, writes []LocalWrite) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(writes)))
 	for i := range writes {
