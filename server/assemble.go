@@ -164,6 +164,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 		store: s, clock: n.clock, cmap: n.cmap, functions: n.functions, refetch: n.refetchKeyspaces,
 		pure: make(chan struct{}, 4*runtime.GOMAXPROCS(0)), needRecords: n.needRecords, needProcedures: n.needProcedures,
 		diskAdmission: &datadir.Admission{Self: n.ident.StoreID, Disk: n.disk, Map: n.cmap, Store: s}, loads: n.loads,
+		tracker: n.newTracker(),
 	}
 	n.dispatcher.procedures = n.newProcedureRunner(s)
 	n.ownCalls.d.Store(n.dispatcher)
@@ -191,7 +192,7 @@ func (l loopback) Do(ctx context.Context, req *locuspb.Request, done func(*locus
 }
 
 func (l loopback) RunRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {
-	return l.n.runner.Run(ctx, req)
+	return l.n.runRange(ctx, req)
 }
 
 // gatewayCluster is the gateway's access to the cluster.

@@ -36,7 +36,7 @@ type fakeStore struct {
 	asked atomic.Int64
 }
 
-func (s *fakeStore) Do(req *locuspb.Request, _ time.Duration, done func(*locuspb.Response)) {
+func (s *fakeStore) DoWith(req *locuspb.Request, _ raftstore.RequestOptions, done func(*locuspb.Response)) {
 	s.asked.Add(1)
 	s.do(req, done)
 }
@@ -383,8 +383,12 @@ type reservingStore struct {
 	gone chan (<-chan struct{})
 }
 
-func (s *reservingStore) DoWhile(gone <-chan struct{}, _ *locuspb.Request, _ time.Duration, _ func(*locuspb.Response)) {
-	s.gone <- gone
+func (s *reservingStore) DoWith(req *locuspb.Request, o raftstore.RequestOptions, done func(*locuspb.Response)) {
+	if req.GetGet().GetReserve() == nil {
+		s.fakeStore.DoWith(req, o, done)
+		return
+	}
+	s.gone <- o.Gone
 }
 
 // Gets that wait for a key do not hold up the other requests of their stream, and their reservations end with it.

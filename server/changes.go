@@ -23,7 +23,7 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 	op, feed := req.GetChanges(), raftstore.Feed{Pacer: pacer}
 	span := api.SpanFromProto(op.GetSpan())
 	var first *locuspb.Request
-	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
+	d.admit(ctx, nil, finish, func(ctx context.Context, wait bool) (bool, error) {
 		l, ready, err := d.layout(ctx, span.Start, wait)
 		switch size := op.SizeVT(); {
 		case err != nil || !ready:
@@ -46,7 +46,7 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 		}
 		feed.Match, err = rangerun.CompileFilter(op.Where, l)
 		return true, err
-	}, func() { d.after(first, finish, func() { d.store.ReadChanges(req, feed, finish) }) })
+	}, func() { d.after(first, nil, finish, func() { d.store.ReadChanges(req, feed, finish) }) })
 }
 
 // maxPagesMade bounds the pages that are being made for one stream. Their size is not known yet.

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/datadir"
@@ -26,6 +27,7 @@ import (
 	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/server/internal/procedure"
 	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/tracing"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
@@ -57,6 +59,8 @@ type dispatcher struct {
 	loads *load.Tracker
 	// latencies are the durations of requests, by sampling.
 	latencies latencies
+	// tracker follows requests for the slow-request log and for traces.
+	tracker *tracing.Tracker
 	// underWay counts requests that are not answered yet.
 	underWay atomic.Int64
 }
@@ -77,13 +81,16 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 	}
 	if message.Wait(req) > 0 {
 		// A parked request is neither load nor latency, and a node that stops does not wait for it. The store checks its token.
-		d.task(ctx, req, req.GetTask(), func(resp *locuspb.Response) { done(d.enrich(req, resp)) })
+		d.task(ctx, req, req.GetTask(), nil, func(resp *locuspb.Response) { done(d.enrich(req, resp)) })
 		return
 	}
 	d.underWay.Add(1)
 	draw := rand.Uint32() // one for both samples, because it is what they cost most requests
 	done = d.loads.Sample(req, draw, d.latencies.timed(req, draw, done))
+	tracked := d.track(ctx, req)
+	tl := tracked.Timeline()
 	finish := func(resp *locuspb.Response) {
+		tracked.End(api.Code(resp.Error.GetCode()))
 		d.underWay.Add(-1)
 		if scan := resp.GetScan(); scan != nil {
 			d.loads.Spend(ids.RangeID(req.RangeId), nil, load.ScanCost(scan))
@@ -97,21 +104,21 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 	}
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get:
-		d.read(ctx, req, keys.KeySpan(op.Get.GetKey()), from, arrived, finish)
+		d.read(ctx, req, keys.KeySpan(op.Get.GetKey()), from, arrived, tl, finish)
 	case *locuspb.Request_Scan:
-		d.read(ctx, req, api.SpanFromProto(op.Scan.GetSpan()), from, arrived, finish)
+		d.read(ctx, req, api.SpanFromProto(op.Scan.GetSpan()), from, arrived, tl, finish)
 	case *locuspb.Request_ClockAt:
 		if err := d.names().Check(op.ClockAt.GetSpan().GetStart(), 0); err != nil {
 			finish(kvclient.ErrorResponse(err))
 			return
 		}
-		d.store.Do(req, arrived, finish)
+		d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish)
 	case *locuspb.Request_Reservation:
-		d.store.Do(req, arrived, finish)
+		d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish)
 	case *locuspb.Request_ReleaseSessions:
 		d.store.ReleaseSessions(req, finish)
 	case *locuspb.Request_Write:
-		d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
+		d.admit(ctx, tl, finish, func(ctx context.Context, wait bool) (bool, error) {
 			if req.Session == nil {
 				return false, errNoSession
 			}
@@ -120,31 +127,31 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 				err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
 			}
 			return ready, err
-		}, func() { d.store.Do(req, arrived, finish) })
+		}, func() { d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
 	case *locuspb.Request_Call:
 		if len(op.Call.GetKey()) == 0 {
-			go d.callPure(ctx, req, op.Call, finish)
+			go d.callPure(ctx, req, op.Call, tl, finish)
 			return
 		}
-		d.call(ctx, req, op.Call, finish)
+		d.call(ctx, req, op.Call, tl, finish)
 	case *locuspb.Request_Transact:
-		d.transact(ctx, req, op.Transact, finish)
+		d.transact(ctx, req, op.Transact, tl, finish)
 	case *locuspb.Request_TransactAdds:
-		d.transact(ctx, req, op.TransactAdds, finish)
+		d.transact(ctx, req, op.TransactAdds, tl, finish)
 	case *locuspb.Request_Procedure:
-		d.procedure(ctx, req, finish)
+		d.procedure(tracked.Context(ctx), req, finish)
 	case *locuspb.Request_Task:
-		d.task(ctx, req, op.Task, finish)
+		d.task(ctx, req, op.Task, tl, finish)
 	case *locuspb.Request_Deliver, *locuspb.Request_Settle, *locuspb.Request_Lock, *locuspb.Request_Advance, *locuspb.Request_Unlock:
 		switch {
 		case from != fromNode:
 			finish(kvclient.ErrorResponse(api.ErrPermission))
 		case req.GetDeliver() != nil:
-			go d.deliver(ctx, req, req.GetDeliver(), finish) // it may have to fetch modules
+			go d.deliver(ctx, req, req.GetDeliver(), tl, finish) // it may have to fetch modules
 		case req.GetLock() != nil:
-			d.lock(ctx, req, finish)
+			d.lock(ctx, req, tl, finish)
 		default:
-			d.store.Do(req, arrived, finish)
+			d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish)
 		}
 	default:
 		finish(kvclient.ErrorResponse(&api.InvalidArgumentError{Reason: api.NoOperation}))
@@ -152,7 +159,7 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 }
 
 // call executes the call of a function on a key, or on the keys of a transaction.
-func (d *dispatcher) call(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, finish func(*locuspb.Response)) {
+func (d *dispatcher) call(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	// The function stays pinned until the call is answered, so that the evaluator finds it even if it is removed
 	// or evicted.
 	var held functions.Function
@@ -162,14 +169,14 @@ func (d *dispatcher) call(ctx context.Context, req *locuspb.Request, call *locus
 		held.Release()
 		finish(resp)
 	}
-	d.admit(ctx, end, func(ctx context.Context, wait bool) (ready bool, err error) {
+	d.admit(ctx, tl, end, func(ctx context.Context, wait bool) (ready bool, err error) {
 		held, ready, err = d.admitCall(ctx, req, call, wait)
 		return ready, err
-	}, func() { d.store.Do(req, 0, end) })
+	}, func() { d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, end) })
 }
 
 // read executes a get or a scan, if the keyspace exists.
-func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.Span, from origin, arrived time.Duration, finish func(*locuspb.Response)) {
+func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.Span, from origin, arrived time.Duration, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	id, ok := keys.KeyspaceOf(span.Start)
 	if ok && id == kvclient.SystemKeyspace && from != fromNode {
 		if err := rangerun.CheckSecret(span); err != nil {
@@ -182,16 +189,16 @@ func (d *dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.S
 		return
 	}
 	if ok && (id == kvclient.SystemKeyspace || d.cmap.Living(id)) && keys.KeyspaceSpan(id).ContainsSpan(span) {
-		d.guardRead(ctx, req, span.Start, arrived, finish) // fast path: everything needed is known
+		d.guardRead(ctx, req, span.Start, arrived, tl, finish) // fast path: everything needed is known
 		return
 	}
-	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
+	d.admit(ctx, tl, finish, func(ctx context.Context, wait bool) (bool, error) {
 		_, ready, err := d.layout(ctx, span.Start, wait)
 		if err == nil && !keys.KeyspaceSpan(id).ContainsSpan(span) {
 			err = &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
 		}
 		return ready, err
-	}, func() { d.guardRead(ctx, req, span.Start, arrived, finish) })
+	}, func() { d.guardRead(ctx, req, span.Start, arrived, tl, finish) })
 }
 
 func (d *dispatcher) names() naming.Guard {
@@ -199,39 +206,40 @@ func (d *dispatcher) names() naming.Guard {
 }
 
 // guardRead starts a read that begins at key, unless it is for a time before the keyspace got its name.
-func (d *dispatcher) guardRead(ctx context.Context, req *locuspb.Request, key []byte, arrived time.Duration, finish func(*locuspb.Response)) {
+func (d *dispatcher) guardRead(ctx context.Context, req *locuspb.Request, key []byte, arrived time.Duration, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	switch first, err := d.names().Admit(req, key); {
 	case err != nil:
 		finish(kvclient.ErrorResponse(err))
 	case first == nil: // without allocating a closure
-		d.startRead(ctx, req, arrived, finish)
+		d.startRead(ctx, req, arrived, tl, finish)
 	default:
-		d.after(first, finish, func() { d.startRead(ctx, req, 0, finish) })
+		d.after(first, tl, finish, func() { d.startRead(ctx, req, 0, tl, finish) })
 	}
 }
 
 // after executes a request, if it is not nil, and then calls next, or failed with its error.
-func (d *dispatcher) after(first *locuspb.Request, failed func(*locuspb.Response), next func()) {
+func (d *dispatcher) after(first *locuspb.Request, tl *timeline.Timeline, failed func(*locuspb.Response), next func()) {
 	if first == nil {
 		next()
 		return
 	}
-	d.store.Do(first, 0, func(resp *locuspb.Response) {
+	d.store.DoWith(first, raftstore.RequestOptions{Timeline: tl}, func(resp *locuspb.Response) {
 		if resp.Error != nil {
 			failed(resp)
 			return
 		}
+		tl.Enter(timeline.Queue)
 		next()
 	})
 }
 
 // startRead passes a read to the store. A reservation that it makes ends with its stream.
-func (d *dispatcher) startRead(ctx context.Context, req *locuspb.Request, arrived time.Duration, finish func(*locuspb.Response)) {
-	if req.GetGet().GetReserve() == nil {
-		d.store.Do(req, arrived, finish)
-		return
+func (d *dispatcher) startRead(ctx context.Context, req *locuspb.Request, arrived time.Duration, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+	o := raftstore.RequestOptions{Arrived: arrived, Timeline: tl}
+	if req.GetGet().GetReserve() != nil {
+		o.Gone = streamEnd(ctx)
 	}
-	d.store.DoWhile(streamEnd(ctx), req, arrived, finish)
+	d.store.DoWith(req, o, finish)
 }
 
 // awaitLayout is the kvclient.LayoutFunc of the node.
@@ -248,7 +256,7 @@ func (d *dispatcher) checkKeyspace(ctx context.Context, key []byte) error {
 
 // admit runs check, and then execute, or finish with the error. If check reports that something has to be fetched, it
 // runs again on a goroutine of its own, where it may wait.
-func (d *dispatcher) admit(ctx context.Context, finish func(*locuspb.Response), check func(ctx context.Context, wait bool) (ready bool, err error), execute func()) {
+func (d *dispatcher) admit(ctx context.Context, tl *timeline.Timeline, finish func(*locuspb.Response), check func(ctx context.Context, wait bool) (ready bool, err error), execute func()) {
 	ready, err := check(ctx, false)
 	if err != nil {
 		finish(kvclient.ErrorResponse(err))
@@ -258,11 +266,13 @@ func (d *dispatcher) admit(ctx context.Context, finish func(*locuspb.Response), 
 		execute()
 		return
 	}
+	tl.Enter(timeline.Load)
 	go func() {
 		if _, err := check(ctx, true); err != nil {
 			finish(kvclient.ErrorResponse(err))
 			return
 		}
+		tl.Enter(timeline.Queue)
 		execute()
 	}()
 }
@@ -436,15 +446,17 @@ func (d *dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 }
 
 // callPure runs a function that accesses no data, on this node.
-func (d *dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, finish func(*locuspb.Response)) {
+func (d *dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	ctx, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
 	defer cancel()
+	tl.Enter(timeline.Load)
 	f, err := d.functions.Resolve(ctx, call.Function, call.Version)
 	if err != nil {
 		finish(kvclient.ErrorResponse(err))
 		return
 	}
 	defer f.Release()
+	tl.Enter(timeline.Queue)
 	select {
 	case d.pure <- struct{}{}:
 		defer func() { <-d.pure }()
@@ -452,6 +464,7 @@ func (d *dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *l
 		finish(kvclient.ErrorResponse(ctx.Err()))
 		return
 	}
+	tl.Enter(timeline.Function)
 	began, log := time.Now(), &host.Log{Context: ctx}
 	out, err := f.Runnable.CallPure(log, udf.Codec(call.Codec), call.Argument)
 	fuel.Charge(ctx, out.Fuel)
@@ -488,8 +501,7 @@ func (d *dispatcher) enrich(req *locuspb.Request, resp *locuspb.Response) *locus
 
 // store is the part of *raftstore.Store that the dispatcher uses; tests replace it.
 type store interface {
-	Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
-	DoWhile(gone <-chan struct{}, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
+	DoWith(req *locuspb.Request, o raftstore.RequestOptions, done func(*locuspb.Response))
 	ReadChanges(req *locuspb.Request, f raftstore.Feed, done func(*locuspb.Response))
 	ReleaseSessions(req *locuspb.Request, done func(*locuspb.Response))
 	Range(id ids.RangeID) (raftstore.RangeInfo, bool)

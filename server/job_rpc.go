@@ -8,6 +8,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/server/internal/tracing"
 )
 
 // The RPC methods of jobs, sinks and pipelines. Package jobhost does the work.
@@ -51,8 +53,13 @@ func (s *nodeService) KeepOutputs(_ context.Context, req *locuspb.KeepOutputsReq
 
 // QueryRows runs a pipeline for a client.
 func (s *locusService) QueryRows(req *locuspb.QueryRowsRequest, stream grpc.ServerStreamingServer[locuspb.QueryRowsResponse]) error {
-	ctx := stream.Context()
-	err := s.n.pipelines.QueryRows(ctx, req, stream.Send)
+	tracked := s.n.dispatcher.tracker.Begin(stream.Context(), tracing.Description{
+		Operation: "pipeline", Function: req.Pipeline.GetMap(), Key: req.Pipeline.GetSource().GetSpan().GetStart(), Traceparent: req.Traceparent,
+	})
+	tracked.Timeline().Rename(timeline.Ranges)
+	ctx := tracked.Context(stream.Context())
+	err := s.n.pipelines.QueryRows(ctx, req, sendTimed(tracked.Timeline(), stream))
+	tracked.End(api.CodeOf(err))
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -14,11 +14,14 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/tracing"
 )
 
 // locusService implements the RPCs for clients.
@@ -41,7 +44,12 @@ func (s *locusService) Batch(stream grpc.BidiStreamingServer[locuspb.BatchReques
 
 func (s *locusService) Run(req *locuspb.RunRequest, stream grpc.ServerStreamingServer[locuspb.RunResponse]) error {
 	defer s.n.dispatcher.latencies.run(time.Now())
-	ctx := stream.Context()
+	operation, function := message.RunOperation(req)
+	tracked := s.n.dispatcher.tracker.Begin(stream.Context(), tracing.Description{
+		Operation: operation, Function: function, Key: req.GetSpan().GetStart(), Traceparent: req.Traceparent,
+	})
+	tracked.Timeline().Rename(timeline.Load)
+	ctx, send := tracked.Context(stream.Context()), sendTimed(tracked.Timeline(), stream)
 	err := s.n.dispatcher.checkKeyspace(ctx, req.GetSpan().GetStart())
 	if err == nil && s.n.dispatcher.ownKey(req.GetSpan().GetStart()) {
 		err = api.ErrPermission
@@ -60,13 +68,14 @@ func (s *locusService) Run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 			if m.Done { // a caller that has its result may read the counters at once
 				r.Count(nil)
 			}
-			return stream.Send(m)
+			return send(m)
 		})
 		if r != nil {
 			r.Count(err)
 			r.Function.Release()
 		}
 	}
+	tracked.End(api.CodeOf(err))
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -7,6 +7,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
@@ -50,7 +52,7 @@ func (n *Node) answerForLost(req *locuspb.Request) *locuspb.Response {
 // deliver resolves the functions of messages that have arrived, and passes the messages to the range. A function that can't
 // be called at all is an error of its message; if it only can't be called at present, the message and those behind it wait
 // (rules Q1 and Q3).
-func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locuspb.DeliverRequest, finish func(*locuspb.Response)) {
+func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locuspb.DeliverRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	var held []functions.Function
 	end := func(resp *locuspb.Response) {
 		for _, f := range held {
@@ -60,6 +62,7 @@ func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 	}
 	// Commands of clients need a session; a message has its id instead.
 	admitted := &locuspb.Request{RangeId: req.RangeId, Session: &locuspb.Session{}}
+	tl.Enter(timeline.Load)
 	for i, x := range m.Messages {
 		call := &locuspb.CallRequest{Key: m.Key, Function: x.Function, Codec: locuspb.Codec(x.Codec)}
 		var f functions.Function
@@ -87,5 +90,6 @@ func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 			break
 		}
 	}
-	d.store.Do(req, 0, end)
+	tl.Enter(timeline.Queue)
+	d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, end)
 }

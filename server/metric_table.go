@@ -35,6 +35,7 @@ type sample struct {
 	splitter      split.Stats
 	disk          datadir.DiskState
 	diskRefusals  uint64
+	slowRequests  uint64
 	sessions      float64 // how full the fullest session table is, from 0 to 1
 	requests      uint64
 	runs          gateway.Stats
@@ -95,7 +96,8 @@ func takeSample(n *Node) *sample {
 	s := &sample{
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
 		splitter: n.splitter.Stats(), disk: *n.disk.State(), diskRefusals: n.dispatcher.diskAdmission.Refused.Load(), requests: n.loads.Requests(),
-		engineBytes: n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.Worker.Stats(),
+		slowRequests: n.dispatcher.tracker.SlowRequests(),
+		engineBytes:  n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.Worker.Stats(),
 		working: n.runner.Working(), runner: n.runner.Stats(), expires: n.creds.own.Expires(), lifetime: n.creds.own.Lifetime(), authority: n.creds.own.CAExpires(),
 		refusesFiles: n.creds.own.ReloadFailed(),
 		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
@@ -226,6 +228,7 @@ var metricTable = []struct {
 	{"locus_disk_available_bytes", "Bytes that are free for the store.", gauge, func(s *sample) float64 { return float64(s.disk.Available) }},
 	{"locus_disk_min_free_bytes", "Bytes that must stay free (see --min-free-bytes).", gauge, func(s *sample) float64 { return float64(s.disk.Limit) }},
 	{"locus_disk_nearly_full", "1 if free disk space is below the minimum: ranges with a replica here reject puts.", gauge, func(s *sample) float64 { return boolValue(s.disk.NearlyFull) }},
+	{"locus_slow_requests_total", "Requests that took at least --slow-request-threshold, including those that the rate limit kept out of the log.", counter, func(s *sample) float64 { return float64(s.slowRequests) }},
 	{"locus_disk_full_refusals_total", "Puts and calls refused here because a disk is nearly full, this store's or another replica's.", counter, func(s *sample) float64 { return float64(s.diskRefusals) }},
 	{"locus_session_table_fullest", "Highest session table utilization among ranges led here, from 0 to 1. Also covers the half of a table for commands with request ids or long timeouts. A full table rejects commands.", gauge, func(s *sample) float64 { return s.sessions }},
 	{"locus_session_refusals_total", "Commands refused here because the session table of their range was full.", counter, func(s *sample) float64 { return float64(s.store.SessionRefusals) }},

@@ -377,6 +377,7 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.jobs.Run(n.background) })
 	n.wg.Go(func() { n.pipelines.Run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
+	n.wg.Go(func() { n.dispatcher.tracker.Run(n.background) })
 	n.wg.Go(n.system.Wait)
 	n.wg.Go(func() { n.assumeKeyspaces(n.background) })
 	n.wg.Go(func() { n.findOldTransactions(n.background) })

@@ -135,7 +135,7 @@ func (s *nodeService) AskForHeartbeat(context.Context, *locuspb.AskForHeartbeatR
 }
 
 func (s *nodeService) RunRange(ctx context.Context, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
-	return s.n.runner.Run(ctx, req), nil
+	return s.n.runRange(ctx, req), nil
 }
 
 func (s *nodeService) AllocateIDs(ctx context.Context, req *locuspb.AllocateIDsRequest) (*locuspb.AllocateIDsResponse, error) {

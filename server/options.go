@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -47,6 +48,8 @@ const (
 	DefaultMergeAfter = time.Hour
 	// DefaultMaxRangeRequests is the default of Options.MaxRangeRequests.
 	DefaultMaxRangeRequests = load.DefaultMaxRequests
+	// DefaultSlowRequestThreshold is the default of Options.SlowRequestThreshold.
+	DefaultSlowRequestThreshold = time.Second
 
 	gossipOffset  = 10000
 	httpOffset    = 20000
@@ -206,6 +209,12 @@ type Options struct {
 	Version string
 	// Logger takes the node's log. Default: slog.Default.
 	Logger *slog.Logger
+	// SlowRequestThreshold is the duration from which a request is logged as a warning, with the time of each of its
+	// stages. Default 1 s. A negative value turns this log off.
+	SlowRequestThreshold time.Duration
+	// TracerProvider creates the spans of requests that carry a trace context. It must not block, so it should export in
+	// batches. The caller shuts it down after the node has stopped. Default: no spans.
+	TracerProvider trace.TracerProvider
 }
 
 // What Options.Reads may be.
@@ -256,6 +265,7 @@ func (o Options) withDefaults() Options {
 	}{
 		{&o.DeadAfter, DefaultDeadAfter},
 		{&o.CheckPeriod, DefaultCheckPeriod},
+		{&o.SlowRequestThreshold, DefaultSlowRequestThreshold},
 		{&o.TickInterval, 100 * time.Millisecond},
 		{&o.HeartbeatInterval, time.Second},
 		{&o.loadMinBusy, load.DefaultMinBusy},

@@ -7,6 +7,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/doors"
@@ -15,15 +16,15 @@ import (
 	"github.com/locuskv/locus/server/internal/procedure"
 )
 
-// procedure admits the call of a procedure, and passes it to the runner.
+// procedure admits the call of a procedure, and passes it to the runner. Its timeline is in ctx.
 func (d *dispatcher) procedure(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
-	call := req.GetProcedure()
+	call, tl := req.GetProcedure(), timeline.From(ctx)
 	var held functions.Function
 	end := func(resp *locuspb.Response) {
 		held.Release()
 		finish(resp)
 	}
-	d.admit(ctx, end, func(ctx context.Context, wait bool) (ready bool, err error) {
+	d.admit(ctx, tl, end, func(ctx context.Context, wait bool) (ready bool, err error) {
 		switch err = d.needProcedures(); {
 		case err != nil:
 		case req.Session == nil:

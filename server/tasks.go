@@ -7,13 +7,15 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // task executes a request about tasks (raftstore/task.go).
-func (d *dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.TaskRequest, finish func(*locuspb.Response)) {
+func (d *dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.TaskRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	check := func(ctx context.Context, wait bool) (bool, error) {
 		l, ready, err := d.layout(ctx, t.Key, wait)
 		if err == nil && ready && (l.ID == kvclient.SystemKeyspace || d.cmap.Own(l.ID)) {
@@ -45,7 +47,7 @@ func (d *dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 			return ready, err
 		}
 	}
-	d.admit(ctx, finish, check, func() { d.store.Do(req, 0, finish) })
+	d.admit(ctx, tl, finish, check, func() { d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
 }
 
 // ownCalls admits the calls that the store begins by itself. The store exists before the dispatcher.
@@ -61,7 +63,7 @@ func (o *ownCalls) admit(req *locuspb.Request, done func(release func(), err err
 	// There is no caller who could give up, so the time for fetching a module has a limit.
 	ctx, cancel := context.WithTimeout(context.Background(), kvclient.DefaultTimeout)
 	var held functions.Function
-	d.admit(ctx, func(resp *locuspb.Response) {
+	d.admit(ctx, nil, func(resp *locuspb.Response) {
 		cancel()
 		held.Release()
 		done(nil, api.FromProto(resp.Error))

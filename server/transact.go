@@ -10,12 +10,14 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // transact admits a transaction, which the store then coordinates (raftstore/txn_coordinator.go). This node checks all its keys, so
 // participants trust it.
-func (d *dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locuspb.TransactRequest, finish func(*locuspb.Response)) {
+func (d *dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locuspb.TransactRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	var err error
 	switch {
 	case t.Outcome != nil:
@@ -30,17 +32,24 @@ func (d *dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 	case err != nil:
 		finish(kvclient.ErrorResponse(err))
 	case t.Call != nil:
-		d.call(ctx, req, t.Call, finish)
+		d.call(ctx, req, t.Call, tl, finish)
 	default:
-		d.commit(ctx, req, finish)
+		d.commitFor(ctx, req, tl, finish)
 	}
 }
 
-// commit admits the reads and writes of a client's transaction, or of one run of a procedure.
+// commit commits one run of a procedure, whose timeline is in ctx.
 func (d *dispatcher) commit(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
+	tl := timeline.From(ctx)
+	tl.Enter(timeline.Queue)
+	d.commitFor(ctx, req, tl, finish)
+}
+
+// commitFor admits the reads and writes of a client's transaction, or of one run of a procedure.
+func (d *dispatcher) commitFor(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	t := req.GetTransact()
 	puts := len(t.Adds) > 0 || slices.ContainsFunc(t.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() })
-	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
+	d.admit(ctx, tl, finish, func(ctx context.Context, wait bool) (bool, error) {
 		if req.Session == nil {
 			return false, errNoSession
 		}
@@ -49,7 +58,7 @@ func (d *dispatcher) commit(ctx context.Context, req *locuspb.Request, finish fu
 			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
 		}
 		return ready, err
-	}, func() { d.store.Do(req, 0, finish) })
+	}, func() { d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
 }
 
 // admitKeys checks that all keys of a transaction are those of users, in keyspaces that exist.
@@ -106,14 +115,14 @@ func checkCallKeys(req *locuspb.Request, call *locuspb.CallRequest, l keys.Layou
 }
 
 // lock admits another node's request for a lock. It counts as a put. Requests that end locks are never refused (rule T15).
-func (d *dispatcher) lock(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
-	d.admit(ctx, finish, func(ctx context.Context, wait bool) (bool, error) {
+func (d *dispatcher) lock(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+	d.admit(ctx, tl, finish, func(ctx context.Context, wait bool) (bool, error) {
 		_, ready, err := d.layout(ctx, message.RoutingKey(req), wait)
 		if err == nil && ready && len(req.GetLock().GetWrites()) > 0 {
 			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
 		}
 		return ready, err
-	}, func() { d.store.Do(req, 0, finish) })
+	}, func() { d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
 }
 
 // rangeEnd implements raftstore.Options.RangeEnd.

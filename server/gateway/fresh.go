@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/traceparent"
 	"github.com/locuskv/locus/server/clustermap"
 )
 
@@ -99,7 +100,8 @@ func (g *Gateway) clocksOf(ctx context.Context, store ids.StoreID, pieces []clus
 	for i, p := range pieces {
 		reqs[i] = &locuspb.Request{
 			Id: uint64(i + 1), RangeId: uint64(p.Route.Descriptor.ID), BoundsEpoch: p.Route.Descriptor.Epoch.Bounds,
-			Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(p.Span)}},
+			Traceparent: traceparent.From(ctx),
+			Op:          &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(p.Span)}},
 		}
 	}
 	responses, err := g.o.Cluster.Do(ctx, store, reqs)

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/server/clustermap"
 )
 
@@ -146,6 +147,7 @@ func (g *Gateway) Run(ctx context.Context, req *locuspb.RunRequest, resolve Reso
 	if err := from.checkFunction(reducer); err != nil {
 		return err
 	}
+	timeline.From(ctx).Enter(timeline.Ranges)
 	ts := from.timestamp(req)
 	switch {
 	case ts != 0:

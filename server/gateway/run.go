@@ -12,6 +12,8 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/traceparent"
 	"github.com/locuskv/locus/server/clustermap"
 )
 
@@ -228,7 +230,7 @@ func (r *run) request(ctx context.Context, p clustermap.Piece, span keys.Span) *
 		Function: r.req.Function, Version: r.reducer.Version(), Argument: r.req.Argument, Codec: r.req.Codec,
 		RangeId: uint64(p.Route.Descriptor.ID), BoundsEpoch: p.Route.Descriptor.Epoch.Bounds,
 		Span: api.SpanToProto(span), Timestamp: uint64(r.ts), Clock: uint64(r.g.o.Clock.Hint()),
-		WorkBytes: uint64(r.g.o.WorkBytes),
+		WorkBytes: uint64(r.g.o.WorkBytes), Traceparent: traceparent.From(ctx),
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		req.TimeoutMs = max(1, time.Until(deadline).Milliseconds())
@@ -368,6 +370,7 @@ func (r *run) finish(ctx context.Context) error {
 	}
 	var result []byte
 	if !r.req.Stream {
+		timeline.From(ctx).Enter(timeline.Function)
 		out, fuel, err := r.reducer.Result(ctx, accumulators(r.segments))
 		if err != nil {
 			return err

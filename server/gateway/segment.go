@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/server/clustermap"
 )
 
@@ -124,7 +125,9 @@ func (r *run) join(ctx context.Context, parts []*segment) (*segment, error) {
 	if r.req.Stream {
 		return one, nil
 	}
+	timeline.From(ctx).Enter(timeline.Function)
 	acc, fuel, err := r.reducer.Merge(ctx, accumulators(parts))
+	timeline.From(ctx).Enter(timeline.Ranges)
 	one.acc = acc
 	r.fuel += fuel
 	return one, err

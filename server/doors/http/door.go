@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/traceparent"
 	"github.com/locuskv/locus/server/doors"
 )
 
@@ -147,6 +148,9 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if at := r.URL.EscapedPath(); at != path.Clean(at) {
 		writeError(w, errNoPath) // instead of the redirect of ServeMux
 		return
+	}
+	if header := r.Header.Values("Traceparent"); len(header) == 1 { // several are malformed
+		r = r.WithContext(traceparent.With(r.Context(), header[0]))
 	}
 	d.mux.ServeHTTP(w, r)
 }

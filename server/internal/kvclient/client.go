@@ -98,7 +98,7 @@ func (s *Client) attempt(ctx context.Context, key []byte, attempt int, req *locu
 	}
 	req.RangeId, req.BoundsEpoch = uint64(route.Descriptor.ID), route.Descriptor.Epoch.Bounds
 	if aboutLock {
-		return s.batcher.do(ctx, to, &locuspb.Request{RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, Op: req.Op})
+		return s.batcher.do(ctx, to, &locuspb.Request{RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, Traceparent: req.Traceparent, Op: req.Op})
 	}
 	responses, err := s.peers.Do(ctx, to, []*locuspb.Request{proto.CloneOf(req)})
 	if err != nil {

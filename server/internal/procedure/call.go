@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
@@ -101,6 +102,7 @@ func (c *call) earlierOutcome(ctx context.Context) *locuspb.Response {
 func (c *call) transact(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, c.deadline)
 	defer cancel()
+	timeline.From(ctx).Enter(timeline.Function)
 	q := c.req.GetProcedure()
 	l, err := c.r.Layout(ctx, q.Key)
 	if err != nil {
@@ -130,6 +132,7 @@ func (c *call) transact(ctx context.Context) error {
 func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	c.account()
 	c.memory.release()
+	timeline.From(ctx).Enter(timeline.Function)
 	q := c.req.GetProcedure()
 	info := udf.Info{Key: bytes.Clone(home), Timestamp: udf.Timestamp(c.r.Local.Clock())}
 	copy(info.ID[:16], c.req.Session.Id)
@@ -159,6 +162,7 @@ func (c *call) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb
 	t.Outcome = &locuspb.Outcome{Result: c.result}
 	resp := c.submit(ctx, t)
 	if isRejection(resp) {
+		timeline.From(ctx).Enter(timeline.LockWait) // for the pause before the next run
 		return nil, api.FromProto(resp.Error)
 	}
 	if c.answer = resp; !c.committed(resp) {

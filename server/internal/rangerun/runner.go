@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
@@ -102,6 +103,7 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 		return nil, err
 	}
 	span := api.SpanFromProto(req.Span)
+	timeline.From(ctx).Enter(timeline.Load)
 	l, f, err := r.prepare(ctx, req, span)
 	if err != nil {
 		return nil, err
@@ -109,6 +111,7 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 	defer f.Release()
 	// Waiting for a slot does not count against the request's timeout. It ends with ctx, which ends when the gateway
 	// gives up.
+	timeline.From(ctx).Enter(timeline.Queue)
 	select {
 	case r.Slots <- struct{}{}:
 		defer func() { <-r.Slots }()
@@ -117,6 +120,7 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 	}
 	ctx, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
 	defer cancel()
+	timeline.From(ctx).Enter(timeline.ReadIndex)
 	view, err := openView(ctx, r.store, req, hlc.Timestamp(req.Timestamp))
 	if err != nil {
 		return nil, err
@@ -148,6 +152,7 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 		}
 	}
 	w.view.Close()
+	timeline.From(ctx).Enter(timeline.ReadIndex)
 	again, err := openView(ctx, r.store, req, now)
 	if err != nil {
 		return nil, err
@@ -189,6 +194,7 @@ func (r *Runner) tooLargeForNewest(w *work) bool {
 func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locuspb.RunRangeResponse, error) {
 	w.resp, w.rememberedBytes = &locuspb.RunRangeResponse{Version: f.Version, Timestamp: uint64(w.view.Timestamp())}, 0
 	w.warmedBytes, w.helped = 0, 0
+	timeline.From(ctx).Enter(timeline.Function)
 	began, log := time.Now(), &host.Log{Context: ctx}
 	err := w.fold(log, f.Runnable)
 	if w.unsuited {
