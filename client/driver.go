@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/traceparent"
 )
 
 // completer receives the result of an operation. complete is called once, on the goroutine that handled the event,
@@ -281,7 +282,7 @@ func (d *driver) do(ctx context.Context, op clientcore.Op) clientcore.Done {
 		return clientcore.Done{Err: err}
 	}
 	w := waiters.Get().(*waiter)
-	op.Tag = w
+	op.Tag, op.Traceparent = w, traceparent.From(ctx)
 	id, err := d.submit(op)
 	if err != nil {
 		waiters.Put(w)
@@ -302,6 +303,9 @@ func (d *driver) await(ctx context.Context, id clientcore.OpID, w *waiter) clien
 	done := w.done
 	w.done = clientcore.Done{}
 	waiters.Put(w)
+	for _, r := range done.Retries {
+		traceRetry(ctx, d.begin.Add(r.At), r.Reason)
+	}
 	return done
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/traceparent"
 )
 
 // getsAtOnce is how many keys of a GetMany are requested at a time.
@@ -34,7 +35,9 @@ func (k *Keyspace) GetMany(ctx context.Context, wanted [][]byte, opts ...ReadOpt
 		}
 	}
 	g := getter{ks: k, keys: wanted, consistency: readOptionsOf(opts).consistency}
-	if err := k.withLayout(ctx, func(l *keys.Layout) error { return g.run(ctx, l) }); err != nil {
+	ctx, trace := k.db.startTrace(ctx, "get_many", k, "")
+	err := k.withLayout(ctx, func(l *keys.Layout) error { return g.run(ctx, l) })
+	if trace.end(err); err != nil {
 		return nil, err
 	}
 	return g.items, nil
@@ -118,9 +121,9 @@ func (db *DB) doAll(ctx context.Context, ops []clientcore.Op) ([]clientcore.Done
 	if err := ctx.Err(); err != nil {
 		return nil, contextError(ctx)
 	}
-	deadline := budget(ctx, db.o.Timeout)
+	deadline, parent := budget(ctx, db.o.Timeout), traceparent.From(ctx)
 	for i := range ops {
-		ops[i].Deadline, ops[i].Tag = deadline, waiters.Get().(*waiter)
+		ops[i].Deadline, ops[i].Traceparent, ops[i].Tag = deadline, parent, waiters.Get().(*waiter)
 	}
 	ids, refused := db.driver.submitAll(ops)
 	var first error

@@ -35,6 +35,13 @@ func checkArgument(function string, argument []byte) error {
 
 // run sends a request to the range that it belongs to, repeats it as needed, and returns the answer.
 func (db *DB) run(ctx context.Context, ks *Keyspace, req *locuspb.Request, id *RequestID) (*locuspb.Response, error) {
+	ctx, trace := db.traceRequest(ctx, ks, req)
+	resp, err := db.runUntraced(ctx, ks, req, id)
+	trace.end(err)
+	return resp, err
+}
+
+func (db *DB) runUntraced(ctx context.Context, ks *Keyspace, req *locuspb.Request, id *RequestID) (*locuspb.Response, error) {
 	if err := checkRequest(req); err != nil {
 		return nil, err
 	}

@@ -66,6 +66,8 @@ type Options struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// DirectOnly turns forwarding off: requests for a node fail while the client can't connect to its advertised address.
 	DirectOnly bool
+	// Tracer follows the operations of the DB. For OpenTelemetry, use otellocus.Tracer. Default: none.
+	Tracer Tracer
 }
 
 // RetryOptions set how the client repeats requests that failed. Repeating a write or a call is always safe: each has

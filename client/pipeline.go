@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/traceparent"
 )
 
 // Join pairs each record of a query with every matching record (partner) of another span. That span is broadcast to
@@ -59,7 +60,9 @@ func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOptio
 func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
 		s := &rowStream{db: db, o: runOptionsOf(span.runOptions(opts)), yield: yield}
+		ctx, trace := db.startTrace(ctx, "pipeline", span.ks, q.Map)
 		def, named, err := db.pipeline(ctx, span, q)
+		defer func() { trace.end(err) }()
 		if err == nil {
 			err = named.public(s.run(ctx, def))
 		}
@@ -198,6 +201,7 @@ func (s *rowStream) run(ctx context.Context, def *locuspb.Pipeline) error {
 	}
 	defer func() { s.hold.end() }()
 	req := &locuspb.QueryRowsRequest{Pipeline: def, Timestamp: uint64(s.o.at), Token: max(uint64(s.db.Token()), uint64(tokenOf(ctx))), KeyOrder: s.o.keyOrder}
+	req.Traceparent = traceparent.From(ctx)
 	open := func(ctx context.Context, c service) (grpc.ServerStreamingClient[locuspb.QueryRowsResponse], error) {
 		return c.QueryRows(ctx, req)
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/traceparent"
 )
 
 // RangeFunc is a handle to a registered function that works on all records of a span, on the nodes that hold them,
@@ -112,7 +114,7 @@ func (f RangeFunc[In, Out]) do(ctx context.Context, span Span, in In, newest boo
 			return err
 		}
 		req.Newest = newest
-		if run, err = runRange(ctx, span.ks.db, req, global, span.runOptions(opts)); err != nil {
+		if run, err = runRange(ctx, span.ks, req, global, span.runOptions(opts)); err != nil {
 			span.ks.invalidateLayout(err)
 		}
 		return public(err, span.ks)
@@ -148,9 +150,9 @@ const runStallTimeout = 30 * time.Second
 func runOptionsOf(opts []RunOption) runOptions { return *applyAll(opts, RunOption.applyRun) }
 
 // runRange runs a range function to its end.
-func runRange(ctx context.Context, db *DB, req *locuspb.RunRequest, span keys.Span, opts []RunOption) (r runResult, err error) {
+func runRange(ctx context.Context, ks *Keyspace, req *locuspb.RunRequest, span keys.Span, opts []RunOption) (r runResult, err error) {
 	o := runOptionsOf(opts)
-	err = runWithFailover(ctx, db, req, span, o, func(m *locuspb.RunResponse) bool {
+	err = runWithFailover(ctx, ks, req, span, o, func(m *locuspb.RunResponse) bool {
 		if m.Progress != nil {
 			r.fuel = m.Progress.Fuel
 		}
@@ -162,7 +164,11 @@ func runRange(ctx context.Context, db *DB, req *locuspb.RunRequest, span keys.Sp
 
 // runWithFailover runs a function over a span. It uses one node after another as the gateway until the run is done.
 // It passes each response to take, and stops when take returns false.
-func runWithFailover(ctx context.Context, db *DB, req *locuspb.RunRequest, span keys.Span, o runOptions, take func(*locuspb.RunResponse) bool) error {
+func runWithFailover(ctx context.Context, ks *Keyspace, req *locuspb.RunRequest, span keys.Span, o runOptions, take func(*locuspb.RunResponse) bool) (err error) {
+	db := ks.db
+	name, function := message.RunOperation(req)
+	ctx, trace := db.startTrace(ctx, name, ks, function)
+	defer func() { trace.end(err) }()
 	if err := cmp.Or(checkFunction(req.Function), checkArgument(req.Function, req.Argument)); err != nil {
 		return err
 	}
@@ -186,7 +192,7 @@ func runWithFailover(ctx context.Context, db *DB, req *locuspb.RunRequest, span 
 	defer func() { _ = held.release(ctx) }()
 	req.Timestamp = uint64(at)
 	req.Token = max(uint64(db.Token()), uint64(tokenOf(ctx)))
-	req.Explain = o.explain
+	req.Explain, req.Traceparent = o.explain, traceparent.From(ctx)
 	req.Newest = req.Newest && o.onContinuation == nil // a continuation contains the timestamp
 	take = withCallbacks(req, o, take)
 	open := func(ctx context.Context, c service) (grpc.ServerStreamingClient[locuspb.RunResponse], error) {
@@ -229,6 +235,7 @@ func (db *DB) failOver(ctx context.Context, attempt func(addr string, progressed
 			if !again || !retryable(err) || db.future(err) || time.Now().After(stallDeadline) {
 				return err
 			}
+			traceRetry(ctx, time.Now(), api.CodeOf(err))
 			if e, ok := errors.AsType[*RateLimitError](err); ok && (limited == nil || e.RetryAfter < limited.RetryAfter) {
 				limited = e
 			}

@@ -45,7 +45,7 @@ func (f RangeFunc[In, Out]) Stream(ctx context.Context, span Span, in In, opts .
 			if err != nil {
 				return err
 			}
-			if err = s.run(ctx, span.ks.db, req, global, span.runOptions(opts)); err != nil {
+			if err = s.run(ctx, span.ks, req, global, span.runOptions(opts)); err != nil {
 				span.ks.invalidateLayout(err)
 			}
 			if err = public(err, span.ks); s.begun {
@@ -80,16 +80,16 @@ type mapStream[Out any] struct {
 // run streams the function's outputs. If a gateway fails, the next one gets the continuation, which says what is left
 // to do, at which timestamp and with which version. Each page arrives together with the continuation that follows it.
 // run also tracks the covered parts itself, so that it detects a node that repeats or omits outputs.
-func (s *mapStream[Out]) run(ctx context.Context, db *DB, req *locuspb.RunRequest, span keys.Span, opts []RunOption) error {
+func (s *mapStream[Out]) run(ctx context.Context, ks *Keyspace, req *locuspb.RunRequest, span keys.Span, opts []RunOption) error {
 	o := runOptionsOf(opts)
 	req.Stream, req.KeyOrder = true, o.keyOrder
 	s.rest, s.continued = []keys.Span{span}, len(o.from) > 0
 	var bad error
-	err := runWithFailover(ctx, db, req, span, o, func(m *locuspb.RunResponse) bool {
+	err := runWithFailover(ctx, ks, req, span, o, func(m *locuspb.RunResponse) bool {
 		req.Timestamp = cmp.Or(req.Timestamp, m.Timestamp)
 		req.Version = cmp.Or(req.Version, m.Version)
 		var more bool
-		more, bad = s.take(ctx, db, m)
+		more, bad = s.take(ctx, ks.db, m)
 		return more
 	})
 	if bad == nil && err == nil && !s.left && !s.restricted && len(s.rest) > 0 {

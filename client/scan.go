@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/traceparent"
 )
 
 // smallScan is the limit up to which a scan over several ranges first tries to get all its records from one range.
@@ -32,8 +33,10 @@ func (k *Keyspace) Scan(ctx context.Context, span Span, opts ...ReadOption) iter
 			yield(Item{}, err)
 			return
 		}
-		var failed error
-		err := k.withLayout(ctx, func(l *keys.Layout) error {
+		ctx, trace := k.db.startTrace(ctx, "scan", k, "")
+		var err, failed error
+		defer func() { trace.end(err) }()
+		err = k.withLayout(ctx, func(l *keys.Layout) error {
 			s := scanner{ks: k, o: readOptionsOf(opts), layout: l}
 			err := s.run(ctx, span, yield)
 			if s.begun {
@@ -180,7 +183,7 @@ func (s *scanner) ask(ctx context.Context) *pending {
 				Reverse: s.o.reverse, Limit: s.left, MaxBytes: s.o.pageBytes, KeysOnly: s.o.keysOnly,
 			}},
 		},
-		Deadline: budget(ctx, db.o.Timeout), Token: tokenOf(ctx), Tag: w,
+		Deadline: budget(ctx, db.o.Timeout), Token: tokenOf(ctx), Traceparent: traceparent.From(ctx), Tag: w,
 	})
 	if err != nil {
 		waiters.Put(w)

@@ -53,10 +53,12 @@ const (
 //
 // The range of the first key that f writes commits the transaction, and needs no lock for it. So write the busiest key first. For
 // keys that many transactions read and write, Tx.Add or a procedure (see Keyspace.Home) is faster.
-func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (Timestamp, error) {
+func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (_ Timestamp, err error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
 	}
+	ctx, trace := db.startTrace(ctx, "transact", nil, "")
+	defer func() { trace.end(err) }()
 	t := newTransaction(ctx, db)
 	for {
 		at, err := t.run(ctx, f)
@@ -68,6 +70,9 @@ func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (Timestamp, er
 		}
 		if err := t.pause(ctx); err != nil {
 			return 0, t.giveUp(err)
+		}
+		if trace != nil {
+			traceRetry(ctx, time.Now(), api.CodeConflict)
 		}
 	}
 }

@@ -166,6 +166,9 @@ func New(o Options) *Core {
 // operation or no key.
 func (c *Core) Submit(now Instant, in Op) (OpID, error) {
 	o := &op{slot: -1, tmpl: in.Request, deadline: in.Deadline, identity: in.Identity, token: in.Token, tag: in.Tag}
+	if in.Traceparent != "" {
+		o.trace = &trace{parent: in.Traceparent}
+	}
 	if !classify(o, &in) {
 		return 0, &api.InvalidArgumentError{Reason: "the operation is missing or has no key"}
 	}
@@ -350,6 +353,9 @@ func (c *Core) finish(o *op, d Done) {
 		return
 	}
 	d.ID, d.Tag = o.id, o.tag
+	if o.trace != nil {
+		d.Retries = o.trace.retries
+	}
 	c.out.Done = append(c.out.Done, d)
 }
 

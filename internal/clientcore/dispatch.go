@@ -281,6 +281,7 @@ func (c *Core) send(o *op, s *store) {
 	if o.attempt > 0 {
 		o.mayHaveApplied = o.mayHaveApplied || !o.refused
 		c.stats.Retries++
+		o.trace.retried(c.now, o.lastErr)
 	}
 	c.stats.Requests++
 	o.attempt++

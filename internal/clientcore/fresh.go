@@ -43,8 +43,8 @@ func (o *op) concerns(part keys.Span) bool {
 func (c *Core) addChild(parent *op, tile keys.Span) {
 	child := &op{
 		slot: -1, kind: kindRead, key: tile.Start, span: tile, deadline: parent.deadline, parent: parent,
-		token: parent.token,
-		tmpl:  &locuspb.Request{Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(tile)}}},
+		token: parent.token, trace: parent.trace,
+		tmpl: &locuspb.Request{Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(tile)}}},
 	}
 	c.add(child)
 	c.dispatch(child)

@@ -1,6 +1,7 @@
 package clientcore
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -40,6 +41,8 @@ type Op struct {
 	// Token is a timestamp that the operation has to come after, in addition to everything that this Core has seen.
 	// 0: none.
 	Token hlc.Timestamp
+	// Traceparent is sent with each request. If it is set, Done reports the retries.
+	Traceparent string
 	// Tag is returned in Done.
 	Tag any
 }
@@ -60,6 +63,28 @@ type Done struct {
 	// Range and Store got the last attempt. They are set with Response.
 	Range ids.RangeID
 	Store ids.StoreID
+	// Retries has the first maxRetries attempts after the first one, if the operation had a Traceparent.
+	Retries []Retry
+}
+
+// Retry is an attempt other than the first.
+type Retry struct {
+	At     Instant
+	Reason api.Code // of the last error before it
+}
+
+const maxRetries = 32
+
+// trace is the state of a traced operation. The children of a fresh timestamp share that of their parent.
+type trace struct {
+	parent  string
+	retries []Retry
+}
+
+func (t *trace) retried(at Instant, cause error) {
+	if t != nil && len(t.retries) < maxRetries {
+		t.retries = append(t.retries, Retry{at, cmp.Or(api.CodeOf(cause), api.CodeRetry)})
+	}
 }
 
 // kind says how an operation is routed and retried.
@@ -106,7 +131,8 @@ type op struct {
 	deadline Instant
 	token    hlc.Timestamp // Op.Token
 	tag      any
-	size     int // bytes that count against Options.MaxBytes
+	trace    *trace // nil: it is not traced
+	size     int    // bytes that count against Options.MaxBytes
 
 	// Only for commands: how the command is numbered. Exactly one of session and identity is set once the command was
 	// sent.
@@ -243,6 +269,9 @@ func (o *op) message(token hlc.Timestamp, timeout time.Duration) *locuspb.Reques
 		m = &locuspb.Request{Consistency: o.tmpl.Consistency, Bulk: o.tmpl.Bulk, Op: o.tmpl.Op}
 	}
 	m.Id = o.requestID()
+	if o.trace != nil {
+		m.Traceparent = o.trace.parent
+	}
 	m.RangeId, m.BoundsEpoch = uint64(o.rangeID), o.bounds
 	m.Token = uint64(token)
 	m.TimeoutMs = max(timeout.Milliseconds(), 1)

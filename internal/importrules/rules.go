@@ -163,6 +163,10 @@ var components = []component{
 		because: "programs that call a cluster must not link a node",
 	},
 	{
+		path: "client/otellocus", knows: with("api", "client"), tests: []string{"locustest", "server", "udf"},
+		because: "tracing uses the client's public hook, so that programs that do not trace do not link OpenTelemetry",
+	},
+	{
 		path: "backup", knows: with("client"), tests: []string{"locustest", "server", "udf"},
 		because: "a backup reads the cluster as every program can, with its user's rights",
 	},
@@ -294,6 +298,10 @@ var owners = []owner{
 		components: []string{"udf/operators"},
 	},
 	{imports: []string{"google.golang.org/grpc"}, components: []string{"api", "client", "server", "cmd", "bench", "internal/tlsfiles"}},
+	{
+		imports:    []string{"go.opentelemetry.io"},
+		components: []string{"client/otellocus", "server", "cmd/locus/internal/otlp", "examples/tracing"},
+	},
 	{imports: []string{"github.com/minio"}, components: []string{"backup/s3"}},
 	{imports: []string{"github.com/robfig/cron"}, components: []string{"internal/cron"}},
 	{imports: []string{"github.com/HdrHistogram"}, components: []string{"bench/load"}},
