@@ -21,6 +21,7 @@ import (
 	"github.com/locuskv/locus/bench/tpcc/locustpcc"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/nodelog"
+	"github.com/locuskv/locus/cmd/locus/internal/otlp"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/readiness"
 	"github.com/locuskv/locus/examples/functions"
@@ -33,6 +34,7 @@ func StartCommand(env *cli.Env) *cobra.Command {
 	var (
 		o             server.Options
 		level, format string
+		collector     string
 		bench         bool
 	)
 	c := &cobra.Command{
@@ -87,6 +89,8 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	_ = f.MarkHidden("bench-functions")
 	f.StringVar(&level, "log-level", "warn", "level of the log on standard error: debug, info, warn or error")
 	f.StringVar(&format, "log-format", "text", "text, or json: each line on standard error and standard output is a JSON object")
+	f.DurationVar(&o.SlowRequestThreshold, "slow-request-threshold", server.DefaultSlowRequestThreshold, "log requests that take at least this long, with the time of each stage; 0 or negative turns this off")
+	f.StringVar(&collector, "otlp-endpoint", "", "export the spans of traced requests to the OpenTelemetry collector at this `URL`, with OTLP over HTTP, such as http://localhost:4318 (default: none; OTEL_EXPORTER_OTLP_ENDPOINT)")
 	run := func(ctx context.Context) error {
 		o.TLS = server.TLSFiles{CA: env.TLS.CA, Cert: env.TLS.Cert, Key: env.TLS.Key}
 		if o.GossipKey == "" {
@@ -98,6 +102,9 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 		if !f.Changed("listen") {
 			o.Listen = "" // the default depends on --expose
 		}
+		if o.SlowRequestThreshold == 0 {
+			o.SlowRequestThreshold = -1 // in Options, 0 selects the default
+		}
 		o.Version = env.Version
 		err := setFunctions(&o, bench)
 		if err == nil {
@@ -106,6 +113,11 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 		if err != nil {
 			return cli.Usage(err)
 		}
+		stopExport, err := otlp.Configure(ctx, &o, collector, env.Getenv)
+		if err != nil {
+			return cli.Usage(err)
+		}
+		defer stopExport()
 		if env.Getenv("GOGC") == "" {
 			debug.SetGCPercent(nodeGCPercent)
 		}

@@ -1,0 +1,105 @@
+// Package otlp sends the spans of a node to an OpenTelemetry collector, with OTLP over HTTP.
+package otlp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"golang.org/x/time/rate"
+
+	"github.com/locuskv/locus/server"
+)
+
+const (
+	// flushTime bounds the export of the last spans, so that a dead collector does not hold up a shutdown.
+	flushTime = time.Second
+	// warnInterval is the minimum time between two warnings about failed exports.
+	warnInterval = time.Minute
+	protocol     = "http/protobuf"
+)
+
+// Configure sets o.TracerProvider if endpoint or the standard environment variables name a collector. getenv decides
+// only that: the SDK reads its settings from the environment of the process. The caller must call stop after the node has
+// stopped. Failures are logged to o.Logger, through OpenTelemetry's global error handler.
+func Configure(ctx context.Context, o *server.Options, endpoint string, getenv func(string) string) (stop func(), err error) {
+	var options []otlptracehttp.Option
+	if endpoint != "" {
+		u, err := tracesURL(endpoint)
+		if err != nil {
+			return nil, fmt.Errorf("--otlp-endpoint %w", err)
+		}
+		options = append(options, otlptracehttp.WithEndpointURL(u))
+	} else if on, err := enabled(getenv); !on {
+		if err != nil { // the variables may be meant for other programs, so the node still starts
+			o.Logger.Warn("traces are not exported", "error", err)
+		}
+		return func() {}, nil
+	}
+	log, sometimes := o.Logger, &rate.Sometimes{Interval: warnInterval}
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
+		sometimes.Do(func() { log.Warn("exporting traces failed", "error", err) })
+	}))
+	exporter, err := otlptracehttp.New(ctx, options...)
+	if err != nil {
+		return nil, fmt.Errorf("configuring the export of traces: %w", err)
+	}
+	res, err := resource.New(ctx, resource.WithHost(), resource.WithTelemetrySDK(),
+		resource.WithAttributes(attribute.String("service.name", "locus"), attribute.String("service.version", o.Version)),
+		resource.WithFromEnv())
+	if err != nil { // res has the other attributes
+		log.Warn("some resource attributes of traces are missing", "error", err)
+	}
+	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res))
+	o.TracerProvider = provider
+	return func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTime)
+		defer cancel()
+		if err := provider.Shutdown(ctx); err != nil {
+			log.Warn("the last traces were not exported", "error", err)
+		}
+	}, nil
+}
+
+// enabled reports whether the environment asks for an export. The error says why one that it asks for is impossible.
+func enabled(getenv func(string) string) (bool, error) {
+	setting := func(name string) (variable, value string) {
+		if variable = "OTEL_EXPORTER_OTLP_TRACES_" + name; getenv(variable) == "" {
+			variable = "OTEL_EXPORTER_OTLP_" + name
+		}
+		return variable, strings.TrimSpace(getenv(variable))
+	}
+	variable, endpoint := setting("ENDPOINT")
+	exporters := cmp.Or(getenv("OTEL_TRACES_EXPORTER"), "otlp")
+	if endpoint == "" || strings.EqualFold(getenv("OTEL_SDK_DISABLED"), "true") || !strings.Contains(exporters, "otlp") {
+		return false, nil
+	}
+	if _, err := tracesURL(endpoint); err != nil {
+		return false, fmt.Errorf("%s %w", variable, err)
+	}
+	if variable, p := setting("PROTOCOL"); p != "" && p != protocol {
+		return false, fmt.Errorf("%s is %q, but only %s is supported, for which collectors listen on port 4318", variable, p, protocol)
+	}
+	return true, nil
+}
+
+// tracesURL returns the URL for the traces of a collector. Its error does not repeat the endpoint, which may have a password.
+func tracesURL(endpoint string) (string, error) {
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
+		return "", errors.New("must be an http or https URL, such as http://localhost:4318")
+	}
+	if !strings.HasSuffix(u.Path, "/v1/traces") {
+		u.Path = strings.TrimSuffix(u.Path, "/") + "/v1/traces"
+	}
+	return u.String(), nil
+}
