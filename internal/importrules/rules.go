@@ -64,6 +64,14 @@ var components = []component{
 		because: "keys are encoded in the same way in clients, nodes and WebAssembly modules",
 	},
 	{
+		path: "table", knows: []string{"tuple", "txn"}, tests: []string{"client", "locustest", "udf"}, never: []string{"net", "os"},
+		because: "the same tables work in clients, nodes and WebAssembly modules",
+	},
+	{
+		path: "table/tabledb", knows: []string{"client", "table", "txn"}, tests: []string{"locustest"},
+		because: "only this part of tables needs a client",
+	},
+	{
 		path: "internal/version", knows: with("api"), never: []string{"net", "os"},
 		because: "the cluster's version is asked where something begins, and answers with an error of api",
 	},
@@ -241,7 +249,7 @@ var components = []component{
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
-		path: "bench", knows: with("api", "queue", "client", "examples", "internal/health", "lock", "internal/version", "server", "sink", "udf"),
+		path: "bench", knows: with("api", "queue", "client", "examples", "internal/health", "lock", "internal/version", "server", "sink", "table", "tuple", "udf"),
 		tests:   []string{"locustest"},
 		because: "load generators and checkers see a cluster from outside",
 	},

@@ -1,0 +1,91 @@
+package table_test
+
+import (
+	"fmt"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/table/tabledb"
+	"github.com/locuskv/locus/tuple"
+)
+
+type Order struct {
+	ID       int    `json:"id"`
+	Invoice  string `json:"invoice"`
+	Customer string `json:"customer"`
+	Total    int    `json:"total"`
+}
+
+func Example() {
+	orders := table.MustDefine[Order]("orders", []string{"id"},
+		table.Index{Name: "by-invoice", Fields: []string{"invoice"}, Unique: true},
+		table.Index{Name: "by-customer", Fields: []string{"customer", "total"}})
+	check(tabledb.Create(ctx, db, orders))
+
+	for _, o := range []Order{{1, "A-1", "ann", 30}, {2, "A-2", "bob", 5}, {3, "A-3", "ann", 8}, {4, "A-4", "ann", 120},
+		{5, "A-5", "ann", 45}, {6, "A-1", "bob", 9}} {
+		if _, err := db.Transact(ctx, func(tx *client.Tx) error { return orders.Insert(tx.Portable(), o) }); err != nil {
+			fmt.Println(err)
+		}
+	}
+
+	must(db.View(ctx, func(tx *client.ReadTx) error {
+		o, err := orders.GetBy(tx.Portable(), "by-invoice", "A-2")
+		fmt.Println(o)
+		return err
+	}))
+
+	// Ann's orders of 10 or more, largest first, in pages of two.
+	q := table.Query{Index: "by-customer", Equal: []any{"ann"}, From: 10, Reverse: true, Limit: 2}
+	for more := true; more; more = q.Cursor != "" {
+		must(db.View(ctx, func(tx *client.ReadTx) error {
+			page, err := orders.List(tx.Portable(), q)
+			fmt.Println(page.Records)
+			q.Cursor = page.Next
+			return err
+		}))
+	}
+	// Output:
+	// table: duplicate [A-1] in the unique index "by-invoice" of orders: records [1] and [6]
+	// {2 A-2 bob 5}
+	// [{4 A-4 ann 120} {5 A-5 ann 45}]
+	// [{1 A-1 ann 30}]
+}
+
+// A new version of a program adds an index. From then on, the old version cannot write.
+func ExampleTable_AddIndex() {
+	v1 := table.MustDefine[Order]("sales", []string{"id"})
+	check(tabledb.Create(ctx, db, v1))
+	write := func(tx *client.Tx) error { return v1.Put(tx.Portable(), Order{ID: 1, Total: 30}) }
+	must(db.Transact(ctx, write))
+
+	v2 := table.MustDefine[Order]("sales", []string{"id"}, table.Index{Name: "by-total", Fields: []string{"total"}})
+	check(v2.AddIndex(ctx, tabledb.Runner(db), "by-total"))
+	must(db.View(ctx, func(tx *client.ReadTx) error {
+		for o, err := range v2.Scan(tx.Portable(), table.Query{Index: "by-total", After: 20}) {
+			if err != nil {
+				return err
+			}
+			fmt.Println(o.ID, o.Total)
+		}
+		return nil
+	}))
+
+	_, err := db.Transact(ctx, write)
+	fmt.Println(err)
+	// Output:
+	// 1 30
+	// table: definition mismatch: sales: the table has the index "by-total" (total integer), which this program does not declare
+}
+
+// A put that bypasses the table leaves its index incomplete.
+func ExampleTable_Repair() {
+	refunds := table.MustDefine[Order]("refunds", []string{"id"}, table.Index{Name: "by-total", Fields: []string{"total"}})
+	check(tabledb.Create(ctx, db, refunds))
+	must(db.Keyspace("refunds").Put(ctx, tuple.MustPack(7), []byte(`{"id":7,"total":12}`)))
+
+	check(refunds.Repair(ctx, tabledb.Runner(db), func(p table.Problem) { fmt.Println("repaired:", p) }))
+	check(refunds.Check(ctx, tabledb.Runner(db), func(p table.Problem) { fmt.Println("left:", p) }))
+	// Output:
+	// repaired: missing entry at [7] in the index "by-total"
+}

@@ -1,0 +1,180 @@
+package table
+
+import (
+	"bytes"
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"math"
+	"math/big"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/tuple"
+)
+
+// field is a field of a record that is part of the primary key or of an index.
+type field struct {
+	name  string       // the JSON names on the way to it, joined by dots
+	path  []int        // for reflect.Value.FieldByIndex
+	typ   reflect.Type // without the pointer, if the field is one
+	class string       // the type of its tuple element
+	// nullable is set if the field is a pointer, or is reached through one. pointer is set only in the first case.
+	nullable, pointer bool
+}
+
+func resolveField(record reflect.Type, name string) (field, error) {
+	f := field{name: name, typ: record}
+	for part := range strings.SplitSeq(name, ".") {
+		path := findMember(f.typ, part)
+		if path == nil {
+			return f, fmt.Errorf("%v does not store exactly one field with the JSON name %q", record, name)
+		}
+		for _, i := range path {
+			f.typ = f.typ.Field(i).Type
+			if f.pointer = f.typ.Kind() == reflect.Pointer; f.pointer {
+				f.typ, f.nullable = f.typ.Elem(), true
+			}
+		}
+		f.path = append(f.path, path...)
+	}
+	if f.class = classOf(f.typ); f.class == "" {
+		return f, fmt.Errorf("the field %q has the type %v, which cannot be part of a key", name, f.typ)
+	}
+	return f, nil
+}
+
+// findMember returns the path to the least deeply embedded field with a JSON name, or nil if there is not exactly one.
+func findMember(t reflect.Type, name string) []int {
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
+	const maxEmbedding = 8 // ends the search in types that embed themselves
+	type embedded struct {
+		typ  reflect.Type
+		path []int
+	}
+	level := []embedded{{typ: t}}
+	for range maxEmbedding {
+		var found [][]int
+		var next []embedded
+		for _, e := range level {
+			for f := range e.typ.Fields() {
+				tag, path, inner := f.Tag.Get("json"), slices.Concat(e.path, f.Index), f.Type
+				tagged, _, _ := strings.Cut(tag, ",")
+				if inner.Kind() == reflect.Pointer {
+					inner = inner.Elem()
+				}
+				if f.Anonymous && tagged == "" && inner.Kind() == reflect.Struct {
+					next = append(next, embedded{inner, path})
+				} else if tag != "-" && f.IsExported() && cmp.Or(tagged, f.Name) == name {
+					found = append(found, path)
+				}
+			}
+		}
+		if len(found) == 1 {
+			return found[0]
+		} else if len(found) > 1 {
+			return nil
+		}
+		level = next
+	}
+	return nil
+}
+
+// classOf names the type of tuple element that t is packed as. The names are part of the stored definition.
+func classOf(t reflect.Type) string {
+	switch v := reflect.Zero(t); {
+	case v.CanInt(), v.CanUint():
+		return "integer"
+	case v.CanFloat(), t.Kind() == reflect.Bool, t.Kind() == reflect.String:
+		return t.Kind().String()
+	case t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
+		return "bytes"
+	case t.Kind() == reflect.Array && t.ConvertibleTo(reflect.TypeFor[tuple.UUID]()):
+		return "uuid"
+	case t.Kind() == reflect.Struct && t.ConvertibleTo(reflect.TypeFor[time.Time]()):
+		return "time"
+	}
+	return ""
+}
+
+// of returns the field's value in a record, which is nil if a pointer on the way is nil.
+func (f field) of(record reflect.Value) any {
+	v, err := record.FieldByIndexErr(f.path)
+	if err != nil || f.pointer && v.IsNil() {
+		return nil
+	}
+	return reflect.Indirect(v).Interface()
+}
+
+// empty reports whether a value of the field keeps a record out of a sparse index.
+func (f field) empty(value any) bool {
+	return value == nil || !f.pointer && sameElement(value, reflect.Zero(f.typ).Interface())
+}
+
+func sameElement(a, b any) bool { return bytes.Equal(tuple.MustPack(a), tuple.MustPack(b)) }
+
+// convert turns a caller's value into the field's type, or says why it cannot.
+func (f field) convert(value any) (any, error) {
+	v := reflect.Indirect(reflect.ValueOf(value))
+	if !v.IsValid() {
+		if !f.nullable {
+			return nil, fmt.Errorf("the field %q cannot be nil", f.name)
+		}
+		return nil, nil
+	}
+	target := reflect.New(f.typ)
+	text, parses := target.Interface().(encoding.TextUnmarshaler)
+	from, to := numberOf(v), numberOf(target.Elem())
+	switch {
+	case from != nil && to != nil:
+		// A float may be rounded to a float32 field, as an assignment in Go would round it.
+		c := v.Convert(f.typ)
+		if n := numberOf(c); v.CanFloat() && c.CanFloat() || n.Cmp(from) == 0 {
+			return c.Interface(), nil
+		}
+	case v.CanFloat(): // NaN, which JSON cannot store, or a field that is not a number
+	case classOf(v.Type()) == f.class && v.CanConvert(f.typ):
+		return v.Convert(f.typ).Interface(), nil
+	case v.Kind() == reflect.String && parses:
+		if err := text.UnmarshalText([]byte(v.String())); err != nil {
+			return nil, fmt.Errorf("the field %q: %w", f.name, err)
+		}
+		return target.Elem().Interface(), nil
+	}
+	return nil, fmt.Errorf("the field %q has the type %v, and cannot hold the %T %v", f.name, f.typ, value, v)
+}
+
+// numberOf returns the exact value of a number, and nil for NaN and for other types.
+func numberOf(v reflect.Value) *big.Float {
+	switch {
+	case v.CanInt():
+		return new(big.Float).SetInt64(v.Int())
+	case v.CanUint():
+		return new(big.Float).SetUint64(v.Uint())
+	case v.CanFloat() && !math.IsNaN(v.Float()):
+		return big.NewFloat(v.Float())
+	}
+	return nil
+}
+
+// stored returns what a value of the field's type is after a round trip through JSON.
+func (f field) stored(value any) (any, error) {
+	if value == nil {
+		return nil, nil
+	}
+	before, after := reflect.New(f.typ), reflect.New(f.typ)
+	before.Elem().Set(reflect.ValueOf(value))
+	b, err := json.Marshal(before.Interface())
+	if err == nil {
+		err = json.Unmarshal(b, after.Interface())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the field %q: %w", f.name, err)
+	}
+	return after.Elem().Interface(), nil
+}

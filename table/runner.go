@@ -1,0 +1,25 @@
+package table
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/txn"
+)
+
+// Runner runs f as one transaction, and runs it again after a conflict. tabledb.Runner returns one for a client.
+type Runner func(ctx context.Context, f func(txn.Tx) error) error
+
+// stepKeys is roughly how many scattered keys a maintenance transaction uses. Each may be in a range of its own, and a
+// transaction is limited to 64 ranges.
+const stepKeys = 48
+
+// step runs a maintenance transaction that handles up to limit records. The limit is halved after each conflict, so that
+// the step also succeeds among busy writers.
+func (run Runner) step(ctx context.Context, f func(tx txn.Tx, limit int) error) error {
+	limit := stepKeys
+	return run(ctx, func(tx txn.Tx) error {
+		n := max(limit, 1)
+		limit /= 2
+		return f(tx, n)
+	})
+}
