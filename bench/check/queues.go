@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/client"
@@ -27,6 +28,8 @@ const (
 type queueLoad struct {
 	load   *Load
 	queues []*queue.Queue // one for each client
+	// acknowledged and completed count the enqueues and the completions that are known to have committed.
+	acknowledged, completed atomic.Int64
 
 	mu       sync.Mutex
 	enqueued []outcome
@@ -85,6 +88,9 @@ func (ql *queueLoad) produce(ctx context.Context, id, _ int, rng *rand.Rand) {
 		})
 	}
 	o := ql.load.outcomeOf("enqueuing a job", err)
+	if o == acknowledged {
+		ql.acknowledged.Add(1)
+	}
 	ql.mu.Lock()
 	defer ql.mu.Unlock()
 	ql.enqueued[number] = o
@@ -104,7 +110,7 @@ func (ql *queueLoad) consume(ctx context.Context, id, _ int, rng *rand.Rand) {
 			ql.load.sleep(jobTimeout + time.Duration(rng.Int64N(int64(jobTimeout))))
 			fallthrough
 		default:
-			err = completeJob(ctx, ql.load.clients[id].db, job)
+			err = ql.complete(ctx, ql.load.clients[id].db, job)
 		}
 	}
 	if err != nil && !errors.Is(err, queue.ErrNotOwner) && !errors.Is(err, queue.ErrClosed) {
@@ -112,11 +118,14 @@ func (ql *queueLoad) consume(ctx context.Context, id, _ int, rng *rand.Rand) {
 	}
 }
 
-func completeJob(ctx context.Context, db *client.DB, job *queue.Job) error {
+func (ql *queueLoad) complete(ctx context.Context, db *client.DB, job *queue.Job) error {
 	_, err := db.Transact(ctx, func(tx *client.Tx) error {
 		tx.Add(db.Keyspace(effectKeyspace).Key(job.Payload), 1)
 		return job.AckTx(tx.Portable())
 	})
+	if err == nil {
+		ql.completed.Add(1)
+	}
 	return err
 }
 
@@ -163,7 +172,7 @@ func (ql *queueLoad) drain(ctx context.Context, q *queue.Queue) (bool, error) {
 			return err == nil && counts == queue.Counts{}, err
 		}
 		if err == nil {
-			err = completeJob(ctx, ql.load.admin, job)
+			err = ql.complete(ctx, ql.load.admin, job)
 		}
 		if err != nil {
 			return false, err

@@ -48,6 +48,7 @@ type transactions struct {
 	// procedures is set if the cluster supports procedures, and with them Tx.Add on the nodes.
 	procedures bool
 	queue      *queueLoad // nil if the nodes may lack the function of queues
+	table      bool       // whether the workload for tables runs
 
 	mu struct {
 		sync.Mutex
@@ -73,6 +74,16 @@ type TransactionCounts struct {
 	// FencedWrites counts the writes of the holders of a lock, and FencedOff the rejected ones of former holders.
 	FencedWrites int64 `json:"fenced_writes"`
 	FencedOff    int64 `json:"fenced_off"`
+	// Jobs counts the acknowledged enqueues of the queue, and JobsDone the acknowledged completions.
+	Jobs     int64 `json:"jobs"`
+	JobsDone int64 `json:"jobs_done"`
+	// TableWrites counts the acknowledged writes to the table. It refused Duplicates for a unique value, and OldWriters for
+	// not declaring an index. IndexBuilds counts the completed additions of that index, and TableViews the checked snapshots.
+	TableWrites int64 `json:"table_writes"`
+	Duplicates  int64 `json:"table_duplicates"`
+	OldWriters  int64 `json:"table_old_writers"`
+	IndexBuilds int64 `json:"index_builds"`
+	TableViews  int64 `json:"table_views"`
 	// Kills is the number of kills of a single node, and Unavailable the longest time from one of them until every
 	// account had been read and written again.
 	Kills         int           `json:"kills"`
@@ -122,6 +133,9 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 		if err := t.startLocks(ctx); err != nil {
 			return err
 		}
+		if err := t.startTable(ctx); err != nil {
+			return fmt.Errorf("creating the table: %w", err)
+		}
 	}
 	return nil
 }
@@ -136,6 +150,9 @@ func (l *Load) Transactions() TransactionCounts {
 	defer t.mu.Unlock()
 	c := t.mu.counts
 	c.UnavailableMS = c.Unavailable.Milliseconds()
+	if t.queue != nil {
+		c.Jobs, c.JobsDone = t.queue.acknowledged.Load(), t.queue.completed.Load()
+	}
 	return c
 }
 
@@ -224,6 +241,9 @@ func (l *Load) judgeTransactions(ctx context.Context) error {
 		}
 	}
 	if err := t.queue.judge(ctx); err != nil {
+		return err
+	}
+	if err := t.judgeTable(ctx); err != nil {
 		return err
 	}
 	call := l.clock.Now()

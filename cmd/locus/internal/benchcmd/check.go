@@ -42,6 +42,7 @@ that
 - watchers that stop and resume get each change once and in order, and a trigger and its messages count each change once
 - a schedule never runs twice for one second, and the results of a window job match what the watchers saw
 - transfers between accounts keep their sum, and transactions that append to lists are strictly serializable
+- the indexes of a table match its records, also while one is added or dropped, and unique values stay unique
 - all replicas are equal
 - every range accepts writes again after each fault
 
@@ -206,6 +207,9 @@ func printTransactions(w io.Writer, c check.TransactionCounts) {
 	fmt.Fprintf(w, "accounts       %s transfers, %s sums checked\n", output.Count(c.Transfers), output.Count(c.Sums))
 	fmt.Fprintf(w, "lists          %s transactions that appended, %s reads\n", output.Count(c.Appends), output.Count(c.ListReads))
 	fmt.Fprintf(w, "locks          %s fenced writes, %s of former holders rejected\n", output.Count(c.FencedWrites), output.Count(c.FencedOff))
+	fmt.Fprintf(w, "queue          %s jobs enqueued, %s completed\n", output.Count(c.Jobs), output.Count(c.JobsDone))
+	fmt.Fprintf(w, "table          %s writes, %s duplicates and %s outdated writers refused, %s indexes built, %s snapshots checked\n",
+		output.Count(c.TableWrites), output.Count(c.Duplicates), output.Count(c.OldWriters), output.Count(c.IndexBuilds), output.Count(c.TableViews))
 	fmt.Fprintf(w, "transactions   %s runs repeated, %s outcomes unknown, %s refused\n",
 		output.Count(c.Reruns), output.Count(c.Ambiguous), output.Count(c.Refused))
 	if c.Kills > 0 {
