@@ -59,7 +59,7 @@ func (w *worker) useLock(ctx context.Context, judge *fenceJudge, previous lock.T
 	}
 	if crash {
 		_ = db.Close()
-		for end := time.Now().Add(2 * lockTTL); time.Now().Before(end) && w.fencedWrite(ctx, judge, lease.Token()); {
+		for end := time.Now().Add(2 * lockTTL); time.Now().Before(end) && ctx.Err() == nil && w.fencedWrite(ctx, judge, lease.Token()); {
 			w.load.sleep(leastBetweenTransactions)
 		}
 	} else if err := lease.Unlock(ctx); err != nil {
