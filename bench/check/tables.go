@@ -179,7 +179,7 @@ func (t *transactions) judgeTable(ctx context.Context) error {
 	return nil
 }
 
-// checkTable compares the two keyspaces of the table. It follows docs/guide/tables.md, and does not use package table.
+// checkTable compares the two keyspaces of the table. It follows docs/internals/format.md, and does not use package table.
 func checkTable(records, entries []record) error {
 	var definition struct {
 		Indexes []struct {
