@@ -159,7 +159,7 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline
 	case locuspb.ConsistencyLevel_LINEARIZABLE:
 		if get := req.GetGet(); get != nil {
 			if resp, ok := r.getCached(req, get.Key, arrived); ok {
-				tl.Rename(timeline.Read)
+				tl.CacheHit()
 				done(resp)
 				return
 			}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -49,6 +50,8 @@ type batchStream struct {
 	from   origin
 	// execute is dispatch, behind the check of the caller's permissions.
 	execute authorize.Executor
+	// received is when the latest frame came, by the tracker's clock. Its requests share this reading.
+	received atomic.Int64
 
 	requests *semaphore.Weighted // in flight
 	waits    *semaphore.Weighted // in flight, and perhaps parked
@@ -136,6 +139,7 @@ func (b *batchStream) receive(ctx context.Context) error {
 			return err
 		}
 		clockErr, arrived := b.clock.Update(hlc.Timestamp(frame.Clock)), time.Duration(0)
+		b.received.Store(int64(b.d.tracker.Now()))
 		b.cork(true)
 		for _, req := range frame.Requests {
 			weight := weightOf(req)
@@ -175,7 +179,7 @@ func (b *batchStream) dispatch(ctx context.Context, req *locuspb.Request, arrive
 		b.d.changes(ctx, req, &b.pages, done)
 		return
 	}
-	b.d.dispatch(ctx, req, b.from, arrived, done)
+	b.d.dispatchReceived(ctx, req, b.from, arrived, time.Duration(b.received.Load()), done)
 }
 
 // slotOf returns the kind of slot that a request needs. It acquires one of waits for a request that waits for a task. If

@@ -75,6 +75,11 @@ const (
 
 // dispatch executes one request; done is called exactly once, on any goroutine. arrived is as in raftstore.Store.Do.
 func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from origin, arrived time.Duration, done func(*locuspb.Response)) {
+	d.dispatchReceived(ctx, req, from, arrived, 0, done)
+}
+
+// dispatchReceived is dispatch for a request of a frame. received is when that came, by the tracker's clock.
+func (d *dispatcher) dispatchReceived(ctx context.Context, req *locuspb.Request, from origin, arrived, received time.Duration, done func(*locuspb.Response)) {
 	if req.GetChanges() != nil {
 		d.changes(ctx, req, nil, done)
 		return
@@ -87,7 +92,7 @@ func (d *dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from or
 	d.underWay.Add(1)
 	draw := rand.Uint32() // one for both samples, because it is what they cost most requests
 	done = d.loads.Sample(req, draw, d.latencies.timed(req, draw, done))
-	tracked := d.track(ctx, req)
+	tracked := d.track(ctx, req, received)
 	tl := tracked.Timeline()
 	finish := func(resp *locuspb.Response) {
 		tracked.End(api.Code(resp.Error.GetCode()))

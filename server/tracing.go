@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -28,10 +29,11 @@ func (n *Node) newTracker() *tracing.Tracker {
 }
 
 // track starts to track a request of a Batch stream.
-func (d *dispatcher) track(ctx context.Context, req *locuspb.Request) *tracing.Request {
+func (d *dispatcher) track(ctx context.Context, req *locuspb.Request, received time.Duration) *tracing.Request {
 	operation, function := message.Operation(req)
 	return d.tracker.Begin(ctx, tracing.Description{
 		Operation: operation, Function: function, Key: message.RoutingKey(req), Range: req.RangeId, Traceparent: req.Traceparent,
+		Arrived: received,
 	})
 }
 

@@ -48,7 +48,7 @@ const MaxSteps = 64
 const stageBits = 4
 
 // Timeline is the record of one request. One goroutine at a time advances it, while others may read it. Enter, EnterAt,
-// Rename and Traceparent do nothing on a nil Timeline.
+// Rename, CacheHit and Traceparent do nothing on a nil Timeline.
 //
 // REQUIRES: nobody advances a timeline after answering its request, because it may be reused for another one.
 type Timeline struct {
@@ -56,6 +56,7 @@ type Timeline struct {
 	traceparent string
 	current     atomic.Uint64 // when the current stage began, followed by that stage
 	totals      [Stages]atomic.Int64
+	cached      bool
 	steps       *steps // nil unless the request is traced
 }
 
@@ -117,6 +118,17 @@ func (t *Timeline) EnterAt(s Stage, now time.Duration) {
 // Rename replaces the current stage, including the time that was spent in it so far. It saves reading the clock for a
 // request that has not waited.
 func (t *Timeline) Rename(s Stage) { t.EnterAt(s, 0) }
+
+// CacheHit says that the current stage was a read from a cache, which ends the request and is too short to be worth timing.
+func (t *Timeline) CacheHit() {
+	if t != nil {
+		t.Rename(Read)
+		t.cached = true
+	}
+}
+
+// Cached reports whether CacheHit was called. Only the goroutine that answers the request may ask.
+func (t *Timeline) Cached() bool { return t.cached }
 
 // Stop ends the last stage.
 func (t *Timeline) Stop(now time.Duration) {

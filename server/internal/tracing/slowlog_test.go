@@ -129,6 +129,25 @@ func TestTheLogCanBeTurnedOff(t *testing.T) {
 	require.Empty(t, b.logged())
 }
 
+func TestACachedGetOfAFrameReadsNoClock(t *testing.T) {
+	b := newBench()
+	b.c.Clock = func() time.Duration { t.Error("the clock was read"); return 0 }
+	r := b.Begin(t.Context(), Description{Operation: "get", Arrived: 1})
+	r.Timeline().CacheHit()
+	r.End(0)
+}
+
+func TestACachedGetIsSlowIfItHasWaited(t *testing.T) {
+	b := newBench()
+	r := b.Begin(t.Context(), Description{Operation: "get"})
+	r.Timeline().Enter(timeline.Load)
+	b.now = time.Second
+	r.Timeline().Enter(timeline.Queue)
+	r.Timeline().CacheHit()
+	r.End(0)
+	require.Contains(t, b.logged(), "total=1s stage=load")
+}
+
 func TestAnUntracedRequestAllocatesNothing(t *testing.T) {
 	b, ctx := newBench(), t.Context()
 	require.Zero(t, testing.AllocsPerRun(100, func() {
@@ -137,4 +156,16 @@ func TestAnUntracedRequestAllocatesNothing(t *testing.T) {
 		r.Timeline().Enter(timeline.Replication)
 		r.End(0)
 	}))
+}
+
+// BenchmarkUntracedRequest is what the slow-request log adds to a get that misses the row cache.
+func BenchmarkUntracedRequest(b *testing.B) {
+	began, ctx := time.Now(), b.Context()
+	t := New(Config{Clock: func() time.Duration { return time.Since(began) }, Threshold: time.Hour})
+	b.ReportAllocs()
+	for b.Loop() {
+		r := t.Begin(ctx, Description{Operation: "get"})
+		r.Timeline().Enter(timeline.Read)
+		r.End(0)
+	}
 }

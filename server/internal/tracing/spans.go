@@ -27,12 +27,12 @@ func (r *Request) startSpan(parent traceparent.Parent) traceparent.Parent {
 	ctx := trace.ContextWithRemoteSpanContext(context.Background(), trace.NewSpanContext(trace.SpanContextConfig{
 		TraceID: parent.Trace, SpanID: parent.Span, TraceFlags: trace.TraceFlags(parent.Flags),
 	}))
-	now := time.Now()
-	_, span := t.tracer.Start(ctx, "locus."+r.what.Operation, trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(now))
+	began := time.Now().Add(r.began - t.c.Clock())
+	_, span := t.tracer.Start(ctx, "locus."+r.what.Operation, trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(began))
 	if !span.IsRecording() {
 		return parent
 	}
-	r.span = &serverSpan{span, now}
+	r.span = &serverSpan{span, began}
 	r.timeline.KeepSteps()
 	own := span.SpanContext()
 	return traceparent.Parent{Trace: own.TraceID(), Span: own.SpanID(), Flags: byte(own.TraceFlags())}

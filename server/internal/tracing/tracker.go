@@ -71,6 +71,8 @@ type Description struct {
 	Range     uint64 // 0: none, or several
 	// Traceparent is the caller's trace context. It is ignored if it is malformed.
 	Traceparent string
+	// Arrived is a result of Tracker.Now that the requests of a frame share, or 0.
+	Arrived time.Duration
 }
 
 // Request is a request from Begin to End. Its methods do nothing if it is nil.
@@ -89,13 +91,24 @@ type Request struct {
 	reported   bool // as still running
 }
 
+// Now reads the clock for Description.Arrived.
+func (t *Tracker) Now() time.Duration {
+	if t == nil {
+		return 0
+	}
+	return t.c.Clock()
+}
+
 // Begin starts to track a request. It returns nil if the request can be neither logged nor traced.
 func (t *Tracker) Begin(ctx context.Context, d Description) *Request {
 	if t == nil || t.c.Threshold <= 0 && d.Traceparent == "" {
 		return nil
 	}
 	r := t.pool.Get().(*Request)
-	r.tracker, r.what, r.caller, r.began = t, d, ctx, t.c.Clock()
+	r.tracker, r.what, r.caller, r.began = t, d, ctx, d.Arrived
+	if r.began == 0 {
+		r.began = t.c.Clock()
+	}
 	r.timeline.Start(t.c.Clock, r.began)
 	if parent, ok := traceparent.Parse(d.Traceparent); ok {
 		r.timeline.SetTraceparent(r.startSpan(parent).String())
@@ -125,7 +138,11 @@ func (r *Request) End(code api.Code) {
 	if r == nil {
 		return
 	}
-	t, now := r.tracker, r.tracker.c.Clock()
+	t := r.tracker
+	_, now := r.timeline.Current()
+	if !r.timeline.Cached() || r.span != nil {
+		now = t.c.Clock()
+	}
 	r.shard.remove(r)
 	if t.c.Threshold > 0 && now-r.began >= t.c.Threshold {
 		t.logEnded(r, now, code)
