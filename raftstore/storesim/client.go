@@ -348,7 +348,7 @@ func (cl *Client) send(s clientcore.Send) {
 // do executes a request at a store and sends the answer back, unless that is lost.
 func (cl *Client) do(n *Node, req *locuspb.Request, arrived time.Duration) {
 	c := cl.c
-	n.Store.Do(req, arrived, func(resp *locuspb.Response) {
+	n.do(req, arrived, func(resp *locuspb.Response) {
 		d, ok := c.latency(n.ID, 0)
 		if !ok || c.W.Chance(0.02) {
 			return // the client sends the request again, perhaps to another range

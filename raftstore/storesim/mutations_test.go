@@ -179,7 +179,7 @@ var mutations = []mutant{
 		{"eval_batch.go", "\t\tif keepsRefusal(c.req, sess) && !asksForRetry(err)", "\t\tif true {\n\t\t\tc.done(resp)\n\t\t\treturn\n\t\t}\n\t\tif keepsRefusal(c.req, sess) && !asksForRetry(err)"},
 	}},
 	{name: "a call that only reads asks nobody whether it leads (A3)", seeds: 60, edits: []edit{{
-		"read_call.go", "\tr.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {\n", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n",
+		"read_call.go", "\tr.confirmLeadershipFor(tl, hlc.Timestamp(req.Token), func(err error) {\n", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n",
 	}}},
 	{name: "a call that only reads tells what has expired by the clock alone (C7)", seeds: 60, edits: []edit{{
 		"read_call.go", "\tcase tx.view.expiredByClock:\n", "\tcase false:\n",

@@ -37,6 +37,8 @@ type Node struct {
 	log   raftlog.Log
 	Store *raftstore.Store
 
+	answered []answeredRequest // the latest requests (timelines.go)
+
 	checker *checker.Checker
 	started uint64 // identifies the process, as NodeInfo.started does
 

@@ -177,7 +177,7 @@ func (n *Node) postNow(req *locuspb.Request, done func(*locuspb.Response)) {
 		m := proto.CloneOf(req)
 		m.RangeId, m.BoundsEpoch = uint64(i.Descriptor.ID), i.Descriptor.Epoch.Bounds
 		c.carry(n.ID, to.ID, "message", func(to *Node) {
-			to.Store.Do(m, 0, func(resp *locuspb.Response) {
+			to.do(m, 0, func(resp *locuspb.Response) {
 				c.bank.disturb(n, to, m)
 				c.carry(to.ID, n.ID, "message answer", func(*Node) { done(resp) })
 			})

@@ -338,7 +338,7 @@ func (v *visitor) send(to ids.StoreID, req *locuspb.Request) {
 			return
 		}
 		n.proc.Deliver("request", func() {
-			do := func(req *locuspb.Request, done func(*locuspb.Response)) { n.Store.Do(req, 0, done) }
+			do := func(req *locuspb.Request, done func(*locuspb.Response)) { n.do(req, 0, done) }
 			if req.GetReleaseSessions() != nil {
 				do = n.Store.ReleaseSessions
 			}

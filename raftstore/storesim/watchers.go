@@ -313,7 +313,7 @@ func (x *watcher) send(s clientcore.Send) {
 	proc.After(d, "request for changes", func() {
 		switch {
 		case req.GetChanges() == nil: // the core asks whether the store is alive
-			n.Store.Do(req, 0, done)
+			n.do(req, 0, done)
 		case x.filtered:
 			n.Store.ReadChanges(req, raftstore.Feed{Match: selected}, done)
 		default:

@@ -1,0 +1,39 @@
+package storesim
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/raftstore"
+)
+
+// keptTimelines is for how many later answers of its node a timeline is watched.
+const keptTimelines = 256
+
+// answeredRequest is a request whose timeline was put into the stage Client, which a store never enters.
+type answeredRequest struct {
+	req      *locuspb.Request
+	timeline *timeline.Timeline
+}
+
+// do executes a request with a timeline. A real node reuses that when the request is answered, so it is a violation if
+// the store advances it later.
+func (n *Node) do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+	tl := new(timeline.Timeline)
+	tl.Start(func() time.Duration { return 0 }, 0)
+	n.Store.DoWith(req, raftstore.RequestOptions{Arrived: arrived, Timeline: tl}, func(resp *locuspb.Response) {
+		tl.Enter(timeline.Client)
+		if n.answered = append(n.answered, answeredRequest{req, tl}); len(n.answered) > keptTimelines {
+			oldest := n.answered[0]
+			n.answered = n.answered[1:]
+			if stage, _ := oldest.timeline.Current(); stage != timeline.Client {
+				name, _ := message.Operation(oldest.req)
+				n.c.violate(fmt.Errorf("a request (%s) entered the stage %s after it was answered", name, stage))
+			}
+		}
+		done(resp)
+	})
+}
