@@ -3,7 +3,7 @@ package lock
 import "errors"
 
 var (
-	// ErrLocked is returned by TryLock if the lock is held.
+	// ErrLocked means that somebody else holds the lock.
 	ErrLocked = errors.New("lock: the lock is held")
 	// ErrLost means that a lease could not be renewed in time, so another process may hold the lock.
 	ErrLost = errors.New("lock: the lock may have been lost")

@@ -44,15 +44,26 @@ func (l *Lease) Token() Token { return l.token }
 // immediately after the process was suspended.
 func (l *Lease) Context() context.Context { return leaseContext{l.ctx, l} }
 
+// Remaining returns for how long the lock is certain to be held, even without another renewal. It is 0 once the lease's
+// context has ended.
+func (l *Lease) Remaining() time.Duration {
+	if l.Context().Err() != nil {
+		return 0
+	}
+	return max(0, l.m.validity()-l.age())
+}
+
 // Require calls the function Require with this lease's lock and token.
 func (l *Lease) Require(tx txn.Reader) error { return Require(tx, l.m.ks.Name(), l.m.name, l.token) }
 
 // Unlock ends the lease's context and passes the lock to the next waiter. It returns ErrLost if the lock may have been
 // lost before. After any error the lock becomes free within its TTL. Calling Unlock again is harmless.
+//
+// If ctx has ended, as the lease's own context will have, Unlock still tries for a second.
 func (l *Lease) Unlock(ctx context.Context) error {
 	l.checkClock()
 	l.end(ErrReleased)
-	_, err := l.m.call(ctx, lockqueue.Request{Op: lockqueue.Leave, Ticket: l.ticket})
+	err := l.m.leave(ctx, l.ticket)
 	l.running.Wait()
 	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLost) {
 		return cause

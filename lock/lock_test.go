@@ -58,7 +58,8 @@ func testOrder(t *testing.T, ks *client.Keyspace) {
 		require.Greater(t, next.Token(), held.Token())
 		held = next
 	}
-	require.NoError(t, held.Unlock(ctx))
+	require.NoError(t, held.Unlock(held.Context()))
+	require.NoError(t, must(m.TryLock(ctx)).Unlock(ctx))
 }
 
 func TestLocks(t *testing.T) {
@@ -153,6 +154,24 @@ func TestLocks(t *testing.T) {
 		require.Empty(t, value())
 	})
 }
+
+// The client gives up on each request after its timeout, but Lock has only its context.
+func TestLockOutlastsAnOutage(t *testing.T) {
+	c := locustest.New(t)
+	db := must(client.Open(t.Context(), client.Options{Addrs: c.Addrs(), Timeout: 100 * time.Millisecond}))
+	defer db.Close()
+	require.NoError(t, c.Nodes[0].Stop(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := NewMutex(db.Keyspace("default"), "a", patient).Lock(detached{ctx})
+	require.Error(t, ctx.Err(), "Lock has returned early: %v", err)
+	require.NotErrorIs(t, err, ErrLocked)
+}
+
+// detached hides the deadline of a context, so that requests have the client's timeout.
+type detached struct{ context.Context }
+
+func (detached) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 func TestTokensRise(t *testing.T) {
 	var q lockqueue.Queue

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/boottime"
 	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // The default and the bounds of Options.TTL.
@@ -54,7 +55,8 @@ func NewMutex(ks *client.Keyspace, name string, o Options) *Mutex {
 	return &Mutex{ks: ks, name: name, o: o, now: boottime.Now}
 }
 
-// Lock waits until it has the lock or ctx ends. The lease outlives ctx, and must be ended with Unlock.
+// Lock waits until it has the lock or ctx ends, also while the cluster is unavailable. The lease outlives ctx, and must
+// be ended with Unlock. If ctx ends while somebody else is known to hold the lock, the error also matches ErrLocked.
 func (m *Mutex) Lock(ctx context.Context) (*Lease, error) { return m.acquire(ctx, lockqueue.Join, nil) }
 
 // TryLock is like Lock, but returns ErrLocked instead of waiting.
@@ -73,16 +75,26 @@ func (m *Mutex) acquire(ctx context.Context, op lockqueue.Op, value []byte) (*Le
 	if err == nil {
 		return newLease(m, w.join.Ticket, token, w.renewed), nil
 	}
-	if w.joined || errors.As(err, new(*client.AmbiguousError)) {
-		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
-		defer cancel()
-		_, _ = m.call(leaving, lockqueue.Request{Op: lockqueue.Leave, Ticket: w.join.Ticket}) // otherwise the entry expires
+	if w.mayHaveEntry {
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = m.leave(ended, w.join.Ticket) // otherwise the entry expires
+	}
+	if ctx.Err() != nil && w.sawHolder {
+		return nil, fmt.Errorf("%w: %w", ErrLocked, ctx.Err())
 	}
 	return nil, cmp.Or(ctx.Err(), err)
 }
 
-// leaveTimeout bounds the attempt of a failed or canceled waiter to leave the queue.
+// leaveTimeout is how long the attempt to leave the queue may outlast its context.
 const leaveTimeout = time.Second
+
+func (m *Mutex) leave(ctx context.Context, ticket lockqueue.Ticket) error {
+	leaving, cancel := retry.Outlast(ctx, leaveTimeout)
+	defer cancel()
+	_, err := m.call(leaving, lockqueue.Request{Op: lockqueue.Leave, Ticket: ticket})
+	return err
+}
 
 // validity is how long an entry is certain to exist after the request that renewed it was sent. It allows for clock
 // rates that differ by 5%, as the leases of ranges do.

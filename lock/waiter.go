@@ -18,15 +18,18 @@ type waiter struct {
 	listener *listener
 	join     lockqueue.Request
 	joined   bool
-	renewed  time.Duration // when the last successful renewal was sent
+	// mayHaveEntry also covers a request to join whose outcome is unknown.
+	mayHaveEntry bool
+	sawHolder    bool          // the last request that has ended found the lock held by somebody else
+	renewed      time.Duration // when the last successful renewal was sent
 }
 
 // wait joins the queue, and renews its entry until it has the lock.
 func (w *waiter) wait(ctx context.Context) (Token, error) {
 	for {
 		token, pause, err := w.renew(ctx)
-		if err != nil && w.joined && transient(err) && ctx.Err() == nil {
-			pause, err = retryPause, nil
+		if err != nil && w.join.Op == lockqueue.Join && transient(err) && ctx.Err() == nil {
+			pause, err, w.sawHolder = retryPause, nil, false
 		}
 		if token == 0 && err == nil {
 			token, err = w.listener.await(ctx, w.join.Ticket, pause)
@@ -46,6 +49,7 @@ func (w *waiter) renew(ctx context.Context) (Token, time.Duration, error) {
 	}
 	result, err := w.m.call(ctx, r)
 	reply := result.Value
+	w.mayHaveEntry = w.mayHaveEntry || reply.Found || errors.As(err, new(*client.AmbiguousError))
 	switch {
 	case err != nil:
 		return 0, 0, err
@@ -55,7 +59,7 @@ func (w *waiter) renew(ctx context.Context) (Token, time.Duration, error) {
 		w.joined, w.join.Ticket = false, w.listener.nextTicket()
 		return 0, 0, nil
 	}
-	w.joined, w.renewed = true, sent
+	w.joined, w.renewed, w.sawHolder = true, sent, reply.Token == 0
 	if reply.Token == 0 {
 		w.listener.start(w.m, result.Timestamp-1) // the grant can share the timestamp of this call
 	}

@@ -40,3 +40,10 @@ func (b *Backoff) Wait(ctx context.Context) error { return Sleep(ctx, b.Next()) 
 
 // Reset begins again with the first pause.
 func (b *Backoff) Reset() { b.last = 0 }
+
+// Outlast returns a context that is canceled d after ctx has ended, for a request that is worth finishing.
+func Outlast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(d, cancel) })
+	return longer, func() { stop(); cancel() }
+}

@@ -182,7 +182,7 @@ func CancelOnSignal(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(signals, EndingSignals()...)
 	defer signal.Stop(signals)
 	// While a channel is registered for SIGPIPE, a write to a closed pipe ("locus demo | head") returns an error
 	// instead of ending the process without its cleanup. The signals themselves are ignored: they also arrive for
@@ -208,3 +208,11 @@ func CancelOnSignal(ctx context.Context, f func(context.Context) error) error {
 
 // ErrKeyNotFound reports that a key does not exist.
 var ErrKeyNotFound = errors.New("key not found")
+
+// EndingSignals returns the signals that ask a command to end. Under nohup, SIGHUP is not one of them.
+func EndingSignals() []os.Signal {
+	if signal.Ignored(syscall.SIGHUP) {
+		return []os.Signal{os.Interrupt, syscall.SIGTERM}
+	}
+	return []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP}
+}

@@ -8,12 +8,15 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/watchdog"
 	"github.com/locuskv/locus/lock"
 )
 
@@ -33,11 +36,11 @@ func Command(env *cli.Env) *cobra.Command {
 lock's name and keyspace in LOCUS_LOCK_NAME and LOCUS_LOCK_KEYSPACE. Its standard streams, its exit status and signals
 are passed through.
 
-If the lock may be lost, the command gets SIGTERM, and SIGKILL after --kill-after; the exit status is then 1. It is also
-killed if locus is. If the lock is not acquired within --wait, the exit status is 4.`,
+If the lock may be lost, the command and its descendants get SIGTERM, and SIGKILL after --kill-after; the exit status is
+then 1. This also happens if locus is killed or suspended. If the lock is still held after --wait, the exit status is 4.`,
 		Example: "  locus lock migrations -- ./migrate.sh\n  locus lock nightly --wait 0 --ttl 1m -- make report",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) < 2 || cmd.ArgsLenAtDash() < 0 || cmd.ArgsLenAtDash() > 1 {
+			if len(args) < 2 || cmd.ArgsLenAtDash() != 1 || args[0] == "" {
 				return fmt.Errorf("locus lock takes a name, then --, then a command: locus %s", cli.UseLine(cmd))
 			}
 			return nil
@@ -74,7 +77,7 @@ func (o *options) run(ctx context.Context, env *cli.Env, name string, command *e
 	if db != nil {
 		defer db.Close()
 	}
-	if errors.Is(err, lock.ErrLocked) {
+	if errors.Is(err, lock.ErrLocked) && !errors.Is(err, context.Canceled) {
 		return cli.WithStatus(fmt.Errorf("the lock %q is held by another process", name), cli.StatusCondition)
 	}
 	if err != nil {
@@ -83,7 +86,7 @@ func (o *options) run(ctx context.Context, env *cli.Env, name string, command *e
 	command.Stdin, command.Stdout, command.Stderr = env.In, env.Out, env.Err
 	command.Env = append(os.Environ(),
 		"LOCUS_LOCK_TOKEN="+lease.Token().String(), "LOCUS_LOCK_NAME="+name, "LOCUS_LOCK_KEYSPACE="+env.Keyspace)
-	err = o.supervise(lease.Context(), command)
+	status, err := o.supervise(lease, command)
 	ctx, cancel := context.WithTimeout(ctx, cli.InterruptGrace)
 	defer cancel()
 	if failed := lease.Unlock(ctx); errors.Is(failed, lock.ErrLost) {
@@ -91,57 +94,66 @@ func (o *options) run(ctx context.Context, env *cli.Env, name string, command *e
 	} else if failed != nil {
 		fmt.Fprintf(env.Err, "the lock may stay held for up to %s: %s\n", o.TTL, cli.ErrorLine(failed))
 	}
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return cli.Printed(cli.WithStatus(err, exitStatus(exit)))
+	if status != 0 {
+		return cli.Printed(cli.WithStatus(fmt.Errorf("the command exited with status %d", status), status))
 	}
 	return err
 }
 
 func (o *options) acquire(ctx context.Context, m *lock.Mutex) (*lock.Lease, error) {
-	if !o.limited {
+	switch {
+	case !o.limited:
 		return m.Lock(ctx)
+	case o.wait == 0:
+		return m.TryLock(ctx)
 	}
-	// Trying first tells an unavailable cluster from a lock that is held.
 	waiting, cancel := context.WithTimeout(ctx, o.wait)
 	defer cancel()
-	lease, err := m.TryLock(ctx)
-	if !errors.Is(err, lock.ErrLocked) {
-		return lease, err
-	}
-	if lease, err = m.Lock(waiting); errors.Is(err, context.DeadlineExceeded) {
-		err = lock.ErrLocked
+	lease, err := m.Lock(waiting)
+	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, lock.ErrLocked) {
+		err = cli.WithStatus(fmt.Errorf("the cluster did not grant or refuse the lock within --wait %s", o.wait), cli.StatusUnavailable)
 	}
 	return lease, err
 }
 
-// supervise runs the command, forwards signals to it, and stops it when held ends.
-func (o *options) supervise(held context.Context, command *exec.Cmd) error {
+// extendInterval is how often the watchdog is told how long the lease lasts. Renewals are at least 150 ms apart.
+const extendInterval = 50 * time.Millisecond
+
+// supervise runs the command while the lease lasts, forwards signals to it, and returns its exit status.
+func (o *options) supervise(lease *lock.Lease, command *exec.Cmd) (status int, err error) {
 	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, forwarded...)
+	signal.Notify(signals, append(cli.EndingSignals(), syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)...)
 	defer signal.Stop(signals)
-	if held.Err() != nil {
-		return context.Cause(held)
-	}
-	command.WaitDelay = time.Second
-	p, err := start(command)
+	p, err := watchdog.Start(command, lease.Remaining(), o.killAfter)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	defer p.close()
-	exited := make(chan error, 1)
-	go func() { exited <- command.Wait() }()
-	var kill <-chan time.Time
-	for lost := held.Done(); ; {
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		status, err = p.Wait()
+	}()
+	for tick := time.Tick(extendInterval); ; {
 		select {
-		case err := <-exited:
-			return err
+		case <-exited:
+			return status, err
+		case <-tick:
+			p.Extend(lease.Remaining())
 		case s := <-signals:
-			p.forward(s)
-		case <-lost:
-			p.terminate()
-			lost, kill = nil, time.After(o.killAfter)
-		case <-kill:
-			p.kill()
+			if typed := (s == syscall.SIGINT || s == syscall.SIGQUIT) && inForeground(); !typed {
+				p.Signal(s.(syscall.Signal))
+			}
 		}
 	}
+}
+
+// inForeground reports whether this process, and so the command, gets the signals that are typed at its terminal.
+func inForeground() bool {
+	terminal, err := os.Open("/dev/tty")
+	if err != nil {
+		return false
+	}
+	defer terminal.Close()
+	group, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
+	return err == nil && group == syscall.Getpgrp()
 }
