@@ -8,21 +8,38 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // grace is how long a claim that has been sent may outlast its context. Abandoning it at once would hide the job for
 // a visibility timeout whenever a worker shuts down.
 const grace = time.Second
 
-// Claim waits until a job is ready and delivers it. It does not poll.
+// outagePause is the time between claims that fail. The client has retried each for its whole timeout, unless a rate
+// limit has refused it.
+const outagePause = time.Second
+
+// Claim waits until a job is ready and delivers it. It does not poll. It also waits through outages and rate limits,
+// which it logs with slog.
 //
 // If ctx ends while a request is under way, Claim waits up to a second for the response, and may still return a job.
 // If a response is lost, the job is delivered again after the visibility timeout.
 func (q *Queue) Claim(ctx context.Context) (*Job, error) {
-	if job, _, err := q.claim(ctx); job != nil || err != nil {
-		return job, err
+	for {
+		job, _, err := q.claim(ctx)
+		if job == nil && err == nil {
+			job, err = q.waiters.wait(ctx, q.claim)
+		}
+		if !isOutage(err) || ctx.Err() != nil {
+			return job, err
+		}
+		q.warn("cannot claim a job", err)
+		select {
+		case <-time.After(outagePause):
+		case <-q.waiters.closed:
+		case <-ctx.Done():
+		}
 	}
-	return q.waiters.wait(ctx, q.claim)
 }
 
 // TryClaim is like Claim, but returns ErrNoJob instead of waiting.
@@ -36,7 +53,7 @@ func (q *Queue) TryClaim(ctx context.Context) (*Job, error) {
 
 // claim returns a job, or the time until one may become due.
 func (q *Queue) claim(ctx context.Context) (*Job, time.Duration, error) {
-	calls, cancel := withGrace(ctx)
+	calls, cancel := retry.Outlast(ctx, grace)
 	defer cancel()
 	request := queuefmt.Request{
 		Op: queuefmt.Claim, Millis: millis(q.options.VisibilityTimeout), MaxDeliveries: uint32(q.options.MaxDeliveries),
@@ -61,9 +78,8 @@ func (q *Queue) claim(ctx context.Context) (*Job, time.Duration, error) {
 	return nil, 0, ctx.Err()
 }
 
-// withGrace returns a context that is canceled a little later than ctx.
-func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
-	return longer, func() { stop(); cancel() }
+// isOutage reports whether a request may succeed later.
+func isOutage(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, new(*client.AmbiguousError)) ||
+		errors.As(err, new(*client.UnavailableError)) || errors.As(err, new(*client.OverloadedError))
 }

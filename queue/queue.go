@@ -77,6 +77,10 @@ var groupRule = client.GroupRule{Delimiter: queuefmt.Delimiter, Depth: 1}
 
 // CreateKeyspace creates a keyspace for any number of queues. It succeeds if a suitable one already has the name.
 func CreateKeyspace(ctx context.Context, db *client.DB, name string) error {
+	// Looking first lets users succeed who may not create keyspaces.
+	if err := checkKeyspace(ctx, db.Keyspace(name)); !errors.As(err, new(*client.KeyspaceNotFoundError)) {
+		return err
+	}
 	err := db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Group: groupRule})
 	if errors.As(err, new(*client.KeyspaceExistsError)) {
 		return checkKeyspace(ctx, db.Keyspace(name))
@@ -114,8 +118,23 @@ func Open(ctx context.Context, db *client.DB, keyspace, name string, o Options) 
 	if err := checkKeyspace(ctx, q.ks); err != nil {
 		return nil, err
 	}
+	if err := q.markOpened(ctx); err != nil {
+		return nil, err
+	}
 	q.waiters = newWaiters(q.ks, q.ks.Prefix(q.keys.Signal()))
 	return q, nil
+}
+
+// markOpened writes the mark that Ref.EnqueueTx requires. If it is refused, the queue can still be used otherwise.
+func (q *Queue) markOpened(ctx context.Context) error {
+	_, err := q.ks.Get(ctx, q.keys.Opened())
+	if errors.Is(err, client.ErrNotFound) {
+		_, err = q.ks.Put(ctx, q.keys.Opened(), nil)
+	}
+	if errors.As(err, new(*client.DeniedError)) || errors.As(err, new(*client.DiskFullError)) {
+		return nil
+	}
+	return err
 }
 
 // Close ends the calls of Claim that are waiting, and the watch. Jobs that were claimed can still be acknowledged.
@@ -142,14 +161,29 @@ func (q *Queue) Enqueue(ctx context.Context, payload []byte, opts ...EnqueueOpti
 	return job.ID.String(), err
 }
 
-// EnqueueTx adds a job if the transaction commits. See Ref.EnqueueTx.
+// EnqueueTx adds a job if the transaction commits, and returns its ID, which differs in each attempt. It only writes
+// new keys, so it causes no conflicts.
 func (q *Queue) EnqueueTx(tx txn.Tx, payload []byte, opts ...EnqueueOption) (string, error) {
-	return q.ref.EnqueueTx(tx, payload, opts...)
+	return q.ref.enqueueTx(tx, payload, opts)
 }
 
-// EnqueueTx adds a job if the transaction commits, and returns its ID, which differs in each attempt. It only writes
-// new keys, so it causes no conflicts. It cannot check the keyspace as Open does.
+// EnqueueTx is like Queue.EnqueueTx. It fails unless the queue has been opened at least once, by any process, because
+// otherwise a wrong name would leave the job where no worker can claim it.
 func (r Ref) EnqueueTx(tx txn.Tx, payload []byte, opts ...EnqueueOption) (string, error) {
+	if err := r.check(payload); err != nil {
+		return "", err
+	}
+	_, opened, err := tx.Get(r.Keyspace, queuefmt.KeysOf(r.Name).Opened())
+	if err != nil {
+		return "", err
+	}
+	if !opened {
+		return "", invalid("the queue %q in keyspace %q has never been opened: check the names, or call queue.Open first", r.Name, r.Keyspace)
+	}
+	return r.enqueueTx(tx, payload, opts)
+}
+
+func (r Ref) enqueueTx(tx txn.Tx, payload []byte, opts []EnqueueOption) (string, error) {
 	if err := r.check(payload); err != nil {
 		return "", err
 	}

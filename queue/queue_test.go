@@ -115,7 +115,7 @@ func TestOrderAndCleanup(t *testing.T) {
 		require.NoError(t, err)
 		left = append(left, item.Key)
 	}
-	require.Equal(t, [][]byte{q.keys.Signal(), q.keys.State()}, left)
+	require.Equal(t, [][]byte{q.keys.Signal(), q.keys.Opened(), q.keys.State()}, left)
 }
 
 func TestOnlyTheLatestDeliveryOwnsTheJob(t *testing.T) {
@@ -260,7 +260,7 @@ func TestProcedure(t *testing.T) {
 }
 
 func TestWork(t *testing.T) {
-	q := open(t, Options{VisibilityTimeout: 30 * time.Millisecond})
+	q := open(t, Options{VisibilityTimeout: 30 * time.Millisecond, MaxDeliveries: 2})
 	enqueue(t, q, "a")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -276,6 +276,37 @@ func TestWork(t *testing.T) {
 	})
 	require.ErrorIs(t, err, context.Canceled)
 	requireCounts(t, q, Counts{Ready: 1})
+	require.Equal(t, 2, claim(t, q).Deliveries, "the shutdown does not count")
+}
+
+func TestARestrictedWorker(t *testing.T) {
+	c, ctx := locustest.New(t, locustest.Permissions()), t.Context()
+	require.NoError(t, CreateKeyspace(ctx, c.DB, "queues"))
+	db := c.User(t, "worker", client.Grant{Permission: client.PermissionAdmin, Keyspace: "queues", Prefix: []byte("mail/")})
+	require.NoError(t, CreateKeyspace(ctx, db, "queues"))
+	q, err := Open(ctx, db, "queues", "mail", Options{})
+	require.NoError(t, err)
+	defer q.Close()
+	_, err = q.Enqueue(ctx, nil)
+	require.NoError(t, err)
+	require.NoError(t, claim(t, q).Ack(ctx))
+}
+
+// The client gives up on each request after its timeout, but Claim has only its context.
+func TestClaimOutlastsAnOutage(t *testing.T) {
+	c := locustest.New(t)
+	require.NoError(t, CreateKeyspace(t.Context(), c.DB, "queues"))
+	db, err := client.Open(t.Context(), client.Options{Addrs: c.Addrs(), Timeout: 2 * time.Second})
+	require.NoError(t, err)
+	defer db.Close()
+	q, err := Open(t.Context(), db, "queues", "mail", Options{})
+	require.NoError(t, err)
+	defer q.Close()
+	require.NoError(t, c.Nodes[0].Stop(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	_, err = q.Claim(ctx)
+	require.Error(t, ctx.Err(), "Claim has returned early: %v", err)
 }
 
 func TestNamesAreText(t *testing.T) {
@@ -302,6 +333,11 @@ func TestRefusals(t *testing.T) {
 	require.ErrorContains(t, err, "30ns")
 	_, err = q.Enqueue(ctx, make([]byte, MaxPayloadLen+1))
 	require.ErrorAs(t, err, new(*client.LimitError))
+	_, err = SharedDB.Transact(ctx, func(tx *client.Tx) error {
+		_, err := Ref{"default", "a"}.EnqueueTx(tx.Portable(), nil)
+		return err
+	})
+	require.ErrorContains(t, err, "never been opened")
 	require.ErrorContains(t, q.Retry(ctx, "7"), "not a job ID")
 
 	installed := function

@@ -7,39 +7,37 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/retry"
 )
 
-// Work claims jobs and calls handle for one at a time, until ctx ends, the queue is closed, or a claim fails for
-// another reason than an outage. Call it in several goroutines to work on several jobs.
+// Work claims jobs and calls handle for one at a time, until ctx ends, the queue is closed, or Claim fails. Call it in
+// several goroutines to work on several jobs.
 //
 // While handle runs, Work extends the delivery. If it finds that the delivery has ended, it cancels the handler's
 // context with the cause ErrNotOwner. If handle returns nil, Work acknowledges the job, unless handle already has.
-// Otherwise it releases the job for a second, doubling with each delivery up to about an hour. Errors that Work
-// survives are logged with slog.
+// Otherwise it releases the job for a second, doubling with each delivery up to about an hour. If handle fails
+// after ctx has ended, the job is ready again at once, and the delivery does not count. Errors that Work survives are
+// logged with slog.
 func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) error) error {
 	for {
 		job, err := q.Claim(ctx)
-		switch {
-		case err == nil:
-			q.warn("cannot acknowledge or release a job", q.process(ctx, job, handle))
-		case ctx.Err() == nil && isOutage(err): // the client has already retried for its whole timeout
-			q.warn("cannot claim a job", err)
-		default:
+		if err != nil {
 			return err
 		}
+		q.warn("cannot acknowledge or release a job", q.process(ctx, job, handle))
 	}
 }
 
 func (q *Queue) process(ctx context.Context, job *Job, handle func(context.Context, *Job) error) error {
 	failure := q.whileExtending(ctx, job, handle)
-	settling, cancel := withGrace(ctx)
+	settling, cancel := retry.Outlast(ctx, grace)
 	defer cancel()
 	switch {
 	case failure == nil:
 		return job.Ack(settling)
-	case ctx.Err() != nil: // the worker is shutting down, so another one should take over at once
-		return job.Release(settling, 0, failure.Error())
+	case ctx.Err() != nil: // the worker is shutting down, which is not the job's fault
+		return job.settle(settling, queuefmt.Return, 0, nil)
 	}
 	return job.Release(settling, time.Second<<min(job.Deliveries-1, 12), failure.Error())
 }
@@ -74,9 +72,4 @@ func (q *Queue) warn(message string, err error) {
 	if err != nil && !errors.Is(err, ErrNotOwner) {
 		slog.Warn("queue: "+message, "keyspace", q.ref.Keyspace, "queue", q.ref.Name, "error", err)
 	}
-}
-
-func isOutage(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, new(*client.AmbiguousError)) ||
-		errors.As(err, new(*client.UnavailableError))
 }

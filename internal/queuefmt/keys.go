@@ -3,6 +3,7 @@
 //
 // A queue is one group, whose prefix is its escaped name and a slash. Numbers in keys are 16 hexadecimal digits.
 //
+//	opened           a mark without a value: the keyspace was found suitable for the queue
 //	state            State
 //	job/ID           the payload, which is written once
 //	in               a signal without a value, which wakes waiting workers
@@ -48,6 +49,9 @@ var escaper = strings.NewReplacer("%", "%25", "/", "%2F")
 
 // KeysOf returns the keys of the queue with a name.
 func KeysOf(name string) Keys { return Keys(escaper.Replace(name) + string(Delimiter)) }
+
+// Opened returns the key of the mark that the queue has been opened.
+func (k Keys) Opened() []byte { return k.with("opened") }
 
 // State returns the key of the queue's State.
 func (k Keys) State() []byte { return k.with("state") }

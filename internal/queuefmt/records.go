@@ -58,6 +58,7 @@ const (
 	Release
 	Retry
 	Discard
+	Return // like Release, but the delivery does not count
 )
 
 // Request is followed by the payload for Enqueue, and by the reason for Release.

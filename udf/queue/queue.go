@@ -57,7 +57,7 @@ func (c *call) run(r queuefmt.Request, data []byte) []byte {
 		c.schedule(queuefmt.Ready{ID: r.ID}, c.now+r.Millis)
 	case queuefmt.Claim:
 		response, payload = c.claim(r)
-	case queuefmt.Extend, queuefmt.Ack, queuefmt.Release:
+	case queuefmt.Extend, queuefmt.Ack, queuefmt.Release, queuefmt.Return:
 		response.Found = c.settle(r, data)
 	case queuefmt.Retry, queuefmt.Discard:
 		response.Found = c.removeDead(r)
@@ -101,7 +101,7 @@ func (c *call) claim(r queuefmt.Request) (queuefmt.Response, []byte) {
 	return queuefmt.Response{Found: true, Ready: job, Token: position}, payload
 }
 
-// settle extends, acknowledges or releases a delivery, and reports whether it owned the job.
+// settle extends or ends a delivery, and reports whether it owned the job.
 func (c *call) settle(r queuefmt.Request, reason []byte) bool {
 	record, _ := c.get(c.keys.Position(r.Token))
 	d, owns := queuefmt.DeliveryOf(r.ID, record)
@@ -116,6 +116,9 @@ func (c *call) settle(r queuefmt.Request, reason []byte) bool {
 	case queuefmt.Ack:
 		c.delete(c.keys.Position(d.Token))
 		c.delete(c.keys.Payload(d.ID))
+	case queuefmt.Return:
+		d.Deliveries, d.Last = d.Deliveries-1, false
+		c.fail(d, c.now, nil)
 	default:
 		c.fail(d, c.now+r.Millis, reason)
 	}
