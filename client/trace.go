@@ -19,8 +19,8 @@ type Tracer func(ctx context.Context, op TracedOperation) (context.Context, Trac
 
 // TracedOperation describes an operation to a Tracer. It has no keys, values or arguments.
 type TracedOperation struct {
-	// Name is get, get_many, scan, put, delete, write, call, procedure, transact, commit, run, query, pipeline or task.
-	// Later releases may add names.
+	// Name is get, get_many, scan, put, delete, write, call, procedure, transact, commit, view, run, query, pipeline or
+	// task. Later releases may add names.
 	Name     string
 	Keyspace string // empty if the operation is not limited to one
 	Function string // empty if it calls none

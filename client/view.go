@@ -17,10 +17,12 @@ import (
 // each transaction. Unlike Transact, it is not strictly serializable. Of two unrelated writes that different clients
 // make during the call, it may see only the later one. It also needs the leaseholders of all ranges, not only of those
 // that f reads. Reads of a keyspace that has been replaced since the snapshot fail with *TimestampUnavailableError.
-func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (Timestamp, error) {
+func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (_ Timestamp, err error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
 	}
+	ctx, trace := db.startTrace(ctx, "view", nil, "")
+	defer func() { trace.end(err) }()
 	s, err := db.Snapshot(ctx)
 	if err != nil {
 		return 0, err

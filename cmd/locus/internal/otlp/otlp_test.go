@@ -196,6 +196,13 @@ func TestSpans(t *testing.T) {
 		requireOrder(t, paths, "transact/commit/locus.commit/", "ranges", "locus.lock/replication", "evaluate", "replication")
 		require.Equal(t, "conflict", spans["transact"].Events[0].Attributes[0].Value.GetStringValue())
 	})
+	t.Run("view", func(t *testing.T) {
+		paths, _ := traced(t, func(ctx context.Context) error {
+			_, err := db.View(ctx, func(tx *client.ReadTx) error { _, err := tx.GetMany(ks.Key(a)); return err })
+			return err
+		})
+		requireOrder(t, paths, "view/", "locus.get/read")
+	})
 	t.Run("procedure", func(t *testing.T) {
 		paths, _ := traced(t, func(ctx context.Context) error {
 			_, err := client.NewFunc[string, bool]("move").Call(ctx, ks.Home(a), "secret")
