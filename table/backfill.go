@@ -18,7 +18,7 @@ func backfillKey(id int64) []byte { return tuple.MustPack(0, "backfill", id) }
 // It stops with a *DuplicateError if two records violate a unique index, and with a *RecordError at a bad record. After
 // any error, call it again from any process to continue, or call DropIndex to give up.
 func (t *Table[T]) AddIndex(ctx context.Context, run Runner, name string) error {
-	err := run(ctx, func(tx txn.Tx) error { return t.announce(tx, name) })
+	err := run.Transact(ctx, func(tx txn.Tx) error { return t.announce(tx, name) })
 	for done := false; err == nil && !done; {
 		err = run.step(ctx, func(tx txn.Tx, limit int) (err error) {
 			done, err = t.backfillStep(tx, name, limit)
@@ -102,7 +102,7 @@ func (t *Table[T]) DropIndex(ctx context.Context, run Runner, name string) error
 	var id int64 // of the index that was found first, so that a successor with the same name is left alone
 	for done := false; !done; {
 		var found int64
-		err := run(ctx, func(tx txn.Tx) error {
+		err := run.Transact(ctx, func(tx txn.Tx) error {
 			d, err := t.load(tx)
 			if err != nil {
 				return err

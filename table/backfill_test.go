@@ -29,12 +29,12 @@ var errInterrupted = errors.New("interrupted")
 
 // failingAfter returns a Runner that runs only n transactions.
 func failingAfter(n int) table.Runner {
-	return func(ctx context.Context, f func(txn.Tx) error) error {
+	return table.Runner{Transact: func(ctx context.Context, f func(txn.Tx) error) error {
 		if n--; n < 0 {
 			return errInterrupted
 		}
-		return run(ctx, f)
-	}
+		return run.Transact(ctx, f)
+	}}
 }
 
 // TestOldWriterCannotCommitLate: a write that began before an index was added would otherwise leave no entry.
@@ -55,12 +55,12 @@ func TestBackfillYieldsToWriters(t *testing.T) {
 	require.NoError(t, put(old, user{1, "ann", "Oslo"}))
 	require.ErrorIs(t, users.AddIndex(ctx, failingAfter(1), "by-city"), errInterrupted)
 	steps := 0
-	require.NoError(t, users.AddIndex(ctx, func(ctx context.Context, f func(txn.Tx) error) error {
+	require.NoError(t, users.AddIndex(ctx, table.Runner{Transact: func(ctx context.Context, f func(txn.Tx) error) error {
 		if steps++; steps != 2 {
-			return run(ctx, f)
+			return run.Transact(ctx, f)
 		}
 		return overtaken(f, func() { require.NoError(t, put(users, user{1, "ann", "Rome"})) })
-	}, "by-city"))
+	}}, "by-city"))
 	require.Empty(t, problems(t, users.Check))
 }
 
@@ -83,7 +83,7 @@ func TestAddIndexAmongWriters(t *testing.T) {
 				id := rand.IntN(size + 20)
 				err := put(program, user{id, fmt.Sprint("user", id), fmt.Sprint("town", rand.IntN(50))})
 				if err == nil && rand.IntN(4) == 0 {
-					err = run(ctx, func(tx txn.Tx) error { return program.Delete(tx, id) })
+					err = run.Transact(ctx, func(tx txn.Tx) error { return program.Delete(tx, id) })
 				}
 				if program == old && errors.Is(err, table.ErrMismatch) || !errors.Is(err, table.ErrNotFound) && !assert.NoError(t, err) {
 					return
@@ -153,7 +153,7 @@ func TestLargeTable(t *testing.T) {
 	require.NoError(t, db.CreateKeyspace(ctx, name+"-indexes", client.KeyspaceOptions{}))
 	for from, to := 0, 0; from < size; from = to {
 		to = min(size, 2*from+ranges/2, from+5000)
-		require.NoError(t, run(ctx, func(tx txn.Tx) (err error) {
+		require.NoError(t, run.Transact(ctx, func(tx txn.Tx) (err error) {
 			for id := from; id < to && err == nil; id++ {
 				err = tx.Put(name, tuple.MustPack(id), fmt.Appendf(nil, `{"id":%d,"city":"%0100d"}`, id, size-id))
 			}

@@ -1,7 +1,9 @@
 package table_test
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -16,7 +18,7 @@ import (
 )
 
 func quarantined(t *testing.T, from *table.Table[user]) (values []string) {
-	require.NoError(t, run(ctx, func(tx txn.Tx) error {
+	require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
 		values = nil
 		for r, err := range from.Quarantined(tx) {
 			if err == nil {
@@ -54,6 +56,8 @@ func TestCheckAndRepair(t *testing.T) {
 			found: []string{`unique violation at [0] in the index "by-email"`}},
 		"new duplicates": {raw: map[int]string{3: `{"id":3,"email":"cy"}`, 4: `{"id":4,"email":"cy"}`}, left: []user{ann, bob, {3, "cy", ""}}, quarantine: []int{4},
 			found: []string{"missing entry at [3]", "missing entry at [3]", "unique violation at [4]"}},
+		"no key field": {raw: map[int]string{7: `{"email":"cy"}`, 8: `{"id":null}`}, left: []user{ann, bob}, quarantine: []int{7, 8},
+			found: []string{`bad record at [7]: it lacks the key field "id"`, "bad record at [8]"}},
 		"wrong keys": {raw: map[int]string{7: `{"id":3,"email":"cy"}`, 8: `{"id":1}`, 9: `{"id":4,"email":"ann"}`}, left: []user{ann, bob, {3, "cy", ""}}, quarantine: []int{8, 9},
 			found: []string{"wrong key at [7]: its primary key is [3]", "wrong key at [8]", "wrong key at [9]"}},
 	} {
@@ -83,6 +87,40 @@ func TestCheckAndRepair(t *testing.T) {
 			require.Equal(t, 1+2*len(c.left), countRecords(t, name+"-indexes"))
 		})
 	}
+}
+
+// Two records can both have their entries after a table's keyspaces were restored from different backups.
+func TestDuplicatesWithEntries(t *testing.T) {
+	users, name := create[user](t, byEmail)
+	require.NoError(t, put(users, user{ID: 1, Email: "ann"}))
+	rawPut(t, name, 2, `{"id":2,"email":"ann"}`)
+	must(db.Keyspace(name+"-indexes").Put(ctx, tuple.MustPack(1, "ann", 2), nil))
+	require.Len(t, problems(t, users.Check), 2)
+	require.Len(t, problems(t, users.Repair), 1)
+	require.Len(t, scan(t, users, table.Query{}), 1)
+}
+
+// A transaction that scans the end of the table would conflict with every insert.
+func TestCheckEndsWhileWritersAppend(t *testing.T) {
+	users, _ := create[user](t, byEmail, byCity)
+	require.NoError(t, put(users, manyUsers(0, 600)...))
+	added, appending := 600, run
+	appending.View = func(ctx context.Context, f func(txn.Reader) error) error {
+		return run.View(ctx, func(r txn.Reader) error {
+			added++
+			return errors.Join(f(r), put(users, manyUsers(added, added+1)...))
+		})
+	}
+	appending.Transact = func(context.Context, func(txn.Tx) error) error {
+		return errors.New("a sound table needs no transaction")
+	}
+	require.NoError(t, users.Repair(ctx, appending, func(p table.Problem) { t.Error(p) }))
+}
+
+func TestANilPointerIsNoBound(t *testing.T) {
+	users, _ := create[user](t)
+	require.NoError(t, put(users, manyUsers(0, 2)...))
+	require.Equal(t, manyUsers(0, 2), scan(t, users, table.Query{Before: (*int)(nil)}))
 }
 
 // TestUseBeforeRepair: entries that disagree with their records are neither returned nor keep their unique values.

@@ -42,7 +42,8 @@ func resolveField(record reflect.Type, name string) (field, error) {
 		f.path = append(f.path, path...)
 	}
 	if f.class = classOf(f.typ); f.class == "" {
-		return f, fmt.Errorf("the field %q has the type %v, which cannot be part of a key", name, f.typ)
+		return f, fmt.Errorf("the field %q has the type %v, which cannot be part of a key; use a string, a number, a bool, "+
+			"[]byte, [16]byte or time.Time, or a pointer to one of them if it is optional", name, f.typ)
 	}
 	return f, nil
 }
@@ -88,6 +89,7 @@ func findMember(t reflect.Type, name string) []int {
 // classOf names the type of tuple element that t is packed as. The names are part of the stored definition.
 func classOf(t reflect.Type) string {
 	switch v := reflect.Zero(t); {
+	case t == reflect.TypeFor[json.Number](): // it would sort as text
 	case v.CanInt(), v.CanUint():
 		return "integer"
 	case v.CanFloat(), t.Kind() == reflect.Bool, t.Kind() == reflect.String:

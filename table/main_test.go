@@ -70,7 +70,7 @@ func create[T any](t *testing.T, indexes ...table.Index) (*table.Table[T], strin
 
 // put writes records in one transaction.
 func put[T any](to *table.Table[T], records ...T) error {
-	return run(ctx, func(tx txn.Tx) error {
+	return run.Transact(ctx, func(tx txn.Tx) error {
 		for _, r := range records {
 			if err := to.Put(tx, r); err != nil {
 				return err

@@ -162,7 +162,7 @@ func TestModel(t *testing.T) {
 
 	for range 150 {
 		var next model
-		require.NoError(t, run(ctx, func(tx txn.Tx) error {
+		require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
 			next = maps.Clone(m)
 			for range 4 {
 				kind, i := rng.IntN(4), randomItem(rng)

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"iter"
+	"reflect"
 	"slices"
 
 	"github.com/locuskv/locus/tuple"
@@ -28,7 +29,7 @@ type Query struct {
 	// Equal has the values of the first fields.
 	Equal []any
 	// From (inclusive) or After (exclusive) is the lower bound of the field that follows those in Equal, and Through
-	// (inclusive) or Before (exclusive) is its upper bound. Nil means no bound.
+	// (inclusive) or Before (exclusive) is its upper bound. Nil, or a nil pointer, means no bound.
 	From, After, Through, Before any
 	// Reverse begins with the highest values.
 	Reverse bool
@@ -173,7 +174,8 @@ func spanOf(prefix []byte, rest []field, q Query) (txn.Span, error) {
 	if q.Limit < 0 {
 		return s, errors.New("the limit is negative")
 	}
-	if q.From != nil && q.After != nil || q.Through != nil && q.Before != nil {
+	given := func(bound any) bool { return reflect.Indirect(reflect.ValueOf(bound)).IsValid() }
+	if given(q.From) && given(q.After) || given(q.Through) && given(q.Before) {
 		return s, errors.New("a query has at most one lower and one upper bound")
 	}
 	for _, b := range []struct {
@@ -181,7 +183,7 @@ func spanOf(prefix []byte, rest []field, q Query) (txn.Span, error) {
 		key    *[]byte
 		suffix []byte
 	}{{q.From, &s.Start, nil}, {q.After, &s.Start, all}, {q.Through, &s.End, all}, {q.Before, &s.End, nil}} {
-		if b.value == nil {
+		if !given(b.value) {
 			continue
 		}
 		if len(rest) == 0 {

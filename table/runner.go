@@ -6,8 +6,13 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Runner runs f as one transaction, and runs it again after a conflict. tabledb.Runner returns one for a client.
-type Runner func(ctx context.Context, f func(txn.Tx) error) error
+// Runner gives access to a cluster to the operations that need many transactions. tabledb.Runner returns one for a client.
+type Runner struct {
+	// Transact runs f as one transaction, and runs it again after a conflict.
+	Transact func(ctx context.Context, f func(txn.Tx) error) error
+	// View runs f once on a fresh snapshot.
+	View func(ctx context.Context, f func(txn.Reader) error) error
+}
 
 // stepKeys is roughly how many scattered keys a maintenance transaction uses. Each may be in a range of its own, and a
 // transaction is limited to 64 ranges.
@@ -17,7 +22,7 @@ const stepKeys = 48
 // the step also succeeds among busy writers.
 func (run Runner) step(ctx context.Context, f func(tx txn.Tx, limit int) error) error {
 	limit := stepKeys
-	return run(ctx, func(tx txn.Tx) error {
+	return run.Transact(ctx, func(tx txn.Tx) error {
 		n := max(limit, 1)
 		limit /= 2
 		return f(tx, n)

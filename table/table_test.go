@@ -26,7 +26,7 @@ import (
 // overtaken runs f in a transaction, and calls other between its first attempt and the commit of that attempt.
 func overtaken(f func(txn.Tx) error, other func()) error {
 	once := sync.OnceFunc(other)
-	return run(ctx, func(tx txn.Tx) error {
+	return run.Transact(ctx, func(tx txn.Tx) error {
 		defer once()
 		return f(tx)
 	})
@@ -94,7 +94,7 @@ func TestInvalidArguments(t *testing.T) {
 	ann := user{1, "ann", "Oslo"}
 	require.NoError(t, put(users, ann, user{2, "bob", "Oslo"}))
 	cursor := must(list(users, table.Query{Limit: 1})).Next
-	require.NoError(t, run(ctx, func(tx txn.Tx) error {
+	require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
 		get := func(_ user, err error) error { return err }
 		query := func(q table.Query) error { _, err := users.List(tx, q); return err }
 		for want, err := range map[string]error{
@@ -193,7 +193,7 @@ func TestUpdateKeepsUnknownFields(t *testing.T) {
 	records, name := create[record](t)
 	stored := func() string { return string(must(db.Keyspace(name).Get(ctx, tuple.MustPack(1))).Value) }
 	rawPut(t, name, 1, `{"id":1,"NOTE":"x","big":9007199254740993,"home":{"Zip":1,"floor":2},"labels":{"a":1,"b":2},"pets":[{"age":3}]}`)
-	require.NoError(t, run(ctx, func(tx txn.Tx) error {
+	require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
 		return records.Update(tx, func(r *record) error {
 			r.Note, r.Home.Zip = "", 7
 			delete(r.Labels, "a")
@@ -203,7 +203,7 @@ func TestUpdateKeepsUnknownFields(t *testing.T) {
 	require.Equal(t, `{"big":9007199254740993,"home":{"Zip":7,"floor":2},"id":1,"labels":{"b":2},"pets":[{"age":3}]}`, stored())
 
 	rawPut(t, name, 1, `{"id":1,"town":"Oslo"}`)
-	require.NoError(t, run(ctx, func(tx txn.Tx) error {
+	require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
 		return define[renamed](name).Update(tx, func(r *renamed) error { r.City = "Rome"; return nil }, 1)
 	}))
 	require.Equal(t, `{"id":1,"email":"","city":"Rome"}`, stored())

@@ -64,3 +64,14 @@ func objectOf(value []byte) (o object) {
 	}
 	return o
 }
+
+// hasField reports whether a JSON object has a field other than null. Like package json, it ignores case.
+func hasField(value []byte, path string) bool {
+	first, rest, nested := strings.Cut(path, ".")
+	for name, member := range objectOf(value) {
+		if strings.EqualFold(name, first) && string(member) != "null" && (!nested || hasField(member, rest)) {
+			return true
+		}
+	}
+	return false
+}

@@ -60,7 +60,7 @@ func (t *transactions) startTable(ctx context.Context) error {
 		return err
 	}
 	rng := rand.New(rand.NewPCG(0, 0))
-	err := tabledb.Runner(l.admin)(ctx, func(tx txn.Tx) (err error) {
+	err := tabledb.Runner(l.admin).Transact(ctx, func(tx txn.Tx) (err error) {
 		for id := 0; id < memberCount && err == nil; id++ {
 			err = oldMembers.Insert(tx, newMember(id, rng))
 		}

@@ -23,7 +23,7 @@ func Create[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error 
 			return fmt.Errorf("table: creating the keyspace %s: %w", name, err)
 		}
 	}
-	return Runner(db)(ctx, t.Create)
+	return Runner(db).Transact(ctx, t.Create)
 }
 
 // ensureKeyspace looks before it creates, so that users who may not create keyspaces can open an existing table.
@@ -41,10 +41,16 @@ func ensureKeyspace(ctx context.Context, db *client.DB, name string) error {
 	return err
 }
 
-// Runner returns a table.Runner that calls db.Transact.
+// Runner returns a table.Runner that uses db.
 func Runner(db *client.DB) table.Runner {
-	return func(ctx context.Context, f func(txn.Tx) error) error {
-		_, err := db.Transact(ctx, func(tx *client.Tx) error { return f(tx.Portable()) })
-		return err
+	return table.Runner{
+		Transact: func(ctx context.Context, f func(txn.Tx) error) error {
+			_, err := db.Transact(ctx, func(tx *client.Tx) error { return f(tx.Portable()) })
+			return err
+		},
+		View: func(ctx context.Context, f func(txn.Reader) error) error {
+			_, err := db.View(ctx, func(tx *client.ReadTx) error { return f(tx.Portable()) })
+			return err
+		},
 	}
 }

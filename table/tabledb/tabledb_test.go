@@ -23,5 +23,5 @@ func TestCreateWithoutAdmin(t *testing.T) {
 	require.ErrorContains(t, Create(ctx, db, records), "creating the keyspace records-indexes")
 	require.NoError(t, Create(ctx, c.DB, records))
 	require.NoError(t, Create(ctx, db, records))
-	require.NoError(t, Runner(db)(ctx, func(tx txn.Tx) error { return records.Insert(tx, record{1}) }))
+	require.NoError(t, Runner(db).Transact(ctx, func(tx txn.Tx) error { return records.Insert(tx, record{1}) }))
 }
