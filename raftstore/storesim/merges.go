@@ -135,11 +135,34 @@ func (r *run) sendMaps() {
 	w.After(c.checks.stretch(w.Between(0, 3*time.Second)), "map", func() {
 		for _, n := range c.Nodes {
 			if n.Up() && !n.proc.Paused() && w.Chance(0.7) {
+				r.removeForgotten(n)
 				n.Store.RemoveEnded(owner)
 			}
 		}
 		r.sendMaps()
 	})
+}
+
+// removeForgotten does what the placement driver does for a replica whose removal has settled. It is limited to replicas
+// that know only lost stores, because all others must learn of their removal from their peers. Until such a replica of
+// a left range is gone, it keeps the frozen right one (rule M11).
+func (r *run) removeForgotten(n *Node) {
+	c := r.c
+	for _, own := range n.Store.Ranges() {
+		if slices.ContainsFunc(own.Descriptor.Replicas, func(p topology.Replica) bool { return p.Store != n.ID && !c.node(p.Store).lost }) {
+			continue
+		}
+		for _, other := range c.Nodes {
+			if !other.Up() {
+				continue
+			}
+			if i, ok := other.Store.Range(own.Descriptor.ID); ok && i.Leaseholder && i.Settled {
+				if _, member := i.Descriptor.On(n.ID); !member {
+					n.Store.RemoveReplica(i.Descriptor.ID, i.Descriptor.NextReplica)
+				}
+			}
+		}
+	}
 }
 
 // mergesEnded says whether no range is in a merge, and no store has a replica of a range that has ended.
