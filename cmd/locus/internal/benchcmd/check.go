@@ -43,6 +43,7 @@ that
 - a schedule never runs twice for one second, and the results of a window job match what the watchers saw
 - transfers between accounts keep their sum, and transactions that append to lists are strictly serializable
 - the indexes of a table match its records, also while one is added or dropped, and unique values stay unique
+- no fenced write of a former lock holder succeeds, and no job of a work queue is lost or takes effect twice
 - all replicas are equal
 - every range accepts writes again after each fault
 
