@@ -22,6 +22,8 @@ const (
 	jobTimeout     = 200 * time.Millisecond
 	// leastBetweenJobs keeps this workload from crowding out the others.
 	leastBetweenJobs = 20 * time.Millisecond
+	// Producers slow down when they are usualBacklog jobs ahead of the workers, because the judge has to drain the queue.
+	usualBacklog = 100
 )
 
 // queueLoad is the queue workload, and the outcome of each enqueue by the job's number.
@@ -33,6 +35,7 @@ type queueLoad struct {
 
 	mu       sync.Mutex
 	enqueued []outcome
+	claimed  int // the highest number that a worker has seen
 }
 
 // startQueue adds the queue workload to a load.
@@ -74,6 +77,9 @@ func (ql *queueLoad) produce(ctx context.Context, id, _ int, rng *rand.Rand) {
 	ql.mu.Lock()
 	number := len(ql.enqueued)
 	ql.enqueued = append(ql.enqueued, ambiguous)
+	if number > ql.claimed+usualBacklog {
+		defer ql.load.sleep(time.Second)
+	}
 	ql.mu.Unlock()
 
 	q, payload := ql.queues[id], []byte(strconv.Itoa(number))
@@ -101,6 +107,10 @@ func (ql *queueLoad) consume(ctx context.Context, id, _ int, rng *rand.Rand) {
 	defer ql.load.sleep(leastBetweenJobs)
 	job, err := ql.queues[id].Claim(ctx)
 	if err == nil {
+		number, _ := strconv.Atoi(string(job.Payload)) // the judge reports other payloads
+		ql.mu.Lock()
+		ql.claimed = max(ql.claimed, number)
+		ql.mu.Unlock()
 		switch rng.IntN(12) {
 		case 0:
 			return
