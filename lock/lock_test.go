@@ -158,7 +158,9 @@ func TestLocks(t *testing.T) {
 // The client gives up on each request after its timeout, but Lock has only its context.
 func TestLockOutlastsAnOutage(t *testing.T) {
 	c := locustest.New(t)
-	db := must(client.Open(t.Context(), client.Options{Addrs: c.Addrs(), Timeout: 100 * time.Millisecond}))
+	opening, cancel := context.WithTimeout(t.Context(), time.Minute) // instead of the short timeout
+	defer cancel()
+	db := must(client.Open(opening, client.Options{Addrs: c.Addrs(), Timeout: 100 * time.Millisecond}))
 	defer db.Close()
 	require.NoError(t, c.Nodes[0].Stop(t.Context()))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)

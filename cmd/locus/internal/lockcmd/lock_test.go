@@ -2,6 +2,8 @@ package lockcmd
 
 import (
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -29,7 +31,7 @@ func TestCommand(t *testing.T) {
 
 	lease, err := lock.NewMutex(c.DB.Keyspace("default"), "job", lock.Options{}).TryLock(t.Context())
 	require.NoError(t, err)
-	for _, wait := range []string{"0", "1s"} {
+	for _, wait := range []string{"0", "3s"} {
 		status, _ = run("job", "--wait", wait, "--", "true")
 		require.Equal(t, cli.StatusCondition, status)
 	}
@@ -41,12 +43,12 @@ func TestCommand(t *testing.T) {
 	}
 
 	// The holder cannot renew its lease, because the only node has stopped.
-	ended := make(chan int)
-	go func() { status, _ := run("lost", "--ttl", "2s", "--", "sleep", "3600"); ended <- status }()
-	require.Eventually(t, func() bool {
-		_, err := c.DB.Keyspace("default").Get(t.Context(), []byte(lock.Prefix("lost")+"holder"))
-		return err == nil
-	}, time.Minute, time.Millisecond)
+	ended, started := make(chan int), filepath.Join(t.TempDir(), "started")
+	go func() {
+		status, _ := run("lost", "--ttl", "5s", "--", "sh", "-c", `: > "$0"; sleep 3600`, started)
+		ended <- status
+	}()
+	require.Eventually(t, func() bool { _, err := os.Stat(started); return err == nil }, time.Minute, time.Millisecond)
 	require.NoError(t, c.Nodes[0].Stop(t.Context()))
 	require.Equal(t, 1, <-ended)
 }
