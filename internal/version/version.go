@@ -53,11 +53,14 @@ const (
 	// Users adds users, tokens and grants: their records, and each node's copy of them. It also adds triggers for
 	// expired records.
 	Users Number = 10
+	// Queries adds expressions over aggregates, having and offset, the exact aggregates and corr, and joins through the
+	// shuffle, in pipelines and in the jobs that store them.
+	Queries Number = 11
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Users
+const Supported = Queries
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
