@@ -29,6 +29,8 @@ type Query struct {
 	Key        string   `json:"key,omitempty"`
 	Delimiter  string   `json:"delimiter,omitempty"`
 	Layout     string   `json:"layout,omitempty"`
+	Having     string   `json:"having,omitempty"`
+	Offset     int      `json:"offset,omitempty"`
 	// Notes asks for Missing, Notes and QuerySkipped.Reason in the result. While the cluster has nodes of versions
 	// without this field, a query with it may fail with *FunctionError.
 	Notes bool `json:"notes,omitempty"`

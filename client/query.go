@@ -29,12 +29,16 @@ type Query struct {
 	// stddev(x), min(x), max(x), p0(x) to p100(x), median(x), distinct(x), topk(x, k) and sessions(x, gap), where x is an
 	// expression. Empty: count().
 	Aggregates []string
+	// Having selects the groups for which it is true: "count() > 100". Empty: all.
+	Having string
 	// By is the column that the rows are sorted by: "mean(delay)" in descending order, "mean(delay) asc" in ascending
 	// order. Empty: the first aggregate if Top is set, otherwise the groups. DB.QueryRows and DB.QueryInto take several,
 	// with commas; with Select these may be any expressions.
 	By string
 	// Top is the maximum number of rows. 0: all groups.
 	Top int
+	// Offset is the number of rows that are left out before the first one that Top counts.
+	Offset int
 	// Select are the expressions that DB.Select yields for each record. Empty: key and value. DB.Query uses them only
 	// for QueryResult.Missing, which lists those of their fields that no record has.
 	Select []string
@@ -61,7 +65,7 @@ type Query struct {
 func (q Query) wire() api.Query {
 	return api.Query{
 		Where: q.Where, GroupBy: q.GroupBy, Aggregates: q.Aggregates, By: q.By, Top: q.Top, Select: q.Select,
-		Key: q.Key, Delimiter: q.Delimiter, Layout: q.Layout,
+		Key: q.Key, Delimiter: q.Delimiter, Layout: q.Layout, Having: q.Having, Offset: q.Offset,
 	}
 }
 
