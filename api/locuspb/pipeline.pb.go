@@ -31,6 +31,10 @@ const (
 	Stage_STAGE_GROUPS  Stage = 3 // merges equal groups into rows
 	Stage_STAGE_TOP     Stage = 4 // gives the first rows their keys in the target
 	Stage_STAGE_COMPACT Stage = 5 // merges outputs that are too many for one reader
+	// From version 11 of the cluster on, a pipeline with joins has the following stages instead of STAGE_JOINED and STAGE_SCAN.
+	Stage_STAGE_SIDE  Stage = 6 // reads a joined source, and keeps the fields that the pipeline uses
+	Stage_STAGE_PROBE Stage = 7 // like STAGE_SCAN, but it ends at the first shuffled join, and sorts the records by the key of that join
+	Stage_STAGE_MERGE Stage = 8 // merges such records with the side of a shuffled join, and continues as STAGE_PROBE does
 )
 
 // Enum value maps for Stage.
@@ -42,6 +46,9 @@ var (
 		3: "STAGE_GROUPS",
 		4: "STAGE_TOP",
 		5: "STAGE_COMPACT",
+		6: "STAGE_SIDE",
+		7: "STAGE_PROBE",
+		8: "STAGE_MERGE",
 	}
 	Stage_value = map[string]int32{
 		"STAGE_UNKNOWN": 0,
@@ -50,6 +57,9 @@ var (
 		"STAGE_GROUPS":  3,
 		"STAGE_TOP":     4,
 		"STAGE_COMPACT": 5,
+		"STAGE_SIDE":    6,
+		"STAGE_PROBE":   7,
+		"STAGE_MERGE":   8,
 	}
 )
 
@@ -299,7 +309,7 @@ func (x *Source) GetLayout() string {
 	return ""
 }
 
-// Join adds the records of a small source to those for which a condition is true.
+// Join adds the records of another source to those for which a condition is true.
 type Join struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Source        *Source                `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
@@ -552,7 +562,7 @@ type Output struct {
 	Store   uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
 	Id      uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"` // random; another for each attempt
 	Stage   Stage                  `protobuf:"varint,3,opt,name=stage,proto3,enum=locus.v1.Stage" json:"stage,omitempty"`
-	Join    uint32                 `protobuf:"varint,4,opt,name=join,proto3" json:"join,omitempty"`  // STAGE_JOINED: its position
+	Join    uint32                 `protobuf:"varint,4,opt,name=join,proto3" json:"join,omitempty"`  // STAGE_JOINED, STAGE_SIDE and STAGE_MERGE: the position of the join
 	Input   *Span                  `protobuf:"bytes,5,opt,name=input,proto3" json:"input,omitempty"` // the records that were read, or the keys of the previous stage's rows
 	Rows    uint64                 `protobuf:"varint,6,opt,name=rows,proto3" json:"rows,omitempty"`
 	Bytes   uint64                 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -562,8 +572,10 @@ type Output struct {
 	Last          []byte   `protobuf:"bytes,10,opt,name=last,proto3" json:"last,omitempty"`
 	Samples       [][]byte `protobuf:"bytes,11,rep,name=samples,proto3" json:"samples,omitempty"`
 	Offered       uint64   `protobuf:"varint,12,opt,name=offered,proto3" json:"offered,omitempty"`              // rows before the best were chosen
-	Summary       []byte   `protobuf:"bytes,13,opt,name=summary,proto3" json:"summary,omitempty"`               // of a stage that reads records: a flag, and its counts and notes as an accumulator without groups
+	Summary       []byte   `protobuf:"bytes,13,opt,name=summary,proto3" json:"summary,omitempty"`               // of a stage that reads or joins records: a flag, and its counts and notes as an accumulator without groups
 	KeySum        uint64   `protobuf:"fixed64,14,opt,name=key_sum,json=keySum,proto3" json:"key_sum,omitempty"` // of rows with their keys in the target: the sum of the keys' XXH64, modulo 2^64
+	Shuffled      uint32   `protobuf:"varint,15,opt,name=shuffled,proto3" json:"shuffled,omitempty"`            // as in the Part
+	Kinds         []byte   `protobuf:"bytes,16,opt,name=kinds,proto3" json:"kinds,omitempty"`                   // STAGE_SIDE: for each equality of the join, the set of the types that its values have
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -696,15 +708,33 @@ func (x *Output) GetKeySum() uint64 {
 	return 0
 }
 
+func (x *Output) GetShuffled() uint32 {
+	if x != nil {
+		return x.Shuffled
+	}
+	return 0
+}
+
+func (x *Output) GetKinds() []byte {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
 // Part is the work of a stage on one span, which one node does.
 type Part struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Run           string                 `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
-	Pipeline      *Pipeline              `protobuf:"bytes,2,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
-	Stage         Stage                  `protobuf:"varint,3,opt,name=stage,proto3,enum=locus.v1.Stage" json:"stage,omitempty"`
-	Join          uint32                 `protobuf:"varint,4,opt,name=join,proto3" json:"join,omitempty"`
-	Span          *Span                  `protobuf:"bytes,5,opt,name=span,proto3" json:"span,omitempty"`     // of the keys of inputs; a stage that reads records has its span in the request
-	Inputs        []*Output              `protobuf:"bytes,6,rep,name=inputs,proto3" json:"inputs,omitempty"` // of the previous stage; for STAGE_SCAN those of the joined sources
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Run      string                 `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	Pipeline *Pipeline              `protobuf:"bytes,2,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
+	Stage    Stage                  `protobuf:"varint,3,opt,name=stage,proto3,enum=locus.v1.Stage" json:"stage,omitempty"`
+	Join     uint32                 `protobuf:"varint,4,opt,name=join,proto3" json:"join,omitempty"`
+	Span     *Span                  `protobuf:"bytes,5,opt,name=span,proto3" json:"span,omitempty"`     // of the keys of inputs; a stage that reads records has its span in the request
+	Inputs   []*Output              `protobuf:"bytes,6,rep,name=inputs,proto3" json:"inputs,omitempty"` // of the previous stage; for a stage that joins, those of the joined sources
+	// The following fields belong to STAGE_PROBE and STAGE_MERGE.
+	Shuffled      uint32    `protobuf:"varint,7,opt,name=shuffled,proto3" json:"shuffled,omitempty"` // bit i is set if join i goes through the shuffle
+	Probes        []*Output `protobuf:"bytes,8,rep,name=probes,proto3" json:"probes,omitempty"`      // STAGE_MERGE: the outputs of the previous stage
+	Kinds         []byte    `protobuf:"bytes,9,opt,name=kinds,proto3" json:"kinds,omitempty"`        // those of all outputs of the side of the next shuffled join
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -777,6 +807,27 @@ func (x *Part) GetSpan() *Span {
 func (x *Part) GetInputs() []*Output {
 	if x != nil {
 		return x.Inputs
+	}
+	return nil
+}
+
+func (x *Part) GetShuffled() uint32 {
+	if x != nil {
+		return x.Shuffled
+	}
+	return 0
+}
+
+func (x *Part) GetProbes() []*Output {
+	if x != nil {
+		return x.Probes
+	}
+	return nil
+}
+
+func (x *Part) GetKinds() []byte {
+	if x != nil {
+		return x.Kinds
 	}
 	return nil
 }
@@ -1131,7 +1182,7 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\asummary\x18\x05 \x01(\fR\asummary\x12\x14\n" +
 	"\x05cells\x18\x06 \x01(\fR\x05cells\x12\x18\n" +
 	"\arecords\x18\a \x01(\x04R\arecords\x12\x14\n" +
-	"\x05bytes\x18\b \x01(\x04R\x05bytes\"\xe4\x02\n" +
+	"\x05bytes\x18\b \x01(\x04R\x05bytes\"\x96\x03\n" +
 	"\x06Output\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12%\n" +
@@ -1147,14 +1198,19 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\asamples\x18\v \x03(\fR\asamples\x12\x18\n" +
 	"\aoffered\x18\f \x01(\x04R\aoffered\x12\x18\n" +
 	"\asummary\x18\r \x01(\fR\asummary\x12\x17\n" +
-	"\akey_sum\x18\x0e \x01(\x06R\x06keySum\"\xd1\x01\n" +
+	"\akey_sum\x18\x0e \x01(\x06R\x06keySum\x12\x1a\n" +
+	"\bshuffled\x18\x0f \x01(\rR\bshuffled\x12\x14\n" +
+	"\x05kinds\x18\x10 \x01(\fR\x05kinds\"\xad\x02\n" +
 	"\x04Part\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12.\n" +
 	"\bpipeline\x18\x02 \x01(\v2\x12.locus.v1.PipelineR\bpipeline\x12%\n" +
 	"\x05stage\x18\x03 \x01(\x0e2\x0f.locus.v1.StageR\x05stage\x12\x12\n" +
 	"\x04join\x18\x04 \x01(\rR\x04join\x12\"\n" +
 	"\x04span\x18\x05 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12(\n" +
-	"\x06inputs\x18\x06 \x03(\v2\x10.locus.v1.OutputR\x06inputs\";\n" +
+	"\x06inputs\x18\x06 \x03(\v2\x10.locus.v1.OutputR\x06inputs\x12\x1a\n" +
+	"\bshuffled\x18\a \x01(\rR\bshuffled\x12(\n" +
+	"\x06probes\x18\b \x03(\v2\x10.locus.v1.OutputR\x06probes\x12\x14\n" +
+	"\x05kinds\x18\t \x01(\fR\x05kinds\";\n" +
 	"\vLostOutputs\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x92\x01\n" +
@@ -1174,7 +1230,7 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\x04drop\x18\x03 \x03(\x04R\x04drop\x12\x12\n" +
 	"\x04list\x18\x04 \x01(\bR\x04list\"A\n" +
 	"\x13KeepOutputsResponse\x12*\n" +
-	"\aoutputs\x18\x01 \x03(\v2\x10.locus.v1.OutputR\aoutputs*p\n" +
+	"\aoutputs\x18\x01 \x03(\v2\x10.locus.v1.OutputR\aoutputs*\xa2\x01\n" +
 	"\x05Stage\x12\x11\n" +
 	"\rSTAGE_UNKNOWN\x10\x00\x12\x10\n" +
 	"\fSTAGE_JOINED\x10\x01\x12\x0e\n" +
@@ -1182,7 +1238,11 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"STAGE_SCAN\x10\x02\x12\x10\n" +
 	"\fSTAGE_GROUPS\x10\x03\x12\r\n" +
 	"\tSTAGE_TOP\x10\x04\x12\x11\n" +
-	"\rSTAGE_COMPACT\x10\x05B.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\rSTAGE_COMPACT\x10\x05\x12\x0e\n" +
+	"\n" +
+	"STAGE_SIDE\x10\x06\x12\x0f\n" +
+	"\vSTAGE_PROBE\x10\a\x12\x0f\n" +
+	"\vSTAGE_MERGE\x10\bB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_pipeline_proto_rawDescOnce sync.Once
@@ -1228,13 +1288,14 @@ var file_locus_v1_pipeline_proto_depIdxs = []int32{
 	0,  // 9: locus.v1.Part.stage:type_name -> locus.v1.Stage
 	13, // 10: locus.v1.Part.span:type_name -> locus.v1.Span
 	6,  // 11: locus.v1.Part.inputs:type_name -> locus.v1.Output
-	13, // 12: locus.v1.ReadOutputRequest.span:type_name -> locus.v1.Span
-	6,  // 13: locus.v1.KeepOutputsResponse.outputs:type_name -> locus.v1.Output
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	6,  // 12: locus.v1.Part.probes:type_name -> locus.v1.Output
+	13, // 13: locus.v1.ReadOutputRequest.span:type_name -> locus.v1.Span
+	6,  // 14: locus.v1.KeepOutputsResponse.outputs:type_name -> locus.v1.Output
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_pipeline_proto_init() }

@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/shuffle"
@@ -48,6 +49,7 @@ type fake struct {
 	t               testing.TB
 	records         []record // in order
 	partBytes       int
+	version         version.Number
 
 	mu      sync.Mutex
 	rng     *rand.Rand
@@ -64,7 +66,7 @@ type fake struct {
 
 func newFake(t testing.TB, seed uint64, records []record) *fake {
 	f := &fake{
-		t: t, records: records, rng: rand.New(rand.NewPCG(seed, 0)), starts: [][]byte{nil}, leaders: []ids.StoreID{1},
+		t: t, records: records, version: version.Queries, rng: rand.New(rand.NewPCG(seed, 0)), starts: [][]byte{nil}, leaders: []ids.StoreID{1},
 		workers: map[ids.StoreID]*Worker{}, dirs: map[ids.StoreID]string{}, stages: map[locuspb.Stage]int{},
 	}
 	f.partBytes = []int{1 << 10, 8 << 10, 64 << 10}[seed%3]
@@ -223,7 +225,7 @@ func (n fakeNode) Read(_ context.Context, req *locuspb.RunRangeRequest, each fun
 
 func (f *fake) newRun(def *locuspb.Pipeline) *Run {
 	clock := hlc.NewSteadyClock(time.Now, func() time.Duration { return 0 }, time.Second)
-	r, err := NewRun(Options{Nodes: f, Ranges: f, Clock: clock, PartBytes: f.partBytes}, "run", def, fakeTime)
+	r, err := NewRun(Options{Nodes: f, Ranges: f, Clock: clock, PartBytes: f.partBytes, Version: f.version}, "run", def, fakeTime)
 	require.NoError(f.t, err)
 	f.t.Cleanup(r.Close)
 	return r

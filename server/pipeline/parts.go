@@ -78,7 +78,7 @@ func (r *Run) addRead(s *stage, page []byte, use func(*locuspb.Output) error) er
 	if err := proto.Unmarshal(page, o); err != nil {
 		return err
 	}
-	if s.kind == locuspb.Stage_STAGE_JOINED && s.bytes()+o.Bytes > MaxJoined {
+	if (s.kind == locuspb.Stage_STAGE_JOINED || s.kind == locuspb.Stage_STAGE_SIDE) && s.bytes()+o.Bytes > MaxJoined {
 		return &api.LimitError{
 			What:  fmt.Sprintf("bytes of the records of join %s, after its own condition (put the larger keyspace first)", r.def.Joins[s.join].As),
 			Limit: MaxJoined, Got: int64(s.bytes() + o.Bytes),

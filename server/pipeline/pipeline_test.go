@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/server/shuffle"
 )
 
@@ -368,7 +369,12 @@ func TestJoinedRecordsAreBounded(t *testing.T) {
 	var limit *api.LimitError
 	for where, want := range map[string]string{"": "join c", "key < 'c004'": "--shuffle-memory", "c.key < 'c001'": ""} {
 		def.Joins[0].Source.Where = where
-		if _, err := newFake(t, 2, records).query(def); want == "" {
+		f := newFake(t, 2, records)
+		_, err := f.query(def)
+		require.NoError(t, err, "the query does not use the large field")
+		f = newFake(t, 2, records)
+		f.version = version.Queries - 1
+		if _, err := f.query(def); want == "" {
 			require.NoError(t, err)
 		} else {
 			require.ErrorAs(t, err, &limit)

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/udf/operators"
@@ -45,6 +46,8 @@ type Options struct {
 	// PartBytes is roughly the most bytes of records or rows that a part reads; the default is 32 MiB. Larger parts make
 	// fewer outputs, but more work is lost when one fails.
 	PartBytes int
+	// Version is that of the cluster. Below version.Queries, a join takes whole records, and is always broadcast.
+	Version version.Number
 }
 
 // Run coordinates one execution of a pipeline. It is not safe for concurrent use.
@@ -79,10 +82,14 @@ func NewRun(o Options, name string, def *locuspb.Pipeline, ts hlc.Timestamp) (*R
 		r.stages = append(r.stages, s)
 		return s
 	}
-	for i, j := range def.Joins {
-		r.joined = append(r.joined, add(&stage{kind: locuspb.Stage_STAGE_JOINED, join: uint32(i), span: api.SpanFromProto(j.GetSource().GetSpan())}))
+	side, scan := locuspb.Stage_STAGE_JOINED, locuspb.Stage_STAGE_SCAN
+	if o.Version >= version.Queries && len(def.Joins) > 0 {
+		side, scan = locuspb.Stage_STAGE_SIDE, locuspb.Stage_STAGE_PROBE
 	}
-	r.scan = add(&stage{kind: locuspb.Stage_STAGE_SCAN, span: api.SpanFromProto(def.GetSource().GetSpan()), inputs: r.joined})
+	for i, j := range def.Joins {
+		r.joined = append(r.joined, add(&stage{kind: side, join: uint32(i), span: api.SpanFromProto(j.GetSource().GetSpan())}))
+	}
+	r.scan = add(&stage{kind: scan, span: api.SpanFromProto(def.GetSource().GetSpan()), inputs: r.joined})
 	r.last = r.scan
 	if compiled.Grouped() {
 		r.groups = add(&stage{kind: locuspb.Stage_STAGE_GROUPS, inputs: []*stage{r.last}})
@@ -226,7 +233,7 @@ func (r *Run) complete(ctx context.Context, s *stage, to Sink) error {
 			return err
 		}
 	}
-	if s.kind == locuspb.Stage_STAGE_JOINED || s.kind == locuspb.Stage_STAGE_SCAN {
+	if s.readsRecords() {
 		return r.read(ctx, s, reading{bytes: r.o.PartBytes, to: to})
 	}
 	return r.shuffle(ctx, s)

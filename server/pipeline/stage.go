@@ -47,6 +47,14 @@ func (s *stage) open() (spans []keys.Span) {
 	return append(spans, rest)
 }
 
+func (s *stage) readsRecords() bool {
+	switch s.kind {
+	case locuspb.Stage_STAGE_JOINED, locuspb.Stage_STAGE_SCAN, locuspb.Stage_STAGE_SIDE, locuspb.Stage_STAGE_PROBE:
+		return true
+	}
+	return false
+}
+
 func (s *stage) done() bool { return len(s.open()) == 0 }
 
 func (s *stage) bytes() (sum uint64) {

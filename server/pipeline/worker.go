@@ -104,7 +104,7 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 	}
 	p := &work{Worker: w, part: part, compiled: compiled, output: &locuspb.Output{Store: uint64(w.self), Stage: part.Stage, Join: part.Join, Input: part.Span}}
 	var joined []*operators.Table
-	if part.Stage == locuspb.Stage_STAGE_SCAN && len(part.Pipeline.Joins) > 0 {
+	if scans(part.Stage) && len(part.Pipeline.Joins) > 0 {
 		var release func()
 		if joined, release, err = p.joinedTables(ctx); err != nil {
 			return nil, err
@@ -125,7 +125,9 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 	switch {
 	case part.Stage == locuspb.Stage_STAGE_JOINED && req.Read != nil && int(part.Join) < len(part.Pipeline.Joins):
 		resp.Read, err = p.scan(ctx, compiled.NewJoined(int(part.Join), p.emit), req.Read)
-	case part.Stage == locuspb.Stage_STAGE_SCAN && req.Read != nil:
+	case part.Stage == locuspb.Stage_STAGE_SIDE && req.Read != nil && int(part.Join) < len(part.Pipeline.Joins):
+		resp.Read, err = p.scan(ctx, compiled.NewSide(int(part.Join), p.emit), req.Read)
+	case scans(part.Stage) && req.Read != nil:
 		read := proto.CloneOf(req.Read)
 		read.Function, read.Version, read.Argument = part.Pipeline.Map, part.Pipeline.MapVersion, part.Pipeline.MapArgument
 		resp.Read, err = p.scan(ctx, compiled.NewScan(joined, w.groupBytes, p.emit), read)
@@ -141,11 +143,15 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 	return resp, err
 }
 
+func scans(s locuspb.Stage) bool {
+	return s == locuspb.Stage_STAGE_SCAN || s == locuspb.Stage_STAGE_PROBE
+}
+
 // openSorter sets p.emit, and returns the sorter that gets its rows.
 func (p *work) openSorter(ctx context.Context) (*shuffle.Sorter, error) {
 	def, stage := p.part.Pipeline, p.part.Stage
 	// These stages make the rows of the result. With a top, only their best rows can be among the first.
-	result := stage == locuspb.Stage_STAGE_GROUPS || stage == locuspb.Stage_STAGE_SCAN && !p.compiled.Grouped()
+	result := stage == locuspb.Stage_STAGE_GROUPS || scans(stage) && !p.compiled.Grouped()
 	limit := uint64(0)
 	if result {
 		limit = def.Top
@@ -253,8 +259,12 @@ func (p *work) joinedTables(ctx context.Context) (_ []*operators.Table, release 
 		}
 	}
 	return p.tables.acquire(ctx, p.part.Run, total, func() (list []*operators.Table, _ error) {
+		newTable := p.compiled.NewSideTable
+		if p.part.Stage == locuspb.Stage_STAGE_SCAN {
+			newTable = p.compiled.NewTable
+		}
 		for i, s := range sources {
-			table, rows := p.compiled.NewTable(i, s.rows, s.size), shuffle.NewReader(ctx, p.inputs(s.outputs), keys.Span{})
+			table, rows := newTable(i, s.rows, s.size), shuffle.NewReader(ctx, p.inputs(s.outputs), keys.Span{})
 			for rows.Next() {
 				table.Add(rows.Key(), rows.Value())
 			}

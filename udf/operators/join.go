@@ -29,20 +29,19 @@ type join struct {
 	// residual says that the condition is more than its equalities, and has to be evaluated for each pair.
 	residual bool
 
-	fields     []columns.Field // those of the source's inputs that expressions read
-	key, value expr            // the source's whole records
+	fields []columns.Field // those of the source's inputs that expressions read
+	// carried are the fields that a projected row has. They exclude those that only the source's own filter reads.
+	carried []fieldExpr
+
+	// whole is source with the additional inputs key and value. Below version.Queries, the rows are whole records.
+	whole      *plan
+	key, value expr
 }
 
 // probe is the side of an equality that does not read the joined source.
 type probe struct {
 	compiled
 	isText, isOther *site // for values of a type that the other side never has
-}
-
-// partner is the record of a joined source that goes with the current one.
-type partner struct {
-	key, value []byte
-	found      bool
 }
 
 // sources is a set of records that an expression reads: the own one, and the partners.
@@ -71,7 +70,7 @@ func (s *schema) addJoin(m *locuspb.Join) (err error) {
 	if j.schema.joins = nil; err != nil {
 		return err
 	}
-	j.source.joins, s.joins = nil, append(s.joins, j)
+	j.source.joins, j.carried, s.joins = nil, nil, append(s.joins, j)
 	if j.on, err = compileAs(m.On, s, false, j.addEqualities); err == nil && len(j.probes) == 0 {
 		err = &ExpressionError{Expression: j.on.source, Reason: fmt.Sprintf(
 			"a join needs an equality with only %s on one side, as in id == %s.key; other conditions may follow with and", j.name, j.name)}
@@ -83,14 +82,21 @@ func (s *schema) addJoin(m *locuspb.Join) (err error) {
 }
 
 // finish completes the plan of the joined source, once all expressions of the pipeline are compiled with s.
-func (j *join) finish(s *schema) {
+// sorted is Pipeline.Sorted.
+func (j *join) finish(s *schema, sorted bool) {
+	if !sorted { // the partners of a record come in the order of their rows, which the key then determines
+		key := j.schema.input(columns.WholeKey())
+		j.carried = slices.Insert(slices.DeleteFunc(j.carried, func(f fieldExpr) bool { return f == key }), 0, key)
+	}
 	j.fields = j.schema.fields
-	j.key, j.value = j.schema.input(columns.WholeKey()), j.schema.input(columns.WholeValue())
 	j.source.takeNotes(j.schema)
 	for _, f := range s.namedFields { // these may lack the name of the join
 		f.input = j.schema.input(columns.Path(f.path...))
 		j.source.namedFields = append(j.source.namedFields, f)
 	}
+	whole := *j.source
+	whole.inputs = &inputs{fields: slices.Clone(j.schema.fields)}
+	j.whole, j.key, j.value = &whole, whole.inputs.input(columns.WholeKey()), whole.inputs.input(columns.WholeValue())
 }
 
 // addEqualities finds the equalities among the parts of the condition that "and" connects.
@@ -159,6 +165,9 @@ func (k *compiler) ofPartner(j *join, n *ast.MemberNode) (expr, types) {
 	e, t := side.node(k.withoutJoin(n))
 	if field, ok := e.(fieldExpr); ok { // otherwise the name of the join is repeated, and e reads the partner
 		e = &partnerExpr{join: j.index, field: field}
+		if !slices.Contains(j.carried, field) {
+			j.carried = append(j.carried, field)
+		}
 	}
 	return e, t
 }
@@ -202,14 +211,33 @@ func (k *compiler) withoutJoin(n *ast.MemberNode) ast.Node {
 
 // Table has the records of a joined source. Once it is filled, any number of scans can use it at the same time.
 type Table struct {
-	rows   []byte   // each: the key of the join, the record's key and its value, as texts
-	starts []uint32 // of the rows, in the order of their keys
-	kinds  []types  // for each equality, the classes of the values that the source has
+	rows      []byte   // each: the key of the join as a text, and the value of the row
+	starts    []uint32 // of the rows, in the order of their keys
+	kinds     Kinds
+	projected bool // the rows are those of NewSide, and not of NewJoined
 }
 
-// NewTable returns an empty table for a join, with capacity for the given number of rows and total size in bytes.
+// Kinds has, for each equality of a join, the set of the classes of the values that the joined source has.
+type Kinds []byte
+
+// add adds the classes in the key of a row.
+func (k Kinds) add(key []byte) {
+	d := decoder{b: key}
+	for i := range k {
+		k[i] |= 1 << d.value().kind.class()
+	}
+}
+
+// NewTable returns an empty table for the rows of NewJoined, with capacity for the given number of rows and total size in bytes.
 func (p *Pipeline) NewTable(join int, rows, size uint64) *Table {
-	return &Table{rows: make([]byte, 0, size), starts: make([]uint32, 0, rows), kinds: make([]types, len(p.plan.joins[join].probes))}
+	return &Table{rows: make([]byte, 0, size), starts: make([]uint32, 0, rows), kinds: make(Kinds, len(p.plan.joins[join].probes))}
+}
+
+// NewSideTable is NewTable for the rows of NewSide.
+func (p *Pipeline) NewSideTable(join int, rows, size uint64) *Table {
+	t := p.NewTable(join, rows, size)
+	t.projected = true
+	return t
 }
 
 // TableSize returns the memory of a table.
@@ -217,10 +245,7 @@ func TableSize(rows, size uint64) uint64 { return size + 4*rows }
 
 // Add adds a row that the scan of the joined source has made. Rows must come in order.
 func (t *Table) Add(key, value []byte) {
-	d := decoder{b: key}
-	for i := range t.kinds {
-		t.kinds[i] |= 1 << d.value().kind.class()
-	}
+	t.kinds.add(key)
 	t.starts = append(t.starts, uint32(len(t.rows)))
 	t.rows = append(appendText(t.rows, key), value...)
 }
@@ -238,27 +263,24 @@ type searchCache [1024]uint32
 
 func (c *searchCache) search(t *Table, key []byte) int {
 	at := &c[xxhash.Sum64(key)%uint64(len(c))]
-	if !t.partner(int(*at), key).found {
+	if _, found := t.partner(int(*at), key); !found {
 		*at = uint32(t.search(key))
 	}
 	return int(*at)
 }
 
-// partner returns the record at a position, if it has the key.
-func (t *Table) partner(i int, key []byte) partner {
+// partner returns the value of the row at a position, if it has the key.
+func (t *Table) partner(i int, key []byte) (row []byte, found bool) {
 	if i >= len(t.starts) {
-		return partner{}
+		return nil, false
 	}
 	end := len(t.rows)
 	if i+1 < len(t.starts) {
 		end = int(t.starts[i+1])
 	}
 	d := decoder{b: t.rows[t.starts[i]:end]}
-	if !bytes.Equal(d.text(), key) {
-		return partner{}
-	}
-	own := d.text()
-	return partner{key: own, value: d.b, found: true}
+	found = bytes.Equal(d.text(), key)
+	return d.b, found
 }
 
 // joinValue returns what an equality of a join compares; null if nothing is equal to it. An integer beyond 64 bits becomes its
@@ -277,12 +299,12 @@ func (f *frame) joinValue(c *compiled) value {
 
 // appendProbe appends the key by which the partners of a record are found. possible is false if there can't be any.
 // Unless it is exact, records with the key may not fit the condition.
-func (j *join) appendProbe(dst []byte, f *frame, t *Table) (_ []byte, possible, exact bool) {
+func (j *join) appendProbe(dst []byte, f *frame, kinds Kinds) (_ []byte, possible, exact bool) {
 	exact = !j.residual
 	for i := range j.probes {
 		p := &j.probes[i]
 		v := f.joinValue(&p.compiled)
-		switch has := t.kinds[i]; {
+		switch has := types(kinds[i]); {
 		case v.kind == kindNull:
 		case has&(1<<v.kind.class()) != 0:
 			dst, exact = appendValue(dst, v), exact && !v.isHuge()

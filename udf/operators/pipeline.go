@@ -18,6 +18,7 @@ import (
 // two stages:
 //
 //	NewJoined  records ─▶ key of the join        | the record            the rows of a Table
+//	NewSide    records ─▶ key of the join        | the fields in use     the same, from version.Queries on
 //	NewScan    records ─▶ group                  | its aggregates so far, or else as the next line
 //	NewGroups  groups  ─▶ order, and then group  | cells                 for a client
 //	                   ─▶ key in the target      | JSON object           for a keyspace
@@ -89,7 +90,7 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	}
 	p.plan.takeNotes(s)
 	for _, j := range s.joins {
-		j.finish(s)
+		j.finish(s, p.Sorted())
 	}
 	if !p.grouped && p.Sorted() {
 		p.tie = s.input(columns.WholeKey())

@@ -53,7 +53,7 @@ func runStages(def *locuspb.Pipeline, own []byte, joined ...[]byte) (out []strin
 	var tables []*Table
 	var summaries [][][]byte
 	for i := range def.Joins {
-		summaries, tables = append(summaries, scan(p.NewJoined(i, emit), joined[i])), append(tables, p.NewTable(i, 0, 0))
+		summaries, tables = append(summaries, scan(p.NewSide(i, emit), joined[i])), append(tables, p.NewSideTable(i, 0, 0))
 		for _, r := range shuffled() {
 			tables[i].Add(r[0], r[1])
 		}

@@ -19,15 +19,10 @@ type Scan struct {
 	rows
 	a      *accumulator // has the groups, the counts and the notes
 	joined *join        // whose source is read; nil: that of the pipeline
-	tables []*Table
-	// For each join: the key that is searched for, earlier searches, and the extractor and values of a partner's fields.
-	probes     [MaxJoins][]byte
-	searches   [MaxJoins]searchCache
-	extractors []*columns.Extractor
-	partners   [MaxJoins][]columns.Value
+	kinds  Kinds        // of the rows that a scan of NewSide has made; nil in other scans
+	joining
 
 	memory int
-	pairs  uint
 	// expiring says that a record with a time to live was read, and that its row has none.
 	expiring bool
 	// emitted is a.matched when the groups were last emitted. While a.matched is below direct, records are not merged:
@@ -48,18 +43,15 @@ const chunkAllowance = 1 << 20
 // NewScan returns a scan of the pipeline's records. It has a table for each join. When its groups take more than memory, it
 // emits them and starts over.
 func (p *Pipeline) NewScan(tables []*Table, memory int, emit Emit) *Scan {
-	s := &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(p.plan), tables: tables, memory: memory}
+	s := &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(p.plan), joining: newJoining(p.plan.joins, tables), memory: memory}
 	s.a.limit, s.a.spill = min(memory, noLimit-chunkAllowance)+chunkAllowance, s.spill
-	for _, j := range p.plan.joins {
-		s.extractors = append(s.extractors, columns.NewExtractor(j.fields))
-	}
 	return s
 }
 
-// NewJoined returns a scan of the source of a join.
+// NewJoined returns a scan of the source of a join, whose rows have whole records.
 func (p *Pipeline) NewJoined(join int, emit Emit) *Scan {
 	j := p.plan.joins[join]
-	return &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(j.source), joined: j}
+	return &Scan{rows: rows{p: p, emit: emit}, a: newAccumulator(j.whole), joined: j}
 }
 
 var _ columns.Accumulator = (*Scan)(nil)
@@ -67,7 +59,7 @@ var _ columns.Accumulator = (*Scan)(nil)
 // Needs returns the fields that AddBlock takes. It returns false if the scan reads whole records, and takes only batches.
 func (s *Scan) Needs() (columns.Needs, bool) {
 	needs, ok := s.a.plan.inputs.needs()
-	return needs, ok && s.joined == nil && !s.dropsExpiry()
+	return needs, ok && (s.joined == nil || s.kinds != nil) && !s.dropsExpiry()
 }
 
 // dropsExpiry reports whether each record becomes a record of a keyspace, which has no time to live.
@@ -91,7 +83,7 @@ func (s *Scan) AddBlock(ctx context.Context, b *columns.Block) error {
 // addChunk adds the records of a chunk. In a join, each record is a chunk of its own, because it has its own partners.
 func (s *Scan) addChunk(ctx context.Context, f *frame) error {
 	s.a.observe(f)
-	if len(s.tables) > 0 {
+	if len(s.a.plan.joins) > 0 {
 		f.partners = s.partners[:]
 	} else if s.joined == nil {
 		return s.take(f)
@@ -103,44 +95,6 @@ func (s *Scan) addChunk(ctx context.Context, f *frame) error {
 		}
 	}
 	return nil
-}
-
-// pair takes the current record with each combination of its partners, from those of one join on.
-func (s *Scan) pair(ctx context.Context, f *frame, join int) error {
-	if f.release(); join == len(s.tables) {
-		return s.take(f)
-	}
-	j, t, found := s.p.plan.joins[join], s.tables[join], false
-	expression := s.p.plan.expressionCount() - len(s.tables) + join
-	key, possible, exact := j.appendProbe(s.probes[join][:0], f, t)
-	s.probes[join] = key
-	s.a.countMistyped(f, expression)
-	for i := s.searches[join].search(t, key); possible; i++ {
-		p := t.partner(i, key)
-		if !p.found {
-			break
-		}
-		if s.pairs++; s.pairs%1024 == 0 && ctx.Err() != nil { // one record may have millions of partners
-			return ctx.Err()
-		}
-		s.partners[join] = s.extractors[join].Extract(p.key, p.value)
-		if !exact {
-			f.release()
-			fits := f.single(j.on.expr).isTrue()
-			if s.a.countMistyped(f, expression); !fits {
-				continue
-			}
-		}
-		found = true
-		if err := s.pair(ctx, f, join+1); err != nil {
-			return err
-		}
-	}
-	if found || !j.left {
-		return nil
-	}
-	s.partners[join] = nil
-	return s.pair(ctx, f, join+1)
 }
 
 // take takes the current chunk with its current partners.
@@ -161,21 +115,6 @@ func (s *Scan) take(f *frame) error {
 		return err
 	}
 	return s.emitGroups()
-}
-
-func (s *Scan) emitPartner(f *frame) error {
-	a := s.a
-	s.key = s.key[:0]
-	for i := range a.plan.groups {
-		v := f.joinValue(&a.plan.groups[i])
-		if a.countMistyped(f, 1+i); v.kind == kindNull {
-			return nil
-		}
-		s.key = appendValue(s.key, v)
-	}
-	a.matched++
-	s.value = append(appendText(s.value[:0], f.single(s.joined.key).text), f.single(s.joined.value).text...)
-	return s.emit(s.key, s.value)
 }
 
 func (s *Scan) project(f *frame, rows selection) error {
