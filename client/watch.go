@@ -160,7 +160,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	db := w.ks.db
 	ctx, cancel := context.WithTimeout(w.ctx, min(db.o.Timeout, unlimited))
 	defer cancel()
-	fo := clientcore.FeedOptions{Previous: o.previous, Expiries: o.expiries}
+	fo := clientcore.FeedOptions{Previous: o.previous, Expiries: o.expiries, Bytes: o.readAhead}
 	whole, err := span.in(w.layout)
 	if err == nil {
 		fo.Where, err = oneCondition(o.where)

@@ -8,7 +8,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, Resolved or Hold.
+// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, Resolved, ReadAhead
+// or Hold.
 type WatchOption interface{ applyWatch(*watchOptions) }
 
 type watchOptions struct {
@@ -19,6 +20,7 @@ type watchOptions struct {
 	where              []string
 	resolved           *time.Duration
 	hold               time.Duration
+	readAhead          int
 }
 
 type watchOptionFunc func(*watchOptions)
@@ -48,6 +50,12 @@ func Previous() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.p
 // Change.Expired tells it from other deletes. Where is applied to the expired value, and Previous delivers that value. A record
 // that is overwritten or deleted before it is removed has no such change. All nodes must support cluster version 10.
 func Expiries() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.expiries = true }) }
+
+// ReadAhead sets about how many bytes of changes a watch fetches before the loop over Changes needs them. 0 and below
+// stand for the default, 16 MiB. Whatever the limit is, it fetches up to 16 KiB or one write from each range.
+func ReadAhead(bytes int) WatchOption {
+	return watchOptionFunc(func(o *watchOptions) { o.readAhead = max(bytes, 0) })
+}
 
 // minResolved is the shortest interval of marks. Nodes end the time of a parked request with their next tick.
 const minResolved = 100 * time.Millisecond

@@ -2,6 +2,7 @@ package clientcore
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -29,6 +30,8 @@ type FeedOptions struct {
 	Progress time.Duration
 	// PageBytes bounds a page. 0: as the nodes do.
 	PageBytes uint64
+	// Bytes bounds the pages that the Feed has asked for. 0: feedBytes.
+	Bytes int
 }
 
 // Feed reads the changes of a span, in all of its ranges at the same time. It decides what to ask for, hands out the changes
@@ -108,7 +111,7 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 		// The range of the first piece answers. Later pieces may lie in idle ranges, and be older than all that it keeps.
 		r = &locuspb.ChangesRequest{Kind: locuspb.ChangesRequest_BEGIN, Span: api.SpanToProto(done.Span()), From: uint64(done[0].Done)}
 	}
-	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, feedBytes/len(f.parts)))
+	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, cmp.Or(f.o.Bytes, feedBytes)/len(f.parts)))
 	r.Expiries = f.o.Expiries
 	if f.o.PageBytes > 0 {
 		r.MaxBytes = f.o.PageBytes
