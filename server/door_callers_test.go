@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/server/doors/http/openapitest"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -94,6 +95,11 @@ func TestFrontendPermissions(t *testing.T) {
 
 func (f *frontends) testRoutes(t *testing.T) {
 	c := browser(t, f.ca, nil)
+	module := func(name string) string {
+		code, err := os.ReadFile("../examples/guests/c/" + name + ".wasm")
+		require.NoError(t, err)
+		return string(code)
+	}
 	var listed []string
 	for _, r := range []struct{ route, request, allowed string }{
 		{"GET /v1/kv/{keyspace}", "GET /v1/kv/default?key=k", readers},
@@ -104,6 +110,28 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"POST /v1/request-id", "POST /v1/request-id", everyUser},
 		{"POST /v1/call/{function}", "POST /v1/call/peek?keyspace=default&key=k", executors},
 		{"POST /v1/run/{function}", "POST /v1/run/sizes?keyspace=default&stream=true", executors},
+		{"POST /v1/get/{keyspace}", `POST /v1/get/default {"keys":["k","j"]}`, readers},
+		{"POST /v1/txn", `POST /v1/txn {"keyspace":"default","then":[{"op":"get","key":"k"}]}`, readers},
+		{"POST /v1/txn", `POST /v1/txn {"keyspace":"default","if":[{"key":"k","exists":false}]}`, readers},
+		{"POST /v1/txn", `POST /v1/txn {"keyspace":"default","then":[{"op":"put","key":"h","value":""},{"op":"delete","key":"i"}]}`, writers},
+		{"POST /v1/txn", `POST /v1/txn {"keyspace":"default","if":[{"key":"k","exists":true}],"then":[{"op":"delete","key":"h"}]}`, updaters},
+		{"GET /v1/watch/{keyspace}", "GET /v1/watch/default?existing=true", readers},
+		{"POST /v1/query/{keyspace}", "POST /v1/query/default", readers},
+		{"GET /v1/keyspaces", "GET /v1/keyspaces", everyUser},
+		{"PUT /v1/keyspaces/{keyspace}", "PUT /v1/keyspaces/other", "admin"},
+		{"POST /v1/query/{keyspace}", `POST /v1/query/default {"joins":[{"keyspace":"other","as":"o","on":"key == o.key"}]}`, "admin"},
+		{"POST /v1/txn", `POST /v1/txn {"then":[{"op":"delete","keyspace":"default","key":"h"},{"op":"delete","keyspace":"other","key":"h"}]}`, "admin"},
+		{"GET /v1/keyspaces/{keyspace}", "GET /v1/keyspaces/other", everyUser},
+		{"PATCH /v1/keyspaces/{keyspace}", `PATCH /v1/keyspaces/other {"merge":"off"}`, "admin"},
+		{"DELETE /v1/keyspaces/{keyspace}", "DELETE /v1/keyspaces/other", "admin"},
+		{"PUT /v1/functions/{function}", "PUT /v1/functions/f " + module("square"), "admin"},
+		{"PUT /v1/functions/{function}", "PUT /v1/functions/f?inactive=true " + module("fixedsum"), "admin"},
+		{"POST /v1/functions/{function}/activate", "POST /v1/functions/f/activate?version=2", "admin"},
+		{"POST /v1/functions/{function}/rollback", "POST /v1/functions/f/rollback", "admin"},
+		{"GET /v1/functions", "GET /v1/functions", everyUser},
+		{"GET /v1/functions/{function}", "GET /v1/functions/f", everyUser},
+		{"DELETE /v1/functions/{function}", "DELETE /v1/functions/f", "admin"},
+		{"GET /v1/openapi.json", "GET /v1/openapi.json", everyUser},
 		{"", "GET /", everyUser},
 		{"", "GET /cluster.json", everyUser},
 		{"", "GET /metrics", everyUser},
@@ -116,9 +144,9 @@ func (f *frontends) testRoutes(t *testing.T) {
 		for user := range strings.FieldsSeq(everyUser) {
 			a := f.ask(t, c, r.request, f.bearer(user))
 			if slices.Contains(strings.Fields(r.allowed), user) {
-				require.Less(t, a.StatusCode, 300, "%s as %s: %s", r.request, user, a.text)
+				require.Less(t, a.StatusCode, 300, "%.200s as %s: %s", r.request, user, a.text)
 			} else {
-				require.Equal(t, http.StatusForbidden, a.StatusCode, "%s as %s: %s", r.request, user, a.text)
+				require.Equal(t, http.StatusForbidden, a.StatusCode, "%.200s as %s: %s", r.request, user, a.text)
 			}
 		}
 	}
@@ -251,6 +279,10 @@ func (f *frontends) testRateLimit(t *testing.T) {
 		a := f.ask(t, web, "GET /", f.bearer("limited"))
 		return a.StatusCode == http.StatusTooManyRequests && a.Header.Get("Retry-After") == "1" && strings.Contains(a.text, `"rate_limited"`)
 	})
+	eventually(t, "an EventSource is told to come back", func() bool {
+		a := f.ask(t, web, "GET /v1/watch/default", f.bearer("limited"), "Accept: text/event-stream")
+		return a.StatusCode == http.StatusOK && strings.Contains(a.text, `"rate_limited"`)
+	})
 }
 
 func (f *frontends) testRevocation(t *testing.T) {
@@ -266,12 +298,19 @@ func (f *frontends) testRevocation(t *testing.T) {
 	scan := f.begin(t, web, "GET /v1/kv/default?prefix=big/", f.bearer("leaver"))
 	defer scan.Body.Close()
 	require.Equal(t, http.StatusOK, scan.StatusCode)
+	watch := f.begin(t, web, "GET /v1/watch/default?key=k", f.bearer("leaver"))
+	defer watch.Body.Close()
+	require.Equal(t, http.StatusOK, watch.StatusCode)
+	defer time.AfterFunc(testTimeout, func() { _ = watch.Body.Close() }).Stop()
 
 	_, err := f.db.Auth().RevokeToken(t.Context(), id)
 	require.NoError(t, err)
 	require.Contains(t, c.do("GET k"), "-NOAUTH")
 	_, err = io.Copy(io.Discard, scan.Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+	events, err := io.ReadAll(watch.Body)
+	require.NoError(t, err)
+	require.Regexp(t, `event: failure\ndata: {"code":"unauthenticated".*\n\n$`, string(events))
 }
 
 // testAudit checks that a refusal is logged once, with the user's own address.
@@ -315,17 +354,20 @@ func (f *frontends) user(t *testing.T, name string, grants ...client.Grant) stri
 
 func (f *frontends) bearer(user string) string { return "Authorization: Bearer " + f.tokens[user] }
 
-// begin sends "METHOD path" with headers, which are written as "Name: value".
+// begin sends "METHOD path" or "METHOD path body" with headers, which are written as "Name: value".
 func (f *frontends) begin(t *testing.T, c *http.Client, request string, headers ...string) *http.Response {
 	t.Helper()
 	method, path, _ := strings.Cut(request, " ")
-	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+f.HTTPAddr()+path, nil)
+	path, body, _ := strings.Cut(path, " ")
+	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+f.HTTPAddr()+path, strings.NewReader(body))
 	require.NoError(t, err)
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
 		r.Header.Set(name, value)
 	}
-	resp, err := c.Do(r)
+	checked := *c
+	checked.Transport = openapitest.Transport(t, c.Transport)
+	resp, err := checked.Do(r)
 	require.NoError(t, err)
 	return resp
 }
@@ -339,6 +381,11 @@ func (f *frontends) ask(t *testing.T, c *http.Client, request string, headers ..
 	t.Helper()
 	resp := f.begin(t, c, request, headers...)
 	defer resp.Body.Close()
+	if resp.Header.Get("Content-Type") == "text/event-stream" { // it has no end
+		first, err := bufio.NewReader(resp.Body).ReadString('}')
+		require.NoError(t, err)
+		return wholeResponse{resp, first}
+	}
 	text, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
 	return wholeResponse{resp, string(text)}

@@ -17,6 +17,7 @@ const (
 	CodeKeyNotFound          = "key_not_found"
 	CodeInvalid              = "invalid"
 	CodeKeyspaceNotFound     = "keyspace_not_found"
+	CodeKeyspaceExists       = "keyspace_exists"
 	CodeFunctionNotFound     = "function_not_found"
 	CodeTooLarge             = "too_large"
 	CodePermissionDenied     = "permission_denied"
@@ -46,7 +47,9 @@ var kinds = []struct {
 	{as[*client.ConflictError], CodeConflict},
 	{is(client.ErrNotFound), CodeKeyNotFound},
 	{as[*client.InvalidArgumentError], CodeInvalid},
+	{as[*client.ClockOffsetError], CodeInvalid}, // the request has a timestamp in the future
 	{as[*client.KeyspaceNotFoundError], CodeKeyspaceNotFound},
+	{as[*client.KeyspaceExistsError], CodeKeyspaceExists},
 	{as[*client.FunctionNotFoundError], CodeFunctionNotFound},
 	{as[*client.LimitError], CodeTooLarge},
 	{as[*client.AuthenticationError], CodeUnauthenticated},

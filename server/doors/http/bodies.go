@@ -2,7 +2,6 @@ package httpdoor
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"mime"
 	"net/http"
@@ -69,7 +68,7 @@ func (b *bodies) read(w http.ResponseWriter, r *http.Request, limit int64) (body
 }
 
 func tooLarge(limit int64) error {
-	return &problem{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("the body is longer than the limit of %d bytes", limit)}
+	return exceeds("the body is longer than the limit of %d bytes", limit)
 }
 
 // checkWhole refuses a body that is not the value itself, but a part of it, or has it in another form. It would be
@@ -87,14 +86,14 @@ func checkWhole(h http.Header) error {
 	return nil
 }
 
-// jsonTypes are the types that the argument of a function may have. curl sends the one of forms if it is told nothing.
+// jsonTypes are the types that a body in JSON may have. curl sends the one of forms if it is told nothing.
 var jsonTypes = []string{"", "application/json", "application/x-www-form-urlencoded", "text/plain"}
 
 func checkJSON(h http.Header) error {
 	kind, parameters, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	charset := parameters["charset"]
 	if !slices.Contains(jsonTypes, kind) && !strings.HasSuffix(kind, "+json") || charset != "" && !strings.EqualFold(charset, "utf-8") {
-		return &problem{http.StatusUnsupportedMediaType, "unsupported_type", "the argument of a function must be JSON in UTF-8: send it as application/json"}
+		return &problem{http.StatusUnsupportedMediaType, "unsupported_type", "the body must be JSON in UTF-8: send it as application/json"}
 	}
 	return checkWhole(h)
 }

@@ -64,7 +64,7 @@ func (d *Door) guard(w http.ResponseWriter, r *http.Request, serve func(*http.Re
 // refuse answers a request with an error, and audits it if it concerns credentials or permissions.
 func refuse(w http.ResponseWriter, r *http.Request, caller doors.Caller, err error) {
 	audit(r, caller, err)
-	writeError(w, err)
+	writeError(w, r, err)
 }
 
 func audit(r *http.Request, caller doors.Caller, err error) {

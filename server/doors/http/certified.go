@@ -42,9 +42,9 @@ func OnlyIdentified(a doors.Authority, all http.Handler, open map[string]http.Ha
 			open[r.URL.Path](w, r)
 		case !a.AcceptsTokens():
 			audit(r, caller, err)
-			writeError(w, errNoCertificate)
+			writeError(w, r, errNoCertificate)
 		case fromOtherSite(r): // a challenge would let that site make the browser ask for a token
-			writeError(w, errCrossOrigin)
+			writeError(w, r, errCrossOrigin)
 		default:
 			refuse(w, r, caller, err)
 		}

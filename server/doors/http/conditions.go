@@ -60,6 +60,17 @@ func unconditional(serve operation) operation {
 	}
 }
 
+// administrative is unconditional for a change of a keyspace or a function. The cluster does not keep the results of
+// these, so an Idempotency-Key would promise what is not true.
+func administrative(serve operation) operation {
+	return unconditional(func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+		if r.Header.Values("Idempotency-Key") != nil {
+			return invalid("changes of keyspaces and functions take no Idempotency-Key; nothing was done")
+		}
+		return serve(db, w, r)
+	})
+}
+
 // writeTime bounds the attempts of a write for which the cluster has no single condition.
 const writeTime = 10 * time.Second
 

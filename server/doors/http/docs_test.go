@@ -27,8 +27,10 @@ func TestDocumentation(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, strings.Count(want, "$ "), 10)
 
-	_, err = db.Keyspace("default").Delete(t.Context(), []byte("visits")) // of an earlier run with -count
-	require.NoError(t, err)
+	for _, key := range []string{"visits", "seat/1", "seat/2"} { // of an earlier run with -count
+		_, err = db.Keyspace("default").Delete(t.Context(), []byte(key))
+		require.NoError(t, err)
+	}
 	home := t.TempDir()
 	config := fmt.Sprintf("connect-to = \"localhost:27400:%s\"\nsilent\nshow-error\n", node.HTTPAddr())
 	require.NoError(t, os.WriteFile(filepath.Join(home, ".curlrc"), []byte(config), 0o600))

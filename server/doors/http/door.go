@@ -19,6 +19,8 @@ import (
 // Defaults of Options.
 const (
 	defaultMaxRequests = 1024
+	defaultMaxStreams  = 512
+	defaultHeartbeat   = 15 * time.Second
 	defaultMaxBody     = 256 << 20
 )
 
@@ -28,8 +30,12 @@ type Options struct {
 	Client *doors.Client
 	// MaxRequests is how many requests are served at a time. Further ones are refused. Default 1,024.
 	MaxRequests int64
-	// MaxBodyBytes bounds the memory for the bodies of all requests together. Requests that do not fit are refused.
-	// Default 256 MiB.
+	// MaxStreams is how many of these requests may be watches, which do not end by themselves. Default 512.
+	MaxStreams int
+	// Heartbeat is the interval of the comments that keep an idle watch open in proxies. Default 15 s.
+	Heartbeat time.Duration
+	// MaxBodyBytes bounds the memory for the bodies of all requests, and for the records that multi-gets and transactions
+	// have read. Requests that do not fit are refused. Default 256 MiB.
 	MaxBodyBytes int64
 	// Stall is how long a client may send nothing in the middle of a body. Default: doors.Stall.
 	Stall time.Duration
@@ -38,6 +44,12 @@ type Options struct {
 func (o Options) withDefaults() Options {
 	if o.MaxRequests <= 0 {
 		o.MaxRequests = defaultMaxRequests
+	}
+	if o.MaxStreams <= 0 {
+		o.MaxStreams = defaultMaxStreams
+	}
+	if o.Heartbeat <= 0 {
+		o.Heartbeat = defaultHeartbeat
 	}
 	if o.MaxBodyBytes <= 0 {
 		o.MaxBodyBytes = defaultMaxBody
@@ -50,27 +62,45 @@ func (o Options) withDefaults() Options {
 
 // Door is the handler of all paths below /v1/. Make it with New, end it with Close.
 type Door struct {
-	o      Options
-	mux    *http.ServeMux
-	routes []string
-	others http.CrossOriginProtection
-	slots  *semaphore.Weighted // one for each request that is served
-	bodies *bodies
-	used   *usedIDs
-	closed atomic.Bool
+	o       Options
+	mux     *http.ServeMux
+	routes  []string
+	others  http.CrossOriginProtection
+	slots   *semaphore.Weighted // one for each request that is served
+	bodies  *bodies
+	used    *usedIDs
+	streams *streams
+	closed  atomic.Bool
 }
 
 // New makes a door. It does no I/O.
 func New(o Options) *Door {
 	o = o.withDefaults()
 	d := &Door{o: o, mux: http.NewServeMux(), slots: semaphore.NewWeighted(o.MaxRequests), bodies: newBodies(o.MaxBodyBytes, o.Stall), used: newUsedIDs(maxUsed)}
+	d.streams = newStreams(o.MaxStreams)
 	d.handle("/v1/kv/{keyspace}", map[string]operation{
 		http.MethodGet: d.read, http.MethodHead: d.read, http.MethodPut: d.put, http.MethodDelete: d.delete,
 	})
 	d.handle("/v1/request-id", map[string]operation{http.MethodPost: unconditional(d.requestID)})
 	d.handle("/v1/call/{function}", map[string]operation{http.MethodPost: unconditional(d.call)})
 	d.handle("/v1/run/{function}", map[string]operation{http.MethodPost: unconditional(d.run)})
-	d.mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errNoPath) })
+	d.handle("/v1/get/{keyspace}", map[string]operation{http.MethodPost: unconditional(d.getMany)})
+	d.handle("/v1/txn", map[string]operation{http.MethodPost: unconditional(d.transact)})
+	d.handle(watchPath+"{keyspace}", map[string]operation{http.MethodGet: unconditional(d.watch)})
+	d.handle("/v1/query/{keyspace}", map[string]operation{http.MethodPost: unconditional(d.query)})
+	d.handle("/v1/keyspaces", map[string]operation{http.MethodGet: listKeyspaces})
+	d.handle("/v1/keyspaces/{keyspace}", map[string]operation{
+		http.MethodGet: showKeyspace, http.MethodPut: administrative(d.createKeyspace),
+		http.MethodPatch: administrative(d.alterKeyspace), http.MethodDelete: administrative(d.dropKeyspace),
+	})
+	d.handle("/v1/functions", map[string]operation{http.MethodGet: listFunctions})
+	d.handle("/v1/functions/{function}", map[string]operation{
+		http.MethodGet: showFunction, http.MethodPut: administrative(d.register), http.MethodDelete: administrative(d.remove),
+	})
+	d.handle("/v1/functions/{function}/activate", map[string]operation{http.MethodPost: administrative(d.activate)})
+	d.handle("/v1/functions/{function}/rollback", map[string]operation{http.MethodPost: administrative(d.rollback)})
+	d.handle("/v1/openapi.json", map[string]operation{http.MethodGet: describeAPI})
+	d.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { writeError(w, r, errNoPath) })
 	return d
 }
 
@@ -92,7 +122,7 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 		serve := methods[r.Method]
 		if serve == nil {
 			w.Header().Set("Allow", allow)
-			writeError(w, &problem{http.StatusMethodNotAllowed, "method_not_allowed", "this path takes " + allow})
+			writeError(w, r, &problem{http.StatusMethodNotAllowed, "method_not_allowed", "this path takes " + allow})
 			return
 		}
 		d.guard(w, r, func(r *http.Request) error {
@@ -133,20 +163,20 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")           // a value never becomes a page or a script
 	h.Set("Cross-Origin-Resource-Policy", "same-origin") // nor a part of another website's page
 	if err := d.checkOrigin(r); err != nil {
-		writeError(w, err)
+		writeError(w, r, err)
 		return
 	}
 	if !d.slots.TryAcquire(1) {
 		if d.closed.Load() {
-			writeError(w, client.ErrClosed)
+			writeError(w, r, client.ErrClosed)
 		} else {
-			writeError(w, errBusy)
+			writeError(w, r, errBusy)
 		}
 		return
 	}
 	defer d.slots.Release(1)
 	if at := r.URL.EscapedPath(); at != path.Clean(at) {
-		writeError(w, errNoPath) // instead of the redirect of ServeMux
+		writeError(w, r, errNoPath) // instead of the redirect of ServeMux
 		return
 	}
 	if header := r.Header.Values("Traceparent"); len(header) == 1 { // several are malformed
@@ -155,11 +185,12 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.mux.ServeHTTP(w, r)
 }
 
-// Close refuses new requests, and gives those under way until the end of ctx. What is left then ends with the client:
-// writes with the error that their outcome is not known, and answers that have begun by breaking the connection. Further
-// calls do nothing.
+// Close refuses new requests, ends the watches, and gives the other requests until the end of ctx. What is left then ends
+// with the client: writes with the error that their outcome is not known, and answers that have begun by breaking the
+// connection. Further calls do nothing.
 func (d *Door) Close(ctx context.Context) {
 	if !d.closed.Swap(true) {
+		d.streams.close()
 		_ = d.slots.Acquire(ctx, d.o.MaxRequests) // an error says that some requests are still under way
 	}
 }

@@ -24,7 +24,7 @@ func (p *problem) Error() string { return p.message }
 
 // Errors of the door itself, before the cluster is asked.
 var (
-	errNoPath = &problem{http.StatusNotFound, "no_such_path", "the paths are /v1/kv/KEYSPACE, /v1/call/FUNCTION, /v1/run/FUNCTION and /v1/request-id"}
+	errNoPath = &problem{http.StatusNotFound, "no_such_path", "there is no such path: /v1/openapi.json lists all of them"}
 	errBusy   = &problem{http.StatusServiceUnavailable, "overloaded", "too many concurrent HTTP requests on this node; nothing was done"}
 )
 
@@ -39,6 +39,7 @@ var statuses = map[string]int{
 	doors.CodeKeyNotFound:          http.StatusNotFound,
 	doors.CodeInvalid:              http.StatusBadRequest,
 	doors.CodeKeyspaceNotFound:     http.StatusNotFound,
+	doors.CodeKeyspaceExists:       http.StatusConflict,
 	doors.CodeFunctionNotFound:     http.StatusNotFound,
 	doors.CodeTooLarge:             http.StatusRequestEntityTooLarge,
 	doors.CodePermissionDenied:     http.StatusForbidden,
@@ -82,8 +83,7 @@ type failure struct {
 	Command string `json:"command,omitempty"`
 }
 
-// writeError answers a request with an error. REQUIRES: nothing was written before.
-func writeError(w http.ResponseWriter, err error) {
+func failureOf(err error) failure {
 	p := problemOf(err)
 	body := failure{Code: p.code, Message: p.message, Log: logOf(err)}
 	if f := (*client.FunctionError)(nil); errors.As(err, &f) {
@@ -92,7 +92,17 @@ func writeError(w http.ResponseWriter, err error) {
 	if denied, ok := errors.AsType[*client.DeniedError](err); ok {
 		body.User, body.Needs, body.Command = denied.User, denied.Needs.String(), denied.Needs.Command(denied.User)
 	}
-	text, _ := json.Marshal(body) // texts and a number: it can't fail
+	return body
+}
+
+// writeError answers a request with an error. REQUIRES: nothing was written before.
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
+	p := problemOf(err)
+	if temporary(p.status) && isEventSource(r) {
+		beginEvents(w).fail(err)
+		return
+	}
+	text, _ := json.Marshal(failureOf(err)) // texts and a number: it can't fail
 	h := w.Header()
 	switch p.status {
 	case http.StatusUnauthorized:
@@ -109,6 +119,11 @@ func writeError(w http.ResponseWriter, err error) {
 	h.Set("Content-Length", strconv.Itoa(len(text)+1))
 	w.WriteHeader(p.status)
 	_, _ = w.Write(append(text, '\n')) // a client that has gone needs no answer
+}
+
+// temporary reports whether a read that has failed with a status may succeed if it is repeated.
+func temporary(status int) bool {
+	return status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout
 }
 
 // retryAfter is how many seconds a client should wait before it tries again.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"mime"
 	"net/http"
 	"strconv"
@@ -22,22 +23,22 @@ func isRaw(h http.Header) bool {
 }
 
 // callOf calls a function in the encoding of the request.
-func callOf(r *http.Request, target client.Target, argument []byte, opts []client.CallOption) ([]byte, error) {
+func callOf(r *http.Request, version client.FuncOption, target client.Target, argument []byte, opts []client.CallOption) ([]byte, error) {
 	name := r.PathValue("function")
 	if isRaw(r.Header) {
-		return client.NewFunc[[]byte, []byte](name, client.Raw).Call(r.Context(), target, argument, opts...)
+		return client.NewFunc[[]byte, []byte](name, version, client.Raw).Call(r.Context(), target, argument, opts...)
 	}
-	result, err := client.NewFunc[json.RawMessage, json.RawMessage](name).Call(r.Context(), target, argument, opts...)
+	result, err := client.NewFunc[json.RawMessage, json.RawMessage](name, version).Call(r.Context(), target, argument, opts...)
 	return result, hintRaw(err)
 }
 
 // runOf runs a range function in the encoding of the request.
-func runOf(r *http.Request, span client.Span, argument []byte) ([]byte, error) {
+func runOf(r *http.Request, version client.FuncOption, span client.Span, argument []byte) ([]byte, error) {
 	name := r.PathValue("function")
 	if isRaw(r.Header) {
-		return client.NewRangeFunc[[]byte, []byte](name, client.Raw).Run(r.Context(), span, argument)
+		return client.NewRangeFunc[[]byte, []byte](name, version, client.Raw).Run(r.Context(), span, argument)
 	}
-	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](name)
+	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](name, version)
 	if name == queryFunction {
 		if noted := withNotes(argument); noted != nil {
 			if result, err := f.Run(r.Context(), span, noted); !failsWithNotes(err) {
@@ -92,6 +93,7 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	name, inKeyspace := p.text("keyspace")
 	key, onKey := p.bytes("key")
 	home, atHome := p.bytes("home")
+	version := p.version()
 	switch {
 	case atHome && (onKey || !inKeyspace):
 		p.fail("the call of a procedure takes the parameters keyspace and home, and no key")
@@ -115,14 +117,14 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	}
 	var opts []client.CallOption
 	if id != nil {
-		done, reused := d.used.claim(*id, d.userOf(r), [][]byte{[]byte(r.Method), []byte(r.PathValue("function")), []byte(name), key, argument})
+		done, reused := d.used.claim(*id, d.userOf(r), [][]byte{[]byte(r.Method), []byte(r.PathValue("function")), []byte(name), key, argument, fmt.Append(nil, version)})
 		if reused != nil {
 			return reused
 		}
 		defer func() { done(err) }()
 		opts = append(opts, client.WithRequestID(*id))
 	}
-	result, err := callOf(r, target, argument, opts)
+	result, err := callOf(r, client.Version(version), target, argument, opts)
 	if empty := (*json.SyntaxError)(nil); id != nil && errors.As(err, &empty) && empty.Offset == 0 {
 		return errReused // a PUT or a DELETE was made under this id through another node: its result has no text
 	}
@@ -138,7 +140,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	p := parametersOf(r)
 	name, given := p.text("keyspace")
 	prefix, _ := p.bytes("prefix")
-	stream := p.flag("stream")
+	stream, version := p.flag("stream"), client.Version(p.version())
 	if !given {
 		p.fail("a run needs the parameter keyspace")
 	}
@@ -152,7 +154,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	}
 	span := db.Keyspace(name).Prefix(prefix)
 	if !stream {
-		result, err := runOf(r, span, argument)
+		result, err := runOf(r, version, span, argument)
 		if err == nil {
 			writeResult(w, r, result)
 		}
@@ -161,7 +163,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	if isRaw(r.Header) {
 		return invalid("stream=true sends JSON lines and does not support raw outputs")
 	}
-	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](r.PathValue("function"))
+	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](r.PathValue("function"), version)
 	out := &lines{w: w, r: r}
 	for result, err := range f.Stream(r.Context(), span, argument) {
 		if err != nil {

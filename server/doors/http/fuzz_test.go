@@ -1,6 +1,7 @@
 package httpdoor_test
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -23,6 +24,11 @@ func FuzzRequest(f *testing.F) {
 	f.Add("DELETE", "kv/..%2f", "key=\r\nSet-Cookie:a", "If-None-Match", `"`, "")
 	f.Add("GET", "kv//default", "", "Accept", "text/html", "")
 	f.Add("HEAD", "request-id", "%", "Content-Range", "bytes", "")
+	f.Add("POST", "txn", "", "Accept", "*/*", `{"keyspace":"default","if":[{"key":"a","value":"1","compare":"<"}],"else":[{"op":"get","key":"a"}]}`)
+	f.Add("POST", "get/default", "", "Accept", "*/*", `{"keys_base64":["_w"],"at":"99999999999999.00000"}`)
+	f.Add("POST", "query/default", "", "Accept", "*/*", `{"joins":[{"keyspace":"default","as":"a","on":"key == a.key"}],"top":1e0}`)
+	f.Add("GET", "watch/default", "existing=1", "Accept", "text/event-stream", "")
+	f.Add("GET", "watch/default", "", "Last-Event-ID", "AQID", "")
 	c := clientOf(node.Addr())
 	f.Cleanup(c.Close)
 	door := httpdoor.New(httpdoor.Options{Client: c})
@@ -32,13 +38,15 @@ func FuzzRequest(f *testing.F) {
 			t.Skip("no URL")
 		}
 		at.RawQuery = query
-		r, err := http.NewRequestWithContext(t.Context(), method, at.String(), strings.NewReader(body))
+		ctx, leave := context.WithCancel(t.Context())
+		defer leave()
+		r, err := http.NewRequestWithContext(ctx, method, at.String(), strings.NewReader(body))
 		if err != nil {
 			t.Skip("no request")
 		}
 		r.Header.Set(name, value)
 		w := httptest.NewRecorder()
-		door.ServeHTTP(w, r)
+		door.ServeHTTP(leaving{w, leave}, r)
 		require.NotEqual(t, http.StatusInternalServerError, w.Code, w.Body.String())
 		require.Empty(t, w.Header().Get("Location"))
 		if w.Code >= 400 {
@@ -47,6 +55,14 @@ func FuzzRequest(f *testing.F) {
 		for _, values := range w.Header() {
 			require.NotContains(t, strings.Join(values, ""), "\n")
 		}
-		require.Contains(t, []string{"", "application/json", "application/x-ndjson", "application/octet-stream", "text/plain"}, w.Header().Get("Content-Type"))
+		require.Contains(t, []string{"", "application/json", "application/x-ndjson", "application/octet-stream", "text/plain", "text/event-stream"}, w.Header().Get("Content-Type"))
 	})
 }
+
+// leaving is a client that goes away as soon as a stream begins.
+type leaving struct {
+	http.ResponseWriter
+	leave func()
+}
+
+func (l leaving) Flush() { l.leave() }

@@ -1,6 +1,7 @@
 package httpdoor
 
 import (
+	"cmp"
 	"net"
 	"net/http"
 	"strconv"
@@ -19,8 +20,10 @@ const (
 
 // scan writes the records of a span, each as a line.
 func scan(ks *client.Keyspace, w http.ResponseWriter, r *http.Request, p *parameters) error {
-	span := spanOf(ks, p)
-	opts := []client.ReadOption{client.Limit(p.count("limit")), client.PageBytes(pageBytes)}
+	after, _ := p.bytes("after") // the last key of the page before; with reverse that is before
+	before, _ := p.bytes("before")
+	span := spanOf(ks, p).After(after).Before(before)
+	opts := append(asOf(p.timestamp("at")), client.Limit(p.count("limit")), client.PageBytes(pageBytes))
 	if p.flag("reverse") {
 		opts = append(opts, client.Reverse())
 	}
@@ -46,34 +49,45 @@ func scan(ks *client.Keyspace, w http.ResponseWriter, r *http.Request, p *parame
 	return nil
 }
 
-// spanOf takes the parameters that choose records: prefix, or start and end, and the last key of the page before, which is
-// after or, with reverse, before.
-func spanOf(ks *client.Keyspace, p *parameters) client.Span {
-	prefix, begins := p.bytes("prefix")
-	start, from := p.bytes("start")
-	end, to := p.bytes("end")
-	after, _ := p.bytes("after")
-	before, _ := p.bytes("before")
-	span := ks.Prefix(prefix)
-	if from || to {
-		span = ks.Span(start, end)
-	}
-	if begins && (from || to) {
-		p.fail("prefix can't be combined with start or end")
-	}
-	return span.After(after).Before(before)
+// keySource is the query of a URL or an object of a body.
+type keySource interface {
+	bytes(name string) (value []byte, given bool)
+	fail(format string, args ...any)
 }
 
-// lines is an answer of many lines, which is sent while it is made.
+// spanOf takes what chooses records: prefix, or start and end. Without these the span is the whole keyspace.
+func spanOf(ks *client.Keyspace, s keySource) client.Span {
+	prefix, begins := s.bytes("prefix")
+	start, from := s.bytes("start")
+	end, to := s.bytes("end")
+	if !from && !to {
+		return ks.Prefix(prefix)
+	}
+	if begins {
+		s.fail("prefix can't be combined with start or end")
+	}
+	return ks.Span(start, end)
+}
+
+// asOf returns the options of a read at a timestamp; 0 stands for the present.
+func asOf(at client.Timestamp) []client.ReadOption {
+	if at == 0 {
+		return nil
+	}
+	return []client.ReadOption{client.AtTimestamp(at)}
+}
+
+// lines is a long answer, which is sent while it is made.
 type lines struct {
 	w     http.ResponseWriter
 	r     *http.Request
+	kind  string // the Content-Type; empty: JSON Lines
 	part  []byte // not sent yet
 	begun bool   // the status 200 is sent
 }
 
 func (l *lines) begin() {
-	l.w.Header().Set("Content-Type", "application/x-ndjson")
+	l.w.Header().Set("Content-Type", cmp.Or(l.kind, "application/x-ndjson"))
 	l.begun = true
 }
 

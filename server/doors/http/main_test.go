@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/doors/doorstest"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
+	"github.com/locuskv/locus/server/doors/http/openapitest"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -69,9 +70,9 @@ type answer struct {
 	body   string
 }
 
-// ask sends a request to a server: the method and the path, which are written as in HTTP, then the body and headers as
-// "Name: value".
-func ask(t testing.TB, address, request, body string, headers ...string) answer {
+// begin sends a request to a server: the method and the path, which are written as in HTTP, then the body and headers as
+// "Name: value". The request and its answer are checked against the OpenAPI description.
+func begin(t testing.TB, address, request, body string, headers ...string) *http.Response {
 	t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, strings.NewReader(body))
@@ -82,9 +83,17 @@ func ask(t testing.TB, address, request, body string, headers ...string) answer 
 			r.Host = value
 		}
 	}
-	resp, err := http.DefaultTransport.RoundTrip(r) // follows no redirects
+	resp, err := openapitest.Transport(t, http.DefaultTransport).RoundTrip(r) // follows no redirects
 	require.NoError(t, err)
+	return resp
+}
+
+// ask is begin for an answer that ends, and reads it.
+func ask(t testing.TB, address, request, body string, headers ...string) answer {
+	t.Helper()
+	resp := begin(t, address, request, body, headers...)
 	defer resp.Body.Close()
+	require.NotEqual(t, "text/event-stream", resp.Header.Get("Content-Type"), "a stream has no end to read to")
 	text, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
 	return answer{resp.StatusCode, resp.Header, string(text)}

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -11,7 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/duration"
+	"github.com/locuskv/locus/internal/hlc"
 )
 
 // parameters are those of a request's query. Each is taken by its name, and end refuses the ones that are left: with a
@@ -60,11 +63,16 @@ func (p *parameters) bytes(name string) (value []byte, given bool) {
 	if plain {
 		p.fail("%s and %[1]s_base64 are mutually exclusive", name)
 	}
-	value, err := base64.RawStdEncoding.DecodeString(standard.Replace(strings.TrimRight(coded, "=")))
+	value, err := decodeBase64(coded)
 	if err != nil {
 		p.fail("%s_base64 is not base64", name)
 	}
 	return value, true
+}
+
+// decodeBase64 accepts both alphabets, with or without padding.
+func decodeBase64(text string) ([]byte, error) {
+	return base64.RawStdEncoding.DecodeString(standard.Replace(strings.TrimRight(text, "=")))
 }
 
 // standard makes the standard form of base64 of the one for URLs, and of the standard form with its plus signs, which
@@ -82,6 +90,36 @@ func (p *parameters) duration(name string) time.Duration {
 		p.fail("%s=%q is not a duration such as 30m or 1h30m", name, text)
 	}
 	return d
+}
+
+// timestamp takes a parameter that is a timestamp; 0 if it is not given.
+func (p *parameters) timestamp(name string) client.Timestamp {
+	text, given := p.text(name)
+	at, ok := parseTimestamp(text)
+	if given && !ok {
+		p.fail("%s=%q is not %s", name, text, aTimestamp)
+	}
+	return at
+}
+
+const aTimestamp = "a timestamp as Locus returns it, such as 1767225600000.00001"
+
+// parseTimestamp refuses 0, which the client would take for the present.
+func parseTimestamp(text string) (client.Timestamp, bool) {
+	at, ok := hlc.Parse(text)
+	if !ok || at == 0 {
+		return 0, false
+	}
+	return client.Timestamp(at), true
+}
+
+// version takes the parameter that chooses a version of a function; 0 if it is not given.
+func (p *parameters) version() uint32 {
+	n := p.count("version")
+	if n > math.MaxInt32 {
+		p.fail("version=%d is too large", n)
+	}
+	return uint32(n)
 }
 
 // count takes a parameter that is a number from 1 on; 0 if it is not given.

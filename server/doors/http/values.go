@@ -23,12 +23,13 @@ func (d *Door) read(db *client.DB, w http.ResponseWriter, r *http.Request) error
 		}
 		return scan(ks, w, r, p)
 	}
+	at := p.timestamp("at")
 	match, err1 := tagsOf(r.Header, "If-Match", false)
 	none, err2 := tagsOf(r.Header, "If-None-Match", true)
 	if err := cmp.Or(p.end(), err1, err2); err != nil {
 		return err
 	}
-	item, err := ks.Get(r.Context(), key)
+	item, err := ks.Get(r.Context(), key, asOf(at)...)
 	if errors.Is(err, client.ErrNotFound) {
 		return errNoKey
 	}

@@ -1,0 +1,65 @@
+package httpdoor
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+const eventsType = "text/event-stream"
+
+// isEventSource reports whether a request is a watch by a client that follows the standard of server-sent events. Such a
+// client reconnects when a stream ends, but gives up for good after any status other than 200.
+func isEventSource(r *http.Request) bool {
+	return r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, watchPath) &&
+		strings.Contains(strings.ToLower(strings.Join(r.Header.Values("Accept"), ",")), eventsType)
+}
+
+// events is an answer of server-sent events (HTML Living Standard, section 9.2). Clients discard an incomplete event, so
+// unlike lines it may end anywhere.
+type events struct {
+	w    http.ResponseWriter
+	part []byte // not sent yet
+}
+
+func beginEvents(w http.ResponseWriter) *events {
+	h := w.Header()
+	h.Set("Content-Type", eventsType)
+	h.Set("X-Accel-Buffering", "no") // otherwise nginx holds events back until its buffer is full
+	h.Set("Connection", "close")     // no later request may use a connection that cutOff may close
+	return &events{w: w}
+}
+
+// add collects an event. Its data is one line, because JSON escapes line ends. Without an id, the client keeps the last one.
+func (e *events) add(name, id string, data any) {
+	e.part = append(e.part, "event: "+name+"\n"...)
+	if id != "" {
+		e.part = append(e.part, "id: "+id+"\n"...)
+	}
+	e.part = append(appendJSON(append(e.part, "data: "...), data), "\n\n"...)
+}
+
+// heartbeat collects a comment, which clients ignore.
+func (e *events) heartbeat() { e.part = append(e.part, ": heartbeat\n\n"...) }
+
+// flush sends what was collected. An error means that the client has gone, or has stopped reading.
+func (e *events) flush() error {
+	_, err := e.w.Write(e.part)
+	if e.part = e.part[:0]; cap(e.part) > 2*partBytes {
+		e.part = nil // an idle stream does not keep the room of its largest event
+	}
+	if err != nil {
+		return err
+	}
+	return http.NewResponseController(e.w).Flush()
+}
+
+// fail drops what was not sent, which the caller may have lost the permission for, and sends the last event of a stream.
+func (e *events) fail(err error) {
+	e.part = fmt.Appendf(e.part[:0], "retry: %d\n", 1000*retryAfter(err))
+	e.add("failure", "", struct {
+		failure
+		Status int `json:"status"`
+	}{failureOf(err), problemOf(err).status})
+	_ = e.flush() // a client that has gone needs no answer
+}

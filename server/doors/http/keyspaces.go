@@ -1,0 +1,168 @@
+package httpdoor
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/locuskv/locus/client"
+)
+
+// keyspaceInfo is a keyspace in an answer, with the fields of "locus keyspace list --output json".
+type keyspaceInfo struct {
+	Name       string   `json:"name"`
+	Partition  string   `json:"partition"`
+	GroupDelim string   `json:"group_delim,omitempty"`
+	GroupDepth int      `json:"group_depth,omitempty"`
+	GroupLen   int      `json:"group_len,omitempty"`
+	Replicas   int      `json:"replicas"`
+	Zones      []string `json:"zones,omitempty"`
+	LeaseZone  string   `json:"lease_zone,omitempty"`
+	Merge      string   `json:"merge"`
+	Size       *size    `json:"size,omitempty"` // not in lists
+}
+
+// size is the sum over the ranges of a keyspace.
+type size struct {
+	Ranges  int    `json:"ranges"`
+	Records uint64 `json:"records"`
+	Bytes   uint64 `json:"bytes"`
+}
+
+// defaultReplicas is what 0 replicas stand for in the client.
+const defaultReplicas = 3
+
+func keyspaceInfoOf(k client.KeyspaceInfo) keyspaceInfo {
+	out := keyspaceInfo{
+		Name: k.Name, Partition: "range", GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
+		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
+	}
+	if k.Partition == client.PartitionHash {
+		out.Partition = "hash"
+	}
+	if k.Group.Depth > 0 {
+		out.GroupDelim = string(rune(k.Group.Delimiter))
+	}
+	return out
+}
+
+func listKeyspaces(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := parametersOf(r).end(); err != nil {
+		return err
+	}
+	all, err := db.Keyspaces(r.Context())
+	if err == nil {
+		writeJSON(w, map[string]any{"keyspaces": convert(all, keyspaceInfoOf)})
+	}
+	return err
+}
+
+func showKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := parametersOf(r).end(); err != nil {
+		return err
+	}
+	ks := db.Keyspace(r.PathValue("keyspace"))
+	info, err := ks.Info(r.Context())
+	if err != nil {
+		return err
+	}
+	ranges, err := ks.Ranges(r.Context())
+	if err != nil {
+		return err
+	}
+	out := keyspaceInfoOf(info)
+	out.Size = &size{Ranges: len(ranges)}
+	for _, each := range ranges {
+		out.Size.Records += each.Records
+		out.Size.Bytes += each.Bytes
+	}
+	writeJSON(w, out)
+	return nil
+}
+
+// createKeyspace answers without a body, like alterKeyspace. A failure to look the keyspace up afterwards would have a status
+// which says that nothing was done.
+func (d *Door) createKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	o, release, err := d.object(w, r)
+	defer release()
+	if err != nil {
+		return err
+	}
+	options := keyspaceOptionsOf(o)
+	if err := cmp.Or(o.end(), d.checkWanted(r)); err != nil {
+		return err
+	}
+	if err = db.CreateKeyspace(r.Context(), r.PathValue("keyspace"), options); err == nil {
+		w.WriteHeader(http.StatusCreated)
+	}
+	return err
+}
+
+func keyspaceOptionsOf(o *object) client.KeyspaceOptions {
+	hashed := o.choice("partition", "range", "hash") == "hash"
+	k := client.KeyspaceOptions{
+		Group: groupRuleOf(o), SplitAt: o.keys("split_at", maxKeys), SplitInto: o.count("split_into", 1),
+		Replicas: o.count("replicas", 1), Merge: mergePolicyOf(o),
+	}
+	if hashed {
+		k.Partition = client.PartitionHash
+	}
+	if hashed && len(k.SplitAt) > 0 || !hashed && k.SplitInto > 0 {
+		o.fail(`split_at is for the partition "range", and split_into for "hash"`)
+	}
+	return k
+}
+
+func groupRuleOf(o *object) client.GroupRule {
+	text, delimited := o.text("group_delim")
+	g := client.GroupRule{Depth: o.count("group_depth", 1), Length: o.count("group_len", 1)}
+	switch delimiter := []rune(text); {
+	case delimited && (len(delimiter) != 1 || delimiter[0] > 0x7f):
+		o.must("group_delim", "one ASCII character")
+	case delimited != (g.Depth > 0) || delimited && g.Length > 0:
+		o.fail("a group rule has either group_delim and group_depth, or group_len")
+	case delimited:
+		g.Delimiter = text[0]
+	}
+	return g
+}
+
+var mergePolicies = map[string]client.MergePolicy{"off": client.MergeOff, "on": client.MergeOn, "all": client.MergeAll}
+
+// mergePolicyOf returns 0 if the field is not given.
+func mergePolicyOf(o *object) client.MergePolicy {
+	return mergePolicies[o.choice("merge", "off", "on", "all")]
+}
+
+func (d *Door) alterKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	o, release, err := d.object(w, r)
+	defer release()
+	if err != nil {
+		return err
+	}
+	if len(o.fields) == 0 {
+		return invalid("the body must have at least one of replicas, zones, lease_zone and merge")
+	}
+	change := client.KeyspaceChange{Replicas: o.count("replicas", 1), Zones: o.texts("zones"), Merge: mergePolicyOf(o)}
+	if zone, given := o.text("lease_zone"); given {
+		change.LeaseZone = &zone
+	}
+	if err := cmp.Or(o.end(), d.checkWanted(r)); err != nil {
+		return err
+	}
+	return noContent(w, db.AlterKeyspace(r.Context(), r.PathValue("keyspace"), change))
+}
+
+func (d *Door) dropKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := cmp.Or(parametersOf(r).end(), d.checkWanted(r)); err != nil {
+		return err
+	}
+	return noContent(w, db.DropKeyspace(r.Context(), r.PathValue("keyspace")))
+}
+
+// noContent answers a request that has succeeded, and returns the error of one that has not.
+func noContent(w http.ResponseWriter, err error) error {
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}

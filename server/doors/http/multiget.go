@@ -1,0 +1,41 @@
+package httpdoor
+
+import (
+	"net/http"
+
+	"github.com/locuskv/locus/client"
+)
+
+// maxKeys bounds the keys of a multi-get, and those at which a new keyspace is split.
+const maxKeys = 10_000
+
+// getMany reads several keys of a keyspace at one timestamp.
+func (d *Door) getMany(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	o, release, err := d.object(w, r)
+	defer release()
+	if err != nil {
+		return err
+	}
+	wanted, at := o.keys("keys", maxKeys), o.timestamp("at")
+	if err := o.end(); err != nil {
+		return err
+	}
+	if len(wanted) == 0 {
+		return invalid("keys or keys_base64 must be an array with at least one key")
+	}
+	ctx, ks := r.Context(), db.Keyspace(r.PathValue("keyspace"))
+	if at == 0 {
+		if at, err = ks.FreshKeys(ctx, wanted); err != nil {
+			return err
+		}
+	}
+	read := &reads{memory: d.bodies}
+	defer read.release()
+	items, err := readAll(read, wanted, func(some [][]byte) ([]client.Item, error) {
+		return ks.GetMany(ctx, some, client.AtTimestamp(at))
+	})
+	if err == nil {
+		writeRecords(w, r, map[string]string{"timestamp": at.String()}, "records", items)
+	}
+	return err
+}

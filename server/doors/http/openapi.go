@@ -1,0 +1,24 @@
+package httpdoor
+
+import (
+	_ "embed" // for the description
+	"io"
+	"net/http"
+
+	"github.com/locuskv/locus/client"
+)
+
+// OpenAPI is the description of the API in OpenAPI 3.0. The tests check it against the routes of the door, and check their
+// requests and answers against it with package openapitest.
+//
+//go:embed openapi.json
+var OpenAPI string
+
+func describeAPI(_ *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := parametersOf(r).end(); err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", jsonType)
+	_, _ = io.WriteString(w, OpenAPI) // a client that has gone needs no answer
+	return nil
+}

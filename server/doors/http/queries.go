@@ -1,0 +1,145 @@
+package httpdoor
+
+import (
+	"net/http"
+
+	"github.com/locuskv/locus/client"
+)
+
+// query runs a query as a pipeline, which takes joins and any number of rows. The answer is one JSON object, whose rows are
+// sent as they arrive.
+func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	o, release, err := d.object(w, r)
+	defer release()
+	if err != nil {
+		return err
+	}
+	span, q := spanOf(db.Keyspace(r.PathValue("keyspace")), o), queryOf(db, o)
+	out := &lines{w: w, r: r, kind: jsonType}
+	opts := []client.RunOption{client.OnSummary(
+		func(head *client.QueryResult) { out.part = openArray(out.part, headOf(head), "rows") },
+		func(tail *client.QueryResult) {
+			out.part = append(append(out.part, "],"...), appendJSON(nil, tailOf(tail))[1:]...)
+		},
+	)}
+	if at := o.timestamp("at"); at != 0 {
+		opts = append(opts, client.AtTimestamp(at))
+	}
+	if err := o.end(); err != nil {
+		return err
+	}
+	separator := ""
+	for row, err := range db.QueryRows(r.Context(), span, q, opts...) {
+		if err != nil {
+			return out.fail(err)
+		}
+		out.part, separator = appendJSON(append(out.part, separator...), convert(row, cellOf)), ","
+		out.send(partBytes)
+	}
+	out.part = append(out.part, '\n')
+	out.end()
+	return nil
+}
+
+func queryOf(db *client.DB, o *object) client.Query {
+	q := client.Query{
+		Where: o.optional("where"), GroupBy: o.texts("group_by"), Aggregates: o.texts("aggregates"), Having: o.optional("having"),
+		Select: o.texts("select"), By: o.optional("by"), Top: o.count("top", 0), Offset: o.count("offset", 0),
+		Key: o.optional("key"), Delimiter: o.optional("delimiter"), Layout: o.optional("layout"),
+		Joins: objectsOf(o, "joins", maxTexts, func(o *object) client.Join { return joinOf(db, o) }),
+		Map:   o.optional("map"), MapVersion: uint32(o.count("map_version", 1)),
+	}
+	if argument := o.take("map_argument"); argument != nil {
+		q.MapArgument = argument
+	}
+	return q
+}
+
+func joinOf(db *client.DB, o *object) client.Join {
+	required := func(name string) string {
+		text := o.optional(name)
+		if text == "" {
+			o.must(name, "a string that is not empty")
+		}
+		return text
+	}
+	j := client.Join{
+		Span: spanOf(db.Keyspace(required("keyspace")), o), As: required("as"), On: required("on"),
+		Where: o.optional("where"), Key: o.optional("key"), Delimiter: o.optional("delimiter"), Layout: o.optional("layout"),
+	}
+	j.Left, _ = o.flag("left")
+	return j
+}
+
+// The parts of the answer to a query. They are written as the function locus.query writes them.
+type (
+	queryHead struct {
+		Timestamp string   `json:"timestamp"`
+		Columns   []column `json:"columns"`
+	}
+	column struct {
+		Name          string  `json:"name"`
+		Group         bool    `json:"group,omitempty"`
+		RelativeError float64 `json:"relative_error,omitempty"`
+		StandardError float64 `json:"standard_error,omitempty"`
+		CountError    float64 `json:"count_error,omitempty"`
+	}
+	queryTail struct {
+		Records uint64         `json:"records"`
+		Matched uint64         `json:"matched"`
+		Groups  uint64         `json:"groups"`
+		Skipped []skipped      `json:"skipped,omitempty"`
+		Missing []missingField `json:"missing,omitempty"`
+		Notes   []string       `json:"notes,omitempty"`
+	}
+	skipped struct {
+		Expression string `json:"expression"`
+		Records    uint64 `json:"records"`
+		Reason     string `json:"reason,omitempty"`
+	}
+	missingField struct {
+		Field   string `json:"field"`
+		Nearest string `json:"nearest,omitempty"`
+	}
+	topValues struct {
+		Values []frequency `json:"values"`
+		Error  uint64      `json:"error"`
+	}
+	frequency struct {
+		Value any    `json:"value"`
+		Count uint64 `json:"count"`
+	}
+)
+
+func headOf(r *client.QueryResult) queryHead {
+	return queryHead{r.Timestamp.String(), convert(r.Columns, func(c client.Column) column {
+		return column{c.Name, c.Group, c.RelativeError, c.StandardError, c.CountError}
+	})}
+}
+
+func tailOf(r *client.QueryResult) queryTail {
+	return queryTail{
+		Records: r.Records, Matched: r.Matched, Groups: r.Groups, Notes: r.Notes,
+		Skipped: convert(r.Skipped, func(s client.Skipped) skipped { return skipped(s) }),
+		Missing: convert(r.Missing, func(m client.MissingField) missingField { return missingField(m) }),
+	}
+}
+
+func cellOf(value any) any {
+	switch v := value.(type) {
+	case []byte:
+		return map[string][]byte{"base64": v}
+	case client.TopValues:
+		return topValues{convert(v.Values, func(f client.Frequency) frequency { return frequency{cellOf(f.Value), f.Count} }), v.Error}
+	}
+	return value
+}
+
+// convert applies f to each element of a list. The result is never nil, which JSON would write as null.
+func convert[From, To any](list []From, f func(From) To) []To {
+	out := make([]To, len(list))
+	for i, x := range list {
+		out[i] = f(x)
+	}
+	return out
+}

@@ -1,0 +1,132 @@
+package httpdoor
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/recordtext"
+)
+
+const jsonType = "application/json"
+
+// record is a record in an answer. It has the fields of a line of a scan, but a value in UTF-8 is always text.
+type record struct {
+	Key         string  `json:"key,omitempty"`
+	KeyBase64   []byte  `json:"key_base64,omitempty"`
+	Value       *string `json:"value,omitempty"`
+	ValueBase64 []byte  `json:"value_base64,omitempty"`
+	Timestamp   string  `json:"timestamp"`
+	Expires     string  `json:"expires,omitempty"`
+}
+
+func recordOf(item client.Item) record {
+	r := record{Timestamp: item.Timestamp.String()}
+	if r.Key = recordtext.Printable(item.Key); r.Key != string(item.Key) {
+		r.Key, r.KeyBase64 = "", item.Key
+	}
+	r.Value, r.ValueBase64 = textOrBytes(item.Value)
+	if item.Expires != 0 {
+		r.Expires = string(recordtext.AppendExpiry(nil, hlc.Timestamp(item.Expires)))
+	}
+	return r
+}
+
+// textOrBytes returns a value as text if it is UTF-8, and otherwise as it is. Both results are nil if the value is.
+func textOrBytes(value []byte) (*string, []byte) {
+	if value == nil || !utf8.Valid(value) {
+		return nil, value
+	}
+	return new(string(value)), nil
+}
+
+// appendJSON appends a value, without a line end. REQUIRES: encoding/json can encode it.
+func appendJSON(dst []byte, value any) []byte {
+	buffer := bytes.NewBuffer(dst)
+	e := json.NewEncoder(buffer)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(value); err != nil {
+		panic(err)
+	}
+	return bytes.TrimSuffix(buffer.Bytes(), []byte("\n"))
+}
+
+// openArray appends an object, which must have a field, and leaves it open behind the beginning of one more field, an array.
+func openArray(dst []byte, object any, name string) []byte {
+	dst = appendJSON(dst, object)
+	return append(dst[:len(dst)-1], `,"`+name+`":[`...)
+}
+
+// writeJSON answers with a short value.
+func writeJSON(w http.ResponseWriter, value any) {
+	text := append(appendJSON(nil, value), '\n')
+	w.Header().Set("Content-Type", jsonType)
+	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
+	_, _ = w.Write(text) // a client that has gone needs no answer
+}
+
+// writeRecords answers with an object that has the fields of head, and an array with a record or null for each item.
+func writeRecords(w http.ResponseWriter, r *http.Request, head any, name string, items []client.Item) {
+	out := &lines{w: w, r: r, kind: jsonType, part: openArray(nil, head, name)}
+	for i, item := range items {
+		if i > 0 {
+			out.part = append(out.part, ',')
+		}
+		if item.Value == nil {
+			out.part = append(out.part, "null"...)
+		} else {
+			out.part = appendJSON(out.part, recordOf(item))
+		}
+		out.send(partBytes)
+	}
+	out.part = append(out.part, "]}\n"...)
+	out.end()
+}
+
+const (
+	// maxReadBytes bounds the values that a multi-get or a transaction reads.
+	maxReadBytes = 32 << 20
+	// keysAtOnce is how many keys are read before the size of their values is counted.
+	keysAtOnce = 32
+)
+
+// reads counts the values that one request has read against maxReadBytes, and against the memory of all requests.
+type reads struct {
+	memory *bodies
+	bytes  int64
+}
+
+// readAll reads keys with get, a few at a time.
+func readAll[K any](r *reads, keys []K, get func([]K) ([]client.Item, error)) ([]client.Item, error) {
+	all := make([]client.Item, 0, len(keys))
+	for some := range slices.Chunk(keys, keysAtOnce) {
+		items, err := get(some)
+		if err != nil {
+			return nil, err
+		}
+		var size int64
+		for _, item := range items {
+			size += int64(len(item.Value))
+		}
+		r.bytes += size
+		switch free := r.memory.free.Add(-size); {
+		case r.bytes > maxReadBytes:
+			return nil, exceeds("the values that the request reads are larger than the limit of %d bytes; nothing was done", maxReadBytes)
+		case free < 0:
+			return nil, errBusy
+		}
+		all = append(all, items...)
+	}
+	return all, nil
+}
+
+// release gives back the memory of all that was read so far.
+func (r *reads) release() {
+	r.memory.free.Add(r.bytes)
+	r.bytes = 0
+}

@@ -1,0 +1,118 @@
+package httpdoor
+
+import (
+	"cmp"
+	"net/http"
+	"time"
+
+	"github.com/locuskv/locus/client"
+)
+
+// functionInfo is a version of a function in an answer, with the fields of "locus fn list --output json".
+type functionInfo struct {
+	Name       string    `json:"name"`
+	Version    uint32    `json:"version"`
+	Kind       string    `json:"kind"`
+	Codec      string    `json:"codec,omitempty"`
+	Runtime    string    `json:"runtime"`
+	Hash       string    `json:"hash,omitempty"`
+	Size       uint64    `json:"size,omitempty"`
+	Active     bool      `json:"active"`
+	Previous   bool      `json:"previous"`
+	Registered time.Time `json:"registered,omitzero"`
+}
+
+func functionInfoOf(f client.FunctionInfo) functionInfo {
+	return functionInfo{f.Name, f.Version, f.Kind, f.Codec, f.Runtime, f.Hash, f.Size, f.Active, f.Previous, f.Registered.UTC()}
+}
+
+// activation is the answer to a change of the active version. Before is 0 if no version was active.
+type activation struct {
+	Version uint32 `json:"version"`
+	Before  uint32 `json:"before"`
+}
+
+func listFunctions(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := parametersOf(r).end(); err != nil {
+		return err
+	}
+	all, err := db.Functions(r.Context())
+	if err == nil {
+		writeJSON(w, map[string]any{"functions": convert(all, functionInfoOf)})
+	}
+	return err
+}
+
+func showFunction(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := parametersOf(r).end(); err != nil {
+		return err
+	}
+	details, err := db.DescribeFunction(r.Context(), r.PathValue("function"))
+	if err == nil {
+		writeJSON(w, map[string]any{"versions": convert(details.Versions, functionInfoOf)})
+	}
+	return err
+}
+
+// register stores the body, a WebAssembly module, as a version of a function.
+func (d *Door) register(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	p := parametersOf(r)
+	var opts []client.RegisterOption
+	if p.flag("inactive") {
+		opts = append(opts, client.Inactive())
+	}
+	if err := cmp.Or(p.end(), checkWhole(r.Header)); err != nil {
+		return err
+	}
+	module, release, err := d.bodies.read(w, r, maxArgument)
+	defer release()
+	if err := cmp.Or(err, d.checkWanted(r)); err != nil {
+		return err
+	}
+	info, err := db.RegisterFunction(r.Context(), r.PathValue("function"), module, opts...)
+	if err == nil {
+		writeJSON(w, functionInfoOf(info))
+	}
+	return err
+}
+
+func (d *Door) activate(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	p := parametersOf(r)
+	version := p.version()
+	if version == 0 {
+		p.fail("an activation needs the parameter version")
+	}
+	if err := cmp.Or(p.end(), d.checkWanted(r)); err != nil {
+		return err
+	}
+	before, err := db.ActivateFunction(r.Context(), r.PathValue("function"), version)
+	if err == nil {
+		writeJSON(w, activation{version, before})
+	}
+	return err
+}
+
+func (d *Door) rollback(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := cmp.Or(parametersOf(r).end(), d.checkWanted(r)); err != nil {
+		return err
+	}
+	now, before, err := db.RollbackFunction(r.Context(), r.PathValue("function"))
+	if err == nil {
+		writeJSON(w, activation{now.Version, before})
+	}
+	return err
+}
+
+// remove removes a function, or one of its versions.
+func (d *Door) remove(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	p := parametersOf(r)
+	name, version := r.PathValue("function"), p.version()
+	if err := cmp.Or(p.end(), d.checkWanted(r)); err != nil {
+		return err
+	}
+	if version != 0 {
+		return noContent(w, db.RemoveFunctionVersion(r.Context(), name, version))
+	}
+	_, err := db.RemoveFunction(r.Context(), name)
+	return noContent(w, err)
+}

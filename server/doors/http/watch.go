@@ -1,0 +1,185 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+const (
+	watchPath = "/v1/watch/"
+	// defaultResolved is the interval of resolved events. They keep the id of an idle watch within the retention window,
+	// and each costs a Raft entry on every idle range.
+	defaultResolved = time.Minute
+	// maxIDBytes bounds the id of an event, so that it fits into the 128 KiB of a request's header when it comes back.
+	maxIDBytes = 96 << 10
+	// lastWords is how long a client has to take the rest of a stream that has ended.
+	lastWords = time.Second
+)
+
+// watch sends the changes of a span as server-sent events. The id of each is the position of the client's Watcher behind
+// it, so the door keeps no state, and any node can resume from any event.
+func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	ks, p := db.Keyspace(r.PathValue("keyspace")), parametersOf(r)
+	span, opts := watchedSpan(ks, p), watchOptionsOf(p, r.Header)
+	if err := p.end(); err != nil {
+		return err
+	}
+	caller := CallerOf(r)
+	ctx, end, err := d.streams.begin(r.Context(), caller.Delegation())
+	if err != nil {
+		return err
+	}
+	defer end()
+	explain := func(err error) error {
+		if ctx.Err() != nil { // the node stops, or the caller has lost a permission
+			return cmp.Or(caller.Check(), context.Cause(ctx))
+		}
+		return err
+	}
+	watcher, err := ks.Watch(ctx, span, opts...)
+	if err != nil {
+		return explain(err)
+	}
+	out, changes, done := beginEvents(w), make(chan change), make(chan struct{})
+	// Without an id before the first change, a client that reconnects early would miss the changes in between.
+	out.add("start", idOf(watcher), struct{}{})
+	var helpers sync.WaitGroup
+	helpers.Go(func() { follow(watcher, changes, done) })
+	helpers.Go(func() { cutOff(ctx, done) })
+	defer helpers.Wait()
+	defer watcher.Close()
+	defer close(done)
+	if err := d.relay(ctx, changes, out); err != nil {
+		err = explain(err)
+		audit(r, caller, err)
+		out.fail(err)
+	}
+	return nil
+}
+
+// watchedSpan takes the parameter key, or else those of spanOf.
+func watchedSpan(ks *client.Keyspace, p *parameters) client.Span {
+	key, one := p.bytes("key")
+	switch {
+	case !one:
+		return spanOf(ks, p)
+	case len(key) == 0:
+		p.fail("the key is empty")
+	}
+	return ks.Span(key, keys.Next(key))
+}
+
+func watchOptionsOf(p *parameters, h http.Header) []client.WatchOption {
+	// A browser can't set the header of its first request. It adds the header to the same URL when it reconnects.
+	first, _ := p.text("last_event_id")
+	position, err := base64.RawURLEncoding.DecodeString(cmp.Or(h.Get("Last-Event-ID"), first))
+	if err != nil {
+		p.fail("the Last-Event-ID must be the id of an event")
+	}
+	opts := []client.WatchOption{
+		client.Resume(position), client.Resolved(cmp.Or(p.duration("resolved"), defaultResolved)), client.ReadAhead(pageBytes),
+	}
+	if at := p.timestamp("from"); at != 0 {
+		opts = append(opts, client.From(at))
+	}
+	if condition, given := p.text("where"); given {
+		opts = append(opts, client.Where(condition))
+	}
+	if p.flag("existing") {
+		opts = append(opts, client.Existing())
+	}
+	if p.flag("previous") {
+		opts = append(opts, client.Previous())
+	}
+	if p.flag("expiries") {
+		opts = append(opts, client.Expiries())
+	}
+	return opts
+}
+
+func idOf(w *client.Watcher) string { return base64.RawURLEncoding.EncodeToString(w.Position()) }
+
+// change is what a Watcher has yielded.
+type change struct {
+	client.Change
+	id   string
+	more bool // the next one has arrived already
+	err  error
+}
+
+// follow passes on the changes of a watcher one at a time, so a slow client stops it from fetching more.
+func follow(w *client.Watcher, to chan<- change, done <-chan struct{}) {
+	for c, err := range w.Changes() {
+		select {
+		case to <- change{c, idOf(w), w.Buffered(), err}:
+		case <-done:
+			return
+		}
+	}
+}
+
+// relay sends changes and heartbeats. It returns why the watch has ended, or nil if the client can't be told.
+func (d *Door) relay(ctx context.Context, changes <-chan change, out *events) error {
+	heartbeat := time.NewTicker(d.o.Heartbeat)
+	defer heartbeat.Stop()
+	for more := false; ctx.Err() == nil; {
+		if (!more || len(out.part) >= partBytes) && out.flush() != nil {
+			return nil
+		}
+		select {
+		case c := <-changes:
+			if c.err != nil {
+				return c.err
+			}
+			if len(c.id) > maxIDBytes {
+				return exceeds("the ids of this watch are longer than the limit of %d bytes: watch a span with fewer ranges", maxIDBytes)
+			}
+			out.add(c.Kind.String(), c.id, dataOf(c.Change))
+			more = c.more
+		case <-heartbeat.C:
+			out.heartbeat()
+			more = false
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// changeData is the data of an event, with the fields of "locus watch --output json".
+type changeData struct {
+	Kind string `json:"kind"`
+	record
+	Previous       *string `json:"previous,omitempty"`
+	PreviousBase64 []byte  `json:"previous_base64,omitempty"`
+}
+
+func dataOf(c client.Change) changeData {
+	data := changeData{Kind: c.Kind.String(), record: recordOf(client.Item{Key: c.Key, Value: c.Value, Timestamp: c.Timestamp, Expires: c.Expires})}
+	data.Previous, data.PreviousBase64 = textOrBytes(c.Previous)
+	return data
+}
+
+// cutOff closes the connection of a stream that is not done soon after its context has ended. Otherwise a client that does
+// not read would delay the shutdown of the node.
+func cutOff(ctx context.Context, done <-chan struct{}) {
+	select {
+	case <-done:
+		return
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-time.After(lastWords):
+		if c, ok := ctx.Value(connKey{}).(net.Conn); ok {
+			_ = c.Close() // the pending write fails in any case
+		}
+	}
+}

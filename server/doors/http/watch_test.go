@@ -1,0 +1,245 @@
+package httpdoor_test
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/server/doors/doorstest"
+	httpdoor "github.com/locuskv/locus/server/doors/http"
+)
+
+const asEventSource = "Accept: text/event-stream"
+
+// event is a server-sent event. A comment has the name "comment".
+type event struct {
+	name, id, retry string
+	record
+	Previous, Code string
+	Status         int
+}
+
+// stream is a watch. Reading fails the test after a minute, so that no test waits for ever.
+type stream struct {
+	t *testing.T
+	io.Closer
+	in *bufio.Reader
+}
+
+func watch(t *testing.T, address, what string, headers ...string) *stream {
+	t.Helper()
+	resp := begin(t, address, "GET /v1/watch/"+what, "", headers...)
+	limit := time.AfterFunc(time.Minute, func() { _ = resp.Body.Close() })
+	t.Cleanup(func() {
+		limit.Stop()
+		_ = resp.Body.Close()
+	})
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	return &stream{t, resp.Body, bufio.NewReader(resp.Body)}
+}
+
+func (s *stream) next() (e event) {
+	s.t.Helper()
+	for {
+		line, err := s.in.ReadString('\n')
+		require.NoError(s.t, err)
+		switch name, text, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ": "); {
+		case line == "\n":
+			return e
+		case name == "":
+			e.name = "comment"
+		case name == "data":
+			require.NoError(s.t, json.Unmarshal([]byte(text), &e))
+		default:
+			*map[string]*string{"event": &e.name, "id": &e.id, "retry": &e.retry}[name] = text
+		}
+	}
+}
+
+// change returns the next put, delete or failure.
+func (s *stream) change() event {
+	s.t.Helper()
+	for {
+		if e := s.next(); e.name != "start" && e.name != "resolved" && e.name != "comment" {
+			return e
+		}
+	}
+}
+
+// until returns the events up to the first resolved one at or after a timestamp, without comments.
+func (s *stream) until(timestamp string) (all []event) {
+	s.t.Helper()
+	for {
+		e := s.next()
+		require.NotEqual(s.t, "failure", e.name, e.Code)
+		if e.name != "comment" {
+			all = append(all, e)
+		}
+		if e.name == "resolved" && e.Timestamp >= timestamp {
+			return all
+		}
+	}
+}
+
+// ends checks that the stream has no more changes, but a failure, and then its end.
+func (s *stream) ends(code string, status int) {
+	s.t.Helper()
+	e := s.change()
+	require.Equal(s.t, event{name: "failure", retry: "1000", Code: code, Status: status}, e)
+	_, err := s.in.ReadByte()
+	require.ErrorIs(s.t, err, io.EOF)
+}
+
+func changesOf(events []event) (changes []string) {
+	for _, e := range events {
+		if e.Key != "" {
+			changes = append(changes, fmt.Sprint(e.name, " ", e.Key, "=", e.Value, " ", e.Timestamp))
+		}
+	}
+	return changes
+}
+
+func TestWatchOptions(t *testing.T) {
+	address, ks := node.HTTPAddr(), keyspace(t, client.KeyspaceOptions{})
+	before := put(t, ks, "a", "1")
+	all := watch(t, address, ks.Name()+"?previous=true&expiries=true")
+	one, some := watch(t, address, ks.Name()+"?key=b"), watch(t, address, ks.Name()+"?where="+url.QueryEscape("n > 1"))
+
+	const hostile = "x\n\nevent: delete\rid: 7"
+	at := put(t, ks, "a", hostile)
+	e := all.change()
+	require.Equal(t, event{name: "put", id: e.id, record: record{Key: "a", Value: hostile, Timestamp: at}, Previous: "1"}, e)
+	require.Equal(t, at, watch(t, address, ks.Name()+"?from="+before).change().Timestamp)
+	at = put(t, ks, "\xff", "\xfe")
+	require.Equal(t, record{KeyBase64: []byte{0xff}, ValueBase64: []byte{0xfe}, Timestamp: at}, all.change().record)
+
+	put(t, ks, "bb", `{"n":1}`)
+	_, err := ks.Put(t.Context(), []byte("b"), []byte(`{"n":2}`), client.TTL(100*time.Millisecond))
+	require.NoError(t, err)
+	require.Equal(t, "b b bb b", one.change().Key+" "+some.change().Key+" "+all.change().Key+" "+all.change().Key)
+	e = all.change()
+	require.Equal(t, "delete b", e.name+" "+e.Key)
+	require.NotEmpty(t, e.Expires)
+
+	require.NoError(t, db.DropKeyspace(t.Context(), ks.Name()))
+	all.ends("keyspace_not_found", http.StatusNotFound)
+	require.Equal(t, http.StatusNotFound, ask(t, address, "GET /v1/watch/"+ks.Name(), "", asEventSource).code, "an EventSource must give up")
+}
+
+// TestWatchResumesFromEveryEvent: whichever event a client saw last, it gets exactly the other changes from any node. That
+// includes the middle of the existing records and of one transaction, and ranges that were split since.
+func TestWatchResumesFromEveryEvent(t *testing.T) {
+	c := locustest.New(t, locustest.Nodes(2))
+	ks := c.Keyspace(t, "c")
+	var want []string
+	write := func(value string) string {
+		const keys = "abcde"
+		at, err := c.DB.Transact(t.Context(), func(tx *client.Tx) error {
+			for _, key := range keys {
+				tx.Put(ks.Key([]byte{byte(key)}), []byte(value))
+			}
+			return nil
+		})
+		require.NoError(t, err)
+		for _, key := range keys {
+			want = append(want, fmt.Sprintf("put %c=%s %s", key, value, at))
+		}
+		return at.String()
+	}
+	write("existing")
+	what := ks.Name() + "?existing=true&resolved=100ms"
+	first := watch(t, c.Nodes[0].HTTPAddr(), what)
+	write("before")
+	_, err := ks.Split(t.Context(), []byte("d"))
+	require.NoError(t, err)
+	seen := first.until(write("between"))
+	require.ElementsMatch(t, want, changesOf(seen))
+	require.Equal(t, "start", seen[0].name)
+	require.NoError(t, first.Close())
+	_, err = ks.Split(t.Context(), []byte("b"))
+	require.NoError(t, err)
+	last := write("after")
+
+	for i, e := range seen {
+		// The header wins over the parameter, because a browser reconnects to its first URL.
+		query, header := what+"&last_event_id="+seen[0].id, "Last-Event-ID: "+e.id
+		if i%3 == 0 {
+			query, header = what+"&last_event_id="+e.id, asEventSource
+		}
+		resumed := watch(t, c.Nodes[(i+1)%2].HTTPAddr(), query, header)
+		require.ElementsMatch(t, want, append(changesOf(seen[:i+1]), changesOf(resumed.until(last))...), "after event %d", i)
+		require.NoError(t, resumed.Close())
+	}
+	a := ask(t, c.Nodes[0].HTTPAddr(), "GET /v1/watch/"+ks.Name()+"?prefix=a", "", "Last-Event-ID: "+seen[1].id)
+	require.Contains(t, a.body, "different keys")
+
+	stopped := watch(t, c.Nodes[1].HTTPAddr(), ks.Name())
+	require.NoError(t, c.Nodes[1].Stop(t.Context()))
+	stopped.ends("stopping", http.StatusServiceUnavailable)
+}
+
+// TestWatchResumesBeforeFirstChange: a client that loses its stream before any change misses nothing.
+func TestWatchResumesBeforeFirstChange(t *testing.T) {
+	ks := keyspace(t, client.KeyspaceOptions{})
+	put(t, ks, "a", "earlier")
+	first := watch(t, node.HTTPAddr(), ks.Name())
+	id := first.next().id
+	require.NoError(t, first.Close())
+	put(t, ks, "a", "meanwhile")
+	require.Equal(t, "meanwhile", watch(t, node.HTTPAddr(), ks.Name(), "Last-Event-ID: "+id).change().Value)
+}
+
+func TestWatchLimits(t *testing.T) {
+	d, address := serve(t, httpdoor.Options{MaxStreams: 1, Heartbeat: time.Millisecond}, time.Minute)
+	const what = "default?key=idle"
+	first := watch(t, address, what)
+	for first.next().name != "comment" {
+	}
+	require.Equal(t, http.StatusServiceUnavailable, ask(t, address, "GET /v1/watch/"+what, "").code)
+	watch(t, address, what, asEventSource).ends("overloaded", http.StatusServiceUnavailable)
+	require.Equal(t, http.StatusNotFound, ask(t, address, "GET /v1/kv/"+what, "").code, "other requests go on")
+
+	require.NoError(t, first.Close())
+	second := watch(t, address, what, asEventSource)
+	for second.next().name != "start" { // until the node has noticed that the first client has gone
+		require.NoError(t, second.Close())
+		second = watch(t, address, what, asEventSource)
+	}
+	d.Close(t.Context())
+	second.ends("stopping", http.StatusServiceUnavailable)
+	watch(t, address, what, asEventSource).ends("stopping", http.StatusServiceUnavailable)
+
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer silent.Close()
+	_, address = serve(t, httpdoor.Options{Client: doorstest.NewClient(client.Options{Addrs: []string{silent.Addr().String()}, Timeout: 100 * time.Millisecond})}, time.Minute)
+	watch(t, address, what, asEventSource).ends("timeout", http.StatusGatewayTimeout)
+}
+
+// TestWatchOfStalledReader: a client that reads nothing does not keep the door from closing.
+func TestWatchOfStalledReader(t *testing.T) {
+	ks := keyspace(t, client.KeyspaceOptions{})
+	fill(t, ks, 24, 512<<10) // more than the buffers between the node and the reader hold
+	d, address := serve(t, httpdoor.Options{}, time.Hour)
+	stalled, reader := watch(t, address, ks.Name()+"?existing=true"), watch(t, address, ks.Name()+"?existing=true")
+	require.Len(t, changesOf(reader.until("")), 24)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	d.Close(ctx)
+	require.NoError(t, ctx.Err())
+	n, _ := io.Copy(io.Discard, stalled.in)
+	require.Less(t, n, int64(24*512<<10))
+}
