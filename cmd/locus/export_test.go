@@ -87,7 +87,7 @@ func TestInterruptedExport(t *testing.T) {
 	name := filepath.Join(dir, "f")
 
 	ctx, interrupt := context.WithCancel(t.Context())
-	_, err = exporter.Run(ctx, ks, ks.All(), func() (*exporter.File, error) {
+	_, err = exporter.Run(ctx, ks, ks.All(), exporter.JSONLines, func() (*exporter.File, error) {
 		defer interrupt()
 		return exporter.Create(name, false)
 	}, nil)
@@ -101,7 +101,7 @@ func TestInterruptedExport(t *testing.T) {
 
 	ctx, interrupt = context.WithCancel(t.Context())
 	var out strings.Builder
-	_, err = exporter.Run(ctx, ks, ks.All(), func() (*exporter.File, error) {
+	_, err = exporter.Run(ctx, ks, ks.All(), exporter.JSONLines, func() (*exporter.File, error) {
 		defer interrupt()
 		return exporter.Stream(&out), nil
 	}, nil)

@@ -302,9 +302,11 @@ var owners = []owner{
 	{imports: []string{"github.com/hashicorp"}, components: []string{"server"}},
 	{imports: []string{"github.com/tetratelabs/wazero"}, components: []string{"udf"}},
 	{
-		imports:    []string{"github.com/expr-lang/expr", "github.com/tidwall/gjson", "github.com/DataDog/sketches-go", "github.com/axiomhq/hyperloglog"},
+		imports:    []string{"github.com/expr-lang/expr", "github.com/DataDog/sketches-go", "github.com/axiomhq/hyperloglog"},
 		components: []string{"udf/operators"},
 	},
+	{imports: []string{"github.com/tidwall/gjson"}, components: []string{"udf/operators", "cmd/locus/internal/parquetfile"}},
+	{imports: []string{"github.com/parquet-go", "github.com/pierrec/lz4"}, components: []string{"cmd/locus/internal/parquetfile"}},
 	{imports: []string{"google.golang.org/grpc"}, components: []string{"api", "client", "server", "cmd", "bench", "internal/tlsfiles"}},
 	{
 		imports:    []string{"go.opentelemetry.io"},

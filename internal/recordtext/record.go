@@ -58,11 +58,15 @@ func appendTimes(dst []byte, written, expires hlc.Timestamp) []byte {
 
 // AppendExpiry appends the time at which a record expires, as in its line.
 func AppendExpiry(dst []byte, expires hlc.Timestamp) []byte {
-	at := expires.Time().UTC()
-	if at.After(lastExpiry) {
-		at = lastExpiry
+	return Expiry(expires).AppendFormat(dst, time.RFC3339Nano)
+}
+
+// Expiry returns the time at which a record expires, or the end of the year 9999 if that is earlier.
+func Expiry(expires hlc.Timestamp) time.Time {
+	if at := expires.Time().UTC(); !at.After(lastExpiry) {
+		return at
 	}
-	return at.AppendFormat(dst, time.RFC3339Nano)
+	return lastExpiry
 }
 
 func appendValue(dst, value []byte) []byte {

@@ -32,8 +32,12 @@ func packerOf(name string) (packer, error) {
 	switch ext := strings.ToLower(filepath.Ext(plain)); ext {
 	case ".bz2", ".xz", ".lz4", ".zip", ".7z", ".tar", ".tgz":
 		return nil, fmt.Errorf("%s: an export can't be compressed as %s: name it .gz or .zst", name, ext)
-	case ".csv", ".tsv", ".xlsx", ".xls", ".ods", ".parquet", ".avro", ".orc", ".arrow", ".feather", ".sqlite", ".sql", ".xml", ".yaml", ".yml":
-		return nil, fmt.Errorf("%s: an export has lines of JSON; for a table use locus scan --output csv, with the same keyspace and keys", name)
+	case ".parquet":
+		if p != nil {
+			return nil, fmt.Errorf("%s: a Parquet file is compressed already: name it %s", name, plain)
+		}
+	case ".csv", ".tsv", ".xlsx", ".xls", ".ods", ".avro", ".orc", ".arrow", ".feather", ".sqlite", ".sql", ".xml", ".yaml", ".yml":
+		return nil, fmt.Errorf("%s: an export has lines of JSON, or is a .parquet file; for a table use locus scan --output csv, with the same keyspace and keys", name)
 	}
 	return p, nil
 }

@@ -7,8 +7,6 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
-	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/recordtext"
 )
 
 // Result says what was exported.
@@ -16,6 +14,7 @@ type Result struct {
 	Records   int64
 	Bytes     int64            // of keys and values
 	Timestamp client.Timestamp // of the data
+	Note      string           // a line for the user, or ""
 }
 
 // IncompleteError reports that an export has ended before its last record.
@@ -47,7 +46,7 @@ var errInterrupted = errors.New("it was interrupted")
 //
 // Run calls open when the cluster has answered, so a keyspace that does not exist leaves no trace in the file system.
 // It calls seen, if that is not nil, after every seenEvery records, with that number.
-func Run(ctx context.Context, ks *client.Keyspace, span client.Span, open func() (*File, error), seen func(int64)) (r Result, err error) {
+func Run(ctx context.Context, ks *client.Keyspace, span client.Span, format Format, open func() (*File, error), seen func(int64)) (r Result, err error) {
 	if r.Timestamp, err = ks.Fresh(ctx, span); err != nil {
 		return r, err
 	}
@@ -55,7 +54,7 @@ func Run(ctx context.Context, ks *client.Keyspace, span client.Span, open func()
 	if err != nil {
 		return r, err
 	}
-	err = r.copy(ctx, ks, span, f, seen)
+	err = r.copy(ctx, ks, span, format, f, seen)
 	switch {
 	case err == nil:
 		err = f.Complete()
@@ -73,14 +72,17 @@ func Run(ctx context.Context, ks *client.Keyspace, span client.Span, open func()
 // seenEvery is how many records are read between two calls of Run's function seen.
 const seenEvery = 1024
 
-func (r *Result) copy(ctx context.Context, ks *client.Keyspace, span client.Span, f *File, seen func(int64)) error {
-	var line []byte
+func (r *Result) copy(ctx context.Context, ks *client.Keyspace, span client.Span, format Format, f *File, seen func(int64)) error {
+	e, err := format.encoder(f)
+	if err != nil {
+		return err
+	}
+	defer e.close()
 	for item, err := range ks.Scan(ctx, span, client.AtTimestamp(r.Timestamp)) {
 		if err != nil {
 			return err
 		}
-		line = recordtext.Append(line[:0], item.Key, item.Value, hlc.Timestamp(item.Timestamp), hlc.Timestamp(item.Expires))
-		if _, err := f.Write(line); err != nil {
+		if err := e.add(item); err != nil {
 			return err
 		}
 		r.Records++
@@ -89,5 +91,5 @@ func (r *Result) copy(ctx context.Context, ks *client.Keyspace, span client.Span
 			seen(seenEvery)
 		}
 	}
-	return nil
+	return e.finish(ctx, r)
 }

@@ -21,6 +21,7 @@ func ExportCommand(env *cli.Env) *cobra.Command {
 	var (
 		part    cli.SpanFlags
 		replace bool
+		named   string
 	)
 	c := &cobra.Command{
 		Use: "export FILE", Short: "Write a keyspace, or a part of it, to a file that import reads",
@@ -28,24 +29,33 @@ func ExportCommand(env *cli.Env) *cobra.Command {
 "scan --output json" prints it. "locus import FILE" writes the same keys and values, byte for byte, with the same
 expiry times.
 
+A name that ends in .parquet, or --format parquet, makes a Parquet file instead. It has a column for the key and a typed
+column for each field of the JSON values, and "locus import FILE" restores it in the same way.
+
 A name that ends in .gz or .zst makes a compressed file. "-" is standard output. The file gets its name when it is
 complete and on the disk. An existing file is refused, or with --replace kept until then. An export can take up to an
 hour.`,
 		Example: "  locus export orders.jsonl.gz -k orders\n" +
+			"  locus export orders.parquet -k orders\n" +
 			"  locus export sessions.jsonl --prefix session/ --replace\n" +
 			"  locus export - -k orders | locus import - -k copy",
 		Args: cli.ExactArgs(1),
 	}
 	part.Register(c)
 	c.Flags().BoolVar(&replace, "replace", false, "replace FILE if it exists")
+	c.Flags().StringVar(&named, "format", "", "json or parquet; default: parquet if FILE ends in .parquet, otherwise json")
 	run := env.WithoutDeadline(func(args []string) (cli.Action, error) {
+		format, err := exporter.FormatOf(named, args[0])
+		if err != nil {
+			return nil, err
+		}
 		span, err := part.Span(env)
 		if err == nil && args[0] != toOutput {
 			err = exporter.Check(args[0], replace)
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			ks := db.Keyspace(env.Keyspace)
-			return export(ctx, env, ks, span(ks), args[0], replace)
+			return export(ctx, env, ks, span(ks), args[0], format, replace)
 		}, err
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -72,7 +82,7 @@ type ExportedJSON struct {
 
 // export writes the records of a span to a file, and prints what it has done: on standard output, unless the records
 // are there.
-func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.Span, name string, replace bool) error {
+func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.Span, name string, format exporter.Format, replace bool) error {
 	begun, reporter := time.Now(), env.Progress()
 	open := func() (*exporter.File, error) { return exporter.Stream(env.Out), nil }
 	answer, to := env.Err, ""
@@ -84,13 +94,16 @@ func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.
 		step := reporter.Step("exporting", 0, progress.Things)
 		seen, done = step.Add, step.Done
 	}
-	r, err := exporter.Run(ctx, ks, span, open, seen)
+	r, err := exporter.Run(ctx, ks, span, format, open, seen)
 	done()
 	if incomplete := (*exporter.IncompleteError)(nil); errors.As(err, &incomplete) && ctx.Err() != nil {
 		reporter.Note(fmt.Sprintf("stopped after %s: %s", output.Quantity(r.Records, "record"), incomplete.What())) // the error is not printed
 	}
 	if err != nil {
 		return err
+	}
+	if r.Note != "" {
+		reporter.Note(r.Note)
 	}
 	return printExported(env, answer, r, time.Since(begun), ks.Name()+to)
 }

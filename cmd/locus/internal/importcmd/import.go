@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/importer"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/parquetfile"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 	"github.com/locuskv/locus/internal/expiry"
 )
@@ -23,7 +25,7 @@ import (
 func ImportCommand(env *cli.Env) *cobra.Command {
 	var o importOptions
 	c := &cobra.Command{
-		Use: "import FILE...", Short: "Load files of records: CSV and similar formats, JSON, lines of text",
+		Use: "import FILE...", Short: "Load files of records: CSV and similar formats, JSON, Parquet, lines of text",
 		Long: `Load files of records; "-" reads standard input. The command detects the format of a file and prints it in one line on
 standard error: format, encoding and compression, the separator, the header and the types of its columns. Flags override
 what is detected.
@@ -41,6 +43,9 @@ A record replaces an earlier one with the same key, whether that is from this im
 replaced records is printed on standard error, and with -o json. --no-replace leaves such records out and exits with status
 1. Records are written in batches and not atomically: after a failure some of them exist, and importing again writes the
 rest.
+
+A directory stands for the Parquet files in it and below it. A directory name such as year=2020 becomes a field of their
+records.
 
 Files of "locus export" and "locus scan --output json" need no --key: their records get the keys, values and times of
 expiry that they had.`,
@@ -84,6 +89,8 @@ type load struct {
 	counts   counts
 	columns  importer.Columns // of all files
 	progress *progress.Reporter
+	// partitions has the fields in the path of each file. It is set when the first Parquet file is opened.
+	partitions map[string][]parquetfile.Constant
 }
 
 // newLoad validates the command line, before a node is asked.
@@ -92,21 +99,8 @@ func newLoad(env *cli.Env, files []string, o importOptions) (*load, error) {
 	if err != nil {
 		return nil, err
 	}
-	stdin := 0
-	for _, name := range files {
-		if name == "-" {
-			if stdin++; stdin > 1 {
-				return nil, errors.New("standard input can be read only once")
-			}
-			continue
-		}
-		info, err := os.Stat(name)
-		if err != nil {
-			return nil, err
-		}
-		if info.IsDir() {
-			return nil, fmt.Errorf("%s is a directory", name)
-		}
+	if files, err = listFiles(files); err != nil {
+		return nil, err
 	}
 	l := &load{files: files, options: o, reading: reading, progress: env.Progress()}
 	if o.key == "" {
@@ -115,6 +109,26 @@ func newLoad(env *cli.Env, files []string, o importOptions) (*load, error) {
 	l.template, err = importer.ParseTemplate(o.key)
 	l.counts.template = l.template
 	return l, err
+}
+
+// listFiles checks that the files exist, and replaces each directory with the Parquet files in it.
+func listFiles(names []string) (files []string, err error) {
+	for _, name := range names {
+		found := []string{name}
+		if name == "-" {
+			if slices.Contains(files, name) {
+				return nil, errors.New("standard input can be read only once")
+			}
+		} else if info, err := os.Stat(name); err != nil {
+			return nil, err
+		} else if info.IsDir() {
+			if found, err = parquetfile.Files(name); err != nil {
+				return nil, err
+			}
+		}
+		files = append(files, found...)
+	}
+	return files, nil
 }
 
 // answerGrace is how long an interrupted import waits for the answers to the writes that it has sent, so that its count

@@ -79,6 +79,9 @@ func (f *examined) examine(ctx context.Context, env *cli.Env, l *load) error {
 			return err
 		}
 	}
+	if l.isParquet(f) {
+		return f.examineParquet(ctx, l)
+	}
 	if l.exported {
 		f.plan = importer.ExportedPlan(l.reading)
 		return nil

@@ -29,7 +29,7 @@ type importOptions struct {
 func (o *importOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.key, "key", "", "how a record's key is built from its fields (required, except for exported records)")
 	f.BoolVar(&o.noReplace, "no-replace", false, "write new keys only; status 1 if others were left out")
-	f.StringVar(&o.format, "format", "", "csv, json or lines; default: detected")
+	f.StringVar(&o.format, "format", "", "csv, json, parquet or lines; default: detected")
 	f.StringVar(&o.delimiter, "delimiter", "", `field separator, for example ';' or tab, or aligned for columns aligned with spaces; default: detected`)
 	f.StringVar(&o.quotes, "quotes", "", "whether quotes surround fields: yes, or no if they are text; default: detected")
 	f.BoolVar(&o.escapes, "escapes", false, `decode escapes such as \n and \N, as written by mysql -B, or COPY of Postgres`)

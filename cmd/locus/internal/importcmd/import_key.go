@@ -16,9 +16,10 @@ import (
 // sampled is the number of records that are read to propose a key.
 const sampled = 1000
 
+const required = "--key is required: it says how a record's key is made"
+
 // proposeKey returns the error of an import without --key. It names the fields of the file, and a key that would work.
 func proposeKey(env *cli.Env, file *input.File, name string, reading importer.Options) error {
-	const required = "--key is required: it says how a record's key is made"
 	head, err := file.Head()
 	if err != nil {
 		return err
@@ -34,6 +35,11 @@ func proposeKey(env *cli.Env, file *input.File, name string, reading importer.Op
 	if holder := in.Found().Objects; holder != "" {
 		return fmt.Errorf("%s; %s", required, holdsRecords(in, head, name, holder))
 	}
+	return proposeFrom(in, name)
+}
+
+// proposeFrom returns the error of proposeKey for the first records of a reader.
+func proposeFrom(in *importer.Reader, name string) error {
 	fields, err := fieldsOf(in)
 	if err != nil {
 		return fmt.Errorf("%s; %s: %w", required, name, err)

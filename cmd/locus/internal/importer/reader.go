@@ -33,6 +33,8 @@ type Plan struct {
 	options Options
 	table   *table // nil for other formats
 	aligned layout // without columns for other tables
+	// decoder is set for a file that is not text.
+	decoder func() (Decoder, error)
 }
 
 // Open starts to read a file. A file without records is not an error. The caller must close the reader.
@@ -91,6 +93,13 @@ func (p *Plan) Whole() bool { return p.table != nil && p.table.previewed }
 // Open starts to read the file, which may have been closed and opened again since it was examined. It can be called
 // once.
 func (p *Plan) Open(s Source) (*Reader, error) {
+	if p.decoder != nil {
+		d, err := p.decoder()
+		if err != nil {
+			return nil, err
+		}
+		return &Reader{in: &decoderReader{in: d}, source: s, rows: p.options.Rows}, nil
+	}
 	var in recordReader
 	var err error
 	if len(p.aligned.columns) > 0 {

@@ -6,7 +6,7 @@
 //
 // A File can be read several times: first by Preview, for what must be known before the import, and finally by Text. An
 // input that can't be read twice (standard input, a pipe) is kept in a temporary file, but only if there is a preview.
-// So a stream without an end can be read by Text alone.
+// So a stream without an end can be read by Text alone. A file that is not text is read by Whole.
 //
 // Guarantees: the text is valid UTF-8, or the reading ends with an EncodingError; no character is replaced. An encoding
 // is never guessed: UTF-16 is recognised if nothing else is possible, and every other encoding than UTF-8 must be named

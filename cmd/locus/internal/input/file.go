@@ -35,6 +35,7 @@ type File struct {
 	head []byte // nil until Head was called
 	// paused says that head is what had arrived when the stream paused.
 	paused bool
+	copied *spool // set by Whole, unless it reads the file itself
 }
 
 // raw reads the bytes of a file as they are stored.
@@ -94,7 +95,12 @@ func Open(name string, o Options) (*File, error) {
 }
 
 // Close releases the file.
-func (f *File) Close() error { return f.raw.Close() }
+func (f *File) Close() error {
+	if f.copied != nil {
+		return errors.Join(f.copied.Close(), f.raw.Close())
+	}
+	return f.raw.Close()
+}
 
 // Interrupt ends a read that waits for a stream, and every later one, with err. It may be called at any time.
 func (f *File) Interrupt(err error) { f.raw.interrupt(err) }

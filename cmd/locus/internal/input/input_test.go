@@ -147,7 +147,7 @@ func TestRefused(t *testing.T) {
 		"LibreOffice":   {"PK\x03\x04....mimetypeapplication/vnd.oasis.opendocument.spreadsheetPK", "a LibreOffice workbook"},
 		"zip":           {"PK\x03\x04....people.csv", "a zip archive: unpack it"},
 		"PDF":           {"%PDF-1.7\n%\xe2\xe3", "a PDF: save the original table"},
-		"Parquet":       {"PAR1\x15\x04", "a Parquet file: convert it"},
+		"Parquet":       {"PAR1\x15\x04", "the file is a Parquet file"},
 		"xz":            {"\xfd7zXZ\x00\x00", "compressed with xz: decompress it: xz -dc"},
 		"SQLite":        {"SQLite format 3\x00\x10", "a SQLite database"},
 		"tar":           {strings.Repeat("\x00", 257) + "ustar\x0000", "a tar archive"},

@@ -17,7 +17,6 @@ var foreign = []struct {
 	{"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "an old Excel workbook, or another Microsoft Office file", "save it as CSV", false},
 	{"%PDF-", "a PDF", "save the original table as CSV", false},
 	{"{\\rtf", "an RTF document", "save it as plain text", false},
-	{"PAR1", "a Parquet file", "convert it to CSV or JSON lines, for example with duckdb", true},
 	{"ORC", "an ORC file", "convert it to CSV or JSON lines", true},
 	{"Obj\x01", "an Avro file", "convert it to JSON lines", false},
 	{"ARROW1\x00", "an Arrow file", "convert it to CSV or JSON lines", false},
@@ -35,6 +34,9 @@ var foreign = []struct {
 
 // refuse returns an error if the file is not text. It names the type of the file and what to do instead.
 func refuse(head []byte) error {
+	if bytes.HasPrefix(head, []byte("PAR1")) && controls(head) > 0 {
+		return ErrParquet
+	}
 	for _, f := range foreign {
 		if !bytes.HasPrefix(head, []byte(f.magic)) || controls(head) == 0 && f.letters {
 			continue
