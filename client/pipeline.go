@@ -22,8 +22,9 @@ import (
 	"github.com/locuskv/locus/internal/traceparent"
 )
 
-// Join pairs each record of a query with every matching record (partner) of another span. That span is broadcast to
-// every node, so it must be the smaller one: at most 32 MiB after Where.
+// Join pairs each record of a query with every matching record (partner) of another span. The query takes only the
+// fields that it uses from that span. If they fit into 32 MiB after Where, they are broadcast to every node. Otherwise
+// both spans are sorted by the key of the join, which takes longer and needs a cluster at version 11.
 type Join struct {
 	Span Span
 	// As is the name by which the query's expressions call the partner: a.city, a.key, a["odd name"].
@@ -50,8 +51,8 @@ func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOptio
 // Select and groups it counts, as DB.Query does. The nodes spill to disk when a sort exceeds their memory. All spans
 // are read at one timestamp. docs/guide/dataflow.md has examples and limits.
 //
-// Groups and ordered rows come when all records have been read. Other rows are streamed, and a slow loop slows the
-// nodes down. Leaving the loop stops the work.
+// Groups, ordered rows and the rows of a join that is too large to broadcast come when all records have been read.
+// Other rows are streamed, and a slow loop slows the nodes down. Leaving the loop stops the work.
 //
 // Until the first row, QueryRows recovers from node failures. After it, the loss of a node that has rows is an
 // *UnavailableError. An error is the last thing that is yielded. Options are AtTimestamp, OnProgress (records and

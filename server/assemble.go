@@ -174,7 +174,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.jobs = jobhost.New(n.background, jobhost.Config{
 		Self: n.ident.StoreID, Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Log: n.log,
 		KV: n.system, Peers: n.peers, Functions: n.functions, Disk: n.dispatcher.diskAdmission,
-		Pipelines: n.pipelines, Runner: n.runner, Ranges: gatewayCluster{n}, PartBytes: n.o.workBytes,
+		Pipelines: n.pipelines, Runner: n.runner, Ranges: gatewayCluster{n}, PartBytes: n.o.workBytes, BroadcastBytes: n.o.broadcastBytes,
 		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh,
 		Layout: n.dispatcher.awaitLayout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,
 	})

@@ -182,6 +182,8 @@ type Options struct {
 	checkpointTicks int
 	// workBytes stands in for the gateway's default in tests.
 	workBytes int
+	// broadcastBytes stands in for pipeline.MaxJoined in tests.
+	broadcastBytes uint64
 	// supports stands in for version.Supported in tests, and watchVersion is called with each step of hearVersion.
 	supports version.Number
 	// regularHeartbeats lets tests make regular heartbeats rarer than HeartbeatInterval can.

@@ -8,6 +8,12 @@
 // Each ══▶ is a shuffle (package shuffle). Only the scan is always there. What a stage does with a row is the matter of package
 // operators.
 //
+// A joined source that is too large for a table divides the scan into two stages. The first sorts the records by the
+// key of the join, and the second merges each piece of these keys with the same piece of the source (joins.go):
+//
+//	joined source ════╗
+//	records ─▶ probe ═╩═▶ merge ══▶ the merge of the next such join, or groups, and so on
+//
 // A Run coordinates. It knows which spans of each stage are done, and where their outputs are. A Worker does the parts on one
 // node. Stages that read records are streams of the gateway, whose pages are descriptions of outputs. So they have its
 // guarantees among splits, moves and failures.

@@ -50,6 +50,8 @@ type fake struct {
 	records         []record // in order
 	partBytes       int
 	version         version.Number
+	broadcastBytes  uint64
+	nodes           Nodes // through which runs reach the fake
 
 	mu      sync.Mutex
 	rng     *rand.Rand
@@ -69,6 +71,7 @@ func newFake(t testing.TB, seed uint64, records []record) *fake {
 		t: t, records: records, version: version.Queries, rng: rand.New(rand.NewPCG(seed, 0)), starts: [][]byte{nil}, leaders: []ids.StoreID{1},
 		workers: map[ids.StoreID]*Worker{}, dirs: map[ids.StoreID]string{}, stages: map[locuspb.Stage]int{},
 	}
+	f.nodes = f
 	f.partBytes = []int{1 << 10, 8 << 10, 64 << 10}[seed%3]
 	for _, store := range f.Stores() {
 		f.restart(store)
@@ -225,7 +228,7 @@ func (n fakeNode) Read(_ context.Context, req *locuspb.RunRangeRequest, each fun
 
 func (f *fake) newRun(def *locuspb.Pipeline) *Run {
 	clock := hlc.NewSteadyClock(time.Now, func() time.Duration { return 0 }, time.Second)
-	r, err := NewRun(Options{Nodes: f, Ranges: f, Clock: clock, PartBytes: f.partBytes, Version: f.version}, "run", def, fakeTime)
+	r, err := NewRun(Options{Nodes: f.nodes, Ranges: f, Clock: clock, PartBytes: f.partBytes, Version: f.version, BroadcastBytes: f.broadcastBytes}, "run", def, fakeTime)
 	require.NoError(f.t, err)
 	f.t.Cleanup(r.Close)
 	return r

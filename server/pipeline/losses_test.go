@@ -94,3 +94,57 @@ func TestOneBrokenLink(t *testing.T) {
 	require.Equal(t, cellsOf(s.byItem()), got)
 	require.Equal(t, whole.reads, f.reads, "no record is read twice")
 }
+
+// TestH3AStoreDiesInAMerge: a store with probes, rows of the side and merged rows dies after some pieces of a shuffled join.
+// Ranges have split, so the records are read again in other parts. Each row must still come once, and in its place.
+func TestH3AStoreDiesInAMerge(t *testing.T) {
+	s := newShop(1, 1500)
+	for _, q := range queries {
+		if len(q.def.Joins) == 0 {
+			continue
+		}
+		f, merges, readBefore := newFake(t, 1, s.records), 0, 0
+		f.broadcastBytes = 1
+		f.nodes = beforePart{f, func(p *locuspb.Part) {
+			if p.Stage != locuspb.Stage_STAGE_MERGE {
+				return
+			}
+			if merges++; merges == 4 {
+				for range 50 {
+					f.split()
+				}
+				readBefore = f.reads
+				f.kill(ids.StoreID(p.Probes[0].Store))
+			}
+		}}
+		if q.def.Into != 0 {
+			require.ElementsMatch(t, q.want(s), f.job(q.def), q.name)
+		} else {
+			got, err := f.query(q.def)
+			require.NoError(t, err, q.name)
+			require.Equal(t, q.want(s), got, q.name)
+		}
+		require.Positive(t, readBefore, q.name)
+		require.Greater(t, f.reads, readBefore, q.name)
+	}
+}
+
+// TestH3AShuffledJoinIsAdopted: a new coordinator needs neither the sources nor their sizes to use the merged rows.
+func TestH3AShuffledJoinIsAdopted(t *testing.T) {
+	f := newFake(t, 2, newShop(1, 1500).records)
+	def := into(&locuspb.Pipeline{Source: source(ordersLayout, ""), Joins: withCustomers(false)}, "{key}/{c.key}")
+	f.broadcastBytes = 1
+	r := f.newRun(def)
+	before, err := r.Rows(t.Context())
+	require.NoError(t, err)
+	for _, o := range r.joined[0].outputs {
+		f.workers[ids.StoreID(o.Store)].KeepOutputs(&locuspb.KeepOutputsRequest{Run: "run", Drop: []uint64{o.Id}})
+	}
+	clear(f.stages)
+	next := f.newRun(def)
+	next.Adopt(t.Context())
+	same, err := next.Rows(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, f.stages)
+	require.Len(t, same, len(before))
+}

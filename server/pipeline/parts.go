@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// MaxJoined bounds the rows of a joined source, after its filter.
-	MaxJoined = 32 << 20
+	// MaxJoined bounds the tables of one stage. Every worker has that much memory for tables.
+	MaxJoined = LeastMemory / 4
 	// perStore is how many parts of a run are under way on one store.
 	perStore = 4
 	// A piece has at least 1/leastPieceShare of Options.PartBytes. Smaller ones cost more than they gain.
@@ -38,12 +38,28 @@ type reading struct {
 	use func(*locuspb.Output) error
 }
 
-// read does the open spans of a stage that reads records.
-func (r *Run) read(ctx context.Context, s *stage, how reading) error {
-	part := &locuspb.Part{Run: r.name, Pipeline: r.def, Stage: s.kind, Join: s.join}
-	for _, in := range s.inputs {
+// newPart describes the work of a stage on a piece of its inputs. piece is nil for a stage that reads records.
+func (r *Run) newPart(s *stage, piece *keys.Span) *locuspb.Part {
+	part := &locuspb.Part{Run: r.name, Pipeline: r.def, Stage: s.kind, Join: s.join, Shuffled: s.shuffled}
+	whole := s.inputs
+	if piece != nil {
+		part.Span, part.Inputs, whole = api.SpanToProto(*piece), listed(shuffle.Overlapping(whole[0].outputs, *piece)), whole[1:]
+		if s.probes != nil {
+			part.Probes = listed(shuffle.Overlapping(s.probes.outputs, *piece))
+		}
+	}
+	for _, in := range whole {
 		part.Inputs = append(part.Inputs, listed(in.outputs)...)
 	}
+	if s.next != nil {
+		part.Kinds = s.next.kinds()
+	}
+	return part
+}
+
+// read does the open spans of a stage that reads records.
+func (r *Run) read(ctx context.Context, s *stage, how reading) error {
+	part := r.newPart(s, nil)
 	g := gateway.New(gateway.Options{
 		Cluster: scanner{r.o.Ranges, r.o.Nodes, part}, Clock: r.o.Clock, WorkBytes: how.bytes,
 		PerStore: perStore, Parallel: perStore * max(1, len(r.o.Nodes.Stores())),
@@ -78,10 +94,10 @@ func (r *Run) addRead(s *stage, page []byte, use func(*locuspb.Output) error) er
 	if err := proto.Unmarshal(page, o); err != nil {
 		return err
 	}
-	if (s.kind == locuspb.Stage_STAGE_JOINED || s.kind == locuspb.Stage_STAGE_SIDE) && s.bytes()+o.Bytes > MaxJoined {
+	if s.kind == locuspb.Stage_STAGE_JOINED && s.bytes()+o.Bytes > r.o.BroadcastBytes {
 		return &api.LimitError{
 			What:  fmt.Sprintf("bytes of the records of join %s, after its own condition (put the larger keyspace first)", r.def.Joins[s.join].As),
-			Limit: MaxJoined, Got: int64(s.bytes() + o.Bytes),
+			Limit: int64(r.o.BroadcastBytes), Got: int64(s.bytes() + o.Bytes),
 		}
 	}
 	if use != nil {
@@ -133,10 +149,11 @@ func runPart(ctx context.Context, nodes Nodes, store ids.StoreID, req *locuspb.R
 // shuffle does the open spans of a stage that reads the rows of the one before. A node that fails gets no further pieces, as long as
 // others are left.
 func (r *Run) shuffle(ctx context.Context, s *stage) error {
-	inputs, stores := s.inputs[0], r.o.Nodes.Stores()
-	held := make(map[ids.StoreID]uint64)
-	for _, o := range inputs.outputs {
+	inputs, stores := s.divided(), r.o.Nodes.Stores()
+	held, total := make(map[ids.StoreID]uint64), uint64(0)
+	for _, o := range inputs {
 		held[ids.StoreID(o.Store)] += o.Bytes
+		total += o.Bytes
 	}
 	slices.SortStableFunc(stores, func(a, b ids.StoreID) int { return cmp.Compare(held[b], held[a]) })
 	all, before := slices.Clone(stores), len(s.outputs)
@@ -150,10 +167,10 @@ func (r *Run) shuffle(ctx context.Context, s *stage) error {
 		pieces := s.open()
 		if s.kind != locuspb.Stage_STAGE_TOP { // it counts the rows from the first one on
 			most := uint64(r.o.PartBytes)
-			size := min(max(inputs.bytes()/uint64(perStore*len(stores)), most/leastPieceShare), most)
+			size := min(max(total/uint64(perStore*len(stores)), most/leastPieceShare), most)
 			pieces = nil
 			for _, span := range s.open() {
-				pieces = append(pieces, shuffle.Cut(inputs.outputs, span, size)...)
+				pieces = append(pieces, shuffle.Cut(inputs, span, size)...)
 			}
 		}
 		failed, err := r.runPieces(ctx, s, pieces, stores)
@@ -173,7 +190,6 @@ func (r *Run) runPieces(ctx context.Context, s *stage, pieces []keys.Span, store
 		rest <- p
 	}
 	close(rest)
-	inputs := listed(s.inputs[0].outputs)
 	var mu sync.Mutex // for s and failed
 	failed = make(map[ids.StoreID]bool)
 	group, ctx := errgroup.WithContext(ctx)
@@ -181,11 +197,11 @@ func (r *Run) runPieces(ctx context.Context, s *stage, pieces []keys.Span, store
 		store := stores[i%len(stores)]
 		group.Go(func() error {
 			for piece, more := pieces[i], true; more; piece, more = <-rest {
-				part := &locuspb.Part{Run: r.name, Pipeline: r.def, Stage: s.kind, Span: api.SpanToProto(piece), Inputs: shuffle.Overlapping(inputs, piece)}
+				part := r.newPart(s, &piece)
 				resp, err := runPart(ctx, r.o.Nodes, store, &locuspb.RunPartRequest{Part: part})
 				var lost *shuffle.LostError
 				// If the inputs are still there, the node that could not read them is at fault.
-				cutOff := errors.As(err, &lost) && !slices.ContainsFunc(inputs, r.goneFrom(ctx, lost.Store))
+				cutOff := errors.As(err, &lost) && !slices.ContainsFunc(slices.Concat(part.Inputs, part.Probes), r.goneFrom(ctx, lost.Store))
 				if err != nil && !message.Retryable(err) && !cutOff {
 					return err
 				}

@@ -167,6 +167,20 @@ var queries = []struct {
 		s.pairs(false, func(o order, city string) { rows = append(rows, fmt.Sprintf("%q %q", o.key, city)) })
 		return rows
 	}},
+	{"join into", into(&locuspb.Pipeline{Source: source(ordersLayout, ""), Joins: withCustomers(true), Select: []string{"amount"}}, "{key}/{c.key ?? 'none'}"), func(s *shop) (rows []string) {
+		for _, o := range s.orders {
+			before := len(rows)
+			for i, c := range s.customers {
+				if c.id == o.customer {
+					rows = append(rows, fmt.Sprintf(`%s/c%03d {"amount":%d}`, o.key, i, o.amount))
+				}
+			}
+			if len(rows) == before {
+				rows = append(rows, fmt.Sprintf(`%s/none {"amount":%d}`, o.key, o.amount))
+			}
+		}
+		return rows
+	}},
 	{"groups into", into(byItem, "{item}"), func(s *shop) []string { return recordsOf(s.byItem()) }},
 	{"top into", into(changed(byItem, func(p *locuspb.Pipeline) { p.By, p.Top = "sum", 70 }), "{item}"), func(s *shop) []string { return recordsOf(greatest(s.byItem(), 70)) }},
 	{"records into", into(&locuspb.Pipeline{Source: source(ordersLayout, "")}, "{customer:04}/{key}"), func(s *shop) (rows []string) {
@@ -188,6 +202,7 @@ func TestStoresDie(t *testing.T) {
 				s := newShop(seed, 1500)
 				f, want := newFake(t, seed, s.records), q.want(s)
 				f.faults, f.chance = int(seed%7), 10*float64(f.partBytes)/(1<<20)
+				f.broadcastBytes = seed % 2 // with the limit 1, joins are shuffled
 				if q.def.Into != 0 {
 					require.Equal(t, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(f.job(q.def))), "seed %d", seed)
 					whole++
@@ -199,6 +214,7 @@ func TestStoresDie(t *testing.T) {
 					require.NotEmpty(t, got, "seed %d: %v", seed, err)
 					require.Equal(t, want[:len(got)], got, "seed %d", seed)
 				}
+				require.Equal(t, len(q.def.Joins) > 0 && seed%2 == 1, f.stages[locuspb.Stage_STAGE_MERGE] > 0, "seed %d", seed)
 				compacted += f.stages[locuspb.Stage_STAGE_COMPACT]
 				f.requireEmpty()
 			}

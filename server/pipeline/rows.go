@@ -48,7 +48,10 @@ func (r *Run) Each(ctx context.Context, keyOrder bool, to Sink) error {
 		return rows.Err()
 	}
 	err := r.despiteLosses(ctx, func() error {
-		if !r.compiled.Sorted() {
+		if err := r.planJoins(ctx, to); err != nil {
+			return err
+		}
+		if !r.compiled.Sorted() && r.scan.shuffled == 0 {
 			return r.stream(ctx, keyOrder, to, pass)
 		}
 		rows, err := r.rows(ctx, to)

@@ -48,6 +48,8 @@ type Options struct {
 	PartBytes int
 	// Version is that of the cluster. Below version.Queries, a join takes whole records, and is always broadcast.
 	Version version.Number
+	// BroadcastBytes is the size up to which joined sources are broadcast; the default and the maximum is MaxJoined.
+	BroadcastBytes uint64
 }
 
 // Run coordinates one execution of a pipeline. It is not safe for concurrent use.
@@ -59,8 +61,10 @@ type Run struct {
 	ts       hlc.Timestamp
 
 	joined        []*stage
-	scan, groups  *stage // groups is nil if the pipeline has none
-	last, compact *stage // the rows are the outputs of one of these
+	planned       bool     // it is decided which joins are shuffled
+	scans         []*stage // the stages that read and join the records; the last one is scan
+	scan, groups  *stage   // groups is nil if the pipeline has none
+	last, compact *stage   // the rows are the outputs of one of these
 	stages        []*stage
 
 	stop    context.CancelFunc
@@ -77,6 +81,9 @@ func NewRun(o Options, name string, def *locuspb.Pipeline, ts hlc.Timestamp) (*R
 	if o.PartBytes == 0 {
 		o.PartBytes = 32 << 20
 	}
+	if o.BroadcastBytes == 0 {
+		o.BroadcastBytes = MaxJoined
+	}
 	r := &Run{o: o, name: name, def: def, compiled: compiled, ts: ts}
 	add := func(s *stage) *stage {
 		r.stages = append(r.stages, s)
@@ -90,7 +97,7 @@ func NewRun(o Options, name string, def *locuspb.Pipeline, ts hlc.Timestamp) (*R
 		r.joined = append(r.joined, add(&stage{kind: side, join: uint32(i), span: api.SpanFromProto(j.GetSource().GetSpan())}))
 	}
 	r.scan = add(&stage{kind: scan, span: api.SpanFromProto(def.GetSource().GetSpan()), inputs: r.joined})
-	r.last = r.scan
+	r.last, r.scans, r.planned = r.scan, []*stage{r.scan}, scan == locuspb.Stage_STAGE_SCAN
 	if compiled.Grouped() {
 		r.groups = add(&stage{kind: locuspb.Stage_STAGE_GROUPS, inputs: []*stage{r.last}})
 		r.last = r.groups
@@ -151,8 +158,11 @@ func tell(ctx context.Context, nodes Nodes, req *locuspb.KeepOutputsRequest) (ou
 // Adopt takes over the outputs that the nodes have of earlier runs with the same name.
 func (r *Run) Adopt(ctx context.Context) {
 	for _, o := range tell(ctx, r.o.Nodes, &locuspb.KeepOutputsRequest{Run: r.name, List: true}) {
+		if !r.planned && (o.Stage == locuspb.Stage_STAGE_PROBE || o.Stage == locuspb.Stage_STAGE_MERGE) {
+			r.shuffleJoins(o.Shuffled)
+		}
 		for _, s := range r.stages {
-			if s.kind == o.Stage && s.join == o.Join {
+			if s.kind == o.Stage && s.join == o.Join && s.shuffled == o.Shuffled {
 				s.add(o)
 			}
 		}
@@ -228,9 +238,20 @@ func (r *Run) complete(ctx context.Context, s *stage, to Sink) error {
 	if s.done() {
 		return nil
 	}
-	for _, in := range s.inputs {
+	if s == r.scan {
+		if err := r.planJoins(ctx, to); err != nil {
+			return err
+		}
+	}
+	for _, in := range s.needs() {
 		if err := r.complete(ctx, in, to); err != nil {
 			return err
+		}
+	}
+	if s == r.scans[0] && !r.compiled.Sorted() {
+		// The positions of rows depend on the bounds of the parts, which may differ when records are read again.
+		for _, merge := range r.scans[1:] {
+			merge.outputs = nil
 		}
 	}
 	if s.readsRecords() {
@@ -240,7 +261,9 @@ func (r *Run) complete(ctx context.Context, s *stage, to Sink) error {
 }
 
 // HasRead reports whether the summary is of all records. After Adopt it may not be, although all rows are there.
-func (r *Run) HasRead() bool { return r.scan.done() && (r.groups == nil || r.groups.done()) }
+func (r *Run) HasRead() bool {
+	return !slices.ContainsFunc(r.scans, func(s *stage) bool { return !s.done() }) && (r.groups == nil || r.groups.done())
+}
 
 // Summary returns the JSON of the query's result without rows, as far as the records were read.
 func (r *Run) Summary() ([]byte, error) {
@@ -251,7 +274,11 @@ func (r *Run) Summary() ([]byte, error) {
 		}
 		joined = append(joined, s.summaries())
 	}
-	out, err := r.compiled.Summary(r.scan.summaries(), joined)
+	var scans [][]byte
+	for _, s := range r.scans {
+		scans = append(scans, s.summaries()...)
+	}
+	out, err := r.compiled.Summary(scans, joined)
 	if err != nil {
 		return nil, err
 	}

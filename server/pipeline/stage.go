@@ -14,7 +14,11 @@ type stage struct {
 	kind   locuspb.Stage
 	join   uint32
 	span   keys.Span // of the records that it reads, or of all keys of rows
-	inputs []*stage
+	inputs []*stage  // for a stage that joins, the sides of its joins
+	// For STAGE_PROBE and STAGE_MERGE: which joins are shuffled, the side of the next such join, and the stage before a
+	// merge. The latter two may be nil.
+	shuffled     uint32
+	next, probes *stage
 	// outputs are in the order of their input spans. Invariant: these are disjoint (rule H1).
 	outputs []*locuspb.Output
 }
@@ -53,6 +57,19 @@ func (s *stage) readsRecords() bool {
 		return true
 	}
 	return false
+}
+
+// needs returns the stages that must be done before this one.
+func (s *stage) needs() []*stage {
+	return slices.DeleteFunc(append(slices.Clone(s.inputs), s.next, s.probes), func(s *stage) bool { return s == nil })
+}
+
+// divided returns the outputs of which each piece of the stage reads its span.
+func (s *stage) divided() []*locuspb.Output {
+	if s.probes != nil {
+		return slices.Concat(s.inputs[0].outputs, s.probes.outputs)
+	}
+	return s.inputs[0].outputs
 }
 
 func (s *stage) done() bool { return len(s.open()) == 0 }

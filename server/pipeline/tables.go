@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -16,9 +17,16 @@ type tables struct {
 	capacity uint64
 	mu       struct {
 		sync.Mutex
-		runs    map[string]*runTables
+		runs    map[tablesID]*runTables
 		changed chan struct{} // closed when tables are loaded or released
 	}
+}
+
+// tablesID names the stage of a run that uses some tables.
+type tablesID struct {
+	run            string
+	stage          locuspb.Stage
+	join, shuffled uint32
 }
 
 type runTables struct {
@@ -30,13 +38,13 @@ type runTables struct {
 
 func newTables(capacity uint64) *tables {
 	t := &tables{capacity: capacity}
-	t.mu.runs, t.mu.changed = make(map[string]*runTables), make(chan struct{})
+	t.mu.runs, t.mu.changed = make(map[tablesID]*runTables), make(chan struct{})
 	return t
 }
 
-// acquire returns the tables of a run. If they are not there, it waits for size bytes and calls load. The caller must call
+// acquire returns the tables of a stage. If they are not there, it waits for size bytes and calls load. The caller must call
 // release.
-func (t *tables) acquire(ctx context.Context, run string, size uint64, load func() ([]*operators.Table, error)) (_ []*operators.Table, release func(), _ error) {
+func (t *tables) acquire(ctx context.Context, run tablesID, size uint64, load func() ([]*operators.Table, error)) (_ []*operators.Table, release func(), _ error) {
 	if size > t.capacity {
 		return nil, nil, &api.LimitError{What: "bytes of all joined records (a quarter of --shuffle-memory)", Limit: int64(t.capacity), Got: int64(size)}
 	}
@@ -62,8 +70,8 @@ func (t *tables) acquire(ctx context.Context, run string, size uint64, load func
 	}
 }
 
-// claim makes the caller a user of a run's tables. If list is nil, it has to load them. If r is nil, it has to wait.
-func (t *tables) claim(run string, size uint64) (r *runTables, list []*operators.Table, changed <-chan struct{}) {
+// claim makes the caller a user of a stage's tables. If list is nil, it has to load them. If r is nil, it has to wait.
+func (t *tables) claim(run tablesID, size uint64) (r *runTables, list []*operators.Table, changed <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch r = t.mu.runs[run]; {
@@ -94,7 +102,7 @@ func (t *tables) makeRoom(size uint64) bool {
 // drop drops the unused tables of some runs.
 func (t *tables) drop(unwanted func(run string, used time.Time) bool) {
 	t.change(func() {
-		maps.DeleteFunc(t.mu.runs, func(run string, r *runTables) bool { return r.users == 0 && unwanted(run, r.used) })
+		maps.DeleteFunc(t.mu.runs, func(id tablesID, r *runTables) bool { return r.users == 0 && unwanted(id.run, r.used) })
 	})
 }
 

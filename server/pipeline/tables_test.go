@@ -20,11 +20,11 @@ func TestTables(t *testing.T) {
 			return []*operators.Table{nil}, nil
 		}
 		acquire := func(run string) func() {
-			_, release, err := cache.acquire(t.Context(), run, 60, load)
+			_, release, err := cache.acquire(t.Context(), tablesID{run: run}, 60, load)
 			require.NoError(t, err)
 			return release
 		}
-		_, _, err := cache.acquire(t.Context(), "a", 60, func() ([]*operators.Table, error) { return nil, errors.New("lost") })
+		_, _, err := cache.acquire(t.Context(), tablesID{run: "a"}, 60, func() ([]*operators.Table, error) { return nil, errors.New("lost") })
 		require.Error(t, err)
 		acquire("a")()
 		release := acquire("a")
@@ -35,11 +35,11 @@ func TestTables(t *testing.T) {
 		require.Equal(t, 1, loads, "there is no room")
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		_, _, err = cache.acquire(ended, "c", 60, load)
+		_, _, err = cache.acquire(ended, tablesID{run: "c"}, 60, load)
 		require.ErrorIs(t, err, context.Canceled)
 		release()
 		synctest.Wait()
 		require.Equal(t, 2, loads)
-		require.NotContains(t, cache.mu.runs, "a")
+		require.NotContains(t, cache.mu.runs, tablesID{run: "a"})
 	})
 }

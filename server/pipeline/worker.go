@@ -102,11 +102,11 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 	if err != nil {
 		return nil, err
 	}
-	p := &work{Worker: w, part: part, compiled: compiled, output: &locuspb.Output{Store: uint64(w.self), Stage: part.Stage, Join: part.Join, Input: part.Span}}
-	var joined []*operators.Table
-	if scans(part.Stage) && len(part.Pipeline.Joins) > 0 {
+	p := &work{Worker: w, part: part, compiled: compiled, output: &locuspb.Output{Store: uint64(w.self), Stage: part.Stage, Join: part.Join, Input: part.Span, Shuffled: part.Shuffled}}
+	segment := operators.Segment{Next: part.Kinds}
+	if p.joins() && len(part.Pipeline.Joins) > 0 {
 		var release func()
-		if joined, release, err = p.joinedTables(ctx); err != nil {
+		if segment.Tables, release, err = p.joinedTables(ctx); err != nil {
 			return nil, err
 		}
 		defer release()
@@ -127,10 +127,12 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 		resp.Read, err = p.scan(ctx, compiled.NewJoined(int(part.Join), p.emit), req.Read)
 	case part.Stage == locuspb.Stage_STAGE_SIDE && req.Read != nil && int(part.Join) < len(part.Pipeline.Joins):
 		resp.Read, err = p.scan(ctx, compiled.NewSide(int(part.Join), p.emit), req.Read)
-	case scans(part.Stage) && req.Read != nil:
+	case part.Stage == locuspb.Stage_STAGE_MERGE && int(part.Join) < len(part.Pipeline.Joins):
+		err = p.merge(ctx, segment)
+	case (part.Stage == locuspb.Stage_STAGE_SCAN || part.Stage == locuspb.Stage_STAGE_PROBE) && req.Read != nil:
 		read := proto.CloneOf(req.Read)
 		read.Function, read.Version, read.Argument = part.Pipeline.Map, part.Pipeline.MapVersion, part.Pipeline.MapArgument
-		resp.Read, err = p.scan(ctx, compiled.NewScan(joined, w.groupBytes, p.emit), read)
+		resp.Read, err = p.scan(ctx, compiled.NewProbe(segment, read.Span.GetStart(), w.groupBytes, p.emit), read)
 	default:
 		err = p.piece(ctx)
 	}
@@ -143,15 +145,11 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 	return resp, err
 }
 
-func scans(s locuspb.Stage) bool {
-	return s == locuspb.Stage_STAGE_SCAN || s == locuspb.Stage_STAGE_PROBE
-}
-
 // openSorter sets p.emit, and returns the sorter that gets its rows.
 func (p *work) openSorter(ctx context.Context) (*shuffle.Sorter, error) {
 	def, stage := p.part.Pipeline, p.part.Stage
 	// These stages make the rows of the result. With a top, only their best rows can be among the first.
-	result := stage == locuspb.Stage_STAGE_GROUPS || scans(stage) && !p.compiled.Grouped()
+	result := stage == locuspb.Stage_STAGE_GROUPS || p.endsJoins() && !p.compiled.Grouped()
 	limit := uint64(0)
 	if result {
 		limit = def.Top
@@ -209,6 +207,7 @@ func (p *work) scan(ctx context.Context, scan *operators.Scan, req *locuspb.RunR
 	if p.output.Input = req.Span; len(read.Resume) > 0 {
 		p.output.Input = &locuspb.Span{Start: req.Span.GetStart(), End: read.Resume}
 	}
+	p.output.Kinds = scan.Kinds()
 	p.output.Summary, err = scan.Finish()
 	return read, err
 }
@@ -242,39 +241,6 @@ func (p *work) piece(ctx context.Context) error {
 
 func (p *work) inputs(outputs []*locuspb.Output) shuffle.Inputs {
 	return shuffle.Inputs{Run: p.part.Run, Outputs: outputs, Fetch: p.node.ReadOutput}
-}
-
-// joinedTables returns the tables of the run's joins. The first part on this node that needs them fetches them.
-func (p *work) joinedTables(ctx context.Context) (_ []*operators.Table, release func(), _ error) {
-	sources := make([]struct {
-		outputs    []*locuspb.Output
-		rows, size uint64
-	}, len(p.part.Pipeline.Joins))
-	total := uint64(0)
-	for _, o := range p.part.Inputs {
-		if int(o.Join) < len(sources) {
-			s := &sources[o.Join]
-			s.outputs, s.rows, s.size = append(s.outputs, o), s.rows+o.Rows, s.size+o.Bytes
-			total += operators.TableSize(o.Rows, o.Bytes)
-		}
-	}
-	return p.tables.acquire(ctx, p.part.Run, total, func() (list []*operators.Table, _ error) {
-		newTable := p.compiled.NewSideTable
-		if p.part.Stage == locuspb.Stage_STAGE_SCAN {
-			newTable = p.compiled.NewTable
-		}
-		for i, s := range sources {
-			table, rows := newTable(i, s.rows, s.size), shuffle.NewReader(ctx, p.inputs(s.outputs), keys.Span{})
-			for rows.Next() {
-				table.Add(rows.Key(), rows.Value())
-			}
-			if err := rows.Err(); err != nil {
-				return nil, err
-			}
-			list = append(list, table)
-		}
-		return list, nil
-	})
 }
 
 // Compile compiles a pipeline. It refuses one with a field that this node does not know, and would ignore (rule R3).

@@ -99,9 +99,12 @@ func (in Inputs) source(o *locuspb.Output) source {
 
 // Overlapping returns the outputs that may have rows in a span.
 func Overlapping(outputs []*locuspb.Output, span keys.Span) []*locuspb.Output {
-	return slices.DeleteFunc(slices.Clone(outputs), func(o *locuspb.Output) bool {
-		return o.Rows == 0 || bytes.Compare(o.Last, bound(span.Start)) < 0 || span.End != nil && bytes.Compare(o.First, span.End) >= 0
-	})
+	return slices.DeleteFunc(slices.Clone(outputs), func(o *locuspb.Output) bool { return outside(o, span) })
+}
+
+// outside reports whether the bounds of an output show that it has no rows in a span.
+func outside(o *locuspb.Output, span keys.Span) bool {
+	return o.Rows == 0 || bytes.Compare(o.Last, bound(span.Start)) < 0 || span.End != nil && bytes.Compare(o.First, span.End) >= 0
 }
 
 // fanIn returns how many of some lanes can be read at the same time. Each needs memory for a block, or for its largest row.
@@ -126,22 +129,15 @@ func NewReader(ctx context.Context, in Inputs, span keys.Span) *Reader {
 	return newReader(ctx, in.lanes(span), span, ReaderMemory)
 }
 
-// Merge calls f with the rows of a span in order, until it returns false or an error. The outputs may be any number: if they
-// are too many, some are first merged into runs on this node. REQUIRES: the caller has reserved the memory of a part.
+// Merge calls f with the rows of a span in order, until it returns false or an error. The outputs may be any number, as
+// for a Merger. REQUIRES: the caller has reserved the memory of a part.
 func (s *Store) Merge(ctx context.Context, in Inputs, span keys.Span, f func(key, value []byte) (more bool, err error)) error {
-	const memory = PartMemory / 2
-	var runs []*output
-	defer func() { deleteAll(runs) }()
-	lanes := in.lanes(span)
-	for most := fanIn(lanes, memory); len(lanes) > most; {
-		n := min(most, len(lanes)-most+1)
-		run, err := s.write(newReader(ctx, lanes[:n], span, memory), 0)
-		if err != nil {
-			return err
-		}
-		runs, lanes = append(runs, run), append(lanes[n:], run.lane())
+	m, err := s.NewMerger(ctx, in, span, PartMemory/2)
+	if err != nil {
+		return err
 	}
-	r := newReader(ctx, lanes, span, memory)
+	defer m.Close()
+	r := m.From(ctx, span.Start)
 	for r.Next() {
 		if more, err := f(r.Key(), r.Value()); err != nil || !more {
 			return err
@@ -149,6 +145,44 @@ func (s *Store) Merge(ctx context.Context, in Inputs, span keys.Span, f func(key
 	}
 	return r.Err()
 }
+
+// Merger reads a span of any number of outputs, as often as needed.
+type Merger struct {
+	lanes  []*lane // readers use copies
+	end    []byte
+	memory int
+	runs   []*output
+}
+
+// NewMerger returns a merger whose readers each fetch about memory bytes ahead. If the outputs are too many for that, it
+// first merges some into runs on this node. The caller must call Close. REQUIRES: the caller has reserved the memory.
+func (s *Store) NewMerger(ctx context.Context, in Inputs, span keys.Span, memory int) (*Merger, error) {
+	m := &Merger{lanes: in.lanes(span), end: span.End, memory: memory}
+	for most := fanIn(m.lanes, memory); len(m.lanes) > most; {
+		n := min(most, len(m.lanes)-most+1)
+		run, err := s.write(newReader(ctx, m.lanes[:n], span, memory), 0)
+		if err != nil {
+			m.Close()
+			return nil, err
+		}
+		clear(m.lanes[:n]) // they keep their last rows
+		m.runs, m.lanes = append(m.runs, run), append(m.lanes[n:], run.lane())
+	}
+	return m, nil
+}
+
+// From returns the rows from a key on. REQUIRES: the key is not below the merger's span.
+func (m *Merger) From(ctx context.Context, key []byte) *Reader {
+	span := keys.Span{Start: key, End: m.end}
+	lanes := make([]*lane, len(m.lanes))
+	for i, l := range m.lanes {
+		lanes[i] = &lane{sources: slices.DeleteFunc(slices.Clone(l.sources), func(s source) bool { return outside(s.info, span) })}
+	}
+	return newReader(ctx, lanes, span, m.memory)
+}
+
+// Close deletes the merger's runs.
+func (m *Merger) Close() { deleteAll(m.runs) }
 
 // Reader merges outputs. It fetches only when its caller needs rows, so a slow caller stops the work behind it. It is not safe
 // for concurrent use.

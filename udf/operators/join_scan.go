@@ -9,7 +9,12 @@ import (
 
 // joining is the state with which a scan pairs its records with their partners.
 type joining struct {
-	tables []*Table
+	tables []*Table // as in a Segment
+	next   Kinds    // of the shuffled join that follows them
+	// position is not nil if the rows go through a shuffled join, and have no order of their own. A row's position,
+	// which consists of this one and its number, then restores the order in which a broadcast join makes the rows.
+	position []byte
+	numbered uint64
 	// For each join: the key that is searched for, earlier searches, and the values of the current partner's fields.
 	// These are in the join's extractor if the row is a whole record, and otherwise in decoded.
 	probes     [MaxJoins][]byte
@@ -66,8 +71,10 @@ func (s *Scan) emitPartner(f *frame) error {
 
 // pair takes the current record with each combination of its partners, from those of one join on.
 func (s *Scan) pair(ctx context.Context, f *frame, join int) error {
-	if f.release(); join == len(s.tables) {
+	if f.release(); join == len(s.p.plan.joins) || s.joined != nil {
 		return s.take(f)
+	} else if join == len(s.tables) {
+		return s.emitProbe(f, join)
 	}
 	t, found := s.tables[join], false
 	key, possible, exact := s.probe(f, join, t.kinds)

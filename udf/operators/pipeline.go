@@ -19,7 +19,9 @@ import (
 //
 //	NewJoined  records ─▶ key of the join        | the record            the rows of a Table
 //	NewSide    records ─▶ key of the join        | the fields in use     the same, from version.Queries on
-//	NewScan    records ─▶ group                  | its aggregates so far, or else as the next line
+//	NewScan    records ─▶ group                  | its aggregates so far, or else as the last three lines
+//	NewProbe   records ─▶ key of a shuffled join | the fields in use     or as NewScan, if no such join is left
+//	NewMerge   those   ─▶ as NewProbe
 //	NewGroups  groups  ─▶ order, and then group  | cells                 for a client
 //	                   ─▶ key in the target      | JSON object           for a keyspace
 //	                   ─▶ order, and then group  | both of these         for a keyspace that takes the first rows: see Unwrap

@@ -137,6 +137,8 @@ func (s *Scan) project(f *frame, rows selection) error {
 		tie := binary.BigEndian.AppendUint64(position[:0], a.matched)
 		if keys != nil {
 			tie = keys.at(i).text
+		} else if s.position != nil {
+			tie = s.nextPosition()
 		}
 		if err := s.emitRow(tie); err != nil {
 			return err
@@ -240,7 +242,7 @@ func (a *accumulator) forgetGroups() {
 // Finish emits what is left, and returns the counts and notes of the scan for Pipeline.Summary. A first byte says whether
 // records that expire became rows of a keyspace.
 func (s *Scan) Finish() (summary []byte, err error) {
-	if s.joined == nil && s.p.grouped {
+	if s.joined == nil && s.p.grouped && !s.shuffles() {
 		if err := s.emitGroups(); err != nil {
 			return nil, err
 		}

@@ -101,6 +101,8 @@ type Config struct {
 	Ranges    gateway.Cluster
 	Holds     HoldService
 	PartBytes int // bytes of records in one part of a pipeline; 0: the default
+	// BroadcastBytes is that of pipeline.Options; 0: the default.
+	BroadcastBytes uint64
 }
 
 // HoldService keeps the timestamp of a pipeline readable beyond the retention window.

@@ -71,7 +71,10 @@ func (p *Pipelines) Run(ctx context.Context) {
 }
 
 func (p *Pipelines) options() pipeline.Options {
-	return pipeline.Options{Nodes: p, Ranges: p.host.Ranges, Clock: p.host.Clock, PartBytes: p.host.PartBytes, Version: p.host.Gate.Version()}
+	return pipeline.Options{
+		Nodes: p, Ranges: p.host.Ranges, Clock: p.host.Clock, Version: p.host.Gate.Version(),
+		PartBytes: p.host.PartBytes, BroadcastBytes: p.host.BroadcastBytes,
+	}
 }
 
 func (p *Pipelines) Stores() []ids.StoreID { return p.host.Cluster().Nodes() }

@@ -65,7 +65,7 @@ on are big endian), bool, and s3 for a string of 3 bytes.
 With --select, the matching records are printed as they arrive, one per line, instead of aggregates; with --by or --top they are
 ordered first. Standard output has only the result; notes about it go to standard error.
 
---join matches each record with the records of a small keyspace, whose fields are a.city and a.key. With --map the records are the outputs
+--join matches each record with the records of another keyspace, whose fields are a.city and a.key. With --map the records are the outputs
 of a function. --into writes the rows into a keyspace, each exactly once, as a job that continues if the command is interrupted. The nodes
 spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.`,
 		Example: "  locus query -k flights --key origin/date/seq --group origin --agg 'count(), mean(delay), p95(delay)' --top 10\n" +

@@ -59,10 +59,10 @@ func (f *pipelineFlags) register(c *cobra.Command) {
 			return nil
 		}
 	}
-	flags.Var(f.addJoin(false), "join", "a small keyspace to join with, and its alias in expressions: 'airports a'")
+	flags.Var(f.addJoin(false), "join", "a keyspace to join with, and its alias in expressions: 'airports a'")
 	flags.Var(f.addJoin(true), "left-join", "like --join, but keep records without a match")
 	flags.Var(ofJoin(func(j *client.Join) *string { return &j.On }), "on", "the condition of the preceding join: 'destination == a.key'")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Where }), "join-where", "filter for the joined keyspace; at most 32 MiB of records may match")
+	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Where }), "join-where", "filter for the joined keyspace, applied before the join")
 	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Key }), "join-key", "like --key, for the joined keyspace")
 	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Layout }), "join-layout", "like --layout, for the joined keyspace")
 	flags.StringVar(&f.mapName, "map", "", "a map function, NAME[@VERSION], whose outputs are the records of the query")
