@@ -160,18 +160,26 @@ func (f *frontends) testCommands(t *testing.T) {
 		"auth " + f.tokens["none"]: anybody, "reset": anybody, "quit": anybody,
 	}
 	for allowed, lines := range map[string]string{
-		readers: "get k,mget k j,exists k,touch k,ttl k,pttl k,expiretime k,pexpiretime k,strlen k,type k,getrange k 0 1,substr k 0 1,scan 0,watch k",
+		readers: "get k,mget k j,exists k,touch k,ttl k,pttl k,expiretime k,pexpiretime k,strlen k,type k,getrange k 0 1,substr k 0 1,scan 0,watch k," +
+			"watch absent,keys k*,dbsize,multi;get k;get j;exec",
 		updaters: "append a 1,incr n,decr n,incrby n 1,decrby n 1,del d,del d e,unlink d,expire d 9,pexpire d 9,expireat d 9,pexpireat d 9,persist d," +
-			"getdel d,getex d,getset d 1,mset d 1,msetnx d 1,set d 1 ex 9,setex d 9 1,psetex d 9 1,setnx d 1,setrange d 0 1",
-		everyUser: "acl whoami,client id,command count,config get save,echo a,hello 2,info,ping,select 0,unwatch,multi;discard",
+			"getdel d,getex d,getset d 1,mset d 1,msetnx d 1,set d 1 ex 9,setex d 9 1,psetex d 9 1,setnx d 1,setrange d 0 1," +
+			"incrbyfloat f 1,msetnx x 1 y 1,multi;incr n;incr m;exec,rename d x,renamenx d x",
+		writers:   "mset d 1 e 1,multi;set d 1;set e 1;exec",
+		everyUser: "acl whoami,client id,command count,config get save,echo a,hello 2,info,ping,select 0,time,unwatch,multi;discard",
 	} {
 		for line := range strings.SplitSeq(lines, ",") {
 			table[line] = allowed
 		}
 	}
-	names := map[string]bool{}
+	table["flushdb"], table["flushall"] = "admin", "admin"
+	names, root := map[string]bool{}, f.redis(t, &f.root)
 	for user := range strings.FieldsSeq(anybody) {
 		for sequence, allowed := range table {
+			if allowed == updaters { // over several groups, only a command that changes something needs write
+				require.Equal(t, "+OK", root.do("SET d 1"))
+				require.Regexp(t, "^:", root.do("DEL x y"))
+			}
 			c, want, answer := f.redis(t, nil), "-NOAUTH", ""
 			if user != "stranger" {
 				want = "-NOPERM"
@@ -188,6 +196,7 @@ func (f *frontends) testCommands(t *testing.T) {
 			c.Close()
 		}
 	}
+	require.Equal(t, "+OK", root.do("SET k 1")) // the later tests read it
 	require.Equal(t, fmt.Sprint(":", len(names)), f.redis(t, &f.root).do("COMMAND COUNT"), "the table has only %v", slices.Sorted(maps.Keys(names)))
 }
 
@@ -243,6 +252,11 @@ func (f *frontends) testRememberedState(t *testing.T) {
 	c.do("SET p/2 1")
 	c.do("AUTH " + f.tokens["prefix"])
 	require.Contains(t, c.do("SCAN 0"), "-NOPERM")
+	for _, beyond := range []string{"KEYS *", "KEYS p*", "DBSIZE", "MGET p/1 k", "WATCH p/3 absent"} {
+		require.Contains(t, c.do(beyond), "-NOPERM", beyond)
+	}
+	require.Equal(t, "p/1 p/2", c.do("KEYS p/*"))
+	require.Equal(t, "1 1", c.do("MGET p/1 p/2"))
 	cursor, key, _ := strings.Cut(c.do("SCAN 0 MATCH p/* COUNT 1"), " ")
 	require.Equal(t, "p/1", key)
 	require.Contains(t, c.do("SCAN "+cursor+" MATCH p/*"), "p/2")

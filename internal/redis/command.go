@@ -2,6 +2,8 @@ package redis
 
 import (
 	"fmt"
+	"math"
+	"time"
 
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -20,6 +22,14 @@ type Tx interface {
 
 // KeepTTL is for Tx.Put.
 const KeepTTL = -1
+
+// Limits that each implementation of Tx applies.
+const (
+	// MaxTTL is the longest time to live that a time.Duration holds, 292 years, in milliseconds. Longer ones are cut to it.
+	MaxTTL = math.MaxInt64 / int64(time.Millisecond)
+	// MaxReadBytes bounds the values that one request reads. Its answers consist of them, and are in memory together.
+	MaxReadBytes = 32 << 20
+)
 
 // Record says when a record was written, and when it expires.
 type Record struct {
@@ -40,7 +50,7 @@ type Command struct {
 	First, Last, Step int
 	// Writes says that the command needs a Tx that can write.
 	Writes bool
-	// Each says that the command deletes each key by itself, and counts those that existed.
+	// Each says that the command deletes its keys and counts those that existed, so it can be split by key.
 	Each    bool
 	prepare func(args [][]byte) (Operation, error)
 }
@@ -130,12 +140,46 @@ func checkKey(key []byte) error {
 	return nil
 }
 
-// checkLength refuses a value with the words that a put has for it.
-func checkLength(n int) error {
-	if n > keys.MaxValueLen {
-		return Error(fmt.Sprintf("ERR value length is %d, more than the limit of %d", n, keys.MaxValueLen))
+// CheckLimits refuses a command, with the right number of arguments, that Redis might run but Locus can't. A transaction must
+// not go on without such a command.
+func (c *Command) CheckLimits(args [][]byte) error {
+	for _, key := range c.Keys(args) {
+		if err := checkKey(key); err != nil {
+			return err
+		}
+	}
+	for _, arg := range args {
+		if err := checkLength(len(arg)); err != nil {
+			return err
+		}
+	}
+	if c.Name == "setrange" && len(args[3]) > 0 {
+		if offset, ok := ParseInt(args[2]); ok && offset <= maxRedisValue-int64(len(args[3])) {
+			return checkLength(int(offset) + len(args[3]))
+		}
 	}
 	return nil
+}
+
+// maxRedisValue is the length of the longest value of Redis.
+const maxRedisValue = 512 << 20
+
+// limitError is the Error for a value that Redis would store, but Locus can't.
+type limitError struct{ reason Error }
+
+func (e limitError) Error() string { return string(e.reason) }
+func (e limitError) Unwrap() error { return e.reason }
+
+// checkLength refuses a value with the words that a put has for it.
+func checkLength(n int) error {
+	if n <= keys.MaxValueLen {
+		return nil
+	}
+	reason := Error(fmt.Sprintf("ERR value length is %d, more than the limit of %d", n, keys.MaxValueLen))
+	if n > maxRedisValue {
+		return reason
+	}
+	return limitError{reason}
 }
 
 // commands is the table of all commands on keys.
@@ -155,6 +199,7 @@ var commands = []*Command{
 	{"getset", 3, 1, 1, 1, true, false, plain(getSet)},
 	{"incr", 2, 1, 1, 1, true, false, step(1)},
 	{"incrby", 3, 1, 1, 1, true, false, stepBy(false)},
+	{"incrbyfloat", 3, 1, 1, 1, true, false, addFloat},
 	{"mget", -2, 1, -1, 1, false, false, plain(mget)},
 	{"mset", -3, 1, -1, 2, true, false, mset("mset", false)},
 	{"msetnx", -3, 1, -1, 2, true, false, mset("msetnx", true)},
@@ -164,6 +209,8 @@ var commands = []*Command{
 	{"pexpiretime", 2, 1, 1, 1, false, false, expiryOf(milliseconds, false)},
 	{"psetex", 4, 1, 1, 1, true, false, setFor("psetex", milliseconds)},
 	{"pttl", 2, 1, 1, 1, false, false, expiryOf(milliseconds, true)},
+	{"rename", 3, 1, 2, 1, true, false, rename(always)},
+	{"renamenx", 3, 1, 2, 1, true, false, rename(ifAbsent)},
 	{"set", -3, 1, 1, 1, true, false, set},
 	{"setex", 4, 1, 1, 1, true, false, setFor("setex", seconds)},
 	{"setnx", 3, 1, 1, 1, true, false, plain(setNX)},

@@ -2,6 +2,7 @@
 // built-in function "locus.redis" share it, so a command gives the same answer wherever it runs.
 //
 //	door ── Lookup, Prepare ── Operation ── Tx: records that were read before
+//	     ├─ Request ── Run ── Tx: a transaction over any keys, which the door runs
 //	     └─ Request ─▶ locus.redis ── Run ── Tx: the group's transaction on the leaseholder
 //
 // What it guarantees: an answer is byte for byte that of Redis 7.0, unless docs/reference/redis.md says otherwise. A command that

@@ -11,7 +11,7 @@ import (
 // Function is the name of the built-in function that runs a Request on a group.
 const Function = "locus.redis"
 
-// Request is the argument of the function: one command, or those of a transaction. Its keys are in one group.
+// Request has one command, or those of a transaction. If its keys are in one group, it can be the argument of the function.
 type Request struct {
 	V3       bool // the version of the answers; see Answer
 	Watched  []Watched
@@ -32,6 +32,17 @@ const flagV3 = 1
 
 // ErrRequest says that a request has another form than this program knows.
 var ErrRequest = errors.New("redis: the request can't be read: its sender may run a newer release")
+
+// Keys returns the keys of the commands, and then the watched ones. REQUIRES: Lookup finds the commands, and their arity is right.
+func (r *Request) Keys() (all [][]byte) {
+	for _, args := range r.Commands {
+		all = append(all, Lookup(args[0]).Keys(args)...)
+	}
+	for _, w := range r.Watched {
+		all = append(all, w.Key)
+	}
+	return all
+}
 
 // Encode encodes the request: the flags, then lists and byte strings, each after its length.
 func (r *Request) Encode() []byte {
@@ -126,7 +137,8 @@ func (d *decoder) count() uint64 {
 func (d *decoder) bytes() []byte { return d.take(d.count()) }
 
 // Run runs the commands of a request one after another. A command that fails with an Error has this as its answer, and the
-// others go on. Any other error ends all: the caller must undo what was written.
+// others go on. Any other error ends all, and so does a value that is too long only for Locus: the caller must undo what was
+// written.
 //
 // The result is nil if a watched key has changed. Otherwise Answers reads it.
 func Run(tx Tx, r *Request) ([]byte, error) {
@@ -146,7 +158,11 @@ func Run(tx Tx, r *Request) ([]byte, error) {
 	for _, args := range r.Commands {
 		a.Bytes = a.Bytes[:0]
 		if err := runOne(tx, args, &a); err != nil {
-			return nil, err
+			own, ok := errors.AsType[Error](err)
+			if !ok || len(r.Commands) > 1 && errors.As(err, new(limitError)) {
+				return nil, err
+			}
+			a.Fail(own)
 		}
 		result = appendBytes(result, a.Bytes)
 	}
@@ -165,14 +181,10 @@ func runOne(tx Tx, args [][]byte, a *Answer) error {
 		return ErrRequest
 	}
 	op, err := c.Prepare(args)
-	if err == nil {
-		err = op(tx, a)
+	if err != nil {
+		return err
 	}
-	if own := Error(""); errors.As(err, &own) {
-		a.Fail(own)
-		return nil
-	}
-	return err
+	return op(tx, a)
 }
 
 // Answers returns the answers in a result of Run, one for each command. ok is false if a watched key had changed.

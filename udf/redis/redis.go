@@ -5,7 +5,6 @@ package redisfunc
 import (
 	"context"
 	"errors"
-	"math"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -30,9 +29,6 @@ func Function() udf.Function {
 	})
 }
 
-// maxRead bounds the bytes of the values that one call reads. Its answers consist of them, and are in memory together.
-const maxRead = 32 << 20
-
 // groupTx adapts the transaction of a call.
 type groupTx struct {
 	udf.StoreTx
@@ -46,8 +42,8 @@ func (t *groupTx) Now() int64 { return t.now.Millis() }
 
 func (t *groupTx) Get(key []byte) (value []byte, found bool, err error) {
 	value, found, err = t.StoreTx.Get(key)
-	if t.read += int64(len(value)); t.read > maxRead {
-		return nil, false, &api.LimitError{What: "bytes read by one transaction", Limit: maxRead, Got: t.read}
+	if t.read += int64(len(value)); t.read > redis.MaxReadBytes {
+		return nil, false, &api.LimitError{What: "bytes read by one transaction", Limit: redis.MaxReadBytes, Got: t.read}
 	}
 	return value, found, err
 }
@@ -69,12 +65,9 @@ func (t *groupTx) Record(key []byte) (r redis.Record, err error) {
 	return r, err
 }
 
-// longest is the longest time to live that a time.Duration holds, 292 years, in milliseconds.
-const longest = math.MaxInt64 / int64(time.Millisecond)
-
 func (t *groupTx) Put(key, value []byte, ttl int64) error {
 	if ttl == redis.KeepTTL {
 		return t.StoreTx.Put(key, value, udf.KeepTTL)
 	}
-	return t.StoreTx.Put(key, value, time.Duration(min(ttl, longest))*time.Millisecond)
+	return t.StoreTx.Put(key, value, time.Duration(min(ttl, redis.MaxTTL))*time.Millisecond)
 }

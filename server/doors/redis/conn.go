@@ -52,7 +52,7 @@ type conn struct {
 	v3     bool // the client has asked for version 3 of the protocol
 	queued *transaction
 	// watched are the keys of WATCH.
-	watched   []redis.Watched
+	watched   []watchedKey
 	watchCost int64       // the memory that was reserved for them
 	looked    time.Time   // when abandoned last looked at the socket
 	waited    bool        // the next commands may have waited for the node to start, or behind a stuck command
@@ -258,7 +258,7 @@ func (c *conn) dispatch(p *pending, args [][]byte) bool {
 		} else if err := c.admit(counted); err != nil {
 			c.turnAway(p, k.Name, err)
 		} else if c.queued != nil {
-			c.queue(p, queuedCommand{args: args, onKeys: true})
+			c.queue(p, queuedCommand{args: args, onKeys: k})
 		} else {
 			c.begin(p, k, args)
 		}

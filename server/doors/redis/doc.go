@@ -1,8 +1,10 @@
 // Package redisdoor serves a keyspace to programs that speak Redis's protocol. The folder is named redis; the package is
 // not, because internal/redis, which knows the commands, is.
 //
-//	client ── reader ─▶ conn ─┬─ keys.go         reads, and calls of locus.redis
-//	                          ├─ transaction.go  MULTI, EXEC, WATCH
+//	client ── reader ─▶ conn ─┬─ keys.go         commands on keys
+//	                          ├─ transaction.go  MULTI and EXEC; watch.go has WATCH
+//	                          ├─ atomic.go       a call of locus.redis for keys of one group, or else a transaction
+//	                          ├─ keyspace.go     KEYS, DBSIZE, FLUSHDB
 //	                          ├─ scan.go, function.go
 //	                          └─ session.go      HELLO, CLIENT, INFO: commands about the connection
 //	client ◀── writer ◀── answers, in the order of the commands
@@ -11,8 +13,8 @@
 //
 // What it guarantees:
 //
-//   - A door is a client like any other (U2, package doors). Writes are calls of a function, or plain puts: atomic, and
-//     once for each command that was read.
+//   - A door is a client like any other (U2, package doors). Writes are calls of a function, transactions or plain puts.
+//     They take effect once for each command that was read, and atomically, except for FLUSHDB and a very large DEL.
 //   - Commands that a client sends without waiting run at the same time, unless they have a key in common. Those run in
 //     their order, and all answers come in the order of the commands.
 //   - The bytes of commands and answers are bounded, for each connection and in sum, and so are connections, values

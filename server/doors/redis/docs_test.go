@@ -23,7 +23,7 @@ func TestDocumentation(t *testing.T) {
 	script, want, err := doctest.Script("../../../docs/reference/redis.md")
 	require.NoError(t, err)
 	require.Greater(t, strings.Count(want, "$ "), 7)
-	for _, key := range []string{"greeting", "visits", "session:42"} { // of an earlier run with -count
+	for _, key := range []string{"greeting", "visits", "session:42", "stock:7", "sold:7"} { // of an earlier run with -count
 		_, err = db.Keyspace("default").Delete(t.Context(), []byte(key))
 		require.NoError(t, err)
 	}

@@ -17,6 +17,7 @@ var words = map[string]string{
 	doors.CodeNotOneGroup:      "CROSSSLOT Keys in request don't hash to the same slot:",
 	doors.CodePermissionDenied: "NOPERM",
 	doors.CodeRateLimited:      "TRYAGAIN",
+	doors.CodeConflict:         "TRYAGAIN",
 	doors.CodeDiskFull:         "OOM",
 	doors.CodeOverloaded:       "TRYAGAIN",
 	doors.CodeStopping:         "TRYAGAIN",

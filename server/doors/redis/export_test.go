@@ -6,5 +6,8 @@ func (d *Door) Free() int64 { return d.memory.free.Load() }
 // MaxUnsent bounds the answers that wait for a client.
 const MaxUnsent = maxUnsent
 
+// NeedsTransaction reports whether the door runs commands as a transaction after their call has failed.
+func NeedsTransaction(err error) bool { return needsTransaction(err) }
+
 // Delayed returns options with which the process always, or never, seems to have just paused.
 func Delayed(is bool) Options { return Options{delayed: &is} }

@@ -22,9 +22,6 @@ const (
 
 var errLongAnswer = redis.Error(fmt.Sprintf("ERR the values have more than the limit of %d bytes: ask for fewer keys", maxAnswer))
 
-// function runs commands on the leaseholder of a group.
-var function = client.NewFunc[[]byte, []byte](redis.Function, client.Raw)
-
 // try runs a command on keys, and adds its answer unless it fails.
 func (c *conn) try(ctx context.Context, p *pending, k *redis.Command, args [][]byte) error {
 	a := &p.answer
@@ -32,12 +29,14 @@ func (c *conn) try(ctx context.Context, p *pending, k *redis.Command, args [][]b
 	if err != nil {
 		return err
 	}
-	ks, release, err := c.d.keyspace(ctx, p.caller)
+	db, release, err := c.d.o.Client.Acquire(ctx, p.caller)
 	if err != nil {
 		return err
 	}
 	defer release()
-	keys := k.Keys(args)
+	ks, keys := db.Keyspace(c.d.o.Keyspace), k.Keys(args)
+	var answers [][]byte
+	r := &redis.Request{V3: a.V3, Commands: [][][]byte{args}}
 	switch {
 	case !k.Writes:
 		records, err := c.read(ctx, ks, p, keys)
@@ -52,28 +51,24 @@ func (c *conn) try(ctx context.Context, p *pending, k *redis.Command, args [][]b
 		}
 		a.Status("OK")
 		return nil
-	case k.Each:
+	case k.Each && len(keys) == 1:
 		return removeAll(ctx, ks, keys, a)
 	case returnsValue(k, args):
 		if err := c.beginValue(p); err != nil {
 			return err
 		}
 		defer c.d.endValue()
+		answers, _, err = call(ctx, ks, r, keys[0])
+	default:
+		answers, _, err = c.d.atomically(ctx, db, r)
+		if k.Each && needsSingleDeletes(err) {
+			return removeAll(ctx, ks, keys, a)
+		}
 	}
-	answers, _, err := call(ctx, ks, &redis.Request{V3: a.V3, Commands: [][][]byte{args}}, keys[0])
 	if err == nil {
 		a.Bytes = append(a.Bytes, answers[0]...)
 	}
 	return err
-}
-
-// call runs commands on the leaseholder of a key's group. ok is false if a watched key has changed.
-func call(ctx context.Context, ks *client.Keyspace, r *redis.Request, key []byte) (answers [][]byte, ok bool, err error) {
-	result, err := function.Call(ctx, ks.Group(key), r.Encode())
-	if err != nil {
-		return nil, false, err
-	}
-	return redis.Answers(result, len(r.Commands))
 }
 
 // returnsValue says whether a command that writes returns a value, which may be long.
@@ -139,16 +134,16 @@ var errReadOnly = errors.New("redis: a read-only command attempted a write")
 func (records) Put(_, _ []byte, _ int64) error { return errReadOnly }
 func (records) Delete([]byte) error            { return errReadOnly }
 
-// read reads keys, each by itself: the newest value at some moment between the command and its answer.
+// read reads the newest values of keys. It reads several at one timestamp, so that it sees all of a transaction or nothing.
 func (c *conn) read(ctx context.Context, ks *client.Keyspace, p *pending, keys [][]byte) (records, error) {
 	r := records{now: time.Now().UnixMilli(), items: make(map[string]client.Item, len(keys))}
 	var mu sync.Mutex // guards r.items and what p holds
-	one := func(key []byte) error {
+	one := func(key []byte, opts ...client.ReadOption) error {
 		if err := c.beginValue(p); err != nil {
 			return err
 		}
 		defer c.d.endValue()
-		item, err := get(ctx, ks, key)
+		item, err := get(ctx, ks, key, opts...)
 		if err != nil || item.Value == nil {
 			return err
 		}
@@ -166,17 +161,21 @@ func (c *conn) read(ctx context.Context, ks *client.Keyspace, p *pending, keys [
 	if len(keys) == 1 {
 		return r, one(keys[0])
 	}
+	at, err := ks.FreshKeys(ctx, keys)
+	if err != nil {
+		return r, err
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(keysAtOnce)
 	for _, key := range keys {
-		group.Go(func() error { return one(key) })
+		group.Go(func() error { return one(key, client.AtTimestamp(at)) })
 	}
 	return r, group.Wait()
 }
 
 // get reads a record. Its value is nil if there is none.
-func get(ctx context.Context, ks *client.Keyspace, key []byte) (client.Item, error) {
-	item, err := ks.Get(ctx, key)
+func get(ctx context.Context, ks *client.Keyspace, key []byte, opts ...client.ReadOption) (client.Item, error) {
+	item, err := ks.Get(ctx, key, opts...)
 	if errors.Is(err, client.ErrNotFound) {
 		return client.Item{}, nil
 	}

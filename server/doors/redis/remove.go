@@ -12,6 +12,13 @@ import (
 	"github.com/locuskv/locus/server/doors"
 )
 
+// needsSingleDeletes reports whether an atomic DEL has done nothing, for a reason that does not apply to one key at a time: it
+// exceeds a limit of transactions, a disk is nearly full, or the cluster is too old for transactions.
+func needsSingleDeletes(err error) bool {
+	code := doors.Code(err)
+	return code == doors.CodeTooLarge || code == doors.CodeDiskFull || code == doors.CodeInvalid
+}
+
 // removeAll deletes each key by itself, and answers how many existed.
 func removeAll(ctx context.Context, ks *client.Keyspace, keys [][]byte, a *redis.Answer) error {
 	var removed atomic.Int64
@@ -31,14 +38,19 @@ func removeAll(ctx context.Context, ks *client.Keyspace, keys [][]byte, a *redis
 	case err == nil:
 		a.Int(removed.Load())
 	case len(keys) > 1:
-		// The error may be that nothing was done, which is true of one key only.
-		word := redis.Error("ERR")
-		if errors.As(err, new(*client.DeniedError)) {
-			word = "NOPERM"
-		}
-		err = errors.Join(word+" some of the keys may have been deleted: "+errorOf(err), err) // the cause is audited
+		err = partlyDeleted(err)
 	}
 	return err
+}
+
+// partlyDeleted returns the error of a command that deletes many keys. Its cause may say that nothing was done, which is true of
+// one key only.
+func partlyDeleted(cause error) error {
+	word := redis.Error("ERR")
+	if errors.As(cause, new(*client.DeniedError)) {
+		word = "NOPERM"
+	}
+	return errors.Join(word+" some of the keys may have been deleted: "+errorOf(cause), cause) // the cause is audited
 }
 
 // remove deletes a key. While a disk is nearly full, ranges take no calls that may write, but they take deletes.

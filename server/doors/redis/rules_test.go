@@ -189,56 +189,6 @@ func TestClientOfNodes(t *testing.T) {
 	require.ErrorContains(t, err, "no connection to "+address+": it is the address of a Redis port, not that of a node's --listen")
 }
 
-// TestCrossSlot: a keyspace without a rule for groups has each key for itself, so only commands on one key are atomic.
-func TestCrossSlot(t *testing.T) {
-	_, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{})
-	c := dial(t, "tcp", address)
-	require.Contains(t, c.do("MSET a 1 b 2"), "-CROSSSLOT ")
-	require.Equal(t, "+OK\r\n", c.do("MSET a 1"))
-	c.send("MULTI\r\nSET a 1\r\nSET b 1\r\nEXEC\r\n")
-	require.Equal(t, "+OK\r\n+QUEUED\r\n+QUEUED\r\n", c.answer()+c.answer()+c.answer())
-	require.Contains(t, c.answer(), "-CROSSSLOT ")
-	require.Equal(t, "*2\r\n$1\r\n1\r\n$-1\r\n", c.do("MGET a b"))
-	require.Equal(t, ":1\r\n", c.do("DEL a b"))
-}
-
-// TestWatchedKeyOfAnotherGroup: the leaseholder of the commands can't see such a key, and must not take it for one that does not
-// exist, in WATCH or in a command.
-func TestWatchedKeyOfAnotherGroup(t *testing.T) {
-	_, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{})
-	c, other := dial(t, "tcp", address), dial(t, "tcp", address)
-	require.Equal(t, "+OK\r\n", c.do("WATCH x"))
-	require.Equal(t, "+OK\r\n", other.do("SET x 1"))
-	for _, commands := range []string{"SET a 1", "TTL x\r\nSET a 1"} {
-		c.send("MULTI\r\n" + commands + "\r\nEXEC\r\n")
-		for range strings.Count(commands, "\n") + 2 {
-			require.Equal(t, byte('+'), c.answer()[0])
-		}
-		require.Contains(t, c.answer(), "-CROSSSLOT ")
-	}
-	require.Equal(t, "$-1\r\n", c.do("GET a"))
-}
-
-// TestCrossSlotWhateverExists: keys of several groups are refused as such, whichever of them exist or have changed. Clients repeat
-// a transaction whose answer is nil, and would do so for ever.
-func TestCrossSlotWhateverExists(t *testing.T) {
-	for name, o := range map[string]client.KeyspaceOptions{"range": {}, "hash": {Partition: client.PartitionHash}, "tags": tags} {
-		t.Run(name, func(t *testing.T) {
-			_, address := serve(t, o, redisdoor.Options{})
-			c, other := dial(t, "tcp", address), dial(t, "tcp", address)
-			require.Equal(t, "+OK\r\n", c.do("SET {a}1 old"))
-			for _, change := range []string{"PING", "SET {a}1 old", "SET {b}1 old"} {
-				require.Equal(t, "+OK\r\n", c.do("WATCH {a}1 {b}1"))
-				require.Equal(t, byte('+'), other.do(change)[0])
-				require.Equal(t, "+OK\r\n+QUEUED\r\n", c.do("MULTI")+c.do("SET {a}1 new"))
-				require.Contains(t, c.do("EXEC"), "-CROSSSLOT ", change)
-			}
-			require.Contains(t, c.do("MSETNX {a}1 new {b}1 new"), "-CROSSSLOT ")
-			require.Equal(t, "$3\r\nold\r\n", c.do("GET {a}1"))
-		})
-	}
-}
-
 // TestScan: a scan returns every key once, in pages that begin where the last one ended. A cursor belongs to its node.
 func TestScan(t *testing.T) {
 	for name, o := range map[string]client.KeyspaceOptions{"range": {}, "hash": {Partition: client.PartitionHash}} {

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -177,6 +178,116 @@ var scripts = map[string]string{
 		SET {t}n 5 EX 100
 		INCR {t}n
 		TTL {t}n`,
+	"floats": `INCRBYFLOAT {t}a 0.1
+		INCRBYFLOAT {t}a 0.2
+		GET {t}a
+		INCRBYFLOAT {t}a -0.3
+		SET {t}a 10.50 EX 100
+		INCRBYFLOAT {t}a 0.1
+		INCRBYFLOAT {t}a -5
+		TTL {t}a
+		SET {t}a 5.0e3
+		INCRBYFLOAT {t}a 2.0E2
+		INCR {t}a
+		INCRBYFLOAT {t}a 1000.1
+		INCRBYFLOAT {t}a .5
+		INCRBYFLOAT {t}a +5.
+		INCRBYFLOAT {t}a 010
+		INCRBYFLOAT {t}a 0x10
+		INCRBYFLOAT {t}a -0X1.8p1
+		INCRBYFLOAT {t}a 1e30
+		INCRBYFLOAT {t}b -1e-18
+		INCRBYFLOAT {t}b 1e-17
+		INCRBYFLOAT {t}b 1e-4000
+		INCRBYFLOAT {t}c -0
+		INCRBYFLOAT {t}c 1e4932
+		INCRBYFLOAT {t}c 1e4932
+		INCRBYFLOAT {t}d 1e4933
+		INCRBYFLOAT {t}d 1e-5000
+		INCRBYFLOAT {t}d 1e999999999999
+		INCRBYFLOAT {t}d inf
+		INCRBYFLOAT {t}d -Infinity
+		INCRBYFLOAT {t}d nan
+		INCRBYFLOAT {t}d ""
+		INCRBYFLOAT {t}d " 1"
+		INCRBYFLOAT {t}d "1 "
+		INCRBYFLOAT {t}d 1e
+		INCRBYFLOAT {t}d 1/2
+		INCRBYFLOAT {t}d 1_0
+		INCRBYFLOAT {t}d 0b1
+		INCRBYFLOAT {t}d
+		EXISTS {t}d
+		SET {t}d x
+		INCRBYFLOAT {t}d 1
+		SET {t}d inf
+		INCRBYFLOAT {t}d -inf`,
+	"renames": `RENAME {t}a {t}z
+		RENAMENX {t}a {t}z
+		RENAME {t}a {t}a
+		RENAME {t}a
+		SET {t}a 1 PXAT 4102444800123
+		RENAME {t}a {t}a
+		RENAMENX {t}a {t}a
+		RENAME {t}a {t}z
+		MGET {t}a {t}z
+		PEXPIRETIME {t}z
+		SET {t}b ""
+		RENAMENX {t}b {t}z
+		RENAMENX {t}none {t}z
+		RENAME {t}b {t}z
+		MGET {t}b {t}z
+		TTL {t}z
+		RENAMENX {t}z {t}c
+		MULTI
+		SET {t}a 5 PXAT 4102444800456
+		RENAME {t}a {t}z
+		RENAME {t}a {t}z
+		INCRBYFLOAT {t}z 0.5
+		PEXPIRETIME {t}z
+		EXEC
+		PEXPIRETIME {t}z`,
+	"whole keyspace": `DBSIZE
+		KEYS *
+		FLUSHDB
+		MSET {t}a 1 {t}zz "not JSON" {t}* ""
+		SET {t}gone 1 PXAT 1
+		EXISTS {t}gone
+		DBSIZE
+		DBSIZE x
+		KEYS {t}z*
+		KEYS *zz
+		KEYS {t}[a-c]
+		KEYS {t}\*
+		KEYS {t}a
+		KEYS {t}z
+		KEYS ""
+		KEYS
+		FLUSHDB x
+		FLUSHALL SYNC ASYNC
+		DBSIZE
+		FLUSHDB async
+		DBSIZE
+		SET {t}a 1
+		WATCH {t}a
+		FLUSHALL
+		MULTI
+		SET {t}z 1
+		EXEC
+		KEYS *
+		TIME x`,
+	"watched keys that do not exist": `WATCH {t}a {t}z
+		SET {t}z 1
+		DEL {t}z
+		MULTI
+		SET {t}a 1
+		EXEC
+		WATCH {t}a {t}z
+		DEL {t}a {t}z
+		SET {t}b 1
+		MULTI
+		SET {t}a 2
+		EXEC
+		MGET {t}a {t}z`,
 	"keys": `EXISTS {t}a
 		SET {t}a 12345
 		EXISTS {t}a {t}a {t}b
@@ -389,25 +500,60 @@ func ofAnyVersion(answer string) string {
 	return strings.ReplaceAll(answer, ", with args beginning with: \r\n", "\r\n")
 }
 
+// layouts are keyspaces in which the keys that begin with {t} are one group, or are spread over several ranges.
+var layouts = map[string]client.KeyspaceOptions{
+	"group":  tags,
+	"ranges": {SplitAt: [][]byte{[]byte("{t}1"), []byte("{t}3"), []byte("{t}b"), []byte("{t}n")}},
+}
+
 // TestSameAnswers runs the scripts against a real Redis and against the door, and compares the answers byte for byte.
 func TestSameAnswers(t *testing.T) {
 	socket := startRedis(t)
-	for version, greeting := range versions {
-		for name, script := range scripts {
-			t.Run(version+"/"+name, func(t *testing.T) {
-				_, address := serve(t, tags, redisdoor.Options{})
-				real, door := dial(t, "unix", socket), dial(t, "tcp", address)
-				real.do("FLUSHALL")
-				real.do(greeting)
-				door.do(greeting)
-				for i, line := range strings.Split(script, "\n") {
-					if line = strings.TrimLeft(line, "\t"); !differs.MatchString(line) {
-						require.Equal(t, ofAnyVersion(real.do(line)), ofAnyVersion(door.do(line)), "line %d: %s", i+1, line)
-					}
+	for layout, o := range layouts {
+		t.Run(layout, func(t *testing.T) {
+			_, address := serve(t, o, redisdoor.Options{})
+			for version, greeting := range versions {
+				for name, script := range scripts {
+					t.Run(version+"/"+name, func(t *testing.T) {
+						if name == "floats" && runtime.GOARCH != "amd64" {
+							t.Skip("the precision of Redis depends on the processor")
+						}
+						real, door := dial(t, "unix", socket), dial(t, "tcp", address)
+						require.Equal(t, real.do("FLUSHALL"), door.do("FLUSHALL"))
+						real.do(greeting)
+						door.do(greeting)
+						for i, line := range strings.Split(script, "\n") {
+							if line = strings.TrimLeft(line, "\t"); !differs.MatchString(line) {
+								require.Equal(t, ofAnyVersion(real.do(line)), ofAnyVersion(door.do(line)), "line %d: %s", i+1, line)
+							}
+						}
+					})
 				}
-			})
+			}
+		})
+	}
+}
+
+// TestSameFloats adds random numbers of all magnitudes.
+func TestSameFloats(t *testing.T) {
+	if runtime.GOARCH != "amd64" {
+		t.Skip("the precision of Redis depends on the processor")
+	}
+	real := dial(t, "unix", startRedis(t))
+	_, address := serve(t, tags, redisdoor.Options{})
+	door, r := dial(t, "tcp", address), rand.New(rand.NewPCG(3, 4))
+	const n = 2000
+	text := "MULTI\r\n"
+	for i := range n {
+		text += fmt.Sprintf("INCRBYFLOAT {t}%d %.*fe%d\r\n", i/4, r.IntN(22), r.NormFloat64(), r.IntN(44)-22)
+	}
+	for _, c := range []*conn{real, door} {
+		c.send(text)
+		for range n + 1 {
+			require.Equal(t, byte('+'), c.answer()[0])
 		}
 	}
+	require.Equal(t, strings.Fields(real.do("EXEC")), strings.Fields(door.do("EXEC")))
 }
 
 // TestSameProtocol: what is not quite a command gets the answer that Redis gives, and the connection ends or goes on as
@@ -463,8 +609,14 @@ func TestBrowsers(t *testing.T) {
 
 // TestSameRandom sends random commands in pipelines of random length to a real Redis and to the door.
 func TestSameRandom(t *testing.T) {
+	for layout, o := range layouts {
+		t.Run(layout, func(t *testing.T) { testSameRandom(t, o) })
+	}
+}
+
+func testSameRandom(t *testing.T, o client.KeyspaceOptions) {
 	socket := startRedis(t)
-	_, address := serve(t, tags, redisdoor.Options{})
+	_, address := serve(t, o, redisdoor.Options{})
 	real, door := dial(t, "unix", socket), dial(t, "tcp", address)
 	r := rand.New(rand.NewPCG(1, 2))
 	pick := func(from ...string) string { return from[r.IntN(len(from))] }
@@ -494,10 +646,11 @@ func TestSameRandom(t *testing.T) {
 			return []string{pick("EXPIRE", "EXPIREAT"), key(), number(), pick("NX", "XX", "GT", "LT")}
 		},
 		func() []string { return []string{pick("MULTI", "EXEC", "DISCARD", "EXEC", "PING")} },
+		func() []string { return []string{pick("RENAME", "RENAMENX"), key(), key()} },
 		func() []string { return []string{"WATCH", key()} },
 		func() []string { return []string{"GETRANGE", key(), number(), number()} },
 	}
-	rounds := 400
+	rounds := 250
 	if testing.Short() {
 		rounds = 50
 	}
@@ -507,10 +660,6 @@ func TestSameRandom(t *testing.T) {
 		first := len(sent)
 		for range 1 + r.IntN(20) {
 			c := commands[r.IntN(len(commands))]()
-			if c[0] == "WATCH" { // a key that does not exist, as before, counts as changed for Redis alone
-				sent = append(sent, []string{"SET", c[1], "1"})
-				text += bulk("SET", c[1], "1")
-			}
 			sent = append(sent, c)
 			text += bulk(c...)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"strconv"
 	"sync"
@@ -166,26 +167,15 @@ func scanNext(ctx context.Context, ks *client.Keyspace, after []byte, o scanOpti
 	if o.none {
 		return nil, nil, nil
 	}
-	if prefix := redis.Prefix(o.match); len(prefix) > 0 {
-		found, last, err = scanSpan(ctx, ks, ks.Prefix(prefix).After(after), o)
-		// Keyspaces that are partitioned by hash have no order by which to find a prefix.
-		if invalid := (*client.InvalidArgumentError)(nil); !errors.As(err, &invalid) {
-			return found, last, err
-		}
-	}
-	return scanSpan(ctx, ks, ks.All().After(after), o)
-}
-
-func scanSpan(ctx context.Context, ks *client.Keyspace, span client.Span, o scanOptions) (found [][]byte, last []byte, err error) {
 	n, began := 0, time.Now()
-	for item, err := range ks.Scan(ctx, span, client.KeysOnly(), client.Limit(o.count)) {
+	for key, err := range candidates(ctx, ks, o.match, after, o.count) {
 		if err != nil {
 			return nil, nil, err
 		}
 		n++
-		last = item.Key
-		if o.match == nil || redis.Match(o.match, item.Key) {
-			found = append(found, item.Key)
+		last = key
+		if o.match == nil || redis.Match(o.match, key) {
+			found = append(found, key)
 		}
 		if time.Since(began) > scanTime {
 			return found, last, nil
@@ -195,4 +185,29 @@ func scanSpan(ctx context.Context, ks *client.Keyspace, span client.Span, o scan
 		last = nil
 	}
 	return found, last, nil
+}
+
+// candidates yields the keys after one that may fit a pattern, up to a limit unless that is 0. An error is the last thing that
+// it yields.
+func candidates(ctx context.Context, ks *client.Keyspace, pattern, after []byte, limit int) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		some := false
+		scan := func(span client.Span) error {
+			for item, err := range ks.Scan(ctx, span.After(after), client.KeysOnly(), client.Limit(limit)) {
+				if err != nil || !yield(item.Key, nil) {
+					return err
+				}
+				some = true
+			}
+			return nil
+		}
+		err := scan(ks.Prefix(redis.Prefix(pattern)))
+		// Keyspaces that are partitioned by hash have no order by which to find a prefix.
+		if !some && errors.As(err, new(*client.InvalidArgumentError)) {
+			err = scan(ks.All())
+		}
+		if err != nil {
+			yield(nil, err)
+		}
+	}
 }

@@ -38,19 +38,24 @@ func init() {
 		"client":   {arity: -2, run: clientCommand},
 		"command":  {arity: -1, run: commandCommand},
 		"config":   {arity: -2, run: configCommand},
+		"dbsize":   {arity: 1, run: countKeys, alone: true, data: true},
 		"discard":  {arity: 1, run: discard, admission: uncounted, atOnce: true},
 		"echo":     {arity: 2, run: func(_ *conn, args [][]byte, a *redis.Answer) error { a.Bulk(args[1]); return nil }},
 		"exec":     {arity: 1, run: exec, atOnce: true, data: true},
 		"fcall":    {arity: -3, run: fcall, alone: true, data: true},
 		"fcall_ro": {arity: -3, run: fcallRO, alone: true, data: true},
+		"flushall": {arity: -1, run: flush, alone: true, data: true},
+		"flushdb":  {arity: -1, run: flush, alone: true, data: true},
 		"hello":    {arity: -1, run: hello, admission: anonymous},
 		"info":     {arity: -1, run: info},
+		"keys":     {arity: 2, run: listKeys, alone: true, data: true},
 		"multi":    {arity: 1, run: multi, admission: uncounted, atOnce: true},
 		"ping":     {arity: -1, run: ping},
 		"quit":     {arity: -1, run: ok, admission: anonymous, atOnce: true},
 		"reset":    {arity: 1, run: reset, admission: anonymous, atOnce: true},
 		"scan":     {arity: -2, run: scan, alone: true, data: true},
 		"select":   {arity: 2, run: selectCommand},
+		"time":     {arity: 1, run: timeCommand},
 		"unwatch":  {arity: 1, run: unwatch, admission: uncounted},
 		"watch":    {arity: -2, run: watch, atOnce: true, data: true},
 	}
@@ -70,6 +75,15 @@ func ping(_ *conn, args [][]byte, a *redis.Answer) error {
 	default:
 		return redis.WrongNumber("ping")
 	}
+	return nil
+}
+
+// timeCommand returns the node's wall clock, in seconds and microseconds.
+func timeCommand(_ *conn, _ [][]byte, a *redis.Answer) error {
+	now := time.Now()
+	a.Array(2)
+	a.Text(strconv.FormatInt(now.Unix(), 10))
+	a.Text(strconv.Itoa(now.Nanosecond() / 1000))
 	return nil
 }
 
@@ -244,8 +258,13 @@ func describe(name string, a *redis.Answer) {
 			return
 		}
 		k, flag = &redis.Command{Arity: s.arity}, "fast"
-		if name == "fcall" || name == "fcall_ro" {
+		switch name {
+		case "fcall", "fcall_ro":
 			flag = "movablekeys"
+		case "flushall", "flushdb":
+			flag = "write"
+		case "dbsize", "keys", "scan":
+			flag = "readonly"
 		}
 	}
 	if k.Writes {

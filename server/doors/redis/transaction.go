@@ -3,13 +3,16 @@ package redisdoor
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/locuskv/locus/internal/redis"
 )
 
-// maxWatched is how many keys a connection can watch.
-const maxWatched = 1000
+const (
+	// maxQueued bounds the memory of the commands since MULTI. It holds as many SETs as a transaction can write.
+	maxQueued = 16 << 20
+	// queuedOverhead is the part of commandOverhead that a command on keys needs while it is queued.
+	queuedOverhead = 256
+)
 
 // transaction has the commands since MULTI.
 type transaction struct {
@@ -20,7 +23,7 @@ type transaction struct {
 
 type queuedCommand struct {
 	args   [][]byte
-	onKeys bool // otherwise it is about the connection
+	onKeys *redis.Command // nil: it is about the connection
 }
 
 var (
@@ -28,18 +31,25 @@ var (
 	errNested  = redis.Error("ERR MULTI calls can not be nested")
 	errNoMulti = "ERR %s without MULTI"
 	errAborted = redis.Error("EXECABORT Transaction discarded because of previous errors.")
-	errLongTx  = redis.Error(fmt.Sprintf("ERR the transaction is longer than the limit of %d bytes", redis.MaxRequestBytes))
+	errLongTx  = redis.Error(fmt.Sprintf("ERR the transaction is longer than the limit of %d bytes", maxQueued))
 )
 
 // queue adds a command to the transaction, which takes over its memory.
 func (c *conn) queue(p *pending, cmd queuedCommand) {
-	t := c.queued
-	if t.cost+p.cost > redis.MaxRequestBytes {
+	t, cost := c.queued, p.cost
+	if cmd.onKeys != nil {
+		if err := cmd.onKeys.CheckLimits(cmd.args); err != nil {
+			c.refuse(p, err)
+			return
+		}
+		cost -= commandOverhead - queuedOverhead
+	}
+	if t.cost+cost > maxQueued {
 		c.refuse(p, errLongTx)
 		return
 	}
-	t.cost += p.cost
-	p.cost = 0
+	t.cost += cost
+	p.cost -= cost
 	t.commands = append(t.commands, cmd)
 	p.answer.Status("QUEUED")
 }
@@ -62,12 +72,6 @@ func (c *conn) dropTransaction() {
 	c.forget()
 }
 
-// forget ends WATCH.
-func (c *conn) forget() {
-	c.d.memory.release(c.watchCost)
-	c.watched, c.watchCost = nil, 0
-}
-
 func discard(c *conn, _ [][]byte, a *redis.Answer) error {
 	if c.queued == nil {
 		return redis.Error(fmt.Sprintf(errNoMulti, "DISCARD"))
@@ -77,45 +81,7 @@ func discard(c *conn, _ [][]byte, a *redis.Answer) error {
 	return nil
 }
 
-func watch(c *conn, args [][]byte, a *redis.Answer) error {
-	if c.queued != nil {
-		return redis.Error("ERR WATCH inside MULTI is not allowed")
-	}
-	if len(c.watched)+len(args)-1 > maxWatched {
-		return redis.Error(fmt.Sprintf("ERR a connection can watch at most %d keys", maxWatched))
-	}
-	ctx := context.Background()
-	ks, release, err := c.d.keyspace(ctx, c.caller)
-	if err != nil {
-		return err
-	}
-	defer release()
-	for _, key := range args[1:] {
-		if slices.ContainsFunc(c.watched, func(w redis.Watched) bool { return string(w.Key) == string(key) }) {
-			continue
-		}
-		item, err := get(ctx, ks, key)
-		if err != nil {
-			return err
-		}
-		cost := int64(len(key)) + 2*argumentOverhead
-		if !c.d.memory.reserve(cost) {
-			return errBusy
-		}
-		c.watchCost += cost
-		c.watched = append(c.watched, redis.Watched{Key: append([]byte{}, key...), Written: recordOf(item).Written})
-	}
-	a.Status("OK")
-	return nil
-}
-
-func unwatch(c *conn, _ [][]byte, a *redis.Answer) error {
-	c.forget()
-	a.Status("OK")
-	return nil
-}
-
-// exec runs the commands on keys at once, on the leaseholder of their group, and then those about the connection.
+// exec runs the commands on keys atomically, and then those about the connection.
 func exec(c *conn, _ [][]byte, a *redis.Answer) error {
 	if c.queued == nil {
 		return redis.Error(fmt.Sprintf(errNoMulti, "EXEC"))
@@ -137,7 +103,7 @@ func exec(c *conn, _ [][]byte, a *redis.Answer) error {
 	}
 	a.Array(len(t.commands))
 	for _, cmd := range t.commands {
-		if cmd.onKeys {
+		if cmd.onKeys != nil {
 			a.Bytes = append(a.Bytes, answers[0]...)
 			answers = answers[1:]
 			continue
@@ -149,29 +115,30 @@ func exec(c *conn, _ [][]byte, a *redis.Answer) error {
 	return nil
 }
 
-func (c *conn) execOnKeys(t *transaction, watched []redis.Watched) (answers [][]byte, ok bool, err error) {
-	r := &redis.Request{V3: c.v3, Watched: watched}
-	var key []byte // of the group
+func (c *conn) execOnKeys(t *transaction, watched []watchedKey) (answers [][]byte, ok bool, err error) {
+	r := &redis.Request{V3: c.v3}
+	for _, w := range watched {
+		r.Watched = append(r.Watched, w.Watched)
+	}
 	for _, cmd := range t.commands {
-		if cmd.onKeys {
+		if cmd.onKeys != nil {
 			r.Commands = append(r.Commands, cmd.args)
-			key = cmd.args[1] // the first key of every command
 		}
 	}
-	switch {
-	case key == nil && len(watched) == 0:
+	if len(r.Commands) == 0 && len(r.Watched) == 0 {
 		return nil, true, nil
-	case key == nil:
-		key = watched[0].Key
 	}
 	if err := c.abandoned(); err != nil {
 		return nil, false, err
 	}
 	ctx := context.Background()
-	ks, release, err := c.d.keyspace(ctx, c.caller)
+	db, release, err := c.d.o.Client.Acquire(ctx, c.caller)
 	if err != nil {
 		return nil, false, err
 	}
 	defer release()
-	return call(ctx, ks, r, key)
+	if created, err := c.d.createdMeanwhile(ctx, db.Keyspace(c.d.o.Keyspace), watched); created || err != nil {
+		return nil, false, err
+	}
+	return c.d.atomically(ctx, db, r)
 }

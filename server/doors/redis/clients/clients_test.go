@@ -74,6 +74,14 @@ func TestGoRedis(t *testing.T) {
 			require.NoError(t, c.Watch(ctx, double, key))
 			require.Equal(t, "204", c.Get(ctx, key).Val())
 
+			require.NoError(t, c.MSet(ctx, "a", 1, "b", 2).Err())
+			_, err = c.TxPipelined(ctx, func(p redis.Pipeliner) error {
+				p.IncrByFloat(ctx, "a", 0.5)
+				return p.Rename(ctx, "b", "c").Err()
+			})
+			require.NoError(t, err)
+			require.Equal(t, []any{"1.5", nil, "2"}, c.MGet(ctx, "a", "b", "c").Val())
+
 			var keys []string
 			for all := c.Scan(ctx, 0, "k*", 1).Iterator(); all.Next(ctx); {
 				keys = append(keys, all.Val())
@@ -121,11 +129,9 @@ for protocol in 2, 3:
         assert False
     except redis.ResponseError as e:
         assert "unknown command" in str(e)
-    try:
-        c.mset({"a": 1, "b": 2})
-        assert False
-    except redis.ResponseError as e:
-        assert "hash to the same slot" in str(e)
+    assert c.flushdb() and c.mset({"a": 1, "b": 2})
+    assert c.pipeline().incrbyfloat("a", 0.5).rename("b", "c").execute() == [1.5, True]
+    assert c.keys() == ["a", "c"] and c.dbsize() == 2
     # What docs/reference/redis.md says about locks.
     lock = c.lock(f"{k}:lock", timeout=30)
     assert lock.acquire(blocking=False)
@@ -159,6 +165,19 @@ func TestRedisPy(t *testing.T) {
 	t.Logf("%s", out)
 }
 
+// TestNode runs the npm packages of node/package.json.
+func TestNode(t *testing.T) {
+	if _, err := os.Stat("node/node_modules"); err != nil {
+		t.Skip("needs Node.js 20 and the packages that npm ci --prefix node installs")
+	}
+	for _, name := range []string{"keyv", "redis", "ioredis"} {
+		t.Run(name, func(t *testing.T) {
+			out, err := exec.CommandContext(t.Context(), "node", "node/clients.js", name, start(t)).CombinedOutput()
+			require.NoError(t, err, "%s", out)
+		})
+	}
+}
+
 // TestRedisBenchmark: all tests of redis-benchmark that the door has commands for.
 func TestRedisBenchmark(t *testing.T) {
 	program, err := exec.LookPath("redis-benchmark")
@@ -167,7 +186,7 @@ func TestRedisBenchmark(t *testing.T) {
 	}
 	host, port, _ := strings.Cut(start(t), ":")
 	for _, more := range [][]string{nil, {"-P", "16"}, {"-r", "1000"}} {
-		args := append([]string{"-h", host, "-p", port, "-n", "2000", "-c", "10", "--csv", "-t", "ping,set,get,incr"}, more...)
+		args := append([]string{"-h", host, "-p", port, "-n", "2000", "-c", "10", "--csv", "-t", "ping,set,get,incr,mset"}, more...)
 		out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		require.NotContains(t, strings.ToLower(string(out)), "err")
