@@ -33,7 +33,7 @@ what is detected.
 Each record becomes one key. Its value is a JSON object of the record's fields. An empty field has no value, and a
 column is numeric only if all of its values are plain numbers.
 --key says how the key is made: parts joined by '/', each of them
-  FIELD     the field's value
+  FIELD     the field's value; a nested field is written as in queries: address.city, tags[0], _id["$oid"]
   FIELD:N   its first N bytes
   seq       how many records before this one have the same parts before it, in 4 digits or more
   seq:N     the same in N digits or more

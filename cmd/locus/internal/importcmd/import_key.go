@@ -47,11 +47,29 @@ func proposeFrom(in *importer.Reader, name string) error {
 	if len(fields) == 0 {
 		return fmt.Errorf("%s; %s has no records", required, name)
 	}
-	var names []string
+	key := proposal(fields)
+	return fmt.Errorf("%s; %s has the fields %s; try --key '%s'", required, name, listFields(fields, key), key)
+}
+
+// listFields lists the top-level fields, and some nested ones if the proposed key has one.
+func listFields(fields []*field, key string) string {
+	const most = 12
+	var top, nested []string
+	proposed := false
 	for _, f := range fields {
-		names = append(names, importer.Quote(f.name))
+		if !f.nested {
+			top = append(top, f.name)
+			continue
+		}
+		proposed = proposed || f.name == strings.TrimSuffix(key, "/seq")
+		if len(nested) < most {
+			nested = append(nested, f.name)
+		}
 	}
-	return fmt.Errorf("%s; %s has the fields %s; try --key '%s'", required, name, strings.Join(names, ", "), proposal(fields))
+	if !proposed {
+		return strings.Join(top, ", ")
+	}
+	return strings.Join(top, ", ") + ", and nested ones such as " + strings.Join(nested, ", ")
 }
 
 // holdsRecords describes a file that is one JSON object with the records in a field, as many services return them, and
@@ -147,7 +165,8 @@ func openText(text []byte, o importer.Options) (*importer.Reader, error) {
 
 // field is what the sample says about a field.
 type field struct {
-	name   string
+	name   string // as --key has it
+	nested bool
 	values map[string]bool
 	count  int
 	unfit  bool // not usable in a key, such as an object
@@ -157,6 +176,18 @@ type field struct {
 func fieldsOf(in *importer.Reader) ([]*field, error) {
 	var fields []*field
 	byName := map[string]*field{}
+	add := func(name string, value []byte) *field {
+		f := byName[name]
+		if f == nil {
+			f = &field{name: name, values: map[string]bool{}}
+			byName[name] = f
+			fields = append(fields, f)
+		}
+		f.count++
+		f.values[string(value)] = true
+		f.unfit = f.unfit || strings.ContainsRune(`{[n"`, rune(value[0])) && (value[0] != '"' || len(value) == 2)
+		return f
+	}
 	for i := range sampled {
 		rec, err := in.Next()
 		if i == 0 && err != nil && !errors.Is(err, io.EOF) {
@@ -173,35 +204,44 @@ func fieldsOf(in *importer.Reader) ([]*field, error) {
 			if d.Decode(&value) != nil {
 				break
 			}
-			f := byName[name.(string)]
-			if f == nil {
-				f = &field{name: name.(string), values: map[string]bool{}}
-				byName[f.name] = f
-				fields = append(fields, f)
+			add(importer.Quote(name.(string)), value)
+		}
+		for name, value := range rec.Nested() {
+			if i == 0 || byName[name] != nil { // a field that the first record lacks can't be the key
+				add(name, value).nested = true
 			}
-			f.count++
-			f.values[string(value)] = true
-			f.unfit = f.unfit || strings.ContainsRune(`{[n"`, rune(value[0])) && (value[0] != '"' || len(value) == 2)
 		}
 	}
 	return fields, nil
 }
 
 // proposal returns a key that is unique for each record of the sample: the first field without duplicate values; else
-// the first field that all records have, and a sequence number.
+// the first field that all records have, and a sequence number. Top-level fields come before nested ones, except for
+// those within MongoDB's _id.
 func proposal(fields []*field) string {
 	most := 0
 	for _, f := range fields {
 		most = max(most, f.count)
 	}
+	var ids, others []*field
 	for _, f := range fields {
-		if !f.unfit && f.count == most && len(f.values) == most {
-			return importer.Quote(f.name)
+		switch {
+		case f.unfit || f.count < most:
+		case f.nested && strings.HasPrefix(f.name, `_id["$`):
+			ids = append(ids, f)
+		default:
+			others = append(others, f)
 		}
 	}
-	for _, f := range fields {
-		if !f.unfit && f.count == most {
-			return importer.Quote(f.name) + "/seq"
+	fit := append(ids, others...)
+	for _, f := range fit {
+		if len(f.values) == most {
+			return f.name
+		}
+	}
+	for _, f := range fit {
+		if !f.nested || !strings.Contains(f.name, "[0]") { // the first element of a list rarely groups records
+			return f.name + "/seq"
 		}
 	}
 	return "seq"

@@ -76,7 +76,7 @@ func (k *Keyer) checkTable(t *table) error {
 		if p.count || t.before.records == 0 {
 			continue
 		}
-		at, err := t.find(p.field)
+		at, err := t.find(t.columnOf(p))
 		if err != nil {
 			return fmt.Errorf("record 1: %w", k.explain(i, Record{table: t}, err))
 		}
@@ -125,7 +125,7 @@ func (k *Keyer) append(i int, r Record) error {
 	if p.count {
 		return k.count(p, r)
 	}
-	v, err := r.Field(p.field)
+	v, err := r.part(p)
 	if err != nil {
 		return k.explain(i, r, err)
 	}
@@ -189,7 +189,7 @@ func (k *Keyer) count(p *part, r Record) error {
 }
 
 // explain adds to an error about a missing field the name that was probably meant: one with a '/', which was split into
-// parts.
+// parts, or a nested one.
 func (k *Keyer) explain(i int, r Record, err error) error {
 	name := k.template.parts[i].text
 	for _, p := range k.template.parts[i+1:] {
@@ -198,7 +198,7 @@ func (k *Keyer) explain(i int, r Record, err error) error {
 			return fmt.Errorf("%w; the field %s is written %s, with the quotes", err, name, Quote(name))
 		}
 	}
-	return err
+	return fmt.Errorf("%w%s", err, r.instead(&k.template.parts[i]))
 }
 
 // Ambiguous says whether records with other fields could have the same key, because a '/' in a field looks like the end
@@ -221,8 +221,9 @@ func (t Template) Conflict(value, other []byte) string {
 
 // describe lists the fields that the key of a record is made of.
 func (t Template) describe(value []byte) string {
-	r := Record{}
-	if json.Unmarshal(value, &r.object) != nil {
+	var r Record
+	var compact bytes.Buffer
+	if json.Compact(&compact, value) != nil || json.Unmarshal(compact.Bytes(), &r.object) != nil {
 		return ""
 	}
 	var words []string
@@ -231,7 +232,13 @@ func (t Template) describe(value []byte) string {
 		if p.count {
 			continue
 		}
-		v, err := r.Field(r.nameLike(p.field))
+		v, err := r.part(p)
+		if err != nil && len(p.path) == 1 {
+			v, err = r.Field(r.nameLike(p.path[0]))
+		}
+		if err != nil {
+			v, err = r.Field(r.nameLike(p.field))
+		}
 		if err != nil {
 			return ""
 		}

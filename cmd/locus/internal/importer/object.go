@@ -93,7 +93,7 @@ func valueEnd(text []byte, at int) (int, error) {
 		}
 		return b.at, nil
 	}
-	for text[at] != ',' && text[at] != '}' {
+	for text[at] != ',' && text[at] != '}' && text[at] != ']' {
 		at++
 	}
 	return at, nil

@@ -55,17 +55,7 @@ func (r Record) Field(name string) (string, error) {
 	if !ok {
 		return "", fmt.Errorf("no field %q", name)
 	}
-	switch raw[0] {
-	case '"':
-		var s string
-		if err := json.Unmarshal(raw, &s); err != nil {
-			return "", fmt.Errorf("field %q: %w", name, err)
-		}
-		return s, nil
-	case '{', '[', 'n':
-		return "", fmt.Errorf("field %q is not a string, number or boolean and can't be part of a key", name)
-	}
-	return string(raw), nil
+	return scalarText(name, raw)
 }
 
 // Text returns the text of a field as Field does, and for an object, an array or null its JSON. It returns false if the

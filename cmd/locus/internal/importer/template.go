@@ -29,6 +29,7 @@ type Template struct {
 type part struct {
 	text  string // as it stands in the template
 	field string
+	path  path // nil unless field can be read as the path of a nested field
 	count bool // it is seq, not a field
 	// limit is, for a field, the number of bytes taken (0: all); for a count, the number of digits.
 	limit int
@@ -40,6 +41,8 @@ type part struct {
 //	field:N  its first N bytes, for example date:10 of 2001-01-31T17:05
 //	seq      how many records before this one had the same preceding parts, in 4 digits or more
 //	seq:N    the same in N digits or more
+//
+// A field may be nested, and is then written as in queries: address.city, tags[0], _id["$oid"].
 //
 // At most one part is seq. A name in double quotes is always that of a field, whatever characters it has, for example
 // "km/h" or "seq". A double quote within it is doubled.
@@ -72,7 +75,10 @@ func parsePart(s string) (p part, rest string, more bool, err error) {
 			return part{}, "", false, err
 		}
 	} else {
-		end := strings.IndexAny(s+"/", ":/")
+		var end int
+		if p.path, end = parsePath(s); p.path == nil {
+			end = strings.IndexAny(s+"/", ":/")
+		}
 		p.field, rest = s[:end], s[end:]
 	}
 	after, rest, more := strings.Cut(rest, "/")
