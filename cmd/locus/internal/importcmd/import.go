@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/dump"
 	"github.com/locuskv/locus/cmd/locus/internal/importer"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/parquetfile"
@@ -48,9 +49,18 @@ A directory stands for the Parquet files in it and below it. A directory name su
 records.
 
 Files of "locus export" and "locus scan --output json" need no --key: their records get the keys, values and times of
-expiry that they had.`,
+expiry that they had.
+
+The dump of a database needs --format, but no --key:
+  etcd          etcdctl get --prefix '' -w json; keys and values are imported byte for byte
+  consul        consul kv export; keys and values are imported byte for byte
+  mongoexport   extended JSON; the key is _id
+  mongodump     a .bson file; the key is _id
+  pg_dump       the plain format; --table chooses a table, and the key is its primary key
+A record of a dump that is too large is reported and left out, and the exit status is 1.`,
 		Example: "  locus import flights.csv.gz -k flights --key origin/date:10/seq\n" +
 			"  locus import orders.jsonl.gz -k orders\n" +
+			"  locus import shop.sql -k orders --format pg_dump --table orders\n" +
 			"  locus import january.csv february.csv --key day/shop --no-replace\n" +
 			"  zcat people.jsonl.gz | locus import - --key country/id",
 		Args: atLeastOneFile,
@@ -81,6 +91,7 @@ type load struct {
 	template importer.Template
 	options  importOptions
 	reading  importer.Options
+	dump     dump.Options // its format is empty unless the files are dumps of a database
 	exported bool         // the records have keys of their own
 	opened   []*examined  // streams that were opened to find that out
 	clock    expiry.Clock // set if exported
@@ -103,6 +114,12 @@ func newLoad(env *cli.Env, files []string, o importOptions) (*load, error) {
 		return nil, err
 	}
 	l := &load{files: files, options: o, reading: reading, progress: env.Progress()}
+	if l.dump, err = o.dumpOptions(); err != nil {
+		return nil, err
+	}
+	if l.dump.Format != "" && l.dump.Keys != dump.NoKeys {
+		return l, nil
+	}
 	if o.key == "" {
 		return l, findExported(env, l)
 	}
@@ -229,7 +246,7 @@ func copyRecords(ctx context.Context, env *cli.Env, l *load, w *client.BulkWrite
 // new, and counts.refused decides about the conflict.
 func (l *load) put(w *client.BulkWriter, r keyed) error {
 	var opts []client.WriteOption
-	if l.options.noReplace || l.template.Ambiguous(r.key) {
+	if l.options.noReplace || r.ambiguous || l.template.Ambiguous(r.key) {
 		opts = onlyNew
 	}
 	if !r.expires.IsZero() {

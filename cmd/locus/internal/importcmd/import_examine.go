@@ -2,9 +2,11 @@ package importcmd
 
 import (
 	"context"
+	"errors"
 	"os"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/dump"
 	"github.com/locuskv/locus/cmd/locus/internal/importer"
 	"github.com/locuskv/locus/cmd/locus/internal/input"
 )
@@ -23,8 +25,10 @@ type examiner struct {
 
 // examined is a file that was examined, with the plan to read it.
 type examined struct {
-	name string
-	plan *importer.Plan
+	name      string
+	plan      *importer.Plan
+	dump      *dump.Plan // instead of plan
+	unflagged unflagged
 	// file is nil for a regular file, which is opened again to be read: there may be more files than a process can have
 	// open.
 	file  *input.File
@@ -62,7 +66,7 @@ func (e *examiner) examine(ctx context.Context) error {
 			return e.load.about(f.name, err)
 		}
 		e.examined = append(e.examined, f)
-		if f.file != nil && f.file.IsStream() && !f.plan.Whole() {
+		if f.file != nil && f.file.IsStream() && !f.whole() {
 			return nil
 		}
 		if len(e.load.files) > 1 && !f.file.IsStream() {
@@ -88,6 +92,18 @@ func (f *examined) examine(ctx context.Context, env *cli.Env, l *load) error {
 	}
 	file := f.file // f.close forgets it, perhaps while this is called
 	defer context.AfterFunc(ctx, func() { file.Interrupt(ctx.Err()) })()
+	defer f.watch.done()
+	f.size = f.file.Size()
+	if l.dump.Format != "" {
+		var err error
+		f.dump, err = dump.Examine(f.file, l.dump)
+		return err
+	}
+	if head, err := f.file.Head(); err == nil && l.options.format == "" { // importer.Examine reports the error
+		if f.unflagged = detectDump(head); f.unflagged.format == dump.Postgres {
+			return errors.New(f.unflagged.advice)
+		}
+	}
 	o := l.reading
 	o.Columns = &l.columns
 	if len(l.files) > 1 {
@@ -95,13 +111,24 @@ func (f *examined) examine(ctx context.Context, env *cli.Env, l *load) error {
 	}
 	var err error
 	f.plan, err = importer.Examine(f.file, o)
-	f.size = f.file.Size()
-	f.watch.done()
 	return err
 }
 
+// whole says whether the file was read to its end when it was examined.
+func (f *examined) whole() bool {
+	if f.dump != nil {
+		return f.dump.Whole
+	}
+	return f.plan.Whole()
+}
+
 func (f *examined) open(env *cli.Env, l *load, note func(string)) (err error) {
+	wait := ""
+	if l.dump.Format != "" {
+		wait = "reading standard input to its end, to check the dump before anything is written"
+	}
 	f.file, err = input.Open(f.name, input.Options{
+		BSON: l.dump.Format == dump.MongoDump, WaitNote: wait,
 		Encoding: l.options.encoding, Stdin: env.In, Note: note, Size: f.size,
 		WatchPreview: f.watch.begin("looking through "+f.name, f.name), WatchText: f.watch.begin("importing", f.name),
 	})

@@ -24,7 +24,7 @@ func findExported(env *cli.Env, l *load) error {
 		if l.isParquet(f) {
 			err = f.checkExportedParquet(l)
 		} else if err == nil && !l.mayBeExported(head) {
-			err = proposeKey(env, f.file, name, l.reading)
+			err = detectDump(head).explain(proposeKey(env, f.file, name, l.reading))
 			if i > 0 {
 				err = fmt.Errorf("%s has exported records and %s has others: import them one after the other", l.files[0], name)
 			}

@@ -24,12 +24,15 @@ type importOptions struct {
 	null      []string
 	types     []string
 	text      bool
+	table     string
+	partial   bool
+	jsonKeys  bool
 }
 
 func (o *importOptions) flags(f *pflag.FlagSet) {
-	f.StringVar(&o.key, "key", "", "how a record's key is built from its fields (required, except for exported records)")
+	f.StringVar(&o.key, "key", "", "how a record's key is built from its fields (required, except for exported records and dumps)")
 	f.BoolVar(&o.noReplace, "no-replace", false, "write new keys only; status 1 if others were left out")
-	f.StringVar(&o.format, "format", "", "csv, json, parquet or lines; default: detected")
+	f.StringVar(&o.format, "format", "", "csv, json, parquet or lines; default: detected; for the dump of a database etcd, consul, mongoexport, mongodump or pg_dump")
 	f.StringVar(&o.delimiter, "delimiter", "", `field separator, for example ';' or tab, or aligned for columns aligned with spaces; default: detected`)
 	f.StringVar(&o.quotes, "quotes", "", "whether quotes surround fields: yes, or no if they are text; default: detected")
 	f.BoolVar(&o.escapes, "escapes", false, `decode escapes such as \n and \N, as written by mysql -B, or COPY of Postgres`)
@@ -40,6 +43,9 @@ func (o *importOptions) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.null, "null", nil, "strings to treat as null, like an empty field, for example NA,-")
 	f.StringSliceVar(&o.types, "types", nil, "types of columns, FIELD=text,FIELD=number or, for 1.234,5, FIELD=comma; default: inferred from all of their values")
 	f.BoolVar(&o.text, "text", false, "keep every value as a string, exactly as in the file")
+	f.StringVar(&o.table, "table", "", "the table to import from a dump of PostgreSQL, as TABLE or SCHEMA.TABLE; default: the only one")
+	f.BoolVar(&o.partial, "partial", false, "import a dump even if it is truncated or otherwise incomplete")
+	f.BoolVar(&o.jsonKeys, "json-keys", false, `use the JSON of the _id or primary key as the key, so that 1 and "1" differ`)
 	f.Lookup("skip").DefValue = "0" // otherwise the usage would print "default -1"; a default of 0 is not printed
 }
 

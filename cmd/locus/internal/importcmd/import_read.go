@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/dump"
 	"github.com/locuskv/locus/cmd/locus/internal/importer"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 )
@@ -24,6 +25,8 @@ const (
 type keyed struct {
 	key, value []byte
 	expires    time.Time // zero: never
+	// ambiguous says that another record of a dump can have the same key.
+	ambiguous bool
 }
 
 // page holds consecutive records.
@@ -92,15 +95,16 @@ func (r *reading) next() ([]keyed, error) {
 	}
 }
 
-// add appends a record to the page, and blocks while the page is full.
-func (r *reading) add(ctx context.Context, key, value []byte, expires time.Time) error {
+// add appends a record with a copy of its value to the page, and blocks while the page is full.
+func (r *reading) add(ctx context.Context, rec keyed) error {
 	for {
 		r.mu.Lock()
 		p := &r.mu.page
 		if len(p.records) < pageRecords && len(p.values) < pageBytes {
 			begin := len(p.values)
-			p.values = append(p.values, value...)
-			p.records = append(p.records, keyed{key, p.values[begin:len(p.values):len(p.values)], expires})
+			p.values = append(p.values, rec.value...)
+			rec.value = p.values[begin:len(p.values):len(p.values)]
+			p.records = append(p.records, rec)
 			r.mu.Unlock()
 			notify(r.ready)
 			return nil
@@ -136,7 +140,7 @@ func readAll(ctx context.Context, env *cli.Env, r *reading) error {
 		if err != nil || f == nil {
 			return err
 		}
-		r.load.counts.begins(f.name, records)
+		r.load.counts.begins(f, records)
 		n, err := readFile(ctx, env, r, f, keyer)
 		if err != nil {
 			return r.load.about(f.name, err)
@@ -165,12 +169,15 @@ func readFile(ctx context.Context, env *cli.Env, r *reading, f *examined, keyer 
 	}
 	file := f.file // f.close forgets it, perhaps while this is called
 	defer context.AfterFunc(ctx, func() { file.Interrupt(ctx.Err()) })()
+	keyer.Notes(note)
+	if f.dump != nil {
+		return readDump(ctx, r, f, keyer)
+	}
 	in, err := f.plan.Open(f.file)
 	if err != nil {
 		return 0, err
 	}
 	defer in.Close()
-	keyer.Notes(note)
 	for ; ; records++ {
 		rec, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -179,22 +186,30 @@ func readFile(ctx context.Context, env *cli.Env, r *reading, f *examined, keyer 
 			}
 			return records, nil
 		}
+		if err != nil && f.unflagged.format == dump.Etcd { // its only object is too large
+			return records, f.unflagged.explain(err)
+		}
 		if err != nil {
 			return records, err
 		}
 		key, err := r.load.keyOf(keyer, rec)
+		if err != nil && f.unflagged.format != "" {
+			return records, f.unflagged.explain(err)
+		}
 		if err != nil && in.Found().Objects != "" { // the key is probably meant for the objects in the record
 			return records, fmt.Errorf("%w; the file is %s", err, strings.Join(in.Found().Remarks, ", "))
 		}
 		if err != nil {
 			return records, err
 		}
-		if records == 0 && !r.load.exported {
+		if records == 0 && f.unflagged.format.IsKeyValue() {
+			note(f.unflagged.advice)
+		} else if records == 0 && !r.load.exported {
 			if found := in.Found().String(); found != string(importer.JSON) { // a plain JSON file needs no report
 				note(found)
 			}
 		}
-		if err := r.add(ctx, key, rec.Value, rec.Expires); err != nil {
+		if err := r.add(ctx, keyed{key: key, value: rec.Value, expires: rec.Expires}); err != nil {
 			return records, err
 		}
 	}

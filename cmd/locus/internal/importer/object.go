@@ -137,3 +137,13 @@ func (b *bracket) find(text []byte) bool {
 	}
 	return false
 }
+
+// Objects makes records of JSON objects that were read elsewhere, so that a Keyer can use their fields.
+type Objects struct{ fields fieldReader }
+
+// Record returns the record of an object, which is valid until the next call. It refuses an object that a JSON file can't
+// have either. REQUIRES: a valid object without white space.
+func (o *Objects) Record(number int64, object []byte) (Record, error) {
+	fields, err := o.fields.read(object)
+	return Record{Number: number, Value: object, object: fields}, err
+}

@@ -10,7 +10,7 @@
 //
 // Guarantees: the text is valid UTF-8, or the reading ends with an EncodingError; no character is replaced. An encoding
 // is never guessed: UTF-16 is recognised if nothing else is possible, and every other encoding than UTF-8 must be named
-// by the user. Memory use does not depend on the size of the file.
+// by the user. Memory use does not depend on the size of the file. With Options.BSON the file is only decompressed.
 //
 // Start reading at File, then form.
 package input

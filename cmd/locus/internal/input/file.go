@@ -2,6 +2,7 @@ package input
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,10 @@ const headSize = 64 << 10
 type Options struct {
 	// Encoding is the name of the text's encoding, for example "windows-1252". Empty: UTF-8 or UTF-16.
 	Encoding string
+	// BSON says that the file has BSON documents. The passes return its decompressed bytes, which are not text.
+	BSON bool
+	// WaitNote, if not empty, replaces the constant of that name.
+	WaitNote string
 	// Stdin is the input that the name "-" stands for.
 	Stdin io.Reader
 	// Size, if not 0, is how many bytes of a regular file are read. A file that is opened again has the same text then,
@@ -60,7 +65,11 @@ const (
 // Open opens a file, or standard input as "-". The caller must close the readers that Preview and Text return, and then
 // the file.
 func Open(name string, o Options) (*File, error) {
-	f := &File{o: o}
+	f := &File{o: o, form: form{bson: o.BSON}}
+	var waiting func()
+	if o.Note != nil {
+		waiting = func() { o.Note(cmp.Or(o.WaitNote, WaitNote)) }
+	}
 	if o.Encoding != "" {
 		e, err := named(o.Encoding)
 		if err != nil {
@@ -75,7 +84,7 @@ func Open(name string, o Options) (*File, error) {
 				return f, nil
 			}
 		}
-		f.raw = newStream(o.Stdin, o.Note, nil)
+		f.raw = newStream(o.Stdin, waiting, nil)
 		return f, nil
 	}
 	in, err := os.Open(name)
@@ -90,7 +99,7 @@ func Open(name string, o Options) (*File, error) {
 		f.raw = r
 		return f, nil
 	}
-	f.raw = newStream(in, o.Note, in.Close) // a pipe, as the shell creates for <(command)
+	f.raw = newStream(in, waiting, in.Close) // a pipe, as the shell creates for <(command)
 	return f, nil
 }
 

@@ -30,6 +30,8 @@ type form struct {
 	mark int
 	// alsoUTF8 says that a legacy encoding was named for a text that is probably UTF-8.
 	alsoUTF8 bool
+	// bson says that the content is not text, and is returned as it is.
+	bson bool
 }
 
 // reset drops what was detected.
@@ -58,10 +60,16 @@ func (f *form) find(raw io.Reader) (io.ReadCloser, error) {
 	chain := newChain(raw)
 	for {
 		head := chain.peek(sniff)
+		if f.bson && isBSON(head) { // its length may look like the beginning of any other format
+			return chain, nil
+		}
 		p := findCompression(head)
 		if p == nil {
 			if err := refuse(head); err != nil {
 				return nil, errors.Join(err, chain.Close())
+			}
+			if f.bson {
+				return chain, nil
 			}
 			f.findEncoding(head)
 			f.alsoUTF8 = f.named && f.encoding != &plain && !f.encoding.wide && validStart(head) && bytes.ContainsFunc(head, func(r rune) bool { return r >= utf8.RuneSelf })
@@ -93,6 +101,9 @@ func (f *form) open(raw io.Reader) (io.ReadCloser, error) {
 
 // decode decodes the decompressed text.
 func (f *form) decode(c *chain) (io.ReadCloser, error) {
+	if f.bson {
+		return c, nil
+	}
 	if _, err := c.in.Discard(f.mark); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -119,6 +130,8 @@ func newChain(raw io.Reader) *chain {
 	c := &counter{in: raw}
 	return &chain{in: bufio.NewReaderSize(c, readBuffer), raw: c}
 }
+
+func (c *chain) Read(p []byte) (int, error) { return c.in.Read(p) }
 
 // peek returns the next n bytes without using them: fewer at the end, before an error, or if a stream pauses.
 func (c *chain) peek(n int) []byte {

@@ -21,6 +21,9 @@ var foreign = []struct {
 	{"Obj\x01", "an Avro file", "convert it to JSON lines", false},
 	{"ARROW1\x00", "an Arrow file", "convert it to CSV or JSON lines", false},
 	{"SQLite format 3\x00", "a SQLite database", "write a table of it as CSV: sqlite3 -header -csv FILE 'select * from TABLE'", false},
+	{"PGDMP", "a dump of PostgreSQL in the custom or directory format", pgRestore, true},
+	{"toc.dat\x00", "a dump of PostgreSQL in the tar format", pgRestore, false},
+	{"\x6d\xe2\x99\x81", "an archive of mongodump", "run mongodump without --archive, and import a .bson file with --format mongodump", false},
 	{"\xfd7zXZ\x00", "compressed with xz", "decompress it: xz -dc FILE | locus import -", false},
 	{"\x04\x22\x4d\x18", "compressed with lz4", "decompress it: lz4 -dc FILE | locus import -", false},
 	{"\x1f\x9d", "compressed with compress", "decompress it: zcat FILE | locus import -", false},
@@ -32,8 +35,16 @@ var foreign = []struct {
 	{"GIF8", "an image", "only text can be imported", true},
 }
 
+const pgRestore = "convert it: pg_restore -f - FILE | locus import - --format pg_dump"
+
+// isBSON says whether a file begins like a document of MongoDB: with a length below 16 MiB, a type and the name _id.
+func isBSON(head []byte) bool { return len(head) > 9 && head[3] == 0 && string(head[5:9]) == "_id\x00" }
+
 // refuse returns an error if the file is not text. It names the type of the file and what to do instead.
 func refuse(head []byte) error {
+	if isBSON(head) {
+		return errors.New("the file has BSON documents: --format mongodump imports them")
+	}
 	if bytes.HasPrefix(head, []byte("PAR1")) && controls(head) > 0 {
 		return ErrParquet
 	}

@@ -31,7 +31,7 @@ var errPause = errors.New("input: the stream pauses")
 // returns anything, that goroutine stays until the process ends, because a read of standard input can't be cancelled.
 type stream struct {
 	in    io.Reader
-	note  func(string)
+	note  func() // says that a preview takes long; may be nil
 	close func() error
 	kept  spool
 
@@ -45,7 +45,7 @@ type stream struct {
 	cause   error // set before stopped is closed
 }
 
-func newStream(in io.Reader, note func(string), close func() error) *stream {
+func newStream(in io.Reader, note func(), close func() error) *stream {
 	return &stream{in: in, note: note, close: close, buf: make([]byte, streamBuffer), stopped: make(chan struct{})}
 }
 
@@ -138,7 +138,7 @@ func (r *reading) wait() error {
 		case <-r.lookTime:
 			r.paused = true
 		case <-r.noteTime:
-			r.note(WaitNote)
+			r.note()
 		case <-r.stopped:
 			return r.cause
 		}
