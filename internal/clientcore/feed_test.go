@@ -140,3 +140,15 @@ func TestExpiriesMustBeConfirmed(t *testing.T) {
 	page.Expiries = true
 	require.NoError(t, f.Answered(p, answer))
 }
+
+func TestFeedDividesItsBytes(t *testing.T) {
+	all := keys.Span{Start: []byte("a"), End: []byte("z")}
+	tiles := []keys.Span{{Start: all.Start, End: []byte("m")}, {Start: []byte("m"), End: all.End}}
+	for bytes, want := range map[int]uint64{0: feedBytes / 2, 1 << 20: 512 << 10, 1: leastPage} {
+		asks := NewFeed(frontier.Frontier{{Span: all, Done: 5}}, tiles, FeedOptions{Bytes: bytes}).Asks()
+		require.Len(t, asks, 2)
+		for _, p := range asks {
+			require.Equal(t, want, p.Request().GetChanges().MaxBytes)
+		}
+	}
+}

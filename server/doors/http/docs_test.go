@@ -2,6 +2,10 @@ package httpdoor_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,13 +16,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/server/doors/doctest"
+	"github.com/locuskv/locus/server/doors/http/openapitest"
 )
 
 // timestamp matches what differs from run to run.
 var timestamp = regexp.MustCompile(`\d{13}\.\d{5}`)
 
 // TestDocumentation runs the commands of docs/reference/http.md as they stand there, in one shell, and compares the answers. curl's
-// own configuration sends what is for port 27400 to the test's node.
+// own configuration sends what is for port 27400 to the test's node, through a proxy that checks it against the OpenAPI
+// description.
 func TestDocumentation(t *testing.T) {
 	if out, err := exec.Command("curl", "--url-query", "a=b", "--version").CombinedOutput(); err != nil {
 		t.Skipf("needs curl 7.87: %v %s", err, out)
@@ -31,8 +37,12 @@ func TestDocumentation(t *testing.T) {
 		_, err = db.Keyspace("default").Delete(t.Context(), []byte(key))
 		require.NoError(t, err)
 	}
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.HTTPAddr()})
+	proxy.Transport = openapitest.Transport(t, http.DefaultTransport)
+	checked := httptest.NewServer(proxy)
+	defer checked.Close()
 	home := t.TempDir()
-	config := fmt.Sprintf("connect-to = \"localhost:27400:%s\"\nsilent\nshow-error\n", node.HTTPAddr())
+	config := fmt.Sprintf("connect-to = \"localhost:27400:%s\"\nsilent\nshow-error\n", checked.Listener.Addr())
 	require.NoError(t, os.WriteFile(filepath.Join(home, ".curlrc"), []byte(config), 0o600))
 	c := exec.CommandContext(t.Context(), "sh", "-c", script)
 	c.Dir, c.Env = home, append(os.Environ(), "CURL_HOME="+home, "HOME="+home)

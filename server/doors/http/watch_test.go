@@ -133,6 +133,7 @@ func TestWatchOptions(t *testing.T) {
 	require.Equal(t, "delete b", e.name+" "+e.Key)
 	require.NotEmpty(t, e.Expires)
 
+	require.Equal(t, http.StatusGone, ask(t, address, "GET /v1/watch/"+ks.Name()+"?from=1000.00000", "", asEventSource).code)
 	require.NoError(t, db.DropKeyspace(t.Context(), ks.Name()))
 	all.ends("keyspace_not_found", http.StatusNotFound)
 	require.Equal(t, http.StatusNotFound, ask(t, address, "GET /v1/watch/"+ks.Name(), "", asEventSource).code, "an EventSource must give up")
@@ -242,4 +243,24 @@ func TestWatchOfStalledReader(t *testing.T) {
 	require.NoError(t, ctx.Err())
 	n, _ := io.Copy(io.Discard, stalled.in)
 	require.Less(t, n, int64(24*512<<10))
+}
+
+// TestWatchWithLongIDs: a client is never given an id that is too long to be sent back.
+func TestWatchWithLongIDs(t *testing.T) {
+	var bounds []string
+	for letter := 'a'; letter <= 'x'; letter++ {
+		bounds = append(bounds, strings.Repeat(string(letter), 4096))
+	}
+	ks := keyspace(t, splitAt(bounds...))
+	s := watch(t, node.HTTPAddr(), ks.Name())
+	for _, key := range bounds { // each range gets a position of its own
+		put(t, ks, key, "1")
+		e := s.change()
+		if e.name == "failure" {
+			require.Equal(t, "too_large", e.Code)
+			return
+		}
+		require.LessOrEqual(t, len(e.id), 96<<10)
+	}
+	require.Fail(t, "the ids have not reached the limit")
 }
