@@ -43,33 +43,6 @@ func (k *Keyspace) GetMany(ctx context.Context, wanted [][]byte, opts ...ReadOpt
 	return g.items, nil
 }
 
-// FreshKeys is Fresh for one or more keys: it asks only the leaseholders of their ranges. With AtTimestamp, several calls
-// of GetMany then read the keys as one call would, without holding all values in memory.
-func (k *Keyspace) FreshKeys(ctx context.Context, wanted [][]byte) (at Timestamp, err error) {
-	if len(wanted) == 0 {
-		return 0, &InvalidArgumentError{Reason: "a fresh timestamp needs at least one key"}
-	}
-	for _, key := range wanted {
-		if err := checkKey(key); err != nil {
-			return 0, err
-		}
-	}
-	err = k.withLayout(ctx, func(l *keys.Layout) error {
-		at, err = k.freshKeys(ctx, convert(wanted, l.Encode))
-		return err
-	})
-	return at, err
-}
-
-func (k *Keyspace) freshKeys(ctx context.Context, global [][]byte) (Timestamp, error) {
-	fresh := k.db.driver.do(ctx, clientcore.Op{
-		FreshKeys: slices.SortedFunc(slices.Values(global), bytes.Compare),
-		Deadline:  budget(ctx, k.db.o.Timeout), Token: tokenOf(ctx),
-	})
-	k.invalidateLayout(fresh.Err)
-	return Timestamp(fresh.Timestamp), public(fresh.Err, k)
-}
-
 // getter is the state of one GetMany.
 type getter struct {
 	ks          *Keyspace
