@@ -136,10 +136,15 @@ func (r *Reader) NextExported() (_ Row, err error) {
 			row.Expires = time.UnixMilli(v.Int64())
 		}
 	}
-	if r.err == nil && r.tooLong {
+	switch {
+	case r.err != nil:
+		return Row{}, r.err
+	case r.tooLong:
 		return Row{}, errTooLong
+	case len(row.Key) == 0: // another program has changed the file, and kept its metadata
+		return Row{}, fmt.Errorf("column %q has no key", e.Key)
 	}
-	return row, r.err
+	return row, nil
 }
 
 // advance moves to the next row, and to the next row group if necessary.

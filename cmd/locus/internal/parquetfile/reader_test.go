@@ -170,6 +170,26 @@ func TestRefusedFiles(t *testing.T) {
 	}
 }
 
+// TestChangedExports: some programs keep the metadata of a file whose columns or values they change.
+func TestChangedExports(t *testing.T) {
+	file := write(t, records(`{"a":1}`))
+	r, err := open(withFooter(t, file, func(m *format.FileMetaData) { m.Schema[1].Name = "id" }), Options{})
+	require.NoError(t, err)
+	require.False(t, r.Exported())
+
+	w, err := NewWriter(t.TempDir())
+	require.NoError(t, err)
+	defer w.Close()
+	require.NoError(t, w.Add(Row{Value: []byte("no JSON")}))
+	var keyless bytes.Buffer
+	require.NoError(t, w.Finish(t.Context(), &keyless, ""))
+	r, err = open(keyless.Bytes(), Options{})
+	require.NoError(t, err)
+	defer r.Close()
+	_, err = r.NextExported()
+	require.EqualError(t, err, `column "_key" has no key`)
+}
+
 // damage changes each byte of a file in turn. Reading must end, with an error or with the right number of valid rows.
 // It returns the numbers of the bytes whose change gave other rows.
 func damage(t *testing.T, file []byte) (unnoticed []int) {
