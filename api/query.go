@@ -34,6 +34,9 @@ type Query struct {
 	// Notes asks for Missing, Notes and QuerySkipped.Reason in the result. While the cluster has nodes of versions
 	// without this field, a query with it may fail with *FunctionError.
 	Notes bool `json:"notes,omitempty"`
+	// ExactDecimals says that arithmetic on decimal constants is exact. The coordinator sets it once all nodes support
+	// it, so clients need not.
+	ExactDecimals bool `json:"exact_decimals,omitempty"`
 }
 
 // QueryResult is the result of FunctionQuery; client.QueryResult describes its fields. A row has a cell per column: a
@@ -47,6 +50,8 @@ type QueryResult struct {
 	Skipped []QuerySkipped      `json:"skipped,omitempty"`
 	Missing []QueryMissing      `json:"missing,omitempty"`
 	Notes   []string            `json:"notes,omitempty"` // hints about unexpected results, as sentences
+	// Narrowed confirms that Having or Offset was applied. Nodes of the first release ignore fields that they don't know.
+	Narrowed bool `json:"narrowed,omitempty"`
 }
 
 // QueryMissing is a field that the query names but that no record has, whether Where selects the record or not.

@@ -213,7 +213,9 @@ func (s *JobStatus) describe(j *locuspb.Job) {
 		for _, join := range p.Joins {
 			option(true, "join "+join.As+" on "+join.On)
 		}
+		option(p.Having != "", "having "+p.Having)
 		option(p.Top > 0, fmt.Sprint("top ", p.Top))
+		option(p.Offset > 0, fmt.Sprint("offset ", p.Offset))
 		option(true, "key "+p.IntoKey)
 		s.Query, _ = summaryOf(j.Summary, j.Created) // there may be none yet
 	}

@@ -131,7 +131,11 @@ func (db *DB) pipeline(ctx context.Context, span Span, q Query) (def *locuspb.Pi
 	if q.Top < 0 {
 		return nil, nil, &InvalidArgumentError{Reason: fmt.Sprintf("top %d is negative", q.Top)}
 	}
+	if q.Offset < 0 {
+		return nil, nil, &InvalidArgumentError{Reason: fmt.Sprintf("offset %d is negative", q.Offset)}
+	}
 	def = &locuspb.Pipeline{GroupBy: q.GroupBy, Aggregates: q.Aggregates, Select: q.Select, By: q.By, Top: uint64(q.Top), Map: q.Map, MapVersion: q.MapVersion}
+	def.Having, def.Offset = q.Having, uint64(q.Offset)
 	if def.MapArgument, def.MapJson, err = q.mapArgument(); err != nil {
 		return nil, nil, err
 	}
@@ -165,7 +169,7 @@ func (db *DB) pipeline(ctx context.Context, span Span, q Query) (def *locuspb.Pi
 		}
 		def.Joins = append(def.Joins, &locuspb.Join{Source: s, As: j.As, On: j.On, Left: j.Left})
 	}
-	return def, named, checkTexts(slices.Concat(q.GroupBy, q.Aggregates, q.Select, []string{q.By})...)
+	return def, named, checkTexts(slices.Concat(q.GroupBy, q.Aggregates, q.Select, []string{q.By, q.Having})...)
 }
 
 func (q Query) mapArgument() (argument []byte, isJSON bool, err error) {

@@ -2,12 +2,14 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"math/big"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -26,18 +28,21 @@ type Query struct {
 	// GroupBy are the expressions whose values define the groups. Empty: all records are one group.
 	GroupBy []string
 	// Aggregates are the values to compute for each group: count(), count(x), sum(x), mean(x), variance(x),
-	// stddev(x), min(x), max(x), p0(x) to p100(x), median(x), distinct(x), topk(x, k) and sessions(x, gap), where x is an
-	// expression. Empty: count().
+	// stddev(x), corr(x, y), min(x), max(x), p0(x) to p100(x), median(x), distinct(x), exact_p0(x) to exact_p100(x),
+	// exact_median(x), exact_distinct(x), topk(x, k) and sessions(x, gap), where x is an expression, or expressions over
+	// them, such as "max(x) - min(x)". Empty: count().
 	Aggregates []string
-	// Having selects the groups for which it is true: "count() > 100". Empty: all.
+	// Having selects the groups for which it is true: "count() > 100". It may use the groups, the names of
+	// columns, and any aggregates. Empty: all.
 	Having string
 	// By is the column that the rows are sorted by: "mean(delay)" in descending order, "mean(delay) asc" in ascending
 	// order. Empty: the first aggregate if Top is set, otherwise the groups. DB.QueryRows and DB.QueryInto take several,
-	// with commas; with Select these may be any expressions.
+	// with commas. Each may also be an expression as in Having, or with Select any expression.
 	By string
 	// Top is the maximum number of rows. 0: all groups.
 	Top int
-	// Offset is the number of rows that are left out before the first one that Top counts.
+	// Offset is the number of rows that are left out before the first one that Top counts. With Select and without
+	// By, it implies KeyOrder. DB.QueryInto takes it only with Top.
 	Offset int
 	// Select are the expressions that DB.Select yields for each record. Empty: key and value. DB.Query uses them only
 	// for QueryResult.Missing, which lists those of their fields that no record has.
@@ -77,7 +82,7 @@ type QueryResult struct {
 	Rows      [][]any
 	Records   uint64 // number of records that were read
 	Matched   uint64 // number of records that Where selects
-	Groups    uint64 // number of groups before Top limits the rows
+	Groups    uint64 // number of groups that Having selects, before Offset and Top limit the rows
 	Skipped   []Skipped
 	Missing   []MissingField
 	Notes     []string  // hints about unexpected results, as sentences
@@ -153,6 +158,9 @@ func (db *DB) Query(ctx context.Context, span Span, q Query, opts ...RunOption) 
 	if err != nil {
 		return nil, err
 	}
+	if (strings.TrimSpace(q.Having) != "" || q.Offset != 0) && !r.Value.Narrowed {
+		return nil, &InvalidArgumentError{Reason: "Having and Offset need cluster version 11, and a node runs an earlier release: upgrade all nodes first"}
+	}
 	return queryResult(r.Value, r.Timestamp)
 }
 
@@ -160,6 +168,9 @@ func (db *DB) Query(ctx context.Context, span Span, q Query, opts ...RunOption) 
 func (db *DB) checkPlain(span Span, q Query) error {
 	if len(q.Joins) > 0 || q.Map != "" || q.MapArgument != nil || q.MapVersion != 0 {
 		return &InvalidArgumentError{Reason: "a query with Joins or a Map function needs DB.QueryRows or DB.QueryInto"}
+	}
+	if q.Offset < 0 {
+		return &InvalidArgumentError{Reason: fmt.Sprintf("offset %d is negative", q.Offset)}
 	}
 	return db.owns(span)
 }
@@ -202,14 +213,23 @@ var selectFunction = NewRangeFunc[api.Query, []json.RawMessage](api.FunctionSele
 
 // Select yields a row for each record of a span that Query.Where selects. The row has the values of Query.Select,
 // with types as in QueryResult.Rows; JSON objects and arrays are json.RawMessage. Select streams like
-// RangeFunc.Stream, and has its options and errors. Leaving the loop stops the work on the nodes.
+// RangeFunc.Stream, and has its options and errors. Leaving the loop stops the work on the nodes. The rows that
+// Query.Offset leaves out are sent to the client too, and it can't be combined with continuations.
 func (db *DB) Select(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
-		if err := db.checkPlain(span, q); err != nil {
+		if err := cmp.Or(db.checkPlain(span, q), checkSelect(q, runOptionsOf(opts))); err != nil {
 			yield(nil, err)
 			return
 		}
-		for raw, err := range selectFunction.Stream(ctx, span, q.wire(), opts...) {
+		wire, skip, opts := q.wire(), q.Offset, opts
+		if wire.Offset = 0; skip > 0 {
+			opts = append(slices.Clip(opts), KeyOrder())
+		}
+		for raw, err := range selectFunction.Stream(ctx, span, wire, opts...) {
+			if err == nil && skip > 0 {
+				skip--
+				continue
+			}
 			var row []any
 			if err == nil {
 				row, err = rowOf(raw)
@@ -219,6 +239,16 @@ func (db *DB) Select(ctx context.Context, span Span, q Query, opts ...RunOption)
 			}
 		}
 	}
+}
+
+func checkSelect(q Query, o runOptions) error {
+	switch {
+	case strings.TrimSpace(q.Having) != "":
+		return &InvalidArgumentError{Reason: "having is a condition on groups, and a projection has none; use where"}
+	case q.Offset > 0 && (o.from != nil || o.onContinuation != nil):
+		return &InvalidArgumentError{Reason: "a projection with an offset has no continuations"}
+	}
+	return nil
 }
 
 // readTopValues replaces the cells that are results of topk by TopValues.

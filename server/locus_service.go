@@ -16,12 +16,14 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/tracing"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 // locusService implements the RPCs for clients.
@@ -56,6 +58,9 @@ func (s *locusService) Run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 	}
 	if err == nil {
 		err = rangerun.CheckSecret(api.SpanFromProto(req.Span))
+	}
+	if err == nil {
+		req.Argument, err = operators.AdmitRun(req.Function, req.Argument, s.n.gate.Refuse(version.Queries))
 	}
 	if err == nil {
 		var r *functions.Reducer

@@ -107,6 +107,9 @@ type Pipeline struct {
 	Into          uint32                 `protobuf:"varint,11,opt,name=into,proto3" json:"into,omitempty"`                                // id of the keyspace that takes the rows; 0: the client does
 	IntoKey       string                 `protobuf:"bytes,12,opt,name=into_key,json=intoKey,proto3" json:"into_key,omitempty"`            // template of their keys
 	MapJson       bool                   `protobuf:"varint,13,opt,name=map_json,json=mapJson,proto3" json:"map_json,omitempty"`           // map_argument was encoded as JSON, so the function must take that
+	Having        string                 `protobuf:"bytes,20,opt,name=having,proto3" json:"having,omitempty"`
+	Offset        uint64                 `protobuf:"varint,21,opt,name=offset,proto3" json:"offset,omitempty"`
+	ExactDecimals bool                   `protobuf:"varint,22,opt,name=exact_decimals,json=exactDecimals,proto3" json:"exact_decimals,omitempty"` // as in api.Query
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -228,6 +231,27 @@ func (x *Pipeline) GetIntoKey() string {
 func (x *Pipeline) GetMapJson() bool {
 	if x != nil {
 		return x.MapJson
+	}
+	return false
+}
+
+func (x *Pipeline) GetHaving() string {
+	if x != nil {
+		return x.Having
+	}
+	return ""
+}
+
+func (x *Pipeline) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Pipeline) GetExactDecimals() bool {
+	if x != nil {
+		return x.ExactDecimals
 	}
 	return false
 }
@@ -1138,7 +1162,7 @@ var File_locus_v1_pipeline_proto protoreflect.FileDescriptor
 
 const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/pipeline.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xef\x02\n" +
+	"\x17locus/v1/pipeline.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xc6\x03\n" +
 	"\bPipeline\x12(\n" +
 	"\x06source\x18\x01 \x01(\v2\x10.locus.v1.SourceR\x06source\x12\x19\n" +
 	"\bgroup_by\x18\x02 \x03(\tR\agroupBy\x12\x1e\n" +
@@ -1156,7 +1180,10 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"mapVersion\x12\x12\n" +
 	"\x04into\x18\v \x01(\rR\x04into\x12\x19\n" +
 	"\binto_key\x18\f \x01(\tR\aintoKey\x12\x19\n" +
-	"\bmap_json\x18\r \x01(\bR\amapJson\"\x8a\x01\n" +
+	"\bmap_json\x18\r \x01(\bR\amapJson\x12\x16\n" +
+	"\x06having\x18\x14 \x01(\tR\x06having\x12\x16\n" +
+	"\x06offset\x18\x15 \x01(\x04R\x06offset\x12%\n" +
+	"\x0eexact_decimals\x18\x16 \x01(\bR\rexactDecimals\"\x8a\x01\n" +
 	"\x06Source\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x14\n" +
 	"\x05where\x18\x02 \x01(\tR\x05where\x12\x10\n" +

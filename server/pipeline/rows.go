@@ -28,17 +28,21 @@ const streamShare = 16
 // errEnough ends a stream that has had its top rows.
 var errEnough = errors.New("pipeline: enough rows")
 
-// Each runs the pipeline and passes its rows to a sink. keyOrder matters only if the rows have no other order.
+// Each runs the pipeline and passes its rows to a sink. keyOrder matters only if the rows have no other order, and an
+// offset implies it.
 func (r *Run) Each(ctx context.Context, keyOrder bool, to Sink) error {
 	var passed uint64
 	// pass passes the rows of some outputs. Once it has begun it can't be repeated: an order by a float may differ the second time.
 	pass := func(outputs []*locuspb.Output) error {
 		rows, before := shuffle.NewReader(ctx, shuffle.Inputs{Run: r.name, Outputs: outputs, Fetch: r.o.Nodes.ReadOutput}, keys.Span{}), passed
 		for rows.Next() {
+			if passed++; passed <= r.def.Offset {
+				continue
+			}
 			if err := to.Row(rows.Value()); err != nil {
 				return err
 			}
-			if passed++; passed == r.def.Top {
+			if passed-r.def.Offset == r.def.Top {
 				return errEnough
 			}
 		}
@@ -52,7 +56,7 @@ func (r *Run) Each(ctx context.Context, keyOrder bool, to Sink) error {
 			return err
 		}
 		if !r.compiled.Sorted() && r.scan.shuffled == 0 {
-			return r.stream(ctx, keyOrder, to, pass)
+			return r.stream(ctx, keyOrder || r.def.Offset > 0, to, pass)
 		}
 		rows, err := r.rows(ctx, to)
 		if err != nil {

@@ -151,8 +151,8 @@ func (p *work) openSorter(ctx context.Context) (*shuffle.Sorter, error) {
 	// These stages make the rows of the result. With a top, only their best rows can be among the first.
 	result := stage == locuspb.Stage_STAGE_GROUPS || p.endsJoins() && !p.compiled.Grouped()
 	limit := uint64(0)
-	if result {
-		limit = def.Top
+	if result && def.Top > 0 {
+		limit = def.Offset + def.Top
 	}
 	sorter := p.outputs.NewSorter(limit)
 	summed := func(key, value []byte) error {
@@ -225,8 +225,12 @@ func (p *work) piece(ctx context.Context) error {
 		}
 		return groups.Finish()
 	case locuspb.Stage_STAGE_TOP:
-		left := p.part.Pipeline.Top
+		skip, left := p.part.Pipeline.Offset, p.part.Pipeline.Top
 		return merge(func(_, row []byte) (bool, error) {
+			if skip > 0 {
+				skip--
+				return true, nil
+			}
 			key, value, err := operators.Unwrap(row)
 			if left--; err == nil {
 				err = p.emit(key, value)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/columns"
@@ -122,9 +123,17 @@ func (a *accumulator) checkSize() error {
 		return &api.LimitError{What: "groups of a query", Limit: MaxGroups, Got: int64(n)}
 	}
 	if a.memory > MaxMemory {
-		return &api.LimitError{What: fmt.Sprintf("memory of the %d groups of a query", len(a.groups)), Limit: MaxMemory, Got: int64(a.memory)}
+		return &api.LimitError{What: "memory of " + a.describe(), Limit: MaxMemory, Got: int64(a.memory)}
 	}
 	return nil
+}
+
+// describe names the groups in the error for a limit.
+func (a *accumulator) describe() string {
+	if slices.ContainsFunc(a.plan.arguments, func(x argument) bool { return x.features&featExact != 0 }) {
+		return "the distinct values that the exact aggregates of a query hold (distinct, median and p0 to p100 are approximate and need less)"
+	}
+	return fmt.Sprintf("the %d groups of a query", len(a.groups))
 }
 
 // appendValue encodes a value such that equal values have equal encodings. decoder.value is the inverse. REQUIRES: v

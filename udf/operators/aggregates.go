@@ -11,7 +11,7 @@ import (
 
 // features are the statistics that a cell keeps of the values of one expression. All aggregates of the same
 // expression share a cell.
-type features uint8
+type features uint16
 
 const (
 	featNumbers   features = 1 << iota // sum, mean, variance
@@ -21,8 +21,12 @@ const (
 	featDistinct
 	featFrequent // topk
 	featSessions
+	featExactDistinct
+	featExactQuantiles
+	featPairs // corr
 
-	featNumeric = featNumbers | featSquares | featQuantiles
+	featExact   = featExactDistinct | featExactQuantiles
+	featNumeric = featNumbers | featSquares | featQuantiles | featExactQuantiles
 	featLists   = featFrequent | featSessions // the features whose results are lists
 )
 
@@ -36,6 +40,8 @@ type cell struct {
 	distinct  *distinct
 	frequent  *frequent
 	sessions  *sessions
+	exact     *exact
+	pairs     *pairs
 }
 
 // extremes are the smallest and the greatest value. Numbers are smaller than texts.
@@ -57,6 +63,9 @@ func (c *cell) add(f features, r *evalState, v value) (grown int) {
 			if f&featSquares != 0 {
 				c.squares.add(v)
 			}
+			if f&featExactQuantiles != 0 {
+				grown += c.exact.add(value{kind: v.kind, bits: v.bits}) // a large integer is rounded
+			}
 		}
 	}
 	if f&featSessions != 0 {
@@ -66,7 +75,7 @@ func (c *cell) add(f features, r *evalState, v value) (grown int) {
 			r.mismatch(v, noWholeNumber)
 		}
 	}
-	if f&(featExtremes|featDistinct|featFrequent) != 0 {
+	if f&(featExtremes|featDistinct|featFrequent|featExactDistinct) != 0 {
 		if !v.isScalar() {
 			r.mismatch(v, aScalar)
 			return grown
@@ -79,6 +88,9 @@ func (c *cell) add(f features, r *evalState, v value) (grown int) {
 		}
 		if f&featFrequent != 0 {
 			grown += c.frequent.add(v)
+		}
+		if f&featExactDistinct != 0 {
+			grown += c.exact.add(v)
 		}
 	}
 	return grown
@@ -101,6 +113,9 @@ func (c *cell) addInteger(f features, i int64) (grown int) {
 	}
 	if f&featDistinct != 0 {
 		grown += c.distinct.add(integer(i))
+	}
+	if f&featExact != 0 {
+		grown += c.exact.ints.add(i, 1)
 	}
 	return grown
 }
@@ -135,7 +150,7 @@ func retained(v value) (value, int) {
 	return v, len(v.text)
 }
 
-// merge adds a decoded cell, except for its quantiles and sessions, which are added as they are read.
+// merge adds a decoded cell, except for its quantiles, sessions, exact values and pairs, which are added as they are read.
 func (c *cell) merge(o *cell) (grown int, err error) {
 	c.values += o.values
 	c.numbers.merge(&o.numbers)
@@ -157,7 +172,7 @@ func (c *cell) merge(o *cell) (grown int, err error) {
 
 // Approximate sizes in bytes, for the accounting of memory.
 const (
-	cellSize      = 112
+	cellSize      = 120
 	squaresSize   = 48
 	extremesSize  = 80
 	quantilesSize = 96
@@ -185,6 +200,12 @@ func newCell(a *argument) (c cell, size int) {
 	if f&featSessions != 0 {
 		c.sessions, size = &sessions{gap: a.gap}, size+sessionsSize
 	}
+	if f&featExact != 0 {
+		c.exact, size = new(exact), size+exactSize
+	}
+	if f&featPairs != 0 {
+		c.pairs, size = new(pairs), size+pairsSize
+	}
 	return c, size
 }
 
@@ -192,10 +213,12 @@ func newCell(a *argument) (c cell, size int) {
 type aggregate struct {
 	needs    features
 	takes    types
+	gives    types   // set when the aggregate is compiled
 	relative float64 // maximum relative error
 	standard float64 // standard error
 	share    float64 // maximum error of the counts, as a share of the number of values
 	gap      uint64  // of sessions
+	second   string  // the second expression of corr
 	result   func(c *cell) any
 }
 
@@ -213,11 +236,16 @@ var aggregates = map[string]aggregate{
 	"distinct": {needs: featDistinct, takes: tScalar, standard: DistinctError, result: func(c *cell) any { return int64(c.distinct.sketch.Estimate()) }},
 	topK:       {needs: featFrequent, takes: tScalar, share: FrequentError}, // parseTopK sets result
 
-	sessionsName: {needs: featSessions, takes: tNumber, result: func(c *cell) any { return c.sessions.result() }},
+	sessionsName:     {needs: featSessions, takes: tNumber, result: func(c *cell) any { return c.sessions.result() }},
+	correlationName:  {needs: featPairs, takes: tNumber, result: func(c *cell) any { return c.pairs.correlation() }},
+	"exact_distinct": {needs: featExactDistinct, takes: tScalar, result: func(c *cell) any { return c.exact.distinct() }},
 }
 
 // otherNames are alternative names of aggregates that users of other systems know.
-var otherNames = map[string]string{"avg": "mean", "average": "mean", "var": "variance", "stdev": "stddev", "std": "stddev", "median": "p50"}
+var otherNames = map[string]string{
+	"avg": "mean", "average": "mean", "var": "variance", "stdev": "stddev", "std": "stddev", "median": "p50",
+	"exact_median": "exact_p50",
+}
 
 func deviation(c *cell) any {
 	if v, ok := c.squares.variance(&c.numbers).(float64); ok {
@@ -228,13 +256,17 @@ func deviation(c *cell) any {
 
 var percentile = regexp.MustCompile(`^p([0-9]{1,2}(\.[0-9]{1,4})?|100)$`)
 
-// lookupAggregate returns the aggregate with a name. The names p0 to p100 are quantiles.
+// lookupAggregate returns the aggregate with a name. The names p0 to p100 and exact_p0 to exact_p100 are quantiles.
 func lookupAggregate(name string) (aggregate, bool) {
 	if same, ok := otherNames[name]; ok {
 		name = same
 	}
-	if m := percentile.FindStringSubmatch(name); m != nil {
+	short, exact := strings.CutPrefix(name, "exact_")
+	if m := percentile.FindStringSubmatch(short); m != nil {
 		p, err := strconv.ParseFloat(m[1], 64)
+		if exact {
+			return aggregate{needs: featExactQuantiles, takes: tNumber, result: func(c *cell) any { return c.exact.quantile(p / 100) }}, err == nil
+		}
 		return aggregate{
 			needs: featQuantiles, takes: tNumber, relative: QuantileError,
 			result: func(c *cell) any { return c.quantiles.at(p / 100) },
@@ -298,16 +330,17 @@ func parseAggregate(source string) (a aggregate, argument string, err error) {
 	switch {
 	case strings.EqualFold(source, "count"):
 		return aggregates["count"], "", nil
-	case !called || !closed:
+	case !called || !closed || endsBefore(rest):
 		return a, "", fmt.Errorf("aggregate %q is not name(expression), for example mean(delay); specify the grouping separately (--group, GroupBy)", source)
-	case endsBefore(rest):
-		return a, "", fmt.Errorf("aggregate %q: aggregates can't be combined; request each as a separate column", source)
 	case !known:
-		return a, "", fmt.Errorf("aggregate %q: %q is not one of count, sum, mean, variance, stddev, min, max, distinct, topk, sessions, median and p0 to p100", source, name)
+		return a, "", fmt.Errorf("aggregate %q: %q is not one of count, sum, mean, variance, stddev, min, max, distinct, topk, sessions, corr, median, "+
+			"p0 to p100, exact_distinct, exact_median and exact_p0 to exact_p100", source, name)
 	case name == topK:
 		return parseTopK(source, argument)
 	case name == sessionsName:
 		return parseSessions(source, argument)
+	case name == correlationName:
+		return parseCorrelation(source, argument)
 	case argument == "" && name != "count":
 		return a, "", fmt.Errorf("aggregate %q: %s() takes an expression, for example %s(delay)", source, name, name)
 	}

@@ -30,13 +30,20 @@ var functions = map[string]function{
 	"seconds": {tNumber | tText, tNumber, seconds},
 	// size is not a part of len, because nodes of earlier versions have a len that takes a list for missing. They refuse
 	// size, so that an answer never mixes both.
-	"size": {tJSON, tNumber, size},
+	"size":   {tJSON, tNumber, size},
+	"sqrt":   {tNumber, tNumber, func(_ *evalState, v value) value { return number(math.Sqrt(v.float())) }},
+	"string": {tAny, tText, toString},
 }
 
 // aggregateHint is appended to the error if an expression calls an aggregate.
-const aggregateHint = "; aggregates such as count, sum and mean can't be used inside expressions"
+const aggregateHint = "; an aggregate such as count, sum or mean can't be used for a single record: a condition on groups is --having"
 
 func (k *compiler) call(n ast.Node, name string, args []ast.Node) (expr, types) {
+	if e, t := k.callOfSeveral(n, name, args); e != nil {
+		k.extended = true
+		return e, t
+	}
+	k.extended = k.extended || name == "sqrt" || name == "string"
 	f, ok := functions[name]
 	if !ok {
 		if hint := k.sliceHint(name, args); hint != "" {
@@ -46,7 +53,8 @@ func (k *compiler) call(n ast.Node, name string, args []ast.Node) (expr, types) 
 		if isAggregate(name) {
 			hint = aggregateHint
 		}
-		k.fail(n, "there is no function %s(); the functions are abs, ceil, float, floor, int, len, lower, round, seconds, size and upper%s", name, hint)
+		k.fail(n, "there is no function %s(); the functions are abs, ceil, concat, float, floor, int, len, lower, pow, regexp_extract, round, "+
+			"seconds, size, sqrt, string and upper%s", name, hint)
 	}
 	if len(args) != 1 {
 		k.fail(n, "%s() takes one argument, not %d", name, len(args))
@@ -68,12 +76,31 @@ func (k *compiler) call(n ast.Node, name string, args []ast.Node) (expr, types) 
 // maxScratch is the size at which the scratch buffer is replaced, so that texts that are not in use can be freed.
 const maxScratch = 256 << 10
 
-// mapCase changes the case of a text. Pure ASCII is converted in the scratch buffer, without an allocation.
-func (r *evalState) mapCase(v value, general func([]byte) []byte, first, last byte, shift int) value {
+// beginText returns the position in the scratch buffer at which a new text begins.
+func (r *evalState) beginText() int {
 	if len(r.scratch) > maxScratch {
 		r.scratch = nil
 	}
-	from := len(r.scratch)
+	return len(r.scratch)
+}
+
+// endText returns what was appended to the scratch buffer since beginText.
+func (r *evalState) endText(from int) value {
+	return textOf(r.scratch[from:len(r.scratch):len(r.scratch)])
+}
+
+func toString(r *evalState, v value) value {
+	if v.kind >= kindText {
+		return textOf(v.text)
+	}
+	from := r.beginText()
+	r.scratch = v.appendString(r.scratch)
+	return r.endText(from)
+}
+
+// mapCase changes the case of a text. Pure ASCII is converted in the scratch buffer, without an allocation.
+func (r *evalState) mapCase(v value, general func([]byte) []byte, first, last byte, shift int) value {
+	from := r.beginText()
 	for _, c := range v.text {
 		if c >= utf8.RuneSelf {
 			r.scratch = r.scratch[:from]
@@ -84,7 +111,7 @@ func (r *evalState) mapCase(v value, general func([]byte) []byte, first, last by
 		}
 		r.scratch = append(r.scratch, c)
 	}
-	return textOf(r.scratch[from:len(r.scratch):len(r.scratch)])
+	return r.endText(from)
 }
 
 func absolute(_ *evalState, v value) value {

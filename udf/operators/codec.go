@@ -2,7 +2,6 @@ package operators
 
 import (
 	"encoding/binary"
-	"fmt"
 	"math"
 	"math/bits"
 	"slices"
@@ -46,7 +45,7 @@ func (a *accumulator) Encode() ([]byte, error) {
 			return nil, err
 		}
 		if len(dst) > MaxEncoded {
-			return nil, &api.LimitError{What: fmt.Sprintf("encoded size of the %d groups of a query", len(a.groups)), Limit: MaxEncoded, Got: int64(len(dst))}
+			return nil, &api.LimitError{What: "encoded size of " + a.describe(), Limit: MaxEncoded, Got: int64(len(dst))}
 		}
 	}
 	if a.notes != nil {
@@ -93,6 +92,12 @@ func (c *cell) append(dst []byte, f features) ([]byte, error) {
 	}
 	if f&featSessions != 0 {
 		dst = c.sessions.append(dst)
+	}
+	if f&featExact != 0 {
+		dst = c.exact.append(dst, f)
+	}
+	if f&featPairs != 0 {
+		dst = c.pairs.append(dst)
 	}
 	if f&featDistinct != 0 {
 		b, err := c.distinct.sketch.MarshalBinary()
@@ -343,6 +348,12 @@ func (a *accumulator) mergeCell(d *decoder, c *cell, f features) error {
 	}
 	if f&featSessions != 0 {
 		a.memory += c.sessions.read(d)
+	}
+	if f&featExact != 0 {
+		a.memory += c.exact.read(d, f)
+	}
+	if f&featPairs != 0 {
+		c.pairs.read(d)
 	}
 	if f&featDistinct != 0 {
 		o.distinct = &distinct{charged: int(min(d.uint(), maxDistinctSize)), sketch: new(hyperloglog.Sketch)}

@@ -143,7 +143,9 @@ func (s *schema) remark(format string, args ...any) {
 
 // Remarks returns hints about texts in a projection that may be meant as names of fields. Its rows don't contain them.
 func Remarks(q *Query) []string {
-	p, err := newProjection(q)
+	exact := *q
+	exact.ExactDecimals = true
+	p, err := newProjection(&exact)
 	if err != nil {
 		return nil // the nodes return the error
 	}

@@ -15,13 +15,17 @@
 //     neither on the order of merges nor on how the data is split. Sums of floats may differ in the last bits.
 //   - Quantiles, distinct counts and the counts of frequent values are approximate, within the errors that their
 //     columns state. Quantiles depend only on the data. The counts of frequent values are exact if there are few
-//     different values, and otherwise depend on how the data is split.
+//     different values, and otherwise depend on how the data is split. The exact variants of quantiles and distinct
+//     counts keep every different value, within the limit on memory (exact.go).
 //   - A missing value is null, and aggregates skip nulls, as in SQL. A value of the wrong type is treated as null and
 //     counted (api.QueryResult.Skipped).
 //   - An invalid expression is refused with the position of the error. The cost of an expression per record is bounded
 //     (expression.go), and so is the memory of the groups (plan.go).
 //   - A record costs no allocation, unless it begins a new group, a field has escapes, or an expression converts
-//     non-ASCII characters.
+//     non-ASCII characters or extracts with a regular expression, or an exact aggregate meets a new value.
+//
+// Expressions over aggregates and the condition on groups are evaluated once for each finished group (derived.go).
+// upgrade.go keeps nodes of different releases from answering one query in different ways.
 //
 // A Pipeline is a query whose groups or rows need not fit into memory, and that may have joins. This package makes rows of
 // records, with keys by which they are to be sorted (pipeline.go). Package server/pipeline moves and sorts them.

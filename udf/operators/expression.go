@@ -50,6 +50,7 @@ type compiled struct {
 	source string
 	expr   expr
 	types  types
+	root   ast.Node
 
 	constants constants
 }
@@ -86,8 +87,14 @@ func compileAs(source string, s *schema, named bool, inspect func(*compiler, ast
 			c, err = fail(0, "it can't be parsed")
 		}
 	}()
-	text, err := rewriteSQL(source)
-	if err != nil {
+	masked := source
+	if s.row != nil {
+		masked = s.row.mask(source)
+	}
+	text, err := rewriteSQL(masked)
+	if own, ok := errors.AsType[*ExpressionError](err); ok {
+		return fail(own.Column, "%s", own.Reason)
+	} else if err != nil {
 		return compiled{}, err
 	}
 	k := compiler{schema: s, rewritten: text, source: source}
@@ -107,11 +114,18 @@ func compileAs(source string, s *schema, named bool, inspect func(*compiler, ast
 		return fail(0, "it can't be parsed")
 	}
 	text.restoreLarge(&root)
+	if s.row != nil {
+		ast.Walk(&root, unmasker{&k})
+	}
+	folder := text.foldDecimals(&root, !s.floats)
+	if s.add(usage{decimals: len(folder.folded) > 0, differs: folder.differs}); s.floats && folder.differs {
+		s.remark("%s: its constants are computed as floats, so the last digit may differ; exact decimals need cluster version 11", source)
+	}
 	e, t := k.node(root)
 	if inspect != nil {
 		inspect(&k, root)
 	}
-	return compiled{source: source, expr: e, types: t, constants: k.findConstants(root)}, nil
+	return compiled{source: source, expr: e, types: t, root: root, constants: k.findConstants(root)}, nil
 }
 
 // nameOf returns the syntax node for a source text that is a plain name but not an expression. It returns nil if the
@@ -151,7 +165,7 @@ func nameOfWords(source string) string {
 func (k *compiler) nameHint(at int) string {
 	list := tokens(k.text)
 	i := slices.IndexFunc(list, func(t token) bool { return t.begin <= at && at < t.end })
-	if i < 0 || list[i].kind != tokenWord && list[i].kind != tokenNumber || k.fixed {
+	if i < 0 || list[i].kind != tokenWord && list[i].kind != tokenNumber || k.fixed || k.row != nil {
 		return ""
 	}
 	isPart := func(i int) bool {
@@ -186,6 +200,8 @@ type compiler struct {
 	nodes  int
 	depth  int
 	read   sources // by the nodes that were compiled
+
+	concatenated int // arguments of concat
 }
 
 func (k *compiler) fail(n ast.Node, format string, args ...any) {
@@ -237,7 +253,7 @@ func (k *compiler) operand(n ast.Node, operation string, wanted types) (expr, ty
 // Otherwise it returns nil. It does not do the same for the name key, because keys often are numbers written as text.
 func (k *compiler) jsonFieldIfMeant(n ast.Node, got, wanted types) expr {
 	name, ok := n.(*ast.IdentifierNode)
-	if !ok || k.fixed || got != tText || wanted == tNothing || wanted&tText != 0 || name.Value != valueName {
+	if !ok || k.fixed || k.row != nil || got != tText || wanted == tNothing || wanted&tText != 0 || name.Value != valueName {
 		return nil
 	}
 	k.ambiguous = slices.DeleteFunc(k.ambiguous, func(w ambiguousName) bool { return w.node == n })
@@ -283,7 +299,7 @@ func (k *compiler) want(n ast.Node, operation string, got, wanted types) {
 		return
 	}
 	hint := ""
-	if name, ok := n.(*ast.IdentifierNode); ok && got == tText && wanted&tNumber != 0 && !k.fixed {
+	if name, ok := n.(*ast.IdentifierNode); ok && got == tText && wanted&tNumber != 0 && !k.fixed && k.row == nil {
 		hint = fmt.Sprintf("; float(%s) reads a number, and %s.%s is the field", name.Value, valueName, name.Value)
 	} else if k.quotedAsName(n) {
 		hint = k.written(n.(*ast.StringNode).Value)
@@ -302,6 +318,11 @@ func (k *compiler) node(n ast.Node) (expr, types) {
 		k.fail(n, "the expression is nested more than %d deep", MaxDepth)
 	}
 	defer func() { k.depth-- }()
+	if k.row != nil {
+		if e, t := k.cell(n); e != nil {
+			return e, t
+		}
+	}
 	switch n := n.(type) {
 	case *ast.NilNode:
 		return k.constant(null)

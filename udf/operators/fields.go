@@ -16,8 +16,11 @@ type schema struct {
 	delimiter byte
 	parts     map[string]int
 	layout    map[string]layoutField
-	fixed     bool    // values have a binary layout, and no JSON fields
-	joins     []*join // whose names expressions can use
+	fixed     bool      // values have a binary layout, and no JSON fields
+	joins     []*join   // whose names expressions can use
+	floats    bool      // decimal constants are computed as floats, as nodes below cluster version 11 do
+	row       *rowScope // set while a derived expression is compiled
+	usage
 
 	namedFields []namedField    // JSON fields that the expressions name
 	ambiguous   []ambiguousName // uses of the names key and value
@@ -29,7 +32,7 @@ const defaultDelimiter = '/'
 
 // newSchema parses the names of the key parts, in the form that import writes (origin/date:10/seq), and the layout.
 func newSchema(q *Query) (*schema, error) {
-	s := &schema{delimiter: defaultDelimiter, parts: map[string]int{}}
+	s := &schema{delimiter: defaultDelimiter, parts: map[string]int{}, floats: !q.ExactDecimals}
 	if q.Delimiter != "" {
 		if len(q.Delimiter) != 1 {
 			return nil, fmt.Errorf("delimiter %q is not one byte", q.Delimiter)

@@ -16,7 +16,8 @@ type frame struct {
 	// partners has the fields of the current partner in each join, or nil where a left join has found none. It is nil
 	// while the source of a join is read, whose records are their own partners.
 	partners [][]columns.Value
-	err      error // of block.Load
+	cells    []value // the row of a group, for derived expressions
+	err      error   // of block.Load
 
 	state evalState
 	stack []*vector

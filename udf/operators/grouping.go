@@ -78,6 +78,11 @@ func (f *frame) groupValue(c *compiled, rows selection) *vector {
 // addArguments adds the values of the arguments to the groups that the rows have in the frame.
 func (a *accumulator) addArguments(f *frame, rows selection) error {
 	for i := range a.plan.arguments {
+		if a.plan.arguments[i].second != nil {
+			a.addPairs(f, i, rows)
+			a.countMistyped(f, 1+len(a.plan.groups)+i)
+			continue
+		}
 		v := f.evaluate(a.plan.arguments[i].expr, rows)
 		v.spread(f.n)
 		for rest := rows; len(rest) > 0; {

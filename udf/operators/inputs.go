@@ -99,6 +99,7 @@ func openFrame(b *columns.Block) *frame {
 
 func (f *frame) close() {
 	f.block, f.values, f.partners, f.err, f.state.mistyped = columns.Block{}, nil, nil, nil, false
+	f.cells = nil
 	frames.Put(f)
 }
 

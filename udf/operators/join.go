@@ -65,6 +65,7 @@ func (s *schema) addJoin(m *locuspb.Join) (err error) {
 	if j.schema, err = newSchema(queryOf(m.Source)); err != nil {
 		return err
 	}
+	j.schema.floats = s.floats
 	j.schema.joins = []*join{j} // so its condition can name fields in both ways
 	j.source, err = j.schema.filter(m.Source.GetWhere())
 	if j.schema.joins = nil; err != nil {

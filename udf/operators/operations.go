@@ -245,42 +245,56 @@ func (k *compiler) in(n *ast.BinaryNode) (expr, types) {
 // (RE2).
 func (k *compiler) matches(n *ast.BinaryNode) (expr, types) {
 	x, _ := k.operand(n.Left, "matches", tText)
-	at := siteOf(n.Left, tText)
-	pattern, ok := n.Right.(*ast.StringNode)
+	re := k.pattern(n.Right, "matches")
+	return re.apply(x, siteOf(n.Left, tText), func(text []byte) value { return boolean(re.Match(text)) }), tBool
+}
+
+// pattern is a regular expression within the limits.
+type pattern struct {
+	*regexp.Regexp
+	instructions int64
+}
+
+func (k *compiler) pattern(n ast.Node, operation string) pattern {
+	text, ok := n.(*ast.StringNode)
 	if !ok {
-		k.fail(n.Right, "matches takes a constant pattern")
+		k.fail(n, "%s takes a constant pattern", operation)
 	}
-	if len(pattern.Value) > MaxPattern {
-		k.fail(n.Right, "the pattern has %d bytes, more than %d", len(pattern.Value), MaxPattern)
+	if len(text.Value) > MaxPattern {
+		k.fail(n, "the pattern has %d bytes, more than %d", len(text.Value), MaxPattern)
 	}
-	parsed, err := syntax.Parse(pattern.Value, syntax.Perl)
+	parsed, err := syntax.Parse(text.Value, syntax.Perl)
 	if err != nil {
-		k.fail(n.Right, "%v", err)
+		k.fail(n, "%v", err)
 	}
 	program, err := syntax.Compile(parsed.Simplify())
 	if err != nil {
-		k.fail(n.Right, "%v", err)
+		k.fail(n, "%v", err)
 	}
 	if len(program.Inst) > MaxInstructions {
-		k.fail(n.Right, "the pattern has %d instructions, more than %d", len(program.Inst), MaxInstructions)
+		k.fail(n, "the pattern has %d instructions, more than %d", len(program.Inst), MaxInstructions)
 	}
-	instructions := int64(len(program.Inst))
-	re, err := regexp.Compile(pattern.Value)
+	re, err := regexp.Compile(text.Value)
 	if err != nil {
-		k.fail(n.Right, "%v", err)
+		k.fail(n, "%v", err)
 	}
+	return pattern{re, int64(len(program.Inst))}
+}
+
+// apply returns the operation that passes each text of an operand to a function that runs the pattern.
+func (p pattern) apply(x expr, at *site, run func(text []byte) value) expr {
 	return unaryOf(x, func(r *evalState, v, _ value) value {
 		switch v.kind {
 		case kindText:
-			if r.patternWork += int64(len(v.text)) * instructions; r.patternLimit > 0 && r.patternWork > r.patternLimit {
+			if r.patternWork += int64(len(v.text)) * p.instructions; r.patternLimit > 0 && r.patternWork > r.patternLimit {
 				return null
 			}
-			return boolean(re.Match(v.text))
+			return run(v.text)
 		case kindNull:
 			return null
 		}
 		return r.mismatch(v, at)
-	}), tBool
+	})
 }
 
 // arithmetic compiles arithmetic. On integers it is exact, and switches to floats if the result does not fit an

@@ -33,6 +33,7 @@ type Pipeline struct {
 	order   []sortColumn
 	tie     expr // the key of the record, which orders equal rows; nil unless the rows of a projection are sorted
 	top     uint64
+	usage   usage
 	key     template // nil: the rows are for a client
 	members [][]byte // the names of the columns in a JSON object, with what precedes them; nil: records keep their values
 }
@@ -56,6 +57,7 @@ func queryOf(s *locuspb.Source) *Query {
 func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	q := queryOf(m.Source)
 	q.GroupBy, q.Aggregates, q.Select = m.GroupBy, m.Aggregates, m.Select
+	q.Having, q.ExactDecimals = m.Having, m.ExactDecimals
 	s, err := newSchema(q)
 	if err != nil {
 		return nil, err
@@ -70,6 +72,10 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	switch {
 	case groups && selects:
 		err = errors.New("a projection can't be combined with groups or aggregates")
+	case m.Offset > 0 && m.Top == 0 && m.Into != 0:
+		err = errors.New("a keyspace keeps rows in the order of their keys; an offset can only be used with top")
+	case m.Offset+m.Top < m.Top:
+		err = errors.New("the sum of offset and top is too large")
 	case p.grouped:
 		p.plan, err = s.aggregation(q)
 	default:
@@ -91,8 +97,11 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 		s.remark("the rows contain only the record, not the joined records: select their fields, as in %s.key", m.Joins[0].As)
 	}
 	p.plan.takeNotes(s)
+	p.usage = s.usage
+	p.usage.add(usage{extended: m.Offset > 0})
 	for _, j := range s.joins {
 		j.finish(s, p.Sorted())
+		p.usage.add(j.schema.usage)
 	}
 	if !p.grouped && p.Sorted() {
 		p.tie = s.input(columns.WholeKey())
@@ -105,7 +114,7 @@ func (p *plan) takeNotes(s *schema) {
 	p.notes, p.namedFields, p.parts, p.remarks, p.ambiguous = true, s.namedFields, s.parts, s.remarks, s.ambiguous
 }
 
-// column returns the position of a column in a row. A projection computes any other expression too, without returning it.
+// column returns the position of a column in a row. Any other expression is computed too, without being returned.
 func (p *Pipeline) column(name string, s *schema) (int, error) {
 	if i := p.plan.column(name); i >= 0 {
 		return i, nil
@@ -114,7 +123,7 @@ func (p *Pipeline) column(name string, s *schema) (int, error) {
 		return i, nil
 	}
 	if p.grouped {
-		return 0, p.plan.noSuchColumn()
+		return p.plan.orderCell(name, s)
 	}
 	if len(p.plan.arguments) >= 2*MaxExpressions {
 		return 0, fmt.Errorf("the query has more than %d expressions", 2*MaxExpressions)

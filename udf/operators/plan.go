@@ -33,10 +33,14 @@ type plan struct {
 	groups    []compiled
 	arguments []argument
 	columns   []column // aggregates or projections
+	visible   int      // number of aggregates that are returned, which is known before they are compiled
+	hidden    []column // aggregates and derived expressions that are computed but not returned
+	having    *compiled
 	names     []string // names of the group columns
 	by        int      // position of the result column to order by; -1: by group
 	ascending bool
 	top       int // number of rows to return; 0: all
+	offset    int // number of rows to leave out before them
 	inputs    *inputs
 	joins     []*join
 
@@ -51,13 +55,18 @@ type plan struct {
 type argument struct {
 	compiled
 	features features
-	gap      uint64 // of sessions
+	gap      uint64   // of sessions
+	second   expr     // of corr
+	sites    [2]*site // of both expressions of corr
 }
 
 type column struct {
-	name string
+	name, source string
 	aggregate
-	argument int // position in plan.arguments; -1: the aggregate counts records
+	argument int       // position in plan.arguments; -1: the aggregate counts records
+	derived  *compiled // nil unless it is an expression over other cells of the row
+	// rounded says that the column depends on sums of floats, if there are any. These may differ when they are computed again.
+	rounded bool
 }
 
 // expressions returns the sources of all expressions whose type errors are counted, in the order of
@@ -118,10 +127,17 @@ func (s *schema) aggregation(q *Query) (*plan, error) {
 		s.remarkColumn(&c, true)
 		p.groups, p.names = append(p.groups, c), append(p.names, name)
 	}
+	p.visible = len(sources)
 	for _, a := range sources {
-		if err := p.addAggregate(a, s); err != nil {
+		if err := p.addColumn(a, s); err != nil {
 			return nil, err
 		}
+	}
+	if err := p.addHaving(q.Having, s); err != nil {
+		return nil, err
+	}
+	if err := p.order(q, s); err != nil {
+		return nil, err
 	}
 	if len(q.Select) > 0 { // the client wants notes about a projection: search for its fields too
 		for _, source := range selected(q.Select) {
@@ -134,7 +150,7 @@ func (s *schema) aggregation(q *Query) (*plan, error) {
 	if p.notes, p.namedFields, p.parts, p.remarks = q.Notes, s.namedFields, s.parts, s.remarks; len(q.Select) == 0 {
 		p.ambiguous = s.ambiguous
 	}
-	return p, p.order(q)
+	return p, nil
 }
 
 // filter begins a plan with its condition, which may be empty.
@@ -157,43 +173,87 @@ func (s *schema) filter(where string) (*plan, error) {
 	return p, nil
 }
 
-func (p *plan) addAggregate(text string, s *schema) error {
+// addColumn compiles an aggregate or an expression over aggregates, which may have a name.
+func (p *plan) addColumn(text string, s *schema) error {
 	source, name := cutAlias(text)
+	col, err := p.compileAggregate(source, s)
+	if _, _, syntax := parseAggregate(source); syntax != nil {
+		if calls := aggregateCalls(source); len(calls) == 0 { // it may use earlier columns
+			if derived, failed := p.derive(source, s); failed == nil {
+				col, err = derived, nil
+			}
+		} else if calls[0].text != source {
+			if col, err = p.derive(source, s); err != nil {
+				err = fmt.Errorf("aggregate: %w", err)
+			}
+		}
+	}
+	col.name = name
+	p.columns = append(p.columns, col)
+	return err
+}
+
+// compileAggregate compiles the call of an aggregate, and adds its argument to the plan.
+func (p *plan) compileAggregate(source string, s *schema) (column, error) {
 	a, inner, err := parseAggregate(source)
 	if err != nil {
-		return err
+		return column{}, err
 	}
-	col := column{name: name, aggregate: a, argument: -1}
-	if inner != "" {
-		c, err := compileNamed(inner, s)
-		if err == nil && c.types == tText && a.takes&tText == 0 && inner == valueName && !s.fixed {
-			// The record's own value is a text, which the aggregate can't take. So the JSON field named value must be
-			// meant.
-			s.ambiguous = s.ambiguous[:len(s.ambiguous)-1]
-			c, err = compile(valueName+"."+inner, s)
-		}
-		if err == nil && c.types == tText {
-			err = s.refuseConstant(&c, "an aggregate needs a field")
-		}
-		if err == nil && c.types != tNothing && c.types&a.takes == 0 {
-			err = &ExpressionError{Expression: c.source, Reason: fmt.Sprintf("the aggregate takes %s, and this is %s%s", a.takes, c.types, countHint(&c))}
-		}
-		if err != nil {
-			return fmt.Errorf("aggregate %q: %w", source, err)
-		}
+	s.extended = s.extended || a.needs&(featExact|featPairs) != 0
+	col := column{source: source, aggregate: a, argument: -1, rounded: a.needs&(featNumbers|featPairs) != 0}
+	if col.gives = tNumber; inner == "" {
+		return col, nil
+	}
+	arg := argument{gap: a.gap}
+	arg.compiled, err = s.argumentOf(a, inner)
+	if err == nil && a.second != "" {
+		var y compiled
+		y, err = s.argumentOf(a, a.second)
+		arg.second, arg.sites = y.expr, [2]*site{{operand: arg.source, number: true}, {operand: y.source, number: true}}
+		arg.source += ", " + y.source
+	}
+	if err != nil {
+		return column{}, fmt.Errorf("aggregate %q: %w", source, err)
+	}
+	if hint := countHint(&arg.compiled); hint != "" && a.needs == 0 {
+		s.remark("%s counts where %s is false, too%s", source, arg.source, hint)
+	}
+	if a.needs&featLists != 0 {
+		col.gives = tJSON
+	} else if a.needs == featExtremes {
+		col.gives = arg.types & tScalar
+	}
+	col.argument = slices.IndexFunc(p.arguments, func(x argument) bool {
+		// The two kinds of exact aggregates keep different values: only quantiles round large integers and skip strings.
+		return x.source == arg.source && x.gap == a.gap && (x.features|a.needs)&featExact != featExact
+	})
+	if col.argument < 0 {
+		col.argument = len(p.arguments)
+		p.arguments = append(p.arguments, arg)
+	}
+	p.arguments[col.argument].features |= a.needs
+	return col, nil
+}
+
+// argumentOf compiles an expression whose values an aggregate takes.
+func (s *schema) argumentOf(a aggregate, source string) (compiled, error) {
+	c, err := compileNamed(source, s)
+	if err == nil && c.types == tText && a.takes&tText == 0 && source == valueName && !s.fixed {
+		// The record's own value is a text, which the aggregate can't take. So the JSON field named value must be
+		// meant.
+		s.ambiguous = s.ambiguous[:len(s.ambiguous)-1]
+		c, err = compile(valueName+"."+source, s)
+	}
+	if err == nil && c.types == tText {
+		err = s.refuseConstant(&c, "an aggregate needs a field")
+	}
+	if err == nil && c.types != tNothing && c.types&a.takes == 0 {
+		err = &ExpressionError{Expression: c.source, Reason: fmt.Sprintf("the aggregate takes %s, and this is %s%s", a.takes, c.types, countHint(&c))}
+	}
+	if err == nil {
 		s.remarkTests(&c)
-		if hint := countHint(&c); hint != "" && a.needs == 0 {
-			s.remark("%s counts where %s is false, too%s", source, c.source, hint)
-		}
-		col.argument = slices.IndexFunc(p.arguments, func(x argument) bool { return x.source == c.source && x.gap == a.gap })
-		if col.argument < 0 {
-			col.argument = len(p.arguments)
-			p.arguments = append(p.arguments, argument{compiled: c, gap: a.gap})
-		}
-		p.arguments[col.argument].features |= a.needs
 	}
-	p.columns = append(p.columns, col)
-	return nil
+	return c, err
 }
 
 // countHint returns the end of a message about an aggregate of a condition: how to count the records that fulfil it.
@@ -205,11 +265,14 @@ func countHint(c *compiled) string {
 }
 
 // order finds the result column to order rows by.
-func (p *plan) order(q *Query) error {
+func (p *plan) order(q *Query, s *schema) (err error) {
 	if q.Top < 0 || q.Top > MaxTop {
 		return fmt.Errorf("top %d is not between 0 and %d", q.Top, MaxTop)
 	}
-	p.top = q.Top
+	if q.Offset < 0 {
+		return fmt.Errorf("offset %d is negative", q.Offset)
+	}
+	p.top, p.offset, s.extended = q.Top, q.Offset, s.extended || q.Offset > 0
 	if q.By == "" {
 		if q.Top > 0 {
 			p.by = len(p.groups) // the first aggregate
@@ -218,8 +281,8 @@ func (p *plan) order(q *Query) error {
 	}
 	by, ascending := cutDirection(q.By)
 	p.ascending = ascending
-	if p.by = p.column(by); p.by < 0 {
-		return fmt.Errorf("order by %q: %w", q.By, p.noSuchColumn())
+	if p.by, err = p.orderCell(by, s); err != nil {
+		return fmt.Errorf("order by %q: %w", q.By, err)
 	}
 	return p.checkOrder(p.by)
 }
@@ -259,8 +322,8 @@ func (p *plan) noSuchColumn() error {
 
 // checkOrder refuses to order rows by a column that contains lists.
 func (p *plan) checkOrder(column int) error {
-	if i := column - len(p.groups); i >= 0 && i < len(p.columns) && p.columns[i].needs&featLists != 0 {
-		return fmt.Errorf("order by %q: that is a list; name another column to order by, for example count()", p.columns[i].name)
+	if c := p.columnAt(column); c != nil && c.gives == tJSON {
+		return fmt.Errorf("order by %q: that is a list; name another column to order by, for example count()", c.name)
 	}
 	return nil
 }
@@ -272,7 +335,19 @@ func GroupsOf(encoded []byte) []byte {
 	if json.Unmarshal(encoded, &q) != nil {
 		return encoded
 	}
-	q.By, q.Top = "", 0
+	var hidden []string // the order and the condition matter only through the aggregates that they add
+	if len(aggregateCalls(q.By))+len(aggregateCalls(q.Having)) > 0 {
+		p, err := newPlan(&q)
+		if err != nil {
+			return encoded
+		}
+		for _, c := range p.hidden {
+			if c.derived == nil {
+				hidden = append(hidden, c.source)
+			}
+		}
+	}
+	q.By, q.Top, q.Offset, q.Having = "", 0, 0, strings.Join(hidden, ",")
 	q.GroupBy, q.Aggregates = withoutNames(q.GroupBy), withoutNames(q.Aggregates)
 	out, err := json.Marshal(&q)
 	if err != nil {
@@ -329,6 +404,12 @@ func (s *schema) projection(q *Query) (*plan, error) {
 	if len(q.GroupBy) > 0 || len(q.Aggregates) > 0 || q.By != "" || q.Top != 0 {
 		return nil, errors.New("a projection can't be combined with groups, aggregates or an order")
 	}
+	if strings.TrimSpace(q.Having) != "" {
+		return nil, errors.New("having is a condition on groups, and a projection has none; use where")
+	}
+	if q.Offset != 0 {
+		return nil, errors.New("the ranges stream a projection independently, so its offset needs DB.Select or a pipeline")
+	}
 	list := selected(q.Select)
 	if len(list) > MaxExpressions {
 		return nil, fmt.Errorf("%d projections exceed the limit of %d", len(list), MaxExpressions)
@@ -368,14 +449,11 @@ func (c *planCache) get(arg []byte) (*plan, error) {
 	if p != nil {
 		return p, nil
 	}
-	q := new(Query)
-	if err := exactjson.Unmarshal(arg, q); err != nil {
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q takes a query as JSON: %s", c.function, jsonReason(err))}
+	q, err := decodeQuery(c.function, arg)
+	if err != nil {
+		return nil, err
 	}
-	if name, found := unknownField(arg); found {
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the query of function %q has no field %q: it takes %s", c.function, name, strings.Join(queryFields, ", "))}
-	}
-	p, err := c.compile(q)
+	p, err = c.compile(q)
 	if limit, ok := errors.AsType[*api.LimitError](err); ok {
 		return nil, limit
 	}
@@ -389,6 +467,18 @@ func (c *planCache) get(arg []byte) (*plan, error) {
 	}
 	c.mu.list[string(arg)] = p
 	return p, nil
+}
+
+// decodeQuery decodes the argument of a function that takes a query.
+func decodeQuery(function string, arg []byte) (*Query, error) {
+	q := new(Query)
+	if err := exactjson.Unmarshal(arg, q); err != nil {
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q takes a query as JSON: %s", function, jsonReason(err))}
+	}
+	if name, found := unknownField(arg); found {
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the query of function %q has no field %q: it takes %s", function, name, strings.Join(queryFields, ", "))}
+	}
+	return q, nil
 }
 
 // queryFields are the names of the fields of a Query in JSON, sorted.

@@ -22,26 +22,35 @@ import (
 // row is a row of a result: the values of its group, and the results of the aggregates.
 type row struct {
 	key   string
-	cells []any
+	cells []value
 }
 
 // result returns the answer of the query: the groups in order, truncated to the requested number.
 func (p *plan) result(a *accumulator) ([]byte, error) {
 	rows := make([]row, 0, len(a.groups))
 	for _, g := range a.groups {
-		rows = append(rows, p.row(g))
+		r, keep, err := p.row(g)
+		if err != nil {
+			return nil, err
+		}
+		if keep {
+			rows = append(rows, r)
+		}
 	}
 	slices.SortFunc(rows, p.compare)
+	groups := len(rows)
+	rows = rows[min(p.offset, groups):]
 	if p.top > 0 && len(rows) > p.top {
 		rows = rows[:p.top]
 	}
 	out := p.summary(a)
-	out.Rows, out.Groups = make([][]json.RawMessage, 0, len(rows)), uint64(len(a.groups))
+	out.Rows, out.Groups = make([][]json.RawMessage, 0, len(rows)), uint64(groups)
+	out.Narrowed = p.having != nil || p.offset > 0
 	size := 0
 	for _, r := range rows {
-		cells := make([]json.RawMessage, len(r.cells))
-		for i, c := range r.cells {
-			cells[i] = appendJSON(nil, c)
+		cells := make([]json.RawMessage, len(out.Columns))
+		for i := range cells {
+			cells[i] = r.cells[i].appendJSON(nil)
 			size += len(cells[i]) + 1
 		}
 		out.Rows = append(out.Rows, cells)
@@ -99,27 +108,22 @@ func (p *plan) textRemarks(a *accumulator) (remarks []string) {
 	return remarks
 }
 
-func (p *plan) row(g *group) row {
-	r := row{key: g.key}
+// row returns the row of a group, and whether it meets the condition on groups.
+func (p *plan) row(g *group) (r row, keep bool, err error) {
+	r = row{key: g.key, cells: make([]value, 0, len(p.groups)+len(p.columns)+len(p.hidden))}
 	d := &decoder{b: []byte(g.key)}
 	for range p.groups {
 		r.cells = append(r.cells, d.value())
 	}
-	for _, c := range p.columns {
-		if c.argument < 0 {
-			r.cells = append(r.cells, int64(g.rows))
-			continue
-		}
-		r.cells = append(r.cells, c.result(&g.cells[c.argument]))
-	}
-	return r
+	r.cells, keep, err = p.finish(r.cells, g)
+	return r, keep, err
 }
 
 // compare orders rows by the query's column, greatest first and null last, and then by their groups.
 func (p *plan) compare(x, y row) int {
 	c := 0
 	if p.by >= 0 {
-		v, w := cellValue(x.cells[p.by]), cellValue(y.cells[p.by])
+		v, w := x.cells[p.by], y.cells[p.by]
 		switch c = compareValues(v, w); {
 		case c == 0:
 		case v.kind == kindNull:
@@ -131,45 +135,29 @@ func (p *plan) compare(x, y row) int {
 		}
 	}
 	for i := 0; c == 0 && i < len(p.groups); i++ {
-		c = compareValues(x.cells[i].(value), y.cells[i].(value))
+		c = compareValues(x.cells[i], y.cells[i])
 	}
 	return cmp.Or(c, strings.Compare(x.key, y.key))
 }
 
-// cellValue converts a cell to a value, for comparisons.
-func cellValue(cell any) value {
-	switch c := cell.(type) {
+// exactValue converts the result of an aggregate to a value.
+func exactValue(result any) value {
+	switch r := result.(type) {
 	case value:
-		return c
+		return r
 	case int64:
-		return integer(c)
+		return integer(r)
 	case float64:
-		return number(c)
+		return number(r)
 	case *big.Int:
-		if c.IsInt64() {
-			return integer(c.Int64())
+		if r.IsInt64() {
+			return integer(r.Int64())
 		}
-		f, _ := new(big.Float).SetInt(c).Float64()
-		return number(f)
+		return large(r.Append(nil, 10))
+	case topValues:
+		return value{kind: kindJSON, text: r.appendJSON(nil)}
 	}
 	return null
-}
-
-// appendJSON appends a cell as JSON.
-func appendJSON(dst []byte, cell any) []byte {
-	switch c := cell.(type) {
-	case value:
-		return c.appendJSON(dst)
-	case int64:
-		return strconv.AppendInt(dst, c, 10)
-	case float64:
-		return appendNumber(dst, c)
-	case *big.Int:
-		return c.Append(dst, 10)
-	case topValues:
-		return c.appendJSON(dst)
-	}
-	return append(dst, "null"...)
 }
 
 func appendNumber(dst []byte, f float64) []byte {

@@ -149,7 +149,7 @@ func TestNames(t *testing.T) {
 		"Speed IAS (km/h)":   `; a field of that name is written value["Speed IAS (km/h)"]`,
 		"Speed IAS in (1,2)": `; a field of that name is written value["Speed IAS"]`,
 		"late and Speed IAS": `; a field of that name is written value["Speed IAS"]`,
-		"foo(a)":             `lower, round, seconds, size and upper`,
+		"foo(a)":             `lower, pow, regexp_extract, round, seconds, size, sqrt, string and upper`,
 	} {
 		s, err := newSchema(&Query{})
 		require.NoError(t, err)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"math/big"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/columns"
@@ -217,7 +216,16 @@ func (s *Scan) emitGroups() error {
 }
 
 // emitGroup emits a group under s.key.
-func (s *Scan) emitGroup(g *group) (err error) {
+func (s *Scan) emitGroup(g *group) error {
+	for part := s.p.plan.cutExact(g); part != nil; part = s.p.plan.cutExact(g) {
+		if err := s.emitWhole(part); err != nil {
+			return err
+		}
+	}
+	return s.emitWhole(g)
+}
+
+func (s *Scan) emitWhole(g *group) (err error) {
 	if s.value, err = s.p.plan.appendGroup(s.value[:0], g); err != nil {
 		return err
 	}
@@ -275,6 +283,7 @@ func (g *Groups) Add(key, value []byte) error {
 		}
 		g.of, g.begun = append(g.of[:0], key...), true
 		g.current.reset(g.p.plan)
+		g.a.memory = 0
 	}
 	d := decoder{b: value}
 	if err := g.a.mergeGroup(&d, &g.current); err != nil {
@@ -283,7 +292,7 @@ func (g *Groups) Add(key, value []byte) error {
 	if d.bad || len(d.b) > 0 {
 		return errDamaged{}
 	}
-	return nil
+	return g.a.checkSize()
 }
 
 // Finish emits the group that is being merged. Call it after the last Add.
@@ -299,27 +308,11 @@ func (g *Groups) Finish() error {
 	if d.bad {
 		return errDamaged{}
 	}
-	for i := range g.p.plan.columns {
-		if c := &g.p.plan.columns[i]; c.argument < 0 {
-			g.cells = append(g.cells, integer(int64(g.current.rows)))
-		} else {
-			g.cells = append(g.cells, exactValue(c.result(&g.current.cells[c.argument])))
-		}
+	cells, keep, err := g.p.plan.finish(g.cells, &g.current)
+	if g.cells = cells; err != nil || !keep {
+		return err
 	}
 	return g.emitRow(g.of)
-}
-
-// exactValue converts the result of an aggregate to a value that is written as the result is.
-func exactValue(result any) value {
-	switch r := result.(type) {
-	case *big.Int:
-		if !r.IsInt64() {
-			return large(r.Append(nil, 10))
-		}
-	case topValues:
-		return value{kind: kindJSON, text: r.appendJSON(nil)}
-	}
-	return cellValue(result)
 }
 
 // rows emits the rows of a query's result.

@@ -63,8 +63,10 @@ func (p *plan) parseTemplate(text string, column func(name string) (int, error))
 		if part.column, err = column(name); err != nil {
 			return nil, fmt.Errorf("{%s}: %w", name, err)
 		}
-		if i := part.column - len(p.groups); i >= 0 && i < len(p.columns) {
-			part.computed = p.columns[i].needs&featNumbers != 0
+		if c := p.columnAt(part.column); c != nil {
+			if part.computed = c.rounded; c.rounded && c.derived != nil { // rule H3; rounding would hide that it has floats
+				return nil, fmt.Errorf("{%s}: an expression over sums or means can't be a part of the key, because it may differ when a lost part is recomputed", name)
+			}
 		}
 		part.name = name
 		t, part, text = append(t, part), templatePart{column: -1}, rest

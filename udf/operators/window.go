@@ -35,7 +35,7 @@ const (
 // *api.InvalidArgumentError.
 func NewWindowing(where string, groupBy, aggregates []string, timeField string) (*Windowing, error) {
 	w, s := &Windowing{}, &schema{delimiter: defaultDelimiter}
-	whole, err := newPlan(&Query{Where: where, GroupBy: groupBy, Aggregates: aggregates})
+	whole, err := newPlan(&Query{Where: where, GroupBy: groupBy, Aggregates: aggregates, ExactDecimals: true})
 	if err == nil {
 		err = whole.checkWindowNames()
 	}
@@ -43,7 +43,9 @@ func NewWindowing(where string, groupBy, aggregates []string, timeField string) 
 		w.grouping, err = s.aggregation(&Query{Where: where, GroupBy: groupBy})
 	}
 	if err == nil {
-		w.totals, err = newPlan(&Query{Aggregates: aggregates})
+		if w.totals, err = newPlan(&Query{Aggregates: aggregates, ExactDecimals: true}); err != nil {
+			err = fmt.Errorf("the aggregates of a window can't use its groups: %w", err)
+		}
 	}
 	if err == nil && timeField != "" {
 		var p *plan
@@ -156,7 +158,7 @@ func NewWindowTotals() WindowTotals {
 }
 
 func (t WindowTotals) merged(aggregates []string, accumulators ...[]byte) (*accumulator, error) {
-	query, err := json.Marshal(Query{Aggregates: aggregates})
+	query, err := json.Marshal(Query{Aggregates: aggregates, ExactDecimals: true})
 	if err != nil {
 		return nil, err
 	}
@@ -188,8 +190,12 @@ func (t WindowTotals) Members(aggregates []string, accumulator []byte) (out []by
 	if err != nil {
 		return nil, err
 	}
-	for i, cell := range a.plan.row(a.groups[0]).cells {
-		out = append(appendJSON(append(gjson.AppendJSONString(out, a.plan.columns[i].name), ':'), cell), ',')
+	r, _, err := a.plan.row(a.groups[0])
+	if err != nil {
+		return nil, err
+	}
+	for i, c := range a.plan.columns {
+		out = append(r.cells[i].appendJSON(append(gjson.AppendJSONString(out, c.name), ':')), ',')
 	}
 	return out, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/pipeline"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 const (
@@ -78,6 +79,9 @@ func (p *Pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersio
 	}
 	if size := proto.Size(def); size > MaxJobWork { // it is sent with each part
 		return 0, &api.LimitError{What: "size of a query with the argument of its map function", Limit: MaxJobWork, Got: int64(size)}
+	}
+	if err := operators.AdmitPipeline(def, p.host.Gate.Refuse(version.Queries)); err != nil {
+		return 0, err
 	}
 	if _, err := pipeline.Compile(def); err != nil {
 		return 0, err

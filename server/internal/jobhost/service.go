@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 // maxJobs bounds the jobs that have not ended.
@@ -178,6 +179,9 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 	if api.JobPipeline(w) != nil {
 		return h.checkPipelineJob(ctx, w, l)
 	}
+	if err := h.admitExpressions(w); err != nil {
+		return 0, err
+	}
 	if api.Standing(w) {
 		return h.checkContinuous(ctx, w, l, wantedVersion(req))
 	}
@@ -194,6 +198,11 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 		return 0, err
 	}
 	return h.checkJobFunction(ctx, w, w.Version)
+}
+
+// admitExpressions refuses a job with expressions that some nodes would not understand.
+func (h *Host) admitExpressions(w *locuspb.JobWork) error {
+	return operators.AdmitJob(w.Options, h.Gate.Refuse(version.Queries))
 }
 
 // userLayout returns the layout of the span of a job or a query, which must lie in one keyspace of a user.

@@ -36,6 +36,7 @@ type queryFlags struct {
 	ordered bool
 	hold    time.Duration
 	explain bool
+	at      timestampFlag
 }
 
 // QueryCommand returns "locus query".
@@ -48,16 +49,17 @@ func QueryCommand(env *cli.Env) *cobra.Command {
 Expressions consist of the fields of the value, which is a JSON object (delay, address.city, tags[0]) or has a --layout; the parts
 of the key that --key names, or key[0], key[1] and so on; key and value; numbers, 'strings', true, false and null; the operators
   == != < <= > >=  and or not  + - * / %  in [...]  contains startsWith endsWith matches  ??  ?:
-the functions abs, ceil, float, floor, int, len, lower, round, seconds, size and upper; date[0:7] for a substring, and 'b' in tags for
-a list. A missing value is null: aggregates skip it, and comparisons with it are never true. A value of the wrong type counts
-as missing. The command reports how many there were, and which fields no record has.
+the functions abs, ceil, concat, float, floor, int, len, lower, pow, regexp_extract, round, seconds, size, sqrt, string and upper;
+date[0:7] for a substring, and 'b' in tags for a list. A missing value is null: aggregates skip it, and comparisons with it are
+never true. A value of the wrong type counts as missing. The command reports how many there were, and which fields no record has.
 
 A field whose name is not a plain word is written value["unit-price"]; "unit-price" is a string. A name with spaces can also
 stand alone: --group 'first name'. value and key mean the record's own; fields with these names are value.value and value.key.
 
 Aggregates are count() and count, sum, mean, variance, stddev, min, max, median, p0 to p100 and distinct of an expression,
-topk(x, 10): the 10 most frequent values of x, and sessions(time, 1800): the sessions, separated by gaps of 1800.
-Approximate columns state their error. "AS" names a column: --agg 'mean(delay) as late'.
+corr(x, y), topk(x, 10): the 10 most frequent values of x, and sessions(time, 1800): the sessions, separated by gaps of 1800.
+Approximate columns state their error; exact_distinct, exact_median and exact_p0 to exact_p100 are exact and need more memory.
+"AS" names a column: --agg 'mean(delay) as late'. --agg, --having and --by take expressions over aggregates: 'max(v) - min(v)'.
 
 A --layout names the fields of binary values, NAME:TYPE@OFFSET: i8 to i64, u8 to u64, f32, f64 (little endian; i16be and so
 on are big endian), bool, and s3 for a string of 3 bytes.
@@ -70,6 +72,7 @@ of a function. --into writes the rows into a keyspace, each exactly once, as a j
 spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.`,
 		Example: "  locus query -k flights --key origin/date/seq --group origin --agg 'count(), mean(delay), p95(delay)' --top 10\n" +
 			"  locus query -k flights --where 'delay > 15 and destination in [\"JFK\", \"LAX\"]' --group destination --top 10 --by 'count()'\n" +
+			"  locus query -k flights --group origin --agg 'max(delay) - min(delay) as spread' --having 'count() > 100' --top 10 --offset 10\n" +
 			"  locus query -k flights --prefix LAS/ --agg 'count(), distinct(destination), max(delay)'\n" +
 			"  locus query -k flights --where 'delay > 60' --agg 'topk(destination, 10)'\n" +
 			"  locus query -k flights --where 'delay > 600' --select 'key, delay, destination' --limit 20\n" +
@@ -95,8 +98,11 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.StringVar(&f.q.Where, "where", "", "only records for which this is true: 'delay > 15'")
 	flags.StringArrayVar(&f.group, "group", nil, "the fields or expressions by which records are grouped: 'origin, destination'")
 	flags.StringArrayVar(&f.agg, "agg", nil, "the values to compute for each group: 'count(), mean(delay)' (default count())")
+	flags.StringVar(&f.q.Having, "having", "", "only groups for which this is true: 'count() > 100'")
+	flags.IntVar(&f.q.Offset, "offset", 0, "leave out this many rows before the first one")
+	flags.Var(&f.at, "at", "read the data as of this timestamp, such as 1767225600000.00001, or this RFC 3339 time")
 	flags.IntVar(&f.q.Top, "top", 0, "print at most this many rows, those with the greatest value of --by or else of the first aggregate; 0: all, in order")
-	flags.StringVar(&f.q.By, "by", "", "columns to sort rows by, in descending order; add asc after a column for ascending order")
+	flags.StringVar(&f.q.By, "by", "", "columns or expressions to sort rows by, in descending order; add asc after a column for ascending order")
 	flags.StringArrayVar(&f.selects, "select", nil, "comma-separated expressions to print for each record instead of aggregates: 'key, delay'")
 	flags.IntVar(&f.limit, "limit", 0, "with --select: maximum number of records; 0: all")
 	flags.BoolVar(&f.ordered, "key-order", false, "with --select: in the order of the keys")
@@ -113,7 +119,7 @@ func (f *queryFlags) register(c *cobra.Command) {
 func (f *queryFlags) complete(c *cobra.Command) error {
 	f.q.GroupBy, f.q.Aggregates, f.q.Select = f.group, f.agg, f.selects
 	changed := c.Flags().Changed
-	for _, with := range []string{"group", "agg"} {
+	for _, with := range []string{"group", "agg", "having"} {
 		if changed("select") && changed(with) {
 			return fmt.Errorf("--select and --%s cannot be used together", with)
 		}
@@ -128,6 +134,10 @@ func (f *queryFlags) complete(c *cobra.Command) error {
 		return fmt.Errorf("--limit %d is negative", f.limit)
 	case f.q.Top < 0:
 		return fmt.Errorf("--top %d is negative", f.q.Top)
+	case f.q.Offset < 0:
+		return fmt.Errorf("--offset %d is negative", f.q.Offset)
+	case changed("at") && changed("into"):
+		return errors.New("--at and --into cannot be used together: a job reads the data as of its own start")
 	case len(f.q.Delimiter) != 1:
 		return fmt.Errorf("--delimiter %q is not one byte", f.q.Delimiter)
 	case f.q.Top > 0 && f.q.By == "" && len(f.group)+len(f.agg) == 0 && (len(f.selects) > 0 || f.into != ""):
@@ -144,7 +154,7 @@ func query(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span
 	if f.needsPipeline() {
 		return pipeline(ctx, env, db, f, span)
 	}
-	opts := []client.RunOption{client.Hold(f.hold)}
+	opts := []client.RunOption{client.Hold(f.hold), f.at.option()}
 	if f.explain {
 		opts = append(opts, fncmd.Explain(env))
 	}
@@ -155,7 +165,9 @@ func query(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span
 	opts = append(opts, client.OnProgress(func(p client.Progress) { step.Set(int64(p.Records)) }))
 	r, err := db.Query(ctx, span, f.q, opts...)
 	step.Done()
-	if errors.As(err, new(*client.LimitError)) && len(f.group) > 0 && !f.explain { // a pipeline takes any number of groups
+	// A pipeline takes any number of groups, and more values of exact aggregates.
+	exact := strings.Contains(strings.ToLower(strings.Join(f.agg, ",")+f.q.Having+f.q.By), "exact_")
+	if errors.As(err, new(*client.LimitError)) && (len(f.group) > 0 || exact) && !f.explain {
 		return pipeline(ctx, env, db, f, span)
 	}
 	if err != nil {
@@ -244,7 +256,9 @@ func selected(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 	if n > 0 && !slices.Contains(filled, false) && (f.q.Where == "" || !whole) {
 		return nil
 	}
-	return env.ExplainQuery(ctx, db, f.q, span, explainTime)
+	q := f.q
+	q.Offset = 0
+	return env.ExplainQuery(ctx, db, q, span, explainTime, f.at.option())
 }
 
 // explainTime bounds the query that finds out why rows or values may be missing.

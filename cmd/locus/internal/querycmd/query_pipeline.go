@@ -153,6 +153,7 @@ func pipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 	var w rowWriter
 	var result *client.QueryResult
 	opts := []client.RunOption{
+		f.at.option(),
 		client.OnProgress(func(p client.Progress) {
 			if reading {
 				step.Set(int64(p.Records))
