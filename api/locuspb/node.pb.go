@@ -3199,7 +3199,7 @@ var File_locus_v1_node_proto protoreflect.FileDescriptor
 
 const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
+	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x16locus/v1/history.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
 	"\tRaftFrame\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -3476,7 +3476,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x15FunctionStateResponse\x12.\n" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xfc\t\n" +
+	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xbc\n" +
+	"\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
@@ -3497,7 +3498,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"RangeLocks\x12\x1b.locus.v1.RangeLocksRequest\x1a\x1c.locus.v1.RangeLocksResponse\x12J\n" +
 	"\vSurveyStore\x12\x1c.locus.v1.SurveyStoreRequest\x1a\x1d.locus.v1.SurveyStoreResponse\x12M\n" +
-	"\fRecoverStore\x12\x1d.locus.v1.RecoverStoreRequest\x1a\x1e.locus.v1.RecoverStoreResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\fRecoverStore\x12\x1d.locus.v1.RecoverStoreRequest\x1a\x1e.locus.v1.RecoverStoreResponse\x12>\n" +
+	"\aHistory\x12\x18.locus.v1.HistoryRequest\x1a\x19.locus.v1.HistoryResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_node_proto_rawDescOnce sync.Once
@@ -3579,13 +3581,15 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*RangeLocksRequest)(nil),       // 63: locus.v1.RangeLocksRequest
 	(*SurveyStoreRequest)(nil),      // 64: locus.v1.SurveyStoreRequest
 	(*RecoverStoreRequest)(nil),     // 65: locus.v1.RecoverStoreRequest
-	(*JobReport)(nil),               // 66: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 67: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 68: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 69: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 70: locus.v1.RangeLocksResponse
-	(*SurveyStoreResponse)(nil),     // 71: locus.v1.SurveyStoreResponse
-	(*RecoverStoreResponse)(nil),    // 72: locus.v1.RecoverStoreResponse
+	(*HistoryRequest)(nil),          // 66: locus.v1.HistoryRequest
+	(*JobReport)(nil),               // 67: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 68: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 69: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 70: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 71: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 72: locus.v1.SurveyStoreResponse
+	(*RecoverStoreResponse)(nil),    // 73: locus.v1.RecoverStoreResponse
+	(*HistoryResponse)(nil),         // 74: locus.v1.HistoryResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
@@ -3656,26 +3660,28 @@ var file_locus_v1_node_proto_depIdxs = []int32{
 	63, // 65: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
 	64, // 66: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
 	65, // 67: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
-	4,  // 68: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 69: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 70: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	20, // 71: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	36, // 72: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	30, // 73: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	34, // 74: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	38, // 75: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	42, // 76: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	40, // 77: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	66, // 78: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	32, // 79: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	67, // 80: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	68, // 81: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	69, // 82: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	70, // 83: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	71, // 84: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
-	72, // 85: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
-	68, // [68:86] is the sub-list for method output_type
-	50, // [50:68] is the sub-list for method input_type
+	66, // 68: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
+	4,  // 69: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 70: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 71: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	20, // 72: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	36, // 73: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	30, // 74: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	34, // 75: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	38, // 76: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	42, // 77: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	40, // 78: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	67, // 79: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	32, // 80: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	68, // 81: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	69, // 82: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	70, // 83: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	71, // 84: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	72, // 85: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	73, // 86: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	74, // 87: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
+	69, // [69:88] is the sub-list for method output_type
+	50, // [50:69] is the sub-list for method input_type
 	50, // [50:50] is the sub-list for extension type_name
 	50, // [50:50] is the sub-list for extension extendee
 	0,  // [0:50] is the sub-list for field type_name
@@ -3687,6 +3693,7 @@ func file_locus_v1_node_proto_init() {
 		return
 	}
 	file_locus_v1_check_proto_init()
+	file_locus_v1_history_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_pipeline_proto_init()

@@ -37,6 +37,7 @@ const (
 	Node_RangeLocks_FullMethodName      = "/locus.v1.Node/RangeLocks"
 	Node_SurveyStore_FullMethodName     = "/locus.v1.Node/SurveyStore"
 	Node_RecoverStore_FullMethodName    = "/locus.v1.Node/RecoverStore"
+	Node_History_FullMethodName         = "/locus.v1.Node/History"
 )
 
 // NodeClient is the client API for Node service.
@@ -86,6 +87,8 @@ type NodeClient interface {
 	SurveyStore(ctx context.Context, in *SurveyStoreRequest, opts ...grpc.CallOption) (*SurveyStoreResponse, error)
 	// RecoverStore takes steps of a recovery on this node.
 	RecoverStore(ctx context.Context, in *RecoverStoreRequest, opts ...grpc.CallOption) (*RecoverStoreResponse, error)
+	// History returns what this node has measured of itself in the last hour, for the graphs of the dashboard.
+	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 }
 
 type nodeClient struct {
@@ -282,6 +285,16 @@ func (c *nodeClient) RecoverStore(ctx context.Context, in *RecoverStoreRequest, 
 	return out, nil
 }
 
+func (c *nodeClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HistoryResponse)
+	err := c.cc.Invoke(ctx, Node_History_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NodeServer is the server API for Node service.
 // All implementations must embed UnimplementedNodeServer
 // for forward compatibility.
@@ -329,6 +342,8 @@ type NodeServer interface {
 	SurveyStore(context.Context, *SurveyStoreRequest) (*SurveyStoreResponse, error)
 	// RecoverStore takes steps of a recovery on this node.
 	RecoverStore(context.Context, *RecoverStoreRequest) (*RecoverStoreResponse, error)
+	// History returns what this node has measured of itself in the last hour, for the graphs of the dashboard.
+	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	mustEmbedUnimplementedNodeServer()
 }
 
@@ -392,6 +407,9 @@ func (UnimplementedNodeServer) SurveyStore(context.Context, *SurveyStoreRequest)
 }
 func (UnimplementedNodeServer) RecoverStore(context.Context, *RecoverStoreRequest) (*RecoverStoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecoverStore not implemented")
+}
+func (UnimplementedNodeServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method History not implemented")
 }
 func (UnimplementedNodeServer) mustEmbedUnimplementedNodeServer() {}
 func (UnimplementedNodeServer) testEmbeddedByValue()              {}
@@ -716,6 +734,24 @@ func _Node_RecoverStore_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).History(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_History_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).History(ctx, req.(*HistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Node_ServiceDesc is the grpc.ServiceDesc for Node service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -786,6 +822,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RecoverStore",
 			Handler:    _Node_RecoverStore_Handler,
+		},
+		{
+			MethodName: "History",
+			Handler:    _Node_History_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
