@@ -63,6 +63,8 @@ type dispatcher struct {
 	tracker *tracing.Tracker
 	// underWay counts requests that are not answered yet.
 	underWay atomic.Int64
+	// received counts those requests since the start. It is next to underWay, so that both share a cache line.
+	received atomic.Uint64
 }
 
 // origin is the kind of caller that a request comes from, which decides what the request may access.
@@ -90,6 +92,7 @@ func (d *dispatcher) dispatchReceived(ctx context.Context, req *locuspb.Request,
 		return
 	}
 	d.underWay.Add(1)
+	d.received.Add(1)
 	draw := rand.Uint32() // one for both samples, because it is what they cost most requests
 	done = d.loads.Sample(req, draw, d.latencies.timed(req, draw, done))
 	tracked := d.track(ctx, req, received)

@@ -134,6 +134,8 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"GET /v1/openapi.json", "GET /v1/openapi.json", everyUser},
 		{"", "GET /", everyUser},
 		{"", "GET /cluster.json", everyUser},
+		{"", "GET /history.json", everyUser},
+		{"", "GET /readable.json", everyUser},
 		{"", "GET /metrics", everyUser},
 		{"", "GET /debug/pprof/", "admin"},
 		{"", "GET /debug/pprof/heap", "admin"},

@@ -55,13 +55,13 @@ func (n *Node) serveHTTP(context.Context) error {
 	}
 	if n.o.exposesHTTP() {
 		mux.Handle("GET /debug/pprof/", httpdoor.OnlyAdmin(profiles))
-		servePage(mux, n.page)
+		serveDashboard(mux, n, func(h http.Handler) http.Handler { return h }) // all of mux is guarded
 		open.Handle("/", n.door.Guard(mux))
 	} else {
 		profiles.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline) // the command line may have the key of gossip
 		mux.Handle("GET /debug/pprof/", profiles)
 		if n.o.Insecure {
-			servePage(mux, n.door.Guard(n.page))
+			serveDashboard(mux, n, n.door.Guard)
 		}
 		open.Handle("/", httpdoor.OnlyLocal(mux))
 	}
@@ -108,12 +108,6 @@ func (n *Node) answerWhileJoining() (stop func()) {
 type lentListener struct{ *net.TCPListener }
 
 func (l lentListener) Close() error { return l.SetDeadline(time.Unix(1, 0)) }
-
-// servePage adds the paths of the dashboard.
-func servePage(mux *http.ServeMux, page http.Handler) {
-	mux.Handle("GET /{$}", page)
-	mux.Handle("GET /cluster.json", page)
-}
 
 // healthz reports whether the node has failed. A restart cures what it reports.
 func (n *Node) healthz(w http.ResponseWriter, _ *http.Request) {

@@ -34,6 +34,7 @@ import (
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
+	"github.com/locuskv/locus/server/history"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
@@ -103,6 +104,7 @@ type Node struct {
 	drain      drainState
 	jobs       *jobhost.Host
 	checks     *checks
+	history    history.Recorder
 	// oldTransactions is what findOldTransactions has found last; nil: none.
 	oldTransactions atomic.Pointer[locuspb.OldTransactions]
 	jobsReady       atomic.Bool // jobs is set
@@ -378,6 +380,7 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.pipelines.Run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
 	n.wg.Go(func() { n.dispatcher.tracker.Run(n.background) })
+	n.wg.Go(func() { n.history.Run(n.background, func() history.Reading { return takeReading(n) }) })
 	n.wg.Go(n.system.Wait)
 	n.wg.Go(func() { n.assumeKeyspaces(n.background) })
 	n.wg.Go(func() { n.findOldTransactions(n.background) })

@@ -232,7 +232,11 @@ var components = []component{
 		because: "the tests of doors share a node",
 	},
 	{
-		path: "server/web", knows: with("client", "internal/health"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
+		path: "server/history", knows: with("api"), never: []string{"net", "os", "google.golang.org/grpc"},
+		because: "the history gets counters and other nodes' samples through functions; package server connects it",
+	},
+	{
+		path: "server/web", knows: with("client", "internal/health", "server/history"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{

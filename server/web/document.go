@@ -9,12 +9,20 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
 )
 
 //go:embed page
 var files embed.FS
+
+// modules are the scripts, each after those that it imports. They become a single module without their import lines, so
+// their top-level names must differ, and an import must be one line that renames nothing.
+var (
+	modules    = []string{"text", "dom", "bytes", "json", "api", "scope", "keys", "query", "graphs", "map", "overview", "page"}
+	importLine = regexp.MustCompile(`(?m)^import .*\n`)
+)
 
 // document is the page as browsers get it.
 type document struct {
@@ -33,13 +41,16 @@ var assemble = sync.OnceValue(func() *document {
 		return string(text)
 	}
 	style := read("page.css")
-	script := "\"use strict\";\n" + read("text.js") + read("dom.js") + read("map.js") + read("page.js")
+	script := ""
+	for _, name := range modules {
+		script += importLine.ReplaceAllString(read(name+".js"), "")
+	}
 	html := strings.Replace(read("page.html"), "/*style*/", style, 1)
 	html = strings.Replace(html, "/*script*/", script, 1)
 	return &document{
 		html: []byte(html), packed: pack([]byte(html)),
 		policy: fmt.Sprintf("default-src 'none'; script-src '%s'; style-src '%s'; connect-src 'self'; img-src data:; "+
-			"base-uri 'none'; form-action 'none'; frame-ancestors 'none'", hashOf(script), hashOf(style)),
+			"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'", hashOf(script), hashOf(style)),
 	}
 })
 

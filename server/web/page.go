@@ -86,9 +86,7 @@ func (p *Page) Close() {
 func (p *Page) serveCluster(w http.ResponseWriter, r *http.Request) {
 	a := p.answer(r.Context())
 	h := w.Header()
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	keepPrivate(h)
 	switch {
 	case a == nil: // the browser has gone, or the node stops
 		http.Error(w, "the node is stopping", http.StatusServiceUnavailable)
@@ -106,6 +104,13 @@ func (p *Page) serveCluster(w http.ResponseWriter, r *http.Request) {
 	h.Set("Content-Type", "application/json")
 	h.Set("Locus-Age", strconv.FormatInt(time.Since(a.at).Milliseconds(), 10))
 	writePacked(w, r, a.body, a.packed)
+}
+
+// keepPrivate keeps an answer out of caches and of other websites' pages.
+func keepPrivate(h http.Header) {
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 }
 
 // answer returns an answer of the cluster: a new one if it comes in time, else the last one. It returns nil if ctx or the

@@ -41,7 +41,7 @@ type keyspace struct {
 	State    []int    `json:"state"`
 }
 
-// mapOf arranges the ranges by keyspace.
+// mapOf arranges the ranges by keyspace. Those of no keyspace come last, in one element without a name.
 func mapOf(in *facts) ([]*keyspace, [][]replica) {
 	up, dead := health.Up(in.nodes), make(map[client.StoreID]bool)
 	for _, n := range in.nodes {
@@ -57,7 +57,20 @@ func mapOf(in *facts) ([]*keyspace, [][]replica) {
 	}
 	out, placed := []*keyspace{}, placements{by: make(map[string]int), list: [][]replica{}}
 	var k *keyspace
+	unused := &keyspace{} // the ranges between and behind the keyspaces, which dropped ones leave
 	for i, r := range in.ranges {
+		wanted := int(in.status.WantedReplicas)
+		if n := options[r.Keyspace].Replicas; n > 0 {
+			wanted = min(n, int(in.status.LiveNodes+in.status.SuspectNodes))
+		}
+		if _, lost := health.Silent(r, up); lost {
+			r.Leaseholder = 0 // without a placement driver the last one may still be named
+		}
+		state := stateOf(r, wanted, dead, differs[r.ID])
+		if r.Keyspace == "" {
+			unused.add(r, "", placed.of(r.Replicas), state)
+			continue
+		}
 		first := i == 0 || in.ranges[i-1].Keyspace != r.Keyspace
 		if first {
 			k = &keyspace{Name: r.Keyspace, Hash: options[r.Keyspace].Partition == client.PartitionHash}
@@ -70,18 +83,14 @@ func mapOf(in *facts) ([]*keyspace, [][]replica) {
 		if !bytes.Equal(before, r.Start) {
 			k.add(client.RangeInfo{Start: before}, k.bound(before, nil, r.Start), -1, unserved)
 		}
-		wanted := int(in.status.WantedReplicas)
-		if n := options[r.Keyspace].Replicas; n > 0 {
-			wanted = min(n, int(in.status.LiveNodes+in.status.SuspectNodes))
-		}
-		if _, lost := health.Silent(r, up); lost {
-			r.Leaseholder = 0 // without a placement driver the last one may still be named
-		}
 		last := i+1 == len(in.ranges) || in.ranges[i+1].Keyspace != r.Keyspace
-		k.add(r, k.bound(r.Start, startBefore(in.ranges, i), r.End), placed.of(r.Replicas), stateOf(r, wanted, dead, differs[r.ID]))
+		k.add(r, k.bound(r.Start, startBefore(in.ranges, i), r.End), placed.of(r.Replicas), state)
 		if last && r.End != nil {
 			k.add(client.RangeInfo{Start: r.End}, k.bound(r.End, r.Start, nil), -1, unserved)
 		}
+	}
+	if len(unused.ID) > 0 {
+		out = append(out, unused)
 	}
 	return out, placed.list
 }

@@ -58,8 +58,6 @@ type node struct {
 	Address   string  `json:"address"`
 	HTTP      string  `json:"http"`
 	Version   string  `json:"version"`
-	Replicas  uint64  `json:"replicas"`
-	Leases    uint64  `json:"leases"`
 	Used      uint64  `json:"used"`
 	Available uint64  `json:"available"`
 	Capacity  uint64  `json:"capacity"`
@@ -121,8 +119,8 @@ func nodesOf(list []client.NodeInfo) []node {
 	out := []node{}
 	for _, n := range list {
 		out = append(out, node{
-			Store: uint64(n.Store), State: n.State, Address: n.Address, HTTP: n.HTTPAddress, Version: n.Version, Replicas: n.Replicas,
-			Leases: n.Leases, Used: n.UsedBytes, Available: n.AvailableBytes, Capacity: n.CapacityBytes, Full: n.NearlyFull,
+			Store: uint64(n.Store), State: n.State, Address: n.Address, HTTP: n.HTTPAddress, Version: n.Version,
+			Used: n.UsedBytes, Available: n.AvailableBytes, Capacity: n.CapacityBytes, Full: n.NearlyFull,
 			ClockOff: n.ClockOff, Clock: n.ClockOffset.Seconds(), Heartbeat: n.SinceHeartbeat.Seconds(), Unheard: n.Unheard,
 			Checks: checksOf(n.Checks), Zone: n.Zone, Draining: n.Draining, Leaving: n.Leaving,
 		})

@@ -1,14 +1,26 @@
 // The map of a keyspace: its ranges in key order, in rows like a text. A wider range has more data, a warmer one gets more
 // requests. It is one canvas, because a browser would need a second for 10,000 elements.
 
-const served = 0, fewReplicas = 1, unserved = 2, differing = 3;
+import { h } from "./dom.js";
+import { bytes, rate, sum } from "./text.js";
+
+/** @typedef {import("./view.js").Keyspace} Keyspace */
+/** @typedef {{i: number, x: number, w: number}} Tile The index of a range, and its position and width in its row. */
+/** @typedef {[x: number, y: number, width: number, height: number]} Box */
+/** @typedef {CanvasRenderingContext2D} Pen */
+
+export const served = 0, fewReplicas = 1, unserved = 2, differing = 3;
 
 // heatOf maps requests per second to 0…1. A range with the most, 2,500, is split unless the node was told otherwise.
-const hottest = 2500;
+export const hottest = 2500;
+/** @param {number} requests */
 const heatOf = (requests) => Math.min(1, (requests / hottest) ** 0.45);
 
-// layout divides the ranges into rows of the same width. It returns a list of rows, and each is a list of {i, x, w}.
-// budget is its height in pixels, if there are many ranges; tallest is the greatest height of a row.
+/**
+ * layout divides the ranges into rows of the same width. It returns a list of rows, and each is a list of tiles.
+ * budget is its height in pixels, if there are many ranges; tallest is the greatest height of a row.
+ * @type {(sizes: number[], width: number, budget: number, tallest: number) => {lines: Tile[][], height: number}}
+ */
 function layout(sizes, width, budget, tallest) {
   const n = sizes.length;
   const height = Math.max(5, Math.min(tallest, Math.sqrt((width * budget) / n)));
@@ -16,13 +28,14 @@ function layout(sizes, width, budget, tallest) {
   const mean = sum(sizes) / n || 1;
   const weights = sizes.map((b) => b + mean); // so that a range without data can be seen and hit
   const each = sum(weights) / rows;
+  /** @type {Tile[][]} */
   const lines = [];
   let before = 0, row = -1;
   weights.forEach((w, i) => {
     const at = Math.min(rows - 1, Math.floor((before + w / 2) / each));
     if (at !== row) lines.push([]);
     row = at;
-    lines.at(-1).push({ i, w });
+    lines[lines.length - 1].push({ i, x: 0, w });
     before += w;
   });
   for (const line of lines) {
@@ -37,15 +50,34 @@ function layout(sizes, width, budget, tallest) {
   return { lines, height };
 }
 
-class RangeMap {
-  // chosen is called when the user selects a range, with its index, or -1.
-  constructor(chosen) {
-    this.canvas = h("canvas", { tabindex: 0, role: "slider", "aria-valuemin": 1 });
+/** @param {HTMLCanvasElement} canvas */
+const penOf = (canvas) => /** @type {Pen} */ (canvas.getContext("2d"));
+
+export class RangeMap {
+  /** @type {Tile[][]} empty until the map is drawn */
+  lines = [];
+  height = 0; // of a row, in pixels
+  dots = 1; // of the screen in a pixel
+  prefix = ""; // of the starts of all ranges
+  store = 0;
+  /** @type {(i: number) => boolean} */
+  stands = () => true;
+  colour = colours();
+
+  /**
+   * chosen is called when the user selects a range, with its index, or -1.
+   * @param {Keyspace} keyspace
+   * @param {(at: number) => void} chosen
+   */
+  constructor(keyspace, chosen) {
+    this.k = keyspace;
+    this.canvas = /** @type {HTMLCanvasElement} */ (h("canvas", { tabindex: 0, role: "slider", "aria-valuemin": 1 }));
     this.head = h("div", { class: "title" });
     this.details = h("div", { class: "details" });
     this.element = h("div", { class: "keyspace" }, this.head, this.canvas, this.details);
-    this.picture = h("canvas");
-    this.selected = this.hovered = -1;
+    this.picture = document.createElement("canvas");
+    this.selected = -1;
+    this.hovered = -1;
     this.chosen = chosen;
     this.canvas.addEventListener("pointermove", (e) => this.hover(e.pointerType === "mouse" ? this.at(e) : -1));
     this.canvas.addEventListener("pointerleave", () => this.hover(-1));
@@ -57,16 +89,20 @@ class RangeMap {
     new ResizeObserver(() => this.draw()).observe(this.element);
   }
 
-  // update takes the data, the selected range or -1, and the store whose ranges stand out, or 0. stands says of an index
-  // whether it is one of them.
+  /**
+   * update takes the data, the selected range or -1, and the store whose ranges stand out, or 0. stands says of an index
+   * whether it is one of them.
+   * @type {(keyspace: Keyspace, selected: number, store: number, stands: (i: number) => boolean) => void}
+   */
   update(keyspace, selected, store, stands) {
-    const same = this.k === keyspace && this.store === store;
-    if (this.k !== keyspace) this.prefix = commonPrefix(keyspace.start.filter(Boolean));
+    const same = this.lines.length > 0 && this.k === keyspace && this.store === store;
+    if (!same) this.prefix = commonPrefix(keyspace.start.filter(Boolean));
     [this.k, this.selected, this.store, this.stands] = [keyspace, selected, store, stands];
     if (same) this.mark();
     else this.draw();
   }
 
+  /** @param {number} i */
   hover(i) {
     if (i === this.hovered) return;
     this.hovered = i;
@@ -74,19 +110,24 @@ class RangeMap {
     this.mark();
   }
 
-  // at returns the index of the range under the pointer, or -1.
+  /**
+   * at returns the index of the range under the pointer, or -1.
+   * @param {MouseEvent} e
+   */
   at(e) {
     const line = this.lines[Math.min(this.lines.length - 1, Math.max(0, Math.floor(e.offsetY / this.height)))];
-    return (line.find((c) => e.offsetX < c.x + c.w) ?? line.at(-1)).i;
+    return (line.find((c) => e.offsetX < c.x + c.w) ?? line[line.length - 1]).i;
   }
 
+  /** @param {KeyboardEvent} e */
   key(e) {
     const last = this.k.id.length - 1;
     const row = this.lines.findIndex((line) => line.some((c) => c.i === this.selected));
+    /** @param {number} by */
     const vertical = (by) => {
       const from = this.lines[row]?.find((c) => c.i === this.selected);
       const to = this.lines[Math.max(0, Math.min(this.lines.length - 1, row + by))];
-      return from && to ? (to.find((c) => from.x + from.w / 2 < c.x + c.w) ?? to.at(-1)).i : 0;
+      return from && to ? (to.find((c) => from.x + from.w / 2 < c.x + c.w) ?? to[to.length - 1]).i : 0;
     };
     const to = {
       ArrowRight: () => this.selected + 1, ArrowLeft: () => this.selected - 1, ArrowDown: () => vertical(1), ArrowUp: () => vertical(-1),
@@ -100,7 +141,7 @@ class RangeMap {
   // draw draws everything anew, into a picture that mark shows.
   draw() {
     const width = this.element.clientWidth;
-    if (!this.k || !width) return;
+    if (!width) return;
     const { lines, height } = layout(this.k.bytes, width, width < 600 ? 560 : 320, this.k.own ? 12 : 44);
     this.lines = lines;
     this.height = height;
@@ -109,32 +150,36 @@ class RangeMap {
     this.picture.height = Math.round(lines.length * height * this.dots);
     this.canvas.style.height = `${lines.length * height}px`;
     this.colour = colours();
-    this.paint(this.picture.getContext("2d"), this.dots, this.colour);
+    this.paint(penOf(this.picture), this.dots, this.colour);
     this.mark();
   }
 
   // mark shows the picture, with a frame around the selected range and the one under the pointer.
   mark() {
-    if (!this.lines) return;
+    if (this.lines.length === 0) return;
     const { canvas, picture, dots } = this;
     if (canvas.width !== picture.width || canvas.height !== picture.height) [canvas.width, canvas.height] = [picture.width, picture.height];
-    const g = canvas.getContext("2d");
+    const g = penOf(canvas);
     g.clearRect(0, 0, canvas.width, canvas.height);
     g.drawImage(picture, 0, 0);
     g.lineWidth = 2 * dots;
     for (const i of new Set([this.selected, this.hovered])) {
-      const line = i < 0 ? -1 : this.lines.findIndex((cells) => cells.at(-1).i >= i);
-      if (line < 0) continue;
-      const [x, y, w, h] = this.box(line, this.lines[line].find((c) => c.i === i));
-      for (const [out, style] of [[1, this.colour.ground], [0, this.colour.ink]]) {
-        g.strokeStyle = style;
+      const line = i < 0 ? -1 : this.lines.findIndex((cells) => cells[cells.length - 1].i >= i);
+      const cell = this.lines[line]?.find((c) => c.i === i);
+      if (!cell) continue;
+      const [x, y, w, h] = this.box(line, cell);
+      for (const out of [1, 0]) {
+        g.strokeStyle = out ? this.colour.ground : this.colour.ink;
         g.strokeRect(x - out * dots, y - out * dots, w + 2 * out * dots, h + 2 * out * dots);
       }
     }
     this.describe();
   }
 
-  // box returns the place of a cell in the picture: x, y, width and height.
+  /**
+   * box returns the place of a cell in the picture: x, y, width and height.
+   * @type {(line: number, cell: Tile) => Box}
+   */
   box(line, cell) {
     const { dots, height } = this;
     const gap = Math.max(1, Math.round((height > 12 ? 1.5 : 0.6) * dots));
@@ -146,13 +191,16 @@ class RangeMap {
   describe() {
     const at = Math.max(0, this.selected);
     this.canvas.setAttribute("aria-label", `ranges of ${this.k.title}, in key order`);
-    this.canvas.setAttribute("aria-valuemax", this.k.id.length);
-    this.canvas.setAttribute("aria-valuenow", at + 1);
+    this.canvas.setAttribute("aria-valuemax", String(this.k.id.length));
+    this.canvas.setAttribute("aria-valuenow", String(at + 1));
     this.canvas.setAttribute("aria-valuetext", rangeText(this.k, at));
   }
 
+  /** @type {(g: Pen, dots: number, colour: ReturnType<typeof colours>) => void} */
   paint(g, dots, colour) {
-    const k = this.k, small = [];
+    const k = this.k;
+    /** @type {[Box, string][]} */
+    const small = [];
     this.lines.forEach((cells, line) => {
       for (const cell of cells) {
         const { i } = cell, b = this.box(line, cell), lost = k.state[i] === unserved, differs = k.state[i] === differing;
@@ -179,7 +227,10 @@ class RangeMap {
     }
   }
 
-  // hatch draws diagonal lines, so that colour is not the only sign of a range in trouble.
+  /**
+   * hatch draws diagonal lines, so that colour is not the only sign of a range in trouble.
+   * @type {(g: Pen, box: Box, dots: number, style: string) => void}
+   */
   hatch(g, [x, y, w, hh], dots, style) {
     const step = Math.max(3, Math.min(7, this.height / 2)) * dots;
     g.save();
@@ -197,14 +248,20 @@ class RangeMap {
     g.restore();
   }
 
-  // shorten cuts the start of a range to a width in pixels. What all ranges begin with is left out.
+  /**
+   * shorten cuts the start of a range to a width in pixels. What all ranges begin with is left out.
+   * @type {(start: string, width: number) => string}
+   */
   shorten(start, width) {
     const fits = Math.floor(width / 6.7); // the width of a character in the font below
-    if (start.length <= fits || this.prefix.length < 3) return start.slice(0, fits);
-    return `…${start.slice(this.prefix.length)}`.slice(0, fits);
+    const text = start.length <= fits || this.prefix.length < 3 ? start : `…${start.slice(this.prefix.length)}`;
+    return text.length <= fits ? text : `${text.slice(0, fits - 1)}…`;
   }
 
-  // label writes the start of a range into it, and below that its load, or its size if the keyspace has no load.
+  /**
+   * label writes the start of a range into it, and below that its load, or its size if the keyspace has no load.
+   * @type {(g: Pen, box: Box, dots: number, i: number, ink: string) => void}
+   */
   label(g, [x, y, w, hh], dots, i, ink) {
     g.save();
     g.beginPath();
@@ -225,7 +282,10 @@ class RangeMap {
   }
 }
 
-// commonPrefix returns what all texts begin with.
+/**
+ * commonPrefix returns what all texts begin with.
+ * @param {string[]} texts
+ */
 function commonPrefix(texts) {
   let prefix = texts[0] ?? "";
   for (const text of texts) {
@@ -234,18 +294,24 @@ function commonPrefix(texts) {
   return prefix;
 }
 
-// rangeText describes a range in a line.
+/**
+ * rangeText describes a range in a line.
+ * @type {(k: Keyspace, i: number) => string}
+ */
 function rangeText(k, i) {
   const what = k.id[i] ? `range ${k.id[i]}` : "no range is known";
   const trouble = ["", ", too few replicas", ", no leaseholder", ", its replicas differ"][k.state[i]];
-  return `${what}, from ${k.start[i] || "the start"} to ${k.start[i + 1] ?? "the end"}, ${bytes(k.bytes[i])}, ${rate(k.requests[i])}${trouble}`;
+  const bounds = k.name && `, from ${k.start[i] || "the start"} to ${k.start[i + 1] ?? "the end"}`;
+  return `${what}${bounds}, ${bytes(k.bytes[i])}, ${rate(k.requests[i])}${trouble}`;
 }
 
 // colours reads the palette of the style, which differs between light and dark. Each ground has the colour of texts on it:
 // black or white, whichever differs more.
 function colours() {
   const style = getComputedStyle(document.documentElement);
+  /** @param {string} property */
   const read = (property) => style.getPropertyValue(property).trim();
+  /** @param {number[]} rgb */
   const ground = (rgb) => ({ fill: `rgb(${rgb.join(" ")})`, text: luminance(rgb) > 0.18 ? "#111" : "#fff" });
   const stops = [0, 1, 2, 3, 4].map((i) => parseColour(read(`--heat${i}`)));
   const steps = 64;
@@ -255,13 +321,17 @@ function colours() {
   });
   return {
     ink: read("--ink"), ground: read("--card"), lost: ground(parseColour(read("--bad"))),
-    heat: (requests) => heat[Math.round(heatOf(requests) * steps)],
+    heat: (/** @type {number} */ requests) => heat[Math.round(heatOf(requests) * steps)],
   };
 }
 
+/** @param {string} hex */
 const parseColour = (hex) => [1, 3, 5].map((i) => parseInt(hex.slice(i, i + 2), 16));
 
-// luminance is that of WCAG 2. Above 0.18 black has the higher contrast.
+/**
+ * luminance is that of WCAG 2. Above 0.18 black has the higher contrast.
+ * @param {number[]} rgb
+ */
 function luminance(rgb) {
   const [r, g, b] = rgb.map((c) => (c / 255 <= 0.04045 ? c / 255 / 12.92 : ((c / 255 + 0.055) / 1.055) ** 2.4));
   return 0.2126 * r + 0.7152 * g + 0.0722 * b;

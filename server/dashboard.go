@@ -1,0 +1,74 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/ids"
+	httpdoor "github.com/locuskv/locus/server/doors/http"
+	"github.com/locuskv/locus/server/history"
+	"github.com/locuskv/locus/server/web"
+)
+
+// serveDashboard adds the paths of the dashboard, each behind guard. The page reads records through the HTTP API.
+func serveDashboard(mux *http.ServeMux, n *Node, guard func(http.Handler) http.Handler) {
+	mux.Handle("GET /{$}", guard(n.page))
+	mux.Handle("GET /cluster.json", guard(n.page))
+	mux.Handle("GET /history.json", guard(web.History(newHistoryCollector(n).Collect)))
+	mux.Handle("GET /readable.json", guard(web.Readable(func(r *http.Request) (client.Identity, error) {
+		db, release, err := n.doorClient.Acquire(r.Context(), httpdoor.CallerOf(r))
+		if err != nil {
+			return client.Identity{}, err
+		}
+		defer release()
+		return db.Auth().WhoAmI(r.Context())
+	})))
+}
+
+func newHistoryCollector(n *Node) *history.Collector {
+	return &history.Collector{
+		Stores: func() (stores []ids.StoreID) {
+			for _, node := range n.cmap.Nodes() {
+				stores = append(stores, ids.StoreID(node.StoreId))
+			}
+			return stores
+		},
+		Fetch: func(ctx context.Context, store ids.StoreID) ([]history.Sample, error) {
+			if store == n.ident.StoreID {
+				return n.history.Samples(), nil
+			}
+			conn, err := n.peers.Connect(store)
+			if err != nil {
+				return nil, err
+			}
+			resp, err := locuspb.NewNodeClient(conn).History(ctx, &locuspb.HistoryRequest{})
+			return history.FromProto(resp, time.Now()), err
+		},
+	}
+}
+
+func (s *nodeService) History(context.Context, *locuspb.HistoryRequest) (*locuspb.HistoryResponse, error) {
+	return history.ToProto(s.n.history.Samples(), time.Now()), nil
+}
+
+// takeReading reads the counters for the history. Unlike takeSample, it does not visit the ranges.
+func takeReading(n *Node) history.Reading {
+	r := history.Reading{
+		Requests: n.dispatcher.received.Load(), Stalled: make(map[string]time.Duration), DiskBytes: n.usedBytes(), MemoryBytes: history.MemoryBytes(),
+	}
+	for kind := range requestKinds {
+		for i, count := range n.dispatcher.latencies[kind].Snapshot().Counts {
+			r.Durations.Counts[i] += count
+			if kind == kindRun { // runs bypass the dispatcher, and all of them are timed
+				r.Requests += count
+			}
+		}
+	}
+	for _, stall := range n.store.FlowStats().Stalls {
+		r.Stalled[stall.Stage] = stall.Total
+	}
+	return r
+}

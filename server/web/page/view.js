@@ -1,0 +1,44 @@
+// The types of cluster.json, whose fields view.go, ranges.go and jobs.go describe.
+
+/**
+ * @typedef {object} View
+ * @property {string} cluster
+ * @property {number} store
+ * @property {string} version
+ * @property {string} missing
+ * @property {{about: string, lines: string[]}[]} warnings
+ * @property {{store: number, seconds: number} | null} local
+ * @property {number} ranges
+ * @property {Member[]} nodes
+ * @property {{store: number, role?: string}[][]} placements
+ * @property {Keyspace[]} keyspaces
+ * @property {FunctionVersion[]} functions
+ * @property {Job[]} jobs
+ * @property {number[]} silent
+ */
+
+/**
+ * @typedef {{damaged: number[], unclear: number[], equal: number, unchecked: number, oldest: number}} Checks
+ * @typedef {Record<"store" | "used" | "available" | "capacity" | "clock" | "heartbeat", number>
+ *   & Record<"state" | "zone" | "address" | "http" | "version", string>
+ *   & Record<"draining" | "leaving" | "full" | "clock_off" | "unheard", boolean> & {checks: Checks | null}} Member
+ */
+
+/**
+ * The page adds title, own, load and size.
+ * @typedef {Record<"id" | "bytes" | "records" | "requests" | "leader" | "placed" | "state", number[]>
+ *   & {name: string, hash: boolean, start: string[], title: string, own: boolean, load: number, size: number}} Keyspace
+ */
+
+/**
+ * The page adds rate.
+ * @typedef {Record<"version" | "calls" | "seconds" | "rate", number>
+ *   & {name: string, active: boolean, failures?: Record<string, number>}} FunctionVersion
+ */
+
+/**
+ * @typedef {Record<"id" | "keyspace" | "work" | "state" | "trouble", string>
+ *   & Record<"visited" | "total" | "changed" | "skipped", number> & {ended: boolean}} Job
+ */
+
+export {};
