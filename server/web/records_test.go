@@ -54,6 +54,7 @@ func TestClusterInBrowser(t *testing.T) {
 	t.Run("paging", d.paging)
 	t.Run("records", d.records)
 	t.Run("queries", d.queries)
+	t.Run("having and offset", d.havingAndOffset)
 	t.Run("cancelling", d.cancelling)
 	t.Run("dropped keyspaces", d.dropped)
 	t.Run("graphs", d.graphs) // last, because it stops a node
@@ -194,8 +195,6 @@ func (d *dashboard) queries(t *testing.T) {
 	p.Look("query")
 	require.Equal(t, []string{"order/1099", "order/1098"}, query(p, "select", "key", "by", "total desc", "top", "2"))
 	require.Equal(t, []string{"Rome 2"}, query(p, "where", "total < 4", "aggregates", "topk(city, 1)"))
-	require.Equal(t, []string{"Oslo", "12"},
-		query(p, "where", "total < 9", "group", "city", "aggregates", "sum(total) as sum", "having", "sum(total) > 9", "by", "sum desc", "offset", "1"))
 
 	require.Len(t, query(p, "select", "total"), 1000)
 	p.AwaitText("#result", "The first 1,000 rows")
@@ -218,6 +217,13 @@ func (d *dashboard) queries(t *testing.T) {
 	query(p, "select", "value")
 	p.AwaitText("#result [role=alert]", "The result is larger than 8.0 MB")
 	p.Clean(http.StatusBadRequest)
+}
+
+func (d *dashboard) havingAndOffset(t *testing.T) {
+	p := d.open(t, "query", "shop", "order/")
+	require.Equal(t, []string{"Oslo", "12"},
+		query(p, "where", "total < 9", "group", "city", "aggregates", "sum(total) as sum", "having", "sum(total) > 9", "by", "sum desc", "offset", "1"))
+	p.Clean()
 }
 
 // cancelling: the browser ends its request, upon which the HTTP API stops the work.

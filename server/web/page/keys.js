@@ -112,7 +112,7 @@ function renderRecord(item, wanted) {
     h("div", { class: "title" }, h("h3", {}, h("code", {}, userText(printable(item.key)))),
       h("button", { "data-close": true, "aria-label": "close" }, "×")),
     h("dl", {},
-      term("written", utcTime(new Date(parseInt(item.timestamp, 10)).toISOString())),
+      term("written", utcTime(parseInt(item.timestamp, 10))),
       term("timestamp", h("code", {}, item.timestamp)),
       term("expires", item.expires ? utcTime(item.expires) : "never"),
       term("size", `${count(item.value.length)} B`)),
@@ -122,8 +122,8 @@ function renderRecord(item, wanted) {
     ]);
 }
 
-/** @param {string} time in the format of RFC 3339, in UTC */
-const utcTime = (time) => time.replace("T", " ").replace("Z", " UTC");
+/** @param {string | number} time in the format of RFC 3339, or in Unix milliseconds */
+const utcTime = (time) => `${new Date(time).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 
 onButton($("keys"), ({ turn, open, format, close }) => {
   if (!listed) return;

@@ -113,7 +113,7 @@ function renderNodes() {
         { label: "data", class: "number", of: known ? bytes(n.used) : "–" },
         { label: "clock", class: "number", of: known ? [clockOffset(n.clock), n.clock_off && h("em", {}, " off")] : "–" },
         { label: "replica checks", class: "row", of: known && n.checks ? checksOf(n.checks) : "–" },
-        { label: "address", class: "row", of: [userText(n.address), n.zone && `, zone ${n.zone}`, page && [" ", h("a", { href: page, rel: "noreferrer", "aria-label": `page of ${storeName(n.store)}` }, "page")]] },
+        { label: "address", class: "row", of: h("span", {}, userText(n.address), n.zone && `, zone ${n.zone}`, page && [" ", h("a", { href: page, rel: "noreferrer", "aria-label": `page of ${storeName(n.store)}` }, "page")]) },
         { label: "version", class: "row", of: userText(n.version || "–") },
       ],
     };

@@ -99,6 +99,8 @@ function accuracyOf(c) {
 /** @type {(json: string, column: ResultColumn) => HTMLElement} */
 function cellOf(json, column) {
   if (json === "null") return h("small", {}, "null");
+  // The further digits of an approximate quantile mean nothing.
+  if (column.relative_error && /^-?\d+\.\d+$/.test(json)) return userText(String(Number(Number(json).toPrecision(4))));
   const text = column.count_error ? frequenciesOf(json) : scalarOf(json);
   return userText(text.length > maxCell ? `${text.slice(0, maxCell)}… (${count(text.length)} characters)` : text);
 }
