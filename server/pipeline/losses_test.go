@@ -148,3 +148,24 @@ func TestH3AShuffledJoinIsAdopted(t *testing.T) {
 	require.Empty(t, f.stages)
 	require.Len(t, same, len(before))
 }
+
+// TestH3PositionsAreMadeAnew: a store dies when all rows of a shuffled join are merged, and its records are read again in
+// other parts. If the merged rows on the other stores were kept, their positions would not fit those of the new rows.
+func TestH3PositionsAreMadeAnew(t *testing.T) {
+	s, q := newShop(1, 600), queries[4]
+	require.Equal(t, "stream", q.name)
+	for victim := range ids.StoreID(fakeStores) {
+		f := newFake(t, 0, s.records)
+		f.broadcastBytes = 1
+		r := f.newRun(q.def)
+		require.NoError(t, r.complete(t.Context(), r.scan, nil))
+		for range 100 {
+			f.split()
+		}
+		f.kill(victim + 1)
+		r.Lost(t.Context(), victim+1)
+		to := &lines{columns: 2}
+		require.NoError(t, r.Each(t.Context(), true, to))
+		require.Equal(t, q.want(s), to.rows, "store %d", victim+1)
+	}
+}

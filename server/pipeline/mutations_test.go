@@ -18,7 +18,7 @@ func TestMutationsAreFound(t *testing.T) {
 		{"H3 rows that have arrived count as lost", "rows.go", "o.Rows, o.Samples = 0, nil", "o.Samples = nil", "TestRowsThatArrived"},
 		{"H3 pieces of an order are kept although its rows are made again", "run.go", "\t\tr.compact.outputs = nil\n", "", "TestH3AnOrder"},
 		{"H3 outputs count as lost if one node can't reach them", "run.go", "has[o.Id] = true", "has[o.Id] = false", "TestOneBrokenLink"},
-		{"H3 merged rows keep their positions although records are read again", "run.go", "\t\t\tmerge.outputs = nil\n", "\t\t\t_ = merge\n", "TestH3AStoreDiesInAMerge"},
+		{"H3 merged rows keep their positions although records are read again", "run.go", "\t\t\tmerge.outputs = nil\n", "\t\t\t_ = merge\n", "TestH3Positions"},
 		{"H3 a new coordinator repeats a shuffled join", "run.go", "r.shuffleJoins(o.Shuffled)", "_ = o", "TestH3AShuffledJoinIsAdopted"},
 		{"H6 a second row with a key is overlooked", "rows.go", "f.more && bytes.Equal(row.Key, f.reader.Key())", "f.more && size == 0 && bytes.Equal(row.Key, f.reader.Key())", "TestH6"},
 		{"groups are cut to the top before they are merged", "worker.go", "	if result {\n", "	if true {\n", "TestStoresDie"},
