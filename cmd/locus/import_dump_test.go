@@ -71,6 +71,7 @@ func TestImportRefusesDumps(t *testing.T) {
 		"mongo.bson --format mongoexport":       "--format mongodump",
 		"mongo.archive --format mongodump":      "without --archive",
 		"pg.sql":                                "--format pg_dump",
+		"pg.sql --format sql":                   "mongodump or pg_dump",
 		"pg.sql --key id":                       "--format pg_dump",
 		"pg.sql --table kinds":                  "--format pg_dump",
 		"pg.sql --format pg_dump":               "public.kinds (3 rows)",

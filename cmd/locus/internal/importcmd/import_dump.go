@@ -18,6 +18,9 @@ import (
 func (o *importOptions) dumpOptions() (dump.Options, error) {
 	format := dump.Named(o.format)
 	out := dump.Options{Format: format, Table: o.table, Rows: o.rows, Partial: o.partial, Text: o.text}
+	if err := importer.Format(o.format).Validate(); err != nil && format == "" && !strings.EqualFold(o.format, "parquet") {
+		return out, fmt.Errorf(`%w nor "parquet", nor that of a dump: etcd, consul, mongoexport, mongodump or pg_dump`, err)
+	}
 	switch {
 	case o.jsonKeys && o.key != "":
 		return out, errors.New("--key and --json-keys both say how keys are made: use one of them")

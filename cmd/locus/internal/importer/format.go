@@ -25,6 +25,12 @@ var formatNames = map[string]Format{
 	"": Auto, "auto": Auto, "csv": CSV, "tsv": CSV, "tab": CSV, "json": JSON, "jsonl": JSON, "ndjson": JSON, "lines": Lines, "text": Lines, "txt": Lines, "log": Lines,
 }
 
+// Validate refuses a name that is not that of a format of this package.
+func (f Format) Validate() error {
+	_, err := parseFormat(f)
+	return err
+}
+
 // parseFormat returns the format with a name.
 func parseFormat(f Format) (Format, error) {
 	if known, ok := formatNames[strings.ToLower(string(f))]; ok {
