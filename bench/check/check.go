@@ -152,12 +152,8 @@ func Run(ctx context.Context, o Options) (s Summary, err error) {
 // interrupted says whether the user has interrupted the run. Then the data is not kept.
 func interrupted(ctx context.Context) bool { return errors.Is(ctx.Err(), context.Canceled) }
 
-func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err error) {
-	l, err := Start(ctx, c, o.Clients, o.every())
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, l.Write(err), l.Close()) }()
+// startWorkloads adds the optional workloads to a running load.
+func startWorkloads(ctx context.Context, l *Load, o Options) error {
 	if !o.NoEvents {
 		if err := l.StartEvents(ctx); err != nil {
 			return err
@@ -169,9 +165,19 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 		}
 	}
 	if slices.Contains(o.Faults, Merge) {
-		if err := l.startMerges(ctx, o.retention()); err != nil {
-			return err
-		}
+		return l.startMerges(ctx, o.retention())
+	}
+	return nil
+}
+
+func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err error) {
+	l, err := Start(ctx, c, o.Clients, o.every())
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, l.Write(err), l.Close()) }()
+	if err := startWorkloads(ctx, l, o); err != nil {
+		return l.Failure(err) // a violation that a running workload has found makes the setup of the next one fail
 	}
 	if o.Started != nil {
 		o.Started()

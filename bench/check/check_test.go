@@ -68,9 +68,6 @@ var mutations = []mutant{
 	{"a fresh timestamp asks no leaseholder (C2)", "internal/clientcore/dispatch.go", []clustertest.Break{
 		{Right: "\t\tc.gather(o)\n", Wrong: "\t\tc.finish(o, Done{Timestamp: c.clock})\n"},
 	}, "transfer", briefly},
-	{"a fresh timestamp is what leaseholders have closed (C2)", "raftstore/store_requests.go", []clustertest.Break{
-		{Right: "now := uint64(r.store.clock.Now())\n\t\treply", Wrong: "now := uint64(st.applied.Closed)\n\t\treply"},
-	}, "transfer", briefly},
 	{"what an optimistic call has read may have changed (A7)", "raftstore/eval_batch.go", []clustertest.Break{
 		{Right: "ok, err := b.validate(c.attempt)", Wrong: "ok, err := true, error(nil)"},
 	}, "transfer", briefly},

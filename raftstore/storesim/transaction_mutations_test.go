@@ -108,6 +108,9 @@ var transactionMutations = []mutant{
 	{name: "a read waits and starts again (T10)", byHand: ". TestT10ABusyRangeCanBeScanned", edits: []edit{
 		{"txn_asof.go", "\t\tq.waited = true\n", ""},
 	}},
+	{name: "a fresh timestamp is what leaseholders have closed (C2, T11)", byHand: ". TestT11FreshTimestampsWait", edits: []edit{
+		{"store_requests.go", "now := uint64(r.store.clock.Now())\n\t\treply", "now := uint64(st.applied.Closed)\n\t\treply"},
+	}},
 	{name: "a fresh timestamp waits for no lock (T11)", byHand: ". TestT11FreshTimestampsWait", edits: []edit{
 		{"store_requests.go", "err == nil && len(held) > 0 {", "err == nil && len(held) < 0 {"},
 	}},

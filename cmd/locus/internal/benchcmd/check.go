@@ -123,7 +123,7 @@ func runCheck(ctx context.Context, env *cli.Env, o checkFlags) error {
 	var v *check.Violation
 	wrong := errors.As(err, &v)
 	switch {
-	case ctx.Err() != nil, err != nil && sum.Took == 0:
+	case ctx.Err() != nil, err != nil && sum.Took == 0 && !wrong:
 		return err
 	case env.JSON():
 		out := CheckJSON{Summary: sum, OK: err == nil}
