@@ -278,12 +278,15 @@ func (n *testNode) crashWith(rng engine.Random) {
 }
 
 // scriptedRandom returns its first number, and then the others in turn, again and again. A single number is repeated.
-// To engine.Memory.Crash, a first number of 1 means that everything survives. After a 3, the next numbers decide for
-// each batch whether it survives (1) or not (0).
+// To engine.Memory.Crash, a first number of 1 means that everything survives. After a 3, the next numbers decide the
+// fate of each batch: batchKept or batchLost.
 type scriptedRandom struct {
 	numbers []uint64
 	n       int // numbers returned so far
 }
+
+// An even number keeps a batch, and its bits choose which of the batch's operations are kept.
+const batchKept, batchLost = ^uint64(1), uint64(1)
 
 func (d *scriptedRandom) Uint64() uint64 {
 	v := d.numbers[0]

@@ -264,7 +264,8 @@ func TestC6AReplicaFromASnapshotKnowsItsBeginning(t *testing.T) {
 // Rule C6: a timestamp is never mapped into an undone interval of sequences, whatever the engine has kept of it.
 func TestC6UndoneIntervalsAreSteppedOver(t *testing.T) {
 	for name, kept := range map[string][]uint64{
-		"nothing kept": {0}, "all kept": {1}, "every other batch kept": {3, 1, 0}, "the others kept": {3, 0, 1}, "one in three": {3, 0, 0, 1},
+		"nothing kept": {0}, "all kept": {1}, "every other batch kept": {3, batchKept, batchLost},
+		"the others kept": {3, batchLost, batchKept}, "one in three": {3, batchLost, batchLost, batchKept},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 1)

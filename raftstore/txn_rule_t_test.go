@@ -584,7 +584,7 @@ func TestT12ARecoveryUndoesTheEnd(t *testing.T) {
 		b.ok(participant, put("q", "2"))
 	}
 	// The first end is lost. So p is not locked in most of the undone sequences, and has its old value there.
-	n.crashWith(&scriptedRandom{numbers: append([]uint64{3, 1}, slices.Repeat([]uint64{0}, 50)...)})
+	n.crashWith(&scriptedRandom{numbers: append([]uint64{3, batchLost}, slices.Repeat([]uint64{batchKept}, 50)...)})
 	n.start()
 	b.tick(30)
 	for range 7 { // otherwise the search would begin at the real end by chance
