@@ -47,7 +47,6 @@ var kinds = []struct {
 	{as[*client.ConflictError], CodeConflict},
 	{is(client.ErrNotFound), CodeKeyNotFound},
 	{as[*client.InvalidArgumentError], CodeInvalid},
-	{as[*client.ClockOffsetError], CodeInvalid}, // the request has a timestamp in the future
 	{as[*client.KeyspaceNotFoundError], CodeKeyspaceNotFound},
 	{as[*client.KeyspaceExistsError], CodeKeyspaceExists},
 	{as[*client.FunctionNotFoundError], CodeFunctionNotFound},
@@ -65,6 +64,8 @@ var kinds = []struct {
 	{is(context.DeadlineExceeded), CodeTimeout},
 	{as[*client.UnavailableError], CodeUnavailable},
 	{as[*client.SpanUnavailableError], CodeUnavailable},
+	// The request has a timestamp in the future. As the cause of an error above, it is about the clock of a node instead.
+	{as[*client.ClockOffsetError], CodeInvalid},
 }
 
 func as[T error](err error) bool {
