@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/base64"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	clusterversion "github.com/locuskv/locus/internal/version"
 )
 
 // TestReleasedNodes: nodes of the released program and of this one form a cluster over TLS, if the released one begins it.
@@ -47,7 +49,7 @@ func TestReleasedNodes(t *testing.T) {
 	begun := start("", filepath.Join(dir, "new"), "").serves(t).Address
 	refused := start(released, filepath.Join(dir, "late"), begun)
 	require.NotZero(t, refused.ends(t))
-	require.Contains(t, refused.err.String(), "does not support cluster version 10")
+	require.Contains(t, refused.err.String(), fmt.Sprint("does not support cluster version ", clusterversion.Supported))
 }
 
 // environment converts the environment of a process for command lines that run in this process.
