@@ -57,6 +57,8 @@ func TestEveryPlanGivesTheSameResult(t *testing.T) {
 		"top of stream": {Joins: joins(false), Select: []string{"key, c.key"}, Top: 40},
 		"order":         {Joins: joins(false), Select: []string{"a.key, b.key, n + c.k as x"}, By: "x asc, c.n"},
 		"groups":        {Joins: joins(true), GroupBy: []string{"b.at.zip"}, Aggregates: []string{"count(), sum(c.n), max(a.key)"}},
+		"offset":        {Joins: joins(false), Select: []string{"key, c.key"}, Offset: 7, Top: 20},
+		"having":        {Joins: joins(true), GroupBy: []string{"b.at.zip"}, Aggregates: []string{"sum(c.n) / count() as x"}, Having: "max(a.n) > 50", By: "min(b.n)"},
 		"count":         {Joins: joins(false)},
 		"empty side":    {Joins: []*locuspb.Join{{Source: source(customersLayout, "n < 0"), As: "a", On: "k == a.k", Left: true}}, Select: []string{"key, a.n"}},
 		"wrong type":    {Joins: []*locuspb.Join{{Source: source(customersLayout, ""), As: "a", On: "n == a.key"}}},
