@@ -21,7 +21,7 @@ func TestMutationsAreFound(t *testing.T) {
 		{"H3 merged rows keep their positions although records are read again", "run.go", "\t\t\tmerge.outputs = nil\n", "\t\t\t_ = merge\n", "TestH3Positions"},
 		{"H3 a new coordinator repeats a shuffled join", "run.go", "r.shuffleJoins(o.Shuffled)", "_ = o", "TestH3AShuffledJoinIsAdopted"},
 		{"H6 a second row with a key is overlooked", "rows.go", "f.more && bytes.Equal(row.Key, f.reader.Key())", "f.more && size == 0 && bytes.Equal(row.Key, f.reader.Key())", "TestH6"},
-		{"groups are cut to the top before they are merged", "worker.go", "	if result {\n", "	if true {\n", "TestStoresDie"},
+		{"groups are cut to the top before they are merged", "worker.go", "if result && def.Top > 0", "if def.Top > 0", "TestStoresDie"},
 		{"the top is taken of each piece", "parts.go", "s.kind != locuspb.Stage_STAGE_TOP", "true", "TestStoresDie"},
 		{"the outputs of a failed part stay", "../shuffle/sorter.go", "\tdeleteAll(s.runs)\n\ts.open", "\ts.open", "TestH4Disk"},
 	} {
