@@ -22,6 +22,8 @@ func TestQuery(t *testing.T) {
 	shops := `"joins":[{"keyspace":"` + ks.Name() + `","prefix":"shop/","key":"kind/id","as":"s","on":"shop == s.id"`
 	for query, want := range map[string]string{
 		`"top":0`: `[[4]]`,
+		`"group_by":["shop"],"having":"count() > 1"`:                      `[["1",2]]`,
+		`"select":["total"],"by":"total asc","offset":1,"top":2`:          `[[12],[30]]`,
 		shops + `}],"group_by":["s.city"],"aggregates":["sum(total)"]`:    `[["Oslo",5],["Rome",42]]`,
 		shops + `,"left":true}],"select":["s.city"],"by":"total","top":2`: `[[null],["Rome"]]`,
 		shops + `,"where":"city == 'Oslo'"}],"select":["key","total"]`:    `[["order/2",5]]`,
