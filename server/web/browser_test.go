@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +22,17 @@ import (
 func site(p *Page, histories ...history.Series) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", p)
-	mux.Handle("/history.json", History(func(context.Context) []history.Series { return histories }))
+	made := time.Now()
+	mux.Handle("/history.json", History(func(context.Context) (out []history.Series) {
+		for _, s := range histories {
+			s.Samples = slices.Clone(s.Samples)
+			for i := range s.Samples { // they keep their ages, however slow the browser is
+				s.Samples[i].End = s.Samples[i].End.Add(time.Since(made))
+			}
+			out = append(out, s)
+		}
+		return out
+	}))
 	mux.Handle("/readable.json", Readable(func(*http.Request) (client.Identity, error) { return client.Identity{}, nil }))
 	return mux
 }

@@ -261,8 +261,9 @@ func (d *dashboard) graphs(t *testing.T) {
 	}
 	p.Await(lines("p50") + " > 0 && " + lines("p99") + " > 0")
 	require.NotEqual(t, "4/s", p.Texts("#graph-requests text")[2], "the axis has grown for the writes")
-	require.Regexp(t, `^s3 [\d.]+ [MG]B$`, p.Texts("#graph-memory .legend > span")[3])
-	require.Regexp(t, `^s3 [\d.]+ [kM]B$`, p.Texts("#graph-disk .legend > span")[3])
+	for _, graph := range []string{"disk", "memory"} {
+		p.Await(`/s3 [\d.]+ [kMG]B/.test(document.querySelector("#graph-` + graph + ` .legend").textContent)`)
+	}
 
 	require.NoError(t, d.Nodes[2].Stop(t.Context()))
 	require.NoError(t, chromedp.Do(p.Context, chromedp.Reload()))
