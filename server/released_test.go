@@ -27,12 +27,12 @@ import (
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
 // format6 transactions that were under way. format7 has records that expire, format8 a procedure, format9 merged
-// ranges, and format10 a user.
+// ranges, format10 a user, and format11 jobs with the extended query language.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
-		"format7/killed", "format8/killed", "format9/killed", "format10/killed",
+		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -56,8 +56,11 @@ func TestOpensReleased(t *testing.T) {
 			f, err := db.DescribeFunction(ctx, "area")
 			require.NoError(t, err)
 			require.Len(t, f.Versions, 2)
-			latest := strings.HasPrefix(how, "format10")
+			latest := strings.HasPrefix(how, "format11")
 			if latest {
+				requireFormat11(ctx, t, db)
+			}
+			if strings.HasPrefix(how, "format10") {
 				requireFormat10(ctx, t, db)
 			}
 			if strings.HasPrefix(how, "format9") {
@@ -69,7 +72,7 @@ func TestOpensReleased(t *testing.T) {
 			if strings.HasPrefix(how, "format") {
 				requireFormat2(ctx, t, db)
 			}
-			if strings.HasPrefix(how, "format") && (how >= "format3" || latest) {
+			if strings.HasPrefix(how, "format") && !strings.HasPrefix(how, "format2") {
 				requireFormat3(ctx, t, db)
 			}
 			if strings.HasPrefix(how, "format4") {
@@ -97,6 +100,22 @@ func TestOpensReleased(t *testing.T) {
 			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
 		})
 	}
+}
+
+// requireFormat11 checks that the window in the directory of cluster version 11 continues from its stored values, and that the
+// job of a query has kept its condition on groups.
+func requireFormat11(ctx context.Context, t *testing.T, db *client.DB) {
+	for key, value := range map[string]string{"size/3": `{"at":"2020-01-02","n":4,"m":5}`, "size/4": `{"at":"2020-01-02","n":3,"m":1}`} {
+		_, err := db.Keyspace("visits").Put(ctx, []byte(key), []byte(value))
+		require.NoError(t, err)
+	}
+	eventually(t, "the window has all four puts", func() bool {
+		item, err := db.Keyspace("sizes").Get(ctx, []byte("2020-01-02T00:00:00Z"))
+		return err == nil && strings.HasSuffix(string(item.Value), `"kinds":3,"middle":3.5,"r":0.671,"spread":3}`)
+	})
+	status, err := db.Job("busy").Status(ctx)
+	require.NoError(t, err)
+	require.Contains(t, status.Options, "having count() > 2")
 }
 
 // requireFormat10 reads the user in the directory of cluster version 10.

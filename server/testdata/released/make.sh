@@ -10,7 +10,8 @@
 # without a lock of a transaction that has not committed. make.sh BINARY ../format7 has instead a record that was deleted when it
 # expired, and one that expires after the node is killed. make.sh BINARY ../format8 has instead a procedure that was called once.
 # make.sh BINARY ../format9 has instead merged ranges, the last of them just before the kill, and a keyspace that was replaced.
-# make.sh BINARY ../format10 has instead a user with a grant and a token.
+# make.sh BINARY ../format10 has instead a user with a grant and a token. make.sh BINARY ../format11 has instead a window with
+# exact aggregates, and the paused job of a query with a condition on groups.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -59,7 +60,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format10 ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[01] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -120,6 +121,16 @@ for how in stopped killed; do
 		run user create ann
 		run grant read -k carts --prefix ann/ --to ann
 		run token create --user ann --ttl 0 >/dev/null
+	fi
+	if [[ ${2:-} == *format11 ]]; then
+		for keyspace in sizes busy; do run keyspace create $keyspace; done
+		run window create sizes -k visits --prefix size/ --into sizes --size 1d --time at --lateness 36500d \
+			--agg 'exact_distinct(n) as kinds, exact_median(n) as middle, round(corr(n, m), 3) as r, max(n) - min(n) as spread'
+		run put -k visits size/1 '{"at":"2020-01-02","n":1,"m":2}'
+		run put -k visits size/2 '{"at":"2020-01-02","n":4,"m":8}'
+		until run get -k sizes 2020-01-02T00:00:00Z | grep -q '"spread":3'; do sleep 0.2; done
+		run query -k flights --group origin --having 'count() > 2' --into busy --into-key '{origin}' --job busy --rate 1 --detach
+		run job pause busy
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
