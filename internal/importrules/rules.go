@@ -211,7 +211,7 @@ var components = []component{
 		because: "a shuffle sorts bytes, and reaches other nodes through a function",
 	},
 	{
-		path: "server/pipeline", knows: with("api", "internal/message", "raftstore", "server/clustermap", "server/gateway", "server/shuffle", "udf/operators"),
+		path: "server/pipeline", knows: with("api", "internal/message", "internal/version", "raftstore", "server/clustermap", "server/gateway", "server/shuffle", "udf/operators"),
 		tests: []string{"udf"}, never: []string{"net", "google.golang.org/grpc"},
 		because: "a pipeline reaches nodes through interfaces, so that its tests can fail them; package server connects it",
 	},
@@ -241,7 +241,7 @@ var components = []component{
 	},
 	{
 		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "lock", "placement/simulate", "raftstore/storesim", "server", "sink", "udf"),
-		tests:   []string{"locustest"},
+		tests:   []string{"locustest", "internal/version"},
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},
 	{
