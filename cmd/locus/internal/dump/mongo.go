@@ -140,22 +140,34 @@ func appendPlain(dst, text []byte, isID bool) []byte {
 func unwrap(text []byte, isID bool) (plain []byte, n int) {
 	const date = `{"$date":`
 	if rest, ok := bytes.CutPrefix(text, []byte(date)); ok {
+		if _, content, n := wrapped(text); n > 0 { // the relaxed form
+			if at, err := time.Parse(time.RFC3339, string(content)); err == nil && at.Nanosecond()%1e6 == 0 && hasFourDigitYear(at) {
+				return dateOf(at), n
+			}
+		}
 		name, digits, n := wrapped(rest)
 		millis, err := strconv.ParseInt(string(digits), 10, 64)
-		at := time.UnixMilli(millis).UTC()
+		at := time.UnixMilli(millis)
 		switch {
 		case name != "$numberLong" || !bytes.HasPrefix(rest[n:], []byte("}")):
 			return nil, 0
-		case err != nil || at.Year() < 0 || at.Year() > 9999:
+		case err != nil || !hasFourDigitYear(at):
 			return text[:len(date)+n+1], len(date) + n + 1
 		}
-		return append(at.AppendFormat([]byte(date+`"`), "2006-01-02T15:04:05.999Z"), `"}`...), len(date) + n + 1
+		return dateOf(at), len(date) + n + 1
 	}
 	name, digits, n := wrapped(text)
 	if (name == "$numberInt" || name == "$numberLong" || name == "$numberDouble" || name == "$numberDecimal" && !isID) && isNumber(digits) {
 		return digits, n
 	}
 	return nil, 0
+}
+
+func hasFourDigitYear(at time.Time) bool { return at.UTC().Year() >= 0 && at.UTC().Year() <= 9999 }
+
+// dateOf writes a date in UTC with a fraction of fixed width, so that dates sort by time as strings.
+func dateOf(at time.Time) []byte {
+	return append(at.UTC().AppendFormat([]byte(`{"$date":"`), "2006-01-02T15:04:05.000Z"), `"}`...)
 }
 
 // wrapped parses {"$name":"content"} at the beginning of text, and returns its length, or 0. The content has no escapes.

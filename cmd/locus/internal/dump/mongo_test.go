@@ -24,7 +24,7 @@ func TestMongo(t *testing.T) {
 	want := map[string]string{
 		"65a1b2c3d4e5f60718293a4b": `{"_id":{"$oid":"65a1b2c3d4e5f60718293a4b"},"long":9223372036854775807,` +
 			`"price":1234567890123456789012345678.901230,"n":7,"ratio":2.0,"huge":1.5E+300,"nan":{"$numberDouble":"NaN"},` +
-			`"inf":{"$numberDecimal":"-Infinity"},"at":{"$date":"2024-02-29T00:00:00.12Z"},"born":{"$date":"1969-12-31T00:00:00Z"},` +
+			`"inf":{"$numberDecimal":"-Infinity"},"at":{"$date":"2024-02-29T00:00:00.120Z"},"born":{"$date":"1969-12-31T00:00:00.000Z"},` +
 			`"bytes":{"$binary":{"base64":"AP8=","subType":"00"}},"re":{"$regularExpression":{"pattern":"^a","options":"i"}},` +
 			`"ts":{"$timestamp":{"t":1,"i":2}},"text":"é😀\n\u0000<\\ufffd {\"$numberInt\":\"1\"}","list":[-9007199254740993,null,true,{"a":[]}]}`,
 		"name":                                 `{"_id":"name","n":1}`,

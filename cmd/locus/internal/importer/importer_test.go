@@ -140,7 +140,7 @@ func TestFileErrors(t *testing.T) {
 		"missing JSON field":   {flightsJSON, "airline", `record 1: no field "airline"`},
 		"empty field":          {"a,b\n1,2\n,3\n", "a", `record 2 (line 3): field "a" is empty`},
 		"short row":            {"a,b\n1,2\n3\n", "a", "line 3 has 1 field, but the header in line 1 has 2"},
-		"null part":            {`{"a":null}`, "a", `field "a" is not a string`},
+		"null part":            {`{"a":null}`, "a", `field "a" is null`},
 		"object part":          {`{"a":{"b":1}}`, "a", `field "a" is not a string`},
 		"not an object":        {"{\"a\":1}\n[1]\n", "a", "record 2: not a JSON object"},
 		"null record":          {"{\"a\":1}\nnull\n", "a", "record 2: not a JSON object"},

@@ -245,7 +245,9 @@ func scalarText(field string, value json.RawMessage) (string, error) {
 			return "", fmt.Errorf("field %q: %w", field, err)
 		}
 		return s, nil
-	case '{', '[', 'n':
+	case 'n':
+		return "", fmt.Errorf("field %q is null and can't be part of a key", field)
+	case '{', '[':
 		return "", fmt.Errorf("field %q is not a string, number or boolean and can't be part of a key", field)
 	}
 	return string(value), nil

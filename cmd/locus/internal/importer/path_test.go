@@ -50,7 +50,7 @@ func TestNestedKeyErrors(t *testing.T) {
 	for template, want := range map[string]string{
 		`_id`:         `field "_id"` + unfit + `; --key can name _id["$oid"]`,
 		`Item.pk`:     `field "Item.pk"` + unfit + `; --key can name Item.pk.S`,
-		`Item.none`:   `field "Item.none"` + unfit,
+		`Item.none`:   `field "Item.none" is null and can't be part of a key`,
 		`Item.sk.S`:   `no field "Item.sk.S"; --key can name Item.pk.S or Item.n.N`,
 		`pk`:          `no field "pk"; --key can name Item.pk.S`,
 		`value.rev`:   `no field "value.rev"; --key can name value["value"].rev`,
