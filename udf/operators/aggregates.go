@@ -313,6 +313,9 @@ func endsBefore(rest string) bool {
 
 var countDistinct = regexp.MustCompile(`^(?is)distinct\s+(\S.*)$`)
 
+// distinctName matches an argument that asks for the distinct values of a field, and not arithmetic on a field named distinct.
+var distinctName = regexp.MustCompile(`^(?i)distinct\s+[a-z_][\w.]*$`)
+
 // parseAggregate parses name(expression) and returns the aggregate and the expression.
 func parseAggregate(source string) (a aggregate, argument string, err error) {
 	name, rest, called := strings.Cut(source, "(")
@@ -335,6 +338,8 @@ func parseAggregate(source string) (a aggregate, argument string, err error) {
 	case !known:
 		return a, "", fmt.Errorf("aggregate %q: %q is not one of count, sum, mean, variance, stddev, min, max, distinct, topk, sessions, corr, median, "+
 			"p0 to p100, exact_distinct, exact_median and exact_p0 to exact_p100", source, name)
+	case distinctName.MatchString(argument):
+		return a, "", fmt.Errorf("aggregate %q: only count takes distinct; group by the value to get each one once", source)
 	case name == topK:
 		return parseTopK(source, argument)
 	case name == sessionsName:

@@ -39,6 +39,9 @@ var functions = map[string]function{
 const aggregateHint = "; an aggregate such as count, sum or mean can't be used for a single record: a condition on groups is --having"
 
 func (k *compiler) call(n ast.Node, name string, args []ast.Node) (expr, types) {
+	if lower := strings.ToLower(name); lower != name { // as in SQL
+		name, k.extended = lower, true
+	}
 	if e, t := k.callOfSeveral(n, name, args); e != nil {
 		k.extended = true
 		return e, t
@@ -52,6 +55,8 @@ func (k *compiler) call(n ast.Node, name string, args []ast.Node) (expr, types) 
 		hint := ""
 		if isAggregate(name) {
 			hint = aggregateHint
+		} else if name == "coalesce" || name == "ifnull" {
+			hint = "; a ?? b is b if a is null"
 		}
 		k.fail(n, "there is no function %s(); the functions are abs, ceil, concat, float, floor, int, len, lower, pow, regexp_extract, round, "+
 			"seconds, size, sqrt, string and upper%s", name, hint)

@@ -2,6 +2,7 @@ package operators
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -19,7 +20,11 @@ type constants struct {
 	whole bool     // the whole expression reads nothing of the record
 	name  string   // a text of the expression that may be meant as the name of a field; empty: there is none
 	tests []string // texts of that kind in comparisons that read nothing of the record
+	times []string // texts with a date and a time of day that a field is compared with
 }
+
+// dateAndTime matches a time. Such strings compare as their times do only if they have the same form.
+var dateAndTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d[ T]\d\d:\d\d`)
 
 // findConstants examines a compiled expression.
 func (k *compiler) findConstants(root ast.Node) (c constants) {
@@ -29,6 +34,11 @@ func (k *compiler) findConstants(root ast.Node) (c constants) {
 		c.name = k.nameAmong(whole.texts)
 	}
 	for _, test := range whole.tests {
+		for _, side := range []ast.Node{test.Left, test.Right} {
+			if text, ok := side.(*ast.StringNode); ok && dateAndTime.MatchString(text.Value) {
+				c.times = append(c.times, text.Value)
+			}
+		}
 		part, node := &reads{}, ast.Node(test)
 		if ast.Walk(&node, part); part.record || sameOrEmpty(test) {
 			continue
@@ -116,8 +126,12 @@ func (s *schema) refuseConstant(c *compiled, needs string) error {
 	}
 }
 
-// remarkTests adds a remark for each comparison that reads nothing of the record.
+// remarkTests adds a remark for each comparison that reads nothing of the record, and for one with a time.
 func (s *schema) remarkTests(c *compiled) {
+	if times := c.constants.times; len(times) > 0 {
+		s.remark("'%s' is compared as a string, so it must have the form of the stored times; seconds(x) >= seconds('%[1]s') compares "+
+			"times in any form", times[0])
+	}
 	for _, name := range c.constants.tests {
 		s.remark("%s: %q is compared as a string, the same for all records%s", c.source, name, s.written(name))
 	}

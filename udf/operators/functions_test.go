@@ -16,6 +16,7 @@ func TestStringAndNumberFunctions(t *testing.T) {
 		"regexp_extract(origin, '(x)?A', 1)": `""`, "regexp_extract(none, 'x')": "null", "regexp_extract(key, `\\d+`)": `"7"`,
 		"round(ratio / 3, 2)": "0.83", "round(-ratio, 0)": "-3.0", "round(delay, 2)": "33", "round(1250, -2)": "1300", "round(-1249, -2)": "-1200",
 		"round(huge, 300)": "1e+30", "round(ratio, -999)": "0", "round(ratio, none)": "null", "round(big, -1)": "9223372036854776000.0",
+		"ROUND(ratio, 1)": "2.5", "Lower(origin)": `"las"`,
 		"pow(2, 10)": "1024.0", "pow(-1, 0.5)": "null", "pow(none, 0)": "null", "sqrt(2.25)": "1.5", "sqrt(-1)": "null",
 	} {
 		got, wrong := evaluate(t, source, Query{}, "k7", someValue)
@@ -30,6 +31,7 @@ func TestStringAndNumberFunctions(t *testing.T) {
 		"regexp_extract(a, b)":        "regexp_extract() takes a constant pattern",
 		"regexp_extract(a, '(x)', 2)": "the group must be a constant from 0 to 1",
 		"regexp_extract(a, '.{300}')": "instructions, more than 256",
+		"coalesce(a, 0)":              "a ?? b is b if a is null",
 		"pow(2)":                      "pow() takes a base and an exponent",
 		"concat(a, concat(" + strings.Repeat("a, ", 30) + "a))": "concatenates more than 32 values",
 	} {
