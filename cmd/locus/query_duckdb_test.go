@@ -131,6 +131,21 @@ func TestQueriesAgreeWithDuckDB(t *testing.T) {
 		run("query", "-k", "out", "--select", "g, spread", "--key-order", "-o", "csv"), "--into")
 }
 
+// TestQueryWithRepeatedFlags: a flag that is given again adds to the earlier ones, as --group and --agg do.
+func TestQueryWithRepeatedFlags(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	for key, value := range map[string]string{"a": `{"g":1,"n":1}`, "b": `{"g":1,"n":2}`, "c": `{"g":2,"n":3}`, "d": `{"g":0,"n":4}`} {
+		require.Zero(t, locus(t, env, "put", key, value).code)
+	}
+	rows := func(args ...string) string {
+		return locus(t, env, append([]string{"query", "-o", "csv"}, args...)...).out
+	}
+	require.Equal(t, "n\n2\n", rows("--select", "n", "--where", "n == 2 or n == 4", "--where", "n < 4"))
+	require.Equal(t, "g,s\n2,3\n", rows("--group", "g", "--agg", "sum(n) as s", "--having", "s == 3", "--having", "count() == 1"))
+	require.Equal(t, "n\n3\n1\n2\n4\n", rows("--select", "n", "--by", "g", "--by", "n asc"))
+}
+
 func TestQueryAtATimestamp(t *testing.T) {
 	t.Parallel()
 	env := node(t)

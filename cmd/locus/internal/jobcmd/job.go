@@ -38,7 +38,7 @@ func (f *whereFlag) String() string { return f.expression }
 func (f *whereFlag) Type() string   { return "string" }
 
 func (f *whereFlag) Set(expression string) error {
-	f.expression, f.Given = expression, true
+	f.expression, f.Given = cli.BothConditions(f.expression, expression), true
 	return nil
 }
 

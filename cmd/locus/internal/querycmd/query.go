@@ -95,14 +95,14 @@ spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.`,
 
 func (f *queryFlags) register(c *cobra.Command) {
 	flags := c.Flags()
-	flags.StringVar(&f.q.Where, "where", "", "only records for which this is true: 'delay > 15'")
+	flags.Var(conditionFlag(&f.q.Where), "where", "only records for which this is true: 'delay > 15'")
 	flags.StringArrayVar(&f.group, "group", nil, "the fields or expressions by which records are grouped: 'origin, destination'")
 	flags.StringArrayVar(&f.agg, "agg", nil, "the values to compute for each group: 'count(), mean(delay)' (default count())")
-	flags.StringVar(&f.q.Having, "having", "", "only groups for which this is true: 'count() > 100'")
+	flags.Var(conditionFlag(&f.q.Having), "having", "only groups for which this is true: 'count() > 100'")
 	flags.IntVar(&f.q.Offset, "offset", 0, "leave out this many rows before the first one")
 	flags.Var(&f.at, "at", "read the data as of this timestamp, such as 1767225600000.00001, or this RFC 3339 time")
 	flags.IntVar(&f.q.Top, "top", 0, "print at most this many rows, those with the greatest value of --by or else of the first aggregate; 0: all, in order")
-	flags.StringVar(&f.q.By, "by", "", "columns or expressions to sort rows by, in descending order; add asc after a column for ascending order")
+	flags.Var(listFlag(f.addOrder), "by", "columns or expressions to sort rows by, in descending order; add asc after a column for ascending order")
 	flags.StringArrayVar(&f.selects, "select", nil, "comma-separated expressions to print for each record instead of aggregates: 'key, delay'")
 	flags.IntVar(&f.limit, "limit", 0, "with --select: maximum number of records; 0: all")
 	flags.BoolVar(&f.ordered, "key-order", false, "with --select: in the order of the keys")
@@ -113,6 +113,23 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.BoolVar(&f.explain, "explain", false, "print what the query will read, and the time and data used per range")
 	f.part.Register(c)
 	f.pipelineFlags.register(c)
+}
+
+// conditionFlag is a flag that adds a condition each time that it is given.
+func conditionFlag(all *string) listFlag {
+	return func(text string) error {
+		*all = cli.BothConditions(*all, text)
+		return nil
+	}
+}
+
+// addOrder adds the columns of a --by behind those of earlier ones.
+func (f *queryFlags) addOrder(text string) error {
+	if f.q.By != "" && text != "" {
+		f.q.By += ", "
+	}
+	f.q.By += text
+	return nil
 }
 
 // complete fills in the query from the flags, and rejects combinations that are not allowed.
