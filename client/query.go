@@ -42,7 +42,7 @@ type Query struct {
 	// Top is the maximum number of rows. 0: all groups.
 	Top int
 	// Offset is the number of rows that are left out before the first one that Top counts. With Select and without
-	// By, it implies KeyOrder. DB.QueryInto takes it only with Top.
+	// By, it implies KeyOrder, so pass that option for the page at offset 0 too. DB.QueryInto takes it only with Top.
 	Offset int
 	// Select are the expressions that DB.Select yields for each record. Empty: key and value. DB.Query uses them only
 	// for QueryResult.Missing, which lists those of their fields that no record has.

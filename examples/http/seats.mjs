@@ -130,13 +130,13 @@ class SeatMap {
 }
 
 /**
- * Reserves all of the seats or none, and returns the timestamp of the attempt.
+ * Reserves all of the seats or none, and returns the timestamp of the reservation, or "" if there is none.
  * @param {string} customer
  * @param {string[]} seats
  * @returns {Promise<string>}
  */
 async function reserve(customer, seats) {
-  /** @type {{succeeded: boolean, timestamp: string, results: (LocusRecord | null)[]}} */
+  /** @type {{succeeded: boolean, timestamp?: string, results: (LocusRecord | null)[]}} */
   const outcome = await call("POST", "txn", {
     keyspace,
     if: seats.map((key) => ({ key, exists: false })),
@@ -145,7 +145,7 @@ async function reserve(customer, seats) {
   });
   const taken = outcome.results.flatMap((record) => record?.key ?? []);
   console.log(outcome.succeeded ? `${customer} has ${seats.join(" ")}` : `${customer} is too late for ${taken.join(" ")}`);
-  return outcome.timestamp;
+  return outcome.timestamp ?? "";
 }
 
 /**

@@ -22,6 +22,9 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 			out.part = append(append(out.part, "],"...), appendJSON(nil, tailOf(tail))[1:]...)
 		},
 	)}
+	if q.Top > 0 {
+		opts = append(opts, client.KeyOrder()) // the first page has the order that an offset gives the later ones
+	}
 	if at := o.timestamp("at"); at != 0 {
 		opts = append(opts, client.AtTimestamp(at))
 	}

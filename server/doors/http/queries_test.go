@@ -40,6 +40,20 @@ func TestQuery(t *testing.T) {
 }
 
 // TestLongQuery: an answer that is sent in many parts is one JSON object.
+// TestPagesOfAQuery: the second range has fewer records, so its rows would arrive first.
+func TestPagesOfAQuery(t *testing.T) {
+	ks := keyspace(t, splitAt("\x7f"))
+	fill(t, ks, 1000, 200)
+	put(t, ks, "\x7f", "last")
+	page := func(top, offset int) [][]string {
+		return post[struct{ Rows [][]string }](t, "/v1/query/"+ks.Name(), `{"select":["key"],"top":%d,"offset":%d}`, top, offset).Rows
+	}
+	want := post[struct{ Rows [][]string }](t, "/v1/query/"+ks.Name(), `{"select":["key"],"by":"key asc"}`).Rows
+	for range 10 {
+		require.Equal(t, want, append(page(600, 0), page(600, 600)...))
+	}
+}
+
 func TestLongQuery(t *testing.T) {
 	ks := keyspace(t, client.KeyspaceOptions{})
 	fill(t, ks, 1000, 200)

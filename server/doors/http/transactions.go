@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/client"
@@ -37,7 +38,7 @@ type step struct {
 // outcome is the answer to a transaction, without its results.
 type outcome struct {
 	Succeeded bool   `json:"succeeded"`
-	Timestamp string `json:"timestamp,omitempty"` // empty: it has neither read nor written
+	Timestamp string `json:"timestamp,omitempty"` // empty: it has not written
 }
 
 // transact runs a transaction. DB.Transact makes it serializable, and repeats it after a conflict.
@@ -68,7 +69,9 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	if err != nil {
 		return err
 	}
-	if at != 0 {
+	// The timestamp of a transaction that only reads may be as old as the last write of a range, so it is of no use for
+	// further reads.
+	if slices.ContainsFunc(t.branch(answer.Succeeded), func(s step) bool { return s.op != "get" }) {
 		answer.Timestamp = at.String()
 	}
 	for i := range results {
@@ -76,6 +79,14 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	}
 	writeRecords(w, r, answer, "results", results)
 	return nil
+}
+
+// branch returns the steps that are taken if the conditions hold, or if they don't.
+func (t transaction) branch(succeeded bool) []step {
+	if succeeded {
+		return t.then
+	}
+	return t.otherwise
 }
 
 // run makes one attempt. It returns an item for each step that was taken, which has a value only if a get found a record.
@@ -89,12 +100,11 @@ func (t transaction) run(tx *client.Tx, read *reads) (succeeded bool, results []
 	if err != nil {
 		return false, nil, err
 	}
-	succeeded, steps := true, t.then
+	succeeded = true
 	for i, c := range t.conditions {
-		if !c.holds(items[i]) {
-			succeeded, steps = false, t.otherwise
-		}
+		succeeded = succeeded && c.holds(items[i])
 	}
+	steps := t.branch(succeeded)
 	wanted = nil
 	for i, s := range steps {
 		items = []client.Item{{}}

@@ -137,6 +137,7 @@ func TestTransactionBranches(t *testing.T) {
 	a := ask(t, node.HTTPAddr(), "POST /v1/txn", `{"then":[{"op":"delete","keyspace":"`+ks.Name()+`","key":"z"},{"op":"delete","keyspace":"none","key":"z"}]}`)
 	require.Contains(t, a.body, "keyspace_not_found")
 	require.Equal(t, "else", ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?key=z", "").body)
+	require.Empty(t, post[reading](t, "/v1/txn", `{"keyspace":%q,"then":[{"op":"get","key":"z"}]}`, ks.Name()).Timestamp)
 	require.Equal(t, reading{Succeeded: true, Results: []*record{}}, post[reading](t, "/v1/txn", `{}`))
 }
 

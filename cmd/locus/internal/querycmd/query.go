@@ -164,6 +164,9 @@ func (f *queryFlags) complete(c *cobra.Command) error {
 	case f.explain && f.needsPipeline():
 		return errors.New("--explain is not supported with --join, --map, --into or an ordered --select")
 	}
+	if changed("offset") && changed("select") && f.q.By == "" && f.into == "" {
+		f.ordered = true // the page at offset 0 has the order of the later ones
+	}
 	return f.pipelineFlags.complete(c, &f.q)
 }
 
