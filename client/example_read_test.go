@@ -87,6 +87,42 @@ func ExampleKeyspace_Fresh() {
 	// Output: a=1 z=1 true
 }
 
+// Separate reads at one fresh timestamp see the keys as one GetMany would.
+func ExampleKeyspace_FreshKeys() {
+	_, ks := newKeyspace("fresh-keys", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}})
+	wanted := [][]byte{[]byte("a"), []byte("z")}
+	for _, key := range wanted {
+		must(ks.Put(ctx, key, []byte("1")))
+	}
+	at := must(ks.FreshKeys(ctx, wanted))
+	must(ks.Put(ctx, []byte("z"), []byte("2")))
+	for _, key := range wanted {
+		fmt.Printf("%s=%s\n", key, must(ks.Get(ctx, key, client.AtTimestamp(at))).Value)
+	}
+	// Output:
+	// a=1
+	// z=1
+}
+
+// A record that was created and deleted again leaves no timestamp to compare, but it is in the history of its key.
+func ExampleKeyspace_WrittenSince() {
+	_, ks := newKeyspace("written-since", client.KeyspaceOptions{})
+	since := must(ks.Put(ctx, []byte("kept"), []byte("1")))
+	must(ks.Put(ctx, []byte("brief"), []byte("1")))
+	must(ks.Delete(ctx, []byte("brief")))
+	fmt.Println(must(ks.WrittenSince(ctx, []byte("kept"), since)), must(ks.WrittenSince(ctx, []byte("brief"), since)))
+	// Output: false true
+}
+
+func ExampleKeyspace_OneGroup() {
+	_, ks := newKeyspace("one-group", client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}})
+	fmt.Println(must(ks.OneGroup(ctx, [][]byte{[]byte("ann/1"), []byte("ann/2")})))
+	fmt.Println(must(ks.OneGroup(ctx, [][]byte{[]byte("ann/1"), []byte("bob/1")})))
+	// Output:
+	// true
+	// false
+}
+
 // A snapshot is the data of the whole cluster as of one timestamp.
 func ExampleDB_Snapshot() {
 	db, ks := newKeyspace("snapshot", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}})

@@ -51,6 +51,17 @@ func ExampleExpiries() {
 	// delete ada, expired: true, was "{\"role\":\"admin\"}"
 }
 
+// A program with many slow watches bounds the memory of each.
+func ExampleReadAhead() {
+	_, ks := newKeyspace("read-ahead", client.KeyspaceOptions{})
+	w := must(ks.Watch(ctx, ks.All(), client.ReadAhead(256<<10)))
+	defer w.Close()
+	must(ks.Put(ctx, []byte("a"), []byte("1")))
+	c := firstChange(w)
+	fmt.Printf("%s %s\n", c.Kind, c.Key)
+	// Output: put a
+}
+
 // A copy of all open orders: first those that are there, then each one that is opened or closed.
 func ExampleExisting() {
 	_, orders := newKeyspace("open-orders", client.KeyspaceOptions{})
