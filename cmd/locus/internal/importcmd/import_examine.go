@@ -83,15 +83,15 @@ func (f *examined) examine(ctx context.Context, env *cli.Env, l *load) error {
 			return err
 		}
 	}
+	file := f.file // f.close forgets it, perhaps while this is called
+	defer context.AfterFunc(ctx, func() { file.Interrupt(ctx.Err()) })()
 	if l.isParquet(f) {
-		return f.examineParquet(ctx, l)
+		return f.examineParquet(l)
 	}
 	if l.exported {
 		f.plan = importer.ExportedPlan(l.reading)
 		return nil
 	}
-	file := f.file // f.close forgets it, perhaps while this is called
-	defer context.AfterFunc(ctx, func() { file.Interrupt(ctx.Err()) })()
 	defer f.watch.done()
 	f.size = f.file.Size()
 	if l.dump.Format != "" {

@@ -2,7 +2,6 @@ package importcmd
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,9 +26,7 @@ func (l *load) isParquet(f *examined) bool {
 }
 
 // examineParquet checks the footer of the file, so that nothing is imported if one of several files is truncated.
-func (f *examined) examineParquet(ctx context.Context, l *load) error {
-	file := f.file // f.close forgets it, perhaps while this is called
-	defer context.AfterFunc(ctx, func() { file.Interrupt(ctx.Err()) })()
+func (f *examined) examineParquet(l *load) error {
 	in, err := f.openParquet(l)
 	if err != nil {
 		return err
