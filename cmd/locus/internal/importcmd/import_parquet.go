@@ -32,7 +32,7 @@ func (f *examined) examineParquet(l *load) error {
 		return err
 	}
 	in.Close()
-	f.size, f.plan = file.Size(), f.parquetPlan(l)
+	f.size, f.plan = f.file.Size(), f.parquetPlan(l)
 	return nil
 }
 
