@@ -106,7 +106,7 @@ func TestH3AStoreDiesInAMerge(t *testing.T) {
 		f, merges, readBefore := newFake(t, 1, s.records), 0, 0
 		f.broadcastBytes = 1
 		f.nodes = beforePart{f, func(p *locuspb.Part) {
-			if p.Stage != locuspb.Stage_STAGE_MERGE {
+			if p.Stage != locuspb.Stage_STAGE_MERGE || len(p.Probes) == 0 { // a piece may have only rows of the side
 				return
 			}
 			if merges++; merges == 4 {
