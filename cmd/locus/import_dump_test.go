@@ -36,6 +36,7 @@ func TestImportDumps(t *testing.T) {
 		{"etcd.json", "--format etcd", "1 record had an etcd lease, and will not expire: the dump does not have its time to live; first /app/leader\n",
 			[]then{{"get /app/mode", "fast"}, {"scan --hex --keys-only --start 62", "62696eff01"}}},
 		{"consul.json", "--format consul", "1 record had Consul flags", []then{{"get app/mode", "fast"}}},
+		{"consul.json", "--format consul --metadata", "instead of the values", []then{{"get app/mode", `{"flags":0}`}}},
 		{"mongo-canonical.json", "--format mongoexport --key _id", "the key is _id", []then{{"query --agg sum(n) -o csv", "sum(n) 36"}}},
 		{"mongo.bson", "--format mongodump", "the key is _id", []then{{"get 9007199254740993", `{"_id":9007199254740993,"n":2}`}}},
 		{"mongo.bson.gz", "--format mongodump --key n --rows 3", "mongodump, gzip", []then{{"scan --keys-only", "1 2 7"}}},

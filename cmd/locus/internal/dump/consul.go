@@ -19,7 +19,7 @@ type consulEntry struct {
 	Namespace, Partition string
 }
 
-func openConsul(in io.Reader) next {
+func openConsul(in io.Reader, o Options) next {
 	entries := &objects{scanner: newScanner(in)}
 	begun := false
 	return func() (Record, error) {
@@ -34,7 +34,7 @@ func openConsul(in io.Reader) next {
 			return Record{}, err
 		}
 		if whole {
-			return decodeConsul(text)
+			return decodeConsul(text, o)
 		}
 		rec := Record{Unfit: errTooLong}
 		if m := leadingKey.FindSubmatch(text); m != nil {
@@ -44,13 +44,16 @@ func openConsul(in io.Reader) next {
 	}
 }
 
-func decodeConsul(text []byte) (Record, error) {
+func decodeConsul(text []byte, o Options) (Record, error) {
 	var e consulEntry
 	if err := json.Unmarshal(text, &e); err != nil {
 		return Record{}, fmt.Errorf("%w: %w", errNotConsul, err)
 	}
 	if e.Key == "" || e.Value == nil || e.Flags == nil {
 		return Record{}, fmt.Errorf("%w: each entry has the fields key, flags and value", errNotConsul)
+	}
+	if o.Metadata {
+		return metadataOf([]byte(e.Key), text)
 	}
 	rec := Record{Key: []byte(e.Key)}
 	if err := json.Unmarshal(e.Value, &rec.Value); err != nil {

@@ -38,6 +38,8 @@ type Options struct {
 	Text bool
 	// Keys says how documents and rows get their keys.
 	Keys Keys
+	// Metadata replaces each value of etcd or Consul with a JSON object of the key's other fields, such as its flags.
+	Metadata bool
 }
 
 // Keys is a way to make the keys of documents and rows.
@@ -92,7 +94,7 @@ func (p Property) Consequence() string {
 	case Lease:
 		return "an etcd lease, and will not expire: the dump does not have its time to live"
 	case Flags:
-		return "Consul flags, which are not imported"
+		return "Consul flags, which a second import with --metadata can store in another keyspace"
 	case Session:
 		return "a lock of a Consul session, which is not imported"
 	}
@@ -119,9 +121,12 @@ type next func() (Record, error)
 // whether it is complete, and the other has its primary keys there.
 func Examine(s Source, o Options) (*Plan, error) {
 	p := &Plan{options: o}
+	if o.Metadata {
+		p.Remarks = []string{"the metadata is imported instead of the values"}
+	}
 	switch o.Format {
 	case Consul:
-		p.open = openConsul
+		p.open = func(in io.Reader) next { return openConsul(in, o) }
 	case MongoExport, MongoDump:
 		if o.Keys != NoKeys {
 			p.Identity, p.Remarks = Identity{idField}, []string{"the key is " + idField}

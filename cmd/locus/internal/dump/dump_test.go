@@ -128,6 +128,28 @@ func TestConsul(t *testing.T) {
 	refused(t, `[{"key":"a","flags":0,"value":"not base64"}]`, Options{Format: Consul}, `the value of "a"`)
 }
 
+// TestMetadata: what an import of the values leaves out is available under the same keys, with all 64 bits of each number.
+func TestMetadata(t *testing.T) {
+	const leased = `{"create_revision":5,"lease":7587899888396276232,"mod_revision":5,"version":1}`
+	for _, c := range []struct {
+		file      string
+		format    Format
+		records   int
+		key, want string
+	}{
+		{"etcd.json", Etcd, 4, "/app/leader", leased},
+		{"etcd-keys-only.json", Etcd, 4, "/app/leader", leased},
+		{"consul.json", Consul, 3, "app/é <bin>", `{"flags":18446744073709551615}`},
+		{"consul-api.json", Consul, 3, "app/mode", `{"CreateIndex":13,"Flags":0,"LockIndex":0,"ModifyIndex":13}`},
+	} {
+		got := mustRead(t, fixture(t, c.file), Options{Format: c.format, Metadata: true})
+		require.Len(t, got.values, c.records, c.file)
+		require.Equal(t, c.want, got.values[c.key], c.file)
+		require.Empty(t, got.lost, c.file)
+	}
+	refused(t, fixture(t, "etcd-limit.json"), Options{Format: Etcd, Metadata: true}, "incomplete")
+}
+
 // TestTruncated: a dump that ends early is an error wherever it ends, and with Partial gives only whole records. A sequence of
 // documents is left out where it ends between two of them, because nothing marks its end.
 func TestTruncated(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 // Fields with a zero value are omitted, so an empty value looks like one that --keys-only has left out.
 type etcdReader struct {
 	*scanner
+	metadata           bool // Options.Metadata
 	inResponse, inList bool
 	first              bool // no member of the current object or array was read
 	hasHeader          bool // the current response has one
@@ -30,8 +31,10 @@ type etcdReader struct {
 var errNotEtcd = errors.New("the file is not what \"etcdctl get --prefix '' -w json\" writes")
 
 func (p *Plan) examineEtcd(in io.Reader) error {
-	p.open = func(in io.Reader) next { return (&etcdReader{scanner: newScanner(in)}).next }
-	p.Remarks = []string{"revisions and versions are not imported"}
+	p.open = func(in io.Reader) next { return (&etcdReader{scanner: newScanner(in), metadata: p.options.Metadata}).next }
+	if !p.options.Metadata {
+		p.Remarks = []string{"a second import with --metadata can store the revisions and versions in another keyspace"}
+	}
 	r := &etcdReader{scanner: newScanner(in)}
 	var err error
 	for err == nil && (p.options.Rows == 0 || r.keys < p.options.Rows) {
@@ -49,7 +52,7 @@ func (p *Plan) examineEtcd(in io.Reader) error {
 	default:
 		err = nil
 	}
-	if err == nil && r.keys > 0 && r.values == 0 {
+	if err == nil && r.keys > 0 && r.values == 0 && !p.options.Metadata {
 		return p.incomplete("all values are empty, as etcdctl writes with --keys-only")
 	}
 	return err
@@ -154,10 +157,13 @@ func (r *etcdReader) keyValue() (Record, error) {
 	if len(kv.Key) == 0 {
 		return Record{}, fmt.Errorf("%w: a record has no key", errNotEtcd)
 	}
-	rec := Record{Key: kv.Key, Value: kv.Value}
 	if r.keys++; len(kv.Value) > 0 {
 		r.values++
 	}
+	if r.metadata {
+		return metadataOf(kv.Key, text)
+	}
+	rec := Record{Key: kv.Key, Value: kv.Value}
 	if kv.Lease != "" && kv.Lease != "0" {
 		rec.Lost = []Property{Lease}
 	}

@@ -17,7 +17,7 @@ import (
 // format of the result is empty for other files.
 func (o *importOptions) dumpOptions() (dump.Options, error) {
 	format := dump.Named(o.format)
-	out := dump.Options{Format: format, Table: o.table, Rows: o.rows, Partial: o.partial, Text: o.text}
+	out := dump.Options{Format: format, Table: o.table, Rows: o.rows, Partial: o.partial, Text: o.text, Metadata: o.metadata}
 	if err := importer.Format(o.format).Validate(); err != nil && format == "" && !strings.EqualFold(o.format, "parquet") {
 		return out, fmt.Errorf(`%w nor "parquet", nor that of a dump: etcd, consul, mongoexport, mongodump or pg_dump`, err)
 	}
@@ -36,6 +36,7 @@ func (o *importOptions) dumpOptions() (dump.Options, error) {
 		{"table", o.table != "", format == dump.Postgres},
 		{"partial", o.partial, format != ""},
 		{"json-keys", o.jsonKeys, format != "" && !format.IsKeyValue()},
+		{"metadata", o.metadata, format.IsKeyValue()},
 		{"key", o.key != "", !format.IsKeyValue()},
 		{"text", o.text, format == "" || format == dump.Postgres},
 		{"encoding", o.encoding != "", format != dump.MongoDump},
@@ -50,7 +51,7 @@ func (o *importOptions) dumpOptions() (dump.Options, error) {
 		switch {
 		case !flag.set || flag.applies:
 		case format == "":
-			return out, fmt.Errorf("--%s is for the dump of a database, which needs --format, for example --format pg_dump", flag.name)
+			return out, fmt.Errorf("--%s is for the dump of a database, which needs --format, for example --format pg_dump or --format etcd", flag.name)
 		default:
 			return out, fmt.Errorf("--%s does not apply to --format %s", flag.name, format)
 		}

@@ -27,6 +27,7 @@ type importOptions struct {
 	table     string
 	partial   bool
 	jsonKeys  bool
+	metadata  bool
 }
 
 func (o *importOptions) flags(f *pflag.FlagSet) {
@@ -46,6 +47,7 @@ func (o *importOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.table, "table", "", "the table to import from a dump of PostgreSQL, as TABLE or SCHEMA.TABLE; default: the only one")
 	f.BoolVar(&o.partial, "partial", false, "import a dump even if it is truncated or otherwise incomplete")
 	f.BoolVar(&o.jsonKeys, "json-keys", false, `use the JSON of the _id or primary key as the key, so that 1 and "1" differ`)
+	f.BoolVar(&o.metadata, "metadata", false, "import the flags, revisions and leases of etcd or Consul as JSON instead of the values; use another keyspace")
 	f.Lookup("skip").DefValue = "0" // otherwise the usage would print "default -1"; a default of 0 is not printed
 }
 
