@@ -19,7 +19,7 @@ import (
 func TestGrow(t *testing.T) {
 	testflag.SoakOnly(t, "waits until a dead node is replaced; TestOperations in bench/operate also restarts and adds nodes")
 	t.Parallel()
-	c := newCluster(t)
+	c := newCluster(t, "--dead-after", "30s")
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	begun := time.Now()

@@ -32,13 +32,13 @@ func TestMain(m *testing.M) {
 	os.Exit(clustertest.Main(m))
 }
 
-// newCluster creates a cluster as the flags say.
-func newCluster(t *testing.T) *cluster.Cluster {
+// newCluster creates a cluster as the flags say. args are further flags of its nodes.
+func newCluster(t *testing.T, args ...string) *cluster.Cluster {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes; not with -short")
 	}
-	o := cluster.Options{Binary: *locus, Args: []string{"--log-level", *level, check.FunctionsFlag}}
+	o := cluster.Options{Binary: *locus, Args: append([]string{"--log-level", *level, check.FunctionsFlag}, args...)}
 	if o.Binary == "" && *race {
 		o.Binary = clustertest.Binary(t, "-race")
 	}
