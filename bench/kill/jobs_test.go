@@ -98,8 +98,18 @@ func finishAmongKills(ctx context.Context, t *testing.T, c *cluster.Cluster, rng
 	}
 	require.Equal(t, client.JobRunning, status().State, "the job ended before all nodes were killed")
 	if testflag.Soak() {
-		for status().State == client.JobRunning {
-			killWithin(time.Second)
+		for before := status(); before.State == client.JobRunning; before = status() {
+			for range c.Nodes() {
+				killWithin(time.Second)
+			}
+			// A pipeline must recompute the rows of a killed node, which can take longer than the time until the next
+			// kill. It has to continue once the kills pause.
+			if status().Visited == before.Visited {
+				require.NoError(t, check.Poll(ctx, 3*time.Minute, func() (bool, error) {
+					s := status()
+					return s.State != client.JobRunning || s.Visited > before.Visited+s.Total/10, nil
+				}), "the job does not continue after the kills")
+			}
 		}
 	} else {
 		require.NoError(t, check.Poll(ctx, time.Minute, func() (bool, error) { return status().Visited > 0, nil }))
