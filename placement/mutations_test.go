@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/locuskv/locus/internal/mutation"
-	"github.com/locuskv/locus/internal/testflag"
 )
 
 // mutations are faults, each with the test that must notice it. Tests of package simulate begin with its name.
@@ -49,13 +48,14 @@ var mutations = []struct{ name, file, old, new, test string }{
 
 // TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.
 func TestMutationsAreFound(t *testing.T) {
+	var faults []mutation.Fault
 	for _, m := range mutations {
-		t.Run(m.name, func(t *testing.T) {
-			pkg, test := ".", m.test
-			if name, ok := strings.CutPrefix(m.test, "simulate "); ok {
-				pkg, test = "./simulate", name
-			}
-			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: pkg, Test: test}.Check(t, testflag.Soak())
-		})
+		pkg, test := ".", m.test
+		if name, ok := strings.CutPrefix(m.test, "simulate "); ok {
+			pkg, test = "./simulate", name
+		}
+		edits := []mutation.Edit{{File: m.file, Old: m.old, New: m.new}}
+		faults = append(faults, mutation.Fault{Name: m.name, Edits: edits, Package: pkg, Test: test})
 	}
+	mutation.Check(t, faults)
 }

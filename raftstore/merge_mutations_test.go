@@ -4,11 +4,11 @@ import (
 	"testing"
 
 	"github.com/locuskv/locus/internal/mutation"
-	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestMergeMutations checks that the tests of rules M1 to M11 detect violations. Only a soak run builds the mutants.
 func TestMergeMutations(t *testing.T) {
+	var faults []mutation.Fault
 	for _, m := range []struct{ name, file, old, new, test string }{
 		{"an unsettled replica change", "merge_eval.go", "!s.change.settled", "false", "TestM1Only"},
 		{"a split during an attempt", "eval_batch.go", "b.q.r.snapshot().applied.Merge != ch.mergeFrom", "false", "TestM2ALate"},
@@ -30,8 +30,8 @@ func TestMergeMutations(t *testing.T) {
 		{"an awaited replica is removed", "replica_destroy.go", "!s.awaited(r)", "true", "TestM11AnAwaited"},
 		{"messages prove nothing", "raft_inbound.go", "s.removeEndedBy(env)", "", "TestM11AMessage"},
 	} {
-		t.Run(m.name, func(t *testing.T) {
-			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: ".", Test: m.test}.Check(t, testflag.Soak())
-		})
+		edits := []mutation.Edit{{File: m.file, Old: m.old, New: m.new}}
+		faults = append(faults, mutation.Fault{Name: m.name, Edits: edits, Package: ".", Test: m.test})
 	}
+	mutation.Check(t, faults)
 }

@@ -218,6 +218,21 @@ func TestTransactionWritesAllAndLeavesNothing(t *testing.T) {
 	b.awaitQuiet()
 }
 
+// Each of two transactions reads the key that the other one writes. If the shared lock of the first did not stop the second,
+// both would commit, which no serial order allows.
+func TestSharedLockPreventsWriteSkew(t *testing.T) {
+	b := newBank(t)
+	readP, readA := b.read("p"), b.read("a")
+	b.keep("Lock")
+	first := b.at("a", b.transaction("a=0", readP))
+	_, answer := b.grantKept()
+	b.sendKept()
+	second := b.at("p", b.transaction("p=0", readA))
+	answer()
+	b.tick(5)
+	require.NotEqual(t, first.err() == nil, second.err() == nil, "exactly one must commit: %v, %v", first.err(), second.err())
+}
+
 // A transaction does nothing if a record that it has read was changed, added or deleted, in whichever range.
 func TestTransactionConflicts(t *testing.T) {
 	for _, other := range []string{"a=1", "-a", "b=1", "n=1", "p=1", "-p", "q=1"} {

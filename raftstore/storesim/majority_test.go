@@ -17,7 +17,6 @@ import (
 	"github.com/locuskv/locus/internal/mutation"
 	"github.com/locuskv/locus/internal/recovery"
 	"github.com/locuskv/locus/internal/sim"
-	"github.com/locuskv/locus/internal/testflag"
 )
 
 var majoritySeeds = flag.Uint64("majority.seeds", 12, "number of seeds of TestMajorityLoss")
@@ -42,18 +41,18 @@ func TestMajorityLoss(t *testing.T) {
 }
 
 func TestMajorityLossFindsMutations(t *testing.T) {
-	for name, f := range map[string]mutation.Fault{
+	var faults []mutation.Fault
+	for name, e := range map[string]mutation.Edit{
 		"survivor with the shorter log": {File: "recovery.go", Old: "cmp.Or(compareLogs(x, y),", New: "cmp.Or(compareLogs(y, x),"},
 		"no jump of ids":                {File: "steps.go", Old: "d.NextReplica += Jump", New: ""},
 	} {
-		f.File, f.Package, f.Test = "../../internal/recovery/"+f.File, ".", "TestMajorityLoss"
-		t.Run(name, func(t *testing.T) {
-			edit := mutation.Edit{File: f.File, Old: f.Old, New: f.New}
-			if mutation.Apply(t, edit); testflag.Soak() {
-				mutation.MustFail(t, []mutation.Edit{edit}, f.Package, f.Test, "-skip=Mutations", "-majority.seeds=300")
-			}
+		e.File = "../../internal/recovery/" + e.File
+		faults = append(faults, mutation.Fault{
+			Name: name, Edits: []mutation.Edit{e}, Package: ".", Test: "TestMajorityLoss",
+			Args: []string{"-test.skip=Mutations", "-majority.seeds=300"},
 		})
 	}
+	mutation.Check(t, faults)
 }
 
 type majorityLoss struct {

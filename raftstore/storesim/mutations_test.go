@@ -1,14 +1,11 @@
 package storesim
 
 import (
-	"flag"
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/locuskv/locus/internal/mutation"
-	"github.com/locuskv/locus/internal/testflag"
 )
 
 // mutant is a deliberate bug that the simulation must find. The code under test contains no trace of it: the changed
@@ -194,7 +191,7 @@ var mutations = []mutant{
 		"job_step.go", "\t\te.saveProgress(p)\n",
 		"\t\te.r.submitJob(func(e jobEval) error { e.saveProgress(p); return nil }, func(error) {})\n",
 	}}},
-	{name: "a job's step after the deadline (R12)", seeds: 20, edits: []edit{
+	{name: "a job's step after the deadline (R12)", byHand: ". TestR12NoStepAfterTheDeadline", edits: []edit{
 		{"job_step.go", "\tif e.ts > deadline {\n", "\tif false {\n"},
 	}},
 	{name: "a job's progress is removed before the deadline (R13)", byHand: ". TestR13ProgressOutlivesTheGrant", edits: []edit{
@@ -401,53 +398,29 @@ var mutations = []mutant{
 	}},
 }
 
-var (
-	mutateOnly = flag.String("sim.mutation", "", "only mutations whose name contains this text")
-)
-
-// TestMutationsMatch checks that the text of each mutation still occurs in the source. Whoever changes that source must
-// change the mutation, too.
-func TestMutationsMatch(t *testing.T) {
-	for _, m := range mutations {
-		t.Run(m.name, func(t *testing.T) { mutation.Apply(t, m.resolved()...) })
-		if (m.seeds == 0) == (m.byHand == "") || len(m.edits) == 0 {
-			t.Errorf("%s: how many seeds or which test, and which edits?", m.name)
-		}
-	}
-}
-
-// TestMutationsAreFound builds and runs the simulation with each mutation. All of them take half an hour.
+// TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.
 func TestMutationsAreFound(t *testing.T) {
-	testflag.SoakOnly(t, "builds and runs the simulation for each mutation")
+	var faults []mutation.Fault
 	for _, m := range mutations {
-		if !strings.Contains(m.name, *mutateOnly) {
-			continue
+		if (m.seeds == 0) == (m.byHand == "") || len(m.edits) == 0 {
+			t.Fatalf("%s needs edits, and either a number of seeds or a test", m.name)
 		}
-		t.Run(m.name, func(t *testing.T) { m.find(t) })
+		faults = append(faults, m.fault())
 	}
+	mutation.Check(t, faults)
 }
 
-// resolved returns the edits with paths relative to this package.
-func (m *mutant) resolved() (edits []mutation.Edit) {
+func (m *mutant) fault() mutation.Fault {
+	f := mutation.Fault{Name: m.name}
 	for _, e := range m.edits {
-		edits = append(edits, mutation.Edit{File: "../" + e.file, Old: e.old, New: e.new})
+		f.Edits = append(f.Edits, mutation.Edit{File: "../" + e.file, Old: e.old, New: e.new})
 	}
-	return edits
-}
-
-var failedSeed = regexp.MustCompile(`seed \d+ failed.{0,300}`)
-
-// find fails unless the simulation, or the test that the mutant names, detects the bug.
-func (m *mutant) find(t *testing.T) {
 	if pkg, test, ok := strings.Cut(m.byHand, " "); ok {
-		mutation.MustFail(t, m.resolved(), "../"+pkg, test)
-		return
+		f.Package, f.Test = "../"+pkg, test
+		return f
 	}
-	seeds := fmt.Sprint("-sim.seeds=", m.seeds)
-	out := mutation.MustFail(t, m.resolved(), ".", "TestSimulation", "-timeout=45m", "-cpu=2", seeds, "-sim.parallel=1")
-	found := failedSeed.FindString(out)
-	if found == "" {
-		t.Fatalf("the run failed without naming a seed:\n%s", out)
-	}
-	t.Log(found)
+	f.Package, f.Test = ".", "TestSimulation"
+	f.Args = []string{"-test.timeout=45m", "-test.cpu=1", "-sim.parallel=1", fmt.Sprint("-sim.seeds=", m.seeds)}
+	f.Report = " failed after " // a SeedError, and not merely an event that the seeds have missed
+	return f
 }

@@ -1,6 +1,6 @@
 package storesim
 
-// The mutations of transactions. Their names begin alike, so that -sim.only can select them.
+// The mutations of transactions. Their names begin alike, so that -run can select them.
 func init() {
 	for _, m := range transactionMutations {
 		m.name = "transactions: " + m.name
@@ -162,7 +162,7 @@ var transactionMutations = []mutant{
 	{name: "a snapshot brings no locks", seeds: 40, edits: []edit{
 		{"snapshot_ingest.go", "\tr.apply.state, r.apply.desc, r.apply.locks = g.applied, g.desc, held\n", "\tr.apply.state, r.apply.desc, r.apply.locks, held = g.applied, g.desc, nil, nil\n"},
 	}},
-	{name: "a shared lock stops no write (serializability)", seeds: 60, edits: []edit{
+	{name: "a shared lock stops no write (serializability)", byHand: ". TestSharedLockPreventsWriteSkew", edits: []edit{
 		{"internal/locks/table.go", "\t\tif slices.ContainsFunc(c.Writes, l.Reading) {", "\t\tif false && slices.ContainsFunc(c.Writes, l.Reading) {"},
 	}},
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -37,15 +38,9 @@ func TestH3AnOrderByFloatsIsMadeAnew(t *testing.T) {
 	for seed := range 2 * *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			rng := rand.New(rand.NewPCG(seed, 7))
-			var records []record
-			for i := range 8 * groups { // long names make more pieces of groups than one reader takes
-				value := fmt.Appendf(nil, `{"name":"%04d%s","x":%.2f}`, i/80*10+i%10, strings.Repeat("x", 100), 1000*rng.Float64())
-				records = append(records, record{ordersLayout.Encode(fmt.Appendf(nil, "o%06d", i)), value})
-			}
-			f, compacts := newFake(t, seed, records), 0
+			f, compacts := newFake(t, seed, floatGroups(seed, groups)), 0
 			f.partBytes = 4 << 10
-			r := f.newRun(&locuspb.Pipeline{Source: source(ordersLayout, ""), GroupBy: []string{"name"}, Aggregates: []string{"stddev(x) as s"}, By: "s"})
+			r := f.newRun(byDeviation())
 			r.o.Nodes = beforePart{f, func(p *locuspb.Part) {
 				if p.Stage != locuspb.Stage_STAGE_COMPACT {
 					return
@@ -67,6 +62,42 @@ func TestH3AnOrderByFloatsIsMadeAnew(t *testing.T) {
 			require.Greater(t, compacts, 24)
 		})
 	}
+}
+
+// TestH3AnOrderKeepsNoPiece checks the same rule directly, because a row crosses a bound only with some seeds.
+func TestH3AnOrderKeepsNoPiece(t *testing.T) {
+	f := newFake(t, 1, floatGroups(1, 1500))
+	f.partBytes = 4 << 10
+	r := f.newRun(byDeviation())
+	before, err := r.Rows(t.Context())
+	require.NoError(t, err)
+	require.True(t, r.compact.done())
+	lost := before[0].Store
+	require.True(t, slices.ContainsFunc(before, func(o *locuspb.Output) bool { return o.Store != lost }), "no piece survives")
+	f.kill(ids.StoreID(lost))
+	r.Lost(t.Context(), ids.StoreID(lost))
+	require.False(t, r.groups.done())
+
+	after, err := r.Rows(t.Context())
+	require.NoError(t, err)
+	for _, old := range before {
+		kept := slices.ContainsFunc(after, func(o *locuspb.Output) bool { return o.Store == old.Store && o.Id == old.Id })
+		require.False(t, kept && old.Store != lost, "output %d on store %d was kept", old.Id, old.Store)
+	}
+}
+
+// floatGroups returns eight records with a random float for each group.
+func floatGroups(seed uint64, groups int) (records []record) {
+	rng := rand.New(rand.NewPCG(seed, 7))
+	for i := range 8 * groups { // long names make more pieces of groups than one reader takes
+		value := fmt.Appendf(nil, `{"name":"%04d%s","x":%.2f}`, i/80*10+i%10, strings.Repeat("x", 100), 1000*rng.Float64())
+		records = append(records, record{ordersLayout.Encode(fmt.Appendf(nil, "o%06d", i)), value})
+	}
+	return records
+}
+
+func byDeviation() *locuspb.Pipeline {
+	return &locuspb.Pipeline{Source: source(ordersLayout, ""), GroupBy: []string{"name"}, Aggregates: []string{"stddev(x) as s"}, By: "s"}
 }
 
 // cutOff is a node that can't reach one store, although the coordinator reaches both.

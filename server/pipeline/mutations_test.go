@@ -4,11 +4,11 @@ import (
 	"testing"
 
 	"github.com/locuskv/locus/internal/mutation"
-	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.
 func TestMutationsAreFound(t *testing.T) {
+	var faults []mutation.Fault
 	for _, m := range []struct{ name, file, old, new, test string }{
 		{"H1 both outputs are read", "stage.go", ".Overlaps(input) })", ".Overlaps(input) && false })", "TestH1"},
 		{"H1 a part claims its whole span", "worker.go", "req.Span; len(read.Resume) > 0", "req.Span; false", "TestStoresDie"},
@@ -16,7 +16,7 @@ func TestMutationsAreFound(t *testing.T) {
 		{"H3 a loss repeats all work", "run.go", "ids.StoreID(o.Store) == store && ", "", "TestH3"},
 		{"H3 rows begin again after the first", "rows.go", "&lost) && passed > before", "&lost) && passed < before", "TestRowsThatArrived"},
 		{"H3 rows that have arrived count as lost", "rows.go", "o.Rows, o.Samples = 0, nil", "o.Samples = nil", "TestRowsThatArrived"},
-		{"H3 pieces of an order are kept although its rows are made again", "run.go", "\t\tr.compact.outputs = nil\n", "", "TestH3AnOrder"},
+		{"H3 pieces of an order are kept although its rows are made again", "run.go", "\t\tr.compact.outputs = nil\n", "", "TestH3AnOrderKeeps"},
 		{"H3 outputs count as lost if one node can't reach them", "run.go", "has[o.Id] = true", "has[o.Id] = false", "TestOneBrokenLink"},
 		{"H3 merged rows keep their positions although records are read again", "run.go", "\t\t\tmerge.outputs = nil\n", "\t\t\t_ = merge\n", "TestH3Positions"},
 		{"H3 a new coordinator repeats a shuffled join", "run.go", "r.shuffleJoins(o.Shuffled)", "_ = o", "TestH3AShuffledJoinIsAdopted"},
@@ -25,12 +25,12 @@ func TestMutationsAreFound(t *testing.T) {
 		{"the top is taken of each piece", "parts.go", "s.kind != locuspb.Stage_STAGE_TOP", "true", "TestStoresDie"},
 		{"the outputs of a failed part stay", "../shuffle/sorter.go", "\tdeleteAll(s.runs)\n\ts.open", "\ts.open", "TestH4Disk"},
 	} {
-		t.Run(m.name, func(t *testing.T) {
-			pkg := "."
-			if m.test == "TestH4Disk" {
-				pkg = "../shuffle"
-			}
-			mutation.Fault{File: m.file, Old: m.old, New: m.new, Package: pkg, Test: m.test}.Check(t, testflag.Soak())
-		})
+		pkg := "."
+		if m.test == "TestH4Disk" {
+			pkg = "../shuffle"
+		}
+		edits := []mutation.Edit{{File: m.file, Old: m.old, New: m.new}}
+		faults = append(faults, mutation.Fault{Name: m.name, Edits: edits, Package: pkg, Test: m.test})
 	}
+	mutation.Check(t, faults)
 }
