@@ -31,7 +31,9 @@ type etcdReader struct {
 var errNotEtcd = errors.New("the file is not what \"etcdctl get --prefix '' -w json\" writes")
 
 func (p *Plan) examineEtcd(in io.Reader) error {
-	p.open = func(in io.Reader) next { return (&etcdReader{scanner: newScanner(in), metadata: p.options.Metadata}).next }
+	p.open = func(in io.Reader) next {
+		return (&etcdReader{scanner: newScanner(in), metadata: p.options.Metadata}).next
+	}
 	if !p.options.Metadata {
 		p.Remarks = []string{"a second import with --metadata can store the revisions and versions in another keyspace"}
 	}
