@@ -615,30 +615,9 @@ func TestK6LateWritesAreNotRemembered(t *testing.T) {
 	commit := b.commitHalf("a=5 p=15")
 	b.elapse(20 * time.Millisecond)
 	b.sendKept()
-	span := keys.Span{Start: key("m"), End: key("z")}
-	sum := func(at hlc.Timestamp) (records string) {
-		b.node(2).OpenView(participant, b.info(participant, 2).Descriptor.Epoch.Bounds, span, at, func(v View, err error) {
-			b.must(err)
-			defer v.Close()
-			cells, err := v.Cells(span, 0, "records")
-			b.must(err)
-			defer cells.Close()
-			for cells.Next() {
-				known, ok := cells.Known()
-				if !ok {
-					known.Value = nil
-					b.must(cells.Scan(func(batch Batch) bool { known.Value = append(known.Value, batch.Packed...); return true }))
-					cells.Keep(known.Value)
-				}
-				records += string(known.Value)
-			}
-		})
-		b.settle()
-		return records
-	}
 	for range 3 {
-		require.Contains(t, sum(commit), "15")
-		require.Contains(t, sum(commit-1), "10")
+		require.Contains(t, b.readCells(commit), "15")
+		require.Contains(t, b.readCells(commit-1), "10")
 	}
 }
 

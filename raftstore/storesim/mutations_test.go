@@ -94,7 +94,7 @@ var mutations = []mutant{
 	{name: "a lease is counted from the answer (D3)", seeds: 100, edits: []edit{
 		{"read_lease.go", "until := asked + r.store.opts.leaseLength()", "until := r.store.opts.Monotonic() + r.store.opts.leaseLength()"},
 	}},
-	{name: "a lease is checked for a time before the request (D3)", seeds: 100, edits: []edit{
+	{name: "a lease is checked for a time before the request (D3)", byHand: ". TestD3ALeaseAnswersAlone", edits: []edit{
 		{"read_rowcache.go", "st.leased(arrived)", "st.leased(arrived-time.Minute)"},
 	}},
 	{name: "a lease stays in a transfer (D3)", seeds: 100, edits: []edit{
@@ -121,7 +121,7 @@ var mutations = []mutant{
 	{name: "a result is kept that a write has made old (K2)", seeds: 200, edits: []edit{
 		{"scancache/fill.go", "f.span.ContainsSpan(part) && f.takeWrites", "f.span.ContainsSpan(part) || f.takeWrites"},
 	}},
-	{name: "a result forgets the blocks without records (K3)", seeds: 100, edits: []edit{
+	{name: "a result forgets the blocks without records (K3)", byHand: ". TestK3AnEmptyResultHasBounds", edits: []edit{
 		{"read_view.go", "\t\tc.bounds.Narrow(b.Bounds)", "\t\tif len(b.Batch) > 0 {\n\t\t\tc.bounds.Narrow(b.Bounds)\n\t\t}"},
 	}},
 	{name: "a result is kept although one of its blocks has an end (K1)", seeds: 100, edits: []edit{
