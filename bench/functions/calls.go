@@ -35,6 +35,10 @@ func (c callTarget) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
+// longestQuickTurn bounds how far a turn of a quick run is extended. Such a turn is so short that on a busy machine no
+// operation may fit into it.
+const longestQuickTurn = 10 * time.Second
+
 // runLoad runs the load generator on the keyspace of the calls.
 func (b *bench) runLoad(ctx context.Context, t load.Target, workload string, clients int, d time.Duration) (*load.Report, error) {
 	o := load.Defaults()
@@ -45,6 +49,9 @@ func (b *bench) runLoad(ctx context.Context, t load.Target, workload string, cli
 	}
 	if n := len(r.Errors); n > 0 {
 		return nil, fmt.Errorf("%d operations failed (%s), for example: %s", r.Errors[0].Count, r.Errors[0].Kind, r.Errors[0].Example)
+	}
+	if b.o.Quick && r.All.Rate == 0 && d < longestQuickTurn {
+		return b.runLoad(ctx, t, workload, clients, 2*d)
 	}
 	return r, nil
 }
