@@ -125,6 +125,7 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	o := smallBadger(filepath.Join(disk, "engine"))
 	e := openSmall(t, o.Dir)
 	last := writeKeys(t, e, 0, 0, 60_000)
+	awaitFlushes(t, o.Dir) // a table that arrived after the rewrite would allow a smaller compaction, which fits
 	_, err := e.Rewrite()
 	require.NoError(t, err)
 	// One table in level 0 overlaps all others, so there is a single compaction to do, and only Reclaim starts it.
