@@ -1,6 +1,9 @@
 package engine
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // Reclaim implements Engine. Data in memtables is not reclaimed: Badger flushes a memtable only when it is full, or at
 // Close.
@@ -10,34 +13,32 @@ import "fmt"
 // rest.
 func (b *Badger) Reclaim() error {
 	until := b.logs.rotations.Load() + reclaimRotations
-	return b.flatten(func() bool { return b.logs.rotations.Load() >= until })
-}
-
-// flatten runs Badger's Flatten, and ends it before the first step for which enough returns true.
-func (b *Badger) flatten(enough func() bool) error {
-	if err := b.log.failure(); err != nil {
-		return err
-	}
-	done := make(chan error, 1)
-	b.flattening.Lock()
-	go func() {
-		defer b.flattening.Unlock()
-		b.hooks.flattened = enough
-		done <- b.runFlatten()
-	}()
 	var err error
 	select {
-	case err = <-done:
+	case err = <-b.startFlatten(func() bool { return b.logs.rotations.Load() >= until }):
 	case <-b.reclaimEnds:
 	case <-b.log.failed:
 	}
-	if failed := b.log.failure(); failed != nil {
-		return failed
-	}
-	if err != nil {
-		return fmt.Errorf("engine: reclaim: %w", err)
-	}
-	return nil
+	return cmp.Or(b.log.failure(), err)
+}
+
+// startFlatten runs Badger's Flatten in the background, after any earlier one, and ends it before the first step for
+// which enough returns true. A step may wait indefinitely for disk space, so the caller is free to abandon the result.
+func (b *Badger) startFlatten(enough func() bool) <-chan error {
+	done := make(chan error, 1)
+	go func() {
+		defer close(done)
+		b.flattening.Lock()
+		defer b.flattening.Unlock()
+		if b.reclaimEnded() || b.log.failure() != nil { // Badger may be closed by now
+			return
+		}
+		b.hooks.flattened = enough
+		if err := b.runFlatten(); err != nil {
+			done <- fmt.Errorf("engine: reclaim: %w", err)
+		}
+	}()
+	return done
 }
 
 // EndReclaim makes a running Reclaim or Rewrite return at once, and later ones do nothing. The compaction step that is running is

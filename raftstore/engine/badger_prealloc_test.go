@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -128,7 +129,7 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	awaitFlushes(t, o.Dir) // a table that arrived after the rewrite would allow a smaller compaction, which fits
 	_, err := e.Rewrite()
 	require.NoError(t, err)
-	// One table in level 0 overlaps all others, so there is a single compaction to do, and only Reclaim starts it.
+	// One table in level 0 overlaps all others, so there is a single compaction to do, and Badger does not start it by itself.
 	last = writeKeys(t, e, writeKeys(t, e, last, 0, 500), 59_500, 60_000)
 	require.NoError(t, e.Close())
 	e = openSmall(t, o.Dir)
@@ -150,21 +151,48 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	require.NoError(t, vfs.Allocate(f, free-room))
 	require.NoError(t, f.Close())
 
-	before, done := lastTable(t, o.Dir), make(chan error)
+	// The first rewrite starts the compaction, and the second finds it waiting. Neither may wait with it.
+	before := lastTable(t, o.Dir)
+	for range 2 {
+		complete, err := e.Rewrite()
+		require.NoError(t, err)
+		require.False(t, complete)
+	}
+	done := make(chan error, 1)
 	go func() { done <- e.Reclaim() }()
 	select {
 	case err := <-done:
 		t.Fatalf("compacted without room: %v", err)
-	case <-time.After(2 * time.Second):
+	case <-time.After(time.Second):
 	}
 	require.Equal(t, before, lastTable(t, o.Dir), "no table was written")
-	complete, err := e.Rewrite()
-	require.NoError(t, err)
-	require.False(t, complete, "a rewrite does not queue behind it")
 	require.NoError(t, os.Remove(other))
 	require.NoError(t, <-done)
 	require.Greater(t, lastTable(t, o.Dir), before)
 	require.Len(t, contents(t, e, last), 60_000)
+}
+
+// TestRewriteEndsWhenTheDiskFillsUp: the disk has room when the compaction begins, and none for its table. The rewrite
+// must return, because it occupies one of the workers that take the store's checkpoints.
+func TestRewriteEndsWhenTheDiskFillsUp(t *testing.T) {
+	t.Parallel()
+	disk := mountSmall(t, "tmpfs", 64<<20)
+	dir, other := filepath.Join(disk, "engine"), filepath.Join(disk, "other")
+	e := openSmall(t, dir)
+	last := writeKeys(t, e, 0, 0, 1000)
+	require.NoError(t, e.Close())
+	e = openSmall(t, dir)
+	engine.AfterRoomIsFound(e, sync.OnceFunc(func() { fillUp(t, other) }))
+	before := lastTable(t, dir)
+	_, err := e.Rewrite()
+	require.NoError(t, err)
+	require.Equal(t, before, lastTable(t, dir), "no table was written")
+
+	require.NoError(t, os.Remove(other))
+	require.NoError(t, e.Reclaim())
+	require.Greater(t, lastTable(t, dir), before)
+	require.Len(t, contents(t, e, last), 1000)
+	require.NoError(t, e.Close())
 }
 
 // TestBadgerOpensOnAFullDisk: other processes have filled the disk while the engine was closed. The first files that

@@ -117,8 +117,16 @@ func (b *Badger) compactLevel0() error {
 	old := tree.TableIDs(0)
 	tree.Pad(b.lastLevel(), 1) // Flatten does nothing unless two levels have data
 	defer tree.Pad(b.lastLevel(), 0)
-	return b.flatten(func() bool {
+	done := b.startFlatten(func() bool {
 		return !slices.ContainsFunc(tree.TableIDs(0), func(id uint64) bool { return slices.Contains(old, id) })
+	})
+	return b.poll(func() (bool, error) {
+		select {
+		case err := <-done:
+			return true, err
+		default:
+			return false, nil
+		}
 	})
 }
 

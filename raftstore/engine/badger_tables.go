@@ -170,6 +170,8 @@ func (t *tableWatcher) awaitSpace(size int64) {
 		if !warned {
 			t.log.to.Warn("a compaction waits for free disk space", "error", err)
 			warned = true
+			t.room.waiting.Add(1)
+			defer t.room.waiting.Add(-1)
 		}
 		if lerr := t.pressed(); lerr != nil {
 			t.log.fail(&BackgroundError{Err: errors.Join(err, lerr)})

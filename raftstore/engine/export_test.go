@@ -65,3 +65,13 @@ func (b *Badger) Compacted(t testing.TB, id uint64) bool {
 	require.NoError(t, err)
 	return !slices.Contains(tables, id)
 }
+
+// AfterRoomIsFound calls f before each table of a compaction, once that compaction has found room for all of them.
+func AfterRoomIsFound(b *Badger, f func()) {
+	onTable := b.log.onTable
+	b.log.onTable = func(compactor int, records, skipped uint64) {
+		b.tables.room.await(b.tables, compactor, 1)
+		f()
+		onTable(compactor, records, skipped)
+	}
+}
