@@ -131,7 +131,10 @@ func TestSpans(t *testing.T) {
 	ranges, err := ks.Ranges(t.Context())
 	require.NoError(t, err)
 	lead := func(t *testing.T, r, node int) {
-		require.NoError(t, c.DB.TransferRange(t.Context(), ranges[r].ID, client.StoreID(c.Nodes[node].StoreID())))
+		// The balancer leaves a lease alone only after it has moved, so it goes to another node first.
+		for _, to := range []int{(node + 2) % len(c.Nodes), node} {
+			require.NoError(t, c.DB.TransferRange(t.Context(), ranges[r].ID, client.StoreID(c.Nodes[to].StoreID())))
+		}
 	}
 	lead(t, 0, 0)
 	lead(t, 1, 1)
@@ -237,6 +240,7 @@ func TestSpans(t *testing.T) {
 		}
 	})
 	t.Run("retry", func(t *testing.T) {
+		lead(t, 0, 0)
 		require.NoError(t, put(t.Context()))
 		lead(t, 0, 2)
 		_, spans := traced(t, put)
