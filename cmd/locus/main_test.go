@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -47,7 +48,7 @@ func locusWith(t *testing.T, in string, env map[string]string, args ...string) a
 	t.Helper()
 	var out, errs bytes.Buffer
 	code := run(t.Context(), args, cli.Streams{
-		In: strings.NewReader(in), Out: &out, Err: &errs, Getenv: func(k string) string {
+		In: strings.NewReader(in), Out: &out, Err: &errs, HintTime: time.Minute, Getenv: func(k string) string {
 			if v, ok := env[k]; ok || k != cli.CompiledDirVariable {
 				return v
 			}

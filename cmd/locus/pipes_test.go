@@ -320,8 +320,9 @@ func TestCompletion(t *testing.T) {
 	} {
 		a := locus(t, env, append([]string{cobraComplete}, strings.Split(line, " ")...)...)
 		require.Zero(t, a.code, line)
-		require.Equal(t, want, a.out, line)
+		require.Equal(t, want, a.out, "%s: %s", line, a.err)
 	}
+	require.Contains(t, locus(t, env, cobraComplete, "get", "-k", "orders", "u").err, `completion failed: locus: keyspace "orders" does not exist`)
 	for _, shell := range []string{"bash", "zsh", "fish"} {
 		require.Greater(t, len(locus(t, nil, "completion", shell).out), 1000)
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -99,27 +100,31 @@ func (env *Env) arguments(cmd *cobra.Command, args []string, typed string) ([]co
 func (env *Env) CompleteNames(list func(context.Context, *client.DB) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		var out []string
-		env.ask(cmd, func(ctx context.Context, db *client.DB) { out, _ = list(ctx, db) })
+		env.ask(cmd, func(ctx context.Context, db *client.DB) (err error) {
+			out, err = list(ctx, db)
+			return err
+		})
 		return slices.DeleteFunc(out, func(name string) bool { return !strings.HasPrefix(name, typed) }), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
 // someKeys completes with keys of --keyspace. Keys that can't be written on a command line as they are are left out.
 func (env *Env) someKeys(cmd *cobra.Command, _ []string, typed string) (out []cobra.Completion, _ cobra.ShellCompDirective) {
-	env.ask(cmd, func(ctx context.Context, db *client.DB) {
+	env.ask(cmd, func(ctx context.Context, db *client.DB) error {
 		ks := db.Keyspace(env.Keyspace)
 		prefix, err := env.Keys().Parse(typed[:len(typed)&^hexHalf(env.Hex)])
 		if err != nil {
-			return
+			return err
 		}
 		for item, err := range ks.Scan(ctx, ks.Prefix(prefix), client.KeysOnly(), client.Limit(CompletionLimit)) {
 			if err != nil {
-				return
+				return err
 			}
 			if text := env.Keys().Text(item.Key); strings.HasPrefix(text, typed) && (env.Hex || text == string(item.Key)) {
 				out = append(out, text)
 			}
 		}
+		return nil
 	})
 	return out, cobra.ShellCompDirectiveNoFileComp
 }
@@ -132,21 +137,24 @@ func hexHalf(hex bool) int {
 	return 0
 }
 
-// ask runs f against the cluster if that answers within CompletionTime. Errors are dropped: there is no place to print
-// them while the user is typing.
-func (env *Env) ask(cmd *cobra.Command, f func(ctx context.Context, db *client.DB)) {
+// ask runs f against the cluster if that answers within CompletionTime. An error goes to the error stream, which the
+// completion scripts and the shell discard, so it shows only if the completion is run by hand.
+func (env *Env) ask(cmd *cobra.Command, f func(ctx context.Context, db *client.DB) error) {
 	env.environment(cmd)
-	ctx, cancel := context.WithTimeout(cmd.Context(), CompletionTime)
+	ctx, cancel := env.WithHintTimeout(cmd.Context(), CompletionTime)
 	defer cancel()
-	if db, done, err := env.client(ctx); err == nil {
-		f(ctx, db)
-		_ = done()
+	db, done, err := env.client(ctx)
+	if err == nil {
+		err = errors.Join(f(ctx, db), done())
+	}
+	if err != nil {
+		cmd.PrintErrln("completion failed:", err)
 	}
 }
 
 // BackupIDs completes with the backups of the repository that is the first argument.
 func (env *Env) BackupIDs(cmd *cobra.Command, args []string, typed string) (out []cobra.Completion, _ cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), CompletionTime)
+	ctx, cancel := env.WithHintTimeout(cmd.Context(), CompletionTime)
 	defer cancel()
 	if len(args) > 0 {
 		if repo, err := backup.Open(args[0], backup.Options{}); err == nil {

@@ -100,6 +100,12 @@ func (env *Env) WithTimeout(ctx context.Context) (context.Context, context.Cance
 	return context.WithTimeout(ctx, env.Timeout)
 }
 
+// WithHintTimeout returns the context for requests whose answer is only a hint, such as a completion or a suggestion. A user
+// would rather do without it than wait longer than limit.
+func (env *Env) WithHintTimeout(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, cmp.Or(env.HintTime, limit))
+}
+
 // WithClient opens a client and runs f with it. SIGINT and SIGTERM end f's context.
 func (env *Env) WithClient(ctx context.Context, f Action) error {
 	err := Interruptible(ctx, InterruptGrace, func(ctx context.Context) error {
@@ -107,7 +113,7 @@ func (env *Env) WithClient(ctx context.Context, f Action) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(suggestName(ctx, db, f(ctx, db)), done())
+		return errors.Join(env.suggestName(ctx, db, f(ctx, db)), done())
 	})
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return ErrInterrupted // whatever error the interruption caused in the request under way

@@ -28,6 +28,9 @@ type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Getenv   func(string) string
+	// HintTime, if not zero, replaces the limits of WithHintTimeout. Tests set it, so that the output of a command does not
+	// depend on the speed of the machine.
+	HintTime time.Duration
 }
 
 // Env is the state that all commands share: the streams and the flags of the root command. It serves one

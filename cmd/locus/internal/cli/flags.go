@@ -123,12 +123,12 @@ func NameAndArgument(cmd *cobra.Command, args []string) error {
 // SuggestUse adds to an error what to change in the command line, if a node refused the call because the function has
 // another kind or codec. kindHint returns the change that a kind needs, or "". Nothing is added if the function can't
 // be read.
-func (f *FunctionFlags) SuggestUse(ctx context.Context, db *client.DB, name string, err error, kindHint func(kind string) string) error {
+func (f *FunctionFlags) SuggestUse(ctx context.Context, env *Env, db *client.DB, name string, err error, kindHint func(kind string) string) error {
 	var refused *client.InvalidArgumentError
 	if !errors.As(err, &refused) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, suggestTime)
+	ctx, cancel := env.WithHintTimeout(ctx, suggestTime)
 	defer cancel()
 	functions, _ := db.Functions(ctx)
 	i := slices.IndexFunc(functions, func(i client.FunctionInfo) bool {

@@ -13,7 +13,7 @@ import (
 // ExplainQuery prints which fields of a query no record has, and which values it takes for missing because of their type. It is only
 // a help: if it fails or takes longer than limit, nothing is printed and the command does not fail.
 func (env *Env) ExplainQuery(ctx context.Context, db *client.DB, q client.Query, span client.Span, limit time.Duration, opts ...client.RunOption) error {
-	limited, cancel := context.WithTimeout(ctx, limit)
+	limited, cancel := env.WithHintTimeout(ctx, limit)
 	defer cancel()
 	if r, err := db.Query(limited, span, q, opts...); err == nil {
 		for _, note := range append(missingNotes(r.Missing), skippedNotes(r.Skipped)...) {

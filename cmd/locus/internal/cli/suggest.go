@@ -70,14 +70,14 @@ func FlagError(cmd *cobra.Command, err error) error {
 const suggestTime = time.Second
 
 // suggestName adds the most similar existing name to an error about an unknown keyspace or function.
-func suggestName(ctx context.Context, db *client.DB, err error) error {
+func (env *Env) suggestName(ctx context.Context, db *client.DB, err error) error {
 	var (
 		keyspace *client.KeyspaceNotFoundError
 		function *client.FunctionNotFoundError
 		name     string
 		names    []string
 	)
-	ctx, cancel := context.WithTimeout(ctx, suggestTime)
+	ctx, cancel := env.WithHintTimeout(ctx, suggestTime)
 	defer cancel()
 	switch {
 	case errors.As(err, &keyspace):

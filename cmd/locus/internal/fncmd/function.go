@@ -83,7 +83,7 @@ func functionCall(env *cli.Env) *cobra.Command {
 			}
 			r, err := call(ctx, &f, name, target, argument, opts)
 			if err != nil {
-				return f.SuggestUse(ctx, db, name, withLog(env, err), func(kind string) string { return callHint(kind, home, on) })
+				return f.SuggestUse(ctx, env, db, name, withLog(env, err), func(kind string) string { return callHint(kind, home, on) })
 			}
 			if dry {
 				return printDryRun(env, r, f.Raw)

@@ -65,7 +65,7 @@ func functionRun(env *cli.Env) *cobra.Command {
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			err := runFunction(ctx, env, &f, name, span(db.Keyspace(env.Keyspace)), argument, from)
-			return f.SuggestUse(ctx, db, name, err, func(kind string) string { return runHint(kind, f.stream) })
+			return f.SuggestUse(ctx, env, db, name, err, func(kind string) string { return runHint(kind, f.stream) })
 		}, cmp.Or(err0, err1, err2, err3, err4)
 	})
 	return c

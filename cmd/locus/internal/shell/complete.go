@@ -18,8 +18,8 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/prompt"
 )
 
-// defaultTabTime is how long the Tab key may take. If the cluster does not answer by then, nothing is offered.
-const defaultTabTime = 300 * time.Millisecond
+// tabTime is how long the Tab key may take. If the cluster does not answer by then, nothing is offered.
+const tabTime = 300 * time.Millisecond
 
 // complete lists the completions of the word before the cursor.
 func (p *session) complete(text string, pos int) (head string, offers []string, tail string) {
@@ -33,7 +33,7 @@ func (p *session) complete(text string, pos int) (head string, offers []string, 
 	if line.HasPipe {
 		return head, nil, tail
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.tabTime)
+	ctx, cancel := p.env.WithHintTimeout(context.Background(), tabTime)
 	defer cancel()
 	candidates := p.candidates(ctx, words)
 	for _, word := range candidates {

@@ -28,12 +28,11 @@ type session struct {
 	flags      *pflag.FlagSet // defaults of the commands' flags
 	timing     bool           // print how long each command took
 	toTerminal bool           // answers go to a terminal
-	tabTime    time.Duration  // how long the Tab key may take
 	connection connection
 }
 
 func newSession(env *cli.Env, flags *pflag.FlagSet, newRoot func(*cli.Env) *cobra.Command) *session {
-	return &session{env: env, flags: flags, newRoot: newRoot, tabTime: defaultTabTime}
+	return &session{env: env, flags: flags, newRoot: newRoot}
 }
 
 // errExit ends a session.
@@ -100,8 +99,8 @@ const cleanupTime = time.Minute
 
 // tree returns a new command tree for one line, and the state that its commands share.
 func (p *session) tree(out io.Writer) (*cli.Env, *cobra.Command) {
-	env := &cli.Env{Streams: cli.Streams{In: noInput{}, Out: out, Err: p.env.Err, Getenv: p.env.Getenv}, SharedClient: p.connection.client}
-	env.Confirm = p.env.Confirm
+	env := &cli.Env{Streams: p.env.Streams, SharedClient: p.connection.client, Confirm: p.env.Confirm}
+	env.In, env.Out = noInput{}, out
 	root := p.newRoot(env)
 	p.copySettings(root.PersistentFlags())
 	for _, c := range root.Commands() {

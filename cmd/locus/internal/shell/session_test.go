@@ -41,7 +41,7 @@ func TestShellCompletes(t *testing.T) {
 		run("put", fmt.Sprintf("%04d", 10*i), "v", "-k", "many")
 	}
 
-	p.tabTime = time.Minute
+	p.env.HintTime = time.Minute
 	for typed, want := range map[string][]string{
 		"sca":                        {"scan "},
 		"keyspace cr":                {"create "},
@@ -86,7 +86,7 @@ func TestShellCompletes(t *testing.T) {
 	require.Less(t, len(offers), cli.CompletionLimit)
 
 	// No node answers: the call returns without completions.
-	p.tabTime = defaultTabTime
+	p.env.HintTime = 0
 	p.env.Addrs = []string{"127.0.0.1:1"}
 	p.flags.Lookup("addr").Changed = true
 	_, offers, _ = p.complete("get a", 5)
@@ -110,8 +110,8 @@ func TestShellCompletionTimesOut(t *testing.T) {
 		p, began := newSession(env, newRoot(env).PersistentFlags(), newRoot), time.Now() // on the fake clock
 		_, offers, _ := p.complete("get a", 5)
 		require.Empty(t, offers)
-		require.Equal(t, defaultTabTime, time.Since(began))
-		require.Less(t, defaultTabTime, cli.CompletionTime)
+		require.Equal(t, tabTime, time.Since(began))
+		require.Less(t, tabTime, cli.CompletionTime)
 	})
 }
 
