@@ -65,7 +65,7 @@ key is a group.`,
 		o, err := f.options(env.Keys())
 		return func(ctx context.Context, db *client.DB) error {
 			if err := db.CreateKeyspace(ctx, args[0], o); err != nil {
-				return explainMissingReplicas(ctx, db, err)
+				return explainMissingReplicas(ctx, env, db, err)
 			}
 			return showKeyspace(ctx, env, db, args[0])
 		}, err
@@ -75,11 +75,11 @@ key is a group.`,
 
 // explainMissingReplicas adds the reason to the error of a creation that did not end in time, if it waited for replicas
 // that no disk has room for.
-func explainMissingReplicas(ctx context.Context, db *client.DB, err error) error {
+func explainMissingReplicas(ctx context.Context, env *cli.Env, db *client.DB, err error) error {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	ctx, cancel := env.WithHintTimeout(context.WithoutCancel(ctx), 2*time.Second)
 	defer cancel()
 	if s, failed := db.Status(ctx); failed == nil && health.WithoutRoom(s) != "" {
 		return fmt.Errorf("%w; its ranges wait for replicas: %s (see locus status)", err, health.WithoutRoom(s))

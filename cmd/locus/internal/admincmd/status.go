@@ -126,7 +126,7 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 		var jobs []client.JobStatus
 		var keyspaces []client.KeyspaceInfo
 		if st.Unavailable == 0 && st.LocalView == nil {
-			limited, cancel := context.WithTimeout(ctx, jobcmd.JobsWait)
+			limited, cancel := env.WithHintTimeout(ctx, jobcmd.JobsWait)
 			defer cancel()
 			if jobs, _ = db.JobStates(limited); len(jobs) > 0 {
 				keyspaces, _ = db.Keyspaces(limited)

@@ -302,7 +302,7 @@ func functionRemove(env *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			limited, cancel := context.WithTimeout(ctx, jobcmd.JobsWait)
+			limited, cancel := env.WithHintTimeout(ctx, jobcmd.JobsWait)
 			defer cancel()
 			ids, _ := jobcmd.UnfinishedJobs(limited, db, func(j client.JobStatus) bool { // the function is gone, whether or not they can be named
 				return j.Work == name && j.Version != 0 && (version == 0 || j.Version == version)
