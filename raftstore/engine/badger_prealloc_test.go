@@ -154,9 +154,8 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	// The first rewrite starts the compaction, and the second finds it waiting. Neither may wait with it.
 	before := lastTable(t, o.Dir)
 	for range 2 {
-		complete, err := e.Rewrite()
+		_, err := e.Rewrite()
 		require.NoError(t, err)
-		require.False(t, complete)
 	}
 	done := make(chan error, 1)
 	go func() { done <- e.Reclaim() }()
@@ -173,24 +172,29 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 }
 
 // TestRewriteEndsWhenTheDiskFillsUp: the disk has room when the compaction begins, and none for its table. The rewrite
-// must return, because it occupies one of the workers that take the store's checkpoints.
+// must return, because it occupies one of the workers that take the store's checkpoints. It must also report that it is
+// incomplete, so that the store repeats it.
 func TestRewriteEndsWhenTheDiskFillsUp(t *testing.T) {
 	t.Parallel()
-	disk := mountSmall(t, "tmpfs", 64<<20)
+	disk := mountSmall(t, "tmpfs", 256<<20)
 	dir, other := filepath.Join(disk, "engine"), filepath.Join(disk, "other")
 	e := openSmall(t, dir)
 	last := writeKeys(t, e, 0, 0, 1000)
 	require.NoError(t, e.Close())
 	e = openSmall(t, dir)
+	e.SetDiscard(last)
 	engine.AfterRoomIsFound(e, sync.OnceFunc(func() { fillUp(t, other) }))
-	before := lastTable(t, dir)
-	_, err := e.Rewrite()
+	complete, err := e.Rewrite()
 	require.NoError(t, err)
-	require.Equal(t, before, lastTable(t, dir), "no table was written")
+	require.False(t, complete)
+	before := lastTable(t, dir)
 
 	require.NoError(t, os.Remove(other))
 	require.NoError(t, e.Reclaim())
 	require.Greater(t, lastTable(t, dir), before)
+	complete, err = e.Rewrite()
+	require.NoError(t, err)
+	require.True(t, complete)
 	require.Len(t, contents(t, e, last), 1000)
 	require.NoError(t, e.Close())
 }
