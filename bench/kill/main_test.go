@@ -28,7 +28,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	testflag.Parallel(testflag.Size(6, 2)) // at their default sizes the tests mostly wait for elections
+	testflag.Parallel(clustertest.AtOnce(testflag.Size(6, 2)))
 	os.Exit(clustertest.Main(m))
 }
 

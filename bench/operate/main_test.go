@@ -23,7 +23,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	testflag.Parallel(testflag.Size(4, 1))
+	testflag.Parallel(clustertest.AtOnce(testflag.Size(4, 1)))
 	os.Exit(clustertest.Main(m))
 }
 

@@ -4,6 +4,7 @@ package clustertest
 
 import (
 	"os"
+	"runtime"
 	"testing"
 
 	"github.com/locuskv/locus/bench/cluster"
@@ -51,3 +52,8 @@ func check(t testing.TB, err error) {
 		t.Fatal(err)
 	}
 }
+
+// AtOnce returns how many clusters the tests of a package should run at a time: one for each core, up to a limit. More
+// clusters finish no sooner. They also starve the package that "go test" runs beside them, because the kernel gives
+// each node process as much CPU time as that whole package.
+func AtOnce(limit int) int { return min(limit, runtime.GOMAXPROCS(0)) }
