@@ -130,7 +130,7 @@ func WithHeartbeats(status func(context.Context) (client.Status, error), nodes f
 func Await(ctx context.Context, status func(context.Context) (client.Status, error), live uint64) (client.Status, error) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	missing := "nobody answered"
+	missing := ""
 	for {
 		s, err := status(ctx)
 		switch {
@@ -142,6 +142,8 @@ func Await(ctx context.Context, status func(context.Context) (client.Status, err
 			missing = strings.Join(incomplete(s), ", ")
 		case ctx.Err() == nil:
 			missing = err.Error()
+		case missing == "": // the client retries until ctx ends, and its error says why the attempts failed
+			missing = "nobody answered: " + err.Error()
 		}
 		select {
 		case <-ctx.Done():

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -72,12 +73,33 @@ func TestHealthyReportsWhatIsMissing(t *testing.T) {
 		"the cluster is not healthy in time: 2 of 3 ranges have no leaseholder": is(client.Status{Ranges: 3, LiveNodes: 3, Unavailable: 2}),
 		"the cluster is not healthy in time: no driver":                         func() (client.Status, error) { return client.Status{}, errors.New("no driver") },
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-		_, err := Await(ctx, script(step), 3)
-		cancel()
-		require.EqualError(t, err, want)
-		require.ErrorIs(t, err, context.DeadlineExceeded)
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			_, err := Await(ctx, script(step), 3)
+			require.EqualError(t, err, want)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+		})
 	}
+}
+
+// TestHealthyReportsWhyNobodyAnswered: the reason was dropped if the first request lasted until the deadline. Later
+// requests that the deadline cuts short must not replace what an answer has said.
+func TestHealthyReportsWhyNobodyAnswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for want, answers := range map[string][]func() (client.Status, error){
+			"nobody answered: connection refused": nil,
+			"2 of 3 nodes are live":               {is(client.Status{Ranges: 3, LiveNodes: 2})},
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			_, err := Await(ctx, script(append(answers, func() (client.Status, error) {
+				<-ctx.Done()
+				return client.Status{}, errors.New("connection refused")
+			})...), 3)
+			cancel()
+			require.EqualError(t, err, "the cluster is not healthy in time: "+want)
+		}
+	})
 }
 
 func TestHealthyEndsWithItsContext(t *testing.T) {
