@@ -65,7 +65,7 @@ func TestAJobOutlastsItsCommand(t *testing.T) {
 		fmt.Fprintf(&records, "k%d\t0\n", i)
 	}
 	locusWith(t, records.String(), env, "put", "-").is(t, "")
-	late := locus(t, env, "fn", "apply", "counter", "1", "--rate", "1", "--job", "slow", "--timeout", "2")
+	late := locus(t, env, "fn", "apply", "counter", "1", "--rate", "1", "--job", "slow", "--timeout", "15")
 	require.Equal(t, cli.StatusUnknown, late.code, late.err)
 	require.Contains(t, late.err, "locus job show slow")
 }

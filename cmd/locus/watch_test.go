@@ -124,14 +124,14 @@ func TestWatch(t *testing.T) {
 	})
 
 	t.Run("lines come at once, and outlast --timeout", func(t *testing.T) {
-		p := startCommand(t, env, "watching keyspace default", "watch", "--prefix", "a/", "--previous", "--resolved", "100ms", "--timeout", "1")
+		p := startCommand(t, env, "watching keyspace default", "watch", "--prefix", "a/", "--previous", "--resolved", "100ms", "--timeout", "10")
 		next := func() (line string) {
 			for line = p.line(t); strings.Contains(line, `"resolved"`); {
 				line = p.line(t)
 			}
 			return withoutTimestamps(line)
 		}
-		for began := time.Now(); time.Since(began) < 1200*time.Millisecond; {
+		for began := time.Now(); time.Since(began) < 10200*time.Millisecond; {
 			require.Equal(t, `{"kind":"resolved"}`+"\n", withoutTimestamps(p.line(t)))
 		}
 		put(t, "a/1", "")

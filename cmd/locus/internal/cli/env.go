@@ -28,8 +28,8 @@ type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Getenv   func(string) string
-	// HintTime, if not zero, replaces the limits of WithHintTimeout. Tests set it, so that the output of a command does not
-	// depend on the speed of the machine.
+	// HintTime, if not zero, replaces the limits of WithHintTimeout and the interval of progress lines. Tests set it, so
+	// that the output of a command does not depend on the speed of the machine.
 	HintTime time.Duration
 }
 
@@ -231,7 +231,7 @@ func (env *Env) Progress() *progress.Reporter {
 	if f, ok := env.Err.(*os.File); ok {
 		return progress.New(f)
 	}
-	return progress.Lines(env.Err)
+	return progress.Lines(env.Err).Every(env.HintTime)
 }
 
 // CompiledDirVariable is the environment variable with the directory of compiled functions, for nodes and for "fn

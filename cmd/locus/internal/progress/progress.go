@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -61,6 +62,12 @@ func New(f *os.File) *Reporter {
 
 // Lines makes a reporter that writes plain lines.
 func Lines(w io.Writer) *Reporter { return &Reporter{w: &shared{w: w}, every: lineEvery} }
+
+// Every returns a reporter for the same output whose steps write their plain lines at another interval. Zero keeps the
+// interval.
+func (r *Reporter) Every(interval time.Duration) *Reporter {
+	return &Reporter{w: r.w, bars: r.bars, every: cmp.Or(interval, r.every)}
+}
 
 // Note writes a line of its own, even while a step is running. Like progress lines, a note that can't be written is
 // dropped.

@@ -38,7 +38,7 @@ func (w *watched) String() string {
 func TestLinesShowProgress(t *testing.T) {
 	w := &watched{wrote: make(chan struct{}, 1)}
 	r := Lines(w)
-	r.every = time.Millisecond
+	r = r.Every(time.Millisecond)
 	s := r.Step("loading", 2000, Things)
 	s.Add(500)
 	<-w.wrote
@@ -51,7 +51,7 @@ func TestLinesShowProgress(t *testing.T) {
 func TestStepWithoutTotalShowsTime(t *testing.T) {
 	w := &watched{wrote: make(chan struct{}, 1)}
 	r := Lines(w)
-	r.every = time.Millisecond
+	r = r.Every(time.Millisecond)
 	s := r.Step("waiting", 0, Things)
 	<-w.wrote
 	s.Done()
@@ -59,7 +59,7 @@ func TestStepWithoutTotalShowsTime(t *testing.T) {
 
 	counted := &watched{wrote: make(chan struct{}, 1)}
 	r = Lines(counted)
-	r.every = time.Millisecond
+	r = r.Every(time.Millisecond)
 	s = r.Step("reading", 0, Things)
 	s.Add(1234)
 	for !strings.Contains(counted.String(), "1,234") {
