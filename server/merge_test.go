@@ -217,7 +217,7 @@ func TestMergeUnderHeldReaders(t *testing.T) {
 	written := n.clock.Now()
 	eventually(t, "the writes are old", func() bool { return n.clock.Now().Sub(written) > 2*time.Second })
 	ranges := e.rangesOf(e.on)
-	snapshot, err := e.db.Snapshot(e.ctx)
+	snapshot, err := e.db.Snapshot(e.ctx, client.Hold(time.Hour)) // it also keeps the later timestamps readable
 	require.NoError(t, err)
 	defer snapshot.Close()
 	position := positionNow(t, e.on)
