@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -23,7 +22,7 @@ import (
 func TestFunctionStats(t *testing.T) {
 	t.Parallel()
 	c, db := threeNodes(t)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	ks, _ := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00100"), []byte("k00200")}}, 300)
 	registerVersions(t, db, 2, "vcall")
@@ -104,8 +103,9 @@ func TestFunctionStats(t *testing.T) {
 	gone := c.nodes()[0]
 	c.set(gone.o.Data, nil)
 	stopNode(t, gone)
+	other := on(t, c.nodes()[0])
 	eventually(t, "the others say who is silent", func() bool {
-		report, err := on(t, c.nodes()[0]).FunctionStats(ctx, "")
+		report, err := other.FunctionStats(t.Context(), "")
 		return err == nil && len(report.Silent) == 1 && uint64(report.Silent[0]) == gone.StoreID()
 	})
 }

@@ -19,7 +19,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 	reserveAddress(t, &o)
 	first := startNode(t, o)
 	db := openClient(t, []*Node{first})
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	mine := db.Keyspace("default")
 	_, err := mine.Put(ctx, []byte("k"), []byte("of the first"))

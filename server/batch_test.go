@@ -396,7 +396,7 @@ func TestT21ReservationsAndTheirStream(t *testing.T) {
 	s := &reservingStore{gone: make(chan (<-chan struct{}), streamWaits)}
 	s.answerAll(&locuspb.Response{})
 	client, _ := serveBatch(t, newTestDispatcher(t, s))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	stream, err := client.Batch(ctx)
 	require.NoError(t, err)

@@ -15,7 +15,7 @@ func openClient(t *testing.T, nodes []*Node) *client.DB {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	o := client.Options{}
+	o := client.Options{Timeout: testTimeout}
 	for _, n := range nodes {
 		o.Addrs = append(o.Addrs, n.Addr())
 	}

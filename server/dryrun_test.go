@@ -36,7 +36,7 @@ var draw = udf.ReadWrite("draw", func(_ context.Context, tx udf.Tx, fill int) (s
 // is repeated.
 func TestDryRun(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	db := streamNode(t, draw)
 	require.NoError(t, db.CreateKeyspace(ctx, "g", client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}}))
@@ -124,7 +124,7 @@ func TestRetriedDryRun(t *testing.T) {
 // TestCodecs: all codecs work for functions that access nothing, read, and write.
 func TestCodecs(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	type point struct{ X, Y int }
 	db := streamNode(t,

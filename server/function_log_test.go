@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -16,7 +15,7 @@ import (
 func TestFunctionLog(t *testing.T) {
 	t.Parallel()
 	c, db := threeNodes(t)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	ks, _ := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00100"), []byte("k00200")}}, 300)
 	_, err := client.NewFunc[int, int]("square").Call(ctx, db, 3)
@@ -92,7 +91,7 @@ func TestLimitHasLog(t *testing.T) {
 			return emit(strings.Repeat("x", n))
 		}, udf.MaxResult(5)),
 	)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 3)
 	var limit *client.LimitError

@@ -79,7 +79,7 @@ func vcallAt(ctx context.Context, t *testing.T, n *Node, version uint32) (string
 
 func TestLifeCycle(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "n")))
 	db := openClient(t, []*Node{n})
@@ -198,7 +198,7 @@ func TestLifeCycle(t *testing.T) {
 func TestActivateReachesEveryNode(t *testing.T) {
 	t.Parallel()
 	c, db := threeNodes(t)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	registerVersions(t, db, 2, "vcall")
 	var nodes []*client.DB
@@ -345,7 +345,7 @@ func TestRemovedUnderRuns(t *testing.T) {
 func TestNodeThatMissedIt(t *testing.T) {
 	t.Parallel()
 	c, db := threeNodes(t)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	registerVersions(t, db, 1, "vcall")
 	away := c.nodes()[0]
@@ -380,7 +380,7 @@ func TestNodeThatMissedIt(t *testing.T) {
 func TestActivationOutlivesTheDriver(t *testing.T) {
 	t.Parallel()
 	c, db := threeNodes(t)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	registerVersions(t, db, 3, "vcall")
 	_, err := db.ActivateFunction(ctx, "vcall", 1)
@@ -424,7 +424,7 @@ func TestActivationOutlivesTheDriver(t *testing.T) {
 func TestCutOffNodeAsksFirst(t *testing.T) {
 	t.Parallel()
 	c, db := threeNodes(t)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	registerVersions(t, db, 2, "vcall")
 	n := c.nodes()[0]
@@ -451,7 +451,7 @@ func TestCutOffNodeAsksFirst(t *testing.T) {
 // disk.
 func TestCompiledOnce(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "n")))
 	registerVersions(t, openClient(t, []*Node{n}), 1, "vcall")

@@ -37,7 +37,7 @@ func TestAllNodesCompileBeforeAVersionBecomesActive(t *testing.T) {
 	c, _ := threeNodes(t)
 	nodes := c.nodes()
 	db := on(t, nodes[0])
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	held := make(chan struct{})
 	for _, n := range nodes[1:] {

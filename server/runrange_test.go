@@ -53,7 +53,7 @@ func TestParts(t *testing.T) {
 		"range": {}, "hash": {Partition: client.PartitionHash, SplitInto: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 			defer cancel()
 			ks, want := loadRecords(t, db, options, 400)
 			defer func() { require.NoError(t, db.DropKeyspace(ctx, "s")) }()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -21,7 +20,7 @@ func TestYoungLeaseholder(t *testing.T) {
 	}
 	c := startCluster(t, 1)
 	first := c.nodes()[0]
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	db := openClient(t, c.nodes())
 	require.NoError(t, db.CreateKeyspace(ctx, "y", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}}))
