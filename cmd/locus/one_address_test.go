@@ -119,9 +119,8 @@ func TestTunnelLimits(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
-		if m.Failure == "" { // without a handshake the member would close the connection, which frees its place
-			const prefaceAndSettings = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
-			require.NoError(t, s.Send(&accesspb.TunnelRequest{Data: []byte(prefaceAndSettings)}))
+		if m.Failure == "" {
+			go keepOpen(s)
 		}
 		return m.Failure
 	}
@@ -142,6 +141,22 @@ func TestTunnelLimits(t *testing.T) {
 	require.Contains(t, failure, fmt.Sprintf("already forwards %d connections", limit))
 	release()
 	require.Eventually(t, func() bool { return open(t.Context(), 1) == "" }, time.Minute, 10*time.Millisecond)
+}
+
+// keepOpen speaks just enough HTTP/2 to keep a tunnel open until its context ends. The member closes a connection that
+// has no handshake or has been silent for some seconds, which would free its place.
+func keepOpen(s accesspb.Access_TunnelClient) {
+	const (
+		prefaceAndSettings = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+		windowUpdate       = "\x00\x00\x04\x08\x00\x00\x00\x00\x00" + "\x00\x00\x00\x01"
+	)
+	for data := prefaceAndSettings; s.Send(&accesspb.TunnelRequest{Data: []byte(data)}) == nil; data = windowUpdate {
+		select {
+		case <-s.Context().Done():
+			return
+		case <-time.After(5 * time.Second):
+		}
+	}
 }
 
 // socat runs a proxy in a network until the test ends. Unix sockets connect the proxies of two networks.
