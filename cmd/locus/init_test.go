@@ -45,6 +45,7 @@ func failsEventually(t *testing.T, reason string, args ...string) {
 		a := locus(t, nil, append(args, "--timeout", timeout.String())...)
 		require.NotZero(t, a.code, a.out)
 		if strings.Contains(a.err, reason) {
+			a.fails(t, reason)
 			return
 		}
 		require.Less(t, timeout, 20*time.Second, a.err)

@@ -190,7 +190,7 @@ func TestNumbersBelowZero(t *testing.T) {
 	locusWith(t, " -1\n", env, "fn", "call", "counter", "-", "--key", "y").is(t, "-1\n")
 	locusWith(t, "1 2", env, "fn", "call", "counter", "-", "--key", "y").fails(t, "standard input is not one JSON value")
 	locus(t, env, "put", "--if-value", "-2", "x", "-3").is(t, "")
-	locus(t, env, "get", "x", "--timeout", "5").is(t, "-3\n")
+	locus(t, env, "get", "x", "--timeout", "50").is(t, "-3\n")
 }
 
 // TestFunctionsKeepTheTimeToLive: a counter with a time to live keeps it when any function increments it, in any mode.

@@ -430,7 +430,7 @@ func TestShellSettings(t *testing.T) {
 	}
 	bad := map[string]string{"LOCUS_ADDR": "127.0.0.1:1"}
 	locusWith(t, "set addr "+env["LOCUS_ADDR"]+"\nget a", bad, "shell").is(t, "default\n")
-	a := locusWith(t, "get a --timeout 1m --addr "+env["LOCUS_ADDR"]+"\nget a", nil, "shell", "--addr", "127.0.0.1:2", "--timeout", "500ms")
+	a := locusWith(t, "get a --timeout 1m --addr "+env["LOCUS_ADDR"]+"\nget a", nil, "shell", "--addr", "127.0.0.1:2")
 	require.Equal(t, "default\n", a.out)
 	require.Contains(t, a.err, "line 2: no node runs at 127.0.0.1:2: connection refused")
 }

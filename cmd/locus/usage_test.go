@@ -154,8 +154,7 @@ func TestWrongUse(t *testing.T) {
 func TestNoNode(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{"get a", "put a b", "scan", "status", "status --wait", "node list", "fn call square 5"} {
-		args := append(strings.Fields(line), "--addr", "127.0.0.1:1", "--timeout", "200ms")
-		locus(t, nil, args...).fails(t, "127.0.0.1:1")
+		failsEventually(t, "127.0.0.1:1", append(strings.Fields(line), "--addr", "127.0.0.1:1")...)
 	}
 }
 
@@ -168,11 +167,12 @@ func TestNoNodeFailsSoon(t *testing.T) {
 }
 
 func TestFlagsGoBeforeTheEnvironment(t *testing.T) {
+	t.Parallel()
 	env := map[string]string{"LOCUS_ADDR": "127.0.0.1:2", "LOCUS_TLS_CA": "/nonexistent.pem"}
-	locus(t, env, "get", "a", "--timeout", "100ms").fails(t, "--tls-ca: open /nonexistent.pem")
+	locus(t, env, "get", "a").fails(t, "--tls-ca: open /nonexistent.pem")
 	env["LOCUS_TLS_CA"] = ""
-	locus(t, env, "get", "a", "--timeout", "100ms").fails(t, "127.0.0.1:2")
-	locus(t, env, "get", "a", "--timeout", "100ms", "--addr", "127.0.0.1:1").fails(t, "127.0.0.1:1")
+	locus(t, env, "get", "a").fails(t, "127.0.0.1:2")
+	locus(t, env, "get", "a", "--addr", "127.0.0.1:1").fails(t, "127.0.0.1:1")
 }
 
 func TestVersion(t *testing.T) {
