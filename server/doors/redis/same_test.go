@@ -47,7 +47,8 @@ func startRedis(t testing.TB) string {
 	return socket
 }
 
-// scripts are commands whose answers are those of Redis, byte for byte. Each script has keys of its own.
+// scripts are commands whose answers are those of Redis, byte for byte. Each script has keys of its own. GT and LT must
+// not compare equal relative times, because the answer would depend on whether a millisecond has passed.
 var scripts = map[string]string{
 	"SET": `SET {t}a 1
 		GET {t}a
@@ -342,9 +343,11 @@ var scripts = map[string]string{
 		EXPIRE {t}a 200 NX XX
 		EXPIRE {t}a 200 GT LT
 		EXPIRE {t}a 200 FOO
-		EXPIRE {t}a 200 XX GT
+		EXPIRE {t}a 300 XX GT
 		EXPIRE {t}a 200 XX LT
 		EXPIREAT {t}a 4102444800
+		EXPIREAT {t}a 4102444800 GT
+		EXPIREAT {t}a 4102444800 LT
 		EXPIRETIME {t}a
 		PEXPIREAT {t}a 4102444800999
 		EXPIRETIME {t}a
