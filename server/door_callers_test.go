@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server/doors/http/openapitest"
+	"github.com/locuskv/locus/internal/httprecord"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -382,7 +382,7 @@ func (f *frontends) begin(t *testing.T, c *http.Client, request string, headers 
 		r.Header.Set(name, value)
 	}
 	checked := *c
-	checked.Transport = openapitest.Transport(t, c.Transport)
+	checked.Transport = httprecord.Transport(t, c.Transport)
 	resp, err := checked.Do(r)
 	require.NoError(t, err)
 	return resp

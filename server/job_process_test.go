@@ -1,10 +1,10 @@
+//go:build integration
+
 package server
 
 import (
 	"context"
 	"fmt"
-	"path/filepath"
-	"strconv"
 	"testing"
 	"time"
 
@@ -13,48 +13,16 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/udf"
 )
-
-// addToKey adds a number to its key.
-var addToKey = udf.ReadWrite("add", func(_ context.Context, tx udf.Tx, by int) (int, error) {
-	value, _, err := tx.Get(tx.Call().Key)
-	if err != nil {
-		return 0, err
-	}
-	n, err := strconv.Atoi(string(value))
-	if err != nil {
-		return 0, err
-	}
-	return n + by, tx.Put(tx.Call().Key, []byte(strconv.Itoa(n+by)))
-})
 
 // TestJobOutlivesEachNode adds 1 to many counters, while three processes are killed in turn. In the end each counter is
 // exactly 1.
 func TestJobOutlivesEachNode(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("many starts of three processes")
-	}
 	const timeout = 3 * testTimeout
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	base := t.TempDir()
-	var nodes []*processNode
-	for i := range 3 {
-		n := &processNode{t: t, cluster: &nodes, p: testProcess{Data: filepath.Join(base, fmt.Sprint("n", i+1)), Listen: anyPort}}
-		nodes = append(nodes, n)
-		t.Cleanup(n.kill)
-		n.start(version.Records, "")
-	}
-	db, err := client.Open(ctx, client.Options{Addrs: []string{nodes[0].p.Listen, nodes[1].p.Listen, nodes[2].p.Listen}, Timeout: testTimeout})
-	require.NoError(t, err)
-	defer db.Close()
-	healthy := func() bool {
-		s, err := db.Status(ctx)
-		return err == nil && s.LocalView == nil && s.LiveNodes == 3 && s.WantedReplicas == 3 && s.UnderReplicated+s.Unavailable == 0
-	}
-	eventually(t, "three replicas", healthy)
+	nodes, db := startProcesses(t, t.TempDir(), version.Records)
 	require.NoError(t, db.CreateKeyspace(ctx, "counters", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("n/1000"), []byte("n/2000")}}))
 	ks := db.Keyspace("counters")
 	const counters = 6000
@@ -67,6 +35,7 @@ func TestJobOutlivesEachNode(t *testing.T) {
 
 	var job *client.Job
 	eventually(t, "the job begins", func() bool {
+		var err error
 		job, err = client.NewFunc[int, int]("add").Apply(ctx, ks.All(), 1, client.JobID("add"), client.JobRate(rate))
 		return err == nil
 	})
@@ -78,7 +47,7 @@ func TestJobOutlivesEachNode(t *testing.T) {
 		nodes[i%3].kill()
 		time.Sleep(500 * time.Millisecond) // the others go on without it
 		nodes[i%3].start(version.Records, "")
-		eventually(t, "the node is back", healthy)
+		awaitProcesses(t, db, "the node is back", threeHealthy)
 	}
 	require.NoError(t, job.SetRate(ctx, 0))
 	require.NoError(t, job.Wait(ctx))

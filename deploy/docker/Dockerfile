@@ -2,7 +2,8 @@
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
-RUN CGO_ENABLED=0 go build -o /locus ./cmd/locus
+# Stack traces and profiles need neither the symbol table nor DWARF, which are a quarter of the binary.
+RUN CGO_ENABLED=0 go build -ldflags='-s -w' -o /locus ./cmd/locus
 
 # The shell and wget of Alpine are for scripts and health checks.
 FROM alpine:3.22

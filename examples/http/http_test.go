@@ -17,8 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/httprecord"
 	"github.com/locuskv/locus/locustest"
-	"github.com/locuskv/locus/server/doors/http/openapitest"
 )
 
 func TestPython(t *testing.T) {
@@ -56,7 +56,7 @@ func run(t *testing.T, interpreter, program string) string {
 	c := locustest.New(t)
 	var broken atomic.Int64
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.Nodes[0].HTTPAddr()})
-	proxy.Transport, proxy.ErrorLog = openapitest.Transport(t, http.DefaultTransport), log.New(io.Discard, "", 0)
+	proxy.Transport, proxy.ErrorLog = httprecord.Transport(t, http.DefaultTransport), log.New(io.Discard, "", 0)
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if r.Header.Get("Content-Type") == "text/event-stream" {
 			r.Body = &breaking{Closer: r.Body, in: bufio.NewReader(r.Body), broken: &broken}

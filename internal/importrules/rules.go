@@ -316,7 +316,6 @@ var owners = []owner{
 		imports:    []string{"go.opentelemetry.io"},
 		components: []string{"client/otellocus", "server", "cmd/locus/internal/otlp", "examples/tracing"},
 	},
-	{imports: []string{"github.com/getkin"}, components: []string{"server/doors/http/openapitest"}},
 	{imports: []string{"go.mongodb.org"}, components: []string{"cmd/locus/internal/dump"}},
 	{imports: []string{"github.com/minio"}, components: []string{"backup/s3"}},
 	{imports: []string{"github.com/robfig/cron"}, components: []string{"internal/cron"}},

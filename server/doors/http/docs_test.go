@@ -1,3 +1,5 @@
+//go:build integration
+
 package httpdoor_test
 
 import (
@@ -15,19 +17,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/httprecord"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/server/doors/doctest"
-	"github.com/locuskv/locus/server/doors/http/openapitest"
 )
 
 // timestamp matches what differs from run to run.
 var timestamp = regexp.MustCompile(`\d{13}\.\d{5}`)
 
 // TestDocumentation runs the commands of docs/reference/http.md as they stand there, in one shell, and compares the answers. curl's
-// own configuration sends what is for port 27400 to the test's node, through a proxy that checks it against the OpenAPI
-// description.
+// own configuration sends what is for port 27400 to the test's node, through a proxy that records it for the check
+// against the OpenAPI description.
 func TestDocumentation(t *testing.T) {
 	if out, err := exec.Command("curl", "--url-query", "a=b", "--version").CombinedOutput(); err != nil {
-		t.Skipf("needs curl 7.87: %v %s", err, out)
+		testflag.Missing(t, fmt.Sprintf("curl 7.87 (%v: %s)", err, out))
 	}
 	script, want, err := doctest.Script("../../../docs/reference/http.md")
 	require.NoError(t, err)
@@ -38,7 +41,7 @@ func TestDocumentation(t *testing.T) {
 		require.NoError(t, err)
 	}
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.HTTPAddr()})
-	proxy.Transport = openapitest.Transport(t, http.DefaultTransport)
+	proxy.Transport = httprecord.Transport(t, http.DefaultTransport)
 	checked := httptest.NewServer(proxy)
 	defer checked.Close()
 	home := t.TempDir()

@@ -15,11 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/httprecord"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/doors/doorstest"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
-	"github.com/locuskv/locus/server/doors/http/openapitest"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -71,7 +71,7 @@ type answer struct {
 }
 
 // begin sends a request to a server: the method and the path, which are written as in HTTP, then the body and headers as
-// "Name: value". The request and its answer are checked against the OpenAPI description.
+// "Name: value". The request and its answer are recorded, to be checked against the OpenAPI description.
 func begin(t testing.TB, address, request, body string, headers ...string) *http.Response {
 	t.Helper()
 	method, path, _ := strings.Cut(request, " ")
@@ -83,7 +83,7 @@ func begin(t testing.TB, address, request, body string, headers ...string) *http
 			r.Host = value
 		}
 	}
-	resp, err := openapitest.Transport(t, http.DefaultTransport).RoundTrip(r) // follows no redirects
+	resp, err := httprecord.Transport(t, http.DefaultTransport).RoundTrip(r) // follows no redirects
 	require.NoError(t, err)
 	return resp
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-// OpenAPI is the description of the API in OpenAPI 3.0. The tests check it against the routes of the door, and check their
-// requests and answers against it with package openapitest.
+// OpenAPI is the description of the API in OpenAPI 3.0. The tests check it against the routes of the door, and record their
+// requests and answers, which the module openapitest checks against it.
 //
 //go:embed openapi.json
 var OpenAPI string

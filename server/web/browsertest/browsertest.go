@@ -1,4 +1,5 @@
-// Package browsertest drives Chromium for the tests of the dashboard.
+// Package browsertest drives Chromium for the tests of the dashboard. It is a module of its own, together with those
+// tests, so that the main module does not depend on chromedp.
 package browsertest
 
 import (
@@ -16,6 +17,8 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // screenshots is the environment variable with a folder into which tests write what they see, as PNG files.
@@ -35,7 +38,7 @@ func Start(t *testing.T) context.Context {
 		}
 	}
 	if path == "" {
-		t.Skip("no browser: install chromium, so that the page is tested as people see it")
+		testflag.Missing(t, "chromium")
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.DisableGPU,
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true),

@@ -1,4 +1,6 @@
-package web
+//go:build integration
+
+package browsertest_test
 
 import (
 	"context"
@@ -15,15 +17,16 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/server/history"
+	"github.com/locuskv/locus/server/web"
 	"github.com/locuskv/locus/server/web/browsertest"
 )
 
 // site has the paths of the dashboard, with a page and the histories of some nodes. It has no HTTP API.
-func site(p *Page, histories ...history.Series) http.Handler {
+func site(p *web.Page, histories ...history.Series) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", p)
 	made := time.Now()
-	mux.Handle("/history.json", History(func(context.Context) (out []history.Series) {
+	mux.Handle("/history.json", web.History(func(context.Context) (out []history.Series) {
 		for _, s := range histories {
 			s.Samples = slices.Clone(s.Samples)
 			for i := range s.Samples { // they keep their ages, however slow the browser is
@@ -33,12 +36,12 @@ func site(p *Page, histories ...history.Series) http.Handler {
 		}
 		return out
 	}))
-	mux.Handle("/readable.json", Readable(func(*http.Request) (client.Identity, error) { return client.Identity{}, nil }))
+	mux.Handle("/readable.json", web.Readable(func(*http.Request) (client.Identity, error) { return client.Identity{}, nil }))
 	return mux
 }
 
 func serve(t *testing.T, c *cluster, histories ...history.Series) string {
-	p := New(1, c.open)
+	p := web.New(1, c.open)
 	t.Cleanup(p.Close)
 	s := httptest.NewServer(site(p, histories...))
 	t.Cleanup(s.Close)
@@ -129,7 +132,7 @@ func damageShown(t *testing.T, b context.Context) {
 
 // overTLS: the page is the same over HTTPS, and needs nothing that comes without.
 func overTLS(t *testing.T, b context.Context) {
-	p := New(1, newCluster("orders", "d", "k").open)
+	p := web.New(1, newCluster("orders", "d", "k").open)
 	t.Cleanup(p.Close)
 	s := httptest.NewTLSServer(site(p))
 	t.Cleanup(s.Close)
@@ -194,7 +197,7 @@ func hidden(t *testing.T, b context.Context) {
 
 // nodeGone: what the page shows is marked as old, and the other nodes' pages are named.
 func nodeGone(t *testing.T, b context.Context) {
-	page := New(1, newCluster("orders", "m").open)
+	page := web.New(1, newCluster("orders", "m").open)
 	defer page.Close()
 	s := httptest.NewServer(site(page))
 	p := browsertest.Open(t, b, s.URL, browsertest.Laptop)

@@ -1,4 +1,6 @@
-package web_test
+//go:build integration
+
+package browsertest_test
 
 import (
 	"context"

@@ -1,43 +1,40 @@
-package server
+//go:build integration
+
+package browsertest_test
 
 import (
 	"net/http"
 	"net/url"
-	"path/filepath"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/server/web/browsertest"
 )
 
 // TestDashboardPermissionsInBrowser: a user who may read a prefix browses and queries it, and nothing else.
 func TestDashboardPermissionsInBrowser(t *testing.T) {
-	b, dir := browsertest.Start(t), t.TempDir()
-	f := &frontends{ca: newAuthority(t, dir, "ca"), tokens: map[string]string{}}
-	o := secureOptions(t, filepath.Join(dir, "n"), f.ca.issue(t, dir, "node", alsoNamed("node.test")))
-	o.exposedHTTP, o.TLSNodeName = true, "node.test"
-	f.Node = startNode(t, o)
-	eventually(t, "it is ready", func() bool { return f.unready() == "" })
-	var err error
-	f.db, err = client.Open(t.Context(), client.Options{Addrs: []string{f.Addr()}, TLSFiles: client.TLSFiles(f.ca.issue(t, dir, "root", clientOnly, nameless))})
-	require.NoError(t, err)
-	defer f.db.Close()
-	_, err = f.db.Auth().Enable(t.Context(), "root")
-	require.NoError(t, err)
-	require.NoError(t, f.db.CreateKeyspace(t.Context(), "payroll", client.KeyspaceOptions{}))
+	b := browsertest.Start(t)
+	// The HTTP port asks for credentials unless its address is known to be loopback. This name resolves to loopback, but
+	// a node recognizes it only in lower case.
+	c := locustest.New(t, locustest.Permissions(), locustest.Configure(func(_ int, o *server.Options) { o.HTTPListen = "LOCALHOST:0" }))
+	node := c.Nodes[0]
+	require.True(t, node.HTTPSecure())
+	require.NoError(t, c.DB.CreateKeyspace(t.Context(), "payroll", client.KeyspaceOptions{}))
 	for key, value := range map[string]string{"eu/1": `{"n":1}`, "eu/2": `{"n":2}`, "us/1": `{"n":40}`} {
-		_, err := f.db.Keyspace("default").Put(t.Context(), []byte(key), []byte(value))
+		_, err := c.DB.Keyspace("default").Put(t.Context(), []byte(key), []byte(value))
 		require.NoError(t, err)
 	}
-	f.user(t, "europe", grantOn(client.PermissionRead, "eu/"), grantOn(client.PermissionWrite, "us/"))
+	token := c.Token(t, "europe", grantOn(client.PermissionRead, "eu/"), grantOn(client.PermissionWrite, "us/"))
 
 	// The browser remembers a password in a URL as it does one from its dialog.
-	login := url.URL{Scheme: "https", User: url.UserPassword("x", f.tokens["europe"]), Host: f.HTTPAddr(), Path: "/readable.json"}
+	login := url.URL{Scheme: "https", User: url.UserPassword("x", token), Host: node.HTTPAddr(), Path: "/readable.json"}
 	require.NoError(t, chromedp.Do(b, chromedp.Navigate(login.String())))
-	p := browsertest.Open(t, b, "https://"+f.HTTPAddr()+"/#/keys", browsertest.Laptop)
+	p := browsertest.Open(t, b, "https://"+node.HTTPAddr()+"/#/keys", browsertest.Laptop)
 	p.AwaitText("#records", "Records 1 to 2")
 	require.Equal(t, []string{"eu/1", "eu/2"}, p.Texts(`#records [data-label="key"]`))
 	require.Equal(t, []string{"default"}, p.Texts("#keyspace option"))
@@ -61,9 +58,13 @@ func TestDashboardPermissionsInBrowser(t *testing.T) {
 	p.AwaitText("#result", "2 of 2 records matched")
 	require.Equal(t, []string{"3"}, p.Texts("#result td"))
 
-	_, err = f.db.Auth().Revoke(t.Context(), "europe", grantOn(client.PermissionRead, "eu/"))
+	_, err := c.DB.Auth().Revoke(t.Context(), "europe", grantOn(client.PermissionRead, "eu/"))
 	require.NoError(t, err)
 	p.Click("#tab-keys")
 	p.AwaitText("#granted", "You have no permission to read any keyspace.")
 	p.Clean(http.StatusForbidden)
+}
+
+func grantOn(p client.Permission, prefix string) client.Grant {
+	return client.Grant{Permission: p, Keyspace: "default", Prefix: []byte(prefix)}
 }

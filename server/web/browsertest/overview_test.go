@@ -1,4 +1,6 @@
-package web
+//go:build integration
+
+package browsertest_test
 
 import (
 	"context"
