@@ -1,3 +1,5 @@
+//go:build integration
+
 package deploy
 
 import (
@@ -12,13 +14,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/internal/testport"
 )
 
 // TestKubernetes: the API server of Kubernetes accepts the manifests, in a namespace with the strictest rules for pods, and
 // warns of nothing. It runs on loopback with an etcd of its own, and makes nothing of what it accepts.
 func TestKubernetes(t *testing.T) {
-	need(t, "kubectl", "kube-apiserver", "etcd", "openssl")
+	for _, name := range []string{"kubectl", "kube-apiserver", "etcd", "openssl"} {
+		testflag.Program(t, name)
+	}
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	etcd, peer, api := testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)

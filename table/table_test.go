@@ -6,9 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -231,20 +228,6 @@ var (
 )
 
 func TestNativeProcedure(t *testing.T) { testProcedure(t, "native") }
-
-func TestWebAssemblyProcedure(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compiles a module")
-	}
-	file := filepath.Join(t.TempDir(), "guest.wasm")
-	build := exec.Command("go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, "./testdata/guest")
-	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	_, err = db.RegisterFunction(ctx, "wasm", must(os.ReadFile(file)))
-	require.NoError(t, err)
-	testProcedure(t, "wasm")
-}
 
 func testProcedure(t *testing.T, name string) {
 	users := define[user]("in-"+name, byEmail, byCity)

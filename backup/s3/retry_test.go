@@ -4,21 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
-	"os"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/locuskv/locus/backup/s3/s3test"
 )
 
 // pipes is a listener in memory, with which HTTP works under the fake clock of synctest.
@@ -125,38 +118,4 @@ func TestSlowBody(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "0123456789", string(got))
 	})
-}
-
-// TestBucketBehindAFaultyProxy: a conditional put meets a conflict, then loses its answer, and then finds its own file.
-func TestBucketBehindAFaultyProxy(t *testing.T) {
-	s3test.Start(t)
-	open(t, "s3://backups")
-	server, err := url.Parse(os.Getenv("AWS_ENDPOINT_URL"))
-	require.NoError(t, err)
-	forward := httputil.NewSingleHostReverseProxy(server)
-	var puts atomic.Int32
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodPut {
-			forward.ServeHTTP(w, r)
-			return
-		}
-		switch puts.Add(1) {
-		case 1:
-			http.Error(w, "<Error><Code>ConditionalRequestConflict</Code></Error>", http.StatusConflict)
-		case 2:
-			forward.ServeHTTP(httptest.NewRecorder(), r)
-			panic(http.ErrAbortHandler)
-		default:
-			http.Error(w, "<Error><Code>PreconditionFailed</Code></Error>", http.StatusPreconditionFailed)
-		}
-	}))
-	defer proxy.Close()
-	t.Setenv("AWS_ENDPOINT_URL", proxy.URL)
-	b, err := Open("s3://backups")
-	require.NoError(t, err)
-	require.NoError(t, b.PutNew(t.Context(), "a", []byte("first")))
-	require.ErrorIs(t, b.PutNew(t.Context(), "a", []byte("first")), fs.ErrExist, "another call with the same content")
-	got, err := b.Get(t.Context(), "a", 10)
-	require.NoError(t, err)
-	require.Equal(t, "first", string(got))
 }

@@ -1,11 +1,10 @@
-// Package s3test runs a server of the protocol of S3 for tests: rclone, if it is installed. It listens on loopback only, and
-// ends with the test.
+// Package s3test runs a server of the protocol of S3 for tests: rclone 1.65 or newer, if it is installed. It
+// listens on loopback only, and ends with the test.
 package s3test
 
 import (
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/backup/s3/internal/egress"
 	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // The credentials of the server's only user.
@@ -42,10 +42,7 @@ func Isolate(t *testing.T) {
 func Start(t *testing.T) (dir string) {
 	t.Helper()
 	Isolate(t)
-	program, err := exec.LookPath("rclone")
-	if err != nil {
-		t.Skip(`no server for S3: install rclone 1.65 or newer, for example with "micromamba create -p DIR -c conda-forge rclone", and add DIR/bin to PATH`)
-	}
+	program := testflag.Program(t, "rclone")
 	address, err := child.FreeAddress("127.0.0.1")
 	if err != nil {
 		t.Fatal(err)

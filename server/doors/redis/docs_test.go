@@ -1,3 +1,5 @@
+//go:build integration
+
 package redisdoor_test
 
 import (
@@ -10,16 +12,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 
 // TestDocumentation runs the commands of docs/reference/redis.md as they stand there, and compares the answers with those that
 // redis-cli shows on a terminal.
 func TestDocumentation(t *testing.T) {
-	program, err := exec.LookPath("redis-cli")
-	if err != nil {
-		t.Skip("needs redis-cli, from the package redis-tools of Debian or redis-server of conda-forge")
-	}
+	program := testflag.Program(t, "redis-cli")
 	script, want, err := doctest.Script("../../../docs/reference/redis.md")
 	require.NoError(t, err)
 	require.Greater(t, strings.Count(want, "$ "), 7)

@@ -258,3 +258,17 @@ func TestPipelineLargerThanTheSockets(t *testing.T) {
 	require.Equal(t, "+PONG\r\n", c.do("PING"))
 	require.Eventually(t, func() bool { return d.Free() == free }, time.Minute, time.Millisecond)
 }
+
+// TestBrowsers: a page of another website can make a browser send a request here, with any method if the page has pointed its
+// own name at this machine. None of it is a command.
+func TestBrowsers(t *testing.T) {
+	_, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{})
+	for _, request := range []string{"SET /a HTTP/1.1\r\nHost: a\r\n\r\n", "POST / HTTP/1.1\r\n\r\nSET /a 1\r\n", "PUT x y\r\nHost: a\r\nSET /a 1\r\n"} {
+		c := dial(t, "tcp", address)
+		c.send(request)
+		for err := error(nil); err == nil; {
+			_, err = readAnswer(c.in)
+		}
+	}
+	require.Equal(t, "$-1\r\n", dial(t, "tcp", address).do("GET /a"))
+}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package redisdoor_test
 
 import (
@@ -17,16 +19,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
 
 // startRedis starts a real redis-server at a socket in the file system, and returns the socket's path.
 func startRedis(t testing.TB) string {
 	t.Helper()
-	program, err := exec.LookPath("redis-server")
-	if err != nil {
-		t.Skip("needs redis-server, from the package of this name of Debian or conda-forge")
-	}
+	program := testflag.Program(t, "redis-server")
 	dir, err := os.MkdirTemp("", "redis") // the path of a socket is short
 	require.NoError(t, err)
 	socket := filepath.Join(dir, "s")
@@ -594,20 +594,6 @@ func TestSameProtocol(t *testing.T) {
 			require.Equal(t, ofAnyVersion(got[0]), ofAnyVersion(got[1]))
 		})
 	}
-}
-
-// TestBrowsers: a page of another website can make a browser send a request here, with any method if the page has pointed its
-// own name at this machine. None of it is a command.
-func TestBrowsers(t *testing.T) {
-	_, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{})
-	for _, request := range []string{"SET /a HTTP/1.1\r\nHost: a\r\n\r\n", "POST / HTTP/1.1\r\n\r\nSET /a 1\r\n", "PUT x y\r\nHost: a\r\nSET /a 1\r\n"} {
-		c := dial(t, "tcp", address)
-		c.send(request)
-		for err := error(nil); err == nil; {
-			_, err = readAnswer(c.in)
-		}
-	}
-	require.Equal(t, "$-1\r\n", dial(t, "tcp", address).do("GET /a"))
 }
 
 // TestSameRandom sends random commands in pipelines of random length to a real Redis and to the door.

@@ -1,3 +1,5 @@
+//go:build integration
+
 package clients
 
 import (
@@ -10,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/server"
 )
 
@@ -158,7 +160,7 @@ func TestRedisPy(t *testing.T) {
 		python = "python3"
 	}
 	if out, err := exec.Command(python, "-c", "import redis").CombinedOutput(); err != nil {
-		t.Skipf("needs redis-py, from the package of this name of conda-forge: %s", out)
+		testflag.Missing(t, fmt.Sprintf("redis-py (%s)", out))
 	}
 	out, err := exec.CommandContext(t.Context(), python, "-c", script, start(t)).CombinedOutput()
 	require.NoError(t, err, "%s", out)
@@ -168,11 +170,11 @@ func TestRedisPy(t *testing.T) {
 // TestNode runs the npm packages of node/package.json.
 func TestNode(t *testing.T) {
 	if _, err := os.Stat("node/node_modules"); err != nil {
-		t.Skip("needs Node.js 20 and the packages that npm ci --prefix node installs")
+		testflag.Missing(t, "node/node_modules (npm ci --prefix node)")
 	}
 	for _, name := range []string{"keyv", "redis", "ioredis"} {
 		t.Run(name, func(t *testing.T) {
-			out, err := exec.CommandContext(t.Context(), "node", "node/clients.js", name, start(t)).CombinedOutput()
+			out, err := exec.CommandContext(t.Context(), testflag.Program(t, "node"), "node/clients.js", name, start(t)).CombinedOutput()
 			require.NoError(t, err, "%s", out)
 		})
 	}
@@ -180,10 +182,7 @@ func TestNode(t *testing.T) {
 
 // TestRedisBenchmark: all tests of redis-benchmark that the door has commands for.
 func TestRedisBenchmark(t *testing.T) {
-	program, err := exec.LookPath("redis-benchmark")
-	if err != nil {
-		t.Skip("needs redis-benchmark, from the package redis-tools of Debian or redis-server of conda-forge")
-	}
+	program := testflag.Program(t, "redis-benchmark")
 	host, port, _ := strings.Cut(start(t), ":")
 	for _, more := range [][]string{nil, {"-P", "16"}, {"-r", "1000"}} {
 		args := append([]string{"-h", host, "-p", port, "-n", "2000", "-c", "10", "--csv", "-t", "ping,set,get,incr,mset"}, more...)

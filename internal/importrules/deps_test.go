@@ -1,4 +1,6 @@
-package otellocus
+//go:build integration
+
+package importrules
 
 import (
 	"os/exec"
