@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/overlay"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
@@ -327,7 +328,7 @@ func TestA4EvaluationKeepsItsView(t *testing.T) {
 	if v := c.ok(testRange, get("y")).value(); v != "1" {
 		t.Fatalf("y=%q", v)
 	}
-	left, it := 0, n.replica(testRange).seq.overlay.Writes()
+	left, it := 0, overlay.Writes(n.replica(testRange).seq.overlay)
 	for ok := it.First(); ok; ok = it.Next() {
 		left++
 	}

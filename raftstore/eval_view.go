@@ -79,7 +79,7 @@ func (v *view) scan(span keys.Span, f func(record) bool) error {
 	// that expire between v.logged and v.at must be visited, so that expired notes them.
 	it := engine.NewLiveIterator(v.store.engine, engine.IterOptions{Span: storefmt.DataSpan(span), Seq: v.seq}, v.logged, v.store.gaps)
 	defer it.Close()
-	ov := v.overlay.Writes()
+	ov := overlay.Writes(v.overlay)
 	ovOK := ov.Seek(string(span.Start)) && span.Contains([]byte(ov.Key()))
 	for it.Valid() || ovOK && it.Err() == nil {
 		order := -1 // engine first
@@ -194,7 +194,7 @@ func (v *view) records(kind keyrecord.Kind, span keys.Span, f func(*keyrecord.Re
 	span = keyrecord.KindSpan(kind, span)
 	it := v.store.engine.NewIterator(engine.IterOptions{Span: storefmt.RecordSpan(span), Seq: v.seq})
 	defer it.Close()
-	ov := v.overlay.Records()
+	ov := overlay.Records(v.overlay)
 	pending := ov.Seek(string(span.Start)) && span.Contains([]byte(ov.Key()))
 	for it.Valid() || pending && it.Err() == nil {
 		order := -1 // the engine's record comes first

@@ -5,11 +5,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/tail"
 )
@@ -50,13 +49,13 @@ type feeds struct {
 	parkedBytes atomic.Int64
 
 	mu   sync.Mutex
-	open btree.Map[ids.RangeID, *rangeFeed]
+	open ordered.Map[ids.RangeID, *rangeFeed]
 }
 
 func (f *feeds) all() []*rangeFeed {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.open.Values()
+	return ordered.AsMap(&f.open).Values()
 }
 
 // Watchers returns the number of requests that are parked until a key changes.
@@ -78,7 +77,7 @@ func (r *Replica) openFeed() *rangeFeed {
 		r.mu.feed = &rangeFeed{r: r, Tail: tail.New[*feedRequest](s.applied.TS, &all.budget), applied: s.applied.TS}
 		r.mu.feed.used.Store(now)
 		all.mu.Lock()
-		all.open.Set(r.id, r.mu.feed)
+		ordered.AsMap(&all.open).Set(r.id, r.mu.feed)
 		all.mu.Unlock()
 	}
 	return r.mu.feed
@@ -99,8 +98,8 @@ func (r *Replica) closeFeedLocked() (woken tail.Woken[*feedRequest]) {
 	}
 	r.mu.feed = nil
 	all.mu.Lock()
-	if open, _ := all.open.Get(r.id); open == f { // the range may have a new replica here already
-		all.open.Delete(r.id)
+	if open, _ := ordered.AsMap(&all.open).Get(r.id); open == f { // the range may have a new replica here already
+		ordered.AsMap(&all.open).Delete(r.id)
 	}
 	all.mu.Unlock()
 	return f.Close()

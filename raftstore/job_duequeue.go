@@ -6,12 +6,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -69,7 +68,7 @@ type dueQueue struct {
 		leads uint64
 		open  bool
 		// waiting has the records by due time and key, and dueAt their due times by key.
-		waiting btree.Map[string, dueRecord]
+		waiting ordered.Map[string, dueRecord]
 		dueAt   map[string]hlc.Timestamp
 		// started has the revisions of the records that are being acted on, by key.
 		started map[string]uint64
@@ -85,7 +84,7 @@ type dueQueue struct {
 type dueQueues struct {
 	bytes  atomic.Int64
 	mu     sync.Mutex
-	active btree.Map[ids.RangeID, *dueQueue]
+	active ordered.Map[ids.RangeID, *dueQueue]
 	// sweeper does for user records that expire what the due queues do for key records that are due.
 	sweeper sweeper
 }
@@ -115,7 +114,7 @@ func (a *dueQueue) clearLocked() {
 	a.r.store.dueQueues.bytes.Add(-a.mu.bytes)
 	a.mu.leads++
 	a.mu.open, a.mu.reading, a.mu.unread, a.mu.bytes, a.mu.beyond = false, false, false, 0, ""
-	a.mu.waiting.Clear()
+	ordered.AsMap(&a.mu.waiting).Clear()
 	a.mu.dueAt, a.mu.started = make(map[string]hlc.Timestamp), make(map[string]uint64)
 }
 
@@ -137,21 +136,21 @@ func (a *dueQueue) addLocked(key string, d dueRecord) {
 	if a.mu.beyond != "" && place >= a.mu.beyond {
 		return
 	}
-	a.mu.waiting.Set(place, d)
+	ordered.AsMap(&a.mu.waiting).Set(place, d)
 	a.mu.dueAt[key] = d.due
 	a.count(int64(len(key)) + dueOverhead)
-	for n := a.mu.waiting.Len(); n > maxDueRecords || n > minDueRecords && a.r.store.dueQueues.bytes.Load() > a.r.store.opts.WaitingBytes; n-- {
-		last, dropped, _ := a.mu.waiting.PopMax()
+	for n := ordered.AsMap(&a.mu.waiting).Len(); n > maxDueRecords || n > minDueRecords && a.r.store.dueQueues.bytes.Load() > a.r.store.opts.WaitingBytes; n-- {
+		last, dropped, _ := ordered.AsMap(&a.mu.waiting).PopMax()
 		delete(a.mu.dueAt, dropped.engineKey())
 		a.count(-int64(len(last)-8) - dueOverhead)
 		a.mu.beyond = last
 	}
-	invariant.Check(a.mu.waiting.Len() == len(a.mu.dueAt), "the two indexes of a due queue differ")
+	invariant.Check(ordered.AsMap(&a.mu.waiting).Len() == len(a.mu.dueAt), "the two indexes of a due queue differ")
 }
 
 func (a *dueQueue) removeLocked(key string) {
 	if due, ok := a.mu.dueAt[key]; ok {
-		a.mu.waiting.Delete(placeOf(due, key))
+		ordered.AsMap(&a.mu.waiting).Delete(placeOf(due, key))
 		delete(a.mu.dueAt, key)
 		a.count(-int64(len(key)) - dueOverhead)
 	}
@@ -296,7 +295,7 @@ func (a *dueQueue) start() {
 	a.mu.Lock()
 	leads := a.mu.leads
 	for len(a.mu.started) < maxStarted {
-		_, d, ok := a.mu.waiting.Min()
+		_, d, ok := ordered.AsMap(&a.mu.waiting).Min()
 		if !ok || d.due > now {
 			break
 		}
@@ -305,7 +304,7 @@ func (a *dueQueue) start() {
 		a.mu.started[key] = d.revision
 		starting = append(starting, d)
 	}
-	if a.mu.waiting.Len() == 0 && a.mu.beyond != "" {
+	if ordered.AsMap(&a.mu.waiting).Len() == 0 && a.mu.beyond != "" {
 		a.mu.unread = true
 	}
 	a.mu.Unlock()
@@ -346,7 +345,7 @@ func (a *dueQueue) reschedule() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	next := hlc.Timestamp(0)
-	if _, d, ok := a.mu.waiting.Min(); ok && len(a.mu.started) < maxStarted {
+	if _, d, ok := ordered.AsMap(&a.mu.waiting).Min(); ok && len(a.mu.started) < maxStarted {
 		next = d.due
 	}
 	if a.mu.unread {
@@ -354,9 +353,9 @@ func (a *dueQueue) reschedule() {
 	}
 	a.next.Store(uint64(next))
 	if next == 0 {
-		s.dueQueues.active.Delete(a.r.id)
+		ordered.AsMap(&s.dueQueues.active).Delete(a.r.id)
 	} else {
-		s.dueQueues.active.Set(a.r.id, a)
+		ordered.AsMap(&s.dueQueues.active).Set(a.r.id, a)
 	}
 }
 
@@ -366,13 +365,13 @@ func (s *Store) tickDueQueues() {
 		s.dueQueues.sweeper.plan(s)
 	}
 	s.dueQueues.mu.Lock()
-	if s.dueQueues.active.Len() == 0 || !s.clock.Anchored() {
+	if ordered.AsMap(&s.dueQueues.active).Len() == 0 || !s.clock.Anchored() {
 		s.dueQueues.mu.Unlock()
 		return
 	}
 	now := uint64(s.clock.Now())
 	var due []*dueQueue
-	s.dueQueues.active.Scan(func(_ ids.RangeID, a *dueQueue) bool {
+	ordered.AsMap(&s.dueQueues.active).Scan(func(_ ids.RangeID, a *dueQueue) bool {
 		if a.next.Load() <= now {
 			due = append(due, a)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
@@ -120,10 +121,10 @@ func TestDueQueueIsBounded(t *testing.T) {
 		c.setRecords(testRange, c.dueTask("k", fmt.Sprintf("%02d", i), 10*time.Second+time.Duration(tasks-i)*time.Millisecond))
 	}
 	a := &n.replica(testRange).dueQueue
-	if kept := a.mu.waiting.Len(); kept != minDueRecords {
+	if kept := ordered.AsMap(&a.mu.waiting).Len(); kept != minDueRecords {
 		t.Errorf("the agenda keeps %d records", kept)
 	}
-	if _, first, _ := a.mu.waiting.Min(); string(first.id) != fmt.Sprint(tasks-1) {
+	if _, first, _ := ordered.AsMap(&a.mu.waiting).Min(); string(first.id) != fmt.Sprint(tasks-1) {
 		t.Errorf("the next record is %s", first.id)
 	}
 	// What was started stays in the engine here, because nothing deletes it. So the handler deletes it.
@@ -139,8 +140,8 @@ func TestDueQueueIsBounded(t *testing.T) {
 	if len(slices.Compact(started)) != tasks || len(started) != tasks {
 		t.Errorf("%d tasks were started, %d of them different", len(started), len(slices.Compact(started)))
 	}
-	if a.mu.bytes != 0 || n.dueQueues.bytes.Load() != n.opts.WaitingBytes || n.dueQueues.active.Len() != 0 {
-		t.Errorf("an empty agenda counts %d bytes, and %d agendas are active", a.mu.bytes, n.dueQueues.active.Len())
+	if a.mu.bytes != 0 || n.dueQueues.bytes.Load() != n.opts.WaitingBytes || ordered.AsMap(&n.dueQueues.active).Len() != 0 {
+		t.Errorf("an empty agenda counts %d bytes, and %d agendas are active", a.mu.bytes, ordered.AsMap(&n.dueQueues.active).Len())
 	}
 }
 

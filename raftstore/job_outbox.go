@@ -6,11 +6,10 @@ import (
 	"iter"
 	"sync"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -31,7 +30,7 @@ type outbox struct {
 		// span is the part of the key space for which the index is complete; nil: it has not been filled.
 		span *keys.Span
 		// messages has them by the keys of their records.
-		messages btree.Map[string, waitingMessage]
+		messages ordered.Map[string, waitingMessage]
 		// partsBytes has the size of these messages for each window job that has any.
 		partsBytes map[string]int
 		// delivered has the keys of the records that were deleted while the older messages are being read.
@@ -63,12 +62,12 @@ func (o *outbox) reset(open bool) {
 	defer o.mu.Unlock()
 	o.mu.leads++
 	o.mu.open, o.mu.filling, o.mu.span, o.mu.delivered = open, false, nil, nil
-	o.mu.messages.Clear()
+	ordered.AsMap(&o.mu.messages).Clear()
 	o.mu.partsBytes = nil
 }
 
 func (o *outbox) addLocked(key string, m waitingMessage) {
-	if _, known := o.mu.messages.Set(key, m); known || m.job == nil {
+	if _, known := ordered.AsMap(&o.mu.messages).Set(key, m); known || m.job == nil {
 		return
 	}
 	if o.mu.partsBytes == nil {
@@ -81,7 +80,7 @@ func (o *outbox) removeLocked(key string) {
 	if o.mu.delivered != nil {
 		o.mu.delivered[key] = true
 	}
-	if m, _ := o.mu.messages.Delete(key); m.job != nil {
+	if m, _ := ordered.AsMap(&o.mu.messages).Delete(key); m.job != nil {
 		if o.mu.partsBytes[string(m.job)] -= m.bytes; o.mu.partsBytes[string(m.job)] == 0 {
 			delete(o.mu.partsBytes, string(m.job))
 		}
@@ -192,7 +191,7 @@ func (r *Replica) outboxFor(span keys.Span) (iter.Seq2[string, waitingMessage], 
 	if o.mu.span == nil || !o.mu.span.ContainsSpan(span) {
 		return nil, nil
 	}
-	index, span := o.mu.messages.Copy(), keyrecord.KindSpan(keyrecord.Outbox, span) // a copy costs next to nothing
+	index, span := ordered.AsMap(&o.mu.messages).Copy(), keyrecord.KindSpan(keyrecord.Outbox, span) // a copy costs next to nothing
 	return func(yield func(string, waitingMessage) bool) {
 		index.Ascend(string(span.Start), func(key string, m waitingMessage) bool { return key < string(span.End) && yield(key, m) })
 	}, nil
@@ -218,13 +217,15 @@ func (r *Replica) fillOutbox() error {
 	if desc == nil {
 		return nil
 	}
-	var found btree.Map[string, waitingMessage]
-	err := s.readWaiting(seq, desc.Span, func(rec *keyrecord.Record, m waitingMessage) { found.Load(string(rec.EncodeKey()), m) })
+	var found ordered.Map[string, waitingMessage]
+	err := s.readWaiting(seq, desc.Span, func(rec *keyrecord.Record, m waitingMessage) {
+		ordered.AsMap(&found).Load(string(rec.EncodeKey()), m)
+	})
 	s.yield()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if err == nil && o.mu.leads == leads {
-		for key, m := range found.Scan {
+		for key, m := range ordered.AsMap(&found).Scan {
 			if !o.mu.delivered[key] {
 				o.addLocked(key, m)
 			}

@@ -7,11 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
@@ -41,7 +40,7 @@ type taskWaiters struct {
 	count atomic.Int32 // of parked, so that an entry costs one load while nobody waits
 	mu    sync.Mutex
 	// parked is ordered by range, task and number.
-	parked btree.Map[string, *taskWaiter]
+	parked ordered.Map[string, *taskWaiter]
 	number uint64
 }
 
@@ -58,12 +57,12 @@ func (t *taskWaiters) park(w *taskWaiter) bool {
 	prefix := waitersOfTask(w.r.id, keyrecord.EncodeKey(keyrecord.Task, task.Key, task.Id))
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.parked.Len() >= maxTaskWaiters {
+	if ordered.AsMap(&t.parked).Len() >= maxTaskWaiters {
 		return false
 	}
 	t.number++
 	w.place = string(binary.BigEndian.AppendUint64(prefix, t.number))
-	t.parked.Set(w.place, w)
+	ordered.AsMap(&t.parked).Set(w.place, w)
 	t.count.Add(1)
 	return true
 }
@@ -76,7 +75,7 @@ func (t *taskWaiters) take(prefix string, due func(*taskWaiter) bool) (out []*ta
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.parked.Ascend(prefix, func(place string, w *taskWaiter) bool {
+	ordered.AsMap(&t.parked).Ascend(prefix, func(place string, w *taskWaiter) bool {
 		if !strings.HasPrefix(place, prefix) {
 			return false
 		}
@@ -86,7 +85,7 @@ func (t *taskWaiters) take(prefix string, due func(*taskWaiter) bool) (out []*ta
 		return true
 	})
 	for _, w := range out {
-		t.parked.Delete(w.place)
+		ordered.AsMap(&t.parked).Delete(w.place)
 	}
 	t.count.Add(-int32(len(out)))
 	return out

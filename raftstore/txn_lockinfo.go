@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 )
@@ -133,7 +134,7 @@ func (s *Store) OldTransactions(age time.Duration, limit int, done func([]OldTra
 func (a *dueQueue) mayHaveRecords() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.mu.open && (a.mu.waiting.Len() > 0 || len(a.mu.started) > 0 || a.mu.unread || a.mu.reading)
+	return a.mu.open && (ordered.AsMap(&a.mu.waiting).Len() > 0 || len(a.mu.started) > 0 || a.mu.unread || a.mu.reading)
 }
 
 // unlockRecords calls f with the outbox records of transactions, until it returns false. Their Due is the commit's timestamp.

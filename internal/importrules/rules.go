@@ -303,6 +303,11 @@ type owner struct {
 var owners = []owner{
 	{imports: []string{"github.com/dgraph-io/badger", "github.com/dgraph-io/ristretto"}, components: []string{"raftstore/engine"}},
 	{imports: []string{"go.etcd.io/raft"}, components: []string{"raftstore"}},
+	// Other packages hold B-trees through internal/ordered, so that their importers do not compile the trees again.
+	{
+		imports:    []string{"github.com/tidwall/btree"},
+		components: []string{"internal/ordered", "raftstore/engine", "raftstore/internal/overlay"}, tests: true,
+	},
 	{imports: []string{"github.com/hashicorp"}, components: []string{"server"}},
 	{imports: []string{"github.com/tetratelabs/wazero"}, components: []string{"udf"}},
 	{

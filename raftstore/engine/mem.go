@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 // Memory is an Engine without a disk: deterministic, cheap to copy, and able to crash. Simulation and tests use it in
@@ -24,7 +25,7 @@ type Memory struct {
 
 	mu struct {
 		sync.Mutex
-		tree      *btree.BTreeG[memKey]
+		tree      *ordered.Set[memKey]
 		maxSeq    ids.Seq
 		synced    ids.Seq // highest sequence that Sync made durable
 		unsynced  []Batch // applied since the last Sync, in order, including those of a failed Apply
@@ -81,10 +82,10 @@ func NewMemory(limits Limits) *Memory {
 	return m
 }
 
-func newMemTree() *btree.BTreeG[memKey] {
+func newMemTree() *ordered.Set[memKey] {
 	less := func(a, b memKey) bool { return bytes.Compare(a.key, b.key) < 0 }
 	// Small nodes: a write after an iterator was opened copies the nodes on its path.
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true, Degree: 8})
+	return (*ordered.Set[memKey])(btree.NewBTreeGOptions(less, btree.Options{NoLocks: true, Degree: 8}))
 }
 
 // FailNext makes the next call of op return err, once; a nil err cancels that.
@@ -153,7 +154,7 @@ func cloneBatch(b *Batch) Batch {
 // write makes a batch visible; it keeps the batch's slices. REQUIRES: mu.
 func (m *Memory) write(b *Batch) {
 	for _, o := range b.Ops {
-		k, _ := m.mu.tree.Get(memKey{key: o.Key})
+		k, _ := ordered.AsSet(m.mu.tree).Get(memKey{key: o.Key})
 		if n := len(k.versions); n > 0 && k.versions[n-1].seq >= b.Seq {
 			panic(fmt.Sprintf("engine: key %q has version %d and is written at %d: twice in a batch?", o.Key, k.versions[n-1].seq, b.Seq))
 		}
@@ -161,7 +162,7 @@ func (m *Memory) write(b *Batch) {
 			k.key = o.Key
 		}
 		k.versions = append(m.trim(k), memVersion{seq: b.Seq, value: o.Value, deleted: o.Delete})
-		m.mu.tree.Set(k)
+		ordered.AsSet(m.mu.tree).Set(k)
 		m.mu.bytes += o.Bytes()
 	}
 	m.mu.maxSeq = b.Seq
@@ -203,7 +204,7 @@ func (m *Memory) Get(key []byte, seq ids.Seq) ([]byte, ids.Seq, bool, error) {
 	if seq < m.mu.discard {
 		return nil, 0, false, &DiscardedError{Seq: seq, Discard: m.mu.discard}
 	}
-	k, _ := m.mu.tree.Get(memKey{key: key})
+	k, _ := ordered.AsSet(m.mu.tree).Get(memKey{key: key})
 	v, ok := k.at(seq)
 	if !ok || v.deleted {
 		return nil, v.seq, false, nil
@@ -221,7 +222,7 @@ func (m *Memory) NewIterator(o IterOptions) Iterator {
 		it.err = &DiscardedError{Seq: o.Seq, Discard: m.mu.discard}
 		return it
 	}
-	it.walk = m.mu.tree.Copy().Iter()
+	it.walk = ordered.AsSet(m.mu.tree).Copy().Iter()
 	it.rewind()
 	return it
 }
@@ -229,7 +230,7 @@ func (m *Memory) NewIterator(o IterOptions) Iterator {
 // Versions implements Engine.
 func (m *Memory) Versions(span keys.Span, after, upTo ids.Seq, f func(Record) bool) error {
 	m.mu.Lock()
-	discard, tree := m.mu.discard, m.mu.tree.Copy()
+	discard, tree := m.mu.discard, ordered.AsSet(m.mu.tree).Copy()
 	m.mu.Unlock()
 	if after < discard {
 		return &DiscardedError{Seq: after, Discard: discard}

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 // Random is the part of math/rand and math/rand/v2 that Crash draws from.
@@ -26,7 +27,7 @@ func (m *Memory) crash(rng Random, torn bool) *Memory {
 	out := NewMemory(m.limits)
 	out.mu.maxSeq = m.mu.synced
 	out.mu.synced = m.mu.synced
-	m.mu.tree.Scan(func(k memKey) bool {
+	ordered.AsSet(m.mu.tree).Scan(func(k memKey) bool {
 		out.keep(k, k.versions[:k.upTo(m.mu.synced)])
 		return true
 	})
@@ -53,7 +54,7 @@ func (m *Memory) keep(k memKey, versions []memVersion) {
 	}
 	// Keys come in ascending order. The versions are shared with the old engine; the capacity ends with the slice, so
 	// that appending copies.
-	m.mu.tree.Load(memKey{key: k.key, versions: versions[:len(versions):len(versions)]})
+	ordered.AsSet(m.mu.tree).Load(memKey{key: k.key, versions: versions[:len(versions):len(versions)]})
 	for _, v := range versions {
 		m.mu.bytes += int64(len(k.key)+len(v.value)) + OpOverhead
 	}
@@ -91,7 +92,7 @@ func survivors(n int, rng Random) []uint64 {
 func (m *Memory) Lose(key []byte) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, found := m.mu.tree.Delete(memKey{key: key})
+	_, found := ordered.AsSet(m.mu.tree).Delete(memKey{key: key})
 	return found
 }
 

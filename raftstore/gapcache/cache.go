@@ -6,11 +6,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -61,7 +60,7 @@ type Cache struct {
 	mu struct {
 		sync.Mutex
 		rand  *rand.Rand
-		gaps  *btree.BTreeG[*gap] // disjoint, by start
+		gaps  *ordered.Set[*gap] // disjoint, by start
 		bytes int64
 		hints []hint
 		// searching: Options.Search was called, and Begin has not returned false since. search is the running search.
@@ -86,7 +85,7 @@ func New(o Options) *Cache {
 	}
 	c := &Cache{o: o}
 	c.mu.rand = rand.New(rand.NewPCG(o.Seed, o.Seed>>1))
-	c.mu.gaps = btree.NewBTreeGOptions(func(a, b *gap) bool { return bytes.Compare(a.Span.Start, b.Span.Start) < 0 }, btree.Options{NoLocks: true})
+	c.mu.gaps = ordered.NewSet(func(a, b *gap) bool { return bytes.Compare(a.Span.Start, b.Span.Start) < 0 })
 	return c
 }
 
@@ -124,9 +123,9 @@ func (c *Cache) Find(key []byte, seq ids.Seq, at hlc.Timestamp, reverse bool) (o
 		return true
 	}
 	if reverse {
-		c.mu.gaps.Descend(g, extend)
+		ordered.AsSet(c.mu.gaps).Descend(g, extend)
 	} else {
-		c.mu.gaps.Ascend(g, extend)
+		ordered.AsSet(c.mu.gaps).Ascend(g, extend)
 	}
 	c.mu.stats.Passed++
 	return out, true
@@ -145,7 +144,7 @@ func (c *Cache) holder(key []byte) *gap {
 // before returns the last gap that starts at or below a key, or nil.
 func (c *Cache) before(key []byte) (found *gap) {
 	c.mu.probe.Span.Start = key
-	c.mu.gaps.Descend(&c.mu.probe, func(g *gap) bool {
+	ordered.AsSet(c.mu.gaps).Descend(&c.mu.probe, func(g *gap) bool {
 		found = g
 		return false
 	})
@@ -155,7 +154,7 @@ func (c *Cache) before(key []byte) (found *gap) {
 // behind returns the first gap that starts at or above a key, or nil.
 func (c *Cache) behind(key []byte) (found *gap) {
 	c.mu.probe.Span.Start = key
-	c.mu.gaps.Ascend(&c.mu.probe, func(g *gap) bool {
+	ordered.AsSet(c.mu.gaps).Ascend(&c.mu.probe, func(g *gap) bool {
 		found = g
 		return false
 	})
@@ -227,7 +226,7 @@ func (c *Cache) put(key []byte) {
 }
 
 func (c *Cache) keep(g *gap) {
-	c.mu.gaps.Set(g)
+	ordered.AsSet(c.mu.gaps).Set(g)
 	c.mu.bytes += g.size()
 	c.mu.stats.Dead += int64(g.dead)
 	for c.mu.bytes > maxBytes {
@@ -236,7 +235,7 @@ func (c *Cache) keep(g *gap) {
 }
 
 func (c *Cache) drop(g *gap) {
-	c.mu.gaps.Delete(g)
+	ordered.AsSet(c.mu.gaps).Delete(g)
 	c.mu.bytes -= g.size()
 	c.mu.stats.Dead -= int64(g.dead)
 }
@@ -250,7 +249,8 @@ func (g *gap) size() int64 { return int64(overhead + len(g.Span.Start) + len(g.S
 func (c *Cache) evict() {
 	var least *gap
 	for range candidates {
-		if g, _ := c.mu.gaps.GetAt(c.mu.rand.IntN(c.mu.gaps.Len())); least == nil || g.dead < least.dead {
+		gaps := ordered.AsSet(c.mu.gaps)
+		if g, _ := gaps.GetAt(c.mu.rand.IntN(gaps.Len())); least == nil || g.dead < least.dead {
 			least = g
 		}
 	}
@@ -267,7 +267,7 @@ func (c *Cache) Merge(discard ids.Seq, oldest hlc.Timestamp) {
 	defer c.mu.Unlock()
 	var some []*gap
 	c.mu.probe.Span.Start = c.mu.mergeFrom
-	c.mu.gaps.Ascend(&c.mu.probe, func(g *gap) bool {
+	ordered.AsSet(c.mu.gaps).Ascend(&c.mu.probe, func(g *gap) bool {
 		some = append(some, g)
 		return len(some) < mergeStep
 	})
@@ -300,12 +300,14 @@ func (c *Cache) join(parts []*gap) {
 }
 
 // updateWatching sets watching. REQUIRES: mu.
-func (c *Cache) updateWatching() { c.watching.Store(c.mu.gaps.Len() > 0 || c.mu.search != nil) }
+func (c *Cache) updateWatching() {
+	c.watching.Store(ordered.AsSet(c.mu.gaps).Len() > 0 || c.mu.search != nil)
+}
 
 // Stats returns the cache's statistics.
 func (c *Cache) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.stats.Gaps = int64(c.mu.gaps.Len())
+	c.mu.stats.Gaps = int64(ordered.AsSet(c.mu.gaps).Len())
 	return c.mu.stats
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -73,7 +74,7 @@ func (c *Cache) Longest(n int) (starts [][]byte) {
 	}
 	var runs []run
 	c.mu.Lock()
-	c.mu.gaps.Scan(func(g *gap) bool {
+	ordered.AsSet(c.mu.gaps).Scan(func(g *gap) bool {
 		if last := len(runs) - 1; last >= 0 && bytes.Equal(runs[last].end, g.Span.Start) {
 			runs[last].end, runs[last].dead = g.Span.End, runs[last].dead+g.dead
 		} else {

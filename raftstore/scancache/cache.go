@@ -6,11 +6,10 @@ import (
 	"math/rand/v2"
 	"sync"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -49,17 +48,17 @@ type Cache struct {
 	mu struct {
 		sync.Mutex
 		rand  *rand.Rand
-		open  *btree.BTreeG[*block] // open blocks by start; disjoint
-		past  *btree.BTreeG[*block] // ended blocks by start, then by age
-		live  []*block              // the blocks of open, in no order
-		ended []*block              // the blocks of past, in no order
+		open  *ordered.Set[*block] // open blocks by start; disjoint
+		past  *ordered.Set[*block] // ended blocks by start, then by age
+		live  []*block             // the blocks of open, in no order
+		ended []*block             // the blocks of past, in no order
 		// endedBytes is the size of all ended blocks.
 		endedBytes int64
 		born       uint64
 		fills      []*Fill
-		probe      block                // reused as a key for tree searches
-		cells      *btree.BTreeG[*cell] // by start; disjoint
-		tables     []*cell              // the cells that have columns, in no order
+		probe      block               // reused as a key for tree searches
+		cells      *ordered.Set[*cell] // by start; disjoint
+		tables     []*cell             // the cells that have columns, in no order
 		probeCell  cell
 		stats      Stats
 	}
@@ -85,19 +84,15 @@ func New(maxBytes int64, cellSize int, data byte, seed uint64) *Cache {
 	}
 	c := &Cache{maxBytes: maxBytes, data: data, cellSize: cellSize}
 	c.mu.rand = rand.New(rand.NewPCG(seed, seed>>1))
-	c.mu.open = newTree(func(a, b *block) bool { return bytes.Compare(a.span.Start, b.span.Start) < 0 })
-	c.mu.past = newTree(func(a, b *block) bool {
+	c.mu.open = ordered.NewSet(func(a, b *block) bool { return bytes.Compare(a.span.Start, b.span.Start) < 0 })
+	c.mu.past = ordered.NewSet(func(a, b *block) bool {
 		if n := bytes.Compare(a.span.Start, b.span.Start); n != 0 {
 			return n < 0
 		}
 		return a.born < b.born
 	})
-	c.mu.cells = newTree(func(a, b *cell) bool { return bytes.Compare(a.span.Start, b.span.Start) < 0 })
+	c.mu.cells = ordered.NewSet(func(a, b *cell) bool { return bytes.Compare(a.span.Start, b.span.Start) < 0 })
 	return c
-}
-
-func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
 // Part is the part of a block that lies in a span.
@@ -137,7 +132,7 @@ func (c *Cache) find(span keys.Span, seq ids.Seq, at hlc.Timestamp, strip int) (
 	}
 	steps := 0
 	c.mu.probe = block{span: span, born: math.MaxUint64}
-	c.mu.past.Descend(&c.mu.probe, func(b *block) bool {
+	ordered.AsSet(c.mu.past).Descend(&c.mu.probe, func(b *block) bool {
 		if b.span.Contains(span.Start) && b.shows(seq, at, strip) {
 			found = b
 		}
@@ -148,7 +143,7 @@ func (c *Cache) find(span keys.Span, seq ids.Seq, at hlc.Timestamp, strip int) (
 		return found, nil
 	}
 	gap, steps = span.End, 0
-	c.mu.open.Ascend(&c.mu.probe, func(b *block) bool {
+	ordered.AsSet(c.mu.open).Ascend(&c.mu.probe, func(b *block) bool {
 		steps++
 		switch {
 		case !span.Contains(b.span.Start):
@@ -168,7 +163,7 @@ func (c *Cache) find(span keys.Span, seq ids.Seq, at hlc.Timestamp, strip int) (
 // holder returns the open block that contains a key, or nil.
 func (c *Cache) holder(key []byte) (found *block) {
 	c.mu.probe.span.Start = key
-	c.mu.open.Descend(&c.mu.probe, func(b *block) bool {
+	ordered.AsSet(c.mu.open).Descend(&c.mu.probe, func(b *block) bool {
 		if b.span.Contains(key) {
 			found = b
 		}
@@ -190,7 +185,7 @@ func (c *Cache) Applied(batches []engine.Batch) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.open.Len() == 0 && len(c.mu.fills) == 0 && c.mu.cells.Len() == 0 {
+	if ordered.AsSet(c.mu.open).Len() == 0 && len(c.mu.fills) == 0 && ordered.AsSet(c.mu.cells).Len() == 0 {
 		return
 	}
 	for i := range batches {
@@ -225,7 +220,7 @@ func (c *Cache) keep(b *block) {
 		tree, list = c.mu.past, &c.mu.ended
 		c.mu.endedBytes += b.size()
 	}
-	tree.Set(b)
+	ordered.AsSet(tree).Set(b)
 	b.at = len(*list)
 	*list = append(*list, b)
 	c.mu.stats.Bytes += b.size()
@@ -242,7 +237,7 @@ func (c *Cache) drop(b *block) {
 		tree, list = c.mu.past, &c.mu.ended
 		c.mu.endedBytes -= b.size()
 	}
-	tree.Delete(b)
+	ordered.AsSet(tree).Delete(b)
 	l := *list
 	last := l[len(l)-1]
 	l[b.at], last.at = last, b.at

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/raftstore/engine"
 )
@@ -175,7 +176,7 @@ func (s *store) consistent() {
 	c := s.c
 	size, past := int64(0), int64(0)
 	var last []byte
-	c.mu.open.Scan(func(b *block) bool {
+	ordered.AsSet(c.mu.open).Scan(func(b *block) bool {
 		require.Zero(s.t, b.To)
 		require.GreaterOrEqual(s.t, bytes.Compare(b.span.Start, last), 0, "blocks without an end overlap")
 		last = b.span.End
@@ -183,7 +184,7 @@ func (s *store) consistent() {
 		require.Same(s.t, b, c.mu.live[b.at])
 		return true
 	})
-	c.mu.past.Scan(func(b *block) bool {
+	ordered.AsSet(c.mu.past).Scan(func(b *block) bool {
 		require.Greater(s.t, b.To, b.From)
 		past += b.size()
 		require.Same(s.t, b, c.mu.ended[b.at])
@@ -191,7 +192,7 @@ func (s *store) consistent() {
 	})
 	memory := int64(0)
 	last = nil
-	c.mu.cells.Scan(func(l *cell) bool {
+	ordered.AsSet(c.mu.cells).Scan(func(l *cell) bool {
 		require.GreaterOrEqual(s.t, bytes.Compare(l.span.Start, last), 0, "cells overlap")
 		require.False(s.t, l.span.Empty())
 		last = l.span.End
@@ -207,8 +208,8 @@ func (s *store) consistent() {
 	require.LessOrEqual(s.t, past, c.maxBytes/endedShare)
 	require.LessOrEqual(s.t, st.Bytes, c.maxBytes)
 	require.EqualValues(s.t, len(c.mu.live)+len(c.mu.ended), st.Blocks)
-	require.Equal(s.t, c.mu.open.Len(), len(c.mu.live))
-	require.Equal(s.t, c.mu.past.Len(), len(c.mu.ended))
+	require.Equal(s.t, ordered.AsSet(c.mu.open).Len(), len(c.mu.live))
+	require.Equal(s.t, ordered.AsSet(c.mu.past).Len(), len(c.mu.ended))
 }
 
 // TestD5ADeletedKeyStaysForThoseBefore plays the execution that breaks without the rule: b is deleted at 2, and a block

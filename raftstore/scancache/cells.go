@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 const (
@@ -336,7 +337,8 @@ func (c *Cache) remember(l *cell, r remembered) {
 func (c *Cache) trim() {
 	c.trimColumns()
 	for c.mu.stats.CellBytes > c.maxBytes/cellShare {
-		if victim, _ := c.mu.cells.GetAt(c.mu.rand.IntN(c.mu.cells.Len())); victim.table != nil {
+		cells := ordered.AsSet(c.mu.cells)
+		if victim, _ := cells.GetAt(c.mu.rand.IntN(cells.Len())); victim.table != nil {
 			c.dropResults(victim)
 		} else {
 			c.dropCell(victim)
@@ -365,7 +367,7 @@ func (c *Cache) dropResults(l *cell) {
 
 func (c *Cache) addCell(span keys.Span) *cell {
 	l := &cell{span: span}
-	c.mu.cells.Set(l)
+	ordered.AsSet(c.mu.cells).Set(l)
 	c.mu.stats.CellBytes += l.size()
 	return l
 }
@@ -374,14 +376,14 @@ func (c *Cache) dropCell(l *cell) {
 	l.changes++
 	c.dropTable(l)
 	c.dropResults(l)
-	c.mu.cells.Delete(l)
+	ordered.AsSet(c.mu.cells).Delete(l)
 	c.mu.stats.CellBytes -= l.bare()
 }
 
 // cellOf returns the cell that contains a key, or nil.
 func (c *Cache) cellOf(key []byte) (found *cell) {
 	c.mu.probeCell.span.Start = key
-	c.mu.cells.Descend(&c.mu.probeCell, func(l *cell) bool {
+	ordered.AsSet(c.mu.cells).Descend(&c.mu.probeCell, func(l *cell) bool {
 		if l.span.Contains(key) {
 			found = l
 		}
@@ -393,7 +395,7 @@ func (c *Cache) cellOf(key []byte) (found *cell) {
 // cellBefore returns the cell that ends at a key, or nil.
 func (c *Cache) cellBefore(key []byte) (found *cell) {
 	c.mu.probeCell.span.Start = key
-	c.mu.cells.Descend(&c.mu.probeCell, func(l *cell) bool {
+	ordered.AsSet(c.mu.cells).Descend(&c.mu.probeCell, func(l *cell) bool {
 		if bytes.Equal(l.span.End, key) {
 			found = l
 		}
@@ -405,7 +407,7 @@ func (c *Cache) cellBefore(key []byte) (found *cell) {
 // cellAfter returns the first cell that begins at a key or behind it, or nil.
 func (c *Cache) cellAfter(key []byte) (found *cell) {
 	c.mu.probeCell.span.Start = key
-	c.mu.cells.Ascend(&c.mu.probeCell, func(l *cell) bool {
+	ordered.AsSet(c.mu.cells).Ascend(&c.mu.probeCell, func(l *cell) bool {
 		found = l
 		return false
 	})
@@ -421,7 +423,7 @@ func (c *Cache) Remembered(span keys.Span, name string) (bytes uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.probeCell.span.Start = span.Start
-	c.mu.cells.Ascend(&c.mu.probeCell, func(l *cell) bool {
+	ordered.AsSet(c.mu.cells).Ascend(&c.mu.probeCell, func(l *cell) bool {
 		if !span.ContainsSpan(l.span) {
 			return false
 		}

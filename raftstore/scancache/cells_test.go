@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/raftstore/engine"
 )
@@ -199,12 +200,12 @@ func TestK4WritesReachTheCellsOfAnEmptyCache(t *testing.T) {
 // TestCellsAreCut: a cell that has grown is cut, and cells that have shrunk become one.
 func TestCellsAreCut(t *testing.T) {
 	s := fillCells(t)
-	before := s.c.mu.cells.Len()
+	before := ordered.AsSet(s.c.mu.cells).Len()
 	for i := range 400 {
 		s.apply(put(fmt.Sprintf("d/50%03d", i), "0123456789", 0))
 	}
 	s.all("f", s.seq)
-	grown := s.c.mu.cells.Len()
+	grown := ordered.AsSet(s.c.mu.cells).Len()
 	require.Greater(t, grown, before+3)
 	require.Equal(t, grown, s.all("f", s.seq))
 	for range 2 { // a write to a cell that has shrunk joins it with its neighbours
@@ -216,7 +217,7 @@ func TestCellsAreCut(t *testing.T) {
 		}
 		s.all("f", s.seq)
 	}
-	require.Equal(t, 1, s.c.mu.cells.Len())
+	require.Equal(t, 1, ordered.AsSet(s.c.mu.cells).Len())
 	require.Equal(t, 1, s.all("f", s.seq))
 }
 
@@ -229,7 +230,7 @@ func TestSmallReadersLeaveNoCells(t *testing.T) {
 	for i := range 99 {
 		s.checkCells(span(fmt.Sprintf("d/%02d", i), fmt.Sprintf("d/%02d", i+1)), span("d", "e"), "f", s.seq, 0)
 	}
-	require.Zero(t, s.c.mu.cells.Len())
+	require.Zero(t, ordered.AsSet(s.c.mu.cells).Len())
 }
 
 // TestReadersOfTheEndLeaveNoSmallCells: nor does a reader who begins near the end of the data.
@@ -242,7 +243,7 @@ func TestReadersOfTheEndLeaveNoSmallCells(t *testing.T) {
 		s.checkCells(span(fmt.Sprintf("d/%02d", i), "e"), span("d", "e"), "f", s.seq, 0)
 	}
 	s.all("f", s.seq)
-	require.Less(t, s.c.mu.cells.Len(), 10)
+	require.Less(t, ordered.AsSet(s.c.mu.cells).Len(), 10)
 }
 
 // TestTheSecondReaderKeepsNothing: a reader that has stopped early does not cut the cell that another one has made
@@ -271,7 +272,7 @@ func TestAMovingWindowLeavesFewCells(t *testing.T) {
 			s.all("f", s.seq)
 		}
 	}
-	require.Less(t, s.c.mu.cells.Len(), 20)
+	require.Less(t, ordered.AsSet(s.c.mu.cells).Len(), 20)
 }
 
 // TestASplitCutsItsCell: a cell that crosses the bounds of its range is replaced by one on each side.
@@ -284,7 +285,7 @@ func TestASplitCutsItsCell(t *testing.T) {
 		require.Equal(t, known+1, s.checkCells(side, side, "f", s.seq, 0))
 		s.consistent()
 	}
-	require.Equal(t, cells+1, s.c.mu.cells.Len())
+	require.Equal(t, cells+1, ordered.AsSet(s.c.mu.cells).Len())
 	require.Equal(t, cells+1, s.all("f", s.seq))
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -80,7 +81,7 @@ func TestColumnsStayWithinTheirShare(t *testing.T) {
 		r.End()
 
 		var want Stats
-		c.mu.cells.Scan(func(l *cell) bool {
+		ordered.AsSet(c.mu.cells).Scan(func(l *cell) bool {
 			if want.CellBytes += l.size(); l.table != nil {
 				require.Same(t, l, c.mu.tables[l.table.at])
 				want.CellBytes -= l.bare()

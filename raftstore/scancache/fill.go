@@ -4,11 +4,10 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/raftstore/engine"
 )
@@ -19,7 +18,7 @@ type Fill struct {
 	// span is the part that has not been added yet and may still be cached.
 	span keys.Span
 	// writes holds the first write to each key of span since Begin; nil if there were none.
-	writes *btree.BTreeG[keyWrite]
+	writes *ordered.Set[keyWrite]
 }
 
 type keyWrite struct {
@@ -56,16 +55,16 @@ func (f *Fill) record(key []byte, seq ids.Seq) {
 		return
 	}
 	if f.writes == nil {
-		f.writes = btree.NewBTreeGOptions(func(a, b keyWrite) bool { return bytes.Compare(a.key, b.key) < 0 }, btree.Options{NoLocks: true})
+		f.writes = ordered.NewSet(func(a, b keyWrite) bool { return bytes.Compare(a.key, b.key) < 0 })
 	}
 	n := keyWrite{key, seq}
-	if _, known := f.writes.Get(n); known {
+	if _, known := ordered.AsSet(f.writes).Get(n); known {
 		return // the first write counts, and sequences rise
 	}
 	n.key = bytes.Clone(key)
-	f.writes.Set(n)
-	if f.writes.Len() > maxWrites {
-		last, _ := f.writes.PopMax()
+	ordered.AsSet(f.writes).Set(n)
+	if ordered.AsSet(f.writes).Len() > maxWrites {
+		last, _ := ordered.AsSet(f.writes).PopMax()
 		f.span.End = last.key
 	}
 }
@@ -74,11 +73,11 @@ func (f *Fill) record(key []byte, seq ids.Seq) {
 // REQUIRES: the cache's lock.
 func (f *Fill) takeWrites(end []byte) (lowest ids.Seq) {
 	for f.writes != nil {
-		n, ok := f.writes.Min()
+		n, ok := ordered.AsSet(f.writes).Min()
 		if !ok || bytes.Compare(n.key, end) >= 0 {
 			break
 		}
-		f.writes.PopMin()
+		ordered.AsSet(f.writes).PopMin()
 		if lowest == 0 || n.seq < lowest {
 			lowest = n.seq
 		}
@@ -154,7 +153,7 @@ func (c *Cache) replace(b *block) bool {
 			take(o)
 		}
 	}
-	c.mu.open.Ascend(b, take)
+	ordered.AsSet(c.mu.open).Ascend(b, take)
 	for _, o := range overlapped {
 		c.drop(o)
 	}

@@ -116,7 +116,7 @@ var mutations = []mutant{
 		{"scancache/cache.go", "c.cellOf(key); l != nil {", "c.cellOf(key); l != nil && false {"},
 	}},
 	{name: "a cache without blocks does not look at writes (K4)", seeds: 100, edits: []edit{
-		{"scancache/cache.go", " && c.mu.cells.Len() == 0 {", " {"},
+		{"scancache/cache.go", " && ordered.AsSet(c.mu.cells).Len() == 0 {", " {"},
 	}},
 	{name: "a result is kept that a write has made old (K2)", seeds: 200, edits: []edit{
 		{"scancache/fill.go", "f.span.ContainsSpan(part) && f.takeWrites", "f.span.ContainsSpan(part) || f.takeWrites"},

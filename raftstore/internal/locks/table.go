@@ -4,9 +4,8 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
@@ -14,9 +13,9 @@ import (
 // Table has the locks of a range. A nil table has none, and can be read. Any number of goroutines may read a table that nobody
 // changes, and one of them may call After.
 type Table struct {
-	byID      btree.Map[string, *Lock]
-	exclusive btree.Map[string, *Lock] // by each of their keys
-	shared    btree.Map[string, *Lock] // those with spans, by id
+	byID      ordered.Map[string, *Lock]
+	exclusive ordered.Map[string, *Lock] // by each of their keys
+	shared    ordered.Map[string, *Lock] // those with spans, by id
 }
 
 // Len returns the number of locks.
@@ -24,14 +23,14 @@ func (t *Table) Len() int {
 	if t == nil {
 		return 0
 	}
-	return t.byID.Len()
+	return ordered.AsMap(&t.byID).Len()
 }
 
 // All yields the locks in the order of their ids.
 func (t *Table) All() iter.Seq[*Lock] {
 	return func(yield func(*Lock) bool) {
 		if t != nil {
-			t.byID.Scan(func(_ string, l *Lock) bool { return yield(l) })
+			ordered.AsMap(&t.byID).Scan(func(_ string, l *Lock) bool { return yield(l) })
 		}
 	}
 }
@@ -39,25 +38,25 @@ func (t *Table) All() iter.Seq[*Lock] {
 // Add adds a lock, in place of the one with the same id.
 func (t *Table) Add(l *Lock) {
 	t.Remove(l.ID)
-	t.byID.Set(string(l.ID), l)
+	ordered.AsMap(&t.byID).Set(string(l.ID), l)
 	for _, key := range l.Writes {
-		t.exclusive.Set(string(key), l)
+		ordered.AsMap(&t.exclusive).Set(string(key), l)
 	}
 	if len(l.Reads) > 0 {
-		t.shared.Set(string(l.ID), l)
+		ordered.AsMap(&t.shared).Set(string(l.ID), l)
 	}
 }
 
 // Remove removes the lock with an id, if there is one.
 func (t *Table) Remove(id []byte) {
-	l, ok := t.byID.Delete(string(id))
+	l, ok := ordered.AsMap(&t.byID).Delete(string(id))
 	if !ok {
 		return
 	}
 	for _, key := range l.Writes {
-		t.exclusive.Delete(string(key))
+		ordered.AsMap(&t.exclusive).Delete(string(key))
 	}
-	t.shared.Delete(string(id))
+	ordered.AsMap(&t.shared).Delete(string(id))
 }
 
 // Find returns the lock with an id; nil if there is none.
@@ -65,7 +64,7 @@ func (t *Table) Find(id []byte) *Lock {
 	if t == nil {
 		return nil
 	}
-	l, _ := t.byID.Get(string(id))
+	l, _ := ordered.AsMap(&t.byID).Get(string(id))
 	return l
 }
 
@@ -80,7 +79,7 @@ func (t *Table) Exclusive(key []byte) *Lock {
 	if t == nil {
 		return nil
 	}
-	l, _ := t.exclusive.Get(string(key))
+	l, _ := ordered.AsMap(&t.exclusive).Get(string(key))
 	return l
 }
 
@@ -90,7 +89,7 @@ func (t *Table) ExclusiveIn(span keys.Span) (found []*Lock) {
 		return nil
 	}
 	var seen map[*Lock]bool
-	t.exclusive.Ascend(string(span.Start), func(key string, l *Lock) bool {
+	ordered.AsMap(&t.exclusive).Ascend(string(span.Start), func(key string, l *Lock) bool {
 		if span.End != nil && key >= string(span.End) {
 			return false
 		}
@@ -118,7 +117,7 @@ func (t *Table) Conflicts(c *Claim) (found []*Lock) {
 	for _, span := range c.Reads {
 		found = append(found, t.ExclusiveIn(span)...)
 	}
-	t.shared.Scan(func(_ string, l *Lock) bool {
+	ordered.AsMap(&t.shared).Scan(func(_ string, l *Lock) bool {
 		if slices.ContainsFunc(c.Writes, l.Reading) {
 			found = append(found, l)
 		}
@@ -164,7 +163,9 @@ func (t *Table) copy() *Table {
 	if t == nil {
 		return &Table{}
 	}
-	return &Table{byID: *t.byID.Copy(), exclusive: *t.exclusive.Copy(), shared: *t.shared.Copy()}
+	return &Table{
+		byID: ordered.CopyMap(&t.byID), exclusive: ordered.CopyMap(&t.exclusive), shared: ordered.CopyMap(&t.shared),
+	}
 }
 
 // Within returns a new table with the locks whose first keys are in a span.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 
@@ -29,54 +30,55 @@ type Record struct {
 // Invariant: a write is never replaced by one of an earlier entry. Drop can therefore remove an applied entry's writes
 // without exposing a stale value in the engine.
 type Overlay struct {
-	writes  btree.Map[string, Write]
-	records btree.Map[string, Record]
+	writes  ordered.Map[string, Write]
+	records ordered.Map[string, Record]
 }
 
 // Clone returns a copy-on-write copy.
 func (o *Overlay) Clone() *Overlay {
-	out := &Overlay{writes: *o.writes.Copy()}
-	if o.records.Len() > 0 { // rare, and each copy slows a function call down
-		out.records = *o.records.Copy()
+	out := &Overlay{writes: ordered.CopyMap(&o.writes)}
+	if ordered.AsMap(&o.records).Len() > 0 { // rare, and each copy slows a function call down
+		out.records = ordered.CopyMap(&o.records)
 	}
 	return out
 }
 
 // Put adds a write. key is w.Key as a string, which some callers have already allocated.
 func (o *Overlay) Put(key string, w entry.DataWrite, at hlc.Timestamp, base uint64) {
-	old, _ := o.writes.Set(key, Write{w, at, base})
+	old, _ := ordered.AsMap(&o.writes).Set(key, Write{w, at, base})
 	invariant.Check(old.base <= base, "a pending write is replaced by one of an earlier entry")
 }
 
 // PutRecord adds a write of a key record.
 func (o *Overlay) PutRecord(key string, value []byte, base uint64) {
-	o.records.Set(key, Record{value, base})
+	ordered.AsMap(&o.records).Set(key, Record{value, base})
 }
 
 // Get returns the pending write of a key.
-func (o *Overlay) Get(key string) (Write, bool) { return o.writes.Get(key) }
+func (o *Overlay) Get(key string) (Write, bool) { return ordered.AsMap(&o.writes).Get(key) }
 
 // GetRecord returns the pending write of a key record.
-func (o *Overlay) GetRecord(key string) (Record, bool) { return o.records.Get(key) }
+func (o *Overlay) GetRecord(key string) (Record, bool) { return ordered.AsMap(&o.records).Get(key) }
 
-// Writes iterates over the writes of user data in key order.
-func (o *Overlay) Writes() btree.MapIter[string, Write] { return o.writes.Iter() }
+// Writes iterates over the writes of user data in key order. It is not a method, for the reason that package ordered
+// gives.
+func Writes(o *Overlay) btree.MapIter[string, Write] { return ordered.AsMap(&o.writes).Iter() }
 
 // Records iterates over the writes of key records in key order.
-func (o *Overlay) Records() btree.MapIter[string, Record] { return o.records.Iter() }
+func Records(o *Overlay) btree.MapIter[string, Record] { return ordered.AsMap(&o.records).Iter() }
 
 // Drop removes the writes of the entry with this base, except where a later entry has overwritten them.
 func (o *Overlay) Drop(e *entry.Batch, base uint64) {
 	for i := range e.Data {
 		k := string(e.Data[i].Key)
-		if w, ok := o.writes.Get(k); ok && w.base == base {
-			o.writes.Delete(k)
+		if w, ok := ordered.AsMap(&o.writes).Get(k); ok && w.base == base {
+			ordered.AsMap(&o.writes).Delete(k)
 		}
 	}
 	for i := range e.Records {
 		k := string(e.Records[i].Key)
-		if w, ok := o.records.Get(k); ok && w.base == base {
-			o.records.Delete(k)
+		if w, ok := ordered.AsMap(&o.records).Get(k); ok && w.base == base {
+			ordered.AsMap(&o.records).Delete(k)
 		}
 	}
 }

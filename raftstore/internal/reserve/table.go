@@ -7,9 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 const (
@@ -95,7 +94,7 @@ type Account struct {
 // which has to be called after any change.
 type Table struct {
 	account *Account
-	queues  btree.Map[string, *queue]
+	queues  ordered.Map[string, *queue]
 	// active has the queues with unanswered requests, and waiters is the number of those requests.
 	active  []*queue
 	waiters int
@@ -111,7 +110,7 @@ type Table struct {
 func NewTable(a *Account) *Table { return &Table{account: a} }
 
 // Empty reports whether no key is reserved or waited for.
-func (t *Table) Empty() bool { return t.queues.Len() == 0 }
+func (t *Table) Empty() bool { return ordered.AsMap(&t.queues).Len() == 0 }
 
 // Waiters returns the number of requests that are not answered yet.
 func (t *Table) Waiters() int { return t.waiters }
@@ -145,7 +144,7 @@ func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
 	q := t.queueOf(key)
 	if q == nil {
 		q = &queue{key: string(key)}
-		t.queues.Set(q.key, q)
+		ordered.AsMap(&t.queues).Set(q.key, q)
 	}
 	if !q.active {
 		q.active, t.active = true, append(t.active, q)
@@ -256,7 +255,7 @@ func (t *Table) Keep(span keys.Span) {
 func (t *Table) Clear() { t.loseIf(func(*Request) bool { return true }) }
 
 func (t *Table) queueOf(key []byte) *queue {
-	q, _ := t.queues.Get(string(key))
+	q, _ := ordered.AsMap(&t.queues).Get(string(key))
 	return q
 }
 
@@ -273,7 +272,7 @@ func (t *Table) find(key []byte, id ID) *Request {
 
 func (t *Table) loseIf(f func(*Request) bool) {
 	var lost []*Request
-	t.queues.Scan(func(_ string, q *queue) bool {
+	ordered.AsMap(&t.queues).Scan(func(_ string, q *queue) bool {
 		lost = q.collect(lost, f)
 		return true
 	})
@@ -298,7 +297,7 @@ func (t *Table) remove(r *Request) {
 		t.unblocked = t.unblocked || len(q.writers) > 0
 	}
 	if len(q.holders)+len(q.waiting) == 0 {
-		t.queues.Delete(q.key)
+		ordered.AsMap(&t.queues).Delete(q.key)
 	}
 	if t.byTxn[r.ID] = without(t.byTxn[r.ID], r); len(t.byTxn[r.ID]) == 0 {
 		delete(t.byTxn, r.ID)

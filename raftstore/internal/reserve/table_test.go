@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 func aged(age int) Txn { return Txn{ID: ID{byte(age), byte(age >> 8)}, Age: uint64(age), Run: 1} }
@@ -97,7 +99,7 @@ func TestNoDeadlock(t *testing.T) {
 					table.Renew(r.Txn, r.waiting, 0)
 				}
 				table.Advance(0, settled)
-				for _, q := range table.queues.Values() {
+				for _, q := range ordered.AsMap(&table.queues).Values() {
 					require.False(t, len(q.holders) > 1 && slices.ContainsFunc(q.holders, func(h *Request) bool { return !h.Shared }))
 				}
 			}

@@ -5,10 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 
@@ -37,8 +36,8 @@ type Index struct {
 	limit  int64
 
 	mu       sync.Mutex
-	byKey    btree.Map[string, hlc.Timestamp]
-	byTime   *btree.BTreeG[listed]
+	byKey    ordered.Map[string, hlc.Timestamp]
+	byTime   *ordered.Set[listed]
 	bytes    int64
 	unlisted hlc.Timestamp
 	quarter  hlc.Timestamp // see entry.Expiries
@@ -60,7 +59,7 @@ func earlier(a, b listed) bool {
 // The caller must close it.
 func NewIndex(state entry.Expiries, b *Budget, limit int64) *Index {
 	return &Index{
-		budget: b, limit: limit, byTime: btree.NewBTreeGOptions(earlier, btree.Options{NoLocks: true}),
+		budget: b, limit: limit, byTime: ordered.NewSet(earlier),
 		unlisted: state.First, quarter: state.Quarter, written: state.Written,
 	}
 }
@@ -70,8 +69,8 @@ func (x *Index) Close() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.count(-x.bytes)
-	x.byKey.Clear()
-	x.byTime.Clear()
+	ordered.AsMap(&x.byKey).Clear()
+	ordered.AsSet(x.byTime).Clear()
 	x.closed, x.scan = true, nil
 }
 
@@ -101,7 +100,7 @@ func (x *Index) Narrow(span keys.Span) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for {
-		key, _, ok := x.byKey.Max()
+		key, _, ok := ordered.AsMap(&x.byKey).Max()
 		if !ok || span.Contains([]byte(key)) {
 			return
 		}
@@ -113,7 +112,7 @@ func (x *Index) Narrow(span keys.Span) {
 func (x *Index) Expired(now hlc.Timestamp, most int, locked func(key []byte) bool) (found [][]byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.byTime.Scan(func(l listed) bool {
+	ordered.AsSet(x.byTime).Scan(func(l listed) bool {
 		if key := []byte(l.key); l.expires <= now && !locked(key) {
 			found = append(found, key)
 		}
@@ -158,7 +157,7 @@ func (x *Index) Hurry() {
 }
 
 func (x *Index) firstListed() hlc.Timestamp {
-	if l, ok := x.byTime.Min(); ok {
+	if l, ok := ordered.AsSet(x.byTime).Min(); ok {
 		return l.expires
 	}
 	return hlc.Max
@@ -169,15 +168,15 @@ func (x *Index) set(key string, expires hlc.Timestamp) {
 	if expires == 0 || x.closed {
 		return
 	}
-	x.byKey.Set(key, expires)
-	x.byTime.Set(listed{expires, key})
+	ordered.AsMap(&x.byKey).Set(key, expires)
+	ordered.AsSet(x.byTime).Set(listed{expires, key})
 	x.count(int64(len(key)) + keyOverhead)
 	x.trim()
 }
 
 func (x *Index) remove(key string) {
-	if expires, ok := x.byKey.Delete(key); ok {
-		x.byTime.Delete(listed{expires, key})
+	if expires, ok := ordered.AsMap(&x.byKey).Delete(key); ok {
+		ordered.AsSet(x.byTime).Delete(listed{expires, key})
 		x.count(-int64(len(key)) - keyOverhead)
 	}
 }
@@ -185,7 +184,7 @@ func (x *Index) remove(key string) {
 // trim drops the keys that expire last while the index has more than its share of an exhausted budget.
 func (x *Index) trim() {
 	for x.bytes > 0 && x.budget.bytes.Load() > x.limit && x.bytes*x.budget.indexes.Load() > x.limit {
-		l, _ := x.byTime.Max()
+		l, _ := ordered.AsSet(x.byTime).Max()
 		x.remove(l.key)
 		x.unlisted = min(x.unlisted, l.expires)
 		if x.scan != nil {

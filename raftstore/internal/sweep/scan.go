@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 // scan is what a scan of a range has found so far.
@@ -46,7 +47,7 @@ func (x *Index) Found(key []byte, bytes int, expires hlc.Timestamp) {
 	if expires >= s.unlisted {
 		return // the budget had no room for an earlier one
 	}
-	if _, ok := x.byKey.Get(string(key)); !ok { // otherwise the index may know a later write than the scan
+	if _, ok := ordered.AsMap(&x.byKey).Get(string(key)); !ok { // otherwise the index may know a later write than the scan
 		x.set(string(key), expires)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 
@@ -29,7 +30,7 @@ func TestNoRecordIsForgotten(t *testing.T) {
 		x.Wrote([]entry.DataWrite{{Key: []byte(key), Expires: expires}})
 		require.LessOrEqual(t, b.bytes.Load(), int64(limit))
 		for key, expires := range stored {
-			known, _ := x.byKey.Get(key)
+			known, _ := ordered.AsMap(&x.byKey).Get(key)
 			require.True(t, expires == 0 || known == expires || expires >= x.unlisted, "%s expires at %d", key, expires)
 		}
 	}
