@@ -177,7 +177,7 @@ func TestFillingTheCacheIsNoLoad(t *testing.T) {
 	piece := n.cmap.Tile(l.All())[0]
 	var now time.Time
 	loads := load.NewTracker(load.DefaultMaxRequests, 1, load.DefaultMinBusy, func() time.Time { return now })
-	runner := rangerun.New(n.store, n.clock, n.functions, loads, n.dispatcher.awaitLayout)
+	runner := rangerun.New(n.store, n.clock, n.functions, loads, n.dispatcher.Layout)
 	defer runner.Close()
 	workAfter := func(argument string) time.Duration {
 		d := piece.Route.Descriptor

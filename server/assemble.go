@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -23,6 +22,7 @@ import (
 	"github.com/locuskv/locus/server/gossip"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
@@ -68,9 +68,11 @@ func (n *Node) assemble(context.Context) error {
 	n.functions = functions.NewManager(functions.Config{
 		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(), lockfunc.Function())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
-		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), NeedRecords: n.needRecords, NeedProcedures: n.needProcedures,
-		NeedColumns: func() error { return n.gate.Refuse(version.Columns) },
-		List:        n.registered, Clock: boottime.Now, Refresh: n.refreshMap,
+		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir),
+		NeedRecords:    func() error { return n.gate.Refuse(version.Records) },
+		NeedProcedures: func() error { return n.gate.Refuse(version.Procedures) },
+		NeedColumns:    func() error { return n.gate.Refuse(version.Columns) },
+		List:           n.registered, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
 	})
 	n.preparer = functions.NewPreparer(n.functions, n.dir.File(datadir.PreparedFile), n.log)
@@ -110,7 +112,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
 		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat,
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
-		AdmitCall: n.ownCalls.admit, Carry: n.carry, RangeEnd: n.rangeEnd, NameKey: n.nameKey, OnContention: n.loads.Contended,
+		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, NameKey: n.nameKey, OnContention: n.loads.Contended,
 		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),
 	}
 }
@@ -160,23 +162,23 @@ func (n *Node) connectStore(s *raftstore.Store) {
 			n.moduleGC.Collect(list, n.wg.Go)
 		},
 	})
-	n.dispatcher = &dispatcher{
-		store: s, clock: n.clock, cmap: n.cmap, functions: n.functions, refetch: n.refetchKeyspaces,
-		pure: make(chan struct{}, 4*runtime.GOMAXPROCS(0)), needRecords: n.needRecords, needProcedures: n.needProcedures,
-		diskAdmission: &datadir.Admission{Self: n.ident.StoreID, Disk: n.disk, Map: n.cmap, Store: s}, loads: n.loads,
-		tracker: n.newTracker(),
-	}
-	n.dispatcher.procedures = n.newProcedureRunner(s)
-	n.ownCalls.d.Store(n.dispatcher)
-	n.runner = rangerun.New(naming.Store{Store: s, Guard: n.dispatcher.names()}, n.clock, n.functions, n.loads, n.dispatcher.awaitLayout)
+	n.diskAdmission = &datadir.Admission{Self: n.ident.StoreID, Disk: n.disk, Map: n.cmap, Store: s}
+	n.tracker, n.procedures = n.newTracker(), n.newProcedureRunner(s)
+	n.dispatcher = dispatch.New(dispatch.Config{
+		Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Refetch: n.refetchKeyspaces,
+		Functions: n.functions, Procedures: n.procedures, Disk: n.diskAdmission, Loads: n.loads, Tracker: n.tracker,
+	})
+	n.dispatching.Store(true)
+	names := naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}
+	n.runner = rangerun.New(naming.Store{Store: s, Guard: names}, n.clock, n.functions, n.loads, n.dispatcher.Layout)
 	n.runKeys = rangerun.NewKeyring(n.system, n.clock, n.log)
 	n.gateway = gateway.New(gateway.Options{Cluster: gatewayCluster{n}, Clock: n.clock, Keys: n.runKeys, WorkBytes: n.o.workBytes, PendingBytes: int(n.o.memoryPlan().Partials)})
 	n.jobs = jobhost.New(n.background, jobhost.Config{
 		Self: n.ident.StoreID, Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Log: n.log,
-		KV: n.system, Peers: n.peers, Functions: n.functions, Disk: n.dispatcher.diskAdmission,
+		KV: n.system, Peers: n.peers, Functions: n.functions, Disk: n.diskAdmission,
 		Pipelines: n.pipelines, Runner: n.runner, Ranges: gatewayCluster{n}, PartBytes: n.o.workBytes, BroadcastBytes: n.o.broadcastBytes,
 		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh,
-		Layout: n.dispatcher.awaitLayout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,
+		Layout: n.dispatcher.Layout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,
 	})
 	n.jobsReady.Store(true)
 }
@@ -188,7 +190,7 @@ func (n *Node) refreshMap() { n.reporter.Refresh() }
 type loopback struct{ n *Node }
 
 func (l loopback) Do(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
-	l.n.dispatcher.dispatch(ctx, req, fromNode, 0, done)
+	l.n.dispatcher.Do(ctx, req, dispatch.FromNode, done)
 }
 
 func (l loopback) RunRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {

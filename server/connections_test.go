@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/kvclient"
@@ -83,3 +84,8 @@ func TestHeartbeatsPassRangeFunctions(t *testing.T) {
 	require.NoError(t, err, "a call of the driver")
 	require.Equal(t, int64(calls), node.running.Load())
 }
+
+// fakeStore is a store without replicas.
+type fakeStore struct{}
+
+func (*fakeStore) Range(ids.RangeID) (raftstore.RangeInfo, bool) { return raftstore.RangeInfo{}, false }

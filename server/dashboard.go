@@ -57,14 +57,11 @@ func (s *nodeService) History(context.Context, *locuspb.HistoryRequest) (*locusp
 // takeReading reads the counters for the history. Unlike takeSample, it does not visit the ranges.
 func takeReading(n *Node) history.Reading {
 	r := history.Reading{
-		Requests: n.dispatcher.received.Load(), Stalled: make(map[string]time.Duration), DiskBytes: n.usedBytes(), MemoryBytes: history.MemoryBytes(),
+		Requests: n.dispatcher.Received(), Stalled: make(map[string]time.Duration), DiskBytes: n.usedBytes(), MemoryBytes: history.MemoryBytes(),
 	}
-	for kind := range requestKinds {
-		for i, count := range n.dispatcher.latencies[kind].Snapshot().Counts {
+	for _, h := range n.dispatcher.Durations() {
+		for i, count := range h.Counts {
 			r.Durations.Counts[i] += count
-			if kind == kindRun { // runs bypass the dispatcher, and all of them are timed
-				r.Requests += count
-			}
 		}
 	}
 	for _, stall := range n.store.FlowStats().Stalls {

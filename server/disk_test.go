@@ -2,106 +2,13 @@ package server
 
 import (
 	"errors"
-	"log/slog"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/datadir"
-	"github.com/locuskv/locus/server/internal/kvclient"
 )
-
-// ledStore has one range, with replicas on stores 1, 2 and 3, which it leads if leads is set.
-type ledStore struct {
-	*fakeStore
-	leads bool
-}
-
-func (s ledStore) Range(id ids.RangeID) (raftstore.RangeInfo, bool) {
-	d := &topology.Descriptor{ID: id}
-	for i := range 3 {
-		d.Replicas = append(d.Replicas, topology.Replica{Store: ids.StoreID(i + 1), ID: ids.ReplicaID(i + 1), Role: topology.Voter})
-	}
-	return raftstore.RangeInfo{Descriptor: d, Leaseholder: s.leads}, id == 7
-}
-
-// TestDiskFull: which requests are refused, and because of which stores.
-func TestDiskFull(t *testing.T) {
-	key := defaultLayout.Encode([]byte("a"))
-	put := &locuspb.Mutation{Key: key, Value: []byte("v")}
-	del := &locuspb.Mutation{Key: key, Delete: true}
-	write := func(w *locuspb.WriteRequest) *locuspb.Request {
-		return &locuspb.Request{RangeId: 7, Session: &locuspb.Session{}, Op: &locuspb.Request_Write{Write: w}}
-	}
-	call := func(function string, dry bool) *locuspb.Request {
-		c := &locuspb.CallRequest{Function: function, Key: key, Argument: []byte("1"), Codec: locuspb.Codec_JSON, DryRun: dry}
-		return &locuspb.Request{RangeId: 7, Session: &locuspb.Session{}, Op: &locuspb.Request_Call{Call: c}}
-	}
-	requests := map[string]*locuspb.Request{
-		"a put":              write(&locuspb.WriteRequest{Mutations: []*locuspb.Mutation{put}}),
-		"a batch with a put": write(&locuspb.WriteRequest{Mutations: []*locuspb.Mutation{del, put}}),
-		"a read-write call":  call("count", false),
-
-		"a delete":         write(&locuspb.WriteRequest{Mutations: []*locuspb.Mutation{del}}),
-		"conditions alone": write(&locuspb.WriteRequest{Conditions: []*locuspb.Condition{{Key: key}}}),
-		"a span's erasure": write(&locuspb.WriteRequest{DeleteSpan: true, Span: api.SpanToProto(defaultLayout.All())}),
-		"the cluster's own": write(&locuspb.WriteRequest{Mutations: []*locuspb.Mutation{
-			{Key: kvclient.SystemLayout.Encode([]byte("id/office")), Value: []byte("1")},
-		}}),
-		"a dry run": call("count", true),
-		"a get":     {RangeId: 7, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}},
-		"a scan":    {RangeId: 7, Op: &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{Span: api.SpanToProto(keys.KeySpan(key))}}},
-	}
-	adds := map[string]bool{"a put": true, "a batch with a put": true, "a read-write call": true}
-	own := datadir.NewDisk(func() (uint64, uint64, error) { return 1 << 40, 5, nil }, 1000, slog.New(slog.DiscardHandler))
-	for _, tc := range []struct {
-		name   string
-		leads  bool
-		disk   *datadir.Disk
-		others []*locuspb.NodeInfo
-		want   *api.DiskFullError
-	}{
-		{"room everywhere", true, plenty(), nil, nil},
-		{"this store", true, own, nil, &api.DiskFullError{Store: 1, Free: 5, Limit: 1000}},
-		{"this store, which does not lead", false, own, nil, nil},
-		{"a follower's", true, plenty(), []*locuspb.NodeInfo{{StoreId: 3, NearlyFull: true, AvailableBytes: 6, MinFreeBytes: 2000, State: "up"}}, &api.DiskFullError{Store: 3, Free: 6, Limit: 2000}},
-		{"a suspect follower's", true, plenty(), []*locuspb.NodeInfo{{StoreId: 3, NearlyFull: true, State: "suspect"}}, &api.DiskFullError{Store: 3}},
-		{"a dead follower's", true, plenty(), []*locuspb.NodeInfo{{StoreId: 3, NearlyFull: true, State: "dead"}}, nil},
-		{"another store's", true, plenty(), []*locuspb.NodeInfo{{StoreId: 4, NearlyFull: true, State: "up"}}, nil},
-		{"this store, by old news", true, plenty(), []*locuspb.NodeInfo{{StoreId: 1, NearlyFull: true, State: "up"}}, nil},
-	} {
-		fake := &fakeStore{}
-		fake.answerAll(&locuspb.Response{})
-		s := ledStore{fake, tc.leads}
-		d := newTestDispatcher(t, s)
-		d.diskAdmission = &datadir.Admission{Self: 1, Disk: tc.disk, Map: d.cmap, Store: s}
-		d.cmap.Apply(&locuspb.HeartbeatResponse{MapVersion: 2, Nodes: append(tc.others, &locuspb.NodeInfo{StoreId: 2, State: "up"})})
-		for name, req := range requests {
-			asked := fake.asked.Load()
-			resp := ask(t, d, fromNode, req)
-			if tc.want == nil || !adds[name] {
-				require.Nil(t, resp.Error, "%s, %s", tc.name, name)
-				require.Equal(t, asked+1, fake.asked.Load())
-				continue
-			}
-			require.Equal(t, tc.want, api.FromProto(resp.Error), "%s, %s", tc.name, name)
-			require.Equal(t, asked, fake.asked.Load(), "%s, %s: refused before anything is proposed", tc.name, name)
-		}
-		if tc.want != nil {
-			require.Equal(t, uint64(len(adds)), d.diskAdmission.Refused.Load())
-		}
-		// The error of an invalid request takes precedence.
-		bad := write(&locuspb.WriteRequest{Mutations: []*locuspb.Mutation{put, {Key: defaultLayout.Encode([]byte("b")), Value: []byte("v")}}})
-		require.Equal(t, uint32(api.CodeNotOneGroup), ask(t, d, fromClient, bad).Error.GetCode())
-	}
-}
 
 // TestDiskFullCluster: the disk of one of three nodes becomes nearly full, and then has room again. Meanwhile no
 // leaseholder accepts puts, and all accept reads, deletes and splits.

@@ -3,14 +3,14 @@
 //
 //	curl ──HTTP──▶ doors/http ──┐ (a client like any other)
 //	                            ▼
-//	clients ──gRPC──▶ locusService ─▶ batchStream ─▶ dispatcher ─▶ raftstore.Store ◀─ functions
+//	clients ──gRPC──▶ locusService ─▶ dispatch ─▶ raftstore.Store ◀─ functions
 //	                       ├─▶ gateway ─▶ kvclient ─▶ rangerun (range functions)
 //	                       ├─▶ jobhost (jobs and pipelines)
 //	                       └─▶ driverCall ─▶ heartbeat (placement driver)
 //	nodes ────gRPC──▶ nodeService ─▶ transport.Receiver ─▶ raftstore.Store
 //
 // The components are in the packages under internal/. None of them knows Node: each is given its dependencies in
-// assemble.go. Start reading at node.go (start-up), then assemble.go and dispatch.go (the path of a request).
+// assemble.go. Start reading at node.go (start-up), then assemble.go and internal/dispatch (the path of a request).
 //
 // # Start
 //
@@ -43,7 +43,7 @@
 //
 //   - A failed write or sync, or damage found on disk, ends the node (Wait): what it would acknowledge after that could
 //     be lost.
-//   - Every queue is bounded: a Batch stream by requests and bytes (batch.go), the transport by bytes, range functions
+//   - Every queue is bounded: a Batch stream by requests and bytes (dispatch), the transport by bytes, range functions
 //     and pure calls by slots, their streams by pages (gateway/stream.go). Beyond its bound a stream is not read, a
 //     message is dropped, a request is refused. The disk is bounded too: ranges with a replica on a store that is
 //     nearly full accept no puts (datadir).

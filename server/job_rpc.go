@@ -53,7 +53,7 @@ func (s *nodeService) KeepOutputs(_ context.Context, req *locuspb.KeepOutputsReq
 
 // QueryRows runs a pipeline for a client.
 func (s *locusService) QueryRows(req *locuspb.QueryRowsRequest, stream grpc.ServerStreamingServer[locuspb.QueryRowsResponse]) error {
-	tracked := s.n.dispatcher.tracker.Begin(stream.Context(), tracing.Description{
+	tracked := s.n.tracker.Begin(stream.Context(), tracing.Description{
 		Operation: "pipeline", Function: req.Pipeline.GetMap(), Key: req.Pipeline.GetSource().GetSpan().GetStart(), Traceparent: req.Traceparent,
 	})
 	tracked.Timeline().Rename(timeline.Ranges)

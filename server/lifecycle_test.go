@@ -524,12 +524,3 @@ func TestEvictedUnderCalls(t *testing.T) {
 	require.Equal(t, 1, modules)
 	require.LessOrEqual(t, versions, 1)
 }
-
-// TestEvaluateEvicted: if the sequencer does not find a function, the caller is asked to retry.
-func TestEvaluateEvicted(t *testing.T) {
-	d := newTestDispatcher(t, &fakeStore{})
-	e := functions.NewEvaluator(t.Context(), d.functions, d.loads, d.refetch)
-	_, err := e.Evaluate(&locuspb.CallRequest{Function: "gone", Version: 3, Key: grouped.Encode([]byte("a/n"))}, newMemTx())
-	var retry *api.RetryError
-	require.ErrorAs(t, err, &retry)
-}

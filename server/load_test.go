@@ -11,9 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server/internal/load"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -94,17 +92,4 @@ func TestRangesSplitByLoad(t *testing.T) {
 	result, _, err := client.run(c.nodes()[0], defaultLayout, "rows", 0)
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprint(records), result)
-}
-
-// BenchmarkDispatch is the path of a get through the dispatcher, with the samples of load and latency.
-func BenchmarkDispatch(b *testing.B) {
-	s := &fakeStore{}
-	s.answerAll(&locuspb.Response{})
-	d := newTestDispatcher(b, s)
-	d.loads = load.NewTracker(load.DefaultMaxRequests, load.DefaultSampling, load.DefaultMinBusy, time.Now)
-	req := &locuspb.Request{RangeId: 7, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: defaultLayout.Encode([]byte("some key"))}}}
-	b.ReportAllocs()
-	for b.Loop() {
-		d.dispatch(b.Context(), req, fromClient, 0, func(*locuspb.Response) {})
-	}
 }

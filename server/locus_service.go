@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/rangerun"
@@ -35,25 +36,23 @@ type locusService struct {
 var _ locuspb.LocusServer = (*locusService)(nil)
 
 func (s *locusService) Batch(stream grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse]) error {
-	from := fromClient
+	from := dispatch.FromClient
 	if s.n.guard.FromNode(stream.Context()) {
-		from = fromNode
+		from = dispatch.FromNode
 	}
-	b := newBatchStream(s.n.dispatcher, stream, from)
-	b.execute = s.n.checker.Requests(stream.Context(), b.execute)
-	return b.serve()
+	return s.n.dispatcher.Serve(stream, from, s.n.checker.Requests)
 }
 
 func (s *locusService) Run(req *locuspb.RunRequest, stream grpc.ServerStreamingServer[locuspb.RunResponse]) error {
-	defer s.n.dispatcher.latencies.run(time.Now())
+	defer s.n.dispatcher.CountRun(time.Now())
 	operation, function := message.RunOperation(req)
-	tracked := s.n.dispatcher.tracker.Begin(stream.Context(), tracing.Description{
+	tracked := s.n.tracker.Begin(stream.Context(), tracing.Description{
 		Operation: operation, Function: function, Key: req.GetSpan().GetStart(), Traceparent: req.Traceparent,
 	})
 	tracked.Timeline().Rename(timeline.Load)
 	ctx, send := tracked.Context(stream.Context()), sendTimed(tracked.Timeline(), stream)
-	err := s.n.dispatcher.checkKeyspace(ctx, req.GetSpan().GetStart())
-	if err == nil && s.n.dispatcher.ownKey(req.GetSpan().GetStart()) {
+	layout, err := s.n.dispatcher.Layout(ctx, req.GetSpan().GetStart())
+	if err == nil && s.n.cmap.Own(layout.ID) {
 		err = api.ErrPermission
 	}
 	if err == nil {

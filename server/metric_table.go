@@ -95,8 +95,8 @@ func heldBy(d *placement.Driver, now hlc.Timestamp) (h heldStats) {
 func takeSample(n *Node) *sample {
 	s := &sample{
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
-		splitter: n.splitter.Stats(), disk: *n.disk.State(), diskRefusals: n.dispatcher.diskAdmission.Refused.Load(), requests: n.loads.Requests(),
-		slowRequests: n.dispatcher.tracker.SlowRequests(),
+		splitter: n.splitter.Stats(), disk: *n.disk.State(), diskRefusals: n.diskAdmission.Refused.Load(), requests: n.loads.Requests(),
+		slowRequests: n.tracker.SlowRequests(),
 		engineBytes:  n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.Worker.Stats(),
 		working: n.runner.Working(), runner: n.runner.Stats(), expires: n.creds.own.Expires(), lifetime: n.creds.own.Lifetime(), authority: n.creds.own.CAExpires(),
 		refusesFiles: n.creds.own.ReloadFailed(),

@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/histogram"
 	"github.com/locuskv/locus/server/checker"
 )
 
@@ -60,13 +61,37 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for i, d := range c.histograms {
 		ch <- newHistogram(d, histogramTable[i].value(s))
 	}
-	for kind, name := range requestKindNames {
-		h := c.node.dispatcher.latencies[kind].Snapshot()
-		ch <- newHistogram(requestDuration, &h, name)
+	for kind, h := range c.node.dispatcher.Durations() {
+		ch <- newHistogram(requestDuration, &h, kind)
 	}
 	collectStalls(ch, s.flow.Stalls)
 	for number := range locuspb.CheckResult_name {
 		result := locuspb.CheckResult(number)
 		ch <- prometheus.MustNewConstMetric(rangeChecks, counter, float64(c.node.checks.Count(result)), checker.ResultName(result))
 	}
+}
+
+// histogramTable has the histograms of the store, which are named after the steps of the write path.
+var histogramTable = []struct {
+	name, help string
+	value      func(s *sample) *histogram.Snapshot
+}{
+	{"locus_evaluate_duration_seconds", "Time that commands spent queued and being evaluated in their range's sequencer.", func(s *sample) *histogram.Snapshot { return &s.store.Evaluate }},
+	{"locus_append_duration_seconds", "How long it took to write a frame to the Raft log and to sync it.", func(s *sample) *histogram.Snapshot { return &s.store.Append }},
+	{"locus_commit_duration_seconds", "Time from proposing an entry on this node until a quorum had it on disk.", func(s *sample) *histogram.Snapshot { return &s.store.Commit }},
+	{"locus_apply_duration_seconds", "How long it took from an entry's commit until readers here saw it.", func(s *sample) *histogram.Snapshot { return &s.store.Apply }},
+}
+
+var requestDuration = prometheus.NewDesc("locus_request_duration_seconds",
+	"How long this node took to answer requests, errors included. One in 16 is timed and counts as 16. Runs of range functions are all timed, at their gateway.",
+	[]string{"kind"}, nil)
+
+// newHistogram makes Prometheus's form of a histogram, whose buckets are cumulative.
+func newHistogram(d *prometheus.Desc, h *histogram.Snapshot, labels ...string) prometheus.Metric {
+	buckets, count := make(map[float64]uint64, histogram.Buckets), uint64(0)
+	for i := range histogram.Buckets {
+		count += h.Counts[i]
+		buckets[histogram.Bound(i).Seconds()] = count
+	}
+	return prometheus.MustNewConstHistogram(d, count+h.Counts[histogram.Buckets], h.Seconds, buckets, labels...)
 }

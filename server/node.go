@@ -39,14 +39,17 @@ import (
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/jobhost"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/procedure"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/recoverer"
 	"github.com/locuskv/locus/server/internal/split"
+	"github.com/locuskv/locus/server/internal/tracing"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/server/transport"
 	"github.com/locuskv/locus/server/web"
@@ -91,8 +94,9 @@ type Node struct {
 	preparer   *functions.Preparer
 	moduleGC   *functions.ModuleGC
 	catalog    *functions.Catalog
-	dispatcher *dispatcher
-	ownCalls   ownCalls
+	dispatcher *dispatch.Dispatcher
+	procedures *procedure.Runner
+	tracker    *tracing.Tracker
 	runner     *rangerun.Runner
 	gateway    *gateway.Gateway
 	pipelines  *jobhost.Pipelines
@@ -108,6 +112,8 @@ type Node struct {
 	// oldTransactions is what findOldTransactions has found last; nil: none.
 	oldTransactions atomic.Pointer[locuspb.OldTransactions]
 	jobsReady       atomic.Bool // jobs is set
+	dispatching     atomic.Bool // dispatcher is set
+	diskAdmission   *datadir.Admission
 	gossip          *gossip.Gossip
 	gossiped        atomic.Pointer[map[ids.StoreID]string] // addresses of living members
 
@@ -379,7 +385,7 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.jobs.Run(n.background) })
 	n.wg.Go(func() { n.pipelines.Run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
-	n.wg.Go(func() { n.dispatcher.tracker.Run(n.background) })
+	n.wg.Go(func() { n.tracker.Run(n.background) })
 	n.wg.Go(func() { n.history.Run(n.background, func() history.Reading { return takeReading(n) }) })
 	n.wg.Go(n.system.Wait)
 	n.wg.Go(func() { n.assumeKeyspaces(n.background) })

@@ -36,10 +36,10 @@ func TestAProcedureIsAnsweredAboveItsReads(t *testing.T) {
 	t.Parallel()
 	c := startProcedureCluster(t, 1)
 	var token, written atomic.Uint64
-	d := c.nodes()[0].dispatcher
-	d.procedures.Commit = func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+	n := c.nodes()[0]
+	n.procedures.Commit = func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 		token.Store(req.Token)
-		d.commit(ctx, req, done)
+		n.dispatcher.Commit(ctx, req, done)
 	}
 	_, err := c.call(t.Context(), func(tx txn.Tx) (string, error) {
 		at, err := c.away.Put(t.Context(), []byte("k"), []byte("v"))
@@ -62,19 +62,19 @@ func TestAnInterruptedRunIsNotAnOutcome(t *testing.T) {
 	}, udf.Keyspaces("default")))
 	require.NoError(t, err)
 	c := startCluster(t, 1, func(o *Options) { o.Functions = registry })
-	db, d := openClient(t, c.nodes()), c.nodes()[0].dispatcher
+	db, n := openClient(t, c.nodes()), c.nodes()[0]
 	var stored atomic.Bool
-	d.procedures.Commit = func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+	n.procedures.Commit = func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 		if req.GetTransact().Outcome.GetError().GetMessage() == "interrupted" {
 			stored.Store(true)
 		}
-		d.commit(ctx, req, done)
+		n.dispatcher.Commit(ctx, req, done)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
 		<-running
-		d.procedures.Close()
+		n.procedures.Close()
 		cancel()
 	}()
 	_, err = client.NewFunc[any, string]("p").Call(ctx, db.Keyspace("default").Home([]byte("k")), nil)

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/memory"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
@@ -244,7 +245,7 @@ func TestProcedureOutcomes(t *testing.T) {
 		} {
 			done := make(chan *locuspb.Response, 1)
 			req := &locuspb.Request{Session: &locuspb.Session{}, Op: &locuspb.Request_TransactAdds{TransactAdds: request}}
-			c.nodes()[0].dispatcher.dispatch(ctx, req, fromClient, 0, func(r *locuspb.Response) { done <- r })
+			c.nodes()[0].dispatcher.Do(ctx, req, dispatch.FromClient, func(r *locuspb.Response) { done <- r })
 			require.Equal(t, want, api.Code((<-done).Error.GetCode()))
 		}
 	})

@@ -6,48 +6,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/udf"
 )
-
-// TestBatchRefusesWhatIsTooLarge: a single request or answer that is too large for a message fails alone. If gRPC
-// refused it, the stream would end, and all requests on it would be sent again and again.
-func TestBatchRefusesWhatIsTooLarge(t *testing.T) {
-	s := &fakeStore{}
-	s.do = func(req *locuspb.Request, done func(*locuspb.Response)) {
-		if req.Id == 3 {
-			done(&locuspb.Response{Id: 3, Result: &locuspb.Response_Get{Get: &locuspb.GetResponse{Value: make([]byte, 17<<20)}}})
-			return
-		}
-		done(&locuspb.Response{Id: req.Id})
-	}
-	c, _ := serveBatch(t, newTestDispatcher(t, s))
-	// Clients of the first release send up to 32 MiB.
-	stream, err := c.Batch(context.Background(), grpc.MaxCallSendMsgSize(32<<20))
-	require.NoError(t, err)
-	large := &locuspb.Request{Id: 2, Op: &locuspb.Request_Call{Call: &locuspb.CallRequest{Function: "square", Argument: make([]byte, 17<<20)}}}
-	require.NoError(t, stream.Send(&locuspb.BatchRequest{Requests: []*locuspb.Request{get(1), large, get(3), get(4)}}))
-	got := map[uint64]*locuspb.Response{}
-	for len(got) < 4 {
-		frame, err := stream.Recv()
-		require.NoError(t, err)
-		for _, r := range frame.Responses {
-			got[r.Id] = r
-		}
-	}
-	require.Nil(t, got[1].Error)
-	require.Nil(t, got[4].Error)
-	var limit *api.LimitError
-	require.ErrorAs(t, api.FromProto(got[2].Error), &limit)
-	require.Equal(t, "size of a request", limit.What)
-	require.ErrorAs(t, api.FromProto(got[3].Error), &limit)
-	require.Equal(t, "size of an answer", limit.What)
-}
 
 // TestEachLimitIsNamed: a request above a limit fails at once with the name of the limit, and a request at the limit
 // succeeds.

@@ -73,7 +73,7 @@ func (n *Node) endRequests(ctx context.Context) {
 	_ = n.listener.Close() // no new connections
 	look := time.NewTicker(time.Millisecond)
 	defer look.Stop()
-	for n.dispatcher.underWay.Load() > 0 {
+	for n.dispatcher.UnderWay() > 0 {
 		select {
 		case <-look.C:
 			continue
@@ -82,7 +82,7 @@ func (n *Node) endRequests(ctx context.Context) {
 		break
 	}
 	n.grpc.Stop()
-	n.dispatcher.procedures.Close()
+	n.procedures.Close()
 	n.runner.Close() // its requests' contexts have ended, but views of the engine may still be open
 }
 
@@ -152,8 +152,8 @@ func (n *Node) abandon() {
 	if n.grpc != nil {
 		n.grpc.Stop()
 	}
-	if n.dispatcher != nil {
-		n.dispatcher.procedures.Close()
+	if n.procedures != nil {
+		n.procedures.Close()
 	}
 	if n.raft != nil {
 		n.raft.Close()

@@ -12,10 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -166,7 +165,7 @@ func TestWaitersAreParked(t *testing.T) {
 	ks, add := db.Keyspace("default"), client.NewFunc[int, int]("add")
 	ticket, err := add.Later(ctx, ks.Key([]byte("p")), 1, client.Delay(time.Hour))
 	require.NoError(t, err)
-	const waiters = 3 * streamRequests
+	const waiters = 3 * dispatch.StreamRequests
 	ended := make(chan error, waiters)
 	for range waiters {
 		go func() {
@@ -183,21 +182,11 @@ func TestWaitersAreParked(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 2, got)
 	eventually(t, "all are parked again", parked)
-	eventually(t, "a node that stops has nothing to wait for", func() bool { return n.dispatcher.underWay.Load() == 0 })
+	eventually(t, "a node that stops has nothing to wait for", func() bool { return n.dispatcher.UnderWay() == 0 })
 	_, err = ticket.Cancel(ctx)
 	require.NoError(t, err)
 	for range waiters {
 		require.ErrorIs(t, <-ended, client.ErrNoTask)
-	}
-}
-
-// A stream that has no slot for another parked request passes it on as an ordinary one.
-func TestAStreamBoundsItsWaits(t *testing.T) {
-	b := newBatchStream(&dispatcher{}, nil, fromClient)
-	for i := range streamWaits + 1 {
-		task := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, WaitMs: 1000}
-		require.Equal(t, i < streamWaits, b.slotOf(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}) == slotWait)
-		require.Equal(t, i < streamWaits, task.WaitMs > 0)
 	}
 }
 
@@ -257,19 +246,6 @@ func TestWaitersLeaveRoomInTheirClient(t *testing.T) {
 	require.NoError(t, err)
 	for range waiters {
 		require.Error(t, <-ended) // ErrNoTask, unless a waiter has asked at a moment when all places were taken
-	}
-}
-
-// A parked request outlives its stream, and then counts toward no bound of bytes. So a large one is not parked: a client
-// that opened stream after stream made a node keep up to 16,384 requests of 16 MiB.
-func TestLargeRequestsAreNotParked(t *testing.T) {
-	b := newBatchStream(&dispatcher{}, nil, fromClient)
-	for argument, want := range map[int]bool{0: true, 1 << 20: false} {
-		task := &locuspb.TaskRequest{
-			Action: locuspb.TaskRequest_GET, WaitMs: 1000, Key: make([]byte, keys.MaxKeyLen), Task: &locuspb.Task{Argument: make([]byte, argument)},
-		}
-		require.Equal(t, want, b.slotOf(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}) == slotWait)
-		require.Equal(t, want, task.WaitMs > 0)
 	}
 }
 

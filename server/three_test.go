@@ -100,7 +100,7 @@ func crash(t testing.TB, n *Node) {
 	t.Helper()
 	n.stopOnce.Do(func() {
 		n.grpc.Stop()
-		n.dispatcher.procedures.Close()
+		n.procedures.Close()
 		n.runner.Close() // needed only because closeFiles closes the engine, which a kill does not
 		n.raft.Close()
 		n.ticking()

@@ -2,13 +2,11 @@ package server
 
 import (
 	"context"
-	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/tracing"
@@ -28,18 +26,9 @@ func (n *Node) newTracker() *tracing.Tracker {
 	})
 }
 
-// track starts to track a request of a Batch stream.
-func (d *dispatcher) track(ctx context.Context, req *locuspb.Request, received time.Duration) *tracing.Request {
-	operation, function := message.Operation(req)
-	return d.tracker.Begin(ctx, tracing.Description{
-		Operation: operation, Function: function, Key: message.RoutingKey(req), Range: req.RangeId, Traceparent: req.Traceparent,
-		Arrived: received,
-	})
-}
-
 // runRange runs a function on a part of a range, for this node's gateway or for that of another.
 func (n *Node) runRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {
-	tracked := n.dispatcher.tracker.Begin(ctx, tracing.Description{
+	tracked := n.tracker.Begin(ctx, tracing.Description{
 		Operation: "run_range", Function: req.Function, Key: req.GetSpan().GetStart(), Range: req.RangeId, Traceparent: req.Traceparent,
 	})
 	resp := n.runner.Run(tracked.Context(ctx), req)

@@ -71,7 +71,7 @@ func TestUpgradeStopsAtWhatMembersSupport(t *testing.T) {
 		eventually(t, "the gate opens", func() bool { return n.gate.Refuse(v) == nil })
 		require.Error(t, n.gate.Refuse(v+1))
 		require.Equal(t, v, n.dir.Format())
-		require.NoError(t, n.needRecords())
+		require.NoError(t, n.gate.Refuse(version.Records))
 		_, err := db.DeleteSpan(ctx, db.Keyspace("default").Prefix(fmt.Append(nil, v)))
 		require.NoError(t, err)
 		stopNode(t, n)
@@ -89,7 +89,7 @@ func TestUnsupportedVersionIsBeingPrepared(t *testing.T) {
 	o.supports = version.Records
 	n := startNode(t, o)
 	n.hearVersion(&locuspb.ClusterVersion{Number: uint32(version.Records), Preparing: uint32(version.Events)})
-	eventually(t, "the gate opens", func() bool { return n.needRecords() == nil })
+	eventually(t, "the gate opens", func() bool { return n.gate.Refuse(version.Records) == nil })
 	require.Equal(t, version.Records, n.dir.Format())
 }
 

@@ -7,20 +7,15 @@ import (
 	"runtime"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/dispatch"
 )
 
 // watched is a watcher whose changes a test takes one by one.
@@ -239,7 +234,7 @@ func TestWatchOnOneNode(t *testing.T) {
 
 	// There are more watchers than the client has room for operations, and than a stream has for ordinary requests.
 	t.Run("many watchers", func(t *testing.T) {
-		watchers := testflag.Size(2*streamRequests, 10_000)
+		watchers := testflag.Size(2*dispatch.StreamRequests, 10_000)
 		ctx := watchContext(t)
 		create(t, "many", client.KeyspaceOptions{})
 		small, err := client.Open(ctx, client.Options{Addrs: []string{n.Addr()}, MaxInFlight: 100})
@@ -287,67 +282,6 @@ func TestWatchOnOneNode(t *testing.T) {
 			require.Equal(t, result{watcher: i, at: at}, <-results)
 		}
 	})
-}
-
-// pagingStore answers each request for changes with a page of 1 MiB, when the pacer has room for it.
-type pagingStore struct {
-	fakeStore
-	page *locuspb.ChangesResponse
-	made atomic.Int64
-}
-
-func (s *pagingStore) ReadChanges(req *locuspb.Request, f raftstore.Feed, done func(*locuspb.Response)) {
-	f.Pacer.Enter(func() {
-		s.made.Add(1)
-		done(&locuspb.Response{Id: req.Id, Result: &locuspb.Response_Changes{Changes: s.page}})
-		f.Pacer.Leave()
-	})
-	s.asked.Add(1)
-}
-
-func changesRequest(id uint64, span keys.Span) *locuspb.Request {
-	return &locuspb.Request{Id: id, Op: &locuspb.Request_Changes{Changes: &locuspb.ChangesRequest{Span: api.SpanToProto(span), From: 1}}}
-}
-
-// A node makes no more pages for a client that does not read, and goes on when it does.
-func TestPagesWaitForTheirReader(t *testing.T) {
-	t.Parallel()
-	const requests = 200
-	s := &pagingStore{page: &locuspb.ChangesResponse{Changes: []*locuspb.Change{{Value: make([]byte, 1<<20)}}}}
-	locus, _ := serveBatch(t, newTestDispatcher(t, s))
-	stream, err := locus.Batch(watchContext(t))
-	require.NoError(t, err)
-	frame := &locuspb.BatchRequest{}
-	for id := range uint64(requests) {
-		frame.Requests = append(frame.Requests, changesRequest(id, keys.KeyspaceSpan(1)))
-	}
-	require.NoError(t, stream.Send(frame))
-	eventually(t, "all requests have arrived", func() bool { return s.asked.Load() == requests })
-	require.Less(t, s.made.Load(), int64(2*streamBytes>>20), "the unsent pages, and those in the buffers of gRPC")
-	for got := 0; got < requests; {
-		answers, err := stream.Recv()
-		require.NoError(t, err)
-		got += len(answers.Responses)
-	}
-}
-
-func TestRequestsForChangesThatAreRefused(t *testing.T) {
-	d := newTestDispatcher(t, &fakeStore{})
-	long := changesRequest(1, keys.KeyspaceSpan(1))
-	long.GetChanges().Where = strings.Repeat(" ", maxChangesRequest)
-	for i, x := range []struct {
-		req  *locuspb.Request
-		want api.Code
-	}{
-		{changesRequest(1, keys.Span{}), api.CodeInvalidArgument},
-		{changesRequest(1, keys.Span{Start: keys.KeyspacePrefix(1)}), api.CodeInvalidArgument},
-		{changesRequest(1, keys.Span{Start: keys.KeyspacePrefix(1), End: keys.KeyspaceSpan(2).End}), api.CodeInvalidArgument},
-		{changesRequest(1, keys.KeyspaceSpan(kvclient.SystemKeyspace)), api.CodePermission},
-		{changesRequest(1, keys.KeyspaceSpan(4)), api.CodeKeyspaceNotFound},
-		{long, api.CodeLimit},
-	} {
-		require.EqualValues(t, x.want, ask(t, d, fromClient, x.req).GetError().GetCode(), "request %d", i)
-	}
 }
 
 // TestAPositionOfAnotherCluster: after a restore the ids of keyspaces may be the same. The watch would skip changes.

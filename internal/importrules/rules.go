@@ -203,6 +203,11 @@ var components = []component{
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{
+		path: "server/internal/dispatch", knows: with("api", "internal/message", "internal/version", "raftstore", "server/clustermap", "server/internal", "udf"),
+		tests:   []string{"server/rpc"},
+		because: "requests are admitted with the components that the dispatcher is given: it knows neither Node nor the client",
+	},
+	{
 		path: "server/jobs", knows: with("api", "internal/message"), never: []string{"net", "os", "google.golang.org/grpc"},
 		because: "what becomes of a job is decided without I/O; package server carries it out",
 	},

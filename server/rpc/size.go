@@ -11,7 +11,7 @@ import (
 
 // limitRequests makes a unary call to another node fail with *api.LimitError, without sending anything, if its
 // request is larger than the node accepts. On streams that many senders share, the messages are checked one by one:
-// Raft messages by transport, and requests by the receiver of a Batch stream (server/batch.go).
+// Raft messages by transport, and requests by the receiver of a Batch stream (server/internal/dispatch).
 func limitRequests() grpc.DialOption {
 	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if err := api.CheckMessage(req); err != nil {

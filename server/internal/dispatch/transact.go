@@ -1,4 +1,4 @@
-package server
+package dispatch
 
 import (
 	"context"
@@ -11,19 +11,20 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
 // transact admits a transaction, which the store then coordinates (raftstore/txn_coordinator.go). This node checks all its keys, so
 // participants trust it.
-func (d *dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locuspb.TransactRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+func (d *Dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locuspb.TransactRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	var err error
 	switch {
 	case t.Outcome != nil:
 		err = &api.InvalidArgumentError{Reason: "only the node that runs a procedure can set the outcome of a transaction"}
 	case len(t.Adds) > 0 || len(t.Anchor) > 0:
-		err = d.needProcedures()
+		err = d.c.Gate.Refuse(version.Procedures)
 	}
 	if req.GetTransactAdds() != nil {
 		req.Op = &locuspb.Request_Transact{Transact: t}
@@ -38,15 +39,16 @@ func (d *dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 	}
 }
 
-// commit commits one run of a procedure, whose timeline is in ctx.
-func (d *dispatcher) commit(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
+// Commit admits and executes the transaction of one run of a procedure, whose timeline is in ctx. Unlike a client's
+// transaction, it may have an outcome.
+func (d *Dispatcher) Commit(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
 	tl := timeline.From(ctx)
 	tl.Enter(timeline.Queue)
 	d.commitFor(ctx, req, tl, finish)
 }
 
 // commitFor admits the reads and writes of a client's transaction, or of one run of a procedure.
-func (d *dispatcher) commitFor(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+func (d *Dispatcher) commitFor(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	t := req.GetTransact()
 	puts := len(t.Adds) > 0 || slices.ContainsFunc(t.Mutations, func(m *locuspb.Mutation) bool { return !m.GetDelete() })
 	d.admit(ctx, tl, finish, func(ctx context.Context, wait bool) (bool, error) {
@@ -55,20 +57,20 @@ func (d *dispatcher) commitFor(ctx context.Context, req *locuspb.Request, tl *ti
 		}
 		ready, err := d.admitKeys(ctx, t, wait)
 		if err == nil && ready && puts {
-			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
+			err = d.c.Disk.Check(ids.RangeID(req.RangeId))
 		}
 		return ready, err
-	}, func() { d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
+	}, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
 }
 
 // admitKeys checks that all keys of a transaction are those of users, in keyspaces that exist.
-func (d *dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, wait bool) (ready bool, err error) {
+func (d *Dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, wait bool) (ready bool, err error) {
 	var l keys.Layout
 	ready = true
 	// admit checks a key, or the span from it to end.
 	admit := func(key, end []byte) {
 		if id, _ := keys.KeyspaceOf(key); ready && err == nil && (l.ID == kvclient.SystemKeyspace || id != l.ID) {
-			if l, ready, err = d.layout(ctx, key, wait); ready && (l.ID == kvclient.SystemKeyspace || d.cmap.Own(l.ID)) {
+			if l, ready, err = d.layout(ctx, key, wait); ready && (l.ID == kvclient.SystemKeyspace || d.c.Map.Own(l.ID)) {
 				err = api.ErrPermission
 			}
 		}
@@ -115,18 +117,12 @@ func checkCallKeys(req *locuspb.Request, call *locuspb.CallRequest, l keys.Layou
 }
 
 // lock admits another node's request for a lock. It counts as a put. Requests that end locks are never refused (rule T15).
-func (d *dispatcher) lock(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+func (d *Dispatcher) lock(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	d.admit(ctx, tl, finish, func(ctx context.Context, wait bool) (bool, error) {
 		_, ready, err := d.layout(ctx, message.RoutingKey(req), wait)
 		if err == nil && ready && len(req.GetLock().GetWrites()) > 0 {
-			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
+			err = d.c.Disk.Check(ids.RangeID(req.RangeId))
 		}
 		return ready, err
-	}, func() { d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
-}
-
-// rangeEnd implements raftstore.Options.RangeEnd.
-func (n *Node) rangeEnd(key []byte) []byte {
-	p, _ := n.cmap.Locate(key)
-	return p.Span.End
+	}, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
 }

@@ -1,18 +1,15 @@
-package server
+package dispatch
 
 import (
 	"bytes"
 	"context"
 	"log/slog"
-	"net"
-	"sync"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -26,12 +23,12 @@ import (
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
-	"github.com/locuskv/locus/server/rpc"
+	"github.com/locuskv/locus/udf"
 )
 
 // fakeStore answers requests with do; the other methods of a store do nothing.
 type fakeStore struct {
-	store
+	Store
 	do    func(req *locuspb.Request, done func(*locuspb.Response))
 	asked atomic.Int64
 }
@@ -40,30 +37,29 @@ func (s *fakeStore) DoWith(req *locuspb.Request, _ raftstore.RequestOptions, don
 	s.asked.Add(1)
 	s.do(req, done)
 }
-func (s *fakeStore) Ranges() []raftstore.RangeInfo { return nil }
 
-func (s *fakeStore) AppendRanges(out []raftstore.RangeInfo) []raftstore.RangeInfo { return out }
 func (s *fakeStore) Range(ids.RangeID) (raftstore.RangeInfo, bool) {
 	return raftstore.RangeInfo{}, false
 }
-func (s *fakeStore) Lookup([]byte) (raftstore.RangeInfo, bool) { return raftstore.RangeInfo{}, false }
 func (s *fakeStore) answerAll(resp *locuspb.Response) {
 	s.do = func(_ *locuspb.Request, done func(*locuspb.Response)) { done(resp) }
 }
 
 // newTestDispatcher makes a dispatcher that knows the keyspaces default (1), grouped (2: groups end at the first
 // slash) and hashed (3), and knows that 4 was dropped.
-func newTestDispatcher(t testing.TB, s store) *dispatcher {
+func newTestDispatcher(t testing.TB, s Store) *Dispatcher {
 	m := &clustermap.Map{}
 	m.Apply(&locuspb.HeartbeatResponse{MapVersion: 1, Keyspaces: []*locuspb.Keyspace{
 		{Name: "default", Id: 1}, {Name: "grouped", Id: 2, Group: &locuspb.GroupRule{Delimiter: '/', Depth: 1}},
 		{Name: "hashed", Id: 3, Partition: 1}, {Name: "dropped", Id: 4, Dropped: true},
 	}})
-	return &dispatcher{
-		store: s, clock: hlc.NewClock(time.Now, 0), cmap: m, diskAdmission: &datadir.Admission{Self: 1, Disk: plenty(), Map: m, Store: s}, loads: load.NewTracker(1, 1, time.Second, time.Now), pure: make(chan struct{}, 2),
-		functions: functions.NewManager(functions.Config{Node: "here", Native: testFunctions(t), Map: m, List: func(context.Context) ([]*locuspb.FunctionInfo, error) { return nil, nil }}),
-		refetch:   func(context.Context) error { return nil },
-	}
+	return New(Config{
+		Store: s, Clock: hlc.NewClock(time.Now, 0), Map: m, Refetch: func(context.Context) error { return nil },
+		Disk: &datadir.Admission{Self: 1, Disk: plenty(), Map: m, Store: s}, Loads: load.NewTracker(1, 1, time.Second, time.Now),
+		Functions: functions.NewManager(functions.Config{
+			Node: "here", Native: testFunctions(t), Map: m, List: func(context.Context) ([]*locuspb.FunctionInfo, error) { return nil, nil },
+		}),
+	})
 }
 
 // plenty is a disk with enough room.
@@ -71,14 +67,50 @@ func plenty() *datadir.Disk {
 	return datadir.NewDisk(func() (uint64, uint64, error) { return 1 << 40, 1 << 40, nil }, 0, slog.New(slog.DiscardHandler))
 }
 
-var grouped = keys.Layout{ID: 2, Group: keys.GroupRule{Delimiter: '/', Depth: 1}}
+var (
+	defaultLayout = keys.Layout{ID: 1}
+	grouped       = keys.Layout{ID: 2, Group: keys.GroupRule{Delimiter: '/', Depth: 1}}
+)
+
+// testFunctions has the read-write functions count and stray, which writes outside its group, and the range
+// function rows.
+func testFunctions(t testing.TB) *udf.Registry {
+	same := func(n int64) (int64, error) { return n, nil }
+	r, err := udf.NewRegistry(
+		udf.ReadWrite("count", func(_ context.Context, tx udf.Tx, by int) (int, error) {
+			value, _, err := tx.Get(tx.Call().Key)
+			if err != nil {
+				return 0, err
+			}
+			n, _ := strconv.Atoi(string(value))
+			return n + by, tx.Put(tx.Call().Key, []byte(strconv.Itoa(n+by)))
+		}),
+		udf.ReadWrite("stray", func(_ context.Context, tx udf.Tx, _ int) (int, error) {
+			return 0, tx.Put([]byte("elsewhere"), []byte("x"))
+		}),
+		udf.Range("rows", udf.Aggregate[int64, int64, int64]{
+			Init: same, Result: same,
+			Add:   func(_ context.Context, n int64, b udf.Batch) (int64, error) { return n + int64(b.Len()), nil },
+			Merge: func(a, b int64) (int64, error) { return a + b, nil },
+		}),
+	)
+	require.NoError(t, err)
+	return r
+}
+
+const testTimeout = 2 * time.Minute
+
+func eventually(t *testing.T, what string, f func() bool) {
+	t.Helper()
+	require.Eventually(t, f, testTimeout, 5*time.Millisecond, what)
+}
 
 // ask dispatches one request and waits for its answer.
-func ask(t testing.TB, d *dispatcher, from origin, req *locuspb.Request) *locuspb.Response {
+func ask(t testing.TB, d *Dispatcher, from Origin, req *locuspb.Request) *locuspb.Response {
 	t.Helper()
 	ch := make(chan *locuspb.Response, 2)
 	req.Id = 77
-	d.dispatch(context.Background(), req, from, 0, func(r *locuspb.Response) { ch <- r })
+	d.Do(context.Background(), req, from, func(r *locuspb.Response) { ch <- r })
 	select {
 	case r := <-ch:
 		require.Equal(t, uint64(77), r.Id)
@@ -177,7 +209,7 @@ func TestAdmission(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := &fakeStore{}
 			s.answerAll(&locuspb.Response{})
-			resp := ask(t, newTestDispatcher(t, s), fromClient, c.req)
+			resp := ask(t, newTestDispatcher(t, s), FromClient, c.req)
 			require.Equal(t, uint32(c.want), resp.GetError().GetCode(), "%v", resp.Error)
 			require.Equal(t, c.want == 0, s.asked.Load() == 1)
 		})
@@ -191,7 +223,7 @@ func TestAdmission(t *testing.T) {
 			s, req := &fakeStore{}, put(dflt("a"), "v")
 			s.answerAll(&locuspb.Response{})
 			req.GetWrite().Extra = []*locuspb.Mutation{{Key: []byte(dflt("b"))}, m}
-			require.Nil(t, ask(t, newTestDispatcher(t, s), fromClient, req).Error)
+			require.Nil(t, ask(t, newTestDispatcher(t, s), FromClient, req).Error)
 			require.Equal(t, m == valid, len(req.GetWrite().Extra) > 0, "mutation %d", i)
 		}
 	})
@@ -205,7 +237,7 @@ func TestAdmission(t *testing.T) {
 	t.Run("a node may write the system's keys", func(t *testing.T) {
 		s := &fakeStore{}
 		s.answerAll(&locuspb.Response{})
-		resp := ask(t, newTestDispatcher(t, s), fromNode, put("\x00\x00\x00\x00a", "v", "\x00\x00\x00\x00b", "v"))
+		resp := ask(t, newTestDispatcher(t, s), FromNode, put("\x00\x00\x00\x00a", "v", "\x00\x00\x00\x00b", "v"))
 		require.Nil(t, resp.Error)
 	})
 }
@@ -214,18 +246,18 @@ func TestKeyspaceIsFetched(t *testing.T) {
 	s := &fakeStore{}
 	s.answerAll(&locuspb.Response{})
 	d := newTestDispatcher(t, s)
-	d.refetch = func(context.Context) error {
-		d.cmap.AddKeyspaces([]*locuspb.Keyspace{{Name: "new", Id: 9}})
+	d.c.Refetch = func(context.Context) error {
+		d.c.Map.AddKeyspaces([]*locuspb.Keyspace{{Name: "new", Id: 9}})
 		return nil
 	}
-	resp := ask(t, d, fromClient, &locuspb.Request{Session: &locuspb.Session{}, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
+	resp := ask(t, d, FromClient, &locuspb.Request{Session: &locuspb.Session{}, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
 		Mutations: []*locuspb.Mutation{{Key: []byte("\x00\x00\x00\x09a")}},
 	}}})
 	require.Nil(t, resp.Error)
 
 	// The driver is not asked for a keyspace that is known to be dropped.
-	d.refetch = func(context.Context) error { t.Error("asked the driver"); return nil }
-	resp = ask(t, d, fromClient, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: []byte("\x00\x00\x00\x04a")}}})
+	d.c.Refetch = func(context.Context) error { t.Error("asked the driver"); return nil }
+	resp = ask(t, d, FromClient, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: []byte("\x00\x00\x00\x04a")}}})
 	require.Equal(t, uint32(api.CodeKeyspaceNotFound), resp.GetError().GetCode())
 }
 
@@ -234,188 +266,22 @@ func TestRoutingErrorsGetRoutes(t *testing.T) {
 	s.answerAll(kvclient.ErrorResponse(&api.NotLeaseholderError{Range: 4}))
 	d := newTestDispatcher(t, s)
 	known := api.Route{Descriptor: &topology.Descriptor{ID: 4, Span: defaultLayout.All()}, Leaseholder: 3, Term: 2}
-	d.cmap.Learn([]api.Route{known})
-	resp := ask(t, d, fromClient, &locuspb.Request{RangeId: 4, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: defaultLayout.Encode([]byte("x"))}}})
+	d.c.Map.Learn([]api.Route{known})
+	resp := ask(t, d, FromClient, &locuspb.Request{RangeId: 4, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: defaultLayout.Encode([]byte("x"))}}})
 	var moved *api.NotLeaseholderError
 	require.ErrorAs(t, api.FromProto(resp.Error), &moved)
 	require.Equal(t, ids.StoreID(3), moved.Routes[0].Leaseholder)
 }
 
-// batchServer serves Batch alone, over real gRPC.
-type batchServer struct {
-	locuspb.UnimplementedLocusServer
-	d     *dispatcher
-	ended chan error
-}
-
-func (b *batchServer) Batch(s grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse]) error {
-	err := newBatchStream(b.d, s, fromClient).serve()
-	b.ended <- err
-	return err
-}
-
-func serveBatch(t *testing.T, d *dispatcher) (locuspb.LocusClient, chan error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	server := grpc.NewServer(rpc.ServerOptions(insecure.NewCredentials())...)
-	b := &batchServer{d: d, ended: make(chan error, 1)}
-	locuspb.RegisterLocusServer(server, b)
-	go func() { _ = server.Serve(l) }()
-	t.Cleanup(server.Stop)
-	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), rpc.DialOptions(insecure.NewCredentials())...)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-	return locuspb.NewLocusClient(conn), b.ended
-}
-
-func get(id uint64) *locuspb.Request {
-	return &locuspb.Request{Id: id, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: defaultLayout.Encode([]byte("k"))}}}
-}
-
-// Answers are sent as soon as they are ready, in any order and each once. The end of the stream waits for all of
-// them.
-func TestBatchAnswersOutOfOrder(t *testing.T) {
-	var mu sync.Mutex
-	var held []func()
-	s := &fakeStore{}
-	s.do = func(req *locuspb.Request, done func(*locuspb.Response)) {
-		mu.Lock()
-		defer mu.Unlock()
-		held = append(held, func() { done(&locuspb.Response{Timestamp: req.Id}) })
-	}
-	client, ended := serveBatch(t, newTestDispatcher(t, s))
-	stream, err := client.Batch(context.Background())
-	require.NoError(t, err)
-	const count = 100
-	var all []*locuspb.Request
-	for i := range uint64(count) {
-		all = append(all, get(i+1))
-	}
-	require.NoError(t, stream.Send(&locuspb.BatchRequest{Requests: all}))
-	require.NoError(t, stream.CloseSend())
-	eventually(t, "all are dispatched", func() bool { mu.Lock(); defer mu.Unlock(); return len(held) == count })
-	for i := count - 1; i >= 0; i-- {
-		held[i]()
-	}
-	var got []uint64
-	for len(got) < count {
-		frame, err := stream.Recv()
-		require.NoError(t, err)
-		require.NotZero(t, frame.Clock)
-		for _, r := range frame.Responses {
-			require.Equal(t, r.Id, r.Timestamp)
-			got = append(got, r.Id)
-		}
-	}
-	require.Equal(t, uint64(count), got[0])
-	require.Equal(t, uint64(1), got[count-1])
-	require.NoError(t, <-ended)
-}
-
-// A stream whose requests are not answered is not read beyond its bound. Once they are answered, reading goes on.
-func TestBatchBackPressure(t *testing.T) {
-	release := make(chan struct{})
-	s := &fakeStore{}
-	s.do = func(_ *locuspb.Request, done func(*locuspb.Response)) {
-		go func() { <-release; done(&locuspb.Response{}) }()
-	}
-	client, ended := serveBatch(t, newTestDispatcher(t, s))
-	stream, err := client.Batch(context.Background())
-	require.NoError(t, err)
-	const total = 3 * streamRequests
-	go func() {
-		for i := range uint64(total) {
-			if stream.Send(&locuspb.BatchRequest{Requests: []*locuspb.Request{get(i + 1)}}) != nil {
-				return
-			}
-		}
-		_ = stream.CloseSend()
-	}()
-	eventually(t, "the stream is full", func() bool { return s.asked.Load() == streamRequests })
-	time.Sleep(20 * time.Millisecond) // there is no condition to wait for: the test checks that nothing happens
-	require.Equal(t, int64(streamRequests), s.asked.Load())
-	close(release)
-	got := 0
-	for got < total {
-		frame, err := stream.Recv()
-		require.NoError(t, err)
-		got += len(frame.Responses)
-	}
-	require.NoError(t, <-ended)
-}
-
-func TestWeightOfScansIncludesAnswers(t *testing.T) {
-	scan := func(max uint64) *locuspb.Request {
-		return &locuspb.Request{Op: &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{MaxBytes: max}}}
-	}
-	require.Less(t, weightOf(get(1)), int64(1024))
-	require.GreaterOrEqual(t, weightOf(scan(0)), int64(defaultScan))
-	require.GreaterOrEqual(t, weightOf(scan(4<<20)), int64(4<<20))
-	require.Equal(t, int64(streamBytes), weightOf(scan(1<<63)))
-}
-
-// A clock that is too far ahead fails the requests of its frame, and does not advance the node's clock.
-func TestBatchRefusesFastClock(t *testing.T) {
+// BenchmarkDispatch is the path of a get through the dispatcher, with the samples of load and latency.
+func BenchmarkDispatch(b *testing.B) {
 	s := &fakeStore{}
 	s.answerAll(&locuspb.Response{})
-	d := newTestDispatcher(t, s)
-	client, _ := serveBatch(t, d)
-	stream, err := client.Batch(context.Background())
-	require.NoError(t, err)
-	future := hlc.FromTime(time.Now().Add(time.Hour))
-	require.NoError(t, stream.Send(&locuspb.BatchRequest{Clock: uint64(future), Requests: []*locuspb.Request{get(1), get(2)}}))
-	got := 0
-	for got < 2 {
-		frame, err := stream.Recv()
-		require.NoError(t, err)
-		for _, r := range frame.Responses {
-			require.Equal(t, uint32(api.CodeClockOffset), r.Error.GetCode())
-			got++
-		}
+	d := newTestDispatcher(b, s)
+	d.c.Loads = load.NewTracker(load.DefaultMaxRequests, load.DefaultSampling, load.DefaultMinBusy, time.Now)
+	req := &locuspb.Request{RangeId: 7, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: defaultLayout.Encode([]byte("some key"))}}}
+	b.ReportAllocs()
+	for b.Loop() {
+		d.Do(b.Context(), req, FromClient, func(*locuspb.Response) {})
 	}
-	require.Zero(t, s.asked.Load())
-	require.Less(t, d.clock.Now(), future)
-}
-
-// reservingStore never answers the gets of transactions, and passes on the channels that end their reservations.
-type reservingStore struct {
-	fakeStore
-	gone chan (<-chan struct{})
-}
-
-func (s *reservingStore) DoWith(req *locuspb.Request, o raftstore.RequestOptions, done func(*locuspb.Response)) {
-	if req.GetGet().GetReserve() == nil {
-		s.fakeStore.DoWith(req, o, done)
-		return
-	}
-	s.gone <- o.Gone
-}
-
-// Gets that wait for a key do not hold up the other requests of their stream, and their reservations end with it.
-func TestT21ReservationsAndTheirStream(t *testing.T) {
-	s := &reservingStore{gone: make(chan (<-chan struct{}), streamWaits)}
-	s.answerAll(&locuspb.Response{})
-	client, _ := serveBatch(t, newTestDispatcher(t, s))
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	stream, err := client.Batch(ctx)
-	require.NoError(t, err)
-	var all []*locuspb.Request
-	for i := range uint64(streamWaits + 1) {
-		all = append(all, get(i))
-		all[i].GetGet().Reserve = &locuspb.Reserve{WaitMs: 1000}
-	}
-	require.NoError(t, stream.Send(&locuspb.BatchRequest{Requests: all}))
-	frame, err := stream.Recv()
-	require.NoError(t, err)
-	require.EqualValues(t, streamWaits, frame.Responses[0].Id)
-	gone := <-s.gone
-	require.NotNil(t, gone)
-	select {
-	case <-gone:
-		t.Fatal("the reservation ended before its stream")
-	default:
-	}
-	cancel()
-	<-gone
 }

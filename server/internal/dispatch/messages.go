@@ -1,4 +1,4 @@
-package server
+package dispatch
 
 import (
 	"context"
@@ -13,46 +13,10 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
-// carry implements raftstore.Options.Carry.
-func (n *Node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
-	if n.ownCalls.d.Load() == nil {
-		done(kvclient.ErrorResponse(&api.RetryError{Reason: "the node is starting"}))
-		return
-	}
-	go func() {
-		if resp := n.answerForLost(req); resp != nil {
-			done(resp)
-			return
-		}
-		ctx, cancel := context.WithTimeout(n.background, kvclient.WriteTimeout)
-		defer cancel()
-		resp, err := n.system.Do(ctx, message.RoutingKey(req), req)
-		if err != nil {
-			resp = kvclient.ErrorResponse(err)
-		}
-		done(resp)
-	}()
-}
-
-// answerForLost answers in the place of a range that is lost for good, so that transactions with it end in the other ranges (rule
-// T16). It returns nil for all other requests.
-func (n *Node) answerForLost(req *locuspb.Request) *locuspb.Response {
-	span, lost := n.cmap.Lost(message.RoutingKey(req))
-	switch settle := req.GetSettle(); {
-	case !lost:
-	case req.GetUnlock() != nil:
-		return &locuspb.Response{Result: &locuspb.Response_Unlock{Unlock: &locuspb.UnlockResponse{RangeEnd: span.End}}}
-	case settle.GetDeadline() != 0:
-		n.logLostWrites(settle.Id)
-		return &locuspb.Response{Result: &locuspb.Response_Settle{Settle: &locuspb.SettleResponse{Gone: settle.Deadline + 1}}}
-	}
-	return nil
-}
-
 // deliver resolves the functions of messages that have arrived, and passes the messages to the range. A function that can't
 // be called at all is an error of its message; if it only can't be called at present, the message and those behind it wait
 // (rules Q1 and Q3).
-func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locuspb.DeliverRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+func (d *Dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locuspb.DeliverRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	var held []functions.Function
 	end := func(resp *locuspb.Response) {
 		for _, f := range held {
@@ -69,8 +33,8 @@ func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 		var err error
 		if len(x.Parts) == 0 {
 			f, _, err = d.admitCall(ctx, admitted, call, true)
-		} else if err = d.checkKeyspace(ctx, m.Key); err == nil {
-			err = d.diskAdmission.Check(ids.RangeID(req.RangeId))
+		} else if _, err = d.Layout(ctx, m.Key); err == nil {
+			err = d.c.Disk.Check(ids.RangeID(req.RangeId))
 		}
 		held = append(held, f)
 		code := api.CodeOf(err)
@@ -91,5 +55,5 @@ func (d *dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 		}
 	}
 	tl.Enter(timeline.Queue)
-	d.store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, end)
+	d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, end)
 }

@@ -1,4 +1,4 @@
-package server
+package dispatch
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
@@ -24,7 +23,8 @@ import (
 // Bounds of one Batch stream. When they are reached, the node stops reading from the stream, and HTTP/2's flow
 // control stops the client.
 const (
-	streamRequests = 1024
+	// StreamRequests bounds the ordinary requests that are in flight.
+	StreamRequests = 1024
 	// streamWaits bounds the requests that wait for tasks or keys. They have slots of their own, so that they don't hold up others.
 	// Further ones are ordinary requests, which are answered at once.
 	streamWaits = 4096
@@ -44,10 +44,9 @@ const (
 // batchStream is one client's stream: frames of requests in, frames of answers out. Answers are sent in the order in
 // which they are ready. A frame holds the answers that became ready while the previous frame was being sent.
 type batchStream struct {
-	d      *dispatcher
-	clock  *hlc.Clock
-	stream grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse]
-	from   origin
+	d      *Dispatcher
+	stream locuspb.Locus_BatchServer
+	from   Origin
 	// execute is dispatch, behind the check of the caller's permissions.
 	execute authorize.Executor
 	// received is when the latest frame came, by the tracker's clock. Its requests share this reading.
@@ -86,19 +85,22 @@ const (
 	slots
 )
 
-func newBatchStream(d *dispatcher, stream grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse], from origin) *batchStream {
-	b := &batchStream{
-		d: d, clock: d.clock, stream: stream, from: from,
-		requests: semaphore.NewWeighted(streamRequests), bytes: semaphore.NewWeighted(streamBytes),
+func newBatchStream(d *Dispatcher, stream locuspb.Locus_BatchServer, from Origin) *batchStream {
+	return &batchStream{
+		d: d, stream: stream, from: from,
+		requests: semaphore.NewWeighted(StreamRequests), bytes: semaphore.NewWeighted(streamBytes),
 		waits: semaphore.NewWeighted(streamWaits), wake: make(chan struct{}, 1),
 	}
-	b.execute = b.dispatch
-	return b
 }
 
-// serve runs until the client has ended the stream and all requests but the parked ones are answered, or until the stream
-// breaks.
-func (b *batchStream) serve() error {
+// Guard wraps the executor of the stream with the context ctx in the check of its caller's permissions.
+type Guard func(ctx context.Context, next authorize.Executor) authorize.Executor
+
+// Serve serves a Batch stream. It runs until the client has ended the stream and all requests but the parked ones are
+// answered, or until the stream breaks.
+func (d *Dispatcher) Serve(stream locuspb.Locus_BatchServer, from Origin, guard Guard) error {
+	b := newBatchStream(d, stream, from)
+	b.execute = guard(stream.Context(), b.dispatch)
 	ctx, cancel := context.WithCancel(b.stream.Context())
 	defer cancel()
 	ctx = context.WithValue(ctx, streamEndKey{}, ctx.Done())
@@ -111,7 +113,7 @@ func (b *batchStream) serve() error {
 	err := b.receive(ctx)
 	if err == nil {
 		// All slots are free once everything is answered that is not parked.
-		err = b.requests.Acquire(ctx, streamRequests)
+		err = b.requests.Acquire(ctx, StreamRequests)
 	}
 	cancel()
 	if serr := <-sent; serr != nil {
@@ -138,8 +140,8 @@ func (b *batchStream) receive(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		clockErr, arrived := b.clock.Update(hlc.Timestamp(frame.Clock)), time.Duration(0)
-		b.received.Store(int64(b.d.tracker.Now()))
+		clockErr, arrived := b.d.c.Clock.Update(hlc.Timestamp(frame.Clock)), time.Duration(0)
+		b.received.Store(int64(b.d.c.Tracker.Now()))
 		b.cork(true)
 		for _, req := range frame.Requests {
 			weight := weightOf(req)
@@ -179,7 +181,7 @@ func (b *batchStream) dispatch(ctx context.Context, req *locuspb.Request, arrive
 		b.d.changes(ctx, req, &b.pages, done)
 		return
 	}
-	b.d.dispatchReceived(ctx, req, b.from, arrived, time.Duration(b.received.Load()), done)
+	b.d.dispatch(ctx, req, b.from, arrived, time.Duration(b.received.Load()), done)
 }
 
 // slotOf returns the kind of slot that a request needs. It acquires one of waits for a request that waits for a task. If
@@ -331,7 +333,7 @@ func (b *batchStream) send(ctx context.Context) error {
 			if len(responses) == 0 {
 				break
 			}
-			err := b.stream.Send(&locuspb.BatchResponse{Clock: uint64(b.clock.Hint()), Responses: responses})
+			err := b.stream.Send(&locuspb.BatchResponse{Clock: uint64(b.d.c.Clock.Hint()), Responses: responses})
 			b.release(used)
 			if err != nil {
 				return err

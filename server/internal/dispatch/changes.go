@@ -1,4 +1,4 @@
-package server
+package dispatch
 
 import (
 	"context"
@@ -18,7 +18,7 @@ const maxChangesRequest = 64 << 10
 
 // changes executes a request for changes (raftstore/feed.go). It is neither load nor latency, because it may be parked, and a
 // node that stops does not wait for it. pacer may be nil.
-func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer raftstore.Pacer, done func(*locuspb.Response)) {
+func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer raftstore.Pacer, done func(*locuspb.Response)) {
 	finish := func(resp *locuspb.Response) { done(d.enrich(req, resp)) }
 	op, feed := req.GetChanges(), raftstore.Feed{Pacer: pacer}
 	span := api.SpanFromProto(op.GetSpan())
@@ -28,7 +28,7 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 		switch size := op.SizeVT(); {
 		case err != nil || !ready:
 			return false, err
-		case l.ID == kvclient.SystemKeyspace || d.cmap.Own(l.ID):
+		case l.ID == kvclient.SystemKeyspace || d.c.Map.Own(l.ID):
 			return false, api.ErrPermission
 		case !l.All().ContainsSpan(span):
 			return false, &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
@@ -36,7 +36,7 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 			return false, &api.LimitError{What: "size of a watch's span and condition", Limit: maxChangesRequest, Got: int64(size)}
 		}
 		feed.Check = func() error { // the records of a dropped keyspace are deleted, which is no change of them
-			if d.cmap.Gone(l.ID) {
+			if d.c.Map.Gone(l.ID) {
 				return &api.KeyspaceNotFoundError{Name: "#" + strconv.FormatUint(uint64(l.ID), 10)}
 			}
 			return nil
@@ -46,7 +46,7 @@ func (d *dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 		}
 		feed.Match, err = rangerun.CompileFilter(op.Where, l)
 		return true, err
-	}, func() { d.after(first, nil, finish, func() { d.store.ReadChanges(req, feed, finish) }) })
+	}, func() { d.after(first, nil, finish, func() { d.c.Store.ReadChanges(req, feed, finish) }) })
 }
 
 // maxPagesMade bounds the pages that are being made for one stream. Their size is not known yet.

@@ -1,0 +1,132 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/fuel"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/host"
+)
+
+// call executes the call of a function on a key, or on the keys of a transaction.
+func (d *Dispatcher) call(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+	// The function stays pinned until the call is answered, so that the evaluator finds it even if it is removed
+	// or evicted.
+	var held functions.Function
+	answered := d.c.Functions.Callers.Add(ctx, call, kvclient.TimeoutOf(req.TimeoutMs))
+	end := func(resp *locuspb.Response) {
+		answered()
+		held.Release()
+		finish(resp)
+	}
+	d.admit(ctx, tl, end, func(ctx context.Context, wait bool) (ready bool, err error) {
+		held, ready, err = d.admitCall(ctx, req, call, wait)
+		return ready, err
+	}, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, end) })
+}
+
+// admitCall resolves the function and sets its version in the call, so that the version that was checked is the one
+// that runs. The caller releases the function, also after an error.
+func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, wait bool) (f functions.Function, ready bool, err error) {
+	l, ready, err := d.layout(ctx, call.Key, wait)
+	if err != nil || !ready {
+		return f, false, err
+	}
+	if l.ID == kvclient.SystemKeyspace || d.c.Map.Own(l.ID) {
+		return f, false, api.ErrPermission
+	}
+	if err := cmp.Or(l.CheckGlobalKey(call.Key), checkCallKeys(req, call, l)); err != nil {
+		return f, false, err
+	}
+	f, ready = d.c.Functions.Ready(call.Function, call.Version)
+	if !ready {
+		if !wait {
+			return f, false, nil
+		}
+		if f, err = d.c.Functions.Resolve(ctx, call.Function, call.Version); err != nil {
+			return f, false, err
+		}
+	}
+	kind := udf.KindReadWrite
+	if req.GetProcedure() != nil {
+		kind = udf.KindProcedure
+	}
+	if err := udf.CheckCall(f.Runnable, kind, udf.Codec(call.Codec)); err != nil {
+		return f, false, err
+	}
+	if !call.DryRun && f.Runnable.Kind() == udf.KindReadWrite {
+		if req.Session == nil {
+			return f, false, errNoSession
+		}
+		if err := d.c.Disk.Check(ids.RangeID(req.RangeId)); err != nil {
+			return f, false, err
+		}
+	}
+	call.Version, call.ReadOnly = f.Version, f.Runnable.Kind() == udf.KindReadOnly
+	return f, true, nil
+}
+
+// AdmitOwnCall admits a call that the store begins by itself, such as that of a task. It implements
+// raftstore.Options.AdmitCall.
+func (d *Dispatcher) AdmitOwnCall(req *locuspb.Request, done func(release func(), err error)) {
+	// There is no caller who could give up, so the time for fetching a module has a limit.
+	ctx, cancel := context.WithTimeout(context.Background(), kvclient.DefaultTimeout)
+	var held functions.Function
+	d.admit(ctx, nil, func(resp *locuspb.Response) {
+		cancel()
+		held.Release()
+		done(nil, api.FromProto(resp.Error))
+	}, func(ctx context.Context, wait bool) (ready bool, err error) {
+		held, ready, err = d.admitCall(ctx, req, req.GetCall(), wait)
+		return ready, err
+	}, func() {
+		cancel()
+		done(held.Release, nil)
+	})
+}
+
+// callPure runs a function that accesses no data, on this node.
+func (d *Dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+	ctx, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
+	defer cancel()
+	tl.Enter(timeline.Load)
+	f, err := d.c.Functions.Resolve(ctx, call.Function, call.Version)
+	if err != nil {
+		finish(kvclient.ErrorResponse(err))
+		return
+	}
+	defer f.Release()
+	tl.Enter(timeline.Queue)
+	select {
+	case d.pure <- struct{}{}:
+		defer func() { <-d.pure }()
+	case <-ctx.Done():
+		finish(kvclient.ErrorResponse(ctx.Err()))
+		return
+	}
+	tl.Enter(timeline.Function)
+	began, log := time.Now(), &host.Log{Context: ctx}
+	out, err := f.Runnable.CallPure(log, udf.Codec(call.Codec), call.Argument)
+	fuel.Charge(ctx, out.Fuel)
+	d.c.Functions.Logs.Add(call.Function, log, &locuspb.LoggedCall{Version: f.Version}, err)
+	d.c.Functions.Account(call.Function, f.Version, &functions.Usage{Fuel: out.Fuel, Time: time.Since(began), Err: err})
+	if err != nil {
+		finish(kvclient.ErrorResponse(functions.WithLog(err, log)))
+		return
+	}
+	finish(&locuspb.Response{
+		Timestamp: uint64(d.c.Clock.Now()),
+		Result: &locuspb.Response_Call{Call: &locuspb.CallResponse{
+			Result: out.Result, Fuel: out.Fuel, Version: f.Version,
+		}},
+	})
+}

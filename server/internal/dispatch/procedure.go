@@ -1,0 +1,38 @@
+package dispatch
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/kvclient"
+)
+
+// procedure admits the call of a procedure, and passes it to the runner. Its timeline is in ctx.
+func (d *Dispatcher) procedure(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
+	call, tl := req.GetProcedure(), timeline.From(ctx)
+	var held functions.Function
+	end := func(resp *locuspb.Response) {
+		held.Release()
+		finish(resp)
+	}
+	d.admit(ctx, tl, end, func(ctx context.Context, wait bool) (ready bool, err error) {
+		switch err = d.c.Gate.Refuse(version.Procedures); {
+		case err != nil:
+		case req.Session == nil:
+			err = errNoSession
+		case call.DryRun || call.Optimistic:
+			err = &api.InvalidArgumentError{Reason: "the call of a procedure cannot be a dry run or optimistic"}
+		default:
+			held, ready, err = d.admitCall(ctx, req, call, wait)
+		}
+		return ready, err
+	}, func() {
+		if err := d.c.Procedures.Start(ctx, req, held, end); err != nil {
+			end(kvclient.ErrorResponse(err))
+		}
+	})
+}

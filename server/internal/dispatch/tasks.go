@@ -1,0 +1,49 @@
+package dispatch
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/kvclient"
+)
+
+// task executes a request about tasks (raftstore/job_task.go).
+func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.TaskRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+	check := func(ctx context.Context, wait bool) (bool, error) {
+		l, ready, err := d.layout(ctx, t.Key, wait)
+		if err == nil && ready && (l.ID == kvclient.SystemKeyspace || d.c.Map.Own(l.ID)) {
+			err = api.ErrPermission
+		}
+		if err != nil || !ready {
+			return false, err
+		}
+		if t.Action == locuspb.TaskRequest_LIST {
+			if !keys.KeyspaceSpan(l.ID).ContainsSpan(api.SpanFromProto(t.Span)) {
+				return false, &api.InvalidArgumentError{Reason: "the span of a list of tasks is not inside the keyspace"}
+			}
+			return true, nil
+		}
+		return true, l.CheckGlobalKey(t.Key)
+	}
+	if t.Action == locuspb.TaskRequest_LATER {
+		if err := d.c.Gate.Refuse(version.Records); err != nil {
+			finish(kvclient.ErrorResponse(err))
+			return
+		}
+		// The function has to exist now, so that a caller hears of a misspelled name. The task may run another version.
+		check = func(ctx context.Context, wait bool) (bool, error) {
+			task := t.GetTask()
+			f, ready, err := d.admitCall(ctx, req, &locuspb.CallRequest{
+				Key: t.Key, Function: task.GetFunction(), Version: task.GetVersion(), Codec: locuspb.Codec(task.GetCodec()),
+			}, wait)
+			f.Release()
+			return ready, err
+		}
+	}
+	d.admit(ctx, tl, finish, check, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
+}

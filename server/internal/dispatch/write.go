@@ -1,0 +1,106 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/server/internal/kvclient"
+)
+
+// admitWrite checks that a write touches one group only, and that its keys and values are within the limits.
+func (d *Dispatcher) admitWrite(ctx context.Context, w *locuspb.WriteRequest, from Origin, wait bool) (ready bool, err error) {
+	if w.GetDeleteSpan() {
+		if from != FromNode {
+			return false, api.ErrPermission
+		}
+		return true, nil
+	}
+	first := message.WriteKey(w)
+	if first == nil {
+		return false, &api.InvalidArgumentError{Reason: "the write has no key"}
+	}
+	l, ready, err := d.layout(ctx, first, wait)
+	if err != nil || !ready {
+		return false, err
+	}
+	if l.ID == kvclient.SystemKeyspace {
+		if from != FromNode {
+			return false, api.ErrPermission
+		}
+		// The system range is never split: all of its keys are one group for the nodes.
+		return true, nil
+	}
+	if from != FromNode && d.c.Map.Own(l.ID) {
+		return false, api.ErrPermission
+	}
+	group := l.GroupSpanOf(first)
+	for _, m := range w.Mutations {
+		if err := cmp.Or(checkKey(l, group, m.GetKey()), checkValue(m)); err != nil {
+			return false, err
+		}
+	}
+	for _, c := range w.Conditions {
+		if err := checkKey(l, group, c.GetKey()); err != nil {
+			return false, err
+		}
+	}
+	if slices.ContainsFunc(w.Extra, func(m *locuspb.Mutation) bool { return !validExtra(l, m) }) {
+		w.Extra = nil // the client sends them one by one, so that the error names the right record (rule B7)
+	}
+	return true, nil
+}
+
+// checkValue checks the value and the time to live of a mutation.
+func checkValue(m *locuspb.Mutation) error {
+	if err := keys.CheckValue(m.GetValue()); err != nil {
+		return err
+	}
+	if m.GetTtlMs() < 0 {
+		return &api.InvalidArgumentError{Reason: "a time to live is negative"}
+	}
+	return nil
+}
+
+// validExtra reports whether a mutation is valid for a keyspace. It may be in any group.
+func validExtra(l keys.Layout, m *locuspb.Mutation) bool {
+	id, ok := keys.KeyspaceOf(m.GetKey())
+	return ok && id == l.ID && l.CheckGlobalKey(m.GetKey()) == nil && checkValue(m) == nil
+}
+
+// checkKey checks one key of a write whose group is known.
+func checkKey(l keys.Layout, group keys.Span, key []byte) error {
+	if id, ok := keys.KeyspaceOf(key); ok && id != l.ID {
+		return api.ErrNotOneGroup
+	}
+	if err := l.CheckGlobalKey(key); err != nil {
+		return err
+	}
+	if !group.Contains(key) {
+		return api.OutsideGroup(key[l.HeaderLen():], group.Start[l.HeaderLen():], l.Group)
+	}
+	return nil
+}
+
+// addsData reports whether a write puts records into a user's keyspace. Writes to the system keyspace are always
+// accepted: they are small, and the driver needs them to move ranges off a full disk.
+func addsData(w *locuspb.WriteRequest) bool {
+	id, _ := keys.KeyspaceOf(message.WriteKey(w))
+	puts := func(m *locuspb.Mutation) bool { return !m.GetDelete() }
+	return id != kvclient.SystemKeyspace && (slices.ContainsFunc(w.Mutations, puts) || slices.ContainsFunc(w.Extra, puts))
+}
+
+// ownKey reports whether a key is in a keyspace of the cluster itself. Such writes pass a full disk: without them no job
+// could delete anything.
+func (d *Dispatcher) ownKey(key []byte) bool {
+	id, _ := keys.KeyspaceOf(key)
+	return d.c.Map.Own(id)
+}
+
+// errNoSession refuses a command without a session. If its answer were lost, the sender would repeat it, and without
+// a session number it would take effect twice (rule I7, promise P4).
+var errNoSession = &api.InvalidArgumentError{Reason: "a command that writes needs a session"}

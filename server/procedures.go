@@ -1,0 +1,33 @@
+package server
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/doors"
+	"github.com/locuskv/locus/server/internal/dispatch"
+	"github.com/locuskv/locus/server/internal/procedure"
+)
+
+// newProcedureRunner returns a runner whose reads have the permissions of a client, on this node as on the others.
+// The runner is created before the dispatcher, which it needs only once a call has been dispatched.
+func (n *Node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
+	return procedure.New(procedure.Config{
+		Client: doors.NewUndelegatedClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}),
+		Local: &onnode.Local{
+			Store: n.ident.StoreID, Clock: func() uint64 { return uint64(n.clock.Now()) },
+			Do: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+				n.dispatcher.Do(ctx, req, dispatch.FromClient, done)
+			},
+		},
+		Commit: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+			n.dispatcher.Commit(ctx, req, done)
+		},
+		Layout:    func(ctx context.Context, key []byte) (keys.Layout, error) { return n.dispatcher.Layout(ctx, key) },
+		CheckHome: s.CheckHome, Functions: n.functions, Bytes: n.o.memoryPlan().Procedures,
+	})
+}
