@@ -364,6 +364,18 @@ func (tx *Tx) send() (*locuspb.Response, error) {
 
 // check returns a timestamp at which all that the run has read was so, or a key for which it was not. With refused a condition has
 // failed, or a keyspace was missing, which counts as a read.
+//
+// Rule T14: A callback's result is based on a consistent state.
+// If the callback made more than one read and then failed or wrote nothing, the client validates its reads at a fresh
+// timestamp, and runs it again if they have changed. This includes failures from invalid arguments, missing keyspaces
+// and limits. The third attempt that exceeds a limit ends the transaction, so that an oversized transaction on hot keys
+// does not keep retrying.
+//
+// Without it: the callback reads one account before a transfer and the other after it, and reports that money is
+// missing.
+//
+// Tests: TestTransactIgnoresReadsThatWereNeverTrueTogether, TestTransactChecksAScanOfSeveralRanges,
+// TestTransactRepeatsAMistakeOfATornRun in client.
 func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	reads := len(tx.got) + len(tx.scans)
 	if reads == 0 || reads == 1 && !refused && !tx.severalRanges {

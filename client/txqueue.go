@@ -229,6 +229,19 @@ func (tx *Tx) reserveSpan(span keys.Span) error {
 }
 
 // noteConflict makes later runs reserve a global key or, after a run without writes, all keys that it has read with it.
+//
+// Rule T27: Read-only transactions reserve what they read.
+// After a conflict in a run without writes, the next run takes shared reservations on the keys that it gets, and on the
+// records of the scan that conflicted, up to 1,024 of each. A procedure whose keyspaces are all read-only reserves its
+// gets from the first run. Younger writers then wait (rule T18), so only an older transaction, a lost reservation or a
+// key without one causes another run. The reads are still validated (rule T14).
+//
+// Without it: a reader of many busy keys conflicts on a different one in every run.
+//
+// Also enforced in server/internal/procedure/runner.go (isReadOnly).
+//
+// Tests: TestT27AReaderFinishesBesideWritersOfManyKeys in client; TestT27AReadOnlyProcedureReservesInItsFirstRun in
+// server.
 func (tx *Tx) noteConflict(key []byte) {
 	t, written := tx.t, tx.written[string(key)] != nil
 	if t.busy == nil {

@@ -12,8 +12,24 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 )
 
-// A range of a dropped keyspace may never answer again, because too many of its stores have left. Transactions would wait for it
-// for ever, so the driver tells the nodes of it (rule T16). Each driver finds this out anew.
+// Rule T16: Transactions stop waiting only for a permanently lost range.
+// A range of a dropped keyspace may never answer again, and transactions would wait for it for ever. Each placement
+// driver finds this out anew, and declares a range lost when all of the following hold:
+//
+//   - Its keyspace has been dropped.
+//   - So many of its stores have left the cluster (rule L5) that the rest are not a majority, or no node has a replica.
+//   - All remaining nodes have been up for 20 s (by default) and the range still has no leader. This guards against a
+//     stale descriptor in the placement driver.
+//
+// Lost spans are distributed with the cluster map. A lock whose anchor is lost is released without its writes, and an
+// unlock message to a lost range counts as delivered.
+//
+// Without it: keys in other keyspaces stay locked forever. If the drop alone were enough, the anchor's nodes could
+// return and find the locks of an acknowledged transaction gone (rule T15). The same could happen if an unresponsive
+// node had become a voter without the placement driver's knowledge.
+//
+// Tests: TestT16RangesAreLostWithTheirMajority, TestT16WhatTheDriverMustKnow in placement;
+// TestT16TransactionsEndWithoutALostRange in server.
 
 // lostAfterSuspects times SuspectAfter is how long all nodes must have been up before a range is called lost. By then a range that
 // has a majority has a leader, and the driver has been given the nodes' descriptors.

@@ -26,6 +26,20 @@ import (
 // applier is the only writer of the store's engine. It takes the committed entries of all groups in the order in
 // which they arrive, gives each the next sequence, and commits them to the engine. A later step publishes their
 // effects: from then on readers see them.
+//
+// Rule I2: Replicas are identical.
+// All replicas of a range have the same state at the same applied index.
+//
+// So the effects of an entry depend only on the entry and on the range's replicated state, and are written in the same
+// order everywhere.
+//
+// Without it: one replica applies a put that the others reject, and a read returns the value or not depending on which
+// replica holds the lease.
+//
+// Also enforced in replica_split.go (planChild) and raftstore/internal/session/record.go (Split).
+//
+// Tests: the simulation (observe.go: appliedAt, digests); TestWorkersUnderLoad; most tests finish by comparing the
+// replicas.
 type applier struct {
 	s     *Store
 	queue Queue
@@ -222,7 +236,17 @@ func (a *applier) finish() {
 }
 
 // plan decides whether an entry is accepted, and returns the engine writes that apply it. The decision depends only on
-// the entry and the range's applied state, so that all replicas decide alike (rule A1).
+// the entry and the range's applied state, so that all replicas decide alike.
+//
+// Rule A1: An entry is accepted only on the state it was evaluated on.
+// An entry carries its term, the epoch of the range's bounds, and its base: the number of accepted entries that precede
+// it. A replica accepts the entry only if all three match the range. Any entry that depends on a lost or rejected entry
+// is therefore rejected too.
+//
+// Without it: entries e1 and e2 are rejected for a stale epoch, but e3, which read their writes, is accepted. Or Raft
+// drops the proposal of e1 (ErrProposalDropped) and accepts e2, which was already queued.
+//
+// Tests: TestA1EntriesAreAcceptedOnTheirBaseOnly, TestA1NothingFollowsADroppedProposal.
 func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 	r, e := it.r, it.entry
 	st := r.apply.state
@@ -289,6 +313,16 @@ func (a *applier) raiseFormat(to version.Number) error {
 }
 
 // effects returns the engine writes of an accepted entry, and updates the applied state and the outcome.
+//
+// Rule I14: The versions of a key have increasing timestamps.
+// This includes the writes of transactions, whose timestamps are lower than those of the entries that apply them.
+//
+// Rules T5, T6 and T8 preserve it for those writes.
+//
+// Without it: a put of a key gets 1002, and a transaction's write of the key with the commit timestamp 1000 is applied
+// after it. The newest version is then not the last one by timestamp, so a get and a change feed disagree.
+//
+// Tests: the simulation (versions.go: add).
 func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState, o *outcome) ([]engine.Op, error) {
 	invariant.Check(be.TS > st.TS && be.TS > st.Closed, "range %s: entry timestamp %s after %s, closed %s (I4, I5)", r.id, be.TS, st.TS, st.Closed)
 	invariant.Check(be.Closed >= st.Closed && be.Closed <= be.TS, "range %s: entry closes %s after %s", r.id, be.Closed, st.Closed)

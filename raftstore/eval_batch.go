@@ -210,8 +210,18 @@ func (b *batch) isInternal(req *locuspb.Request) bool {
 // command's result, or the client would get it for ever.
 func asksForRetry(err error) bool { return api.CodeOf(err) == api.CodeRetry }
 
-// checkRoute refuses a command that was queued at another bounds epoch, or whose first key is in another range (rule
-// B5).
+// checkRoute refuses a command that was queued at another bounds epoch, or whose first key is in another range.
+//
+// Rule B5: Sessions move with the data.
+// A command goes to a single range. Its retry goes, undivided, to the range that now contains its first key. A split
+// copies the session table to both sides, and Raft snapshots include it.
+//
+// Without it: a command is applied, its response is lost, and the range splits. The retry reaches the new range, which
+// has no result for it, and runs again.
+//
+// Also enforced in snapshot.go.
+//
+// Tests: TestB5SplitsCopySessions, TestB5SnapshotsCarrySessions.
 func (b *batch) checkRoute(req *locuspb.Request) error {
 	if req.BoundsEpoch == b.desc.Epoch.Bounds && b.desc.Span.Contains(message.RoutingKey(req)) {
 		return nil
@@ -250,8 +260,19 @@ func (b *batch) resultInBatch(p *locuspb.Session) *session.Result {
 	return nil
 }
 
-// answerRetry answers a command that was applied or refused before with its first result. That result may still be in
-// the overlay, so the answer waits for this batch (rule B4).
+// answerRetry answers a command that was applied or refused before with its first result.
+//
+// Rule B4: Proposed results count as part of the table.
+// A result in the overlay deduplicates retries like one in the table, but is returned only after it has been applied.
+// An entry writes at most one record per session.
+//
+// Results that a closed client has released count towards the table's size until an entry deletes them, so the table
+// never exceeds what a split can copy. A release creates neither an entry nor a session.
+//
+// Without it: a retry arrives while the first attempt is being replicated, finds no result, and increments a counter
+// again. Or it is answered at once from the overlay, and the entry is then lost.
+//
+// Tests: TestB4…, TestAReleaseCostsNothing.
 func (b *batch) answerRetry(c *command, prior *session.Result) {
 	resp := &locuspb.Response{Timestamp: uint64(prior.TS), Place: prior.Place}
 	var err error

@@ -10,9 +10,21 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/locks"
 )
 
-// A bulk writer attaches other records of the same range to a write, as extra mutations. The range writes those that it
-// can write at once, and skips the others. The response lists which are which, and is kept for retries like any other.
-// The client sends each skipped mutation as a write of its own, which then waits, fails or is redirected as usual (rule B7).
+// Rule B7: A command's result lists the extra mutations that it applied.
+// A bulk writer attaches other records of the same range to a write, as extra mutations. If the write succeeds, the
+// range applies them too, but skips any that is outside its bounds, is locked, would have to be postponed (rule A5), or
+// fails its condition. The list of applied mutations is part of the stored result. The client retries the unchanged
+// command until it has that result, and only then sends each skipped mutation as a new command, which waits, fails or
+// is redirected as usual.
+//
+// A node of an earlier release ignores extra mutations and returns no list, which means that it skipped them all. When
+// it answers a retry from a result that a newer node stored, it passes the list on as an unknown protobuf field.
+//
+// Without it: a command writes keys A and Z, its response is lost, and the range splits between them. The client sends
+// Z to the new range as a new command, and overwrites what another client has written in the meantime.
+//
+// Tests: TestB7…; TestBulkCommandsTakeEffectOnce in client; TestReleasedNodesAndBulkCommands in bench/kill; the
+// simulation (extra.go).
 
 // extraSize checks the extra mutations of a write, and estimates the size of their writes.
 func extraSize(w *locuspb.WriteRequest) (int, error) {

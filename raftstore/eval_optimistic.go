@@ -17,13 +17,20 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/overlay"
 )
 
-// Optimistic mode (rule A7) is for calls that take long. Such a call runs beside the sequencer, on a snapshot, and
-// records what it reads. The sequencer then only validates that a new read would return the same, from the engine and
-// the overlay, and takes over the writes; otherwise the call runs again.
+// Rule A7: Optimistic calls are validated in the sequencer.
+// Optimistic mode is for calls that take long. Such a call runs beside the sequencer, on a snapshot, and records what
+// it reads. The sequencer then checks, against the engine and the overlay, that every key and span it read has the same
+// versions, that none of them has expired, and that the command is not a duplicate. If so, it takes over the writes.
+// After a conflict, the call runs again once the conflicting write is applied.
 //
-// Reads are compared by the timestamps of the records that they return. A key that was written and deleted again in the
-// meantime therefore counts as unchanged. So the validation need not look for tombstones, and the snapshot need not
-// stay open for it.
+// Reads are compared by the timestamps of the records that they return, so a key that was created and deleted in the
+// meantime counts as unchanged. Validation therefore needs neither tombstones nor an open snapshot.
+//
+// Without it: two calls each see that the other's flag is set and clear their own (write skew).
+//
+// Also enforced in eval_batch.go (command).
+//
+// Tests: TestA7.
 
 const (
 	// maxAttempts is the number of runs after which an optimistic call is refused.

@@ -12,12 +12,25 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/keyqueue"
 )
 
-// An entry has one timestamp and leaves one version of each key. When a response names that version by its timestamp,
-// the key is sealed for the rest of the entry, and a command that would write it again is postponed to a later entry
-// (rule A5). Function calls seal nothing, so any number of them can update a key in one entry.
+// Rule A5: A timestamp identifies one version of a key.
+// The commands in an entry share its timestamp and are ordered by position. The entry stores only the last write to
+// each key. Once a response refers to that version, the key is sealed for the rest of the entry, and any command that
+// would write it is postponed to a later entry. A key is sealed when:
 //
-// Postponed commands get entries of their own, which alternate with the ordinary ones and have a separate limit in
-// flight. So a busy key does not use up the entries of other keys.
+//   - a put, delete, batch or transaction writes it; or
+//   - a failed condition, or a write that reports what it replaced (rule A8), observes the version.
+//
+// Function calls do not seal keys, so any number of them can update a key in one entry.
+//
+// Later writers of the key queue behind the postponed ones. The exceptions are job steps and slow calls, which have
+// their own entries, commits that hold locks in other ranges, and lock requests, which wait for one turn of the queue
+// only. Entries of postponed commands alternate with ordinary entries and have a separate limit in flight, 16 by
+// default, so commands on other keys do not wait for the backlog.
+//
+// Without it: two clients put the same key and receive the same timestamp. The client whose value was overwritten still
+// passes IfTimestamp, so a lock has two holders.
+//
+// Tests: TestA5…; the simulation and locus check, whose clients use returned timestamps in conditions.
 
 // postponedFactor times Options.MaxInflightEntries bounds the entries of postponed commands in flight, and with that
 // the puts of one key per round of replication. No further one is begun while they have Options.MaxEntryBytes in total.

@@ -10,10 +10,23 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
-// A client that imports many records wants to know which of them replace existing ones (rule A8). If a write asks for
-// this, its response has the timestamp of the record that it replaced. The sequencer looks that up in the same view in
-// which it evaluates conditions. The timestamp is kept with the write's result, because a retry that looked again would
-// find the write itself.
+// Rule A8: A write can report what it replaced.
+// A client that imports many records wants to know which of them replace existing ones. On request, a write returns the
+// timestamp of the record that it replaced. This is the record that a condition would have seen in the engine or the
+// overlay, so deleted and expired records do not count. The timestamp is saved with the write's result, and a retry
+// receives the same response.
+//
+// A client that expects its keys to be new sets presumed_new. The leaseholder then skips the lookup unless another
+// client may have written to the range: that is, unless another client has a session there, or had one that was dropped
+// under this leaseholder. If the response includes a lookup, the client knows that it is not alone and stops setting
+// the flag.
+//
+// Without it: a retry finds its own write, and an import of new records reports that it replaced them. Or two
+// concurrent imports into a new keyspace silently overwrite each other.
+//
+// Also enforced in eval_batch.go (write) and client/bulkevents.go.
+//
+// Tests: TestA8…; TestBulkWriterHearsOfOthersInAnEmptyKeyspace in client; the simulation (replaced.go).
 
 // replaced returns the timestamp of the newest living record under the keys of mutations before they are applied; 0 if
 // there is none.

@@ -112,6 +112,15 @@ func (f *inflight) complete() bool {
 //
 // Three components use it: callers that submit commands, the evaluation on its own queue, and the publication of
 // applied entries. The state that they share is guarded by mu. Everything else is accessed by the evaluation only.
+//
+// Rule C1: New leaders and new ranges write above all earlier timestamps.
+// A new leader assigns timestamps above everything in its log and applied state. A split closes its own timestamp, and
+// the new range starts with that as both its last and its closed timestamp. An entry never closes a timestamp above its
+// own, and a read above the leaseholder's clock is rejected.
+//
+// Without it: the new range writes a version with a lower timestamp than one that its parent wrote.
+//
+// Tests: TestC1ANewLeaderBeginsAboveTheLog, TestC1AChildBeginsAboveItsParent, TestC1ClosingIsBoundedByTheClock.
 type sequencer struct {
 	r     *Replica
 	queue Queue // QueueEval
@@ -284,8 +293,17 @@ func (q *sequencer) step() {
 	}
 }
 
-// begin fixes the view of an evaluation in one critical section: role, bounds and visible sequence (rule A4). It
-// acquires a hold on the sequence, which the caller must release.
+// begin fixes the view of an evaluation in one critical section: role, bounds and visible sequence. It acquires a hold
+// on the sequence, which the caller must release.
+//
+// Rule A4: An evaluation sees one consistent view.
+// An evaluation fixes its timestamp first, and uses the same engine sequence and overlay from start to finish. A write
+// leaves the overlay only between evaluations, and only once it is visible in the engine.
+//
+// Without it: an entry is applied during an evaluation and leaves the overlay. The evaluation reads the engine at an
+// earlier sequence, so it finds the write in neither place.
+//
+// Tests: TestA4EvaluationKeepsItsView, TestA4OverlayOutlivesApply.
 func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 	r := q.r
 	published := ids.Seq(r.store.published.Load())
@@ -314,6 +332,16 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 
 // take removes the commands of the next batch from the queue: a descriptor change alone, other commands until the batch
 // is full. It takes nothing while enough entries are in flight.
+//
+// Rule A2: A descriptor change runs alone.
+// A split, a replica change or a step of a merge is evaluated only when the overlay is empty. Nothing else is evaluated
+// until the change has been applied.
+//
+// Without it: a put is evaluated behind a split that is still in flight, against the old bounds, although its key
+// belongs to the new range. Or a split copies the session table while results are still in the overlay.
+//
+// Tests: TestA2DescriptorChangesGoAlone, TestA2NothingIsEvaluatedBehindAReplicaChange,
+// TestA2DeleteSpanBehindASplitIsRefused.
 func (q *sequencer) take() (cmds []*command, more bool) {
 	limits := &q.r.store.opts
 	q.mu.Lock()
@@ -397,6 +425,14 @@ func (q *sequencer) putBack(cmds []*command) {
 
 // evaluate evaluates a batch of commands and proposes its writes. Without commands it evaluates postponed commands
 // if it is their turn, and otherwise a round of slow calls.
+//
+// Rule I4: Timestamps increase with the log index.
+// Within a range, each entry has a higher timestamp than the entries before it.
+//
+// Without it: an entry at 990 follows one at 1000. No prefix of the log is then the state as of 995, so a read at that
+// timestamp has no sequence to use.
+//
+// Tests: TestC1ANewLeaderBeginsAboveTheLog; assertions in sequencer.propose and applier.effects stop the store.
 func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor) {
 	s := q.r.store
 	if q.sessions == nil {
@@ -450,6 +486,16 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 }
 
 // propose hands a batch's entry to the Raft side.
+//
+// Rule I5: Closed timestamps are final.
+// No entry has a timestamp at or below the closed timestamp of an earlier entry.
+//
+// The sequencer chooses timestamps accordingly. This function and applier.effects assert it.
+//
+// Without it: a follower answers a read at the closed timestamp 1000. A later entry writes at 995, and the same read
+// returns another value.
+//
+// Tests: TestC1ClosingIsBoundedByTheClock, TestC1AChildBeginsAboveItsParent.
 func (q *sequencer) propose(b *batch) {
 	e := b.entry
 	invariant.Check(e.TS > q.lastTS && e.TS > q.closed, "range %s: entry timestamp %s not above %s and closed %s (I4, I5)", q.r.id, e.TS, q.lastTS, q.closed)
@@ -471,8 +517,18 @@ func (q *sequencer) propose(b *batch) {
 	q.r.hand(raftInput{proposal: &proposal{generation: q.generation, entry: e, data: entry.Append(nil, e)}}, !more)
 }
 
-// answerUnwritten answers a batch that writes nothing. Its answers wait until everything that it may have seen in the
-// overlay is applied, and for a leadership check that begins now (rule A3).
+// answerUnwritten answers a batch that writes nothing.
+//
+// Rule A3: A response waits for the writes it has observed.
+// A command that writes nothing receives its response when the entry of its batch is applied. If the whole batch writes
+// nothing, there is no entry. The response then waits until the writes it observed are applied, and for a leadership
+// check that began after the evaluation.
+//
+// Without it: a compare-and-swap reports "mismatch, x=1" from the overlay. The leader is then deposed, and x=1 is never
+// committed.
+//
+// Tests: TestA3MismatchOnALostWriteIsNotAnswered, TestA3MismatchNeedsALeadershipCheck,
+// TestA3MismatchIsAnsweredWithItsEntry.
 func (q *sequencer) answerUnwritten(b *batch) {
 	f := &inflight{base: q.base, answers: b.answers, postponed: q.postponed.served}
 	f.enter(timeline.ReadIndex, q.r.store.opts.Stopwatch())

@@ -42,6 +42,16 @@ func (s *Store) storedView(seq ids.Seq) *view {
 }
 
 // expired reports whether a record with this expiry has expired at the entry's timestamp.
+//
+// Rule C7: Expiry is decided by a timestamp in the log.
+// Whether a record has expired is decided against a timestamp in the log, not against a clock. If the expiry time lies
+// between the last entry and the clock, the leaseholder first writes an empty entry.
+//
+// Without it: a leader whose clock reads 1000 reports a record as expired. Its successor, whose clock reads 800,
+// returns it.
+//
+// Tests: TestC7ExpiryIsJudgedByTheLog, TestC7ReadCallsWaitForTheLog, TestC7SnapshotsJudgeByTheirTimestamp; TestNewest
+// in server; the simulation (ledger.go: checkExpiry).
 func (v *view) expired(expires hlc.Timestamp) bool {
 	if expires == 0 || expires > v.at {
 		return false

@@ -9,6 +9,17 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/workers"
 )
 
+// Rule G: All concurrent work in a store goes through the executor.
+// The simulation can find a race only if it controls both sides of it. So any work that runs on another worker in
+// production, such as an evaluation, an apply, a publication, a read or a sync, is a task on an executor queue, and
+// declares the points at which it can be interrupted (Store.yield). The simulation interleaves these tasks randomly,
+// and scripted tests do so in a chosen order. One test runs the same tasks on the real workers under the race detector.
+//
+// Without it: a goroutine of the store publishes an entry outside the executor. The simulation never runs a read
+// between that entry's write and its publication, and a seed does not reproduce its failure.
+//
+// Tests: TestWorkersUnderLoad; the simulation.
+
 // Executor runs the steps of a store. Steps of one queue run one after another, in the order in which they were posted.
 // Different queues run concurrently in production, and interleave in a random order under the simulator.
 type Executor interface {

@@ -17,9 +17,28 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/sweep"
 )
 
-// Leaseholders delete the records that have expired (rule C10). Package sweep decides when. A task reads its candidates
-// outside of the sequencer, so that the sequencer does not wait for the disk. The sequencer then checks each one again,
-// and deletes it in an entry that has no other writes.
+// Leaseholders delete the records that have expired. Package sweep decides when. A task reads its candidates outside of
+// the sequencer, so that the sequencer does not wait for the disk. The sequencer then checks each one again.
+//
+// Rule C10: Sweeps delete all expired records and nothing else.
+// A sweep is a separate entry that deletes expired records, from cluster version 7 onwards. It deletes a key only if
+// the current record, in the overlay or the engine, has expired at the entry's timestamp and no transaction has locked
+// the key. Both the entry and its applied state are marked as a sweep, so change feeds skip its deletes whether they
+// read from memory or from the engine. A request that asks for expiries gets them instead, filtered on the version
+// before the sweep. The response confirms that option, because a node of an earlier release would ignore it.
+//
+// Without it: a record is renewed between the scan and the entry, and the sweep deletes the new version. Or a
+// transaction's write arrives after the sweep with a lower timestamp (rule I14).
+//
+// The applied state contains a lower bound on the expiry times in the range. Puts lower it as needed. Only a sweep
+// raises it, using the leaseholder's expiry index. The index sees each entry when it is proposed, and is discarded if a
+// proposal is abandoned.
+//
+// Without it: a put to a key that the scan has already passed is overlooked, and its record is never deleted.
+//
+// Also enforced in apply.go (effects) and the change feeds.
+//
+// Tests: TestC10…; the simulation (sweeps.go, watchers.go).
 
 const (
 	// One step reads up to sweepRecords records, deleted ones included, or sweepBytes, and deletes up to sweepKeys.

@@ -228,9 +228,20 @@ func (r *Replica) followMerge(left *Replica) {
 	}
 }
 
-// promiseMerge tells the left range's leader that this store can apply the commit (rule M3).
+// promiseMerge tells the left range's leader that this store can apply the commit.
 //
-// Crash: the promise waits for a checkpoint with both the Want and the Freeze, so recovery never undoes either.
+// Rule M3: Every store checkpoints the freeze before the commit.
+// A store sends its promise to the left range's leader once a durable checkpoint contains both the want and the freeze,
+// so that recovery never undoes either. The left range commits only with promises from all stores. The freeze and the
+// promise identify the attempt. While the attempt is undecided on a store, the right range's replica there accepts no
+// snapshot and cannot be removed. The left range cancels if a promise is missing after three election timeouts.
+//
+// Without it: after a power failure, a store could replay the commit with an incomplete right range, whose log no other
+// store has.
+//
+// Also enforced in merge_apply.go (awaited).
+//
+// Tests: TestM3EveryStorePromisesEachAttempt, TestM3APromiseIsDurable.
 func (r *Replica) promiseMerge(s *replicaState, left *Replica, l *replicaState) {
 	if r.raft.ingesting || s.damaged || l.damaged {
 		return

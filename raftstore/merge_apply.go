@@ -50,8 +50,18 @@ func (a *applier) planMerge(o *outcome, st *storefmt.AppliedState, ops []engine.
 	return append(ops, engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixDescriptor), Value: storefmt.EncodeDescriptor(o.desc)}), nil
 }
 
-// planAbsorption gives the left range the span of the right one, and deletes the right one's own records (rule M8).
-// Data and key records stay where they are, and the entry itself carries the sessions.
+// planAbsorption gives the left range the span of the right one. Data and key records stay where they are, and the
+// entry itself carries the sessions.
+//
+// Rule M8: The commit is applied atomically.
+// One engine batch writes the left range's state and deletes the right range's own records. By rule M3, it never waits
+// for the right range's log. The right range keeps its span until the left range's new descriptor is visible. The
+// comment of package merge lists the other effects.
+//
+// Without it: if the left range kept its row cache generation, for example, it could find rows that were cached before
+// a snapshot replaced the right range's data.
+//
+// Tests: TestM8RowsFromBeforeASnapshotAreNotFoundAgain, TestM8TasksAndExpiryContinue.
 func (a *applier) planAbsorption(o *outcome, st *storefmt.AppliedState, step merge.Step, ops []engine.Op) ([]engine.Op, error) {
 	left, right := o.r, a.awaitedBy(o.r)
 	if right == nil {
@@ -105,11 +115,20 @@ func (a *applier) absorb(left *Replica, m *absorption) func(*replicaState) {
 	}
 }
 
-// endAbsorbed stops a replica whose span the left range takes over. The replica keeps the span occupied until the caller
-// has published the left range's descriptor and calls removeWiped.
+// endAbsorbed stops a replica whose span the left range takes over. The replica keeps the span occupied until the
+// caller has published the left range's descriptor and calls removeWiped.
 //
-// Crash: the next checkpoint has both the merge and the tombstone. Until then, recovery restores the replica, which
-// needs its log (rule M9).
+// Rule M9: The right range's log outlives the merge's checkpoint.
+// The first checkpoint that contains the merge also writes the right range's tombstone, which names no span to delete.
+// The right range's log is destroyed with the first checkpoint that it requests after its Raft group has stopped, or at
+// the next start.
+//
+// Without it: if the log ended earlier, recovery could restore the right range without it. If the tombstone came later,
+// the store would take the right range for the child of a split that has yet to be replayed.
+//
+// Also enforced in store_checkpoint.go (checkpointNow).
+//
+// Tests: TestM9TheLogEndsWithACheckpoint.
 func (a *applier) endAbsorbed(r *Replica) {
 	r.update(func(st *replicaState) { st.gone, st.leaseholder = true, false })
 	a.s.setTombstone(r.id, endedTombstone)
@@ -131,8 +150,17 @@ func (s *Store) dropEndedLogs() error {
 	return appendSync(s.log, b)
 }
 
-// replaceAbsorbed ends the frozen neighbor, and has its data wiped, if the snapshot shows that the range has absorbed it
-// (rule M10).
+// replaceAbsorbed ends the frozen neighbor, and has its data wiped, if the snapshot shows that the range has absorbed
+// it.
+//
+// Rule M10: A snapshot of the left range can replace the right one.
+// A snapshot of the left range may overlap the replica that is frozen for it. The ingest then ends the right range and
+// deletes its whole span, and both changes become durable in the same checkpoint (rule E4).
+//
+// Without it: if the right range were removed first, the store could crash and then receive the commit from another
+// leader's log.
+//
+// Tests: TestM10ASnapshotReplacesTheFrozenRange.
 func (g *ingest) replaceAbsorbed() {
 	right := g.a.awaitedBy(g.r)
 	if right == nil || !g.desc.Supersedes(right.apply.desc) {
@@ -158,6 +186,17 @@ func (s *Store) awaitedLocked(right merge.State) bool {
 	left := s.mu.replicas[right.Peer]
 	return left != nil && left.snapshot().applied.Merge.Awaits(left.id, right)
 }
+
+// Rule M11: Epochs identify leftover replicas.
+// A range never changes its start, and the bounds epoch rises whenever a key changes its range. So if another range
+// holds the right range's first key at a higher bounds epoch, the right range has ended. A store that sees such a range
+// in the cluster map or in a Raft message removes its replica of the right range, unless its replica of the left range
+// still awaits the decision (rule M3).
+//
+// Without it: a store that missed the commit, because the left range moved away or split again, could never use the
+// right range's span for another replica.
+//
+// Tests: TestM11AnAwaitedReplicaStays, TestM11TheMapRemovesALeftover, TestM11AMessageRemovesALeftover.
 
 // RemoveEnded removes the replicas of ranges that were merged away without this store applying the merge (rule M11).
 // owner returns an applied descriptor of any age that holds a global key, or nil if it knows none.

@@ -14,6 +14,17 @@ import (
 )
 
 // mergeStep evaluates a step of a merge. REQUIRES: no entry is in flight (rule A2).
+//
+// Rule M5: The commit is above all timestamps of both ranges.
+// The store of the left range's leaseholder advances its clock when it applies the freeze, which precedes its own
+// promise. Every merge entry closes its own timestamp.
+//
+// Without it: the left range could write at a timestamp for which a replica of the right range has already answered a
+// read.
+//
+// Also enforced in apply.go (effects).
+//
+// Tests: TestM5TheMergedRangeWritesAboveBoth.
 func (b *batch) mergeStep(c *command) {
 	r, step := b.q.r, *c.change.merge
 	own := r.snapshot()
@@ -77,7 +88,31 @@ func (r *Replica) replicasReady(s *replicaState) error {
 	return nil
 }
 
-// atRest returns an error if anybody may still read a range as of a time before its last write (rule M6).
+// atRest returns an error if anybody may still read a range as of a time before its last write.
+//
+// Rule M6: Only ranges at rest merge.
+// A range's last write is its latest entry that changed data, including a sweep, or that was applied while it had
+// locks. Checkpoints, snapshots, splits and merges preserve it. Job progress, tasks and closed timestamps do not count,
+// so watchers and triggers do not prevent a merge.
+//
+// Both ranges must be without locks, and their last writes must precede the retention window by twice the maximum clock
+// offset. No hold may be older than either last write, and no trigger or window may be behind the last write of its own
+// range. Stores grant no later hold below these writes.
+//
+// One race remains. Until the commit is applied, only its proposer enforces that limit. If the proposer fails in
+// between, a hold can be granted on a timestamp that had already left the retention window. Reads at it are then
+// rejected.
+//
+// A read at a timestamp before the merge uses the sequence before the commit. It is rejected if the timestamp precedes
+// the last write of a former range that its span overlaps. The limit depends on the span because idle watchers (rule
+// Y5) and the later pages of a scan stay at the last entry of their own range.
+//
+// Without it: a timestamp could map through the left range's applied states to a sequence at which the store had not
+// yet applied the right range's last write.
+//
+// Tests: TestM6OldTimestampsAreRightOrRefused, TestM6ReadersOfHistoryPreventAMerge, TestM6ALockPreventsAMerge,
+// TestM6AWriteBeforeTheCommitCancelsIt, TestM6TheLastWriteSurvivesRestartsAndSnapshots,
+// TestM6IdleWatchersAndTriggersContinue, TestM6AScanOfAnIdleRangeContinues.
 func (s *Store) atRest(st *replicaState) error {
 	id, now, rest := st.desc.ID, s.clock.Wall(), s.opts.Retention+2*s.clock.MaxOffset()
 	switch held := s.holds.OldestHeld(now); {
@@ -136,7 +171,18 @@ func (b *batch) commitMerge(own *replicaState, step *merge.Step) error {
 	return nil
 }
 
-// stepFrozen is the sequencer's step in a frozen range: it evaluates the thaw, and fails everything else (rule M4).
+// stepFrozen is the sequencer's step in a frozen range: it evaluates the thaw, and fails everything else.
+//
+// Rule M4: The freeze is replicated.
+// The freeze is part of the right range's applied state. Every leader of a frozen range rejects commands, linearizable
+// reads, clock requests and questions about the outcome of a transaction or message, and closes no timestamp. Callers
+// retry in the left range, or in the right range after a thaw. Reads at closed timestamps continue.
+//
+// Without it: a new leader of the right range could return a value that the left range has already overwritten.
+//
+// Also enforced in read_lease.go (leased).
+//
+// Tests: TestM4AFrozenRangeServesOnlyClosedTimestamps.
 func (q *sequencer) stepFrozen(v *view, desc *topology.Descriptor) {
 	for _, c := range q.takeWaiting() {
 		if c.change != nil && c.change.merge != nil { // there is at most one (mergeDriver.proposing)

@@ -281,8 +281,17 @@ func (o *Options) Validate() error {
 	return o.checkLimits()
 }
 
-// checkLimits compares the largest possible entry with the largest batch that the engine accepts. An entry that the
-// engine refuses would be refused by every replica, for ever (rule A6).
+// checkLimits compares the largest possible entry with the largest batch that the engine accepts.
+//
+// Rule A6: Entry size is limited before the proposal.
+// The bytes and the number of writes in an entry are limited while it is built. This includes a split, with the
+// sessions that it copies. At startup, the store checks that both limits are below the engine's.
+//
+// Without it: every replica's engine rejects a committed entry, and the range is stuck permanently.
+//
+// Also enforced in eval_batch.go (batch.full, checkedTx.count).
+//
+// Tests: TestA6EntriesAreBoundedWhenFormed, TestA6LimitsAreComparedAtOpen, TestA6SplitWithAFullSessionTable.
 func (o *Options) checkLimits() error {
 	limits := o.Engine.Limits()
 	if need := int64(o.MaxEntryBytes + o.MaxCommandBytes + 2*o.MaxSessionBytes); limits.MaxBatchBytes < need {

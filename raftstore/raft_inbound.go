@@ -15,8 +15,20 @@ import (
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
+// Rule E8: Epochs are checked on requests but not on Raft messages.
+// The epoch is checked when a request arrives, when it is evaluated, when its entry is applied, and after a read has
+// waited. Raft messages are never checked, because a lagging replica needs messages from newer epochs to catch up.
+//
+// Without it: a follower that has missed a split drops all messages of the new epoch, including the one with the split,
+// and never catches up. Or a put that was queued before a split writes a key of the new range.
+//
+// Also enforced in store_requests.go (checkCommand), eval_batch.go (checkRoute), apply.go (plan) and read.go
+// (servable).
+//
+// Tests: TestE8LaggingReplicasLearnFromNewEpochs; TestA1…, TestA2…, TestD1….
+
 // HandleRaft handles messages from another store. It checks their range, replica ids and tombstones, and never an
-// epoch: a lagging replica catches up by messages from newer epochs (rule E8).
+// epoch.
 func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 	if s.Excluded(from) {
 		return

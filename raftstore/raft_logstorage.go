@@ -24,12 +24,19 @@ type groupStorage struct {
 }
 
 // InitialState returns the hard state in the log, and the configuration that the engine has applied.
+//
+// Rule E3: The commit index is at least the applied index.
+// This is enforced at startup. In addition, every log frame that appends entries repeats the commit index.
+//
+// Without it: etcd raft panics because the applied index exceeds the commit index. Or a node campaigns with a
+// configuration that is two changes old.
+//
+// Tests: TestE3TheCommitIndexIsAtLeastWhatWasApplied, TestE3FramesRepeatTheCommitIndex.
 func (g *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	st, _ := g.log.Group(g.r.id)
 	s := g.r.snapshot()
 	hs := &raftpb.HardState{Term: st.HardState.Term, Vote: st.HardState.Vote, Commit: st.HardState.Commit}
-	// Rule E3: the commit index is at least the applied index. If the log holds the child of a split that recovery has
-	// undone, the split was committed, too.
+	// If the log holds the child of a split that recovery has undone, the split was committed, too.
 	if known := uint64(max(s.applied.Index, g.r.store.replaying(g.r.id))); hs.GetCommit() < known {
 		hs.Commit = new(known)
 	}

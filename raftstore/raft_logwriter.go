@@ -24,7 +24,17 @@ type appendTask struct {
 }
 
 // logWriter is the only writer of the store's log. Everything that the groups append while an fsync runs becomes the
-// next frame, so that one fsync serves them all. No response is delivered before its frame is durable (Invariant: I9).
+// next frame, so that one fsync serves them all.
+//
+// Rule I9: Acknowledged writes are durable.
+// A write is acknowledged only after a quorum has synced it to disk.
+//
+// The log writer therefore delivers no response to Raft before the frame that it refers to is durable.
+//
+// Without it: two of three replicas confirm an entry and lose power before they sync it. They elect a leader that lacks
+// the acknowledged write.
+//
+// Tests: TestI9NothingIsAnsweredBeforeTheSync; the simulation.
 type logWriter struct {
 	s       *Store
 	queue   Queue

@@ -14,14 +14,35 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 )
 
-// An idle range quiesces: its replicas don't tick and send nothing. The leader announces it with a last heartbeat. From
-// then on, the leader's store sends one liveness message for all its quiesced ranges to each store that has a follower
-// of one. A replica is woken by a request to the leader, by a message of the group, or by the silence of the leader's
-// store.
+// Rule D8: A range quiesces only when it has no work and no lease.
+// An idle range quiesces: its replicas stop ticking Raft and send no heartbeats. To Raft, this looks like a stopped
+// clock, which cannot affect safety. The following conditions keep the range available.
 //
-// Safety does not depend on any of this, because a quiesced replica is only one whose clock stands still. A leader
-// quiesces after its lease has run out (rule D3), so its first read asks a quorum and thereby wakes the followers. A
-// follower that missed the last heartbeat continues to tick, and its request for votes wakes the others.
+// The leaseholder quiesces after all of these have held for QuiesceTicks ticks (30 by default):
+//
+//   - Every replica is responsive and has acknowledged the whole log.
+//   - Every entry is applied, and the last timestamp is closed (rule C5).
+//   - No command, read, lock, snapshot, descriptor change, merge or leadership transfer is pending.
+//   - The lease has expired (rule D3), so the next linearizable read must contact a quorum, which wakes the followers.
+//
+// It announces this in a final heartbeat. A follower quiesces only if its term, leader, commit index and last index
+// match that heartbeat. A follower that misses the heartbeat keeps ticking, and its vote request wakes the others.
+//
+// A request that needs Raft wakes the leader, and any message from another replica wakes its recipient, except for the
+// final heartbeat and heartbeat responses. In place of per-range heartbeats, the leader's store sends one liveness
+// message, which identifies its process, to each store with a quiesced follower. If none arrives from that process for
+// an election timeout, the followers wake, at most 64 per tick, and hold elections.
+//
+// About every ten minutes, a quiesced follower asks whether it still belongs to its range. A quiesced leader that is
+// partitioned does not step down until it wakes, so requests that wait on it need their own checks (rules Q5 and W6).
+//
+// Without it: a lagging follower never catches up. Or the leader's store restarts quickly, and the followers keep
+// relying on a leader that no longer exists. Or a replica that was removed during a partition stays on its store
+// forever.
+//
+// Tests: TestQuiescedRangesCostNothing, TestAQuiescedRangeWakesForAWrite, TestD3AQuiescedLeaderHasNoLease,
+// TestAQuiescedLeaderThatIsCutOffStepsDown, TestQuiescedRangesNoticeALostStore, TestQuiescedRangesNoticeARestart,
+// TestAQuiescedReplicaHearsThatItWasRemoved.
 
 // storeLiveness has the times, on this store's monotonic clock, at which other stores were last heard.
 type storeLiveness struct {

@@ -20,6 +20,15 @@ import (
 )
 
 // openRaft creates the RawNode of a replica from its state in the log and the engine.
+//
+// Rule I1: A range has at most one leader per term.
+// The etcd raft library guarantees this, provided that a vote is durable before it is sent (logWriter.sync) and that
+// recovery never resets it (rule E2).
+//
+// Without it: a replica votes for one candidate, crashes before the vote is on disk, and votes for another in the same
+// term. Both lead, and commit different entries at one index.
+//
+// Tests: the simulation (observe.go: leads, after each step); TestE2ReplayingASplitLowersNothing.
 func (r *Replica) openRaft() error {
 	s := r.snapshot()
 	r.raft.storage = &groupStorage{r: r, log: r.store.log}
@@ -580,8 +589,16 @@ func (r *Replica) leaveJoint() {
 	})
 }
 
-// closeWhenIdle proposes an empty entry that closes its own timestamp, once, when a range has been idle for
-// Options.IdleTicks. Then reads at that timestamp or below need no coordination (rule C5).
+// closeWhenIdle proposes an empty entry that closes its own timestamp when a range has been idle for Options.IdleTicks.
+//
+// Rule C5: An idle range closes the current time once.
+// When a range becomes idle, it writes one entry that closes the current time. Snapshot reads up to that time then need
+// no further entry.
+//
+// Without it: ordinary entries close only the time a second before them, so no follower can serve a read at the last
+// write of an idle range. If the entry were repeated, an idle range would write for ever, and never quiesce.
+//
+// Tests: TestC5IdleRangesCloseThePresentOnce.
 func (r *Replica) closeWhenIdle() {
 	s := r.snapshot()
 	if !s.leaseholder || !r.seq.idle() || s.applied.Closed >= s.applied.TS {

@@ -18,8 +18,20 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
-// readView is a range at one sequence. It has everything that a read needs of the replica's state, taken in one
-// critical section (rule D1). The caller must release it.
+// readView is a range at one sequence. It has everything that a read needs of the replica's state. The caller must
+// release it.
+//
+// Rule D1: A read acquires its view after it has waited.
+// After any waiting, a read atomically obtains the replica's role, bounds, applied position and visible sequence. It
+// reads only at that sequence.
+//
+// Without it: a read checks the bounds, waits for a quorum while the range splits, and returns a stale value of a key
+// that has moved. Or it reads the engine's newest sequence, and returns a write that is not published yet, which a
+// later read misses.
+//
+// Also enforced in apply.go (publish).
+//
+// Tests: TestD1BoundsAreTakenAfterTheWait, TestD1AViewStaysAtItsSequence, TestD1ReadsSeeWhatIsPublished.
 type readView struct {
 	r    *Replica
 	desc *topology.Descriptor
@@ -117,6 +129,16 @@ func (r *Replica) servable(s *replicaState, bounds uint64) error {
 }
 
 // readable returns an error if this replica does not have the state of a range with these bounds.
+//
+// Rule D2: Reads wait while a split is in flight.
+// The leaseholder serves no reads between proposing a split and applying it.
+//
+// Without it: the leader N1 is slow to apply a split. N2 and N3 have applied it, and acknowledge a write to the new
+// range. A client with a stale route reads the old value from N1.
+//
+// Also enforced in eval_batch.go (change).
+//
+// Tests: TestD2NoReadBetweenSplitAndApply, TestD2NoReadByLeaseBetweenSplitAndApply, TestD2AFrozenRangeThaws.
 func (r *Replica) readable(s *replicaState, bounds uint64) error {
 	switch {
 	case s.gone || s.desc == nil || r.retired(s.desc):
@@ -148,6 +170,16 @@ func (r *Replica) tooOld(ts hlc.Timestamp) error {
 }
 
 // read serves a get or a scan at the consistency level of the request. arrived is as in Store.Do.
+//
+// Rule I6: Reads see acknowledged writes.
+// A linearizable read reflects every write that was acknowledged before the read began.
+//
+// It follows from the leadership check (confirmLeadership) and from rules A3, D1, D2 and I9.
+//
+// Without it: a deposed leader answers a get from its own state, after its successor has acknowledged a put of the key.
+//
+// Tests: the simulation (Porcupine, on gets and read-only calls); TestDeposedLeadersAnswerNoRead,
+// TestReadCallsAreReads.
 func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline.Timeline, done func(*locuspb.Response)) {
 	fail := func(err error) { done(&locuspb.Response{Error: api.ToProto(err)}) }
 	c := req.Consistency

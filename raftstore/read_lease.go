@@ -10,18 +10,26 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 )
 
-// A leaseholder may answer reads without asking its followers as long as none of them can elect another leader (rule
-// D3, Invariant: I8). Leader and followers both ensure that, each by its own monotonic clock:
+// Rule D3: A lease expires before another leader can be elected.
+// Leader and followers both ensure this, each by its own monotonic clock (CLOCK_BOOTTIME).
 //
-//   - A follower drops requests for votes and pre-votes, and does not campaign, until an election timeout has passed
-//     since it last handled a message of its leader. After a restart it waits for an election timeout as well, because
-//     it does not know when it last heard its leader.
-//   - The leader has a lease once a quorum has answered a ReadIndex request. The lease counts from the moment before
-//     the request was sent. It is shorter than the followers' election timeout by as much as the rates of clocks may
-//     differ.
+//   - For one election timeout after it last handled a message of its leader, a follower does not campaign, and ignores
+//     vote and pre-vote requests. It does the same after its store starts, because it does not know when it last heard
+//     its leader.
+//   - Only a ReadIndex round that a quorum has answered renews a lease. The lease counts from before the round began.
+//     It is shorter than the election timeout by the maximum clock drift and a safety margin, and it ends atomically
+//     with the loss of leadership.
+//   - In a leadership transfer the followers vote without waiting. The message that starts the successor's campaign may
+//     arrive at any later time, so once a transfer has begun, there is no lease for the rest of the term.
 //
-// In a leadership transfer the followers vote without waiting. The message that starts the successor's campaign may
-// arrive at any later time, so once a transfer has begun, there is no lease for the rest of the term.
+// Without it: the round takes most of a timeout, and a lease measured from its end outlasts the followers' promise. Or
+// a follower restarts and forgets its promise. Or an abandoned transfer elects another leader later.
+//
+// Also enforced in raft_ready.go (step, tick, roleChanged).
+//
+// Tests: TestD3TheLeaseCountsFromTheQuestion, TestD3FollowersAreBoundByTime, TestD3ABoundFollowerGivesNoVote,
+// TestD3ARestartedFollowerIsBound, TestD3NoLeaseAfterATransferBegan, TestD3LeadershipTakesTheLeaseWithIt,
+// TestD3TheLeaseIsShorterThanThePromise.
 
 // ReadMode says how a leaseholder makes sure that it still leads when it answers a read.
 type ReadMode uint8
@@ -53,6 +61,16 @@ func (o *Options) leaseLength() time.Duration {
 }
 
 // leased says whether this replica may answer reads without asking a quorum.
+//
+// Rule I8: A lease excludes other leaders.
+// A leaseholder serves a read under its lease only while no other replica can be elected.
+//
+// Rule D3 says how.
+//
+// Without it: a leader is cut off, and its successor acknowledges a put. The old leader still answers a get under its
+// lease, with the value from before the put.
+//
+// Tests: TestD3…; the simulation, with clocks of different rates.
 func (s *replicaState) leased(now time.Duration) bool {
 	if s.applied.Merge.Frozen() {
 		return false

@@ -12,6 +12,16 @@ import (
 )
 
 // openView is a readView that outlives its request, for functions.
+//
+// Rule I12: Function results depend only on the data at their timestamp.
+// The result of a read-only function or a range function at a timestamp depends only on its module, its arguments and
+// the data at that timestamp. A call on a key can also depend on the time that it is given, which is the time at which
+// it started.
+//
+// Without it: a function reads one account, a transfer is applied, and the function reads the other. Its sum was never
+// true, and a second run at the same timestamp returns another one.
+//
+// Tests: TestD1AViewStaysAtItsSequence, TestC7SnapshotsJudgeByTheirTimestamp; the tests of udf.
 type openView struct {
 	*readView
 	once *sync.Once
@@ -133,6 +143,15 @@ func (c *Cells) Close() { c.cells.End() }
 // Remembers reports whether results can be found and kept. If not, the span is one piece.
 func (c *Cells) Remembers() bool { return c.cells != nil }
 
+// Rule K6: A cell with a late write bypasses the cache.
+// If a view reads one of a cell's keys at a later sequence (rule T12), the cell is computed from its records and the
+// result is not cached.
+//
+// Without it: a sum includes half of a transfer. Rules K1 and K4 also prevent this, so no test fails if only this rule
+// is removed.
+//
+// Tests: TestK6LateWritesAreNotRemembered.
+
 // Next moves to the next piece. It returns false at the end of the span.
 func (c *Cells) Next() bool {
 	if c.rest.Empty() {
@@ -158,6 +177,14 @@ func (c *Cells) Scan(f func(Batch) (more bool)) error {
 }
 
 // scan is Scan for blocks, including those without records. cache is as for readBlocks.
+//
+// Rule K3: Empty blocks also limit the validity of a result.
+// Their bounds count although the function never sees them.
+//
+// Without it: a run at sequence 10 finds a span empty where a put at 12 is already applied, and its count is served to
+// a reader at 13.
+//
+// Tests: TestK3…, here and in scancache.
 func (c *Cells) scan(cache bool, f func(block) (more bool)) error {
 	return c.view.readBlocks(c.piece.Span, c.strip, cache, func(b block) bool {
 		c.end, c.rest.Start = b.end, b.end

@@ -37,6 +37,18 @@ func (s *Store) destroy(r *Replica, next ids.ReplicaID) {
 //  2. Its tombstone is written to the log in the same frame as a checkpoint. Otherwise recovery could undo a split that
 //     the replica has applied, with no replica left to apply the split again.
 //  3. Its data is wiped. Only then is its span free for other replicas (rule E7).
+//
+// Rule I11: Replica IDs are never reused.
+// A removed replica keeps appending entries and voting until the remaining replicas have durably recorded its removal,
+// but does nothing else. After that it never acts again, and its ID is not reused.
+//
+// Without it: a delayed message recreates a removed replica with an empty log. It has forgotten its vote and its
+// entries, and helps to elect a leader that lacks committed writes.
+//
+// Also enforced in replica_operators.go (addLearner) and raft_inbound.go (receiver).
+//
+// Tests: TestI11RemovedReplicasNeverAct, TestRemovedReplicasStayWhileTheyAreNeeded,
+// TestUnsettledRemovalsKeepTheReplica.
 func (s *Store) destroyNow(r *Replica, next ids.ReplicaID) {
 	var span keys.Span
 	var initialized, again bool
@@ -101,8 +113,16 @@ func tombstoneRecord(id ids.RangeID, next ids.ReplicaID, span keys.Span, wiping 
 	return raftlog.StoreRecord{Kind: storefmt.RecordTombstone, Key: uint64(id), Value: storefmt.MustMarshal(p)}
 }
 
-// wipe deletes a removed replica's data in steps on the apply queue. Its span stays occupied until the deletion is
-// durable, so that no other replica can own a key of it.
+// wipe deletes a removed replica's data in steps on the apply queue.
+//
+// Rule E7: A span is reserved while its data is being deleted.
+// No replica, snapshot or range created by a split may overlap the span until the deletion is durable.
+//
+// Without it: a new replica ingests a snapshot into the span, and the next step of the deletion removes its records.
+//
+// Also enforced in raft_inbound.go (receiver).
+//
+// Tests: TestE7ASpanBeingWipedIsOccupied.
 func (s *Store) wipe(id ids.RangeID, next ids.ReplicaID, span keys.Span, initialized bool) {
 	spans := []keys.Span{storefmt.LocalSpan(id)}
 	if initialized {

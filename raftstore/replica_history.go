@@ -11,16 +11,12 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 )
 
-// A replica that was created by a snapshot can't be read below the snapshot's timestamp. So a range whose replicas are
-// moved one after another would lose its history within the retention window, and functions at an earlier timestamp
-// would fail. Therefore followers report to their leader, with their responses to heartbeats, how far back they can be
-// read. The leaseholder refuses to remove the last replica that can be read as far back as any can (rule C9).
+// Followers report to their leader, with their responses to heartbeats, how far back they can be read, so that the
+// leaseholder does not remove the last replica that has the range's history (rule C9, in package retention).
 //
-// A timestamp with a hold (gc_holds.go), and everything after it, counts as within the window.
-//
-// A replica that is not heard may be removed regardless of its history: nobody can read it, and repair must not wait.
-// The same goes for one on a disk that is nearly full (Operator.repair): the range takes no puts as long as it is
-// there. A damaged replica shows its history to nobody, so it reports that it has none (rule O13).
+// That rule exempts a replica that is not heard, because nobody can read it and repair must not wait, and one on a disk
+// that is nearly full (Operator.repair), because the range takes no puts as long as it is there. A damaged replica
+// shows its history to nobody, so it reports that it has none (rule O13).
 
 // noHistory is the oldest readable timestamp of a damaged replica.
 const noHistory = hlc.Max

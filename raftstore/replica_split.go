@@ -36,6 +36,16 @@ type childRange struct {
 
 // splitDescriptors returns a function that divides a descriptor at key. The child has new replica ids on the same
 // stores.
+//
+// Rule I3: Descriptors cover the key space.
+// The range descriptors with the highest epochs cover the key space without gaps or overlaps.
+//
+// Without it: a store accepts a snapshot of a child while its replica of the parent still owns the span. Both write the
+// same keys of one engine.
+//
+// Also enforced in store.go (reserveSpan, overlapLocked).
+//
+// Tests: the simulation (observe.go: stepped, after each step); TestE7ASpanBeingWipedIsOccupied.
 func splitDescriptors(key []byte, child ids.RangeID, pin bool) func(*topology.Descriptor) (left, right *topology.Descriptor, err error) {
 	return func(d *topology.Descriptor) (*topology.Descriptor, *topology.Descriptor, error) {
 		switch {
@@ -102,6 +112,16 @@ func (a *applier) planChild(o *outcome) ([]engine.Op, error) {
 //
 // REQUIRES: the parent's descriptor still has the child's span. So the span belongs to one of the two replicas at every
 // moment; otherwise a message that arrives in between would create an empty replica of the child.
+//
+// Rule E2: Replay never lowers Raft state.
+// Replaying a split or a snapshot never recreates, resets or lowers Raft state that is already in the log.
+//
+// Without it: a new range elects a leader in term 6 and acknowledges a write. Replaying the parent's split resets its
+// hard state to term 5, and the replica votes twice in one term.
+//
+// Also enforced in store_recover.go (findDormant).
+//
+// Tests: TestE2ReplayingASplitLowersNothing, TestRemovedBeforeReplay; the data-driven test split in raftlog.
 func (s *Store) openChild(parent *Replica, c *childRange) {
 	s.metrics.splits.Add(1)
 	if c.removed {

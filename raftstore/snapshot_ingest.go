@@ -22,11 +22,19 @@ import (
 //
 //	set the ingest flag -> wipe old data -> write new data -> write the state and clear the flag -> checkpoint
 //
-// While the flag is set the replica serves nothing.
+// Rule E4: A snapshot replaces a replica atomically.
+// The snapshot file is synced first. The log reset, the hard state and the checkpoint are then written in one frame,
+// and the old log remains valid until that frame is durable. While the snapshot is being ingested, no other checkpoint
+// is taken, and the replica is flagged and serves nothing. So until that frame is durable, a crash goes back to the old
+// data and the old log, as if the snapshot had never come.
 //
-// Crash: the checkpoint, the reset of the group's log and its hard state are one frame of the log (rule E4), and no
-// other checkpoint is taken during an ingest. So until that frame is durable, a crash goes back to the old data and the
-// old log, as if the snapshot had never come.
+// Without it: a checkpoint is taken after half of the old data is wiped, and a crash makes that state permanent. Or the
+// log is reset first, and a crash leaves the old data without the entries that follow it.
+//
+// Also enforced in store_checkpoint.go (checkpoint).
+//
+// Tests: TestE4ACrashInAnIngestGoesBack (every step a crash), TestE4NoCheckpointInsideAnIngest,
+// TestE4TheFileIsSyncedFirst, TestSecondSnapshotDuringIngest; the simulation.
 type ingest struct {
 	a       *applier
 	r       *Replica

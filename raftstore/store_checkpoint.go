@@ -33,6 +33,14 @@ func (s *Store) checkpoint(extra raftlog.Batch, durable func()) {
 
 // checkpointNow takes the cut and starts the steps that follow. REQUIRES: it runs on the apply queue, everything
 // applied is published, and no ingest is under way.
+//
+// Rule I10: Log entries are kept until the engine has persisted them.
+// The Raft log is truncated only up to the entries that the engine has durably applied.
+//
+// Without it: the log drops entries that the engine has applied only in memory. After a crash, the engine is back at
+// the last checkpoint, and the entries that would bring it forward are gone.
+//
+// Tests: TestI10TruncationFollowsTheCheckpoint; the simulation.
 func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 	cut := &locuspb.Checkpoint{Seq: uint64(s.applier.seq), Clock: uint64(s.clock.Last())}
 	discard, kept := s.holds.WindowStart(s.clock.Wall(), s.opts.Retention, s.clock.MaxOffset())

@@ -13,11 +13,32 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/flow"
 )
 
-// A leaseholder whose wall clock is ahead writes timestamps that lie in the future. All other stores would refuse a
-// client that has seen one, until their own clocks have reached it. So a store whose wall clock is more than half of
-// the maximum offset from the median of the stores that it hears gives up the leadership of its ranges and proposes
-// nothing until its clock is right again (rule C4). It still follows, votes and applies.
+// Rule C4: A store with a wrong clock does not lead.
+// A store gives up leadership and stops proposing in either of two cases:
 //
+//   - Its wall clock differs from the median of the stores it can reach by more than half the maximum offset.
+//   - No other store has confirmed its clock since it started, or since the clock last jumped.
+//
+// It still follows, votes and applies entries, and the jump does not affect any timestamp. Ranges without another voter
+// are exempt.
+//
+// A request whose clock is too far ahead fails. A Raft message with such a clock is processed, but does not advance the
+// local clock.
+//
+// If most wall clocks are wrong in the same way, their time does enter the log. When a hybrid clock is then ahead of
+// its wall clock by more than twice the maximum offset, it measures offsets against its own timestamps, so that nodes
+// keep accepting each other's messages.
+//
+// Without it: a leaseholder that is an hour ahead issues timestamps in the future. Every other store then rejects, for
+// an hour, any client that has seen one.
+//
+// Also enforced in internal/hlc/steady.go, eval_sequencer.go (step, begin, submit), raft_transfer.go (transferToBest),
+// read_lease.go (mayTick) and replica.go (campaign).
+//
+// Tests: TestC4…, TestLateProbes; TestJudgeClock, TestSampleBoundsTheTrueOffset in raftstore/internal/clockoffset;
+// TestSteadyClock… in internal/hlc; the simulation (ledger.go: plausible, node.go: checkJump); TestBadRequests
+// (tokens); TestFastClock in server/transport; TestUpdateWhenTheLogIsAhead in internal/hlc.
+
 // Each store asks the stores that it shares ranges with for their wall clocks, and keeps the answers relative to its
 // own monotonic clock. So a step of its own wall clock shows at once, and the answers stay valid when that clock is
 // set.

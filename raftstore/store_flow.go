@@ -170,6 +170,19 @@ func (f *flowControl) acceptEntries(bytes int, limit int64) bool {
 }
 
 // shedLeases transfers the leadership of the next maxSheds ranges that this store leads. canVote: its log works.
+//
+// Rule E11: A stalled store transfers its leases.
+// If a store's log writer, applier or readers make no progress for two seconds, it transfers each range that it leads,
+// provided that enough voters are healthy to elect a successor. Leadership is never transferred to a store that reports
+// a stall.
+//
+// Without it: the leader keeps sending heartbeats, so no follower campaigns, and the range accepts no writes for as
+// long as the disk hangs.
+//
+// Also enforced in raft_transfer.go (transferTo).
+//
+// Tests: TestAStalledStoreHandsOverItsLeases, TestLeasesStayUnlessAMajorityIsWell;
+// TestAStalledNodeIsReplacedAndReported in server.
 func (s *Store) shedLeases(canVote bool) {
 	all, begun := s.allReplicas(), 0
 	for i := 0; i < len(all) && begun < maxSheds; i++ {

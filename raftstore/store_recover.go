@@ -137,6 +137,14 @@ func readCheckpoint(l raftlog.Log) (*locuspb.Checkpoint, error) {
 
 // undo takes the engine back to the checkpoint. It returns the sequence at which the engine stands afterwards, and all
 // intervals of sequences that were ever undone and still matter.
+//
+// Rule E1: Recovery rolls back only the engine.
+// Terms, votes, log entries, commit indexes, replica tombstones and the bound on the clock are never rolled back.
+//
+// Without it: a replica returns to the log of its last checkpoint, and forgets a vote and an entry that it has
+// confirmed. It votes twice in one term, or helps to elect a leader without an acknowledged write.
+//
+// Tests: TestE1OnlyTheEngineGoesBack; the simulation.
 func (s *Store) undo(checkpoint *locuspb.Checkpoint) (ids.Seq, []retention.Interval, error) {
 	var undone []retention.Interval
 	for _, u := range checkpoint.Undone {
@@ -212,6 +220,18 @@ func (s *Store) openReplicas(checkpoint *locuspb.Checkpoint, seq ids.Seq) error 
 }
 
 // openReplica opens one range from its records in the engine, and from its part of the checkpoint, which may be nil.
+//
+// Rule C3: The clock starts above the log.
+// At startup, the hybrid logical clock is set above the clock in the last checkpoint and above every timestamp in the
+// engine. Applying an entry advances it, so it is also above the rest of the log once that is replayed, which precedes
+// any lease. The token in a response is at least the timestamp of the data that was read.
+//
+// Without it: a node restarts with a wall clock that was set back. It reports a fresh timestamp below a write that it
+// acknowledged before the restart, and a read at that timestamp misses the write.
+//
+// Also enforced in apply.go (effects).
+//
+// Tests: TestC3TheClockBeginsAboveTheLog.
 func (s *Store) openReplica(id ids.RangeID, seq ids.Seq, saved *locuspb.AppliedIndex) error {
 	corrupt := func(reason string) error { return &CorruptStoreError{Range: id, Reason: reason} }
 	rawDesc, _, found, err := s.engine.Get(storefmt.LocalKey(id, storefmt.SuffixDescriptor), seq)

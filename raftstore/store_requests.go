@@ -221,8 +221,26 @@ func checkSize(size, limit int) (int, error) {
 	return size, nil
 }
 
-// clockAt returns this store's clock, read after a leadership check (rule C2). A transaction that has locked keys of the span
-// may have committed above the clock, so it waits for those that it finds (rule T11).
+// clockAt returns this store's clock, read after a leadership check. A transaction that has locked keys of the span may
+// have committed above the clock, so it waits for those that it finds.
+//
+// Rule C2: A fresh timestamp covers all acknowledged writes.
+// A fresh timestamp is the maximum of the session's token and the clocks of all leaseholders in the span. Each
+// leaseholder confirms its leadership before it reports its clock.
+//
+// Without it: a gateway with a slow clock misses an acknowledged write.
+//
+// Tests: TestC2ADeposedLeadersClockDoesNotCount; TestFreshTimestamp in internal/clientcore; the simulation (ledger.go:
+// fresh).
+//
+// Rule T11: Fresh timestamps wait for locks.
+// A leaseholder reports its clock only after each exclusive lock that it found in the span has been released, or the
+// clock is a second past that lock's timestamp.
+//
+// Without it: one client reads the debit of a transfer that committed at 1000 and tells another, whose fresh scan of
+// the credited range runs at 995.
+//
+// Tests: TestT11FreshTimestampsWait.
 func (r *Replica) clockAt(req *locuspb.Request, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	answer := func(err error) {
 		st := r.snapshot()

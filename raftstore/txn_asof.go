@@ -19,11 +19,26 @@ import (
 )
 
 // A transaction's write has the timestamp of its commit, but reaches its range in a later entry. So a view as of a timestamp may
-// have keys locked whose transactions have committed by then. It reads each of these where its lock has ended (rule T12):
+// have keys locked whose transactions have committed by then. It reads each of these where its lock has ended:
 //
 //	entries:       [ b is locked ] at 990  . . .  [ b = 15 at 1000; no lock ] at 1004
 //	a read at 995: waits for the end of the lock, and reads b at the first sequence
 //	at 1002:       waits as well, and reads b at the second
+//
+// Rule T12: A snapshot read resolves a locked key at the lock's release.
+// Because a commit is above its locks, a view at any timestamp from the commit onwards contains either the lock or its
+// release. A read that finds a locked key proceeds as follows:
+//
+//  1. It waits until the lock is released on its replica, and restarts. A follower redirects it to the leaseholder
+//     after a second.
+//  2. It finds the releasing entry by binary search in the versions of the key's x record (keyrecord.Exclusive),
+//     skipping undone sequences.
+//  3. If that entry wrote the key with a commit timestamp at or below the read's, it reads the key at that entry's
+//     sequence. Nothing else can have written the key in between (rules T5 and T6).
+//
+// Without it: a snapshot at 1002 shows the anchor's write of the transfer, and b with its old value.
+//
+// Tests: TestT12ReadsAtATimestamp, TestT12ARecoveryUndoesTheEnd, TestT12AFollowerGivesUp.
 
 // lateWrite is a write that belongs to a view, although its entry has a later sequence.
 type lateWrite struct {
@@ -46,6 +61,20 @@ type lockedRead struct {
 	timeline *timeline.Timeline
 }
 
+// Rule T10: Reads of the latest data wait for exclusive locks.
+// A read that encounters a lock waits as in rule T11 and tries again. If it encounters another, it reads at the current
+// clock time instead (rule T12). A scan that has more pages or encounters a lock also checks the rest of its span.
+//
+// A read-only call that encounters a lock is resubmitted through the sequencer, and an optimistic call encounters locks
+// during validation. Eventually consistent reads do not wait.
+//
+// Without it: a client sees the debit of a transfer, and afterwards the other account without the credit. Or a scan of
+// a busy range never finds a moment without locks.
+//
+// Also enforced in read_rowcache.go (getCached).
+//
+// Tests: TestT10ReadsMindLocks, TestT10TheRestOfAScanCounts, TestT10ADeleteMakesAScanLonger,
+// TestT10ABusyRangeCanBeScanned.
 func (q *lockedRead) read() {
 	r := q.r
 	q.timeline.Enter(timeline.Read)

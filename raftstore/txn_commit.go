@@ -16,7 +16,19 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
-// maxUnlockBytes bounds the undelivered writes of transactions in an anchor (rule T15).
+// maxUnlockBytes bounds the undelivered writes of transactions in an anchor.
+//
+// Rule T15: Committed writes can always be delivered.
+// A range with locks does not quiesce. On a full disk, requests for exclusive locks are rejected like puts, but
+// messages that release locks are accepted. An anchor with 16 MiB of undelivered writes rejects transactions over
+// several ranges. Garbage collection of a dropped keyspace keeps its messages and waits for its locks.
+//
+// Without it: the anchor's keyspace is dropped right after the commit, and acknowledged writes to another keyspace are
+// lost.
+//
+// Also enforced in eval_keyrecords.go (dropRecords) and eval_batch.go (deleteSpan).
+//
+// Tests: TestT15ErasingMindsTransactions, TestT15Limits.
 const maxUnlockBytes = 16 << 20
 
 // errTryAgain refuses the commit of one attempt. The coordinator drops its locks and begins another.
@@ -59,6 +71,14 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 }
 
 // mayCommit returns an error unless an attempt's locks are good for a commit in this entry, and nobody holds its keys here.
+//
+// Rule T1: A transaction commits within one second of its locks.
+// The anchor rejects a commit if its timestamp is more than a second above that of one of its locks, and the
+// coordinator starts a new attempt. No registry of running attempts is therefore needed.
+//
+// Without it: a paused coordinator resumes after its locks were released, and commits half of its writes.
+//
+// Tests: TestT1ACommitIsWithinASecond.
 func (b *batch) mayCommit(a *try) error {
 	if a.refusal != nil {
 		return a.refusal
@@ -127,7 +147,18 @@ func (b *batch) writesOf(a *try) (*locuspb.Response, [][]entry.DataWrite, error)
 	return &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}, writes, nil
 }
 
-// writesOfPart returns the writes of a part in key order. records has the current record for each of its adds (rule T23).
+// writesOfPart returns the writes of a part in key order. records has the current record for each of its adds.
+//
+// Rule T23: Adds are evaluated at the commit.
+// The anchor computes each sum in the commit's entry, from its own record or from the one that came with the key's
+// exclusive lock. Such a record must not have expired by the commit's timestamp (rule T8). An invalid sum rejects the
+// whole transaction. A lock returns at most 20 bytes for each value, because no limit counts the old values.
+//
+// Without it: two transactions add to the same old value, and one of the updates is lost.
+//
+// Also enforced in txn_lock.go (lock).
+//
+// Tests: TestT23AddsAreEvaluatedAtTheCommit, TestT23ALockReturnsOnlyIntegers.
 func (b *batch) writesOfPart(p *footprint.Part, records []*locuspb.GetResponse) ([]entry.DataWrite, error) {
 	if len(records) != len(p.Adds) {
 		return nil, &api.InternalError{Reason: "a range granted a lock without the records that the transaction adds to"}

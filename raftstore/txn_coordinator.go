@@ -17,17 +17,8 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/locks"
 )
 
-// A transaction is committed by one entry of its anchor, the range of its first write. Its keys in other ranges are locked before,
-// and written afterwards by messages. The anchor's leaseholder coordinates this ([ ] is one entry):
-//
-//	anchor                                       participant
-//	LockRequest: b ----------------------------> [ b is locked ]                at 990   (txn_lock.go)
-//	[ a = 5; outbox: b = 15 ] at 1000                                                    (txn_commit.go)
-//	Advance to 1000 ---------------------------> yes; now the client is answered
-//	Unlock: b = 15 at 1000 --------------------> [ b = 15 at 1000; no lock ]    at 1004  (txn_unlock.go)
-//	[ outbox removed ]
-//
-// The coordinator keeps nothing that matters. If it is lost, the locks ask the anchor's log what has become of them (rule T2).
+// The anchor's leaseholder coordinates a transaction; doc.go shows the protocol. The coordinator keeps nothing that
+// matters. If it is lost, the locks ask the anchor's log what has become of them (rule T2).
 
 const (
 	// maxTransactions bounds the transactions over several ranges that a store coordinates at a time.
@@ -202,6 +193,16 @@ func (t *transaction) after(d time.Duration, f func()) {
 }
 
 // locked handles the answer to a LockRequest.
+//
+// Rule T7: Rejections pass through the anchor's session table.
+// A conflict or a failed condition in a participant reaches the client only through the anchor's sequencer, which
+// recognizes retries (rule B4).
+//
+// Without it: a retry conflicts with its own committed first attempt, and the client runs the transaction again.
+//
+// Also enforced in txn_commit.go (mayCommit).
+//
+// Tests: TestT7RefusalsAreOutcomes.
 func (a *try) locked(p *part, resp *locuspb.Response) {
 	err, grant := api.FromProto(resp.Error), resp.GetLock()
 	if a.decided {
@@ -268,6 +269,18 @@ func (t *transaction) again() {
 }
 
 // submit queues the commit, or the refusal.
+//
+// Rule T8: Lock, commit and unlock timestamps are ordered.
+// The timestamp of each lock is below that of the commit, which is below that of the entry that applies the
+// participant's writes, because each side advances its clock to the other's timestamp. A participant rejects a
+// coordinator whose clock is more than a second behind its own. The writes have the commit's timestamp, and their TTLs
+// count from it. No record that the transaction read may have expired by then.
+//
+// Without it: a put that waited for a locked key gets a timestamp below the commit (rule I14). Or a participant's log
+// is an hour ahead, the anchor's clock follows it, and records expire an hour early.
+//
+// Tests: TestT8TheCommitIsAboveItsLocks, TestT8WritesAreBelowTheirEntry, TestT8AClockFarBehindIsRefused,
+// TestT8AnExpiryIsAConflict.
 func (a *try) submit() {
 	a.decided = true
 	for _, p := range a.parts {
@@ -279,8 +292,22 @@ func (a *try) submit() {
 	}})
 }
 
-// advance moves the clocks of the stores that have granted exclusive locks above the commit. It begins while the commit is being
-// replicated. Without it a put that follows the transaction could get a lower timestamp (rule T9).
+// advance moves the clocks of the stores that have granted exclusive locks above the commit. It begins while the commit
+// is being replicated.
+//
+// Rule T9: Later writes get higher timestamps.
+// The client receives its response once every store that granted an exclusive lock has advanced its clock past the
+// commit, or otherwise once all writes are delivered. A retry always waits for delivery.
+//
+// A new leaseholder that finds exclusive locks accepts no other writes until they are released or its clock is a second
+// past their timestamps, which is above their commits (rule T1). A split waits in the same way.
+//
+// Without it: a key is locked at 990 and the commit is at 1000. The participant's clock reads 994, and a put after the
+// response gets 995. Or its leader advances its clock and crashes, and the next leader starts from a log that ends at
+// 990. Or a split moves the put's key to a range without the lock.
+//
+// Tests: TestT9TheParticipantsClockIsAdvanced, TestT9AnotherStoresClockDoesNotCount, TestT9ANewLeaderWaitsForLocks,
+// TestT9ARetryWaitsForTheDelivery, TestT9ASplitWaitsForLocks.
 func (a *try) advance() {
 	var asked []uint64 // the ranges of a store share its clock
 	for _, p := range a.parts {

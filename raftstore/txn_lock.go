@@ -84,8 +84,22 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 	return resp, nil
 }
 
-// mayLock decides by wait-die (rule T4) whether a lock is granted, is refused, or waits (ErrLocked). Nobody who holds locks
-// waits for an older transaction, so waits form no cycle. A sole request holds none, and may wait for anybody.
+// mayLock decides whether a lock is granted, is refused, or waits (ErrLocked). A sole request is the only one of its
+// attempt.
+//
+// Rule T4: A lock holder never waits for an older transaction.
+// This is the wait-die scheme, in which waits form no cycle. A lock request is rejected if an older command holds or is
+// waiting for one of its keys, and a commit is rejected if an older transaction holds one. The next attempt keeps the
+// transaction's age.
+//
+// Commands that hold no locks may wait for any transaction, and so may a transaction that needs only one lock. A
+// waiting command counts as waiting for all its keys; a function call, for all the keys that have blocked it so far.
+//
+// Without it: two transactions deadlock. Or overlapping shared locks starve a put.
+//
+// Also enforced in txn_commit.go (mayCommit).
+//
+// Tests: TestT4WaitDie, TestT4ACommitDies, TestT4WaitingCommandsCount.
 func (b *batch) mayLock(l *locks.Lock, sole bool) (ok bool, err error) {
 	holders := slices.DeleteFunc(b.holders(&l.Claim), func(h *locks.Lock) bool { return locks.SameAttempt(h.ID, l.ID) })
 	queues := sole && len(holders) > 0

@@ -19,8 +19,16 @@ func (s *Store) CheckHome(req *locuspb.Request) error {
 // isProcedure reports whether a request is the commit of a procedure.
 func isProcedure(req *locuspb.Request) bool { return req.GetTransact().GetOutcome() != nil }
 
-// keepsRefusal reports whether the error of a command is stored under its session. A rejected run of a procedure is not
-// the outcome of the call, because the next run commits under the same number (rule T25).
+// keepsRefusal reports whether the error of a command is stored under its session.
+//
+// Rule T25: A rejected run is not an outcome.
+// All runs of a call commit under one session number, so the home does not store the rejection of a run. If the node
+// gives up, it stores that error with a separate commit, before the caller's deadline. An error that the procedure
+// returns after its context has ended is not stored.
+//
+// Without it: the second run finds the first run's conflict in the session table, and the call fails.
+//
+// Tests: TestT25AConflictIsNotAnOutcome, TestProcedureOutcomes, TestAnInterruptedRunIsNotAnOutcome.
 func keepsRefusal(req *locuspb.Request, sess *locuspb.Session) bool {
 	if isProcedure(req) {
 		return req.GetTransact().Outcome.Error != nil

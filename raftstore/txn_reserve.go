@@ -26,6 +26,18 @@ func txnOf(t *locuspb.Txn) (reserve.Txn, bool) {
 }
 
 // readInTurn serves the get of a transaction.
+//
+// Rule T17: A reservation is only advice.
+// A reservation is an entry in the leaseholder's memory that makes the transactions on a key take turns. A get takes
+// one if it asks for it, or if the key has had two conflicts or waits in the last 10 to 20 s. It is shared if the
+// transaction is not expected to write the key. Commits validate all reads regardless, so a reservation can be lost at
+// any time.
+//
+// Without it: the lease moves, two transactions hold the same key, and both commit.
+//
+// Also enforced in txn_commit.go (checkPart).
+//
+// Tests: TestT17AReservationIsAdvice, TestT17ContendedKeysAreReserved.
 func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
 	s, q, key, ask := r.store, r.seq, req.GetGet().Key, req.GetGet().Reserve
 	if !ask.Always && !s.contended.Has(key) || req.Consistency.GetLevel() != locuspb.ConsistencyLevel_LINEARIZABLE {
@@ -129,7 +141,14 @@ func (q *sequencer) advanceReservations(now time.Duration) {
 	})
 }
 
-// settled reports whether no write of a key is under way, so that a read returns a value that will last (rule T19).
+// settled reports whether no write of a key is under way, so that a read returns a value that will last.
+//
+// Rule T19: A holder reads only when earlier writes are applied.
+// The get is answered once its key has no proposed write, no exclusive lock and no postponed command.
+//
+// Without it: reads do not see the overlay, so each holder reads the value that its predecessor is replacing.
+//
+// Tests: TestT19TheNextHolderReadsTheWrite.
 func (q *sequencer) settled(key string) bool {
 	_, proposed := q.overlay.Get(key)
 	return !proposed && q.locks.Exclusive([]byte(key)) == nil && !q.postponed.Has([]byte(key))

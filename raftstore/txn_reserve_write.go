@@ -17,6 +17,15 @@ import (
 // instead, and its coordinator begins another attempt (rule T20).
 
 // mayOverwrite returns ErrLocked if the current command has to wait for the reservation of a key.
+//
+// Rule T18: Writers wait for reservations, for at most a second.
+// A plain write or function call waits for the present holders of a key, and goes before the next ones. After a second,
+// or if the lock wait queue is full, it proceeds and ends their reservations. A commit waits only for older
+// transactions. Plain reads, snapshots, feeds and the delivery of committed writes never wait for a reservation.
+//
+// Without it: one quick writer starves a slow transaction, or a queue of transactions starves a put.
+//
+// Tests: TestT18WritersWait, TestT18AWriterGoesBeforeTheNextHolder, TestT18AWriteWaitsForASecond.
 func (b *batch) mayOverwrite(keys ...[]byte) error {
 	c := b.current
 	if b.q.reserved.Empty() || !b.q.mayBlock(c) { // a reservation is no reason to refuse a write
@@ -38,6 +47,18 @@ func (b *batch) mayOverwrite(keys ...[]byte) error {
 
 // reservedByOlder returns a key that a part of an attempt can't write because an older transaction has reserved it; nil
 // if there is none. An attempt without a Txn is a plain write, and ignores reservations after a second.
+//
+// Rule T20: Waits for reservations form no lasting cycle.
+// Reservations and locks have the age of the transaction's first run. A request that may hold locks never waits for a
+// reservation: it ignores a younger one, and otherwise drops its locks and tries again.
+//
+// A transaction that waits for a key yields its other reservations. Its client says so for a get, and its coordinator
+// for a commit. If all holders of a key are yielding, a waiter that has other reservations joins them if it is
+// compatible, and replaces them if it is older.
+//
+// Without it: two transactions reserve a and b in opposite orders, and wait until a reservation expires.
+//
+// Tests: TestT20LockHoldersDoNotWait, TestT20OppositeOrders, TestT20AWaitingCommitYields.
 func (b *batch) reservedByOlder(p *footprint.Part, age []byte, txn *locuspb.Txn) []byte {
 	if b.q.reserved.Empty() {
 		return nil
@@ -130,8 +151,16 @@ func (a *try) yield() {
 	}
 }
 
-// patience returns how long a request may wait for busy keys. The commit of a run gives up before its client does, which
-// would otherwise not know the outcome (rule T22).
+// patience returns how long a request may wait for busy keys.
+//
+// Rule T22: A commit that is held up ends as a conflict.
+// When a commit has been kept from a busy key for half of its timeout, or for 2.5 s, the anchor rejects it as a
+// conflict on that key (rule T7). Each lock request says how long it may wait, so that the participant reports the key
+// in time.
+//
+// Without it: the client times out during the commit, and contention looks like an outage with an unknown outcome.
+//
+// Tests: TestT22ACommitThatIsHeldUpConflicts, TestT22ACommitBehindAStuckLockNamesTheKey.
 func patience(req *locuspb.Request) time.Duration {
 	if ms := req.GetLock().GetWaitMs(); ms > 0 {
 		return time.Duration(min(ms, maxLockWait.Milliseconds())) * time.Millisecond

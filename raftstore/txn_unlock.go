@@ -16,8 +16,7 @@ import (
 )
 
 // A lock ends in one of three ways: by the message of its commit, by its coordinator's word that there will be none, or because
-// the anchor's log has passed its deadline without one. The lock is the receipt of the message: where it is gone, the writes
-// have been made (rule T3).
+// the anchor's log has passed its deadline without one. The lock is the receipt of the message (rule T3).
 
 // unlocksJob stands for the messages that end locks, where the index of the outbox counts the bytes of each job.
 var unlocksJob = []byte{0}
@@ -90,6 +89,17 @@ func (r *Replica) unlocksOf(bounds uint64, anchor []byte, commit hlc.Timestamp) 
 }
 
 // unlock evaluates an Unlock.
+//
+// Rule T3: A lock is identified by its attempt and its timestamp.
+// Every attempt has a unique ID. A commit message releases only the lock that it identifies, in every range that holds
+// a piece of that lock. If the lock is gone, its writes have already been made. A repeated request for an existing lock
+// returns the original timestamp.
+//
+// Without it: a delayed request locks a key again. A duplicate of the commit message then overwrites a newer value.
+//
+// Also enforced in txn_lock.go (lock).
+//
+// Tests: TestT3AMessageNamesItsLock, TestT3AttemptsHaveIDsOfTheirOwn, TestSplitDividesALock.
 func (b *batch) unlock(m *locuspb.Unlock) *locuspb.Response {
 	l := b.q.locks.Find(m.Id)
 	switch {
@@ -101,8 +111,17 @@ func (b *batch) unlock(m *locuspb.Unlock) *locuspb.Response {
 	return &locuspb.Response{Result: &locuspb.Response_Unlock{Unlock: &locuspb.UnlockResponse{RangeEnd: b.desc.Span.End}}}
 }
 
-// endLock ends a lock with this entry, and makes those writes of a message that are to its keys. The other commands of the batch
-// still meet the lock: a put in the same entry would replace the transaction's write before anybody could read it (rule T6).
+// endLock ends a lock with this entry, and makes those writes of a message that are to its keys.
+//
+// Rule T6: A lock is held until the end of the entry that releases it.
+// Other commands in that entry are still blocked by it.
+//
+// Without it: a put that was waiting for the key joins the same entry. Only the last write to a key is kept (rule A5),
+// so no snapshot ever shows the transaction's write.
+//
+// Also enforced in txn_waitqueue.go (removeUnlocked).
+//
+// Tests: TestT6ALockLastsToTheEndOfItsEntry.
 func (b *batch) endLock(l *locks.Lock, m *locuspb.Unlock) {
 	if slices.Contains(b.unlocked, l) {
 		return
@@ -127,7 +146,23 @@ func (b *batch) endLock(l *locks.Lock, m *locuspb.Unlock) {
 	}
 }
 
-// settleLock is the dueHandler of locks. Its transaction can't commit any more, so it asks the anchor whether it has (rule T2).
+// settleLock is the dueHandler of locks. Its transaction can't commit any more, so it asks the anchor whether it has.
+//
+// Rule T2: The anchor's log decides the outcome.
+// An attempt submits its commit once. The coordinator releases the locks itself only if that commit was rejected or
+// never evaluated, and doing so also cancels lock requests that are still waiting.
+//
+// When a lock is one second old, the participant queries the anchor. It releases the lock if the anchor has no message
+// for it and the anchor's log is more than a second past the lock's timestamp. The anchor writes an empty entry first
+// if necessary, and its response is linearizable (rule R9).
+//
+// Without it: the response to the commit is lost, and the coordinator releases the locks of a committed transaction. Or
+// the anchor decides by its clock, and a new leader with a slower clock still accepts the commit.
+//
+// Also enforced in settleMessage, which answers for the anchor.
+//
+// Tests: TestT2LocksAreLeftToTheLog, TestT2ADropEndsAWaitingRequest, TestT2TheLogPassesTheDeadline,
+// TestT2ACommittedLockStays.
 func (s *Store) settleLock(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 	l := r.snapshot().locks.Find(d.id)
 	if l == nil || uint64(l.Granted) != d.revision {

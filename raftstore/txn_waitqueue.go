@@ -15,9 +15,21 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 )
 
-// A command that meets a lock joins the lock wait queue, and the sequencer continues with the next (rule T5). The command returns to the head of
-// the queue when the lock has ended, and is evaluated again.
+// Rule T5: A blocked command waits outside the sequencer.
+// A command that encounters a lock has no effect and moves to the lock wait queue, and the sequencer continues with the
+// next. It returns to the head of the sequencer's queue when the lock is released or the range splits. A job step or
+// message delivery stops before the blocked call, and waits only if that call is its first. Waiting commands use at
+// most a quarter of the queue's capacity, and time out after 2.5 s. Postponed commands (rule A5) keep their own share
+// of the capacity while they wait for a lock, and their time in the backlog does not count towards the timeout.
 //
+// Without it: one slow transaction blocks a whole range. Or an anchor loses its quorum, and abandoned puts fill the
+// participant's queue.
+//
+// Also enforced in eval_tx.go (unless) and the steps of jobs.
+//
+// Tests: TestT5CommandsAreSetAside, TestT5WaitingEnds, TestT5ATransactionGivesUpInTime, TestOwnWorkWaitsForLocks,
+// TestT5ABacklogOutlastsLocks.
+
 // A sequencer that begins with exclusive locks that others have granted does not know how far the clocks of their transactions
 // are. Until these locks have ended or are too old for a commit, they count as locks of all keys for whoever writes. They are
 // the range's barrier (rule T9).

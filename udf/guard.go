@@ -22,10 +22,21 @@ import (
 //	Keyspaces []Keyspace // Keyspace{Name string, ReadOnly bool}: the only ones that a procedure may access
 type Capabilities = shape.Capabilities
 
+// Rule I13: Functions read only what they have permission to read.
+// Data that a function may not read never reaches its memory. Every access by a WebAssembly or native function is
+// checked against the prefixes in its manifest before it reaches the store. If a batch contains a record outside those
+// prefixes, the whole batch is rejected. A column batch contains only the strings of its own rows.
+//
+// Without it: a batch with a forbidden record is copied into a guest and only hidden by its SDK. A guest that searches
+// its own memory returns the record to its caller.
+//
+// Also enforced in udf/wasm/env.go (bind) and udf/wasm/function.go (check).
+//
+// Tests: TestI13DeniedReadsReachNoMemory in udf/wasm (searches the guest's memory); TestNativeCapabilities,
+// TestNativeRangeCapabilities, TestRowsOfLargeBlocks in udf.
+
 // Guard wraps the view or the transaction of one call and enforces the function's capabilities. Every access of a
 // native function or a guest goes through it.
-//
-// Invariant: I13. A read that the function may not do is refused before the store is asked.
 type Guard struct {
 	function string
 	can      *Capabilities

@@ -316,6 +316,17 @@ func (c *Core) add(o *op) {
 
 // end finishes an operation without an answer. If an attempt of a command may have taken effect, the error is an
 // *api.AmbiguousError.
+//
+// Rule B6: An outcome is ambiguous in only three cases.
+// The client reports an ambiguous outcome only if the session has expired, the caller has stopped waiting (its deadline
+// has passed, or it has canceled the command or closed the client), or a retry was rejected permanently. It retries all
+// other failures internally. A command that had already expired on its only attempt had no effect, so it is sent again
+// with a new number and expiry.
+//
+// Without it: a change of the leader ends a command with an unknown outcome. The caller can only give up, or submit it
+// as a new command, which may take effect twice.
+//
+// Tests: TestExactlyOnceUnderFaults, TestAClientWhoseClockStoodStill and the data-driven tests in internal/clientcore.
 func (c *Core) end(o *op, cause error) {
 	if o.kind == kindCommand && o.ambiguous() {
 		cause = &api.AmbiguousError{Cause: cause}

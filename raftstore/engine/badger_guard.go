@@ -19,6 +19,15 @@ import (
 
 // readGuard keeps a read from succeeding over a bad block. The reader calls check after Badger has moved and before it
 // hands out the result, on the same goroutine.
+//
+// Rule E9: No operation succeeds after a block checksum fails.
+// A read checks for a checksum mismatch after each move of the iterator and before it returns a record. A compaction
+// also verifies its inputs before it commits. The first corruption is recorded and stops the node.
+//
+// Without it: a scan skips the rest of a table or returns outdated versions, and a compaction makes the loss permanent.
+//
+// Tests: TestNoReadSucceedsOverAFlippedBit, TestNoCompactionCommitsOverAFlippedBit, TestDamageStopsOnlyItsOwnEngine in
+// raftstore/engine; TestADamagedTableStopsItsNode in server.
 type readGuard struct {
 	engine *Badger
 	watch  mismatch.Watch

@@ -16,6 +16,19 @@ import (
 const syncedFile = "SYNCED"
 
 // syncedLogs knows the last sequence in each memtable log, and keeps syncedFile.
+//
+// Rule E10: A memtable log contains everything that was synced.
+// After syncing the memtable logs, the engine records the last sequence in each. It refuses to open if an unflushed log
+// ends before that sequence. A flush of the write buffer is sorted by key, so it ends with a transaction at its highest
+// sequence, and only transactions count.
+//
+// Without it: Badger truncates the log at a flipped bit, and the lost writes are never replayed because they precede
+// the checkpoint.
+//
+// Also enforced in badger_load.go.
+//
+// Tests: TestOpenNamesADamagedMemtableLog, TestOpenNamesTheDamagedLogOfAFullMemtable, TestOpenNamesADamagedFlush,
+// TestStaleMarksRaiseNoAlarm in raftstore/engine.
 type syncedLogs struct {
 	dir string
 

@@ -13,6 +13,17 @@ const (
 	undoBatchOps   = 4096
 )
 
+// Rule E5: The rollback covers every version.
+// The rollback examines all versions, including tombstones, and uses the same cutoff sequence for all ranges. It
+// restores each key separately, because a crash can leave part of a batch.
+//
+// Without it: a key is deleted after the checkpoint, and the rollback skips the tombstone. The key is then missing at
+// an applied index at which the other replicas have it.
+//
+// Also enforced in raftstore/store_checkpoint.go (checkpointNow).
+//
+// Tests: TestMemoryModel, TestBadgerModel, TestBadgerKillReopenUndo, TestUndoAfterATornFlush in engine; the simulation.
+
 // Undo implements Engine.Undo with the engine's other methods. It is a function of its own so that tests can interrupt
 // it between any two batches.
 //

@@ -12,8 +12,9 @@
 //	reader:   walks over some dead records in a row -> Find; if no gap is known, Missed
 //	searcher: Begin -> takes the engine's highest sequence -> engine.FindGap -> End
 //
-// Invariant: no record that was written in a gap's span above the gap's first sequence is live. Two checks keep this
-// true, under one lock:
+// Rule D6: A put splits a cached gap before it becomes visible.
+// It also does so before the scan cache is notified. So no record that was written in a gap's span above the gap's
+// first sequence is live. Two checks keep this true, under one lock:
 //
 //   - Applied is called for everything that is written to the engine after the store is open, whoever writes it. A put
 //     into a gap divides it before any reader can see the put.
@@ -28,6 +29,15 @@
 // would slow down all writes. Instead, readers report where no gap was known, and the applier reports some of the
 // deleted keys. Applied itself notices when the record at which a gap ends is deleted. One searcher at a time follows
 // these hints.
+//
+// Without it: a search reads at sequence 8, a key in the span is put at 9, and the whole gap is cached, so a scan at 9
+// misses the key. Or the scan cache is notified first, and a new scan skips the unsplit gap and caches a block without
+// the key.
+//
+// Also enforced in raftstore (Store.commit, searchGaps) and raftstore/engine (FindGap).
+//
+// Tests: TestTheFirstRecordBehindDeletedOnes, TestTheFirstRecordBehindExpiredOnes, TestAPutIntoAGapDuringAScan;
+// TestReadersFindTheSame in gapcache; the simulation (a queue).
 //
 // # Readers of the past
 //

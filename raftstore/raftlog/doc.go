@@ -42,7 +42,7 @@
 //
 // Every frame says up to which position the log was synced when the frame was written. A bad frame at offset x of the
 // last segment is corruption if any intact frame behind it says "synced beyond x". Otherwise it is a torn tail that was
-// never acknowledged, and is overwritten with zeros (rule E6, docs/internals/invariants). The newest frame has no frame behind
+// never acknowledged, and is overwritten with zeros (rule E6). The newest frame has no frame behind
 // it that could say that it was synced, so a store that is idle for a moment calls MarkEnd, as Open and Close do. A
 // frame's checksum covers its segment's id and its offset, so old or misplaced bytes are never taken for a frame.
 //

@@ -13,7 +13,7 @@ import (
 type Write struct {
 	Group ids.RangeID
 	// Create creates a group that the log does not hold. If the log already holds state of the group, whatever it is,
-	// Create is ignored: that happens when a split is replayed (rule E2, docs/internals/invariants). The other parts of the
+	// Create is ignored: that happens when a split is replayed (rule E2). The other parts of the
 	// Write take effect all the same, so anything that belongs only to the group's beginning must be in Create.
 	Create *Create
 	// Reset replaces the group's whole log, because a snapshot was applied: the log then begins after Index at Term,

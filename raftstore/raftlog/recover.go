@@ -252,10 +252,18 @@ func (r *recovery) batch(s *segment, f *frame, off int64) error {
 	return nil
 }
 
-// tail handles what follows the last intact frame of the last segment (rule E6, docs/internals/invariants). If any frame
-// behind it says that the log was synced beyond off, the data at off was durable once and is corrupt. Otherwise it may
-// be left over from frames that a crash interrupted and that were never acknowledged. Then it is cut off: zeros are
-// written over it, durably, so that its bytes are never taken for frames later.
+// tail handles what follows the last intact frame of the last segment. Frames that a crash interrupted were never
+// acknowledged. They are cut off: zeros are written over them, durably, so that their bytes are never taken for frames
+// later.
+//
+// Rule E6: Damage below the synced offset is corruption.
+// A torn tail is truncated only above the highest offset that any frame records as synced. A bad record below that
+// offset is reported as corruption.
+//
+// Without it: a flipped bit in the last acknowledged frame looks like a torn write, and the node votes without that
+// frame.
+//
+// Tests: TestFlippedBitInSynced, TestFlippedBitInTail, TestMarkEnd, FuzzRecover in raftlog.
 func (r *recovery) tail(s *segment, off int64) error {
 	rest := r.buf[off:]
 	if allZero(rest) {

@@ -4,13 +4,14 @@
 // A linearizable point read on a leaseholder needs one thing from the engine: the newest version of a key. A Cache
 // answers that from memory, for present and for absent keys.
 //
-// # The protocol (rule D4)
+// # The protocol
 //
 //	applier: engine commits seq -> Apply(seq, key, row) for each of its data writes -> seq becomes visible
 //	reader:  takes its sequence, at -> Get(key, gen, at); on a miss reads the engine there -> Fill(key, gen, at, ...)
 //
-// Invariant: a row in the cache is the newest version of its key that Apply was called with, or there has been no such
-// call since the row was read. Three checks keep this true, all of them under the lock of the key's shard:
+// Rule D4: The row cache never returns a stale row.
+// A row in the cache is the newest version of its key that Apply was called with, or there has been no such call since
+// the row was read. Three checks keep this true, all of them under the lock of the key's shard:
 //
 //   - Apply is called for every data write of every entry in every role, before its sequence is visible. It replaces
 //     the key's row if there is one. If there is none it adds the row if the caller asks for that; a leaseholder does,
@@ -32,6 +33,13 @@
 // gen, under which no older row is found. A reader uses the gen that its range had at its sequence: a read of the past,
 // from before a snapshot, would get wrong answers under the current gen. Rows of old gens are removed by eviction. The
 // caller judges whether a row has expired (rule C7).
+//
+// Without it: a read starts at sequence 8 and the key is written at 9. The read caches the old value, and a read at 9
+// receives it.
+//
+// Also enforced in raftstore/snapshot_ingest.go (finish).
+//
+// Tests: TestD4…; the tests of rowcache (model, race, fuzz); the simulation.
 //
 // # Memory
 //

@@ -204,6 +204,13 @@ func (c *Cache) write(key []byte, seq ids.Seq) {
 		c.keep(b)
 		c.mu.stats.Ended++
 	}
+	// Rule K4: A write to a cell drops its results.
+	// It does so before the write becomes visible, even if no blocks are cached.
+	//
+	// Without it: the blocks of a cell are evicted, a put changes one of its keys, and a later reader receives the sum
+	// from before the put.
+	//
+	// Tests: TestK4….
 	if l := c.cellOf(key); l != nil {
 		c.forget(l)
 	}

@@ -41,6 +41,15 @@ type cell struct {
 // filled says whether anything is cached in the cell.
 func (l *cell) filled() bool { return len(l.results) > 0 || l.table != nil }
 
+// Rule K7: The columns of a cell follow the same rules as its results.
+// Rules K1 to K6 also apply to a cell's columns. A run takes a ticket when it has read a cell, and any write to the
+// cell voids it. Columns and results are cached only with valid tickets, and a result for several cells is used only
+// while all its tickets are valid. A column is added to others only if these are valid for its reader.
+//
+// Without it: two columns are from before and after a record expired, and their rows do not match.
+//
+// Tests: TestK7….
+
 // Ticket permits caching what was read from a cell, until the next write to the cell. The zero value permits nothing.
 type Ticket struct {
 	cell    *cell
@@ -101,6 +110,13 @@ func (l *cell) size() int64 {
 func (r *remembered) size() int64 {
 	return int64(overhead + len(r.name) + len(r.Value) + 16*len(r.following))
 }
+
+// Rule K2: A result is cached only if its cell was not written during the run.
+// A run registers before it first consults the cache, and caches a result only if the cell has not been written since.
+//
+// Without it: a run at sequence 10 caches its sum after a put at 12, and a reader at 13 misses the put.
+//
+// Tests: TestK2….
 
 // Cells is the way of one reader through a span, piece by piece. It finds what a function has made of cells before, and
 // remembers what it makes of others. A nil one remembers nothing. It is not safe for concurrent use.
@@ -240,6 +256,14 @@ func (r *Cells) Keep(p *Piece, end []byte, b Bounds, result Result) {
 		r.KeepAll([]Ticket{t}, b, result)
 	}
 }
+
+// Rule K1: A result is valid for the same readers as its blocks.
+// Those readers are given by rule D5. If a write has already ended one of the blocks, the result is used once and not
+// cached.
+//
+// Without it: key b is deleted at sequence 8, and a count from 10 is served to a reader at 6.
+//
+// Tests: TestK1….
 
 // Claim is the first half of Keep, for a piece of which so many bytes were read. With the ticket, the reader can go on to
 // the next piece before it has a result.

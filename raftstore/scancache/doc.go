@@ -2,18 +2,20 @@
 // memory. A function that runs again over unchanged data then saves the cost of the engine's iterator.
 //
 // A block is a batch with everything that readers find in a span, and the sequences and timestamps for which that
-// holds. The sequences begin with the newest version or tombstone in the span and end before the next write there. The
-// timestamps lie between the nearest expiries before and after the timestamp of the scan. One block serves every reader
-// in between. Scans of clients don't use the cache, because their batches have the keyspace's id in the keys.
+// holds. One block serves every reader within these bounds. Scans of clients don't use the cache, because their batches
+// have the keyspace's id in the keys.
 //
-// # The protocol (rule D5)
+// # The protocol
 //
 //	applier: engine commits batches -> Applied(batches) -> their sequences become visible
 //	reader:  takes its sequence -> Find; if it returns nothing:
 //	         Begin -> scans the engine at its sequence -> Add each block -> End
 //
-// Invariant: a block's content is what the engine shows in its span at each sequence in [from, to). Two checks keep
-// this true, under one lock:
+// Rule D5: A scan cache block is valid for an interval of sequences.
+// A block's content is what the engine shows in its span at each sequence in [from, to): from the newest version or
+// tombstone in the span, or from the discard sequence if that is higher, until the next write to the span. The reader's
+// timestamp must also lie between the nearest expiry times before and after the scan. Two checks keep this true, under
+// one lock:
 //
 //   - Applied is called for everything that is written to the engine after the store is open, whoever writes it:
 //     entries, snapshots, wipes. A block is open while it has no end; the first write to one of its keys ends it.
@@ -28,11 +30,30 @@
 // So a tombstone that the scan could not see any more matters to no reader. In any case blocks begin at the discard
 // sequence or above it.
 //
+// Without it: key b is deleted at sequence 8. A block is built without it at 10, and is served to a read at 6.
+//
+// Also enforced in raftstore/engine/scan.go.
+//
+// Tests: TestD5…; TestD5…, TestModel in scancache; the conformance test Blocks in engine; the simulation (views.go).
+//
 // # Cells
 //
-// A cell is a span of about 1 MiB of records. It holds the results of functions (cells.go), and the columns of the fields
-// that were decoded from it (columns.go). Both are valid for the same readers as the blocks that they were made of, and
-// the first write to the cell removes them (rule D7). They do not need these blocks to stay in the cache.
+// A cell is a span of about 1 MiB of records. It holds the results of range functions (cells.go), and the columns of
+// the fields that were decoded from it (columns.go). They do not need the blocks that they were made of to stay in the
+// cache.
+//
+// Rule D7: A cached function result is used only for the same records.
+// A result replaces the records of its cell only if a run would read exactly the same records, and if the function,
+// module, codec and argument are identical byte for byte. Rules K1 to K7 ensure the first condition. K5 is in
+// server/internal/rangerun, K6 in raftstore, and the others are in this package.
+//
+// Without it: a function is deployed again with another module, or a record of the cell changes, and a run still
+// returns the old sum.
+//
+// Also enforced in server/internal/rangerun/accumulate.go (resultName).
+//
+// Tests: TestModel; TestRememberedResults in server; TestResultName in server/internal/rangerun;
+// TestColumnsAgreeWithAPlainLoop in locustest; the simulation (views.go: foldView).
 //
 // # Memory
 //

@@ -8,9 +8,17 @@
 //
 // # Reads
 //
-// A read takes the current tables first and consults the base afterwards, while a table leaves the buffer only when the
-// base has all of it. So every applied version is in at least one of the places that the read looks at (rule E12).
 // Reads take no lock here. An iterator keeps its tables in memory until it is closed.
+//
+// Rule E12: Every applied write is in the write buffer or in Badger.
+// A table leaves the write buffer only after Badger has all of it, and a read obtains the buffer's tables before it
+// consults Badger. Tables are flushed in order. A sync first flushes everything that was applied before it.
+//
+// Without it: a read during a flush misses an acknowledged write, or a checkpoint covers writes that exist only in
+// memory.
+//
+// Tests: TestReadsAtEveryStageOfAFlush, TestAStalledFlushHoldsUpApplyAndSync, TestReadsAndSyncsDuringWrites in
+// raftstore/engine/writebuffer; TestBadgerCrashModel, TestBadgerPowerLoss in raftstore/engine.
 //
 // # Crashes
 //

@@ -1,13 +1,3 @@
-// Package merge defines the replicated state of a range merge and its transitions. It does no I/O.
-//
-// The left range absorbs the right one. Both have their replicas on the same stores, so no data moves, and each
-// leaseholder reads the state of the other range on its own store. The left range's log alone decides the outcome:
-//
-//	left:    Want --------------------------> Commit        or:  Cancel ----------> Clear
-//	right:         Freeze                                                  Thaw
-//	stores:                checkpoint, promise
-//
-// The rules are M1 to M11 in docs/internals/invariants/merges.md.
 package merge
 
 import (
@@ -81,8 +71,22 @@ type Step struct {
 	LeftWrite, RightWrite hlc.Timestamp
 }
 
-// Follow returns the step by which the range right, whose state is own, responds to the state s of the range left.
-// It returns false if there is nothing to do (rule M2).
+// Follow returns the step by which the range right, whose state is own, responds to the state s of the range left. It
+// returns false if there is nothing to do.
+//
+// Rule M2: A canceled attempt ends when the right range's epoch changes.
+// An attempt names the right range's epoch, and that range freezes only at that epoch. After a cancel, the right range
+// thaws by raising its bounds epoch, even if it never froze. The left range clears the attempt once its store shows a
+// newer epoch of the right range, or its removal. Until then, the left range accepts no split, replica change or other
+// merge. Neither range quiesces while it has a merge state. A leaseholder that waits for five election timeouts
+// transfers its leadership, because the other range's replica on its store may be lagging.
+//
+// Without it: the left range could cancel and move to other stores. A slow leaseholder of the right range would then
+// freeze it, and nothing would thaw it.
+//
+// Also enforced in raftstore/eval_batch.go (change).
+//
+// Tests: TestM2ALateFreezeIsThawed, TestM2ANewLeaseholderContinuesTheMerge.
 func (s State) Follow(left ids.RangeID, right *topology.Descriptor, own State) (Step, bool) {
 	switch {
 	case s.Peer != right.ID || s.Epoch != right.Epoch:
@@ -97,7 +101,16 @@ func (s State) Follow(left ids.RangeID, right *topology.Descriptor, own State) (
 	return Step{}, false
 }
 
-// CheckPair returns an error unless the descriptors allow left to absorb right (rule M1).
+// CheckPair returns an error unless the descriptors allow left to absorb right.
+//
+// Rule M1: Only neighbors on the same stores merge.
+// Both ranges have only voters, on the same stores. Their last replica changes are settled, and no replica is
+// unresponsive, waiting for a snapshot or damaged. The system range never merges. The placement driver also respects
+// the boundaries of keyspaces and pinned boundaries, which stores do not check.
+//
+// Without it: a store could receive the commit without having the right range's data.
+//
+// Tests: TestM1OnlyNeighborsOnTheSameStoresMerge.
 func CheckPair(left, right *topology.Descriptor) error {
 	switch {
 	case left.ID == ids.SystemRange || right.ID == ids.SystemRange:

@@ -92,6 +92,17 @@ type Account struct {
 
 // Table has the reservations of a range. It is not safe for concurrent use. Reservations are granted only by Advance,
 // which has to be called after any change.
+//
+// Rule T21: Reservations and their waiters are bounded.
+// A reservation ends with its transaction's commit, a release, a write of its key, or the client's stream. It expires 1
+// s after the last renewal, and 5 s after the read. Waiting gets hold no worker, and none of the stream slots that
+// commits need. Beyond 2,048 waiters in a range, or the store's memory limit for reservations, a get reads without one.
+//
+// Without it: a frozen client blocks a key, or one busy key stops a range.
+//
+// Also enforced in slotOf, where a node assigns the slots of a stream.
+//
+// Tests: TestT21ReservationsEnd, TestT21WaitersAreBounded; TestT21ReservationsAndTheirStream in server.
 type Table struct {
 	account *Account
 	queues  ordered.Map[string, *queue]

@@ -15,9 +15,26 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
-// History maps a timestamp to the engine sequence at which this store has the range's state as of that timestamp (rule
-// C6). The map itself is in the engine: it consists of the versions of the range's applied-state record, and, for the
-// time before the range was split off, of those of the ranges that it was split from.
+// History maps a timestamp to the engine sequence at which this store has the range's state as of that timestamp. The
+// map itself is in the engine: it consists of the versions of the range's applied-state record, and, for the time
+// before the range was split off, of those of the ranges that it was split from.
+//
+// Rule C6: History extends across splits.
+// To read at a timestamp before a split, a store maps it to a sequence through the parent range's applied states, even
+// if the parent has since left the store. The mapping skips sequences that recovery has undone.
+//
+// A replica that was created from a Raft snapshot rejects earlier timestamps, and the reader then tries the other
+// replicas. A store whose clock is unconfirmed never claims that the timestamp is too old for those replicas as well.
+//
+// Without it: a scan reads its first page at 1000, and the range splits at 1005. The new range has no state at 1000, so
+// the next page fails. Or a replica from a snapshot at 1005 answers for 1000 with the snapshot's data.
+//
+// Also enforced in raftstore/snapshot_ingest.go (finish), raftstore/read.go (tooOld), internal/clientcore (tooOld) and
+// server/gateway (tooOld).
+//
+// Tests: TestC6LineageReachesThroughSplits, TestC6AReplicaFromASnapshotKnowsItsBeginning,
+// TestC6AStoreWithoutAConfirmedClockSpeaksOnlyForItself, TestC6UndoneIntervalsAreSteppedOver; TestYoungLeaseholder in
+// server.
 type History struct {
 	// lineage lists the ranges whose applied states count, newest first. The first is the range itself.
 	lineage []lineageEntry

@@ -144,6 +144,16 @@ func (h *Holds) Checkpointed(seq, discard ids.Seq) {
 }
 
 // Advance raises the discard sequence as far as possible and returns it.
+//
+// Rule C8: Garbage collection respects the retention window.
+// A store discards only versions that were already obsolete at the start of the retention window and at every held
+// timestamp (rule C9). The discard sequence never passes the checkpoint or an open reader, and never falls within an
+// interval that recovery has undone.
+//
+// Without it: the engine drops a version that an open scan has yet to read, and the scan misses the key. Or it drops a
+// version from before the checkpoint, and recovery cannot restore the key.
+//
+// Tests: TestC8TheRetentionWindow, TestIdleRangeIsWritable.
 func (h *Holds) Advance() ids.Seq {
 	h.mu.Lock()
 	defer h.mu.Unlock()

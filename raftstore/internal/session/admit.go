@@ -59,8 +59,31 @@ func (p *Pending) Add(id ID, bytes int) {
 	}
 }
 
-// admit returns an *api.OverloadedError if there is no room for the result of a new command (rule B3). The parameters
-// are those of Check.
+// admit returns an *api.OverloadedError if there is no room for the result of a new command. The parameters are those
+// of Check.
+//
+// Rule B3: A full session table rejects new commands.
+// The table never evicts a live session. When it is full, it rejects new commands and reports when the next session
+// expires. Quotas keep one kind of client from filling it:
+//
+//   - Long-lived commands, which have more than two minutes left, get half of the table, and must leave a sixteenth of
+//     it free.
+//   - Other commands get the space that long-lived commands do not use.
+//   - One client gets about a fifth of the space for its kind of commands when that is empty, falling to nothing when
+//     it is three quarters full. The eight commands nearest the client's floor are exempt, so that its floor can
+//     advance.
+//   - The store's own writes (span deletions and the system range) may exceed the table's size by an eighth.
+//   - One result may have 4 KiB. A larger result is recorded as "applied, but not kept".
+//
+// Expired sessions are dropped in order of expiry. Each entry deletes up to 64 of their records, plus two for each
+// command that it contains. Once the table is half full, this cleanup runs before commands are admitted, and produces
+// an entry even if they are all rejected.
+//
+// Without it: one command that is valid for an hour blocks the cleanup of about 23,000 expired sessions. Or a full
+// table rejects every command, so no entry is written and no session is ever dropped. Or eight imports are killed with
+// thousands of writes in flight, and nobody can write until their results expire.
+//
+// Tests: TestB3…; TestKilledBulkClientsLeaveRoom in raftstore/internal/session.
 func (t *Table) admit(id ID, p *locuspb.Session, pending *Pending, own bool) error {
 	limit, used := t.limits.Bytes, t.Used()+pending.bytes
 	first := hlc.Timestamp(p.FirstAttempt)

@@ -1,5 +1,5 @@
 // Package session has a range's sessions: what each client has done there, so that a command which arrives twice takes
-// effect once (docs/internals/invariants, rules B1 to B5).
+// effect once (rules B1 to B5).
 //
 // The range's records are authoritative, and equal on all replicas. Each is what one entry has added to one session, a
 // Delta. The Table is the union of the records in memory, for the sequencer of the leaseholder.
@@ -12,4 +12,26 @@
 // types are not safe for concurrent use.
 //
 // Start reading at Table.Check, which decides whether a command may be evaluated, and Table.Record.
+//
+// # The protocol
+//
+// Each range keeps a replicated session table with the results of recent commands. Two simpler designs do not work. If
+// results simply expired, a late retry would find nothing and run again. If the table kept only the highest command
+// number, command 7 would look like a duplicate whenever command 8 overtook it.
+//
+//   - The client (internal/clientcore) gives each command a session, a number and an expiry, which identify it in all
+//     its attempts (rule B1, Table.Check). It retries until it has the outcome, with three exceptions (rule B6, in that
+//     package).
+//   - The table keeps a session until all its commands have expired (rule B2, Table.ended), so it makes room by
+//     rejecting new commands and never by evicting (rule B3, Table.admit).
+//   - A retry finds the result while that is only proposed (rule B4), and after a split or a snapshot (rule B5). Both
+//     rules are in raftstore/eval_batch.go. It also finds it after a merge (rule M7, Table.Absorb).
+//   - The result of a bulk write says which of its records were written (rule B7, raftstore/eval_extra.go).
+//
+// Rule I7: No command takes effect twice.
+// This holds however often the command is retried, duplicated or delayed. Rules B1 to B5 preserve it.
+//
+// Without it: the response to an increment is lost, the client sends it again, and the counter rises by two.
+//
+// Tests: the simulation (counter); TestWorkersUnderLoad; the tests of B1 to B5.
 package session

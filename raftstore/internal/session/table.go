@@ -350,7 +350,26 @@ func (s *session) freeSlot() uint64 {
 }
 
 // ended reports whether no command of a session can be evaluated any more, neither at now nor by a leaseholder whose
-// clock is behind (rule B2).
+// clock is behind.
+//
+// Rule B2: A session outlives its commands.
+// A session is dropped only when the entry's timestamp exceeds the latest expiry of all its commands by more than the
+// maximum clock offset. Each of the session's records repeats that latest expiry. A command is rejected if it has
+// expired, or if its expiry is more than an hour plus the clock offset ahead. It follows that a command which is
+// neither in the table nor expired has never been applied.
+//
+// A session is dropped earlier only if its client has closed and no copy of its commands can still arrive. If a copy
+// might arrive, the results are dropped and the floor is kept until the session expires.
+//
+// Without it: suppose that each record stored only its own command's expiry. Command 1 is valid for an hour and command
+// 2 for five minutes. The floor passes 1, so its record is deleted. The next leaseholder sees only command 2 and drops
+// the session after five minutes, and a delayed copy of command 1 runs again.
+//
+// Also enforced in raftstore/eval_batch.go (pruneSessions) and internal/clientcore/release.go.
+//
+// Tests: TestB2ARetryAfterTheWindowIsRefused, TestB2ASessionLastsAsLongAsItsLongestCommand,
+// TestB2AReleaseKeepsTheFloorForLateCopies; TestReleaseSaysWhatMayStillArrive in internal/clientcore;
+// TestOnlyCloseReleasesSessions in client; the simulation (visitors.go).
 func (t *Table) ended(s *session, now hlc.Timestamp) bool {
 	return now > s.lastFirstAttempt.Add(Window+t.limits.MaxOffset)
 }
@@ -420,6 +439,33 @@ func (t *Table) Lookup(id ID) (floor uint64, results int, ok bool) {
 // Check decides whether a command may be evaluated at timestamp now. If it returns a result, an earlier attempt of the
 // command has ended with that. pending is what earlier commands of the same batch will add to the table. own marks a
 // command that comes from the cluster itself, for which the limit is higher.
+//
+// Rule B1: A command is identified by its session and number.
+// Besides its session ID and number, every command carries:
+//
+//   - The floor: the lowest number for which the client is still waiting.
+//   - first_attempt, which encodes the command's expiry (until, in the client's code), the last time at which it may be
+//     evaluated. The expiry is one hour after first_attempt.
+//
+// The client fixes the expiry when it assigns the number, using the cluster's clock: two seconds after the caller's
+// deadline, and at most one hour ahead. Retries never extend it.
+//
+// A range stores the floor and one result for each number from the floor upwards, and rejects lower numbers. If it
+// rejects a retry permanently, it stores the rejection as the result, so that a delayed earlier attempt cannot succeed
+// afterwards. Retryable errors are not stored.
+//
+// A read-only call normally bypasses the table. Its retry does not, because the first attempt may have run a version of
+// the function that writes.
+//
+// Without it: a retry extends the expiry. A delayed copy of it arrives after the range has dropped the result, and runs
+// again.
+//
+// Also enforced in raftstore/eval_batch.go (command, recordResult).
+//
+// Tests: TestUntilIsFixedWithTheNumber in internal/clientcore; TestB1NumbersComeInAnyOrder,
+// TestB1SessionsSurviveLeaders, TestB1ARefusedRetryRefusesTheFirstAttempt, TestB1RetriesOfReadCallsAreCommands,
+// TestB1AWriteIsNotAnsweredWithACallsResult; TestSessionTableMatchesItsRecords in raftstore/internal/session; the
+// simulation (visitors.go).
 func (t *Table) Check(p *locuspb.Session, now hlc.Timestamp, pending *Pending, own bool) (*Result, error) {
 	id, err := parseID(p)
 	if err != nil {

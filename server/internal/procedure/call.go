@@ -55,6 +55,19 @@ type call struct {
 }
 
 // execute runs the procedure until it has an outcome, or the caller has to retry.
+//
+// Rule T24: A procedure's home keeps its outcome.
+// The range of the home key is the anchor of every run, whatever the run writes. It stores the result under the
+// caller's session in the commit's entry. An error, or a result without writes, is validated (rule T14) and then stored
+// by an empty commit, which for a result is above the reads. A retry first asks the home for the outcome. If there is
+// none yet, it runs the procedure again, and its commit checks once more. A retry that finds an outcome waits for its
+// delivery (rule T9).
+//
+// Without it: the response is lost, the retry computes other keys in another range, and two orders exist.
+//
+// Tests: TestT24TheHomeKeepsTheOutcome, TestT24AnErrorIsAnOutcome, TestT24ARetryWaitsForTheDelivery,
+// TestProceduresCommitOnce, TestProcedureOutcomes, TestAFinishedProcedureDoesNotRunAgain,
+// TestAProcedureIsAnsweredAboveItsReads.
 func (c *call) execute(ctx context.Context) *locuspb.Response {
 	defer c.memory.release()
 	timeout := kvclient.TimeoutOf(min(c.req.TimeoutMs, maxDuration.Milliseconds()))

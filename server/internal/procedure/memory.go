@@ -22,8 +22,18 @@ const (
 
 var errNoMemory = &api.OverloadedError{What: "the memory for procedures on this node", RetryAfter: 20 * time.Millisecond}
 
-// account is the share of a memory pool that one run holds. It never waits for memory, because the runs that hold it may
-// be waiting for this run's reservations (rule T26).
+// account is the share of a memory pool that one run holds.
+//
+// Rule T26: Procedures never wait for memory.
+// A quarter of a node's memory for procedures is for stacks and arguments, and the rest for the records that runs read
+// and write. A call that finds no room releases what it holds, and its client retries. A run that would not fit even
+// alone fails with a limit error. Reads are charged when they arrive, in batches of up to 256.
+//
+// Without it: calls that wait for a reserved key hold the memory that its holder needs in order to finish.
+//
+// Also enforced in runner.go (Start).
+//
+// Tests: TestAccountsShareAPool, TestProcedureOutcomes.
 type account struct {
 	pool  *semaphore.Weighted
 	limit int64 // the size of the pool

@@ -149,6 +149,13 @@ func (a *accumulation) readCells() (resume []byte, err error) {
 }
 
 // take adds a cached result.
+//
+// Rule K5: A cached result expires with its first record.
+// A run on the latest data compares a result's next expiry time with the clock, as it does for records (rule C7).
+//
+// Without it: a sum includes a record that a get reports as expired.
+//
+// Tests: TestRememberedResults in server.
 func (a *accumulation) take(known raftstore.Result) error {
 	if a.mayHaveExpired(known.Expires) { // rule K5
 		return errExpired
