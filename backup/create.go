@@ -308,8 +308,15 @@ func (c *creator) complete(ctx context.Context) (*manifest, error) {
 	return m, c.stillThere(ctx)
 }
 
-// publish writes the manifest, and returns the one that counts. That is the first one: if this process was paused, another
-// one may have resumed and completed the backup (rule O3).
+// publish writes the manifest, and returns the one that counts, which is the first one.
+//
+// Rule O3: Backup files are never overwritten.
+// File names include a random ID of the writing process. The manifest is written only if none exists.
+//
+// Without it: a paused process continues after another has resumed its backup. It overwrites a file that the other's
+// manifest describes, or replaces the manifest with one that lacks a keyspace.
+//
+// Tests: TestPausedProcessWakesUp.
 func (c *creator) publish(ctx context.Context, m *manifest) (*manifest, error) {
 	err := c.repo.writeBy(ctx, c.repo.files.PutNew, manifestFile, c.place.file(manifestName), m)
 	if errors.Is(err, fs.ErrExist) {

@@ -49,8 +49,14 @@ func (d *directory) link(partial, path string) error {
 
 // store writes a file, and calls a function that gives it its name.
 //
-// Crash: the file has another name until its content is on the disk, so a name never stands for a part of a file. The
-// other name has a random number, because two processes may write the same file.
+// Rule O6: Backup files are written atomically.
+// In a directory, a file has a temporary name until it is synced, so after a crash a name never stands for a part of a
+// file. The temporary name has a random number, because two processes may write the same file. In a bucket, a file is
+// uploaded in one request with a checksum (s3.Bucket.Put).
+//
+// Without it: after a power loss, a manifest refers to truncated or missing files.
+//
+// Tests: TestFilesSurviveALossOfPower.
 func (d *directory) store(ctx context.Context, name string, data []byte, rename func(partial, path string) error) error {
 	if err := ctx.Err(); err != nil {
 		return err

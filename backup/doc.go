@@ -21,7 +21,8 @@
 // It never reads the files of nodes: the data comes through the client, with its user's rights. It keeps no secrets in
 // names, errors or files.
 //
-// The rules with the letter O in docs/internals/invariants tell what goes wrong without each of them.
+// docs/operations/backup.md describes the commands, and docs/internals/format.md the files. Rules O2 to O9 stand in this
+// package's source, at the functions that enforce them, and say what goes wrong without each.
 //
 // Start reading at Create and Restore, then manifest.
 package backup

@@ -15,6 +15,15 @@ import (
 const delay = time.Minute
 
 // expiring compares the records that expire in a file with those that were restored, in the order of the file.
+//
+// Rule O9: Expiry times use the cluster's clock.
+// A copied record gets its remaining TTL according to the cluster's clock (expiry.Clock), and expired records are
+// omitted. A restore reads the expiry times back, and fails if any is off by more than a minute.
+//
+// Without it: a login that expired yesterday is valid again after a restore, or TTLs are extended because the restoring
+// machine was suspended.
+//
+// Tests: TestRestoreToAnotherCluster, TestReadBack; in internal/expiry, TestClockOfTheCluster.
 type expiring struct {
 	clock expiry.Clock
 	next  packed.Reader // the zero value has no records

@@ -79,8 +79,16 @@ type content struct {
 // attempts is how many names a restore tries for a keyspace.
 const attempts = 3
 
-// create makes a new keyspace with the options of the old one. Nobody else knows its name, so two restores never fill the
-// same keyspace (rule O7). createKeyspace is client.DB.CreateKeyspace.
+// create makes a new keyspace with the options of the old one. createKeyspace is client.DB.CreateKeyspace.
+//
+// Rule O7: Every restore fills its own keyspace.
+// The keyspace has a random name that nobody else knows. So two restores never write to the same keyspace, even if they
+// restore the same backup.
+//
+// Without it: one restore is paused, a second completes, and clients write to "orders". The first then continues and
+// overwrites their data.
+//
+// Tests: TestPausedRestoreWakesUp.
 func (f *filler) create(ctx context.Context, createKeyspace func(context.Context, string, client.KeyspaceOptions) error) (err error) {
 	o := client.KeyspaceOptions{
 		Group: client.GroupRule{Delimiter: f.Delimiter, Depth: f.Depth, Length: f.Length}, Replicas: f.Replicas,

@@ -22,11 +22,23 @@ const (
 // listings is how often the keyspaces are listed before a backup gives up because they change all the time.
 const listings = 10
 
-// take takes the timestamp of the backup, and lists its keyspaces.
+// take takes the timestamp of the backup, and lists its keyspaces. snapshot is client.DB.Snapshot.
 //
-// The lists before and after the timestamp must be equal. A keyspace that is in one of them only may exist at the
-// timestamp or not, and a backup without it would lack records that were acknowledged before (rule O2). snapshot is
-// client.DB.Snapshot.
+// Rule O2: A backup includes only keyspaces whose identity did not change.
+// A keyspace must have the same ID before the timestamp is chosen, after it is chosen, and at the end of the backup
+// (creator.dropped). A keyspace that is in only one of the first two lists may or may not exist at the timestamp, so
+// take tries again. A keyspace that is dropped later is omitted and reported. The backup fails instead if the user
+// selected that keyspace, or if another keyspace has taken its name.
+//
+// Keyspaces that a restore is filling are never included, and the backup fails if one of them receives its final name
+// in the meantime. The placement driver confirms its term before it lists keyspaces (currentDriverCall in package
+// server), so a deposed one cannot return a stale list.
+//
+// Without it: "orders" is dropped and recreated, and the backup silently contains an empty "orders". Or a restore
+// finishes during the nightly backup, which then has no "orders" at all.
+//
+// Tests: TestKeyspacesThatChange, TestBackupIsOfOneTimestamp, TestKeyspaceCreatedBeforeTheTimestamp; in server,
+// TestReplacedDriverAnswersNothing.
 func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...client.ReadOption) (*client.Snapshot, error)) error {
 	for range listings {
 		before, err := c.choose(ctx)

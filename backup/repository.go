@@ -275,8 +275,20 @@ func (r *Repository) contents(ctx context.Context, p place) ([]string, error) {
 
 // isComplete says whether a folder with these files is a complete backup.
 //
-// Deleting a backup begins with its plan. So one that is partly deleted does not count, and neither does one that was
-// deleted while it was made, although its manifest is written afterwards (rule O4).
+// Rule O4: Only complete backups count.
+// A backup is complete if it has both a plan and a manifest. The manifest is written last, the plan is deleted first,
+// and backups share no files. So a backup that is partly deleted does not count, and neither does one that was deleted
+// while it was made, although its manifest is written afterwards.
+//
+// --keep (Repository.outdated) counts complete backups of the same cluster and the same selection of keyspaces. It
+// deletes incomplete ones only after 48 hours. It never deletes a backup that is newer than the one just made, and
+// deletes nothing if that one is gone.
+//
+// Without it: "create -k orders --keep 1" deletes the last backup of the other keyspaces. Or cleanup deletes a backup
+// in progress. Or two backups that finish together delete each other.
+//
+// Tests: TestKilledAtEachWrite, TestDeletionBeginsWithThePlan, TestDeletedWhileItIsMade, TestKeep,
+// TestKeepOfTwoProcesses.
 func isComplete(names []string) bool {
 	return slices.Contains(names, planName) && slices.Contains(names, manifestName)
 }

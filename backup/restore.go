@@ -223,8 +223,16 @@ func (s *restorer) markComplete(ctx context.Context) error {
 	return nil
 }
 
-// rename gives the keyspaces their names. It comes last (rule O8): otherwise clients would find a part of
-// their records, and create the others again.
+// rename gives the keyspaces their names.
+//
+// Rule O8: A restored keyspace gets its final name last.
+// A restore fills a keyspace named "restoring-…". After writing and verifying all records, it renames the keyspace to
+// "restored-…" and then to its final name. The placement driver allows no other renames (placement/rename.go).
+//
+// Without it: clients see half of their orders and recreate the rest, which the restore then overwrites. Or "orders" is
+// renamed to "orders-old", and running programs keep writing to it because they have cached its ID.
+//
+// Tests: TestFailedRestore, TestReadBack, TestHalfRestoredKeepsItsName; in cmd/locus, TestKilledRestore.
 func (s *restorer) rename(ctx context.Context) (failed error) {
 	for _, t := range s.targets {
 		free, err := s.isFree(ctx, t) // clients may have written to "default" since the restore began

@@ -14,9 +14,13 @@ import (
 
 // watch renews the hold on the backup's timestamp, and stops the backup when that is not possible any more.
 //
-// It also stops the backup when a store is nearly full. The hold keeps everything that is overwritten or deleted, so it
-// would fill the disks further, until the cluster refuses puts (rule O5). So watch also ends the hold: the backup itself may
-// wait for storage that hangs.
+// Rule O5: A backup aborts if a store is nearly full.
+// watch then releases the hold itself, because the backup may be waiting for storage that hangs. The same happens when
+// the backup's timestamp is 24 hours old.
+//
+// Without it: the hold retains a day of overwritten data, the disks fill up, and the cluster rejects puts.
+//
+// Tests: TestFullStores, TestBackupsEnd.
 func (c *creator) watch(ctx context.Context, stop context.CancelCauseFunc) {
 	look, renew := time.NewTicker(c.pace.watch), time.NewTicker(c.renew)
 	defer look.Stop()

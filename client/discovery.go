@@ -25,9 +25,17 @@ func askRoutes(ctx context.Context, c service) (*locuspb.RoutesResponse, error) 
 	return c.Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: firstRoutes})
 }
 
-// findCluster asks the configured addresses until one answers (rule L9). If that is the only node of its cluster, it
-// asks the other addresses too, and takes the cluster with the most nodes: a node that lost its data may have started
-// a new cluster at an address that clients know.
+// findCluster asks the configured addresses until one answers.
+//
+// Rule L9: Clients choose the larger cluster.
+// If the first node to respond is the only member of its cluster, a new client tries its other addresses for up to 1 s
+// and chooses the cluster with the most nodes. A tie is an error that identifies both clusters. With Options.ClusterID,
+// only that cluster is accepted.
+//
+// Without it: one of three addresses belongs to a cluster that was started by mistake, by a node that had lost its
+// data, and it responds first.
+//
+// Tests: in server, TestClientBelievesTheLargerCluster; in cmd/locus, TestNewCluster.
 func (db *DB) findCluster(ctx context.Context) (*locuspb.RoutesResponse, error) {
 	if db.o.ClusterID != "" {
 		return db.findNamed(ctx)

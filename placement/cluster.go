@@ -381,9 +381,15 @@ func (c *cluster) countReplaced(replicas map[ids.StoreID]uint64, now, silent tim
 	return n
 }
 
-// healthyVoters counts the voters that are not on dead stores. A joint configuration needs a majority of the old and of
-// the new voters, so the smaller of the two counts is returned: a range that grows from one replica to three is lost
-// with its first replica until the change is complete.
+// healthyVoters counts the voters that are not on dead stores.
+//
+// Rule L22: A joint configuration needs both majorities.
+// For a range in a joint configuration, the number of healthy voters is the lower of the counts in its two voter sets.
+//
+// Without it: a range is reported as healthy while it grows from one replica to three. The first node is then stopped
+// permanently, and the range loses its quorum.
+//
+// Tests: TestHealthyVoters.
 func (c *cluster) healthyVoters(d *topology.Descriptor) int {
 	before, after := 0, 0
 	for _, r := range d.Replicas {

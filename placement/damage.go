@@ -12,10 +12,17 @@ import (
 	"github.com/locuskv/locus/internal/version"
 )
 
-// Stores report their replicas that the replica check has found damaged, and the planner replaces them (repair.go). But an
-// error in the check itself must not wipe good replicas everywhere. So the driver repairs by itself only on one store in a
-// day, and on the same store once in a week (rule O15), which the record conf/repair keeps across drivers. All other damage
-// waits for RepairRange.
+// Stores report their replicas that the replica check has found damaged, and the planner replaces them (repair.go).
+//
+// Rule O15: Automatic repair is limited to one store per day.
+// The placement driver records the store in the system range (conf/repair), so the limit holds across drivers. Damage
+// on a second store, or on the same store again within a week, waits for "locus range check --repair" (RepairRange).
+// The other ranges on a store with damage are checked immediately.
+//
+// Without it: a bug in the check deletes good replicas throughout the cluster.
+//
+// Tests: TestO15RepairsGoToOneStore, TestRepairIsNotRepeated; in server, TestO14DamageIsRepairedOnThreeNodes; in
+// server/checker, TestO15TheOtherRangesOfADamagedStoreAreChecked.
 
 const (
 	repairWindow = 24 * time.Hour

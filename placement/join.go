@@ -90,6 +90,16 @@ func (d *core) prepareJoin(node, info *locuspb.NodeInfo) ([]*locuspb.Mutation, e
 	}, nil
 }
 
+// commitJoin admits a node whose record is durable.
+//
+// Rule L6: A new store at an unresponsive store's address replaces it.
+// The unresponsive store is then declared dead after 5 s. The placement driver keeps this only in memory. An existing
+// store that moves to the address has no such effect.
+//
+// Without it: after a disk is replaced, nothing is repaired for five minutes. If existing stores counted too,
+// containers that swap addresses on restart would have their data copied.
+//
+// Tests: TestL6NewStoreAtTheAddressOfASilentOne.
 func (d *core) commitJoin(now time.Duration, info *locuspb.NodeInfo) {
 	if info.StoreId >= d.cat.nextStore { // rule L6: the data of a store that was at this address can't come back
 		for _, n := range d.cl.nodes {

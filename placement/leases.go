@@ -9,13 +9,18 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 )
 
-// Leases are balanced in two steps (weight.go has the terms). First those of ranges with work even out the stores' work. Then
-// those of idle ranges even out the stores' weights. In one step, a store with a hot spot would merely give away idle leases
-// if it had enough of them.
+// Leases are balanced in two steps (weight.go has the terms). First those of ranges with work even out the stores'
+// work. Then chains of idle leases move to even out the stores' weights. In one step, a store with a hot spot would
+// merely give away idle leases if it had enough of them.
 //
-// A lease moves only if its share is at most two thirds of the difference between the two stores (rule L10). So each transfer
-// lowers the sum of the squares of the stores' work, or leaves that as it is and lowers the one of their weights. Therefore
-// balancing terminates.
+// Rule L10: A lease moves only if its load is at most two thirds of the imbalance.
+// The imbalance is the difference between the two stores (planner.fits). Each transfer therefore reduces the sum of the
+// squares of the stores' work, or leaves that unchanged and reduces the sum of the squares of their weights, so
+// rebalancing terminates.
+//
+// Without it: one hot range moves back and forth.
+//
+// Tests: TestPlan; in placement/simulate, TestMovesEnd.
 
 const (
 	// workTolerancePercent is by how much the work of two stores must differ, in percent of the mean, before balancing
@@ -280,8 +285,16 @@ func (b *leaseBalance) moveChain(src int) bool {
 	return true
 }
 
-// moveForWork gives the heaviest range of a store that rule L10 allows a learner on a light store, if no lease can leave
-// for the replicas that there are (rule L12).
+// moveForWork begins to move a busy range of a store, if no lease can leave for the replicas that there are.
+//
+// Rule L12: A replica moves if no lease transfer can help.
+// The busiest range that rule L10 allows gets a learner on a lightly loaded store. The learner is promoted and receives
+// the lease, and another voter is removed. Balancing by replica count skips replicas that this rule would move back.
+//
+// Without it: the learner is removed because it does not improve the replica counts. Or the two kinds of balancing move
+// the range back and forth forever.
+//
+// Tests: TestPlan; in placement/simulate, TestL12WorkReachesAllStores, TestMovesEnd.
 func (b *leaseBalance) moveForWork(src int) {
 	if b.aboveLightest(src) < leastMovedWork || slices.ContainsFunc(b.ledBy(src), b.leaseHelpsSoon) {
 		return

@@ -19,13 +19,21 @@ import (
 	"github.com/locuskv/locus/internal/version"
 )
 
-// A decommission is a record of its own, leave/<store> (rule L3):
+// A store leaves the cluster in two steps:
 //
 //	member ── Decommission ──▶ leaving ── nothing is on the store any more ──▶ left
 //	   ▲────────── undo ─────────┘
 //
 // The planner replaces the voters of a leaving store (repair.go). A store that has left is no node of the cluster any
 // more: it is in no map and no status, and its node is told so when it reports. Its id is never used again.
+//
+// Rule L3: A decommission has its own record.
+// The placement driver writes leave/<store>. Its successor resumes from this record and from the state of the ranges.
+//
+// Without it: if the decommission were a field of the store's record, a change of address could rewrite the record
+// without it.
+//
+// Tests: TestL3DecommissionOutlivesDrivers, TestNewRecordsNeedTheirVersion.
 
 // Decommission begins to move everything off a store, or with req.Undo stops that. It calls done when the record is
 // durable. The request can be repeated. If the other nodes can't have the replicas that a keyspace wants, the error is an
@@ -146,9 +154,19 @@ func (d *core) removeNode(id ids.StoreID) {
 	d.notices.lost = max(0, d.notices.lost-(before-after))
 }
 
-// finishLeaves records that a store has left (rule L5), once all ranges have reported to this driver, none has a replica
-// there or is about to get one, and the store, if it is heard, has deleted its replicas: a removed replica stays for as long
-// as its vote may be needed.
+// finishLeaves records that a store has left.
+//
+// Rule L5: A store leaves only when it is empty.
+// All ranges must have reported to the current placement driver, and none may have a replica on the store or be about
+// to get one. If the store is responsive, it must also report that it has no replicas, because a removed replica stays
+// for as long as its vote may be needed. After that, no placement driver waits for the store, its process exits, and it
+// cannot rejoin.
+//
+// Without it: the process exits with a removed replica whose vote is still needed. Or a new placement driver that knows
+// few ranges releases a full store. Or every new placement driver suspends rebalancing for five minutes to wait for the
+// store.
+//
+// Tests: TestL5StoreWaitsForUnknownRanges, TestL3DecommissionOutlivesDrivers; in cmd/locus, TestLifeOfNodes.
 func (d *core) finishLeaves(now time.Duration) {
 	for _, id := range slices.Sorted(maps.Keys(d.cat.leaves)) {
 		n := d.cl.nodes[id]

@@ -41,6 +41,17 @@ func RecordedKeyspaces(read ReadRecords) ([]*locuspb.Keyspace, error) {
 	return slices.Collect(maps.Values(c.byID)), err
 }
 
+// Rule N8: The system range skips IDs.
+// The snapshot that revives the system range raises the next store ID by 100, and the next range ID, the next keyspace
+// ID and the driver term by 100,000, above the highest that any remaining node knows. It also adds the nodes, the
+// keyspaces and the cluster version that the survivor has missed. Every node saves the keyspaces, so this works even
+// without a survivor. A restored keyspace keeps the later of the names that the survivor and the newest map have for
+// it.
+//
+// Without it: a new keyspace gets the ID, and the data, of one that the survivor never heard of.
+//
+// Tests: TestN8RecordsCatchUp, TestN8ARenameIsKept; in raftstore, TestN8ARevivalWritesRecords.
+
 // RecoveredRecords returns the writes that make an outdated or empty system range safe to serve (rule N8): the counters
 // skip ahead, and the nodes, the keyspaces, their renames and the cluster version that it has missed are added.
 func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mutation, error) {
@@ -102,6 +113,17 @@ func (d *Driver) FinishRecovery(lost []uint64, done func(error)) {
 	d.step(func(c *core) { c.finishRecovery(lost, done) })
 }
 
+// finishRecovery takes the last step of a recovery (package recovery).
+//
+// Rule N9: The lost stores are decommissioned.
+// The placement driver does this however few nodes remain, provided that the cluster's version has decommissions. It
+// also splits off each keyspace that shares a range because its split was lost. Ranges of dropped keyspaces are
+// recovered like others, so their replicas can be erased and moved.
+//
+// Without it: a single survivor lists two dead nodes for ever, or a replica without a leader keeps its node from
+// leaving.
+//
+// Tests: in cmd/locus, TestRecoverFromADeletedSecondNode, TestRecoverRangesWithoutAReplica.
 func (d *core) finishRecovery(lost []uint64, done func(error)) {
 	err := d.ready()
 	unled := func(r *rangeState) bool { return d.cl.leaseholder(r) == 0 || slices.Contains(lost, uint64(r.leader)) }

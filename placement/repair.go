@@ -8,8 +8,26 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 )
 
-// A voter is *going* if its store is dead or being decommissioned, or if it is damaged. It is replaced first and removed
-// second (rule L4): a learner catches up elsewhere, and one joint change exchanges the two.
+// A voter is *going* if its store is dead or being decommissioned, or if it is damaged.
+//
+// Rule L4: A replica is replaced before it is removed.
+// A learner catches up on another store, and one joint configuration change exchanges it for the going voter. A voter
+// on a decommissioning store gives up its lease first. It counts as healthy while it responds, and as dead after 5 s
+// without a response. Ranges whose replication factor users cannot change need three replicas, or one per remaining
+// node if there are fewer.
+//
+// Without it: the replica is removed first, and the next failure costs the range its quorum. Or no node can leave a
+// cluster of three, even though every user keyspace has one replica.
+//
+// Tests: TestPlan, TestL4SilentStoreLeavesAtOnce, TestL4OneNodeIsEnough.
+//
+// Rule O13: A damaged replica is replaced like one on a dead store.
+// A learner catches up on another store, and a joint configuration change swaps the two. The damaged replica reports
+// that it has no history, so rule C9 does not block its removal.
+//
+// Without it: the damaged replica is kept because it is the only one with ten minutes of history.
+//
+// Tests: in raftstore, TestO13ADamagedReplicaKeepsNoHistory; in server, TestO13DamageIsRepairedOnAnotherNode.
 
 // repairAll plans for the ranges that lack voters, have too many, or are being moved. Stores take few learners at a time,
 // so the ranges that are closest to losing their data come first.
@@ -150,9 +168,16 @@ func (m *member) whyGoing() string {
 	return fmt.Sprintf("store %s is being decommissioned", m.Store)
 }
 
-// renewDamaged removes a damaged voter for whose successor there is no store, so that a later plan makes it anew on its own
-// store (rule O14). The range has one voter less meanwhile, so all others must have caught up, and none may be about to be
-// stopped. It returns false if the range has no such voter.
+// renewDamaged removes a damaged voter for whose successor there is no store, so that a later plan makes it anew on its
+// own store. It returns false if the range has no such voter.
+//
+// Rule O14: Without a spare store, a damaged replica is rebuilt in place.
+// The replica is removed first, provided that all other voters are up to date and none of them is draining, and its
+// replacement gets a new ID. Until the snapshot arrives, the range has one voter fewer, as after the loss of a node.
+//
+// Without it: a cluster of three nodes detects corruption but never repairs it.
+//
+// Tests: in raftstore, TestO14AReplicaIsCreatedAnewOnItsStore; in server, TestO14DamageIsRepairedOnThreeNodes.
 func (p *planner) renewDamaged(r *plannedRange) bool {
 	const step = "make the damaged replica anew"
 	i := slices.IndexFunc(r.voters, func(m member) bool { return m.going && m.damaged })

@@ -6,8 +6,15 @@ import (
 	"slices"
 )
 
-// One function judges sets of stores (rule L13): score. Whatever chooses a store for a new replica, or a replica to
-// remove, asks it first, and looks at load only between equal scores. So no move undoes another.
+// Rule L13: One function scores all replica placements.
+// planner.score considers violated placement rules first, and then replicas that share a zone. Whatever chooses a store
+// for a new replica, or a replica to remove, asks it first, and looks at load only between equal scores. So no move
+// undoes another.
+//
+// Without it: a range in zones a, b, b gets a learner in c. The replica in a is removed because its store is the
+// fullest. The range is now in b, b, c, and keeps moving forever.
+//
+// Tests: TestPlan, TestAlterKeyspace; in placement/simulate, TestMovesEnd, TestLostZoneFillsNoDisk.
 
 // none stands for no store and no zone.
 const none = -1
@@ -231,8 +238,15 @@ func (p *planner) improvement(r *plannedRange) int {
 	return none
 }
 
-// moveForZones begins the moves that give ranges a better score. Zones are no reason to move until every store has one
-// (rule L14).
+// moveForZones begins the moves that give ranges a better score.
+//
+// Rule L14: Zones cause moves only when every live node has one.
+// Until then, zones only prevent moves that would put more replicas into the same zone.
+//
+// Without it: much of the data moves away and back during the rolling restart that adds --zone. Or one node without a
+// zone disables zones entirely, and rebalancing puts a quorum into one zone.
+//
+// Tests: TestPlan.
 func (p *planner) moveForZones() {
 	const step = "move a replica to another zone"
 	if len(p.zones) == 1 {
@@ -284,7 +298,15 @@ func (p *planner) moveOff(r *plannedRange, src int, margin uint64, reason string
 	}
 }
 
-// preferLeaseZone lets voters outside the lease zone lead only while none inside may (rule L15).
+// preferLeaseZone restricts the voters of a range that may lead.
+//
+// Rule L15: The lease zone takes precedence over balancing.
+// A voter outside the lease zone leads only while no voter inside it is eligible. Balancing works within this
+// constraint.
+//
+// Without it: the zone preference keeps reversing the transfers that balancing or a drain makes.
+//
+// Tests: TestPlan, TestAlterKeyspace.
 func (p *planner) preferLeaseZone(r *plannedRange) {
 	inside := func(m member) bool { return m.mayLead && p.stores[m.at].Zone == r.LeaseZone }
 	if r.LeaseZone == "" || !slices.ContainsFunc(r.voters, inside) {

@@ -160,9 +160,16 @@ func awaited(members []*node, v version.Number) (out []uint64) {
 	return out
 }
 
-// finishPreparing raises the cluster's version once all members are ready for it. The members are counted when the
-// turn of the job has come, so a node that joins at the same time is either counted, or checked against the new version
-// (rule R4).
+// finishPreparing raises the cluster's version once all members are ready for it.
+//
+// Rule R4: Version checks run at the head of the queue.
+// The placement driver executes its operations from a queue. It checks a joining node's version (prepareJoin), and
+// counts the members that are ready for an upgrade, only when that operation reaches the head of the queue. So a node
+// that joins during an upgrade is either counted, or checked against the new version.
+//
+// Without it: an old binary passes the check, waits behind the write that raises the version, and then joins.
+//
+// Tests: TestR4JoinsAreCheckedInTheirTurn, TestR4MembersAreCountedInTheirTurn, TestUpgradeSimulation.
 func (d *core) finishPreparing() {
 	if d.cat.version.preparing == 0 || len(d.jobs) > 0 || d.writing {
 		return // nothing to do, or the queue is busy: the next tick tries again

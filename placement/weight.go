@@ -22,6 +22,15 @@ const (
 
 func weightOf(work time.Duration) int { return 1 + int(min(work, time.Hour)/workPerWeight) }
 
+// Rule L11: Load reports are smoothed.
+// A range's work is averaged over about 30 s, and a new value is reported only after a change of more than a fifth.
+// Measurement restarts in each term and after each split.
+//
+// Without it: every heartbeat differs from the last, even in an idle cluster, and noise moves leases.
+//
+// Tests: TestL11MeterIsCalm, TestWorkFollowsTheLease; in server/internal/heartbeat, TestReportedWorkIsCalm; in
+// server/internal/load, TestWorkIsMeasuredAnew; in placement/simulate, TestL11NoiseMovesNothing.
+
 // Meter averages the work of one range on its leaseholder. The zero value has measured nothing.
 type Meter struct {
 	sum      float64       // exponentially weighted work, in nanoseconds a second

@@ -8,14 +8,21 @@ import (
 )
 
 // A replica whose state differs from that of a majority of the voters is marked as damaged, until the placement driver
-// has replaced it. It serves nothing (rule O12): it is no leaseholder, answers no read and sends no snapshot. Its log is
-// as good as any, so it goes on appending and voting.
+// has replaced it. The mark is in memory only. The ranges of a store that has restarted are the first to be checked
+// again.
 //
-// It also campaigns, which a fenced replica does not. Otherwise a range could not elect a leader while the damaged
-// replica has the longest log of those that are up. Once elected, it brings another voter up to date and transfers its
-// leadership to that.
+// Rule O12: A damaged replica serves nothing but may win an election.
+// It does not become the leaseholder, serve reads or send snapshots, and both sides of a split keep the mark. Its log
+// is as good as any, so it goes on appending and voting. Unlike a replica with a wrong clock, it also campaigns. If it
+// becomes the Raft leader, it brings another voter up to date and transfers its leadership to that one. It keeps its
+// log up to the limit for one range, whatever the store's budget and the leader's reports, unless the disk is nearly
+// full. A follower that needs a snapshot has to wait for an undamaged leader.
 //
-// The mark is in memory only. The ranges of a store that has restarted are the first to be checked again.
+// Without it: A leads, B lags, and C is damaged but has the whole log. When A fails, B cannot win against C's longer
+// log and C does not campaign, so the range is unavailable until A returns.
+//
+// Tests: TestO12ADamagedReplicaServesNothing, TestO12ADamagedReplicaHasTheLongestLog,
+// TestO12ADamagedReplicaKeepsItsLog, TestO12ASplitKeepsTheMark; the simulation (storesim/lostkeys.go).
 
 // unfit says whether this replica must not be the leaseholder, and has to give up leadership.
 func (r *Replica) unfit(s *replicaState) bool { return s.damaged || r.fenced(s.desc) }

@@ -25,6 +25,15 @@ import (
 //
 // The digest covers the number of accepted entries, and data, key records and sessions as the engine has them. It leaves
 // out Raft's index and term, because entries without a timestamp raise them. docs/internals/format.md has the bytes.
+//
+// Rule O11: A check does not depend on the lease.
+// Digests cover the state at a closed timestamp, which is identical on every replica that can serve it, and exclude the
+// Raft index and term. A deposed leaseholder's result can therefore be late, but not wrong. A replica rejects a result
+// for different bounds, or for data that a snapshot has since replaced (markDamaged).
+//
+// Without it: replicas at different applied indexes appear to differ, and a good one is deleted.
+//
+// Tests: TestDigestIsOfTheTimestamp, TestASnapshotEndsDamage; the simulation (storesim/checks.go).
 
 const (
 	// digestFormat changes with anything that changes the digest of a given state.

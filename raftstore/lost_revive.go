@@ -78,7 +78,15 @@ func (s *Store) recovering(step *recovery.Step) (*Replica, error) {
 	return nil, errChanged(ids.RangeID(was.GetRangeId()))
 }
 
-// commitLog commits the replica's whole log, as a new leader with the same log would (rule N3).
+// commitLog commits the replica's log up to the last entry that the survey has seen.
+//
+// Rule N3: The survivor commits its whole log.
+// The store gives its replica an empty append of the next term, as a new leader would. This also commits writes that
+// were never acknowledged, even if a later leader on the lost stores had replaced them.
+//
+// Without it: the survivor has an acknowledged write, but has not heard that it was committed.
+//
+// Tests: TestN3TheWholeLogIsCommitted, TestN3TheLogRemovesTheSurvivor.
 func (r *Replica) commitLog(at *locuspb.SurveyedReplica) {
 	r.post(raftInput{run: func() {
 		if r.raft.stopped {
@@ -95,8 +103,17 @@ func (r *Replica) commitLog(at *locuspb.SurveyedReplica) {
 	}})
 }
 
-// revive gives the replica a new descriptor, by a snapshot that leaves its data in place (rule N4). The snapshot has a
-// new timestamp, so the range's history begins anew (rule N7).
+// revive gives the replica a new descriptor, by a snapshot that leaves its data in place (rule N4).
+//
+// Rule N7: History begins anew.
+// The snapshot has a new timestamp, and nothing below it can be read, whatever holds exist. Before that, the store
+// waits for twice the maximum clock offset plus the deadline of a commit (rule T1), counted from the exclusion. The
+// timestamp is therefore above all that the lost stores had written, closed or served.
+//
+// Without it: a snapshot gives two answers for one timestamp, or a watcher that has seen a lost write continues as if
+// its copy were right.
+//
+// Tests: TestN7HistoryBeginsAnew; in cmd/locus, TestRecoverTwoOfThree.
 func (r *Replica) revive(step *recovery.Step, writes []*locuspb.Mutation) error {
 	desc, err := api.DescriptorFromProto(step.Descriptor_)
 	if err != nil {

@@ -18,7 +18,16 @@ import (
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
-// exclusions are the stores that an operator has declared lost (rule N1).
+// exclusions are the stores that an operator has declared lost. Package recovery has an overview of what follows.
+//
+// Rule N1: The lost stores are excluded first.
+// Every remaining store syncs their IDs to its log, and then accepts no Raft message, snapshot, heartbeat or join from
+// them. Survivors are chosen from a later survey. Every other store must answer, and a store that answers is not lost
+// (survey.check in server/internal/recoverer). No store is excluded if every range has its majority.
+//
+// Without it: the lost stores return, form a majority of the old configuration, and overwrite the survivor's log.
+//
+// Tests: TestN1LostStoresStayOut; in cmd/locus, TestRecoverTwoOfThree, TestRecoverLeavesAServingClusterAlone.
 type exclusions struct{ atomic.Pointer[excludedStores] }
 
 type excludedStores struct {

@@ -23,16 +23,20 @@ import (
 // hears from them in time.
 const bootstrapListenTime = 3 * time.Second
 
-// listenForOldCluster runs on a node that is about to begin a cluster. It fails if a node of another cluster calls
-// while it listens (rule L7, docs/internals/invariants). Otherwise clients, which know the address, would follow the new
-// cluster, and what they write there would be missing in the old one. Meanwhile calls are answered with
+// listenForOldCluster runs on a node that is about to begin a cluster. While it listens, it answers calls with
 // *api.UnavailableError, after which clients and joining nodes try again.
 //
-// Calls of clients do not count: they may come from a program that is still running while its developer recreates the
-// cluster. On loopback and at port 0 the node does not listen at all, because clusters there are made for tests and
-// trials.
-//
 // Crash: the directory has no identity yet, so the next start begins anew.
+//
+// Rule L7: A node listens for an existing cluster before creating one.
+// It listens for 3 s without an identity, and fails if a node of another cluster contacts it. Requests of clients do
+// not count: they may come from a program that is still running while its developer recreates the cluster. The wait is
+// skipped with --new-cluster, and on loopback and port 0, where clusters are made for tests and trials.
+//
+// Without it: the first node restarts with an empty disk, and applications that know its address write to a new,
+// separate cluster.
+//
+// Tests: TestListenForOldCluster; in cmd/locus, TestLostDirectoryBeginsNoCluster.
 func (n *Node) listenForOldCluster(ctx context.Context) error {
 	if !n.dir.Fresh || len(n.o.Join) > 0 || n.o.NewCluster {
 		return nil

@@ -25,7 +25,16 @@ const (
 
 // confirmMembership asks the nodes in Options.Join whether they are of this node's cluster. If none answers, the node
 // starts nevertheless. If all that answer are of another cluster, their addresses may have passed to that cluster, so
-// the nodes known from the last run are asked too. The node starts only if one of these is of its cluster (rule L21).
+// the nodes known from the last run are asked too. The node starts only if one of these is of its cluster.
+//
+// Rule L21: Addresses that belong to another cluster are skipped.
+// This applies here, when an existing member restarts with --join, and when a node searches for the placement driver
+// (AskDriver in package heartbeat).
+//
+// Without it: nodes without a replica of the system range cannot find the placement driver, or a healthy node refuses
+// to start.
+//
+// Tests: TestDriverBehindAStray, TestJoinNamesAStray.
 func (n *Node) confirmMembership(ctx context.Context) error {
 	if len(n.o.Join) == 0 {
 		return nil
@@ -103,10 +112,18 @@ func (n *Node) askToJoin(ctx context.Context, addresses []string, req *locuspb.J
 	return nil, cmp.Or(errors.Join(failures...), errors.New("the only node to join is this one"))
 }
 
-// refuseCopy fails if another process runs with the original of this node's directory (rule L20). Two nodes with one
-// identity would vote twice, and each would lack what the other has written. The original is looked for at the node's
-// former address, and at the address that the other nodes know, because it may have moved after it was copied. If the
-// node itself has moved, its store is served nowhere else, and it may start.
+// refuseCopy fails if another process runs with the original of this node's directory. If the node itself has moved,
+// its store is served nowhere else, and it may start.
+//
+// Rule L20: A copied data directory is rejected.
+// Before it announces its address, a node looks for another process with its identity. It looks at its previous
+// address, and at the address that other nodes have for it, because the original may have moved after it was copied. If
+// it finds one, it refuses to start.
+//
+// Without it: after "cp -r n2 n3", two nodes with the same identity vote in the same term, and each lacks what the
+// other has written.
+//
+// Tests: TestCopyOfALoneNode; in cmd/locus, TestCopiedDirectory.
 func (n *Node) refuseCopy(ctx context.Context, formerAddress string) error {
 	ctx, cancel := context.WithTimeout(ctx, copyCheckTimeout)
 	defer cancel()

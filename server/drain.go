@@ -23,8 +23,16 @@ import (
 )
 
 // A node drains when somebody has asked for it, until it is restarted or the request is undone, and while it stops. It
-// says so in each heartbeat, so that it gets no leases (rule L1), and hands over those that it has or wins (handover.go).
-// No record is written.
+// hands over the leases that it has or wins (handover.go).
+//
+// Rule L1: A draining or stopping node reports its own state.
+// The node reports the state in every heartbeat and is given no leases, so draining needs no persistent record. It also
+// reports its clock as wrong, because placement drivers of every release respect that flag. If it wins an election, it
+// transfers the leadership again.
+//
+// Without it: a stopping node has the fewest leases, so rebalancing returns them just before it exits.
+//
+// Tests: TestStoppingNodeSaysThatItDrains, TestDrain.
 
 const (
 	// handOverTime bounds how long a stopping node tries to transfer its leases; Docker kills a process after 10 s. The

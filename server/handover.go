@@ -17,9 +17,18 @@ import (
 // while its successor catches up. It is the default of placement.Limits.CatchUp, so both agree on which leases can move.
 const successorLag = 256
 
-// handOver transfers the leases of a store to others: each to the caught-up voter whose store has received the fewest, and
-// none to a store that drains (rule L2). It needs no placement driver, and never waits. One goroutine calls step again and
-// again.
+// handOver transfers the leases of a store to others. It needs no placement driver, and never waits. One goroutine
+// calls step again and again.
+//
+// Rule L2: A draining node spreads its leases evenly.
+// Each lease goes to the up-to-date voter whose store has received the fewest, in the keyspace's lease zone if it has
+// one, and never to another draining node. A stopping node offers a lease to each store once, and skips stores that
+// gossip reports as gone.
+//
+// Without it: in an idle cluster, choosing the longest log always picks the first voter, so one store gets all leases.
+// Or s1 and s2 drain while s3 lags, and pass the same leases back and forth forever.
+//
+// Tests: TestLeasesAreHandedOverEvenly, TestNoLeaseGoesToADrainingNode, TestEachSuccessorIsTriedOnce.
 type handOver struct {
 	self   ids.StoreID
 	reason string

@@ -26,13 +26,20 @@ const (
 	noDriverAfter = 5 * time.Second
 )
 
-// storeProber calls the stores that are silent (rule L8, docs/internals/invariants). One of them may have lost its data and
-// be about to begin a new cluster at an address that clients know (begin.go); the call tells it that its old cluster
-// exists. Raft alone does not suffice, because it calls a store only while a range has a replica there.
+// storeProber calls the stores that are silent. One of them may have lost its data and be about to begin a new cluster
+// at an address that clients know (begin.go); the call tells it that its old cluster exists. The call is a Raft stream
+// without messages. A Join would also reach a node that has replaced the silent one at its address, and would change
+// the map each time.
 //
-// Each call uses a new connection. A pooled one would back off: while a machine is off, an attempt takes up to 2 s to
-// fail, and the pauses between attempts grow to a second. The call is a Raft stream without messages. A Join would
-// also reach a node that has replaced the silent one at its address, and would change the map each time.
+// Rule L8: Unresponsive members are probed.
+// The placement driver's node probes them every second. So does any node that cannot find a placement driver. Each
+// probe uses a new connection. A pooled one would back off: while a machine is off, an attempt takes up to 2 s to fail,
+// and the pauses between attempts grow to a second.
+//
+// Without it: a node has been down for so long that it has no replicas. Raft calls a store only while a range has a
+// replica there, so no member contacts the node, and rule L7 detects nothing.
+//
+// Tests: TestSilentStoresAreCalled.
 type storeProber struct {
 	options []grpc.DialOption
 	// stores returns the silent stores, with their addresses.

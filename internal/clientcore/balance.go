@@ -55,6 +55,14 @@ type store struct {
 const oldSnapshot = 3 * time.Second
 
 // readsOldSnapshot says whether an operation is a get or a scan at a timestamp that followers have probably closed.
+//
+// Rule L17: Any replica can serve an old snapshot.
+// A get or scan at a timestamp more than 3 s behind the latest clock that the client has seen is routed by the
+// load-balancing policy. A follower that has not closed the timestamp redirects the client to the leaseholder.
+//
+// Without it: a long export reads everything from the leaseholders while the followers are idle.
+//
+// Tests: TestL17OldSnapshotsAreReadAnywhere.
 func (c *Core) readsOldSnapshot(o *op) bool {
 	at := o.tmpl.GetConsistency()
 	return at.GetLevel() == locuspb.ConsistencyLevel_SNAPSHOT && (o.tmpl.GetGet() != nil || o.tmpl.GetScan() != nil) &&
@@ -63,6 +71,23 @@ func (c *Core) readsOldSnapshot(o *op) bool {
 
 // balance chooses the store for an operation that all candidates can serve, nil if there are none. It modifies
 // candidates. Each preference holds only among the stores that the ones before it leave, and only if it leaves one.
+//
+// Rule L18: Clients back off from overloaded stores.
+// The load-balancing policies avoid a store for the retry delay in its rejection, up to 1 s, unless all other stores
+// are being avoided too. Requests that need the leaseholder still go to it.
+//
+// Without it: an overloaded store rejects requests quickly, appears idle, and attracts more of them.
+//
+// Tests: TestL18AStoreThatRefusesRests.
+//
+// Rule L19: Clients prefer their own zone.
+// With Options.Zone, the policies choose a store in that zone as long as one is up and not being avoided. A retry goes
+// to a different store from the previous attempt, in another zone if necessary.
+//
+// Without it: two thirds of stale reads cross zones. Or every retry goes to the zone's only replica while it is being
+// rebuilt.
+//
+// Tests: TestL19NearFirst; in client, TestZone.
 func (c *Core) balance(o *op, candidates []*store) *store {
 	// A retry goes elsewhere, or the only store of the client's zone would get every attempt.
 	candidates = prefer(candidates, func(s *store) bool { return s != o.store })

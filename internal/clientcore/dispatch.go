@@ -256,6 +256,14 @@ func staysVoter(r topology.Replica) bool {
 }
 
 // voters lists the stores of a range's voters, without those that are being removed or whose connection just failed.
+//
+// Rule L16: Follower reads go to voters.
+// A read that any replica may serve goes to a voter that is not being removed. Learners and outgoing voters are tried
+// only for a timestamp that another replica has rejected (rule C9).
+//
+// Without it: a read goes to a learner that has no data yet, or to a replica that is about to be deleted.
+//
+// Tests: TestL16OnlyVotersAreAsked.
 func (c *Core) voters(r *route) []*store {
 	c.candidates = c.candidates[:0]
 	for _, x := range r.desc.Replicas {

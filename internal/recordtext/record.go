@@ -69,6 +69,15 @@ func Expiry(expires hlc.Timestamp) time.Time {
 	return lastExpiry
 }
 
+// appendValue appends the field with a record's value.
+//
+// Rule O1: Export lines are short enough to import.
+// A string is written in base64 if its escaped form would be longer.
+//
+// Without it: a value with 512 KiB of control characters becomes a 3 MB line, but "locus import" rejects lines over 1
+// MiB.
+//
+// Tests: TestLinesAreShort.
 func appendValue(dst, value []byte) []byte {
 	if utf8.Valid(value) {
 		begin := len(dst)

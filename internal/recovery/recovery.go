@@ -1,6 +1,3 @@
-// Package recovery decides how ranges that have lost their majority are brought back (rules N1 to N9 in
-// docs/internals/invariants/recovery.md). It does no I/O and keeps no state: a caller surveys all remaining stores, takes
-// the steps that Analyze derives from that, and repeats until there are none. So a recovery continues after any crash.
 package recovery
 
 import (
@@ -120,7 +117,15 @@ func compareLogs(x, y replica) int {
 	return cmp.Or(cmp.Compare(x.LastTerm, y.LastTerm), cmp.Compare(x.LastIndex, y.LastIndex))
 }
 
-// survivor returns the replica with the most recent log (rule N2).
+// survivor returns the replica from which a lost range continues.
+//
+// Rule N2: The survivor has the most recent log.
+// Logs are compared by their last term, and then by their last index. Learners and removed replicas count. The range's
+// other replicas are deleted once the survivor's new configuration is durable.
+//
+// Without it: one remaining replica has an acknowledged write, and another one is chosen.
+//
+// Tests: in raftstore, TestN2TheLongestLogSurvives, TestN2TheTermCountsBeforeTheIndex.
 func (g *group) survivor() replica {
 	sound := func(r replica) int {
 		if r.Damaged {
@@ -134,7 +139,17 @@ func (g *group) survivor() replica {
 	})
 }
 
-// limitSpans ends each range at the first key that another holds at a higher bounds epoch (rule N5).
+// limitSpans finds the span that each range keeps, and the ranges that have ended.
+//
+// Rule N5: A newer range limits the span.
+// The survivor keeps its span up to the first key that another range holds at a higher bounds epoch. The store wipes
+// the rest, and cuts locks and job progress as a split does (raftstore/lost_revive.go). Only the descriptors of
+// remaining replicas count: a node's map may show a merge that no remaining log contains, so a map never removes a
+// replica of a lost range once stores are excluded (raftstore.Store.RemoveEnded).
+//
+// Without it: the survivor has missed a split whose child has moved, and two ranges serve the same keys (rule I3).
+//
+// Tests: in raftstore, TestN5TheSpanEndsAtANewerRange, TestN5AMapRemovesNoSurvivor.
 func (a *Analysis) limitSpans() {
 	for i, left := range a.ranges {
 		for _, right := range a.ranges[i+1:] {

@@ -16,10 +16,18 @@ import (
 // Step is one change of one store.
 type Step = locuspb.RecoveryStep
 
-// Steps returns those of the first unfinished phase (rule N6). Any subset of them can be taken, in any order. The caller
+// Steps returns the steps of the first unfinished phase. Any subset of them can be taken, in any order. The caller
 // fills in a new range id where a step's descriptor has none.
 //
 // REQUIRES: all stores had excluded the lost ones before they were surveyed (rule N1), and none was busy.
+//
+// Rule N6: All logs are applied before any range is revived.
+// A log may end with a split, whose child is lost too, or with a merge. Then the system range is revived, and then the
+// others, which ends their undecided merges. Last, keys without a replica get empty ranges.
+//
+// Without it: a frozen range is revived and serves, and then its left neighbor applies their merge.
+//
+// Tests: in raftstore, TestN6ALogEndsWithASplit, TestN6AMergeIsInterrupted.
 func (a *Analysis) Steps(now time.Time) []*Step {
 	var commit, system, revive, create []*Step
 	for _, g := range a.ranges {
@@ -54,13 +62,25 @@ func (r replica) step(kind locuspb.RecoveryStep_Kind) *Step {
 	return &Step{Kind: kind, StoreId: uint64(r.store), Replica: r.SurveyedReplica}
 }
 
-// epochAfter returns an epoch above all that the lost stores knew, and that maps and clients may remember. A jump is not
-// enough, because an earlier recovery may have made one that no remaining replica shows. So the clock orders recoveries.
+// epochAfter returns an epoch above all that the lost stores knew, and that maps and clients may remember (rule N4).
 func epochAfter(known uint64, now time.Time) uint64 {
 	return max(known+Jump, uint64(max(now.UnixMicro(), 0)))
 }
 
-// revive makes a survivor the only voter (rule N4).
+// revive returns the step that makes a survivor the only voter. The store takes it in raftstore/lost_revive.go.
+//
+// Rule N4: The new configuration is a snapshot in place.
+// The snapshot follows the last entry. The term, both epochs and the next replica ID rise by 2^20 (Jump). The snapshot
+// is ingested like any other (rule E4), except that data, sessions and key records stay. Locks, messages and jobs
+// continue from their records. A lock whose anchor has no message for it is released without its writes (rule T2).
+//
+// The epochs also rise to at least the coordinator's Unix time in microseconds. This takes them past those of an
+// earlier recovery, which maps may remember although no remaining replica has them.
+//
+// Without it: replica IDs that only the lost stores knew are assigned again (rule I11), and clients prefer old routes.
+// Or an old map removes the recovered range (rule M11).
+//
+// Tests: in raftstore, TestN4IDsAreNotReused, TestN4ASecondRecovery, TestN4ACrashAtAnyStep.
 func (g *group) revive(s replica, now time.Time) *Step {
 	d := s.desc.Clone()
 	d.Span = g.span

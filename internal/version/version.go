@@ -1,19 +1,40 @@
 // Package version has the cluster's version: one number that says what all members of a cluster understand.
 //
 // A newer program reads all that an older one has written, and in a cluster at an older version it writes nothing else
-// itself. So programs can be exchanged one node after another, and back. "locus upgrade finish" then raises the version,
-// and from then on older programs are refused. The placement driver keeps the version (placement/version.go), and each
-// node has a Gate.
+// itself. So programs can be exchanged one node after another, and back. "locus upgrade finish" then raises the
+// version, and from then on older programs are refused. The placement driver keeps the version (placement/version.go).
+// Each node has a Gate, which holds the highest version that the node knows to be active. Nodes learn of a new version
+// at different times.
 //
 // # How to use a gate
 //
-//   - Whoever begins something that older programs don't understand calls Need first. Whoever receives a new request, or
-//     finds a new record, handles it without asking (rule R1). Nodes hear of a version at different times: if N1 has
-//     heard of it and locks a key on N2, N2 must respect the lock although its own gate is closed.
-//   - Applying an entry never asks the gate (rule R2). Two replicas may hear of a version on different sides of one entry,
-//     and would differ from then on.
-//   - A new meaning is a new operation, not a new field of an old one (rule R3). An old program ignores unknown fields, and
-//     would do half of what was asked.
+// Rules R1 to R6 let nodes of different releases run together. The first three are for everybody who adds a feature.
+// Rule R4 is in package placement, and rules R5 and R6 are in raftstore/internal/entry.
+//
+// Rule R1: Only the initiator checks the version gate.
+// A node calls [Gate.Need] before it starts an operation that needs a newer cluster version. A node that receives such
+// a request, or finds such a record, handles it regardless of its own gate.
+//
+// Without it: node 1 knows of the new version and locks a key on node 2. Node 2 does not know of it yet, ignores the
+// lock, and accepts a put.
+//
+// Rule R2: Applying an entry never checks the gate.
+// An entry contains everything that is needed to apply it. internal/importrules does not allow the package that decodes
+// entries to import this one.
+//
+// Without it: one replica learns of the new version before an entry and another after it, and their states diverge.
+//
+// Tests: in raftstore, TestR2ApplyingNeverAsksTheGate.
+//
+// Rule R3: New semantics need a new operation.
+// A change in the meaning of a request must be a new operation, not a new field in an existing one, because an old
+// program ignores unknown fields. Code enforces this only for the options of jobs, for pipelines and for changes of
+// users, whose unknown fields a node refuses; elsewhere it is up to the author of the change. A new field is safe if
+// the response shows whether the node acted on it, as for the extra mutations of a write (rule B7).
+//
+// Without it: an old leaseholder ignores the unknown field "expires at", and the value never expires.
+//
+// Tests: in server, TestR3NoJobRunsWithoutItsOptions; in server/pipeline, TestR3UnknownFieldsAreRefused.
 package version
 
 import (

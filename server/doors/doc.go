@@ -1,12 +1,19 @@
-// Package doors has what all doors of a node share. A door serves a cluster to programs that speak another protocol than
-// Locus's own: doors/http and doors/redis.
+// Package doors has what all doors of a node share. A door, or frontend, serves a cluster to programs that speak
+// another protocol than Locus's own: doors/http and doors/redis.
 //
 //	programs ── Listener ── door ── Client ──gRPC── nodes
 //
-// A door is a client like any other, and can do only what any program can. It must not import gRPC or the nodes' own
-// calls, by which a node would take it for a node (U2).
-//
 // A door checks no permissions. It identifies its Caller, and sends the request with a client that acts for that user.
+//
+// Rule U2: A frontend is a client, never a node.
+// The HTTP and Redis frontends and the dashboard reach the cluster through the Go client, without the header of a node,
+// and can do only what any program can. internal/importrules keeps them from importing gRPC or the nodes' own calls.
+// The only exception is the data of the dashboard's graphs, which the node fetches itself and which holds no keys or
+// values.
+//
+// Without it: anyone with curl can write the system keyspace.
+//
+// Tests: in server, TestDoorIsAClient, TestRedisIsAClient.
 //
 // Start reading at Client.
 package doors

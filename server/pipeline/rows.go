@@ -96,6 +96,15 @@ func (r *Run) stream(ctx context.Context, keyOrder bool, to Sink, pass func([]*l
 // feedBytes is the size of the rows that a Feed hands out at a time: enough for some steps in a row.
 const feedBytes = 1 << 20
 
+// Rule H6: Rows are written exactly once.
+// A step carries all rows of a span (raftstore.Rows). It writes the rows after the job's current progress, in one entry
+// with the new progress (rule R11), and does nothing if the progress is outside the span. Feed.From releases a row only
+// once the next row is known to have a different key.
+//
+// Without it: a restarted writer overwrites a row that a user has since changed.
+//
+// Tests: TestH6TwoRowsWithOneKey; in server, TestH6RowsAreWrittenOnce; in bench/kill, TestQueryInto; the simulation.
+
 // Feed hands the rows of a job to the steps of one range (rule H6). It is not safe for concurrent use.
 type Feed struct {
 	open   func(from []byte) *shuffle.Reader

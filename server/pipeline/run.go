@@ -169,6 +169,20 @@ func (r *Run) Adopt(ctx context.Context) {
 	}
 }
 
+// Rule H3: Only lost outputs are recomputed.
+// An output counts as lost only if its node does not confirm it to the coordinator. It is recomputed from the same
+// input at the same timestamp. Map functions must therefore be deterministic, and output keys cannot contain
+// floating-point sums. A job fails if the checksum of the recomputed keys differs. A client that has already received
+// rows from a lost output gets an error.
+//
+// Without it: a function uses the clock in its key. On the second run, a record falls into a partition that has already
+// been read, and is lost.
+//
+// Tests: TestH3OnlyWhatIsLostIsMadeAgain, TestH3AnOrderByFloatsIsMadeAnew, TestOneBrokenLink,
+// TestRowsThatArrivedAreNotRepeated, TestH3AStoreDiesInAMerge, TestH3PositionsAreMadeAnew,
+// TestH3AShuffledJoinIsAdopted, TestH3AnOrderKeepsNoPiece; in server/shuffle, TestDamageIsLoss; in server,
+// TestQueryRowsGoesOnWithAnotherNode.
+
 // Lost tells the run that some node could not read the outputs on a store. It forgets those that the store does not confirm, so Rows
 // makes them again if it needs them (rule H3).
 func (r *Run) Lost(ctx context.Context, store ids.StoreID) {
@@ -233,7 +247,15 @@ func (r *Run) despiteLosses(ctx context.Context, f func() error) error {
 	}
 }
 
-// complete does what is left of a stage, and before that of those which it needs (rule H2). to may be nil.
+// complete does what is left of a stage, and before that of those which it needs. to may be nil.
+//
+// Rule H2: A stage finishes before the next one starts.
+// A part that has reserved its memory therefore never waits for another part. It acquires its join tables first and its
+// memory second (Worker.run). Finished outputs have a separate budget, and readers of the final rows reserve nothing.
+//
+// Without it: two queries deadlock, each holding the memory that the other's readers need.
+//
+// Tests: TestStoresDie, TestTables.
 func (r *Run) complete(ctx context.Context, s *stage, to Sink) error {
 	if s.done() {
 		return nil

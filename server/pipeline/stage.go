@@ -24,6 +24,16 @@ type stage struct {
 }
 
 // add lists an output, unless a part of its input is done already.
+//
+// Rule H1: Readers use only the outputs that the coordinator lists.
+// An output becomes readable only when it is complete, and records its stage and input span. Every attempt has its own
+// ID. The outputs listed for a stage have disjoint input spans, even after a new coordinator has adopted the outputs on
+// the nodes.
+//
+// Without it: a response is lost and the part is repeated elsewhere. Both outputs are read, and records are counted
+// twice.
+//
+// Tests: TestH1AnOutputOfALostAnswerIsNotRead, TestStoresDie.
 func (s *stage) add(o *locuspb.Output) {
 	input := api.SpanFromProto(o.Input)
 	i, _ := slices.BinarySearchFunc(s.outputs, input.Start, func(o *locuspb.Output, start []byte) int { return bytes.Compare(o.Input.GetStart(), start) })

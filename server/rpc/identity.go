@@ -77,6 +77,14 @@ type Guard struct {
 // maxReported bounds how many certificates a Guard remembers as reported. Further ones are not reported.
 const maxReported = 1024
 
+// Rule U1: Only a node certificate makes a node.
+// With TLS, a caller's claim to be a node counts only with a certificate that is valid for a server, and for
+// --tls-node-name if that is set. Nodes do not check each other's requests.
+//
+// Without it: a client sends the cluster's ID in a header, and writes the system keyspace.
+//
+// Tests: TestGuard; in server, TestNodeName.
+
 // FromNode reports whether a call comes from a node of the cluster.
 func (g *Guard) FromNode(ctx context.Context) bool {
 	return callerCluster(ctx) == g.Cluster && g.mayBeNode(ctx)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -68,11 +69,11 @@ type block struct {
 // delete gives the output's space back. A read that is under way ends, or finds the output lost.
 func (o *output) delete() {
 	for _, b := range o.blocks {
+		used := &o.store.filed
 		if b.data != nil {
-			o.store.kept.Add(-int64(b.size))
-		} else {
-			o.store.filed.Add(-int64(b.size))
+			used = &o.store.kept
 		}
+		invariant.Check(used.Add(-int64(b.size)) >= 0, "H4: outputs have given back more memory or disk space than they took")
 	}
 	if o.path != "" {
 		_ = os.Remove(o.path) // the next start deletes what is left

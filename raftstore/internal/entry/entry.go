@@ -197,8 +197,15 @@ func KindOf(data []byte) Kind {
 	return Kind(data[1])
 }
 
-// Decode decodes an entry. The result's slices point into data. What this version does not know is an
-// *UnknownEntryError: a replica that skipped it would differ from the others (rule R5).
+// Decode decodes an entry. The result's slices point into data.
+//
+// Rule R5: Unknown entry content stops the store.
+// An unknown format, kind, section or flag is an *UnknownEntryError, which stops the store before any part of the entry
+// is applied. A newer binary resumes at the same entry.
+//
+// Without it: a replica mistakes a merge for a descriptor change, or skips a section, and diverges from the others.
+//
+// Tests: TestUnknownContentIsRefused.
 func Decode(data []byte) (*Batch, error) {
 	d := NewDecoder(data)
 	format := d.Byte()

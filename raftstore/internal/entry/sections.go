@@ -29,6 +29,14 @@ func (e *UnknownEntryError) Error() string {
 }
 
 // needsFormat2 reports whether format 1 can't express the entry.
+//
+// Rule R6: The old format is used whenever it is sufficient.
+// An entry or snapshot uses format 2 only if format 1 cannot express its content, regardless of the cluster version.
+// For snapshots, raftstore's snapshotReader.format decides.
+//
+// Without it: during a rolling upgrade, new nodes write entries that stop the old ones.
+//
+// Tests: in raftstore, TestR6OldFormatsWhereverTheySuffice.
 func (e *Batch) needsFormat2() bool {
 	if len(e.Records) > 0 || e.Sweep != nil {
 		return true

@@ -125,11 +125,16 @@ func (l *lines) fail(err error) error {
 	return err
 }
 
-// abort breaks the connection. The status 200 is out, and if the answer just ended, the client would take a part of the
-// records for all of them (rule U3 of the design of doors).
+// abort breaks the connection.
 //
-// With HTTP/1.0 the end of the connection is the end of an answer, so only a reset tells that there is more. Proxies
-// that speak HTTP/1.0 to their servers pass it on.
+// Rule U3: A response that fails halfway breaks its connection.
+// Once the status 200 is out, a response cannot report an error. With HTTP/1.0 the end of the connection is the end of
+// a response, so only a reset tells the client that there is more. Proxies that speak HTTP/1.0 to their servers pass it
+// on.
+//
+// Without it: an HTTP scan ends early after its status 200, and a script takes a part of the keyspace for all.
+//
+// Tests: TestFailedScanBreaksConnection, TestFailedScanBreaksTLSConnection.
 func (l *lines) abort() {
 	if !l.r.ProtoAtLeast(1, 1) {
 		if c, _, err := http.NewResponseController(l.w).Hijack(); err == nil {

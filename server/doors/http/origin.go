@@ -9,10 +9,16 @@ import (
 
 // checkOrigin refuses requests that the page of another website makes in the browser of someone on this machine.
 //
-// A browser lets no page read the answers of another website. But a page can point the name of its own website at
-// 127.0.0.1, and then this node is that website for the browser. The name is still in Host, so only addresses and
-// localhost, which no website can own, are accepted there. With TLS the browser finds that the node's certificate is not
-// for that name, and clients may come by the name of a load balancer.
+// Rule U4: Other websites are kept out.
+// The HTTP frontend refuses cross-origin requests and, without TLS, requests for any host name but localhost. A browser
+// lets no page read the responses of another website. But a page can point the name of its own website at 127.0.0.1,
+// and then this node is that website for the browser. The name is still in Host, so only addresses and localhost, which
+// no website can own, are accepted there. With TLS the browser finds that the node's certificate is not for that name,
+// and clients may come by the name of a load balancer.
+//
+// Without it: a page in a developer's browser points its own name at 127.0.0.1, and reads the data.
+//
+// Tests: TestOtherWebsitesAreKeptOut.
 func (d *Door) checkOrigin(r *http.Request) error {
 	if r.TLS == nil && !local(r.Host) {
 		return &problem{http.StatusForbidden, "foreign_host", foreignHost}

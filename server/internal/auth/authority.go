@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/policy"
@@ -36,6 +37,26 @@ type Config struct {
 }
 
 // Authority is a node's copy of the policy, with the state of its callers. It is safe for concurrent use.
+//
+// Rule U5: A node reports only the policy that it has on disk.
+// A node enforces a new policy at once, syncs it to its file AUTH, and then reports the revision. A change returns when
+// all nodes that are up have reported, or after two seconds, and names the others (Keeper.awaitNodes). A node whose
+// file is damaged or missing serves only node certificates until it receives the policy again. A node never goes back
+// to an earlier revision.
+//
+// Without it: a node confirms that permissions are on, crashes, starts without reaching the placement driver, and
+// serves everybody.
+//
+// Tests: TestU5ReportsOnlyWhatIsDurable, TestU5DamagedCopyServesNoUser.
+//
+// Rule U8: Requests do not wait for the placement driver.
+// A node that is cut off applies the policy that it has. If it is also cut off from the other replicas, it loses its
+// leases and can serve only stale reads. Tokens with a short life bound the rest. Only a node that has just started
+// waits for the driver, for up to five seconds.
+//
+// Without it: the system range loses its quorum, and all data is refused.
+//
+// Tests: TestU8NodeThatStartsWaitsForTheDriver, TestU8NodesDecideWithoutTheDriver.
 type Authority struct {
 	Config
 	current atomic.Pointer[policy.Policy] // nil while the file is damaged
@@ -137,7 +158,9 @@ func (a *Authority) save(p *policy.Policy) bool {
 func (a *Authority) install(p *policy.Policy) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.current.Store(p)
+	if was := a.current.Swap(p); was != nil {
+		invariant.Check(was.Revision() < p.Revision(), "U5: revision %d of the policy replaces %d", p.Revision(), was.Revision())
+	}
 	for w := range a.mu.watches {
 		w.review(p)
 	}

@@ -108,6 +108,14 @@ func (c *Caller) standing() *standing {
 }
 
 // resolve finds the caller's user in a policy, which may be nil. It takes no lock.
+//
+// Rule U7: A node certificate is an administrator.
+// A caller with a node certificate and no token has every permission, whatever the policy says, and even if the node
+// has no policy.
+//
+// Without it: the only administrator's certificate expires, and nobody can change a grant.
+//
+// Tests: in server/internal/auth/authorize, TestNodeCertificateIsAdministrator.
 func (c *Caller) resolve(p *policy.Policy) *standing {
 	s := &standing{policy: p}
 	refuse := func(format string, args ...any) *standing {
@@ -171,6 +179,14 @@ func (c *Caller) IsNode() bool { return c.shown.Node && !c.hasToken && !c.delega
 
 // Delegation returns the token with which a frontend of this node gets the caller's permissions. Until permissions have
 // been enabled, it is the same for all callers, and stops working then.
+//
+// Rule U12: A frontend acts as its user.
+// A frontend authenticates its caller, and then uses a client that presents the node's certificate together with the
+// user's name. Its requests therefore pass the same check as all others. The name counts only with a node certificate.
+//
+// Without it: the frontend's certificate is an administrator (rule U7), and so is everybody with curl.
+//
+// Tests: TestU12DelegationNeedsANodeCertificate.
 func (c *Caller) Delegation() string {
 	s := c.standing()
 	if s.err != nil || s.policy != nil && s.policy.FirstEnabled() == 0 {

@@ -170,9 +170,15 @@ func (k *Keeper) withRecords(ctx context.Context, term *locuspb.Condition, f fun
 	return f(k.cached())
 }
 
-// read reads the records, and writes them again in two cases. After a failed write, that keeps it from taking effect
-// later, unnoticed. And if the recovery of a lost majority has rolled them back, this node's own copy replaces them, or
-// else the next change would bring revoked grants back (rule U14).
+// read reads the records. After a failed write it writes them again, which keeps that write from taking effect later,
+// unnoticed.
+//
+// Rule U14: The stored policy is never older than the driver's own copy.
+// If the recovery of a lost majority has rolled the records back, read replaces them with this node's own copy.
+//
+// Without it: "locus recover" rolls the system range back, and the next change sends a removed user to all nodes.
+//
+// Tests: TestU14RecoveryBringsNoUserBack.
 func (k *Keeper) read(ctx context.Context, term *locuspb.Condition) error {
 	records, err := k.Records.Scan(ctx, keys.Span{Start: policyKey, End: keys.Next(writesKey)})
 	if err != nil {

@@ -55,7 +55,15 @@ func (k *Keeper) awaitNodes(ctx context.Context, d Driver, p *policy.Policy) (pe
 	return pending, err
 }
 
-// checkMembers returns an error unless every member is up, and tells nodes from users in the same way (rule U6).
+// checkMembers returns an error unless every member is up, and tells nodes from users in the same way.
+//
+// Rule U6: Permissions need every node.
+// Enabling them needs cluster version 10, and a heartbeat with the same --tls-node-name from every member. From then on
+// a node with another name, or none, cannot start or join. A joining node stores the policy before its identity.
+//
+// Without it: an older release ignores the grants, or a user whose certificate names a host passes as a node.
+//
+// Tests: TestU6EveryNodeNeedsTheNodeName, TestU6NodeWithoutNodeNameStops.
 func (k *Keeper) checkMembers(ctx context.Context, d Driver) error {
 	name, began := k.Local.NodeName, time.Now()
 	late, err := k.await(ctx, d, func(r report) bool { return name != "" && r.GetTlsNodeName() == name && r.at.After(began) })

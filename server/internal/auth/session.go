@@ -20,11 +20,18 @@ const (
 	commandLife = time.Hour + time.Minute
 )
 
-// BindSessions replaces the session ids in a request with ones that only the caller's user can produce (rule U13). An id
-// is no secret: functions see it as a part of the call's id, and may store it.
+// BindSessions replaces the session ids in a request with ones that only the caller's user can produce. An id is no
+// secret: functions see it as a part of the call's id, and may store it.
 //
-// All attempts of a command need the same id, so commands that may have begun before permissions were first enabled
-// keep theirs.
+// Rule U13: A session belongs to one user.
+// A node replaces a command's session ID with a hash of it and the user's name. All attempts of a command need the same
+// ID, so this applies only to commands whose deadline is more than 65 minutes after permissions were first enabled.
+// Commands that may have begun before then keep their IDs.
+//
+// Without it: a function stores its call ID in a record. A reader takes the session from it, and sends a command with
+// the next number. The owner's next write then counts as a duplicate, and is lost.
+//
+// Tests: TestU13SessionsBelongToUsers.
 func (c *Caller) BindSessions(req *locuspb.Request) {
 	release := req.GetReleaseSessions()
 	if req.Session == nil && release == nil {

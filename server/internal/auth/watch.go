@@ -11,8 +11,18 @@ import (
 // errChanged ends a stream. It invites a retry, which is checked against the new policy, perhaps with a new token.
 var errChanged = &api.UnavailableError{Reason: "the user's permissions have changed, or its token or certificate has expired"}
 
-// watch is a stream, or another long request, that must not outlive the permissions with which it began (rule U10).
-// Authority.mu guards it.
+// watch is a stream, or another long request, that must not outlive the permissions with which it began. Authority.mu
+// guards it.
+//
+// Rule U10: A stream ends with its permissions.
+// A node ends a stream when its user loses any grant, or its token or certificate is revoked or expires. The client
+// opens a new stream and repeats its commands under their sessions. If they are refused then, they are ambiguous. A
+// connection whose certificate has expired is closed, so that the client can present a renewed one.
+//
+// Without it: a request for changes that is already waiting returns writes made after the revocation.
+//
+// Tests: in server/internal/auth/authorize, TestU10RevocationEndsWatches, TestU10RevocationEndsWaitingRequests,
+// TestU10ClientsGoOnWithNewTokens, TestU10StreamsEndWhenTokensExpire, TestU10ConnectionsEndWithTheirCertificates.
 type watch struct {
 	caller *Caller
 	user   *policy.User // the most that the caller was allowed so far; nil before the first review

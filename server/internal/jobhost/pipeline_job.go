@@ -112,6 +112,14 @@ func (p *jobPipeline) Make(ctx context.Context, lost ids.StoreID) (rows jobs.Row
 }
 
 // hold protects the job's timestamp from GC once the job is old enough to need it. It retries until ctx ends.
+//
+// Rule H5: The timestamp is held for at most an hour.
+// A job's coordinator places a hold after a twentieth of the retention window, 30 s by default, and keeps it until the
+// job ends or is an hour old. For QueryRows, the client places the hold, as it does for a long scan.
+//
+// Without it: a forgotten job blocks garbage collection in the whole cluster indefinitely.
+//
+// Tests: in server, TestH5AJobHoldsItsTimestamp.
 func (p *jobPipeline) hold(ctx context.Context) {
 	created := hlc.Timestamp(p.job.Created)
 	age := func() time.Duration { return p.host.Clock.Now().Sub(created) }

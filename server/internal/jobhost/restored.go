@@ -27,8 +27,18 @@ func wantedVersion(req *locuspb.CreateJobRequest) uint32 {
 	return cmp.Or(req.RestoredVersion, req.Work.Version)
 }
 
-// pauseRestored pauses a job before its record is first written, so it never gets a job lease (rule O16). A job that reads
-// changes has no position in the restored keyspace, which it reports like any other loss of changes.
+// pauseRestored pauses a job before its record is first written, so it never gets a job lease. A job that reads changes
+// has no position in the restored keyspace, which it reports like any other loss of changes.
+//
+// Rule O16: A restored job is created paused.
+// The first record of a restored job is already paused. The restore (backup/restore_jobs.go) sends the job's work in a
+// field that older nodes do not know, so they reject the request. The first resume of a trigger or a window job must
+// choose where it begins, and returns once it has begun in all ranges (rule Y2).
+//
+// Without it: a billing schedule runs on a trial copy between its creation and its pause. Or a trigger that was defined
+// with --existing handles every restored order a second time.
+//
+// Tests: in backup, TestO10JobsAreRestoredPaused, TestJobsOfReplacedAndRenamedKeyspaces.
 func pauseRestored(j *locuspb.Job) {
 	j.Wanted, j.State = locuspb.JobState_JOB_STATE_PAUSED, locuspb.JobState_JOB_STATE_PAUSED
 	if api.ReadsChanges(j.Work) {

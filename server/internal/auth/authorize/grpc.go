@@ -43,9 +43,15 @@ func (c *Checker) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.InTapHandle(c.authenticate), grpc.ChainUnaryInterceptor(c.unary), grpc.ChainStreamInterceptor(c.stream)}
 }
 
-// authenticate identifies the caller before a message of the call is read (rule U9). It must not block.
+// authenticate identifies the caller. It must not block. The context that it returns is the one that gRPC's reads and
+// writes wait on, so its end interrupts them.
 //
-// The context that it returns is the one that gRPC's reads and writes wait on, so its end interrupts them.
+// Rule U9: Credentials are checked before a message is read.
+// gRPC calls authenticate with the headers of a call, and reads no message of a call that it refuses.
+//
+// Without it: strangers make nodes decode messages of 33 MiB.
+//
+// Tests: TestEveryRequest.
 func (c *Checker) authenticate(ctx context.Context, info *tap.Info) (context.Context, error) {
 	_, mayBeNode := c.Guard.Claims(ctx)
 	internal := rpc.NodeMethod(info.FullMethodName)

@@ -7,8 +7,18 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-// The functions of this file make the responses for a user who may run a function, but not read its data (rule U15). They
-// copy the fields that are known to be harmless, so a new field is hidden until it is listed here.
+// The functions of this file make the responses for a user who may run a function, but not read its data.
+//
+// Rule U15: Execute without read returns only the result.
+// If the user may not read all that a function can, the response is rebuilt from a list of harmless fields, so a new
+// field is hidden until it is listed here. The response has the result, and the kind and code of an error, but no
+// message, log, key, count, fuel or continuation. The outcome of a call is redacted before the range stores it (package
+// redact), because a retry can have the form of another request.
+//
+// Without it: a function fails on a record, and its error quotes the record.
+//
+// Tests: TestU15RetryAsAnotherOperationIsRedacted, TestU15ErrorsOfCallsRevealNoData,
+// TestU15ProceduresHideWhatTheyReadElsewhere, TestU15RunsRevealOnlyTheirResults, TestJobsRevealNoKeys.
 
 // misuse replaces a redacted error with the reason why a function can't be called in some way, if there is one. That
 // depends on no data.

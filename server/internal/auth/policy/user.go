@@ -144,7 +144,14 @@ func Covers(g api.Grant, k Keyspace, span keys.Span) bool {
 
 // covers reports whether all keys of a span have a prefix. REQUIRES: the span's start has it.
 //
-// In a hash-partitioned keyspace the header has the bucket, so a prefix covers no span of several buckets (rule U11).
+// Rule U11: A prefix covers no span of several hash buckets.
+// In a hash-partitioned keyspace, the header of a key has its bucket. So a grant on a prefix allows keys and groups,
+// but no scan of the keyspace.
+//
+// Without it: each bucket holds keys of every prefix, and the scan returns them.
+//
+// Tests: TestPrefixes, TestExactGrantsInHashKeyspaces; in server/internal/auth/authorize,
+// TestU11PrefixesInHashKeyspaces.
 func covers(prefix []byte, k Keyspace, span keys.Span) bool {
 	if len(prefix) == 0 {
 		return k.All().ContainsSpan(span)
