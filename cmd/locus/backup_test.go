@@ -2,21 +2,14 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
 	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestBackupCommands makes, lists, checks and deletes backups as users do.
@@ -146,74 +139,6 @@ func TestWrongRepositories(t *testing.T) {
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Len(t, left, 1)
-}
-
-// TestKilledBackup: a process that is killed leaves no backup, and another one can go on with what it has done. If it is
-// deleted instead, the cluster does not keep overwritten data for it any more.
-func TestKilledBackup(t *testing.T) {
-	t.Parallel()
-	env, repo := node(t), filepath.Join(t.TempDir(), "repo")
-	var splits []string
-	for i := 100; i < 200; i++ {
-		splits = append(splits, fmt.Sprint(i))
-	}
-	locus(t, env, "keyspace", "create", "many", "--split-at", strings.Join(splits, ","))
-	var lines strings.Builder
-	for _, key := range splits {
-		fmt.Fprintf(&lines, "%s\t%s\n", key, key)
-	}
-	locusWith(t, lines.String(), env, "put", "-", "-k", "many")
-	var all []backupcmd.BackupJSON
-	killed := func(flags ...string) {
-		all = nil
-		create := exec.Command(os.Args[0], append([]string{"backup", "create", repo}, flags...)...)
-		create.Env = append(os.Environ(), asLocus+"=1", "LOCUS_ADDR="+env["LOCUS_ADDR"])
-		require.NoError(t, create.Start())
-		require.Eventually(t, func() bool {
-			names, err := filepath.Glob(filepath.Join(repo, "*", "*", "parts", "*"))
-			return err == nil && len(names) > 2
-		}, time.Minute, time.Microsecond)
-		require.NoError(t, create.Process.Kill())
-		require.Error(t, create.Wait())
-		require.NoError(t, json.Unmarshal([]byte(locus(t, nil, "backup", "list", repo, "-o", "json").out), &all))
-		require.Len(t, all, 1)
-		require.False(t, all[0].Complete)
-	}
-	holds := func() uint64 {
-		var status admincmd.StatusJSON
-		require.NoError(t, json.Unmarshal([]byte(locus(t, env, "status", "-o", "json").out), &status))
-		return status.Holds
-	}
-	for delay := range testflag.Size(4, 15) { // a backup that is interrupted while it begins leaves nothing that can't be found
-		early := filepath.Join(t.TempDir(), "early")
-		create := exec.Command(os.Args[0], "backup", "create", early, "--init")
-		create.Env = append(os.Environ(), asLocus+"=1", "LOCUS_ADDR="+env["LOCUS_ADDR"])
-		require.NoError(t, create.Start())
-		time.Sleep(time.Duration(delay) * 20 * time.Millisecond)
-		require.NoError(t, create.Process.Signal(syscall.SIGTERM))
-		_ = create.Wait() // it may have been complete
-		if holds() > 0 {
-			require.NoError(t, json.Unmarshal([]byte(locus(t, nil, "backup", "list", early, "-o", "json").out), &all))
-			require.Len(t, all, 1, "interrupted after %d ms", 20*delay)
-			require.Zero(t, locus(t, env, "backup", "delete", early, all[0].ID).code)
-			require.Zero(t, holds())
-		}
-	}
-	killed("--init")
-	require.EqualValues(t, 1, holds())
-	nowhere, err := child.FreeAddress("127.0.0.1")
-	require.NoError(t, err)
-	locus(t, map[string]string{"LOCUS_ADDR": nowhere}, "backup", "delete", repo, all[0].ID).fails(t, "name a node of that cluster with --addr")
-	require.Zero(t, locus(t, env, "backup", "delete", repo, all[0].ID).code, "the backup is still there, and tells the hold")
-	require.Zero(t, holds())
-	killed()
-	locus(t, nil, "backup", "verify", repo, all[0].ID).fails(t, "it is incomplete")
-	var done backupcmd.BackupJSON
-	got := locus(t, env, "backup", "create", repo, "--resume", all[0].ID, "-o", "json")
-	require.NoError(t, json.Unmarshal([]byte(got.out), &done), got.err)
-	require.Equal(t, all[0].ID, done.ID)
-	require.EqualValues(t, 100, done.Records)
-	require.Zero(t, locus(t, nil, "backup", "verify", repo, all[0].ID).code)
 }
 
 // TestVerifyInASharedRepository: the newest backup is another cluster's, which a restore would not use.

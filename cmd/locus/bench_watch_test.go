@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -15,9 +17,6 @@ import (
 
 // TestBenchWatch measures every row briefly. The tests of bench/peers run the workloads on etcd.
 func TestBenchWatch(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three nodes")
-	}
 	t.Parallel()
 	tmp := t.TempDir()
 	p := spawn(t, []string{"TMPDIR=" + tmp}, "bench", "watch", "--no-etcd", "--rounds", "1", "--duration", "100ms", "--ranges", "2",

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -15,9 +17,6 @@ import (
 
 // TestCheck runs every fault against a cluster for a few seconds, and checks that no process and no file is left.
 func TestCheck(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three nodes")
-	}
 	t.Parallel()
 	nemesis := "kill,pause,partition,transfer,split,merge"
 	if runtime.GOOS != "linux" {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -44,9 +46,6 @@ func nodePIDs(t *testing.T, out string) []int {
 // startDemo runs the demo as a process in a temporary directory of its own.
 func startDemo(t *testing.T, args ...string) (p *process, tmp string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts three nodes")
-	}
 	t.Parallel()
 	tmp = t.TempDir()
 	return spawn(t, []string{"TMPDIR=" + tmp}, append([]string{"demo", "--rows", "4000"}, args...)...), tmp

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -55,7 +54,8 @@ func TestExitStatus(t *testing.T) {
 	}
 }
 
-// TestInterrupted: Ctrl-C ends a command at once, whatever it waits for.
+// TestInterrupted: Ctrl-C ends a command, whatever it waits for. The commands have no timeout, so nothing else can end
+// them.
 func TestInterrupted(t *testing.T) {
 	t.Parallel()
 	env := node(t)
@@ -84,7 +84,7 @@ func TestInterrupted(t *testing.T) {
 		"a node that does not answer": {silent.Addr().String(), syscall.SIGINT, []string{"scan"}, 130},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cmd := exec.Command(os.Args[0], c.args...)
+			cmd := exec.Command(os.Args[0], append(c.args, "--timeout", "0")...)
 			cmd.Env = append(os.Environ(), asLocus+"=1", "LOCUS_ADDR="+c.addr)
 			in, err := cmd.StdinPipe()
 			require.NoError(t, err)
@@ -97,10 +97,8 @@ func TestInterrupted(t *testing.T) {
 				_, err := io.WriteString(in, strings.Repeat("\n", 200_000)) // more than a pipe holds, so the command is reading it
 				require.NoError(t, err)
 			}
-			begun := time.Now()
 			require.NoError(t, cmd.Process.Signal(c.signal))
 			require.Error(t, cmd.Wait())
-			require.Less(t, time.Since(begun), cli.DefaultTimeout/2)
 			require.Equal(t, c.status, shellStatus(cmd.ProcessState))
 			require.True(t, cmd.ProcessState.Sys().(syscall.WaitStatus).Signaled(), "so that a loop of a shell ends too")
 			require.Equal(t, "interrupted\n", errs.String())

@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
@@ -151,23 +150,4 @@ func TestImportOfExportedFiles(t *testing.T) {
 	got = locus(t, env, "import", a, "--key", "value/key")
 	require.Zero(t, got.code, got.err)
 	locus(t, env, "get", "1/a").is(t, `{"key":"a","value":"1","timestamp":"1.00000"}`+"\n")
-}
-
-// TestExportFromReleasedNodes: data can be saved from nodes of the released version, and written back to them.
-func TestExportFromReleasedNodes(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds the released program")
-	}
-	old := spawnIn(t, nil, clustertest.Released(t), nil, "start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", t.TempDir())
-	env := map[string]string{"LOCUS_ADDR": old.serves(t).Address}
-	locus(t, env, "keyspace", "create", "copy")
-	locus(t, env, "put", "a", "1").is(t, "")
-	locus(t, env, "put", "b", "2", "--ttl", "1h").is(t, "")
-	exported := locus(t, env, "export", "-")
-	require.Zero(t, exported.code, exported.err)
-	imported := locusWith(t, exported.out, env, "import", "-", "-k", "copy")
-	require.Zero(t, imported.code, imported.err)
-	locus(t, env, "scan", "-k", "copy").is(t, "a\t1\nb\t2\n")
-	require.Contains(t, locus(t, env, "get", "b", "-k", "copy", "-o", "json").out, `"expires"`)
 }

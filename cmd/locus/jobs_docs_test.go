@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -8,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 
@@ -21,7 +24,7 @@ func playPage(t *testing.T, name string) {
 	require.NoError(t, err)
 	dir := t.TempDir()
 	require.NoError(t, os.Symlink(os.Args[0], filepath.Join(dir, "locus")))
-	c := exec.Command("bash", "-c", script)
+	c := exec.Command(testflag.Program(t, "bash"), "-c", script)
 	c.Dir = dir
 	c.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "LOCUS_ADDR="+node(t)["LOCUS_ADDR"], asLocus+"=1")
 	got, err := c.Output()

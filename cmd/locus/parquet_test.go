@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -77,29 +76,4 @@ func TestParquetExportAndImport(t *testing.T) {
 	locus(t, env, "export", name+".gz").fails(t, "compressed already")
 	locus(t, env, "export", "-", "--format", "orc").fails(t, `format "orc"`)
 	require.Contains(t, must("PAR1,b\nx,y\n", "import", "-", "--key", "PAR1").err, "CSV")
-}
-
-func TestParquetOfDuckDB(t *testing.T) {
-	t.Parallel()
-	if _, err := exec.LookPath("duckdb"); err != nil {
-		t.Skip("duckdb is not on the PATH")
-	}
-	env, dir := node(t), t.TempDir()
-	duckdb := func(sql string) string {
-		c := exec.CommandContext(t.Context(), "duckdb", "-init", os.DevNull, "-list", "-noheader", "-c", sql)
-		c.Dir = dir
-		out, err := c.CombinedOutput()
-		require.NoError(t, err, string(out))
-		return string(out)
-	}
-	const rows = `(select i id, (i / 4)::decimal(9,2) price, i / 7 ratio, [{'n': x} for x in range(i % 3)] items, {'city': 'c' || nullif(i % 4, 0)} address,
-		2020 + nullif(i % 3, 0) as year, 'a/b ' || i % 2 shop from range(1000) r(i))`
-	duckdb(`copy ` + rows + ` to 'hive' (format parquet, partition_by (year, shop))`)
-	locus(t, env, "import", filepath.Join(dir, "hive")).fails(t, "try --key 'id'")
-	for _, args := range [][]string{{"import", filepath.Join(dir, "hive"), "--key", "id"}, {"export", filepath.Join(dir, "out.parquet")}} {
-		got := locus(t, env, args...)
-		require.Zero(t, got.code, got.err)
-	}
-	require.Equal(t, "1000|0|0\n", duckdb(`select count(*), count(_value), (select count(*) from (select id::text, * from `+rows+
-		` except select * exclude (_value) from 'out.parquet')) from 'out.parquet'`))
 }

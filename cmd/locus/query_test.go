@@ -206,3 +206,37 @@ func copySample(t *testing.T, file string) {
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
 }
+
+// TestQueryWithRepeatedFlags: a flag that is given again adds to the earlier ones, as --group and --agg do.
+func TestQueryWithRepeatedFlags(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	for key, value := range map[string]string{"a": `{"g":1,"n":1}`, "b": `{"g":1,"n":2}`, "c": `{"g":2,"n":3}`, "d": `{"g":0,"n":4}`} {
+		require.Zero(t, locus(t, env, "put", key, value).code)
+	}
+	rows := func(args ...string) string {
+		return locus(t, env, append([]string{"query", "-o", "csv"}, args...)...).out
+	}
+	require.Equal(t, "n\n2\n", rows("--select", "n", "--where", "n == 2 or n == 4", "--where", "n < 4"))
+	require.Equal(t, "g,s\n2,3\n", rows("--group", "g", "--agg", "sum(n) as s", "--having", "s == 3", "--having", "count() == 1"))
+	require.Equal(t, "n\n3\n1\n2\n4\n", rows("--select", "n", "--by", "g", "--by", "n asc"))
+}
+
+func TestQueryAtATimestamp(t *testing.T) {
+	t.Parallel()
+	env := node(t)
+	require.Zero(t, locus(t, env, "put", "a", `{"n":1}`).code)
+	var first querycmd.QueryJSON
+	require.NoError(t, json.Unmarshal([]byte(locus(t, env, "query", "-o", "json").out), &first))
+	require.Zero(t, locus(t, env, "put", "a", `{"n":2}`).code)
+	for _, args := range [][]string{{"--agg", "sum(n) as n"}, {"--select", "n"}, {"--select", "n", "--by", "n"}, {"--select", "s.n as n", "--join", "default s", "--on", "key == s.key"}} {
+		args = append([]string{"query", "-o", "csv"}, args...)
+		require.Equal(t, "n\n2\n", locus(t, env, args...).out, args)
+		require.Equal(t, "n\n1\n", locus(t, env, append(args, "--at", first.Timestamp)...).out, args)
+		old := locus(t, env, append(args, "--at", "2020-01-01T00:00:00Z")...)
+		require.NotZero(t, old.code, args)
+		require.Contains(t, old.err, "the oldest timestamp that can be read is", args)
+	}
+	require.Contains(t, locus(t, env, "query", "--at", "yesterday").err, "expected a timestamp")
+	require.Contains(t, locus(t, env, "query", "--at", first.Timestamp, "--into", "x", "--into-key", "{key}").err, "--at and --into cannot be used together")
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
@@ -103,26 +101,4 @@ func TestRangeCheckAndRepair(t *testing.T) {
 	require.Zero(t, got.code, "%+v", got)
 	require.True(t, strings.HasSuffix(got.out, "range "+id+": equal on s1 s2 s3\n"), got.out)
 	await("state      healthy", "status")
-}
-
-// A node of the released program gives no digest and leads no check, so its ranges are unchecked.
-func TestRangeCheckBesideAReleasedNode(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds the released program")
-	}
-	start := func(binary string, more ...string) string {
-		args := []string{"start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", filepath.Join(t.TempDir(), "data"), "--min-free-bytes", "1"}
-		return spawnIn(t, nil, binary, nil, append(args, more...)...).serves(t).Address
-	}
-	old := start(clustertest.Released(t))
-	env := map[string]string{"LOCUS_ADDR": start("", "--join", old)}
-	start("", "--join", old)
-	for store, reason := range map[string]string{"1": "the leaseholder can't check it: ", "2": "no digest from s1: "} {
-		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			locus(t, env, "range", "transfer", "2", store)
-			got := locus(t, env, "range", "check", "2")
-			require.Equal(c, "range 2: unchecked: "+reason+"its node runs an earlier release, which does not compare replicas\n", got.out)
-		}, 2*time.Minute, 100*time.Millisecond)
-	}
 }

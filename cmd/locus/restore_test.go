@@ -2,20 +2,14 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestRestoreCommand restores a backup as users do: to a new cluster, as a trial, and over what is there.
@@ -52,65 +46,4 @@ func TestRestoreCommand(t *testing.T) {
 	other := node(t)
 	require.Zero(t, locus(t, other, "restore", repo).code)
 	locus(t, other, "scan", "-k", "orders").is(t, "a\t1\n")
-}
-
-// TestKilledRestore: whenever the process dies, no client finds a part of a keyspace under its name, and the next restore
-// works.
-func TestKilledRestore(t *testing.T) {
-	t.Parallel()
-	env, repo := node(t), filepath.Join(t.TempDir(), "repo")
-	locus(t, env, "keyspace", "create", "orders")
-	var lines strings.Builder
-	records := testflag.Size(2_000, 20_000)
-	for i := range records {
-		fmt.Fprintf(&lines, "%05d\tvalue\n", i)
-	}
-	locusWith(t, lines.String(), env, "put", "-", "-k", "orders")
-	require.Zero(t, locus(t, env, "backup", "create", repo, "--init").code)
-	want := locus(t, env, "scan", "-k", "orders").out
-	locus(t, env, "keyspace", "drop", "orders").is(t, "")
-	db, err := client.Open(t.Context(), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
-	require.NoError(t, err)
-	defer db.Close()
-	spaces := func() (unfinished string, restored bool) {
-		all, err := db.Keyspaces(t.Context())
-		require.NoError(t, err)
-		for _, k := range all {
-			restored = restored || k.Name == "orders"
-			if strings.HasPrefix(k.Name, "restoring-") {
-				unfinished = k.Name
-			}
-		}
-		return unfinished, restored
-	}
-	has := func(unfinished, key string) bool {
-		_, err := db.Keyspace(unfinished).Get(t.Context(), []byte(key))
-		return err == nil
-	}
-	for step, reached := range map[string]func(unfinished string) bool{
-		"the keyspace exists":   func(string) bool { return true },
-		"a record is written":   func(unfinished string) bool { return has(unfinished, "00000") },
-		"all records are there": func(unfinished string) bool { return has(unfinished, fmt.Sprintf("%05d", records-1)) },
-	} {
-		restore := exec.Command(os.Args[0], "restore", repo)
-		restore.Env = append(os.Environ(), asLocus+"=1", "LOCUS_ADDR="+env["LOCUS_ADDR"])
-		require.NoError(t, restore.Start())
-		require.Eventually(t, func() bool {
-			unfinished, restored := spaces()
-			return restored || unfinished != "" && reached(unfinished)
-		}, time.Minute, time.Microsecond, step)
-		require.NoError(t, restore.Process.Kill())
-		_ = restore.Wait()
-		unfinished, restored := spaces()
-		if restored { // the process was faster
-			locus(t, env, "scan", "-k", "orders").is(t, want)
-		}
-		// The nodes may still rename the keyspace, if the process has asked for that.
-		require.Zero(t, locus(t, env, "restore", repo, "--replace").code, step)
-		locus(t, env, "scan", "-k", "orders").is(t, want)
-		require.NoError(t, db.DropKeyspace(t.Context(), "orders"))
-		if unfinished != "" {
-			locus(t, env, "keyspace", "drop", unfinished)
-		}
-	}
 }

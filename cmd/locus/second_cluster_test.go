@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -7,18 +9,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
@@ -41,9 +38,6 @@ type isolatedCluster struct {
 
 func newIsolatedCluster(t *testing.T) *isolatedCluster {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("processes in a network of their own")
-	}
 	o := &isolatedCluster{t: t, network: clustertest.NewNetwork(t), ca: clustertest.NewAuthority(t), dir: t.TempDir()}
 	env := environment(o.ca.Client(t, "alice"))
 	var s cli.Env
@@ -185,46 +179,4 @@ func TestNewCluster(t *testing.T) {
 		require.Equal(t, old, s.ClusterID)
 		require.NoError(t, all.Close())
 	}
-}
-
-// awaitAddress waits until one node knows the address of another, which takes about a heartbeat. Before that it can't
-// tell a copy where its original runs.
-func awaitAddress(t *testing.T, asked, address string) {
-	conn, err := grpc.NewClient(asked, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, conn.Close()) }()
-	require.Eventually(t, func() bool {
-		routes, err := locuspb.NewLocusClient(conn).Routes(t.Context(), &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: 1})
-		return err == nil && slices.ContainsFunc(routes.Nodes, func(n *locuspb.NodeInfo) bool { return n.Address == address })
-	}, time.Minute, 10*time.Millisecond)
-}
-
-// TestCopiedDirectory: a node refuses to start on a copy of a running node's directory, and says what to do instead. A
-// directory that was moved is accepted.
-func TestCopiedDirectory(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	_, first := spawnNode(t, "--data", filepath.Join(dir, "n1"))
-	join := []string{"--join", first.Address}
-	p, _ := spawnNode(t, append(join, "--data", filepath.Join(dir, "n2"))...)
-	// A running node deletes files, which can make a copy fail, so the node is stopped first.
-	require.NoError(t, p.Process.Kill())
-	p.ends(t)
-	require.NoError(t, os.CopyFS(filepath.Join(dir, "n3"), os.DirFS(filepath.Join(dir, "n2"))))
-	p, second := spawnNode(t, append(join, "--data", filepath.Join(dir, "n2"))...)
-	awaitAddress(t, first.Address, second.Address)
-	for _, join := range [][]string{join, nil} {
-		q := spawn(t, nil, append([]string{"start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", filepath.Join(dir, "n3")}, join...)...)
-		_, err := readiness.Read(q.out)
-		require.Error(t, err, "%v: it serves", join)
-		require.Equal(t, 1, q.ends(t))
-		require.Contains(t, q.err.String(), "is a copy: its node "+second.NodeID+" runs at "+second.Address)
-		require.Equal(t, 1, strings.Count(q.err.String(), "\n"))
-	}
-	// A moved directory is not a copy.
-	require.NoError(t, p.Process.Kill())
-	p.ends(t)
-	_, moved := spawnNode(t, append(join, "--data", filepath.Join(dir, "n2"))...)
-	require.NotEqual(t, second.Address, moved.Address)
-	require.Equal(t, second.NodeID, moved.NodeID)
 }

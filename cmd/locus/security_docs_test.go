@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -10,15 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestSecurityPage runs the commands of docs/operations/security.md as they are printed, in one shell. They have a network of
 // their own, so the ports are those of the page.
 func TestSecurityPage(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("needs curl")
-	}
+	testflag.Program(t, "curl")
 	// The nodes of the page start while its next commands run, so all three are there only some time later.
 	out := runPage(t, "security.md", "until locus status | grep '3 live, 0 suspect, 0 dead'; do sleep 0.1; done\n")
 	require.Equal(t, 2, strings.Count(out, "\nhello"), "from the command line and by HTTP: %s", out)
@@ -34,9 +35,6 @@ func TestPermissionsPage(t *testing.T) {
 
 // runPage runs the shell blocks of a page in docs/operations and then some more commands, and returns their output.
 func runPage(t *testing.T, name, more string) string {
-	if testing.Short() {
-		t.Skip("starts three nodes")
-	}
 	page, err := os.ReadFile("../../docs/operations/" + name)
 	require.NoError(t, err)
 	network := clustertest.NewNetwork(t)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -163,75 +162,6 @@ func TestNodePrintsItsAddresses(t *testing.T) {
 	}
 	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
 	require.Zero(t, p.ends(t))
-}
-
-// TestNodeThatCannotStart: the error is one line that names the cause, the status is 1, or 2 for a wrong flag, and the directory is unchanged.
-func TestNodeThatCannotStart(t *testing.T) {
-	t.Parallel()
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer taken.Close()
-	parent := t.TempDir()
-	file := filepath.Join(parent, "file")
-	require.NoError(t, os.WriteFile(file, []byte("mine"), 0o600))
-	foreign := filepath.Join(parent, "foreign")
-	require.NoError(t, os.Mkdir(foreign, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(foreign, "thesis.txt"), []byte("mine"), 0o600))
-
-	used := filepath.Join(parent, "used")
-	p, here := spawnNode(t, "--data", used)
-	other := filepath.Join(parent, "other")
-	q, _ := spawnNode(t, "--data", other)
-	require.NoError(t, q.Process.Signal(syscall.SIGTERM))
-	require.Zero(t, q.ends(t))
-	newer := filepath.Join(parent, "newer")
-	require.NoError(t, os.CopyFS(newer, os.DirFS(other)))
-	format := findFormat(t, newer)
-
-	for name, c := range map[string]struct {
-		args []string
-		want string
-	}{
-		"a port in use":        {[]string{"--data", filepath.Join(parent, "a"), "--listen", taken.Addr().String()}, "address already in use"},
-		"an HTTP port in use":  {[]string{"--data", filepath.Join(parent, "b"), "--http-listen", taken.Addr().String()}, "address already in use"},
-		"a file as directory":  {[]string{"--data", file}, file},
-		"someone's directory":  {[]string{"--data", foreign}, foreign},
-		"a directory in use":   {[]string{"--data", used}, "in use by another process"},
-		"another cluster":      {[]string{"--data", other, "--join", here.Address}, here.ClusterID},
-		"a newer data format":  {[]string{"--data", newer}, "use a newer release"},
-		"no TLS and no excuse": {[]string{"--insecure=false"}, "--tls-ca"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			args := append([]string{"start", "--insecure", "--listen", "127.0.0.1:0"}, c.args...)
-			p := spawn(t, nil, args...)
-			status := cli.StatusFailed
-			if strings.HasPrefix(c.want, "--") {
-				status = cli.StatusUsage // the command line is wrong
-			}
-			require.Equal(t, status, p.ends(t))
-			require.Equal(t, 1, strings.Count(p.err.String(), "\n"), "one line: %q", p.err.String())
-			require.Contains(t, p.err.String(), c.want)
-		})
-	}
-	for path, want := range map[string]string{file: "mine", filepath.Join(foreign, "thesis.txt"): "mine", format.path: format.text} {
-		got, err := os.ReadFile(path)
-		require.NoError(t, err)
-		require.Equal(t, want, string(got), "%s was touched", path)
-	}
-	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
-	require.Zero(t, p.ends(t))
-}
-
-// formatFile is the file in which a data directory names its format.
-type formatFile struct{ path, text string }
-
-// findFormat marks a data directory as having a format that no release knows.
-func findFormat(t *testing.T, dir string) formatFile {
-	t.Helper()
-	f := formatFile{path: filepath.Join(dir, "LOCUS"), text: "locus data format 999\n"}
-	require.FileExists(t, f.path)
-	require.NoError(t, os.WriteFile(f.path, []byte(f.text), 0o600))
-	return f
 }
 
 // TestJoinWaitsForItsCluster: a node with --join does not begin a cluster, and a signal ends its wait.

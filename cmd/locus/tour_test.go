@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -13,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/server"
 )
 
@@ -22,12 +25,7 @@ import (
 // differ, so that the test does not collide with other programs.
 func TestTour(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts three nodes")
-	}
-	if _, err := exec.LookPath("sh"); err != nil {
-		t.Skip("needs a shell")
-	}
+	testflag.Program(t, "sh")
 	text, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	_, text, found := bytes.Cut(text, []byte("\n## Five minutes\n"))
@@ -195,7 +193,7 @@ func (r *tour) skipBuild(t *testing.T, command string) {
 			require.NoError(t, err)
 			folder := filepath.Join(r.dir, filepath.Dir(command))
 			require.NoError(t, os.WriteFile(filepath.Join(folder, filepath.Base(folder)+".wasm"), module, 0o600))
-			t.Skipf("needs %s; go/counter.wasm takes the place of what it builds", tool)
+			testflag.Missing(t, tool)
 		}
 	}
 }

@@ -3,8 +3,6 @@ package main
 import (
 	"strings"
 	"testing"
-
-	"github.com/locuskv/locus/bench/cluster/clustertest"
 )
 
 // TestUpgradeWithNothingToDo: the commands say plainly that there is no later version, and what is wrong with nodes of a
@@ -18,15 +16,4 @@ func TestUpgradeWithNothingToDo(t *testing.T) {
 	do("upgrade finish").is(t, nothing)
 	do("upgrade finish -o json").is(t, "{\n  \"cluster_version\": 11,\n  \"next_version\": 0,\n  \"preparing\": false,\n  \"awaited\": []\n}\n")
 	do("upgrade finish now").fails(t, "takes no arguments")
-}
-
-func TestUpgradeOfReleasedNodes(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds the released program")
-	}
-	old := spawnIn(t, nil, clustertest.Released(t), nil, "start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", t.TempDir())
-	env := map[string]string{"LOCUS_ADDR": old.serves(t).Address}
-	locus(t, env, "upgrade", "status").fails(t, "upgrade all nodes first")
-	locus(t, env, "upgrade", "finish").fails(t, "the cluster runs an earlier release, which does not support cluster versions: upgrade all nodes first")
 }

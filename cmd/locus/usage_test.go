@@ -8,7 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/server"
 )
 
 // commands lists every command of the tree except cobra's own.
@@ -189,4 +191,10 @@ func TestRootPrintsItsHelp(t *testing.T) {
 	for _, name := range []string{"start", "demo", "put", "get", "delete", "scan", "export", "import", "status", "check", "version", "keyspace", "range", "node", "fn"} {
 		require.Contains(t, a.out, "\n  "+name+" ")
 	}
+}
+
+// TestDefaultsFitThoseOfNodes: the commands of clients repeat these values, because they do not import the server.
+func TestDefaultsFitThoseOfNodes(t *testing.T) {
+	require.Equal(t, "["+server.DefaultListen+"]", newRoot(&cli.Env{}).PersistentFlags().Lookup("addr").DefValue)
+	require.Equal(t, server.DefaultDeadAfter+time.Minute, admincmd.WaitTimeout)
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package http_test
 
 import (
@@ -18,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/httprecord"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -50,9 +53,7 @@ seats: ann 2, bob 2
 // run runs a program against a new node, and returns its output. A proxy checks all requests and answers against the OpenAPI
 // description, and breaks every watch in the middle of its second change.
 func run(t *testing.T, interpreter, program string) string {
-	if _, err := exec.LookPath(interpreter); err != nil {
-		t.Skipf("needs %s", interpreter)
-	}
+	interpreter = testflag.Program(t, interpreter)
 	c := locustest.New(t)
 	var broken atomic.Int64
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.Nodes[0].HTTPAddr()})

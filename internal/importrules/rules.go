@@ -254,7 +254,7 @@ var components = []component{
 		because: "deploy has files for other programs; its tests compare them with a node",
 	},
 	{
-		path: "examples", knows: []string{"client", "locustest", "server", "txn", "udf"}, tests: []string{"internal/packed"},
+		path: "examples", knows: []string{"client", "locustest", "server", "txn", "udf"}, tests: []string{"internal/packed", "internal/testflag"},
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{

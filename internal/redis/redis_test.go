@@ -4,7 +4,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -22,9 +21,8 @@ func TestMatch(t *testing.T) {
 	} {
 		require.Equal(t, c.want, Match([]byte(c.pattern), []byte(c.text)), "%s %s", c.pattern, c.text)
 	}
-	began := time.Now()
+	// A matcher that backtracks to every star would need more than 2^2000 steps for this, and would never return.
 	require.False(t, Match([]byte(strings.Repeat("*a", 2000)+"b"), []byte(strings.Repeat("a", 4000))))
-	require.Less(t, time.Since(began), 10*time.Second, "many stars take no exponential time")
 }
 
 // FuzzMatch: without sets, patterns are those of package filepath, whose star stops at a slash.

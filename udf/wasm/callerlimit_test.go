@@ -2,12 +2,14 @@ package wasm
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/memstore"
 	"github.com/locuskv/locus/udf/internal/timelimit"
@@ -35,12 +37,16 @@ func TestErrorOfTheCallersLimit(t *testing.T) {
 func TestLoopsEndAtTheCallersLimit(t *testing.T) {
 	spins := calling(forever()).describe("locus 1\nfunction f read-write raw\n")
 	for _, interpreter := range []bool{false, true} {
-		f := compile(t, newRuntime(t, Options{Interpreter: interpreter}), "f", spins.bytes())
+		f := compile(t, newRuntime(t, Options{Interpreter: interpreter, WriteTimeout: time.Hour}), "f", spins.bytes())
 		limited := timelimit.With(ctx, time.Now().Add(50*time.Millisecond))
-		began := time.Now()
 		_, err := f.CallWrite(limited, memstore.New(nil), udf.Info{}, udf.CodecRaw, nil)
 		limited.Stop()
-		require.Error(t, err)
-		require.Less(t, time.Since(began), 5*time.Second, "interpreter: %t", interpreter)
+		// Compiled code needs no timer, because it uses up so little fuel at once.
+		if fuel := new(api.FuelError); !interpreter && errors.As(err, &fuel) {
+			require.Positive(t, fuel.Limit)
+			require.LessOrEqual(t, fuel.Limit, uint64(quickFuel))
+			continue
+		}
+		require.Equal(t, context.DeadlineExceeded, err, "interpreter: %t", interpreter)
 	}
 }

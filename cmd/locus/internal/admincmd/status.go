@@ -16,7 +16,6 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 	"github.com/locuskv/locus/internal/health"
 	"github.com/locuskv/locus/internal/tlsfiles"
-	"github.com/locuskv/locus/server"
 )
 
 // StatusJSON is the state of the cluster, in --output json.
@@ -82,9 +81,9 @@ func noteLocalView(env *cli.Env, h *client.LocalView) {
 	}
 }
 
-// waitTimeout is how long status --wait waits unless --timeout says otherwise: until a node that is gone for good counts
-// as dead, and its replicas are replaced.
-const waitTimeout = server.DefaultDeadAfter + time.Minute
+// WaitTimeout is how long status --wait waits unless --timeout says otherwise: until a node that is gone for good counts
+// as dead (server.DefaultDeadAfter), and a minute more, in which its replicas are replaced.
+const WaitTimeout = 6 * time.Minute
 
 // StatusCommand returns "locus status".
 func StatusCommand(env *cli.Env) *cobra.Command {
@@ -142,7 +141,7 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 		await = await || survive > 0
 		env.WaitForNode = await
 		if await && !cmd.Flag("timeout").Changed && env.Timeout == cli.DefaultTimeout {
-			env.Timeout = waitTimeout
+			env.Timeout = WaitTimeout
 		}
 		return ask(cmd, args)
 	}

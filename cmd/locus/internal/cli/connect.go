@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server"
 )
 
-// defaultAddress is the address that a node listens on by default.
-const defaultAddress = server.DefaultListen
+// defaultAddress is the address that a node listens on by default. It repeats server.DefaultListen, so that the
+// commands of clients do not import the server.
+const defaultAddress = "127.0.0.1:7400"
 
 // Action is the part of a command that needs the cluster.
 type Action func(ctx context.Context, db *client.DB) error

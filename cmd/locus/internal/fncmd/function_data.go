@@ -18,17 +18,17 @@ import (
 	"github.com/locuskv/locus/udf/local"
 )
 
-// trialData are the records of --data, as local.Options have them.
-type trialData struct {
-	records []local.Record
+// TrialData are the records of --data, as local.Options have them.
+type TrialData struct {
+	Records []local.Record
 	expires map[string]time.Time
-	// keyspaces takes the place of records for a procedure.
+	// keyspaces takes the place of Records for a procedure.
 	keyspaces map[string][]local.Record
 }
 
-// trialRecords reads the records of --data.
-func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
-	if o.data == "" {
+// TrialRecords reads the records of --data.
+func TrialRecords(env *cli.Env, o Trial) (d TrialData, err error) {
+	if o.Data == "" {
 		if o.dataKey != "" || o.format != "" || o.encoding != "" {
 			err = errors.New("--data-key, --format and --encoding require --data")
 		}
@@ -51,16 +51,16 @@ func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
 		d.keyspaces = make(map[string][]local.Record)
 		recordOf = d.intoKeyspaces(recordOf, env.Keyspace)
 	}
-	in, err := input.Open(o.data, input.Options{Stdin: env.In, Encoding: o.encoding})
+	in, err := input.Open(o.Data, input.Options{Stdin: env.In, Encoding: o.encoding})
 	if err != nil {
 		return d, err
 	}
 	defer in.Close()
-	if d.records, err = readRecords(in, importer.Options{Format: importer.Format(o.format)}, recordOf); err != nil {
-		return d, fmt.Errorf("%s: %w", o.data, err)
+	if d.Records, err = readRecords(in, importer.Options{Format: importer.Format(o.format)}, recordOf); err != nil {
+		return d, fmt.Errorf("%s: %w", o.Data, err)
 	}
 	if o.home != "" {
-		d.records = nil
+		d.Records = nil
 	}
 	expired := int64(0)
 	for _, at := range d.expires {
@@ -69,13 +69,13 @@ func trialRecords(env *cli.Env, o trial) (d trialData, err error) {
 		}
 	}
 	if expired > 0 {
-		fmt.Fprintf(env.Err, "%s of %s has already expired and is skipped\n", output.Quantity(expired, "record"), o.data)
+		fmt.Fprintf(env.Err, "%s of %s has already expired and is skipped\n", output.Quantity(expired, "record"), o.Data)
 	}
 	return d, nil
 }
 
 // intoKeyspaces wraps recordOf so that it also adds each record that has not expired to its keyspace.
-func (d trialData) intoKeyspaces(recordOf recordMaker, defaultKeyspace string) recordMaker {
+func (d TrialData) intoKeyspaces(recordOf recordMaker, defaultKeyspace string) recordMaker {
 	return func(r importer.Record) (local.Record, error) {
 		record, err := recordOf(r)
 		name, _ := r.Text("keyspace")
@@ -117,7 +117,7 @@ func readRecords(in *input.File, o importer.Options, recordOf recordMaker) ([]lo
 
 // scanned decodes a record with a field for the key and one for the value, as "locus scan" writes them (ItemJSON). Of
 // several with the same key the last one counts, and so does its expiry.
-func (d trialData) scanned(r importer.Record) (local.Record, error) {
+func (d TrialData) scanned(r importer.Record) (local.Record, error) {
 	key, err1 := fieldBytes(r, "key")
 	value, err2 := fieldBytes(r, "value")
 	if err := cmp.Or(err1, err2); err != nil {

@@ -51,15 +51,16 @@ func functionNew(env *cli.Env) *cobra.Command {
 }
 
 // trial holds the flags of "fn test".
-type trial struct {
-	function, data, dataKey, format, encoding string
-	keys                                      keysFlag
-	group, home                               string
-	ranges                                    int
+type Trial struct {
+	Data                                string
+	function, dataKey, format, encoding string
+	keys                                keysFlag
+	group, home                         string
+	ranges                              int
 }
 
 func FunctionTest(env *cli.Env) *cobra.Command {
-	var o trial
+	var o Trial
 	c := &cobra.Command{
 		Use: "test FILE.wasm [ARG]", Short: "Run a function of a module on the records of a file, without a cluster",
 		Long: `Run a function of a module locally, without a cluster, with the same limits and capabilities as on a node. The command prints
@@ -92,7 +93,7 @@ The argument is JSON, and null if it is missing. For a function with another cod
 	f.Var(&o.keys, "key", "the key that the function is called on; repeat it for several keys")
 	f.StringVar(&o.group, "group", "", "the prefix of a group that the function is called on")
 	f.StringVar(&o.home, "home", "", "the home key of a procedure")
-	f.StringVar(&o.data, "data", "", "file of records")
+	f.StringVar(&o.Data, "data", "", "file of records")
 	f.StringVar(&o.dataKey, "data-key", "", "the fields that form a record's key, like --key of import")
 	f.StringVar(&o.format, "format", "", "csv, json or lines; default: detected from the start of the file")
 	f.StringVar(&o.encoding, "encoding", "", "character encoding of --data, for example windows-1252; default: detect UTF-8 or UTF-16")
@@ -101,7 +102,7 @@ The argument is JSON, and null if it is missing. For a function with another cod
 	return c
 }
 
-func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error {
+func tryFunction(env *cli.Env, cmd *cobra.Command, o Trial, args []string) error {
 	if o.function == "" { // files are usually named after their function
 		o.function = strings.TrimSuffix(filepath.Base(args[0]), ".wasm")
 		if strings.ContainsFunc(o.function, notInName) {
@@ -128,7 +129,7 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error
 	if len(list) == 1 {
 		key, list = list[0], nil
 	}
-	data, err := trialRecords(env, o)
+	data, err := TrialRecords(env, o)
 	if err != nil {
 		return err
 	}
@@ -144,7 +145,7 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o trial, args []string) error
 	}
 	report, err := runTrial(ctx, env, module, local.Options{
 		Function: o.function, Key: key, Keys: list, Group: group, Argument: argument,
-		Records: data.records, Expires: data.expires, Parts: o.ranges, Home: home, Keyspaces: data.keyspaces,
+		Records: data.Records, Expires: data.expires, Parts: o.ranges, Home: home, Keyspaces: data.keyspaces,
 	})
 	if err != nil {
 		printLog(env, report.Logs)

@@ -2,76 +2,16 @@ package fncmd
 
 import (
 	"bytes"
-	"maps"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/kvcmd"
-	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf/local"
 )
-
-// TestFnTestTakesScans: the records that "scan" and "get" write as JSON are those that a function is tested on, byte
-// for byte. The "key" of a binary key is only its display form.
-func TestFnTestTakesScans(t *testing.T) {
-	t.Parallel()
-	addr := locustest.New(t).Addrs()[0]
-	locus := func(in string, args ...string) string {
-		var out, errs strings.Builder
-		env := &cli.Env{Streams: cli.Streams{In: strings.NewReader(in), Out: &out, Err: &errs}}
-		env.Getenv = func(string) string { return "" }
-		root := &cobra.Command{Use: "locus"}
-		root.AddCommand(kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env))
-		require.Zero(t, env.Execute(t.Context(), env.Bind(root), append(args, "--addr", addr)), "%s", &errs)
-		return out.String()
-	}
-	want := map[string]string{
-		"visits":         "37",
-		"AT&T <a>":       `{"name":"AT&T","path":"C:\\x86"}`,
-		"tab\tbehind":    "a\tb\n",
-		`tab\x09same`:    `a\x09b`,
-		"not\xffUTF-8":   "\xff\x00",
-		"\x00\x00\x00\a": "",
-		"00ff":           "\u2028\ufffd",
-		"null":           "null",
-	}
-	for key, value := range want {
-		locus(value, "put", key, "-")
-	}
-	read := func(scan ...string) (map[string]string, string) {
-		file := locus("", scan...)
-		var errs strings.Builder
-		s := &cli.Env{Streams: cli.Streams{In: strings.NewReader(file), Err: &errs}}
-		data, err := trialRecords(s, trial{data: "-"})
-		require.NoError(t, err, scan)
-		got := map[string]string{}
-		for _, r := range data.records {
-			got[string(r.Key)] = string(r.Value)
-		}
-		return got, errs.String()
-	}
-	for _, scan := range [][]string{{"scan", "-o", "json"}, {"scan", "-o", "json", "--hex"}, {"get", "-o", "json", "visits", "not\xffUTF-8"}} {
-		wanted := maps.Clone(want)
-		if scan[0] == "get" {
-			maps.DeleteFunc(wanted, func(key, _ string) bool { return key != scan[3] && key != scan[4] })
-		}
-		got, errs := read(scan...)
-		require.Equal(t, wanted, got, scan)
-		require.Empty(t, errs)
-	}
-
-	locus("", "delete", "not\xffUTF-8") // CSV is UTF-8 as a whole
-	delete(want, "not\xffUTF-8")
-	got, errs := read("scan", "-o", "csv")
-	require.Equal(t, want, got)
-	require.Empty(t, errs)
-}
 
 // TestLogIsEscapedOnce: a node sends the control characters of a log as escapes, which are printed as they are.
 func TestLogIsEscapedOnce(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package parquetfile
 
 import (
@@ -11,14 +13,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // duckdb runs statements in a directory, and returns the lines of their results.
 func duckdb(t *testing.T, dir, sql string) []string {
 	t.Helper()
-	if _, err := exec.LookPath("duckdb"); err != nil {
-		t.Skip("duckdb is not on the PATH")
-	}
+	testflag.Program(t, "duckdb")
 	c := exec.CommandContext(t.Context(), "duckdb", "-init", os.DevNull, "-batch", "-bail", "-list", "-noheader")
 	var errs strings.Builder
 	c.Dir, c.Stdin, c.Stderr = dir, strings.NewReader(sql), &errs

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -15,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/querycmd"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // readingsFile writes records with nulls and missing fields. Group g7 has no v, and w is constant in group g6.
@@ -77,9 +79,7 @@ func requireSameCSV(t *testing.T, want, got, query string) {
 
 // TestQueriesAgreeWithDuckDB runs each query on three ranges, as it is and as a pipeline with a join that changes nothing.
 func TestQueriesAgreeWithDuckDB(t *testing.T) {
-	if _, err := exec.LookPath("duckdb"); err != nil {
-		t.Skip("duckdb is not on the PATH")
-	}
+	testflag.Program(t, "duckdb")
 	t.Parallel()
 	env, file := node(t), readingsFile(t)
 	env["LOCUS_KEYSPACE"] = "readings"
@@ -131,36 +131,25 @@ func TestQueriesAgreeWithDuckDB(t *testing.T) {
 		run("query", "-k", "out", "--select", "g, spread", "--key-order", "-o", "csv"), "--into")
 }
 
-// TestQueryWithRepeatedFlags: a flag that is given again adds to the earlier ones, as --group and --agg do.
-func TestQueryWithRepeatedFlags(t *testing.T) {
+func TestParquetOfDuckDB(t *testing.T) {
 	t.Parallel()
-	env := node(t)
-	for key, value := range map[string]string{"a": `{"g":1,"n":1}`, "b": `{"g":1,"n":2}`, "c": `{"g":2,"n":3}`, "d": `{"g":0,"n":4}`} {
-		require.Zero(t, locus(t, env, "put", key, value).code)
+	testflag.Program(t, "duckdb")
+	env, dir := node(t), t.TempDir()
+	duckdb := func(sql string) string {
+		c := exec.CommandContext(t.Context(), "duckdb", "-init", os.DevNull, "-list", "-noheader", "-c", sql)
+		c.Dir = dir
+		out, err := c.CombinedOutput()
+		require.NoError(t, err, string(out))
+		return string(out)
 	}
-	rows := func(args ...string) string {
-		return locus(t, env, append([]string{"query", "-o", "csv"}, args...)...).out
+	const rows = `(select i id, (i / 4)::decimal(9,2) price, i / 7 ratio, [{'n': x} for x in range(i % 3)] items, {'city': 'c' || nullif(i % 4, 0)} address,
+		2020 + nullif(i % 3, 0) as year, 'a/b ' || i % 2 shop from range(1000) r(i))`
+	duckdb(`copy ` + rows + ` to 'hive' (format parquet, partition_by (year, shop))`)
+	locus(t, env, "import", filepath.Join(dir, "hive")).fails(t, "try --key 'id'")
+	for _, args := range [][]string{{"import", filepath.Join(dir, "hive"), "--key", "id"}, {"export", filepath.Join(dir, "out.parquet")}} {
+		got := locus(t, env, args...)
+		require.Zero(t, got.code, got.err)
 	}
-	require.Equal(t, "n\n2\n", rows("--select", "n", "--where", "n == 2 or n == 4", "--where", "n < 4"))
-	require.Equal(t, "g,s\n2,3\n", rows("--group", "g", "--agg", "sum(n) as s", "--having", "s == 3", "--having", "count() == 1"))
-	require.Equal(t, "n\n3\n1\n2\n4\n", rows("--select", "n", "--by", "g", "--by", "n asc"))
-}
-
-func TestQueryAtATimestamp(t *testing.T) {
-	t.Parallel()
-	env := node(t)
-	require.Zero(t, locus(t, env, "put", "a", `{"n":1}`).code)
-	var first querycmd.QueryJSON
-	require.NoError(t, json.Unmarshal([]byte(locus(t, env, "query", "-o", "json").out), &first))
-	require.Zero(t, locus(t, env, "put", "a", `{"n":2}`).code)
-	for _, args := range [][]string{{"--agg", "sum(n) as n"}, {"--select", "n"}, {"--select", "n", "--by", "n"}, {"--select", "s.n as n", "--join", "default s", "--on", "key == s.key"}} {
-		args = append([]string{"query", "-o", "csv"}, args...)
-		require.Equal(t, "n\n2\n", locus(t, env, args...).out, args)
-		require.Equal(t, "n\n1\n", locus(t, env, append(args, "--at", first.Timestamp)...).out, args)
-		old := locus(t, env, append(args, "--at", "2020-01-01T00:00:00Z")...)
-		require.NotZero(t, old.code, args)
-		require.Contains(t, old.err, "the oldest timestamp that can be read is", args)
-	}
-	require.Contains(t, locus(t, env, "query", "--at", "yesterday").err, "expected a timestamp")
-	require.Contains(t, locus(t, env, "query", "--at", first.Timestamp, "--into", "x", "--into-key", "{key}").err, "--at and --into cannot be used together")
+	require.Equal(t, "1000|0|0\n", duckdb(`select count(*), count(_value), (select count(*) from (select id::text, * from `+rows+
+		` except select * exclude (_value) from 'out.parquet')) from 'out.parquet'`))
 }

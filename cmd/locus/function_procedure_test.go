@@ -1,36 +1,27 @@
-package fncmd
+package main
 
 import (
 	"os"
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/locustest"
 )
 
-const exampleGuests = "../../../../examples/guests/"
-
 // fn runs "locus fn", and returns what it has printed on both streams.
 func fn(t *testing.T, in, args string) string {
-	var out strings.Builder
-	env := &cli.Env{Streams: cli.Streams{In: strings.NewReader(in), Out: &out, Err: &out}}
-	env.Getenv = func(name string) string { return map[string]string{"LOCUS_COMPILED_DIR": t.TempDir()}[name] }
-	root := &cobra.Command{Use: "locus"}
-	root.AddCommand(FunctionCommand(env))
-	env.Execute(t.Context(), env.Bind(root), strings.Fields("fn "+args))
-	return out.String()
+	a := locusWith(t, in, nil, strings.Fields("fn "+args)...)
+	return a.out + a.err
 }
 
 func TestFnTestProcedure(t *testing.T) {
-	const test = "test " + exampleGuests + "c/checkout.wasm "
-	guide, err := os.ReadFile("../../../../docs/guide/procedures.md")
+	const test = "test " + guestModules + "c/checkout.wasm "
+	guide, err := os.ReadFile("../../docs/guide/procedures.md")
 	require.NoError(t, err)
-	printed, _, _ := strings.Cut(fn(t, "", test+"--home ann --data "+exampleGuests+"checkout.jsonl"), "fuel")
+	printed, _, _ := strings.Cut(fn(t, "", test+"--home ann --data "+guestModules+"checkout.jsonl"), "fuel")
 	require.Contains(t, string(guide), "```\n"+printed+"```")
 
 	const data = `{"key":"ann/tea","value":1}` + "\n" + `{"keyspace":"stock","key":"tea","value":1}` + "\n"
@@ -54,7 +45,7 @@ func TestFnCallProcedure(t *testing.T) {
 	}
 	put("stock", "tea", "5")
 	for _, step := range []struct{ language, want string }{{"c", "ann/1000000001"}, {"rust", "ann/1000000002"}, {"c", "sold out"}} {
-		require.Contains(t, call("register checkout "+exampleGuests+step.language+"/checkout.wasm"), "checkout")
+		require.Contains(t, call("register checkout "+guestModules+step.language+"/checkout.wasm"), "checkout")
 		put("carts", "ann/tea", "2")
 		require.Contains(t, call("call checkout -k carts --home ann --raw"), step.want)
 	}
@@ -67,6 +58,6 @@ func TestFnCallProcedure(t *testing.T) {
 	require.Contains(t, call("call checkout --home ann --dry-run"), "--home cannot be used with")
 	require.Contains(t, call("call checkout --home= --raw"), "--home is empty")
 	require.Contains(t, call("call checkout --raw"), `"checkout" is a procedure`)
-	call("register order " + exampleGuests + "c/order.wasm")
+	call("register order " + guestModules + "c/order.wasm")
 	require.Contains(t, call("call order --home ann --raw tea"), "use --key instead of --home")
 }

@@ -1,14 +1,11 @@
-package lockcmd
+package main
 
 import (
-	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
@@ -16,14 +13,12 @@ import (
 	"github.com/locuskv/locus/locustest"
 )
 
-func TestCommand(t *testing.T) {
+func TestLockCommand(t *testing.T) {
+	t.Parallel()
 	c := locustest.New(t)
 	run := func(args ...string) (int, string) {
-		var out strings.Builder
-		env := &cli.Env{Streams: cli.Streams{In: strings.NewReader("input "), Out: &out, Err: io.Discard, Getenv: func(string) string { return "" }}}
-		root := &cobra.Command{Use: "locus"}
-		root.AddCommand(Command(env))
-		return env.Execute(t.Context(), env.Bind(root), append([]string{"lock", "--addr", c.Addrs()[0]}, args...)), out.String()
+		a := locusWith(t, "input ", nil, append([]string{"lock", "--addr", c.Addrs()[0]}, args...)...)
+		return a.code, a.out
 	}
 	status, out := run("job", "--", "sh", "-c", "cat; echo $LOCUS_LOCK_TOKEN; exit 42")
 	require.Equal(t, 42, status)
