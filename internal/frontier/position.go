@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // A position is an encoded frontier (docs/internals/format.md):
@@ -35,21 +36,17 @@ func (f Frontier) Encode() []byte { return f.EncodeIn("") }
 func (f Frontier) EncodeIn(cluster string) []byte {
 	out := []byte{formatPlain}
 	if cluster != "" {
-		out = appendBytes([]byte{formatOfCluster}, []byte(cluster))
+		out = wire.AppendBytes([]byte{formatOfCluster}, []byte(cluster))
 	}
-	out = appendBytes(out, f[0].Span.Start)
+	out = wire.AppendBytes(out, f[0].Span.Start)
 	for _, p := range f {
 		existing := byte(0)
 		if p.Existing {
 			existing = 1
 		}
-		out = appendBytes(binary.BigEndian.AppendUint64(append(out, existing), uint64(p.Done)), p.Span.End)
+		out = wire.AppendBytes(binary.BigEndian.AppendUint64(append(out, existing), uint64(p.Done)), p.Span.End)
 	}
 	return binary.BigEndian.AppendUint32(out, crc32.Checksum(out, castagnoli))
-}
-
-func appendBytes(dst, b []byte) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }
 
 // Decode decodes a position. The keys of the result point into it.
@@ -64,39 +61,29 @@ func DecodeIn(position []byte) (f Frontier, cluster string, err error) {
 	if n < 1 || crc32.Checksum(position[:n], castagnoli) != binary.BigEndian.Uint32(position[n:]) {
 		return nil, "", ErrDamaged
 	}
-	rest := position[1:n]
-	switch position[0] {
+	r := wire.NewReader(position[:n], ErrDamaged)
+	switch r.Byte() {
 	case formatPlain:
 	case formatOfCluster:
-		var id []byte
-		id, rest, _ = cutBytes(rest) // a failure leaves nothing, which the next field notices
-		cluster = string(id)
+		cluster = string(r.Bytes())
 	default:
 		return nil, "", ErrNewer
 	}
-	start, rest, ok := cutBytes(rest)
-	for ok && len(rest) > 9 && rest[0] <= 1 && start != nil {
-		p := Piece{Span: keys.Span{Start: start}, Existing: rest[0] == 1, Done: hlc.Timestamp(binary.BigEndian.Uint64(rest[1:]))}
-		p.Span.End, rest, ok = cutBytes(rest[9:])
-		ok = ok && !p.Span.Empty() && p.Done != 0
-		f, start = f.Append(p), p.Span.End
+	for start := r.Bytes(); r.Len() > 0; {
+		existing, done, end := r.Byte(), r.Uint64(), r.Bytes()
+		if len(end) == 0 {
+			end = nil
+		}
+		p := Piece{Span: keys.Span{Start: start, End: end}, Existing: existing == 1, Done: hlc.Timestamp(done)}
+		if len(start) == 0 || existing > 1 || p.Span.Empty() || p.Done == 0 {
+			r.Fail()
+		}
+		f, start = f.Append(p), end
 	}
-	if !ok || len(rest) > 0 || len(f) == 0 {
+	if r.Failed() || len(f) == 0 {
 		return nil, "", ErrDamaged
 	}
 	return f, cluster, nil
-}
-
-// cutBytes reads what appendBytes has written. An empty field is nil.
-func cutBytes(b []byte) (field, rest []byte, ok bool) {
-	size, n := binary.Uvarint(b)
-	if n <= 0 || size > uint64(len(b)-n) {
-		return nil, nil, false
-	}
-	if size == 0 {
-		return nil, b[n:], true
-	}
-	return b[n : n+int(size)], b[n+int(size):], true
 }
 
 // Coarser returns a frontier with half as many pieces. Neighbours share the lower timestamp, so whoever goes on from it reads

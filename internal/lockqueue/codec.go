@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // format is the first byte of a stored Queue. The encoding is binary because every request decodes and encodes all
@@ -20,9 +21,9 @@ func (q *Queue) Encode() []byte {
 	b = binary.AppendUvarint(b, q.LastToken)
 	for i := range q.Entries {
 		e := &q.Entries[i]
-		b = append(binary.AppendUvarint(b, uint64(len(e.Owner))), e.Owner...)
+		b = wire.AppendBytes(b, e.Owner)
 		b = binary.AppendUvarint(binary.AppendUvarint(b, e.Number), uint64(e.Expires))
-		b = append(binary.AppendUvarint(b, uint64(len(e.Value))), e.Value...)
+		b = wire.AppendBytes(b, e.Value)
 	}
 	return b
 }
@@ -32,49 +33,25 @@ func Decode(record []byte) (q Queue, err error) {
 	if len(record) == 0 {
 		return q, nil
 	}
-	d := decoder{record: record, text: string(record), at: 1, failed: record[0] != format}
-	q.LastToken = d.number()
+	r := wire.NewReader(record, errMalformed)
+	if r.Byte() != format {
+		r.Fail()
+	}
+	q.LastToken = r.Uvarint()
 	q.Entries = make([]Entry, 0, len(record)/24+1)
-	for !d.failed && d.at < len(record) {
-		e := Entry{Ticket: Ticket{Owner: d.string(), Number: d.number()}, Expires: hlc.Timestamp(d.number())}
-		if value := d.string(); value != "" {
-			e.Value = []byte(value)
-		}
+	text := string(record) // the owners share one copy of the record
+	for r.Len() > 0 {
+		n := len(r.Bytes())
+		owner := text[r.Offset()-n : r.Offset()]
+		e := Entry{Ticket: Ticket{Owner: owner, Number: r.Uvarint()}, Expires: hlc.Timestamp(r.Uvarint())}
+		e.Value = append(e.Value, r.Bytes()...)
 		q.Entries = append(q.Entries, e)
 	}
-	if d.failed {
-		return Queue{}, errMalformed
+	if r.Failed() {
+		return Queue{}, r.Err()
 	}
 	if len(q.Entries) > 0 {
 		q.Entries[0].Token = q.LastToken
 	}
 	return q, nil
-}
-
-// decoder reads a record. Its strings share one copy of the record.
-type decoder struct {
-	record []byte
-	text   string
-	at     int
-	failed bool
-}
-
-func (d *decoder) number() uint64 {
-	u, n := binary.Uvarint(d.record[d.at:])
-	if n <= 0 {
-		d.failed = true
-		return 0
-	}
-	d.at += n
-	return u
-}
-
-func (d *decoder) string() string {
-	n := d.number()
-	if n > uint64(len(d.text)-d.at) {
-		d.failed = true
-		return ""
-	}
-	d.at += int(n)
-	return d.text[d.at-int(n) : d.at]
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // Function is the name of the built-in function that runs a Request on a group.
@@ -61,80 +62,44 @@ func (r *Request) Encode() []byte {
 	}
 	b = binary.AppendUvarint(b, uint64(len(r.Watched)))
 	for _, w := range r.Watched {
-		b = binary.LittleEndian.AppendUint64(appendBytes(b, w.Key), w.Written)
+		b = binary.LittleEndian.AppendUint64(wire.AppendBytes(b, w.Key), w.Written)
 	}
 	b = binary.AppendUvarint(b, uint64(len(r.Commands)))
 	for _, args := range r.Commands {
 		b = binary.AppendUvarint(b, uint64(len(args)))
 		for _, arg := range args {
-			b = appendBytes(b, arg)
+			b = wire.AppendBytes(b, arg)
 		}
 	}
 	return b
 }
-
-func appendBytes(b, s []byte) []byte { return append(binary.AppendUvarint(b, uint64(len(s))), s...) }
 
 // DecodeRequest decodes a request, which shares the bytes of b.
 func DecodeRequest(b []byte) (r Request, err error) {
 	if len(b) > MaxRequestBytes {
 		return r, Error(fmt.Sprintf("ERR the commands have %d bytes, and the limit is %d", len(b), MaxRequestBytes))
 	}
-	d := decoder{rest: b}
-	flags := d.take(1)
-	if d.bad || flags[0]&^flagV3 != 0 {
+	d := wire.NewReader(b, ErrRequest)
+	flags := d.Byte()
+	if flags&^flagV3 != 0 {
 		return r, ErrRequest
 	}
-	r.V3 = flags[0]&flagV3 != 0
-	for range d.count() {
-		w := Watched{Key: d.bytes()}
-		if at := d.take(8); !d.bad {
-			w.Written = binary.LittleEndian.Uint64(at)
-		}
-		r.Watched = append(r.Watched, w)
+	r.V3 = flags&flagV3 != 0
+	for range d.Count(1) {
+		r.Watched = append(r.Watched, Watched{Key: d.Bytes(), Written: d.LittleUint64()})
 	}
-	for range d.count() {
-		n := d.count()
-		args := make([][]byte, n)
+	for range d.Count(1) {
+		args := make([][]byte, d.Count(1))
 		for i := range args {
-			args[i] = d.bytes()
+			args[i] = d.Bytes()
 		}
 		r.Commands = append(r.Commands, args)
 	}
-	if d.bad || len(d.rest) > 0 {
+	if !d.Done() {
 		return Request{}, ErrRequest
 	}
 	return r, nil
 }
-
-// decoder reads a request. After the first fault, bad is set and everything is empty.
-type decoder struct {
-	rest []byte
-	bad  bool
-}
-
-func (d *decoder) take(n uint64) []byte {
-	if n > uint64(len(d.rest)) {
-		d.bad, d.rest = true, nil
-		return nil
-	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
-	return b
-}
-
-// count reads the length of a list or a byte string. Each element takes at least a byte, which bounds the memory for it.
-func (d *decoder) count() uint64 {
-	n, size := binary.Uvarint(d.rest)
-	if size <= 0 || n > uint64(len(d.rest)-size) {
-		d.bad, d.rest = true, nil
-		return 0
-	}
-	d.rest = d.rest[size:]
-	return n
-}
-
-func (d *decoder) bytes() []byte { return d.take(d.count()) }
 
 // Run runs the commands of a request one after another. A command that fails with an Error has this as its answer, and the
 // others go on. Any other error ends all, and so does a value that is too long only for Locus: the caller must undo what was
@@ -164,7 +129,7 @@ func Run(tx Tx, r *Request) ([]byte, error) {
 			}
 			a.Fail(own)
 		}
-		result = appendBytes(result, a.Bytes)
+		result = wire.AppendBytes(result, a.Bytes)
 	}
 	if len(r.Commands) == 0 {
 		result = append(result, 0) // not empty, which means that a watched key has changed
@@ -187,17 +152,19 @@ func runOne(tx Tx, args [][]byte, a *Answer) error {
 	return op(tx, a)
 }
 
+var errAnswers = errors.New("redis: a node answered with something other than the results of the commands")
+
 // Answers returns the answers in a result of Run, one for each command. ok is false if a watched key had changed.
 func Answers(result []byte, commands int) (answers [][]byte, ok bool, err error) {
 	if len(result) == 0 {
 		return nil, false, nil
 	}
-	d := decoder{rest: result}
+	d := wire.NewReader(result, errAnswers)
 	for range max(commands, 1) {
-		answers = append(answers, d.bytes())
+		answers = append(answers, d.Bytes())
 	}
-	if d.bad || len(d.rest) > 0 {
-		return nil, false, errors.New("redis: a node answered with something other than the results of the commands")
+	if !d.Done() {
+		return nil, false, errAnswers
 	}
 	return answers[:commands], true, nil
 }

@@ -247,7 +247,7 @@ var mutations = []mutant{
 		{"apply.go", "\t\tw := &be.Records[i]\n", "\t\tif a.s.opts.Gate.Need(version.Records) != nil {\n\t\t\tbreak\n\t\t}\n\t\tw := &be.Records[i]\n"},
 	}},
 	{name: "an unknown section is skipped (R5)", byHand: "internal/entry TestUnknownContentIsRefused", edits: []edit{
-		{"internal/entry/sections.go", "\t\t\td.failWith(&UnknownEntryError{What: \"section\", Number: tag})\n\t\t\treturn\n", "\t\t\tcontinue\n"},
+		{"internal/entry/sections.go", "\t\t\td.FailWith(&UnknownEntryError{What: \"section\", Number: tag})\n\t\t\treturn\n", "\t\t\tcontinue\n"},
 	}},
 	// The test of the cache puts a write exactly between a reader's look and its result.
 	{name: "a reader of cells begins to watch writes after it has read (K2)", byHand: "scancache TestK2AWriteDuringTheRun", edits: []edit{

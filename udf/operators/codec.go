@@ -10,6 +10,7 @@ import (
 	"github.com/axiomhq/hyperloglog"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // The encoding of an accumulator is: version | records | matched | mistyped... | number of groups | groups...
@@ -41,7 +42,7 @@ func (a *accumulator) Encode() ([]byte, error) {
 	slices.SortFunc(sorted, func(x, y *group) int { return strings.Compare(x.key, y.key) })
 	for _, g := range sorted {
 		var err error
-		if dst, err = a.plan.appendGroup(appendText(dst, g.key), g); err != nil {
+		if dst, err = a.plan.appendGroup(wire.AppendBytes(dst, g.key), g); err != nil {
 			return nil, err
 		}
 		if len(dst) > MaxEncoded {
@@ -63,10 +64,6 @@ func (p *plan) appendGroup(dst []byte, g *group) (_ []byte, err error) {
 		}
 	}
 	return dst, nil
-}
-
-func appendText[T ~string | ~[]byte](dst []byte, s T) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
 }
 
 func appendFloat(dst []byte, f float64) []byte {
@@ -104,7 +101,7 @@ func (c *cell) append(dst []byte, f features) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		dst = appendText(binary.AppendUvarint(dst, uint64(c.distinct.charged)), b)
+		dst = wire.AppendBytes(binary.AppendUvarint(dst, uint64(c.distinct.charged)), b)
 	}
 	return dst, nil
 }
@@ -190,97 +187,51 @@ type errDamaged struct{}
 func (errDamaged) Error() string { return "locus.query: an accumulator can't be read" }
 
 // decoder decodes an accumulator. After its first failure all methods return zero values.
-type decoder struct {
-	b   []byte
-	bad bool
-}
+type decoder struct{ wire.Reader }
 
-func (d *decoder) fail() { d.b, d.bad = nil, true }
+func newDecoder(b []byte) *decoder { return &decoder{wire.NewReader(b, errDamaged{})} }
 
-func (d *decoder) uint() uint64 {
-	x, n := binary.Uvarint(d.b)
-	if n <= 0 {
-		d.fail()
-		return 0
-	}
-	d.b = d.b[n:]
-	return x
-}
-
-func (d *decoder) int() int64 {
-	x, n := binary.Varint(d.b)
-	if n <= 0 {
-		d.fail()
-		return 0
-	}
-	d.b = d.b[n:]
-	return x
-}
-
-func (d *decoder) bytes(n uint64) []byte {
-	if n > uint64(len(d.b)) {
-		d.fail()
-		return nil
-	}
-	b := d.b[:n:n]
-	d.b = d.b[n:]
-	return b
-}
-
-func (d *decoder) text() []byte { return d.bytes(d.uint()) }
-
-func (d *decoder) byte() byte {
-	if b := d.bytes(1); len(b) == 1 {
-		return b[0]
-	}
-	return 0
-}
-
-func (d *decoder) float() float64 {
-	if b := d.bytes(8); len(b) == 8 {
-		return math.Float64frombits(binary.LittleEndian.Uint64(b)) // may be NaN, if a sum overflowed
-	}
-	return 0
-}
+// float decodes a number that appendFloat encoded. It may be NaN, if a sum overflowed.
+func (d *decoder) float() float64 { return math.Float64frombits(d.LittleUint64()) }
 
 // value decodes a value that appendValue encoded. Its text aliases the encoding.
 func (d *decoder) value() value {
-	switch k := kind(d.byte()); k {
+	switch k := kind(d.Byte()); k {
 	case kindNull:
 		return null
 	case kindBool:
-		return boolean(d.byte() != 0)
+		return boolean(d.Byte() != 0)
 	case kindInt:
-		return integer(d.int())
+		return integer(d.Varint())
 	case kindFloat:
 		if v := number(d.float()); v.kind != kindNull {
 			return v
 		}
 	case kindText:
-		return textOf(d.text())
+		return textOf(d.Bytes())
 	}
-	d.fail()
+	d.Fail()
 	return null
 }
 
 // merge decodes an accumulator and adds it to this one.
 func (a *accumulator) merge(encoded []byte) error {
-	d := &decoder{b: encoded}
-	version := d.byte()
+	d := newDecoder(encoded)
+	version := d.Byte()
 	if version != encodingVersion && (version != encodingNotes || a.notes == nil) {
 		return errDamaged{}
 	}
-	a.records += d.uint()
-	a.matched += d.uint()
+	a.records += d.Uvarint()
+	a.matched += d.Uvarint()
 	for i := range a.mistyped {
-		a.mistyped[i] += d.uint()
+		a.mistyped[i] += d.Uvarint()
 	}
-	n := d.uint()
+	n := d.Uvarint()
 	if n > MaxGroups {
 		return errDamaged{}
 	}
-	for ; n > 0 && !d.bad; n-- {
-		key := d.text()
+	for ; n > 0 && !d.Failed(); n-- {
+		key := d.Bytes()
 		if !a.plan.isKey(key) {
 			return errDamaged{}
 		}
@@ -293,13 +244,13 @@ func (a *accumulator) merge(encoded []byte) error {
 	}
 	if version == encodingNotes {
 		o := newNotes(a.plan)
-		if o.read(d); !d.bad {
+		if o.read(d); !d.Failed() {
 			a.notes.merge(o)
 		}
 	} else if a.notes != nil {
 		a.notes.partial = true
 	}
-	if d.bad || len(d.b) > 0 {
+	if !d.Done() {
 		return errDamaged{}
 	}
 	return nil
@@ -307,15 +258,15 @@ func (a *accumulator) merge(encoded []byte) error {
 
 // isKey reports whether key is a valid encoding of the values of the plan's groups.
 func (p *plan) isKey(key []byte) bool {
-	d := &decoder{b: key}
+	d := newDecoder(key)
 	for range p.groups {
 		d.value()
 	}
-	return !d.bad && len(d.b) == 0
+	return d.Done()
 }
 
 func (a *accumulator) mergeGroup(d *decoder, g *group) error {
-	g.rows += d.uint()
+	g.rows += d.Uvarint()
 	for i := range g.cells {
 		if err := a.mergeCell(d, &g.cells[i], a.plan.arguments[i].features); err != nil {
 			return err
@@ -325,7 +276,7 @@ func (a *accumulator) mergeGroup(d *decoder, g *group) error {
 }
 
 func (a *accumulator) mergeCell(d *decoder, c *cell, f features) error {
-	o := cell{values: d.uint()}
+	o := cell{values: d.Uvarint()}
 	if f&featNumbers != 0 {
 		o.numbers.read(d)
 	}
@@ -356,12 +307,12 @@ func (a *accumulator) mergeCell(d *decoder, c *cell, f features) error {
 		c.pairs.read(d)
 	}
 	if f&featDistinct != 0 {
-		o.distinct = &distinct{charged: int(min(d.uint(), maxDistinctSize)), sketch: new(hyperloglog.Sketch)}
-		if b := d.text(); !d.bad && !readDistinct(o.distinct.sketch, b) {
+		o.distinct = &distinct{charged: int(min(d.Uvarint(), maxDistinctSize)), sketch: new(hyperloglog.Sketch)}
+		if b := d.Bytes(); !d.Failed() && !readDistinct(o.distinct.sketch, b) {
 			return errDamaged{}
 		}
 	}
-	if d.bad {
+	if d.Failed() {
 		return errDamaged{}
 	}
 	grown, err := c.merge(&o)
@@ -377,17 +328,17 @@ func readDistinct(s *hyperloglog.Sketch, b []byte) (ok bool) {
 }
 
 func (n *numbers) read(d *decoder) {
-	n.ints = d.uint()
-	low, top := d.uint(), d.uint()
-	n.hi = uint64(d.int())
+	n.ints = d.Uvarint()
+	low, top := d.Uvarint(), d.Uvarint()
+	n.hi = uint64(d.Varint())
 	n.lo = (low^uint64(int64(n.hi)>>63))>>1 | top<<63
-	if n.floats = d.uint(); n.floats > 0 {
+	if n.floats = d.Uvarint(); n.floats > 0 {
 		n.sum, n.carry = d.float(), d.float()
 	}
 }
 
 func (s *squares) read(d *decoder) {
-	s.lo, s.mid, s.hi, s.n = d.uint(), d.uint(), d.uint(), d.uint()
+	s.lo, s.mid, s.hi, s.n = d.Uvarint(), d.Uvarint(), d.Uvarint(), d.Uvarint()
 	if s.n > 0 {
 		s.mean, s.m2 = d.float(), d.float()
 	}
@@ -395,22 +346,22 @@ func (s *squares) read(d *decoder) {
 
 // read adds an encoded sketch, and returns by how many bytes the memory grew.
 func (q *quantiles) read(d *decoder) (grown int) {
-	q.floats = d.byte() != 0 || q.floats
-	q.zero += d.uint()
+	q.floats = d.Byte() != 0 || q.floats
+	q.zero += d.Uvarint()
 	return q.negative.read(d) + q.positive.read(d)
 }
 
 func (b *bins) read(d *decoder) (grown int) {
-	used, first, last := d.uint(), 0, 0
+	used, first, last := d.Uvarint(), 0, 0
 	ahead := *d // to find the last bin first, so that memory is allocated once
 	for i := range used {
 		step, n := ahead.bin()
-		if ahead.bad || n == 0 || i > 0 && step <= 0 || step < -1<<20 || step > 1<<20 {
-			d.fail()
+		if ahead.Failed() || n == 0 || i > 0 && step <= 0 || step < -1<<20 || step > 1<<20 {
+			d.Fail()
 			return 0
 		}
 		if last += int(step); last < firstBin || last > lastBin {
-			d.fail()
+			d.Fail()
 			return 0
 		}
 		if i == 0 {
@@ -432,9 +383,9 @@ func (b *bins) read(d *decoder) (grown int) {
 
 // bin decodes the distance and the count of a bin. Mostly the distance is positive, and both take one byte.
 func (d *decoder) bin() (step int64, n uint64) {
-	if b := d.b; len(b) >= 2 && b[0]&0x81|b[1]&0x80 == 0 {
-		d.b = b[2:]
+	if b := d.Rest(); len(b) >= 2 && b[0]&0x81|b[1]&0x80 == 0 {
+		d.Take(2)
 		return int64(b[0] >> 1), uint64(b[1])
 	}
-	return d.int(), d.uint()
+	return d.Varint(), d.Uvarint()
 }

@@ -66,7 +66,7 @@ func (p *pairs) append(dst []byte) []byte {
 
 // read adds encoded pairs.
 func (p *pairs) read(d *decoder) {
-	p.merge(pairs{d.uint(), d.float(), d.float(), d.float(), d.float(), d.float()})
+	p.merge(pairs{d.Uvarint(), d.float(), d.float(), d.float(), d.float(), d.float()})
 }
 
 // addPairs adds the rows in which both expressions of an argument are numbers.

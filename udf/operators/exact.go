@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // tally counts each different value. Values that it does not find are appended, and sorted in whenever the list has
@@ -188,7 +190,7 @@ func (e *exact) append(dst []byte, f features) []byte {
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(e.texts.list)))
 	for _, c := range e.texts.list {
-		dst = appendText(dst, c.value)
+		dst = wire.AppendBytes(dst, c.value)
 	}
 	return dst
 }
@@ -199,19 +201,19 @@ func (e *exact) read(d *decoder, f features) (grown int) {
 		if f&featExactQuantiles == 0 {
 			return 1
 		}
-		return d.uint()
+		return d.Uvarint()
 	}
-	e.truths |= d.byte() & 3
-	for n, x := d.uint(), int64(0); n > 0 && !d.bad; n-- {
-		x += d.int()
+	e.truths |= d.Byte() & 3
+	for n, x := d.Uvarint(), int64(0); n > 0 && !d.Failed(); n-- {
+		x += d.Varint()
 		grown += e.ints.add(x, count())
 	}
-	for n := d.uint(); n > 0 && !d.bad; n-- {
+	for n := d.Uvarint(); n > 0 && !d.Failed(); n-- {
 		x := d.float()
 		grown += e.floats.add(x, count())
 	}
-	for n := d.uint(); n > 0 && !d.bad; n-- {
-		grown += e.texts.add(stringOf(d.text()), 1)
+	for n := d.Uvarint(); n > 0 && !d.Failed(); n-- {
+		grown += e.texts.add(stringOf(d.Bytes()), 1)
 	}
 	return grown
 }

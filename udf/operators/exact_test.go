@@ -47,8 +47,8 @@ func TestExactValuesInPipelines(t *testing.T) {
 		p, err := NewPipeline(pipelineOf(Query{Aggregates: []string{"exact_distinct(value), count()"}}))
 		require.NoError(t, err)
 		groups := p.NewGroups(func(_, value []byte) error {
-			d := decoder{b: value}
-			cells = fmt.Sprintf("%s %s", d.text(), d.text())
+			d := newDecoder(value)
+			cells = fmt.Sprintf("%s %s", d.Bytes(), d.Bytes())
 			return nil
 		})
 		scan := p.NewScan(nil, 8<<20, func(key, value []byte) error {

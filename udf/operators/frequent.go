@@ -114,7 +114,7 @@ func (q *frequent) reduce() (grown int) {
 func (q *frequent) top(k int) topValues {
 	list := make([]frequency, len(q.counters))
 	for i, c := range q.counters {
-		d := &decoder{b: []byte(c.value)}
+		d := newDecoder([]byte(c.value))
 		list[i] = frequency{d.value(), c.n}
 	}
 	slices.SortFunc(list, func(a, b frequency) int { return cmp.Or(cmp.Compare(b.n, a.n), compareValues(a.value, b.value)) })
@@ -159,18 +159,18 @@ func (q *frequent) append(dst []byte) []byte {
 
 // read decodes what append encoded. It refuses counters that are invalid, out of order, or too many.
 func (q *frequent) read(d *decoder) {
-	q.lost = d.uint()
-	n := d.uint()
+	q.lost = d.Uvarint()
+	n := d.Uvarint()
 	if n > frequentRoom {
-		d.fail()
+		d.Fail()
 		return
 	}
-	for before := ""; n > 0 && !d.bad; n-- {
+	for before := ""; n > 0 && !d.Failed(); n-- {
 		v := d.value()
 		q.buf = appendValue(q.buf[:0], v.normal())
-		value, count := string(q.buf), d.uint()
-		if d.bad || !v.isScalar() || value <= before {
-			d.fail()
+		value, count := string(q.buf), d.Uvarint()
+		if d.Failed() || !v.isScalar() || value <= before {
+			d.Fail()
 			return
 		}
 		q.counters = append(q.counters, counter{value, count})

@@ -97,11 +97,11 @@ func joined(t *testing.T, r *rand.Rand, parts []*frequent) *frequent {
 // decoded returns a summary after it has been encoded and decoded, ready for more values.
 func decoded(t *testing.T, q *frequent) *frequent {
 	t.Helper()
-	d := &decoder{b: q.append(nil)}
+	d := newDecoder(q.append(nil))
 	read, out := new(frequent), newFrequent()
 	read.read(d)
-	require.False(t, d.bad)
-	require.Empty(t, d.b)
+	require.False(t, d.Failed())
+	require.Empty(t, d.Rest())
 	out.merge(read)
 	return out
 }
@@ -265,18 +265,18 @@ func FuzzFrequent(f *testing.F) {
 	f.Add(encoded)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var q, again frequent
-		d := &decoder{b: b}
-		if q.read(d); d.bad {
+		d := newDecoder(b)
+		if q.read(d); d.Failed() {
 			return
 		}
 		once := q.append(nil)
-		d = &decoder{b: once}
+		d = newDecoder(once)
 		again.read(d)
-		require.False(t, d.bad)
-		require.Empty(t, d.b)
+		require.False(t, d.Failed())
+		require.Empty(t, d.Rest())
 		require.Equal(t, once, again.append(nil))
 		into := newFrequent()
-		d = &decoder{b: encoded}
+		d = newDecoder(encoded)
 		var other frequent
 		other.read(d)
 		into.merge(&other)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // MaxJoins bounds the joins of a pipeline.
@@ -223,7 +224,7 @@ type Kinds []byte
 
 // add adds the classes in the key of a row.
 func (k Kinds) add(key []byte) {
-	d := decoder{b: key}
+	d := newDecoder(key)
 	for i := range k {
 		k[i] |= 1 << d.value().kind.class()
 	}
@@ -248,14 +249,14 @@ func TableSize(rows, size uint64) uint64 { return size + 4*rows }
 func (t *Table) Add(key, value []byte) {
 	t.kinds.add(key)
 	t.starts = append(t.starts, uint32(len(t.rows)))
-	t.rows = append(appendText(t.rows, key), value...)
+	t.rows = append(wire.AppendBytes(t.rows, key), value...)
 }
 
 // search returns the position of the first row whose key is not less than key.
 func (t *Table) search(key []byte) int {
 	return sort.Search(len(t.starts), func(i int) bool {
-		d := decoder{b: t.rows[t.starts[i]:]}
-		return bytes.Compare(d.text(), key) >= 0
+		d := newDecoder(t.rows[t.starts[i]:])
+		return bytes.Compare(d.Bytes(), key) >= 0
 	})
 }
 
@@ -279,9 +280,9 @@ func (t *Table) partner(i int, key []byte) (row []byte, found bool) {
 	if i+1 < len(t.starts) {
 		end = int(t.starts[i+1])
 	}
-	d := decoder{b: t.rows[t.starts[i]:end]}
-	found = bytes.Equal(d.text(), key)
-	return d.b, found
+	d := newDecoder(t.rows[t.starts[i]:end])
+	found = bytes.Equal(d.Bytes(), key)
+	return d.Rest(), found
 }
 
 // joinValue returns what an equality of a join compares; null if nothing is equal to it. An integer beyond 64 bits becomes its

@@ -9,6 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // Segment describes the joins that one stage does. The shuffled joins divide a pipeline's joins into segments. A stage
@@ -63,7 +64,7 @@ func (s *Scan) emitProbe(f *frame, join int) error {
 	}
 	s.value = append(s.value[:0], asByte(exact))
 	if s.position != nil {
-		s.value = appendText(s.value, s.nextPosition())
+		s.value = wire.AppendBytes(s.value, s.nextPosition())
 	}
 	fields := len(s.value)
 	for i := range s.p.plan.inputs.fields {
@@ -143,20 +144,20 @@ func (m *Merge) Run(ctx context.Context, probes Rows) (summary []byte, _ error) 
 
 // decode makes a probe the current record. It is the inverse of emitProbe.
 func (m *Merge) decode(probe []byte) (exact bool, _ error) {
-	s, d := m.scan, decoder{b: probe}
-	exact = d.byte() != 0
+	s, d := m.scan, newDecoder(probe)
+	exact = d.Byte() != 0
 	if !s.p.Sorted() {
-		s.position, s.numbered = append(s.position[:0], d.text()...), 0
+		s.position, s.numbered = append(s.position[:0], d.Bytes()...), 0
 	}
 	for i := range m.own {
 		m.own[i] = d.field()
 	}
 	for i := range m.join {
-		if s.partners[i] = nil; d.byte() != 0 {
-			s.decodePartner(&d, i)
+		if s.partners[i] = nil; d.Byte() != 0 {
+			s.decodePartner(d, i)
 		}
 	}
-	if d.bad || len(d.b) > 0 {
+	if !d.Done() {
 		return false, errDamaged{}
 	}
 	return exact, nil
@@ -182,8 +183,8 @@ func (c *sideCursor) each(key []byte, f func(row []byte) error) error {
 		}
 	}
 	if c.rows != nil {
-		for d := (decoder{b: c.held}); len(d.b) > 0; {
-			if err := f(d.text()); err != nil {
+		for d := newDecoder(c.held); d.Len() > 0; {
+			if err := f(d.Bytes()); err != nil {
 				return err
 			}
 		}
@@ -212,7 +213,7 @@ func (c *sideCursor) seek(key []byte) error {
 			c.rows = nil
 			return nil
 		}
-		c.held = appendText(c.held, c.rows.Value())
+		c.held = wire.AppendBytes(c.held, c.rows.Value())
 	}
 	return c.rows.Err()
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // joining is the state with which a scan pairs its records with their partners.
@@ -59,7 +60,7 @@ func (s *Scan) emitPartner(f *frame) error {
 	}
 	a.matched++
 	if s.kinds == nil {
-		s.value = append(appendText(s.value, f.single(s.joined.key).text), f.single(s.joined.value).text...)
+		s.value = append(wire.AppendBytes(s.value, f.single(s.joined.key).text), f.single(s.joined.value).text...)
 		return s.emit(s.key, s.value)
 	}
 	s.kinds.add(s.key)
@@ -111,11 +112,11 @@ func (s *Scan) match(ctx context.Context, f *frame, join int, row []byte, exact 
 	if s.pairs++; s.pairs%1024 == 0 && ctx.Err() != nil { // one record may have millions of partners
 		return false, ctx.Err()
 	}
-	d := decoder{b: row}
+	d := newDecoder(row)
 	if e := s.extractors[join]; e != nil {
-		key := d.text()
-		s.partners[join] = e.Extract(key, d.b)
-	} else if s.decodePartner(&d, join); d.bad {
+		key := d.Bytes()
+		s.partners[join] = e.Extract(key, d.Rest())
+	} else if s.decodePartner(d, join); d.Failed() {
 		return false, errDamaged{}
 	}
 	if !exact {
@@ -159,7 +160,7 @@ func appendField(dst []byte, v columns.Value) []byte {
 	dst = append(dst, byte(v.Kind))
 	switch {
 	case v.Kind.HasText():
-		return appendText(dst, v.Text)
+		return wire.AppendBytes(dst, v.Text)
 	case v.Kind == columns.Float:
 		return binary.LittleEndian.AppendUint64(dst, uint64(v.Word))
 	case v.Kind == columns.Int, v.Kind == columns.Bool:
@@ -170,16 +171,16 @@ func appendField(dst []byte, v columns.Value) []byte {
 
 // field decodes the value of a field. Its text aliases the encoding.
 func (d *decoder) field() columns.Value {
-	v := columns.Value{Kind: columns.Kind(d.byte())}
+	v := columns.Value{Kind: columns.Kind(d.Byte())}
 	switch {
 	case v.Kind.HasText():
-		v.Text = d.text()
+		v.Text = d.Bytes()
 	case v.Kind == columns.Float:
-		if b := d.bytes(8); b != nil {
+		if b := d.Take(8); b != nil {
 			v.Word = int64(binary.LittleEndian.Uint64(b))
 		}
 	case v.Kind == columns.Int, v.Kind == columns.Bool:
-		v.Word = d.int()
+		v.Word = d.Varint()
 	}
 	return v
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // Bounds on the notes of a query.
@@ -229,30 +230,30 @@ func (n *notes) append(dst []byte) []byte {
 	for i, found := range n.found {
 		dst = append(dst, asByte(found))
 		if !found {
-			dst = appendText(append(dst, byte(n.nearest[i].rank)), n.nearest[i].name)
+			dst = wire.AppendBytes(append(dst, byte(n.nearest[i].rank)), n.nearest[i].name)
 		}
 	}
 	for _, clash := range n.clashes {
 		dst = append(dst, asByte(clash))
 	}
 	for _, reason := range n.reasons {
-		dst = appendText(dst, reason)
+		dst = wire.AppendBytes(dst, reason)
 	}
 	return dst
 }
 
 func (n *notes) read(d *decoder) {
-	n.partial = d.byte() != 0
+	n.partial = d.Byte() != 0
 	for i := range n.found {
-		if n.found[i] = d.byte() != 0; !n.found[i] {
-			n.nearest[i] = nearest{rank: int(d.byte()), name: string(d.text())}
+		if n.found[i] = d.Byte() != 0; !n.found[i] {
+			n.nearest[i] = nearest{rank: int(d.Byte()), name: string(d.Bytes())}
 		}
 	}
 	for i := range n.clashes {
-		n.clashes[i] = d.byte() != 0
+		n.clashes[i] = d.Byte() != 0
 	}
 	for i := range n.reasons {
-		n.reasons[i] = string(d.text())
+		n.reasons[i] = string(d.Bytes())
 	}
 }
 

@@ -37,11 +37,11 @@ func TestWideNumbers(t *testing.T) {
 		require.Zero(t, sum.Cmp(n[0].intSum()), "%s is not %s", n[0].intSum(), sum)
 		require.Zero(t, square.Cmp(s[0].intSum()))
 		var again numbers
-		d := &decoder{b: n[0].append(nil)}
+		d := newDecoder(n[0].append(nil))
 		again.read(d)
-		require.False(t, d.bad)
+		require.False(t, d.Failed())
 		require.Equal(t, n[0], again)
-		wide := &decoder{b: s[0].append(nil)}
+		wide := newDecoder(s[0].append(nil))
 		var back squares
 		back.read(wide)
 		require.Equal(t, s[0], back)

@@ -56,13 +56,13 @@ func wrapped(f float64) int64 {
 
 // ordered decodes a value that appendOrdered has encoded. Its text may alias the encoding.
 func (d *decoder) ordered() value {
-	switch kind(d.byte()) {
+	switch kind(d.Byte()) {
 	case kindNull:
 		return null
 	case kindBool:
-		return boolean(d.byte() != 0)
+		return boolean(d.Byte() != 0)
 	case kindFloat:
-		if b := d.bytes(10); b != nil {
+		if b := d.Take(10); b != nil {
 			bits, rest := binary.BigEndian.Uint64(b), int64(binary.BigEndian.Uint16(b[8:]))+math.MinInt16
 			f := math.Float64frombits(bits ^ (uint64(int64(^bits)>>63) | signBit))
 			if rest != 0 {
@@ -71,15 +71,15 @@ func (d *decoder) ordered() value {
 			return number(f).normal()
 		}
 	case kindText:
-		if end := bytes.Index(d.b, []byte{0, 1}); end >= 0 {
-			text := d.bytes(uint64(end) + 2)[:end]
+		if end := bytes.Index(d.Rest(), []byte{0, 1}); end >= 0 {
+			text := d.Take(uint64(end) + 2)[:end]
 			if bytes.IndexByte(text, 0) >= 0 {
 				text = bytes.ReplaceAll(text, []byte{0, 0xff}, []byte{0})
 			}
 			return textOf(text)
 		}
 	}
-	d.fail()
+	d.Fail()
 	return null
 }
 

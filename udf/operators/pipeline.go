@@ -218,9 +218,9 @@ func (p *Pipeline) Summary(scans [][]byte, joined [][][]byte) (api.QueryResult, 
 func (p *plan) summaryOf(summaries [][]byte) (api.QueryResult, *notes, error) {
 	a, expiring := newAccumulator(p), false
 	for _, s := range summaries {
-		d := decoder{b: s}
-		expiring = d.byte() != 0 || expiring
-		if err := a.merge(d.b); err != nil {
+		d := newDecoder(s)
+		expiring = d.Byte() != 0 || expiring
+		if err := a.merge(d.Rest()); err != nil {
 			return api.QueryResult{}, nil, err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // batchOfLines makes records of lines that have a key, a space and a value.
@@ -71,8 +72,8 @@ func runStages(def *locuspb.Pipeline, own []byte, joined ...[]byte) (out []strin
 		case def.Top > 0 && i >= int(def.Top):
 		case def.Into == 0:
 			var cells []string
-			for d := (decoder{b: r[1]}); len(d.b) > 0; {
-				cells = append(cells, string(d.text()))
+			for d := newDecoder(r[1]); d.Len() > 0; {
+				cells = append(cells, string(d.Bytes()))
 			}
 			out = append(out, strings.Join(cells, " "))
 		case def.Top > 0:
@@ -284,16 +285,16 @@ func FuzzOrderedValues(f *testing.F) {
 	f.Fuzz(func(t *testing.T, i, j int64, x float64, a, b []byte) {
 		list := []value{null, yes, no, integer(i), integer(j), number(x), number(-x), number(float64(i)), textOf(a), textOf(b)}
 		for _, v := range list {
-			d := decoder{b: appendOrdered(nil, v.normal())}
+			d := newDecoder(appendOrdered(nil, v.normal()))
 			require.Equal(t, appendValue(nil, v.normal()), appendValue(nil, d.ordered()))
-			require.True(t, !d.bad && len(d.b) == 0)
+			require.True(t, d.Done())
 			for _, w := range list {
 				x, y := appendOrdered(nil, v), appendOrdered(nil, w)
 				require.Equal(t, compareValues(v, w), bytes.Compare(x, y), "%v %v", v, w)
 				require.Equal(t, bytes.Equal(x, y), bytes.HasPrefix(x, y))
 			}
 		}
-		(&decoder{b: a}).ordered()
+		newDecoder(a).ordered()
 	})
 }
 
@@ -307,7 +308,7 @@ func TestAJoinCanBeCanceled(t *testing.T) {
 	require.NoError(t, err)
 	table := p.NewTable(0, 0, 0)
 	for range 10_000 {
-		table.Add(appendValue(nil, textOf([]byte("1"))), appendText(nil, "1"))
+		table.Add(appendValue(nil, textOf([]byte("1"))), wire.AppendBytes(nil, "1"))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

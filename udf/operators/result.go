@@ -111,7 +111,7 @@ func (p *plan) textRemarks(a *accumulator) (remarks []string) {
 // row returns the row of a group, and whether it meets the condition on groups.
 func (p *plan) row(g *group) (r row, keep bool, err error) {
 	r = row{key: g.key, cells: make([]value, 0, len(p.groups)+len(p.columns)+len(p.hidden))}
-	d := &decoder{b: []byte(g.key)}
+	d := newDecoder([]byte(g.key))
 	for range p.groups {
 		r.cells = append(r.cells, d.value())
 	}

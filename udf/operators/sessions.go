@@ -93,9 +93,9 @@ func (s *sessions) append(dst []byte) []byte {
 // read adds encoded sessions, and returns by how many bytes the memory grew.
 func (s *sessions) read(d *decoder) (grown int) {
 	var x session
-	for n := d.uint(); n > 0 && !d.bad; n-- {
-		x.start = x.end + d.int()
-		x.end, x.count = x.start+int64(d.uint()), d.uint()
+	for n := d.Uvarint(); n > 0 && !d.Failed(); n-- {
+		x.start = x.end + d.Varint()
+		x.end, x.count = x.start+int64(d.Uvarint()), d.Uvarint()
 		grown += s.add(x)
 	}
 	return grown

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // Emit takes a row of a stage. It must not retain the key or the value.
@@ -189,7 +190,7 @@ func (s *Scan) spill() error {
 func (s *Scan) emitEachGroup() error {
 	for _, g := range s.a.groups {
 		s.key = s.key[:0]
-		for d := (decoder{b: []byte(g.key)}); len(d.b) > 0; {
+		for d := newDecoder([]byte(g.key)); d.Len() > 0; {
 			s.key = appendOrdered(s.key, d.value())
 		}
 		if err := s.emitGroup(g); err != nil {
@@ -285,11 +286,11 @@ func (g *Groups) Add(key, value []byte) error {
 		g.current.reset(g.p.plan)
 		g.a.memory = 0
 	}
-	d := decoder{b: value}
-	if err := g.a.mergeGroup(&d, &g.current); err != nil {
+	d := newDecoder(value)
+	if err := g.a.mergeGroup(d, &g.current); err != nil {
 		return err
 	}
-	if d.bad || len(d.b) > 0 {
+	if !d.Done() {
 		return errDamaged{}
 	}
 	return g.a.checkSize()
@@ -300,12 +301,12 @@ func (g *Groups) Finish() error {
 	if !g.begun {
 		return nil
 	}
-	d := decoder{b: g.of}
+	d := newDecoder(g.of)
 	g.cells = g.cells[:0]
 	for range g.p.plan.groups {
 		g.cells = append(g.cells, d.ordered())
 	}
-	if d.bad {
+	if d.Failed() {
 		return errDamaged{}
 	}
 	cells, keep, err := g.p.plan.finish(g.cells, &g.current)
@@ -343,12 +344,12 @@ func (r *rows) emitRow(tie []byte) error {
 	if p.key == nil {
 		for _, v := range r.cells[:p.Columns()] {
 			r.cell = v.appendJSON(r.cell[:0])
-			r.value = appendText(r.value, r.cell)
+			r.value = wire.AppendBytes(r.value, r.cell)
 		}
 	} else if key, err := p.key.append(r.cell[:0], r.cells); err != nil { // it matters only if the row is among the first
 		r.value = append(append(r.value, asByte(false)), err.(*api.InvalidArgumentError).Reason...)
 	} else {
-		r.cell, r.value = key, r.appendRecord(appendText(append(r.value, asByte(true)), key))
+		r.cell, r.value = key, r.appendRecord(wire.AppendBytes(append(r.value, asByte(true)), key))
 	}
 	return r.emit(r.key, r.value)
 }
@@ -366,12 +367,12 @@ func (r *rows) appendRecord(dst []byte) []byte {
 
 // Unwrap returns the target key and value of a row from a top-N pipeline that writes to a keyspace.
 func Unwrap(row []byte) (key, value []byte, err error) {
-	d := decoder{b: row}
-	if hasKey := d.byte() != 0; !hasKey {
-		return nil, nil, &api.InvalidArgumentError{Reason: string(d.b)}
+	d := newDecoder(row)
+	if hasKey := d.Byte() != 0; !hasKey {
+		return nil, nil, &api.InvalidArgumentError{Reason: string(d.Rest())}
 	}
-	if key = d.text(); d.bad {
+	if key = d.Bytes(); d.Failed() {
 		return nil, nil, errDamaged{}
 	}
-	return key, d.b, nil
+	return key, d.Rest(), nil
 }

@@ -272,15 +272,15 @@ func TestWasiListIsServed(t *testing.T) {
 
 func TestReaderU32(t *testing.T) {
 	for _, v := range []uint32{0, 1, 127, 128, 1<<32 - 1} {
-		r := reader{b: binary.AppendUvarint(nil, uint64(v))}
+		r := newReader(binary.AppendUvarint(nil, uint64(v)))
 		require.Equal(t, v, r.u32())
-		require.NoError(t, r.err)
-		require.Empty(t, r.b)
+		require.NoError(t, r.Err())
+		require.Empty(t, r.Rest())
 	}
 	for _, b := range []string{"", "\x80", "\x80\x80\x80\x80\x80", "\xff\xff\xff\xff\x1f", strings.Repeat("\x80", 10)} {
-		r := reader{b: []byte(b)}
+		r := newReader([]byte(b))
 		require.Zero(t, r.u32(), "%q", b)
-		require.Error(t, r.err, "%q", b)
+		require.Error(t, r.Err(), "%q", b)
 	}
 }
 

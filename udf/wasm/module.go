@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"math"
+
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // Section ids and other numbers of the WebAssembly binary format, chapter 5 of the specification.
@@ -39,29 +42,27 @@ func restrict(module []byte, memoryLimitPages uint32) ([]byte, error) {
 		return nil, moduleError("it is not a WebAssembly module of version 1")
 	}
 	out := append(make([]byte, 0, len(module)+64), preamble...)
-	r := &reader{b: module[preambleBytes:]}
-	for n := 0; len(r.b) > 0 && r.err == nil; n++ {
+	r := newReader(module[preambleBytes:])
+	for n := 0; r.Len() > 0; n++ {
 		if n == maxSections {
 			return nil, badModule("it has more than %d sections", maxSections)
 		}
-		id := r.byte()
-		body := r.bytes(r.u32())
-		if r.err != nil {
+		id := r.Byte()
+		body := r.bytes()
+		if r.Failed() {
 			return nil, badModule("section %d (id %d) is truncated", n, id)
 		}
 		body, err := restrictSection(id, body, memoryLimitPages)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, id)
-		out = binary.AppendUvarint(out, uint64(len(body)))
-		out = append(out, body...)
+		out = wire.AppendBytes(append(out, id), body)
 	}
 	return out, nil
 }
 
 func restrictSection(id byte, body []byte, memoryLimitPages uint32) ([]byte, error) {
-	r := &reader{b: body}
+	r := newReader(body)
 	var err error
 	switch id {
 	case sectionImport:
@@ -75,7 +76,7 @@ func restrictSection(id byte, body []byte, memoryLimitPages uint32) ([]byte, err
 	default:
 		return body, nil
 	}
-	if err == nil && r.err != nil {
+	if err == nil && r.Failed() {
 		err = badModule("the section with id %d is damaged", id)
 	}
 	return body, err
@@ -83,9 +84,9 @@ func restrictSection(id byte, body []byte, memoryLimitPages uint32) ([]byte, err
 
 // checkImports refuses imports other than the functions that importAllowed accepts.
 func checkImports(r *reader) error {
-	for n := r.u32(); n > 0 && r.err == nil; n-- {
-		module, name, kind := string(r.bytes(r.u32())), string(r.bytes(r.u32())), r.byte()
-		if r.err != nil {
+	for n := r.u32(); n > 0 && !r.Failed(); n-- {
+		module, name, kind := string(r.bytes()), string(r.bytes()), r.Byte()
+		if r.Failed() {
 			return nil
 		}
 		if kind != externFunc {
@@ -104,13 +105,13 @@ func boundTables(r *reader) ([]byte, error) {
 	n := r.u32()
 	out := binary.AppendUvarint(nil, uint64(n))
 	total := uint64(0)
-	for ; n > 0 && r.err == nil; n-- {
-		kind, flag, low := r.byte(), r.byte(), r.u32()
-		if r.err == nil && (kind != refFunc && kind != refExtern || flag != limitsMin && flag != limitsMinMax) {
+	for ; n > 0 && !r.Failed(); n-- {
+		kind, flag, low := r.Byte(), r.Byte(), r.u32()
+		if !r.Failed() && (kind != refFunc && kind != refExtern || flag != limitsMin && flag != limitsMinMax) {
 			return nil, badModule("it has a table of a form that is not supported (type %#x, limits %#x)", kind, flag)
 		}
 		if flag == limitsMinMax {
-			if high := r.u32(); high < low && r.err == nil {
+			if high := r.u32(); high < low && !r.Failed() {
 				return nil, badModule("it has a table of at least %d and at most %d elements", low, high)
 			}
 		}
@@ -130,8 +131,8 @@ func checkMemory(r *reader, limit uint32) error {
 	} else if n == 0 {
 		return nil
 	}
-	flag, low := r.byte(), r.u32()
-	if r.err == nil && flag != limitsMin && flag != limitsMinMax {
+	flag, low := r.Byte(), r.u32()
+	if !r.Failed() && flag != limitsMin && flag != limitsMinMax {
 		return badModule("its memory is of a form that is not supported (limits %#x: shared or 64-bit)", flag)
 	}
 	if low > limit {
@@ -145,48 +146,19 @@ func checkMemory(r *reader, limit uint32) error {
 	return nil
 }
 
-// reader decodes numbers and bytes from a slice. The first error is kept, and after it every method returns zero
-// values.
-type reader struct {
-	b   []byte
-	err error
-}
+// reader decodes the fields of a module.
+type reader struct{ wire.Reader }
 
-const errCutOff = moduleError("cut off")
+func newReader(b []byte) *reader { return &reader{wire.NewReader(b, moduleError("cut off"))} }
 
-func (r *reader) byte() byte {
-	if b := r.bytes(1); b != nil {
-		return b[0]
-	}
-	return 0
-}
-
-func (r *reader) bytes(n uint32) []byte {
-	if r.err != nil || uint64(n) > uint64(len(r.b)) {
-		r.err = errCutOff
-		return nil
-	}
-	b := r.b[:n:n]
-	r.b = r.b[n:]
-	return b
-}
+// bytes reads bytes that follow their length.
+func (r *reader) bytes() []byte { return r.Take(uint64(r.u32())) }
 
 // u32 reads an unsigned LEB128 number of at most five bytes.
 func (r *reader) u32() uint32 {
-	v := uint64(0)
-	for shift := 0; shift < 35; shift += 7 {
-		b := r.byte()
-		v |= uint64(b&0x7f) << shift
-		if b < 0x80 {
-			break
-		} else if shift == 28 {
-			r.err = errCutOff
-		}
-	}
-	if v > 1<<32-1 {
-		r.err = errCutOff
-	}
-	if r.err != nil {
+	start, v := r.Offset(), r.Uvarint()
+	if r.Offset()-start > binary.MaxVarintLen32 || v > math.MaxUint32 {
+		r.Fail()
 		return 0
 	}
 	return uint32(v)

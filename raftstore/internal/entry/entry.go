@@ -210,10 +210,10 @@ func Decode(data []byte) (*Batch, error) {
 	d := NewDecoder(data)
 	format := d.Byte()
 	e := &Batch{Kind: Kind(d.Byte())}
-	if d.err == nil && format != format1 && format != format2 {
+	if !d.Failed() && format != format1 && format != format2 {
 		return nil, &UnknownEntryError{What: "format", Number: uint64(format)}
 	}
-	if d.err == nil && (e.Kind < KindBatch || e.Kind > KindMerge) {
+	if !d.Failed() && (e.Kind < KindBatch || e.Kind > KindMerge) {
 		return nil, &UnknownEntryError{What: "kind", Number: uint64(e.Kind)}
 	}
 	e.Term = ids.Term(d.Uvarint())
@@ -235,7 +235,7 @@ func Decode(data []byte) (*Batch, error) {
 }
 
 func (d *Decoder) local() (writes []LocalWrite) {
-	for n := d.Count(2); n > 0 && d.err == nil; n-- {
+	for n := d.Count(2); n > 0 && !d.Failed(); n-- {
 		w := LocalWrite{Suffix: d.Bytes(), Value: d.Bytes()}
 		if len(w.Value) == 0 {
 			w.Value = nil
@@ -249,7 +249,7 @@ func (d *Decoder) local() (writes []LocalWrite) {
 func (d *Decoder) data(known byte) []DataWrite {
 	n := d.Count(2)
 	writes := slices.Grow([]DataWrite(nil), min(n, maxPresized))
-	for ; n > 0 && d.err == nil; n-- {
+	for ; n > 0 && !d.Failed(); n-- {
 		writes = append(writes, d.dataWrite(known))
 	}
 	return writes
@@ -258,7 +258,7 @@ func (d *Decoder) data(known byte) []DataWrite {
 func (d *Decoder) dataWrite(known byte) DataWrite {
 	flags := d.Byte()
 	if unknown := flags &^ known; unknown != 0 {
-		d.failWith(&UnknownEntryError{What: "flags of a write", Number: uint64(unknown)})
+		d.FailWith(&UnknownEntryError{What: "flags of a write", Number: uint64(unknown)})
 	}
 	w := DataWrite{Key: d.Bytes(), Delete: flags&flagDelete != 0}
 	if flags&flagExpires != 0 {

@@ -94,15 +94,15 @@ func appendRecords(dst []byte, writes []RecordWrite) []byte {
 // sections decodes the sections of format 2. Their tags must rise, so that none occurs twice.
 func (d *Decoder) sections(e *Batch) {
 	last := uint64(0)
-	for n := d.Count(2); n > 0 && d.err == nil; n-- {
+	for n := d.Count(2); n > 0 && !d.Failed(); n-- {
 		tag := d.Uvarint()
-		if d.err == nil && tag <= last {
+		if !d.Failed() && tag <= last {
 			d.Fail()
 		}
 		last = tag
 		s := NewDecoder(d.Bytes())
 		switch {
-		case d.err != nil:
+		case d.Failed():
 			return
 		case tag == sectionLocal:
 			e.Local = s.local()
@@ -111,21 +111,21 @@ func (d *Decoder) sections(e *Batch) {
 		case tag == sectionRecords:
 			e.Records = s.records()
 		case tag == sectionDescriptors:
-			e.Payload, s.b = s.b, nil
+			e.Payload = s.Take(uint64(s.Len()))
 		case tag == sectionSweep:
 			e.Sweep = &Sweep{Bytes: s.Uvarint(), Left: s.Expiries()}
 		default:
-			d.failWith(&UnknownEntryError{What: "section", Number: tag})
+			d.FailWith(&UnknownEntryError{What: "section", Number: tag})
 			return
 		}
 		if err := s.End("section of a batch entry"); err != nil {
-			d.failWith(err)
+			d.FailWith(err)
 		}
 	}
 }
 
 func (d *Decoder) records() (writes []RecordWrite) {
-	for n := d.Count(2); n > 0 && d.err == nil; n-- {
+	for n := d.Count(2); n > 0 && !d.Failed(); n-- {
 		w := RecordWrite{Key: d.Bytes(), Value: d.Bytes()}
 		if len(w.Value) == 0 {
 			w.Value = nil

@@ -30,8 +30,7 @@ func (f *function) findDispatcher(targets []int32) {
 		at += 2
 	}
 	if at == f.recent[1] && b[at] == opLocalGet {
-		r := reader{b: b, pos: at + 1}
-		f.dispatch = dispatcher{loop: e.label, local: r.u32(), targets: targets}
+		f.dispatch = dispatcher{loop: e.label, local: newReader(b[at+1:]).u32(), targets: targets}
 	}
 }
 
@@ -41,7 +40,7 @@ func (f *function) shortcut(to int32) (block int32, ok bool) {
 	if to == 0 || to != d.loop || b[f.recent[0]] != opI32Const || b[f.recent[1]] != opLocalSet {
 		return 0, false
 	}
-	constant, local := reader{b: b, pos: f.recent[0] + 1}, reader{b: b, pos: f.recent[1] + 1}
+	constant, local := newReader(b[f.recent[0]+1:]), newReader(b[f.recent[1]+1:])
 	n := constant.signed(5)
 	if local.u32() != d.local || n < 0 || n >= int64(len(d.targets)) {
 		return 0, false

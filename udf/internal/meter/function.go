@@ -117,9 +117,9 @@ func (f *function) rewrite(m *rewriter, r *reader, s signature) {
 	*f = function{m: m, r: r, out: f.out[:0], frames: f.frames[:0], labels: f.labels[:0], events: f.events[:0], targets: f.targets[:0],
 		params: s.params, results: s.results}
 	f.declarations()
-	start := r.pos
+	start := r.Offset()
 	f.plan()
-	if r.err != nil {
+	if r.Failed() {
 		return
 	}
 	for i := range f.labels {
@@ -137,9 +137,9 @@ func (f *function) rewrite(m *rewriter, r *reader, s signature) {
 // declarations reads the declarations of locals.
 func (f *function) declarations() {
 	total := uint64(f.params)
-	for n := f.r.u32(); n > 0 && f.r.err == nil; n-- {
+	for n := f.r.u32(); n > 0 && !f.r.Failed(); n-- {
 		if total += uint64(f.r.u32()); total > maxLocals {
-			f.r.fail(refuse("it has %d locals, more than the limit of %d", total, maxLocals))
+			f.r.FailWith(refuse("it has %d locals, more than the limit of %d", total, maxLocals))
 		}
 		f.r.valueType()
 	}
@@ -150,14 +150,14 @@ func (f *function) declarations() {
 // plan reads the instructions and records the events.
 func (f *function) plan() {
 	f.begin(label{values: int32(len(f.results))})
-	for len(f.frames) > 0 && f.r.err == nil {
+	for len(f.frames) > 0 && !f.r.Failed() {
 		f.skipShortForms()
-		at := f.r.pos
+		at := f.r.Offset()
 		f.instruction()
 		f.recent = [2]int{f.recent[1], at}
 	}
-	if f.r.err == nil && f.r.pos != len(f.r.b) {
-		f.r.fail(Error("it has code after its end"))
+	if f.r.Len() > 0 {
+		f.r.FailWith(Error("it has code after its end"))
 	}
 }
 
@@ -178,14 +178,14 @@ func (f *function) innermost() int32 { return f.frames[len(f.frames)-1] }
 // event records an event for the instruction that was read from position at on. The code that is written for it must
 // charge the cost that is pending here.
 func (f *function) event(at int, e event) {
-	e.at, e.end, e.pending = int32(at), int32(f.r.pos), f.pendingCost()
+	e.at, e.end, e.pending = int32(at), int32(f.r.Offset()), f.pendingCost()
 	f.events = append(f.events, e)
 	f.bounded(len(f.events))
 }
 
 func (f *function) bounded(n int) {
 	if n > maxEvents {
-		f.r.fail(refuse("it has more than %d blocks, branches and calls", maxEvents))
+		f.r.FailWith(refuse("it has more than %d blocks, branches and calls", maxEvents))
 	}
 }
 
@@ -200,7 +200,7 @@ func (f *function) pendingCost() int32 {
 // skipShortForms reads instructions that matter only by their cost, as long as they have their usual short encodings.
 // It is the fast path of reading.
 func (f *function) skipShortForms() {
-	b, at, cost := f.r.b, f.r.pos, int32(0)
+	b, at, cost := f.r.b, f.r.Offset(), int32(0)
 reading:
 	for at+2 < len(b) {
 		start := at
@@ -223,14 +223,14 @@ reading:
 		f.recent = [2]int{f.recent[1], start}
 		cost++
 	}
-	f.r.pos = at
+	f.r.Take(uint64(at - f.r.Offset()))
 	f.pending, f.unchecked = f.pending+cost, f.unchecked+cost
 }
 
 func (f *function) instruction() {
 	r := f.r
-	at := r.pos
-	op := r.byte()
+	at := r.Offset()
+	op := r.Byte()
 	if !isStructural(op) {
 		f.pending, f.unchecked = f.pending+1, f.unchecked+1
 	}
@@ -261,11 +261,11 @@ func (f *function) plain(i immediate, op byte, sub int) {
 	switch i {
 	case none:
 	case one:
-		r.byte()
+		r.Byte()
 	case two:
-		r.bytes(2)
+		r.Take(2)
 	case sixteen:
-		r.bytes(16)
+		r.Take(16)
 	case index:
 		r.u32()
 	case indexes:
@@ -277,20 +277,20 @@ func (f *function) plain(i immediate, op byte, sub int) {
 	case lane:
 		r.u32()
 		r.u32()
-		r.byte()
+		r.Byte()
 	case signed32:
 		r.signed(5)
 	case signed64:
 		r.signed(10)
 	case four:
-		r.bytes(4)
+		r.Take(4)
 	case eight:
-		r.bytes(8)
+		r.Take(8)
 	default:
 		if sub >= 0 {
-			r.fail(refuse("it has the instruction %#x %d, which is not supported", op, sub))
+			r.FailWith(refuse("it has the instruction %#x %d, which is not supported", op, sub))
 		} else {
-			r.fail(refuse("it has the instruction %#x,%s which is not supported", op, feature(op)))
+			r.FailWith(refuse("it has the instruction %#x,%s which is not supported", op, feature(op)))
 		}
 	}
 }
@@ -317,8 +317,8 @@ func (f *function) special(at int, op byte) {
 		r.u32()
 		f.call(at, eventCall, 0)
 	case opSelectTyped:
-		if n := r.u32(); n != 1 && r.err == nil {
-			r.fail(refuse("it has a select of %d types", n))
+		if n := r.u32(); n != 1 && !r.Failed() {
+			r.FailWith(refuse("it has a select of %d types", n))
 		}
 		r.valueType()
 	case opLocalGet, opLocalSet, opLocalTee:
@@ -326,7 +326,7 @@ func (f *function) special(at int, op byte) {
 	case opGlobalGet, opGlobalSet:
 		r.below(f.m.globals, "global")
 	case opMemoryGrow:
-		r.byte()
+		r.Byte()
 		f.bulk(at, eventGrow, opMemoryGrow)
 	case opRefNull:
 		f.m.refType(r)
@@ -359,7 +359,7 @@ func (f *function) prefixed(at int) {
 	r := f.r
 	sub := r.u32()
 	if sub > subTableFill {
-		r.fail(refuse("it has the instruction 0xfc %d, which is not supported", sub))
+		r.FailWith(refuse("it has the instruction 0xfc %d, which is not supported", sub))
 		return
 	}
 	if i := bulkImmediates[sub]; i != special {
@@ -381,10 +381,10 @@ func (f *function) prefixed(at int) {
 // vector reads an instruction with the vector prefix. The number after the prefix must have its shortest encoding:
 // the compiler reads one byte of it, whatever its value, and for numbers above 127 reads the rest as a nop.
 func (f *function) vector() {
-	at := f.r.pos
+	at := f.r.Offset()
 	sub := f.r.u32()
-	if f.r.err == nil && (sub > 255 || f.r.pos-at != 1+int(sub>>7)) {
-		f.r.fail(refuse("it has the instruction 0xfd %d, which is not supported", sub))
+	if !f.r.Failed() && (sub > 255 || f.r.Offset()-at != 1+int(sub>>7)) {
+		f.r.FailWith(refuse("it has the instruction 0xfd %d, which is not supported", sub))
 		return
 	}
 	f.plain(vectorImmediates[sub], opVector, int(sub))
@@ -405,13 +405,13 @@ func (f *function) open(at int, op byte) {
 // blockSignature reads the type of a block and returns the number of its parameters and results.
 func (f *function) blockSignature() (params, results int) {
 	switch t := f.r.signed(5); {
-	case f.r.err != nil || t == typeEmpty-0x80:
+	case f.r.Failed() || t == typeEmpty-0x80:
 	case t >= int64(len(f.m.types)):
-		f.r.fail(refuse("it uses type %d of %d", t, len(f.m.types)))
+		f.r.FailWith(refuse("it uses type %d of %d", t, len(f.m.types)))
 	case t >= 0:
 		return f.m.types[t].params, len(f.m.types[t].results)
 	case t < -0x40 || !knownType(byte(t+0x80)):
-		f.r.fail(refuse("it has a block of type %d, which is not supported", t))
+		f.r.FailWith(refuse("it has a block of type %d, which is not supported", t))
 	default:
 		return 0, 1
 	}
@@ -421,7 +421,7 @@ func (f *function) blockSignature() (params, results int) {
 func (f *function) elsePart(at int) {
 	l := &f.labels[f.innermost()]
 	if l.op != opIf {
-		f.r.fail(Error("it has an else without an if"))
+		f.r.FailWith(Error("it has an else without an if"))
 		return
 	}
 	l.op = opElse
@@ -461,15 +461,15 @@ func (f *function) branch(at int, op byte) {
 	r := f.r
 	targets := uint32(1)
 	if op == opBrTable {
-		if targets += r.u32(); targets == 0 || int64(targets) > int64(len(r.b)-r.pos) {
-			r.fail(errCutOff)
+		if targets += r.u32(); targets == 0 || int64(targets) > int64(r.Len()) {
+			r.Fail()
 		}
 	}
 	first, values, out := int32(len(f.targets)), int32(0), false
-	for ; targets > 0 && r.err == nil; targets-- {
+	for ; targets > 0 && !r.Failed(); targets-- {
 		depth := r.u32()
-		if r.err == nil && int64(depth) >= int64(len(f.frames)) {
-			r.fail(refuse("it branches out of %d blocks of %d", depth, len(f.frames)))
+		if !r.Failed() && int64(depth) >= int64(len(f.frames)) {
+			r.FailWith(refuse("it branches out of %d blocks of %d", depth, len(f.frames)))
 			return
 		}
 		to := f.frames[len(f.frames)-1-int(depth)]
@@ -488,7 +488,7 @@ func (f *function) branch(at int, op byte) {
 			l.join(f.pending, f.unchecked)
 		}
 	}
-	if r.err != nil {
+	if r.Failed() {
 		return
 	}
 	if op == opBrTable && !f.dead {

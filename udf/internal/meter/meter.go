@@ -70,11 +70,11 @@ var order = [...]int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 10}
 // be metered, the error is an Error that says why. The result is valid if and only if the module was. Rewrite does
 // not retain module.
 func Rewrite(module []byte) ([]byte, error) {
-	m := &rewriter{r: reader{b: module}}
+	m := &rewriter{r: newReader(module)}
 	if !bytes.HasPrefix(module, preamble) {
 		return nil, Error("it is not a WebAssembly module of version 1")
 	}
-	m.r.pos = len(preamble)
+	m.r.Take(uint64(len(preamble)))
 	size := len(module) + len(module)/4 + 1024 // a module written in Go grows by a fifth
 	m.out = append(make([]byte, 0, size), preamble...)
 	m.limit = maxGrowth*len(module) + 64<<10
@@ -86,7 +86,7 @@ func Rewrite(module []byte) ([]byte, error) {
 
 // rewriter is the state of rewriting one module: what the sections that it has read declare.
 type rewriter struct {
-	r     reader
+	r     *reader
 	out   []byte
 	limit int // maximum length of out, checked while functions are written
 

@@ -163,8 +163,8 @@ func FuzzRewrite(f *testing.F) {
 // withoutCustom removes custom sections, as Rewrite does.
 func withoutCustom(module []byte) []byte {
 	out := append([]byte(nil), module[:len(preamble)]...)
-	for r := (&reader{b: module, pos: len(preamble)}); r.more(); {
-		id, body := r.byte(), r.bytes(r.u32())
+	for r := newReader(module[len(preamble):]); r.Len() > 0; {
+		id, body := r.Byte(), r.bytes()
 		if id != sectionCustom {
 			out = append(append(out, id), sized(body)...)
 		}

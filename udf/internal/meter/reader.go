@@ -1,6 +1,11 @@
 package meter
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+
+	"github.com/locuskv/locus/internal/wire"
+)
 
 // Error says why a module can't be metered.
 type Error string
@@ -11,66 +16,31 @@ func refuse(format string, args ...any) error { return Error(fmt.Sprintf(format,
 
 const errCutOff = Error("it is truncated")
 
-// reader decodes numbers and bytes from a slice. The first error is kept, and after it every method returns zero
-// values.
+// reader decodes the fields of a module, a section or a function.
 type reader struct {
-	b   []byte
-	pos int
-	err error
+	wire.Reader
+	b []byte // all bytes, including those that were read
 }
 
-func (r *reader) fail(err error) {
-	if r.err == nil {
-		r.err = err
-	}
-}
+func newReader(b []byte) *reader { return &reader{wire.NewReader(b, errCutOff), b} }
 
-func (r *reader) more() bool { return r.err == nil && r.pos < len(r.b) }
+// bytes reads bytes that follow their length.
+func (r *reader) bytes() []byte { return r.Take(uint64(r.u32())) }
 
-func (r *reader) byte() byte {
-	if !r.more() {
-		r.fail(errCutOff)
-		return 0
-	}
-	r.pos++
-	return r.b[r.pos-1]
-}
-
-func (r *reader) bytes(n uint32) []byte {
-	if r.err != nil || uint64(n) > uint64(len(r.b)-r.pos) {
-		r.fail(errCutOff)
-		return nil
-	}
-	r.pos += int(n)
-	return r.b[r.pos-int(n) : r.pos : r.pos]
-}
-
-// u32 reads an unsigned LEB128 number of at most five bytes. Most have one byte, which is the fast path.
+// u32 reads an unsigned LEB128 number of at most five bytes.
 func (r *reader) u32() uint32 {
-	if r.more() && r.b[r.pos] < 0x80 {
-		r.pos++
-		return uint32(r.b[r.pos-1])
-	}
-	return r.long()
-}
-
-func (r *reader) long() uint32 {
-	v := uint64(0)
-	for shift := 0; ; shift += 7 {
-		b := r.byte()
+	b := r.Byte()
+	v := uint64(b & 0x7f)
+	for shift := 7; b >= 0x80 && shift <= 28; shift += 7 {
+		b = r.Byte()
 		v |= uint64(b&0x7f) << shift
-		if b < 0x80 {
-			break
-		}
-		if shift == 28 {
-			r.fail(Error("it has a number that is too long"))
-			break
-		}
 	}
-	if v > 1<<32-1 {
-		r.fail(Error("it has a number that is too large"))
+	if b >= 0x80 {
+		r.FailWith(Error("it has a number that is too long"))
+	} else if v > math.MaxUint32 {
+		r.FailWith(Error("it has a number that is too large"))
 	}
-	if r.err != nil {
+	if r.Failed() {
 		return 0
 	}
 	return uint32(v)
@@ -80,7 +50,7 @@ func (r *reader) long() uint32 {
 func (r *reader) signed(n int) int64 {
 	v, shift := int64(0), 0
 	for range n {
-		b := r.byte()
+		b := r.Byte()
 		v |= int64(b&0x7f) << shift
 		shift += 7
 		if b < 0x80 {
@@ -90,15 +60,15 @@ func (r *reader) signed(n int) int64 {
 			return v
 		}
 	}
-	r.fail(Error("it has a number that is too long"))
+	r.FailWith(Error("it has a number that is too long"))
 	return 0
 }
 
 // below reads an index that must be less than n.
 func (r *reader) below(n uint32, what string) uint32 {
 	i := r.u32()
-	if r.err == nil && i >= n {
-		r.fail(refuse("it uses %s %d of %d", what, i, n))
+	if !r.Failed() && i >= n {
+		r.FailWith(refuse("it uses %s %d of %d", what, i, n))
 		return 0
 	}
 	return i
@@ -107,17 +77,17 @@ func (r *reader) below(n uint32, what string) uint32 {
 // valueType reads the type of a value. It refuses types that are not in WebAssembly 2.0. Some of these take more than
 // one byte, and wazero reads all of them even if the feature is off.
 func (r *reader) valueType() (t byte) {
-	if t = r.byte(); r.err == nil && !knownType(t) {
-		r.fail(refuse("it has a value of type %#x, which is not supported", t))
+	if t = r.Byte(); !r.Failed() && !knownType(t) {
+		r.FailWith(refuse("it has a value of type %#x, which is not supported", t))
 	}
 	return t
 }
 
 func (r *reader) valueTypes() []byte {
-	list := r.bytes(r.u32())
+	list := r.bytes()
 	for _, t := range list {
 		if !knownType(t) {
-			r.fail(refuse("it has a value of type %#x, which is not supported", t))
+			r.FailWith(refuse("it has a value of type %#x, which is not supported", t))
 		}
 	}
 	return list

@@ -5,11 +5,11 @@ import "slices"
 // sections rewrites all sections, and inserts those that the rewriter needs and the module lacks.
 func (m *rewriter) sections() error {
 	last := 0
-	for m.r.more() {
-		id := m.r.byte()
-		body := reader{b: m.r.bytes(m.r.u32())}
-		if m.r.err != nil {
-			return m.r.err
+	for m.r.Len() > 0 {
+		id := m.r.Byte()
+		body := newReader(m.r.bytes())
+		if m.r.Failed() {
+			return m.r.Err()
 		}
 		if id == sectionCustom {
 			continue
@@ -19,16 +19,16 @@ func (m *rewriter) sections() error {
 		}
 		m.missing(last, order[id])
 		last = order[id]
-		m.write(id, &body)
-		if body.err == nil && body.pos != len(body.b) {
-			return refuse("its section with id %d has %d bytes too many", id, len(body.b)-body.pos)
+		m.write(id, body)
+		if body.Len() > 0 {
+			return refuse("its section with id %d has %d bytes too many", id, body.Len())
 		}
-		if body.err != nil {
-			return refuse("its section with id %d: %v", id, body.err)
+		if body.Failed() {
+			return refuse("its section with id %d: %v", id, body.Err())
 		}
 	}
 	m.missing(last, len(order))
-	return m.r.err
+	return m.r.Err()
 }
 
 // missing writes the sections that the rewriter adds items to, if the module has none of them between the positions
@@ -36,7 +36,7 @@ func (m *rewriter) sections() error {
 func (m *rewriter) missing(after, before int) {
 	for _, id := range []byte{sectionType, sectionFunction, sectionGlobal, sectionExport, sectionCode} {
 		if p := order[id]; after < p && p < before {
-			m.write(id, &reader{b: []byte{0}})
+			m.write(id, newReader([]byte{0}))
 		}
 	}
 }
@@ -72,12 +72,12 @@ func (m *rewriter) section(id byte, r *reader) {
 		m.exportSection(r)
 	case sectionStart:
 		r.below(uint32(len(m.funcs)), "function")
-		m.out = append(m.out, r.b[:r.pos]...)
+		m.out = append(m.out, r.b[:r.Offset()]...)
 	case sectionElement:
 		m.elementSection(r)
 	case sectionDataCount:
 		r.u32()
-		m.out = append(m.out, r.b[:r.pos]...)
+		m.out = append(m.out, r.b[:r.Offset()]...)
 	case sectionCode:
 		m.codeSection(r)
 	case sectionData:
@@ -95,8 +95,8 @@ const (
 // count reads the number of items.
 func (m *rewriter) count(r *reader, limit uint32) uint32 {
 	n := r.u32()
-	if r.err == nil && n > limit {
-		r.fail(refuse("it has %d items, more than the limit of %d", n, limit))
+	if !r.Failed() && n > limit {
+		r.FailWith(refuse("it has %d items, more than the limit of %d", n, limit))
 	}
 	return n
 }
@@ -106,11 +106,11 @@ func (m *rewriter) count(r *reader, limit uint32) uint32 {
 func (m *rewriter) vector(r *reader, added func(n uint32) int, each func(i uint32)) {
 	n := m.count(r, maxItems)
 	m.out = appendU32(m.out, int(n)+added(n))
-	from := r.pos
-	for i := uint32(0); i < n && r.err == nil; i++ {
+	from := r.Offset()
+	for i := uint32(0); i < n && !r.Failed(); i++ {
 		each(i)
 	}
-	m.out = append(m.out, r.b[from:r.pos]...)
+	m.out = append(m.out, r.b[from:r.Offset()]...)
 }
 
 // copied copies a list of items unchanged. each reads one of them.
@@ -120,14 +120,14 @@ func (m *rewriter) copied(r *reader, each func()) {
 
 // limits reads the size of a table or memory.
 func limits(r *reader) {
-	switch flag := r.byte(); flag {
+	switch flag := r.Byte(); flag {
 	case 0:
 		r.u32()
 	case 1:
 		r.u32()
 		r.u32()
 	default:
-		r.fail(refuse("it has limits of the form %#x", flag))
+		r.FailWith(refuse("it has limits of the form %#x", flag))
 	}
 }
 
@@ -141,21 +141,21 @@ func (m *rewriter) dataSegment(r *reader) {
 		r.u32() // memory
 		m.constant(r)
 	default:
-		r.fail(refuse("it has a data segment of form %d", form))
+		r.FailWith(refuse("it has a data segment of form %d", form))
 	}
-	r.bytes(r.u32())
+	r.bytes()
 }
 
 // typeSection reads the types. For each list of several results among them it adds the type of a block with these
 // results. The type of refill is added last.
 func (m *rewriter) typeSection(r *reader) {
 	n := m.count(r, maxTypes)
-	from := r.pos
+	from := r.Offset()
 	m.results = make(map[string]uint32)
 	var added [][]byte
-	for i := uint32(0); i < n && r.err == nil; i++ {
-		if form := r.byte(); form != formFunc && r.err == nil {
-			r.fail(refuse("type %d is not a function type", i))
+	for i := uint32(0); i < n && !r.Failed(); i++ {
+		if form := r.Byte(); form != formFunc && !r.Failed() {
+			r.FailWith(refuse("type %d is not a function type", i))
 		}
 		params := r.valueTypes()
 		results := r.valueTypes()
@@ -167,7 +167,7 @@ func (m *rewriter) typeSection(r *reader) {
 	}
 	m.refillType = n + uint32(len(added))
 	m.out = appendU32(m.out, int(n)+len(added)+1)
-	m.out = append(m.out, r.b[from:r.pos]...)
+	m.out = append(m.out, r.b[from:r.Offset()]...)
 	for _, results := range added {
 		m.out = append(m.out, formFunc, 0)
 		m.out = appendU32(m.out, len(results))
@@ -179,15 +179,15 @@ func (m *rewriter) typeSection(r *reader) {
 // importSection reads the imported functions. It refuses all other imports, because they would shift the indices of
 // the added globals or make metering incomplete.
 func (m *rewriter) importSection(r *reader) {
-	for n := m.count(r, maxItems); n > 0 && r.err == nil; n-- {
-		module, name := r.bytes(r.u32()), r.bytes(r.u32())
-		if kind := r.byte(); kind != 0 && r.err == nil {
-			r.fail(refuse("it imports %q of %q, which is not a function", name, module))
+	for n := m.count(r, maxItems); n > 0 && !r.Failed(); n-- {
+		module, name := r.bytes(), r.bytes()
+		if kind := r.Byte(); kind != 0 && !r.Failed() {
+			r.FailWith(refuse("it imports %q of %q, which is not a function", name, module))
 		}
 		m.funcs = append(m.funcs, r.below(uint32(len(m.types)), "type"))
 	}
 	m.imports = len(m.funcs)
-	m.out = append(m.out, r.b[:r.pos]...)
+	m.out = append(m.out, r.b[:r.Offset()]...)
 }
 
 // functionSection adds refill at the end, so that no index of the module changes.
@@ -202,7 +202,7 @@ func (m *rewriter) functionSection(r *reader) {
 func (m *rewriter) globalSection(r *reader) {
 	m.vector(r, func(n uint32) int { m.globals = n; return 3 }, func(i uint32) {
 		kind := r.valueType()
-		changes := r.byte() == 1
+		changes := r.Byte() == 1
 		if i == 0 {
 			m.stack = kind == typeI32 && changes
 		}
@@ -220,7 +220,7 @@ func (m *rewriter) exportSection(r *reader) {
 		added, indices = append(added, Stack), append(indices, 0)
 	}
 	m.vector(r, func(uint32) int { return len(added) }, func(uint32) {
-		name, kind := r.bytes(r.u32()), r.byte()
+		name, kind := r.bytes(), r.Byte()
 		switch kind {
 		case 0:
 			r.below(uint32(len(m.funcs)), "function")
@@ -230,7 +230,7 @@ func (m *rewriter) exportSection(r *reader) {
 			r.u32()
 		}
 		if reservedName(name) {
-			r.fail(refuse("it exports %q; names that begin with %s are reserved", name, reserved))
+			r.FailWith(refuse("it exports %q; names that begin with %s are reserved", name, reserved))
 		}
 	})
 	for i, name := range added {
@@ -246,7 +246,7 @@ func (m *rewriter) elementSection(r *reader) {
 		const passive, explicit, expressions = 1, 2, 4
 		form := r.u32()
 		if form > 7 {
-			r.fail(refuse("it has an element segment of form %d", form))
+			r.FailWith(refuse("it has an element segment of form %d", form))
 			return
 		}
 		if form&passive == 0 {
@@ -260,9 +260,9 @@ func (m *rewriter) elementSection(r *reader) {
 		case form&expressions != 0:
 			m.refType(r)
 		default:
-			r.byte() // kind
+			r.Byte() // kind
 		}
-		for n := r.u32(); n > 0 && r.err == nil; n-- {
+		for n := r.u32(); n > 0 && !r.Failed(); n-- {
 			if form&expressions != 0 {
 				m.constant(r)
 			} else {
@@ -274,8 +274,8 @@ func (m *rewriter) elementSection(r *reader) {
 
 // constant reads a constant expression.
 func (m *rewriter) constant(r *reader) {
-	for r.err == nil {
-		switch op := r.byte(); op {
+	for !r.Failed() {
+		switch op := r.Byte(); op {
 		case opEnd:
 			return
 		case opI32Const:
@@ -283,9 +283,9 @@ func (m *rewriter) constant(r *reader) {
 		case opI64Const:
 			r.signed(10)
 		case opF32Const:
-			r.bytes(4)
+			r.Take(4)
 		case opF64Const:
-			r.bytes(8)
+			r.Take(8)
 		case opGlobalGet:
 			r.below(m.globals, "global")
 		case opRefNull:
@@ -293,39 +293,39 @@ func (m *rewriter) constant(r *reader) {
 		case opRefFunc:
 			r.below(uint32(len(m.funcs)), "function")
 		case opVector:
-			if sub := r.byte(); sub != 12 && r.err == nil {
-				r.fail(refuse("it has the instruction 0xfd %#x in a constant", sub))
+			if sub := r.Byte(); sub != 12 && !r.Failed() {
+				r.FailWith(refuse("it has the instruction 0xfd %#x in a constant", sub))
 			}
-			r.bytes(16)
+			r.Take(16)
 		default:
-			if r.err == nil {
-				r.fail(refuse("it has the instruction %#x in a constant", op))
+			if !r.Failed() {
+				r.FailWith(refuse("it has the instruction %#x in a constant", op))
 			}
 		}
 	}
 }
 
 func (m *rewriter) refType(r *reader) {
-	if t := r.byte(); r.err == nil && !slices.Contains([]byte{refFunc, refExtern}, t) {
-		r.fail(refuse("it has a reference of type %#x, which is not supported", t))
+	if t := r.Byte(); !r.Failed() && !slices.Contains([]byte{refFunc, refExtern}, t) {
+		r.FailWith(refuse("it has a reference of type %#x, which is not supported", t))
 	}
 }
 
 // codeSection rewrites the functions and adds the code of refill.
 func (m *rewriter) codeSection(r *reader) {
 	n := r.u32()
-	if int(n) != len(m.funcs)-m.imports && r.err == nil {
-		r.fail(refuse("it declares %d functions and has the code of %d", len(m.funcs)-m.imports, n))
+	if int(n) != len(m.funcs)-m.imports && !r.Failed() {
+		r.FailWith(refuse("it declares %d functions and has the code of %d", len(m.funcs)-m.imports, n))
 	}
 	m.out = appendU32(m.out, int(n)+1)
-	for i := uint32(0); i < n && r.err == nil; i++ {
-		body := reader{b: r.bytes(r.u32())}
-		if r.err != nil {
+	for i := uint32(0); i < n && !r.Failed(); i++ {
+		body := newReader(r.bytes())
+		if r.Failed() {
 			return
 		}
-		m.code.rewrite(m, &body, m.types[m.funcs[m.imports+int(i)]])
-		if body.err != nil {
-			r.fail(refuse("function %d: %v", m.imports+int(i), body.err))
+		m.code.rewrite(m, body, m.types[m.funcs[m.imports+int(i)]])
+		if body.Failed() {
+			r.FailWith(refuse("function %d: %v", m.imports+int(i), body.Err()))
 			return
 		}
 		m.out = appendU32(m.out, len(m.code.out))

@@ -27,7 +27,7 @@ func (f *function) write(start int) {
 		at = e.end
 		f.writeEvent(e)
 		if len(f.m.out)+len(f.out) > f.m.limit {
-			f.r.fail(refuse("it has more than %d times its original size after fuel metering is added", maxGrowth))
+			f.r.FailWith(refuse("it has more than %d times its original size after fuel metering is added", maxGrowth))
 			return
 		}
 	}
@@ -53,7 +53,7 @@ const (
 
 // writeLocals writes the declarations of locals, with the added ones at the end.
 func (f *function) writeLocals(start int) {
-	r := reader{b: f.r.b[:start]}
+	r := newReader(f.r.b[:start])
 	n := r.u32()
 	added := 0
 	if f.fuelInLocal || f.operandLocals {
@@ -63,7 +63,7 @@ func (f *function) writeLocals(start int) {
 		added = 2
 	}
 	f.out = appendU32(f.out, int(n)+added)
-	f.out = append(f.out, f.r.b[r.pos:start]...)
+	f.out = append(f.out, f.r.b[r.Offset():start]...)
 	if added > 0 {
 		f.out = append(f.out, 1, typeI64)
 	}
@@ -207,8 +207,8 @@ func (f *function) writeTargets(e *event, code []byte) {
 	}
 	f.op(code[0])
 	targets := 1
-	if r := (reader{b: code, pos: 1}); code[0] == opBrTable {
-		targets += int(r.u32())
+	if code[0] == opBrTable {
+		targets += int(newReader(code[1:]).u32())
 		f.out = appendU32(f.out, targets-1)
 	}
 	for _, to := range f.targets[e.label:][:targets] {
