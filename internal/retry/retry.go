@@ -3,6 +3,7 @@ package retry
 
 import (
 	"context"
+	"iter"
 	"math/rand/v2"
 	"time"
 )
@@ -19,6 +20,19 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	case <-timer.C:
 		return nil
+	}
+}
+
+// Pace yields the numbers of rounds from 0 on: the first at once, and each other one when the interval has passed since
+// the beginning of the round before. It ends when ctx does, but always yields the first round.
+func Pace(ctx context.Context, interval time.Duration) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for n := 0; ; n++ {
+			begun := time.Now()
+			if !yield(n) || Sleep(ctx, interval-time.Since(begun)) != nil {
+				return
+			}
+		}
 	}
 }
 

@@ -33,3 +33,25 @@ func TestSleepEndsWithItsContext(t *testing.T) {
 		require.Equal(t, time.Second+time.Minute, time.Since(began))
 	})
 }
+
+func TestPaceCountsFromTheBeginningOfARound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
+		defer cancel()
+		begun := time.Now()
+		var starts []time.Duration
+		for n := range Pace(ctx, 10*time.Second) {
+			starts = append(starts, time.Since(begun)/time.Second)
+			time.Sleep([]time.Duration{3, 25, 1}[n] * time.Second)
+			if n == 2 {
+				cancel()
+			}
+		}
+		require.Equal(t, []time.Duration{0, 10, 35}, starts)
+		rounds := 0
+		for range Pace(ctx, 0) {
+			rounds++
+		}
+		require.Equal(t, 1, rounds, "the first round does not depend on the context")
+	})
+}
