@@ -27,5 +27,6 @@
 //	watch      measures watchers, triggers, tasks and messages: "locus bench watch"
 //	versions   compares the speed of two commits
 //
-// Nothing here depends on the inside of a node: a node is the binary that users run.
+// A node is the binary that users run, and is observed through its client and its metrics. The exception is
+// functions, which also opens a copy of a store with the engine, to compare a function with the engine's own iterator.
 package bench
