@@ -10,12 +10,12 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/expiry"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // CreateOptions configure Create. The zero value is a backup of all keyspaces.
@@ -240,21 +240,18 @@ func (c *creator) save(ctx context.Context) (*manifest, error) {
 		}
 	}
 	close(next)
-	group, working := errgroup.WithContext(ctx)
-	for range atOnce {
-		group.Go(func() error {
-			w := &partWriter{creator: c, records: make([]byte, 0, fullFile)} // its buffers serve one part after another
-			for i := range next {
-				files, err := w.save(working, i)
-				if err != nil {
-					return err
-				}
-				c.files[i] = files
+	err := parallel.Each(ctx, atOnce, func(ctx context.Context, _ int) error {
+		w := &partWriter{creator: c, records: make([]byte, 0, fullFile)} // its buffers serve one part after another
+		for i := range next {
+			files, err := w.save(ctx, i)
+			if err != nil {
+				return err
 			}
-			return nil
-		})
-	}
-	if err := group.Wait(); err != nil {
+			c.files[i] = files
+		}
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
 	return c.complete(ctx)

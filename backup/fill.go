@@ -12,12 +12,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/expiry"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // fill restores all keyspaces under their temporary names, and reads them back.
@@ -161,19 +160,16 @@ func (f *filler) write(ctx context.Context, progress *counter) (err error) {
 		return err
 	}
 	w := ks.BulkWriter(ctx, client.BulkOptions{MaxInFlight: writesAtOnce})
-	group, working := errgroup.WithContext(ctx)
-	for worker := range atOnce {
-		group.Go(func() error {
-			// The files of a worker are next to each other, so the workers write to different ranges.
-			for i := worker * len(f.files) / atOnce; i < (worker+1)*len(f.files)/atOnce; i++ {
-				if err := f.copy(working, w, i, meter{counter: progress}); err != nil {
-					return err
-				}
+	err = parallel.Each(ctx, atOnce, func(ctx context.Context, worker int) error {
+		// The files of a worker are next to each other, so the workers write to different ranges.
+		for i := worker * len(f.files) / atOnce; i < (worker+1)*len(f.files)/atOnce; i++ {
+			if err := f.copy(ctx, w, i, meter{counter: progress}); err != nil {
+				return err
 			}
-			return nil
-		})
-	}
-	err = cmp.Or(group.Wait(), w.Close())
+		}
+		return nil
+	})
+	err = cmp.Or(err, w.Close())
 	f.result.Records, f.result.Bytes, f.result.Expired = f.records.Load(), f.bytes.Load(), f.expired.Load()
 	return err
 }
@@ -239,18 +235,13 @@ func (f *filler) compare(ctx context.Context, progress *counter) error {
 	if err := f.ask(ctx, ks); err != nil {
 		return err
 	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(atOnce)
-	for i := range f.files {
-		group.Go(func() error {
-			got, err := f.readBack(ctx, ks, i, meter{counter: progress})
-			if err == nil && got != f.sums[i] {
-				err = errDiffers
-			}
-			return err
-		})
-	}
-	return group.Wait()
+	return parallel.Limited(ctx, len(f.files), atOnce, func(ctx context.Context, i int) error {
+		got, err := f.readBack(ctx, ks, i, meter{counter: progress})
+		if err == nil && got != f.sums[i] {
+			err = errDiffers
+		}
+		return err
+	})
 }
 
 // readBack returns the content that the keyspace has in the place of a file, and checks the records that expire. The places

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/backup/s3"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/parallel"
 	"github.com/locuskv/locus/internal/vfs"
 )
 
@@ -209,15 +209,10 @@ func (r *Repository) List(ctx context.Context) ([]Info, error) {
 		return nil, err
 	}
 	all := make([]Info, len(places))
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(atOnce)
-	for i, p := range places {
-		group.Go(func() (err error) {
-			all[i], err = r.describe(ctx, p)
-			return err
-		})
-	}
-	err = group.Wait()
+	err = parallel.Limited(ctx, len(places), atOnce, func(ctx context.Context, i int) (err error) {
+		all[i], err = r.describe(ctx, places[i])
+		return err
+	})
 	return slices.DeleteFunc(all, func(i Info) bool { return i.ID == "" }), err
 }
 

@@ -8,10 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/expiry"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // resume goes on with an incomplete backup. Its process may still run, or wake up later: then both write files of their
@@ -75,21 +74,16 @@ func (c *creator) findParts(ctx context.Context) error {
 		return c.repo.unreachable(err)
 	}
 	var mu sync.Mutex
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(atOnce)
-	for _, name := range names {
-		group.Go(func() error {
-			var part partRecord
-			err := c.repo.description(ctx, partFile, c.place.file(partFolder+"/"+name), &part)
-			wrong := part.Part < 0 || part.Part >= len(c.files) || part.Files == nil
-			if err != nil || wrong || c.plan.checkFiles(part.Part, part.Files) != nil {
-				return ctx.Err()
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			c.files[part.Part] = part.Files
-			return nil
-		})
-	}
-	return group.Wait()
+	return parallel.Limited(ctx, len(names), atOnce, func(ctx context.Context, i int) error {
+		var part partRecord
+		err := c.repo.description(ctx, partFile, c.place.file(partFolder+"/"+names[i]), &part)
+		wrong := part.Part < 0 || part.Part >= len(c.files) || part.Files == nil
+		if err != nil || wrong || c.plan.checkFiles(part.Part, part.Files) != nil {
+			return ctx.Err()
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		c.files[part.Part] = part.Files
+		return nil
+	})
 }

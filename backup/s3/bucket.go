@@ -20,7 +20,8 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
-	"golang.org/x/sync/errgroup"
+
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // Bucket is a folder of a bucket. It is safe for concurrent use.
@@ -138,16 +139,13 @@ const removedAtOnce = 16
 
 // Remove removes files. Those that do not exist count as removed.
 func (b *Bucket) Remove(ctx context.Context, names []string) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(removedAtOnce)
-	for _, name := range names {
-		group.Go(func() error {
-			err := b.retry(ctx, func() error { return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}) })
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil
-			}
-			return err
+	return parallel.Limited(ctx, len(names), removedAtOnce, func(ctx context.Context, i int) error {
+		err := b.retry(ctx, func() error {
+			return b.client.RemoveObject(ctx, b.name, b.prefix+names[i], minio.RemoveObjectOptions{})
 		})
-	}
-	return group.Wait()
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"slices"
@@ -13,6 +12,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/locuskv/locus/internal/retry"
 )
 
 const (
@@ -34,16 +35,14 @@ func (e transientError) Unwrap() error { return e.error }
 func (b *Bucket) retry(ctx context.Context, attempt func() error) error {
 	err := attempt()
 	failed := time.Now()
-	for pause := firstPause; transient(err); pause = min(2*pause, longestPause) {
+	for pauses := (retry.Backoff{First: firstPause, Longest: longestPause}); transient(err); {
 		if waited := time.Since(failed); waited > patience {
 			return fmt.Errorf("%w (retried for %s)", b.explain(err), patience)
 		} else if waited > firstPatience && !b.transport.answered.Load() {
 			break
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pause/2 + rand.N(pause/2)):
+		if err := pauses.Wait(ctx); err != nil {
+			return err
 		}
 		err = attempt()
 	}

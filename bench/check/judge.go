@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // record is a key with its value and timestamp.
@@ -117,17 +117,14 @@ func lead(ctx context.Context, db *client.DB, name string, round int) error {
 	if err != nil {
 		return err
 	}
-	errs := make([]error, len(ranges))
-	var wg sync.WaitGroup
-	for i, r := range ranges {
-		store, err := replica(r, i+round)
-		errs[i] = err
-		if err == nil && r.Leaseholder != store {
-			wg.Go(func() { errs[i] = db.TransferRange(ctx, r.ID, store) })
+	err = parallel.All(len(ranges), func(i int) error {
+		store, err := replica(ranges[i], i+round)
+		if err != nil || ranges[i].Leaseholder == store {
+			return err
 		}
-	}
-	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
+		return db.TransferRange(ctx, ranges[i].ID, store)
+	})
+	if err != nil {
 		return err
 	}
 	return Poll(ctx, 5*time.Second, func() (bool, error) { return leads(ctx, db, name, round) })

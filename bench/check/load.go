@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -170,7 +171,7 @@ func (l *Load) Admin() *client.DB { return l.admin }
 func (l *Load) run(step func(ctx context.Context, id, n int, rng *rand.Rand), id int) {
 	l.wg.Go(func() {
 		rng := rand.New(rand.NewPCG(uint64(id), rand.Uint64()))
-		for n := 0; ; n++ {
+		for n := range retry.Pace(l.ctx, l.every) {
 			select {
 			case <-l.quit:
 				return
@@ -178,13 +179,9 @@ func (l *Load) run(step func(ctx context.Context, id, n int, rng *rand.Rand), id
 				return
 			default:
 			}
-			begun := time.Now()
 			ctx, cancel := context.WithTimeout(l.ctx, opTimeout)
 			step(ctx, id, n, rng)
 			cancel()
-			if rest := l.every - time.Since(begun); rest > 0 {
-				Sleep(l.ctx, rest)
-			}
 		}
 	})
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // Options configures the nodes. Without Args, nodes get only the flags that they need.
@@ -153,13 +153,7 @@ func StopAll(ctx context.Context, nodes ...*Node) error {
 func KillAll(nodes ...*Node) error { return each(nodes, (*Node).Kill) }
 
 func each(nodes []*Node, f func(*Node) error) error {
-	errs := make([]error, len(nodes))
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		wg.Go(func() { errs[i] = f(n) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
+	return parallel.All(len(nodes), func(i int) error { return f(nodes[i]) })
 }
 
 // Nodes returns the nodes in the order in which they were added.

@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/locusload"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 const (
@@ -165,31 +165,22 @@ func (k column) count(ctx context.Context, o Options, on []*cluster.Node, db *cl
 // returns the first error: a repeated operation would be counted twice.
 func (k column) work(ctx context.Context, ks *client.Keyspace, operations, keys int) error {
 	target := locusload.NewTarget(ks)
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	var begun atomic.Int64
-	var wg sync.WaitGroup
-	for i := range k.clients {
-		wg.Go(func() {
-			rng := rand.New(rand.NewPCG(1, uint64(i)))
-			values := load.NewValues(uint64(i), valueSize)
-			var key []byte
-			for begun.Add(1) <= int64(operations) && ctx.Err() == nil {
-				key = load.AppendKey(key[:0], rng.Uint64N(uint64(keys)))
-				var err error
-				if rng.IntN(100) < k.gets {
-					_, _, err = target.Get(ctx, key)
-				} else {
-					err = target.Put(ctx, key, values.Next())
-				}
-				if err != nil {
-					cancel(err)
-				}
+	return parallel.Loop(ctx, k.clients, func(i int) parallel.Step {
+		rng, values := rand.New(rand.NewPCG(1, uint64(i))), load.NewValues(uint64(i), valueSize)
+		var key []byte
+		return func(ctx context.Context) (bool, error) {
+			if begun.Add(1) > int64(operations) {
+				return false, nil
 			}
-		})
-	}
-	wg.Wait()
-	return context.Cause(ctx)
+			key = load.AppendKey(key[:0], rng.Uint64N(uint64(keys)))
+			if rng.IntN(100) < k.gets {
+				_, _, err := target.Get(ctx, key)
+				return true, err
+			}
+			return true, target.Put(ctx, key, values.Next())
+		}
+	})
 }
 
 // writeBulk writes records with a bulk writer, in random key order. It cycles through the keys, because the writer

@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/parallel"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -104,20 +103,16 @@ func (b *bench) awaitWork(ctx context.Context, wanted func(ranges int) bool) err
 func (n *nodes) workingRanges(ctx context.Context) ([]int, error) {
 	list := n.Nodes()
 	out := make([]int, len(list))
-	group, ctx := errgroup.WithContext(ctx)
-	for i, node := range list {
-		group.Go(func() error {
-			m, err := node.Metrics(ctx)
-			if err != nil {
-				return err
-			}
-			ranges, known := m["locus_run_parts_working"]
-			if !known {
-				return fmt.Errorf("%s does not report how many ranges it works on", node.Name())
-			}
-			out[i] = int(ranges)
-			return nil
-		})
-	}
-	return out, group.Wait()
+	return out, parallel.Each(ctx, len(list), func(ctx context.Context, i int) error {
+		m, err := list[i].Metrics(ctx)
+		if err != nil {
+			return err
+		}
+		ranges, known := m["locus_run_parts_working"]
+		if !known {
+			return fmt.Errorf("%s does not report how many ranges it works on", list[i].Name())
+		}
+		out[i] = int(ranges)
+		return nil
+	})
 }

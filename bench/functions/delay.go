@@ -8,10 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // smallCallers lists the numbers of concurrent callers of small sums.
@@ -118,20 +117,14 @@ func (b *bench) smallSums(functions []sumFunction, place string, db *client.DB, 
 func (b *bench) repeat(ctx context.Context, callers int, sum func(ctx context.Context, from, to int) error) (float64, error) {
 	begun := time.Now()
 	var done atomic.Int64
-	group, ctx := errgroup.WithContext(ctx)
-	for i := range callers {
+	err := parallel.Loop(ctx, callers, func(i int) parallel.Step {
 		rng := rand.New(rand.NewPCG(uint64(i), 1))
-		group.Go(func() error {
-			for time.Since(begun) < b.o.Duration/3 {
-				from := rng.IntN(b.size.sums - b.size.few + 1)
-				if err := sum(ctx, from, from+b.size.few); err != nil {
-					return err
-				}
-				done.Add(1)
-			}
-			return nil
-		})
-	}
-	err := group.Wait()
+		return func(ctx context.Context) (bool, error) {
+			from := rng.IntN(b.size.sums - b.size.few + 1)
+			err := sum(ctx, from, from+b.size.few)
+			done.Add(1)
+			return time.Since(begun) < b.o.Duration/3, err
+		}
+	})
 	return float64(done.Load()) / time.Since(begun).Seconds(), err
 }

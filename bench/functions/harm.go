@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // hostile lists the functions of guests/hostile.c.
@@ -115,10 +116,9 @@ func (b *bench) onePerStore(ctx context.Context) ([][]byte, error) {
 // attack makes one hostile call a second until ctx ends. It returns an error if a call succeeds, or if it fails for any
 // reason other than its own fault.
 func (b *bench) attack(ctx context.Context, key []byte, from int, calls *atomic.Int64) error {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	target := b.db.Keyspace(callKeyspace).Key(key)
-	for i := from; ; i++ {
+	for n := range retry.Pace(ctx, time.Second) {
+		i := from + n
 		argument := hostileArguments[i%len(hostileArguments)]
 		_, err := hostile[i/len(hostileArguments)%len(hostile)].Call(ctx, target, []byte(argument))
 		var fuel *client.FuelError
@@ -133,10 +133,6 @@ func (b *bench) attack(ctx context.Context, key []byte, from int, calls *atomic.
 			return fmt.Errorf("the hostile call %q failed in an unexpected way: %w", argument, err)
 		}
 		calls.Add(1)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
 	}
+	return nil
 }

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/examples/flights/delays"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // pull computes the aggregate in this process from all records.
@@ -53,21 +52,18 @@ func (p plan) pull(ctx context.Context, db *client.DB, name string, f func(part 
 	if err != nil {
 		return err
 	}
-	group, ctx := errgroup.WithContext(ctx)
-	for part, span := range spans {
-		group.Go(func() error {
-			for item, err := range ks.Scan(ctx, span, client.AtTimestamp(snapshot.Timestamp()), client.PageBytes(p.page)) {
-				if err != nil {
-					return err
-				}
-				if err := f(part, item); err != nil {
-					return err
-				}
+	err = parallel.Each(ctx, len(spans), func(ctx context.Context, part int) error {
+		for item, err := range ks.Scan(ctx, spans[part], client.AtTimestamp(snapshot.Timestamp()), client.PageBytes(p.page)) {
+			if err != nil {
+				return err
 			}
-			return nil
-		})
-	}
-	return errors.Join(group.Wait(), snapshot.Close())
+			if err := f(part, item); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return errors.Join(err, snapshot.Close())
 }
 
 // spansOf divides a keyspace into at most n spans with about the same number of ranges.

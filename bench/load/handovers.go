@@ -3,9 +3,10 @@ package load
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // Locker acquires a distributed lock, and returns the function that releases it.
@@ -17,29 +18,24 @@ func Handovers(ctx context.Context, contenders []Locker, d time.Duration) (float
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var holders, last, handovers atomic.Int64
-	var wg sync.WaitGroup
 	begun := time.Now()
-	for i, lock := range contenders {
-		wg.Go(func() {
-			for id := int64(i + 1); time.Since(begun) < d && ctx.Err() == nil; {
-				unlock, err := lock(ctx)
-				if err != nil {
-					fail(err)
-					return
-				}
-				if holders.Add(1) > 1 {
-					fail(errors.New("two contenders hold the lock"))
-				}
-				if previous := last.Swap(id); previous != 0 && previous != id {
-					handovers.Add(1)
-				}
-				holders.Add(-1)
-				if err := unlock(ctx); err != nil {
-					fail(err)
-				}
+	err := parallel.Loop(ctx, len(contenders), func(i int) parallel.Step {
+		id := int64(i + 1)
+		return func(ctx context.Context) (bool, error) {
+			unlock, err := contenders[i](ctx)
+			if err != nil {
+				return false, err
 			}
-		})
-	}
-	wg.Wait()
-	return float64(handovers.Load()) / time.Since(begun).Seconds(), context.Cause(ctx)
+			if holders.Add(1) > 1 {
+				fail(errors.New("two contenders hold the lock"))
+			}
+			if previous := last.Swap(id); previous != 0 && previous != id {
+				handovers.Add(1)
+			}
+			holders.Add(-1)
+			err = unlock(ctx)
+			return time.Since(begun) < d, err
+		}
+	})
+	return float64(handovers.Load()) / time.Since(begun).Seconds(), err
 }

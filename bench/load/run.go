@@ -5,9 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // Second summarizes about one second of a run.
@@ -109,13 +110,9 @@ func (r *run) work(ctx context.Context, live func(Second)) (*tally, error) {
 	r.begun = time.Now()
 	r.from = r.begun.Add(r.o.Warmup)
 	r.to = r.from.Add(r.o.Duration)
-	var wg sync.WaitGroup
-	for _, w := range workers {
-		wg.Go(func() { w.work(ctx) })
-	}
 	done := make(chan struct{})
 	go func() {
-		wg.Wait()
+		_ = parallel.Loop(ctx, len(workers), func(i int) parallel.Step { return workers[i].step }) // fails only if ctx ends
 		close(done)
 	}()
 	warm := r.watch(done, live)

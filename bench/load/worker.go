@@ -36,24 +36,23 @@ func newWorker(r *run, index int) *worker {
 	return w
 }
 
-// work issues operations until the time is over.
-func (w *worker) work(ctx context.Context) {
-	for {
-		due, ok := w.due(ctx)
-		if !ok {
-			return
-		}
-		o := w.operate(ctx)
-		if ctx.Err() != nil {
-			return // ignore the error that the interruption caused
-		}
-		o.due, o.ended = due, time.Now()
-		o.inTime = o.ended.Before(w.run.to)
-		w.run.recorder.record(w.index, o, !o.ended.Before(w.run.from))
-		if o.err != nil {
-			_ = retry.Sleep(ctx, errorPause)
-		}
+// step issues the next operation, unless the time is over. A failed operation is recorded, and does not end the run.
+func (w *worker) step(ctx context.Context) (more bool, _ error) {
+	due, ok := w.due(ctx)
+	if !ok {
+		return false, nil
 	}
+	o := w.operate(ctx)
+	if ctx.Err() != nil {
+		return false, nil // ignore the error that the interruption caused
+	}
+	o.due, o.ended = due, time.Now()
+	o.inTime = o.ended.Before(w.run.to)
+	w.run.recorder.record(w.index, o, !o.ended.Before(w.run.from))
+	if o.err != nil {
+		_ = retry.Sleep(ctx, errorPause)
+	}
+	return true, nil
 }
 
 // due waits until the next operation is due, and returns the time when it was due. It returns false if there are no

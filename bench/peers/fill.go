@@ -2,13 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
-	"sync"
 	"sync/atomic"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // The keys are written in the largest transactions that etcd accepts by default (128 operations and 1.5 MiB; the size
@@ -44,35 +43,17 @@ func (t *txns) take(values *load.Values) []clientv3.Op {
 
 // fill writes the keys from 0 on. It calls wrote with the number of keys of each transaction.
 func (t *target) fill(ctx context.Context, o load.Options, wrote func(int)) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	work := newTxns(o)
-	errs := make([]error, writers)
-	var wg sync.WaitGroup
-	for i := range writers {
-		wg.Go(func() {
-			if errs[i] = t.fillSome(ctx, work, load.NewValues(o.Seed+uint64(i), o.ValueSize), wrote); errs[i] != nil {
-				cancel() // stop the others
+	return parallel.Each(ctx, writers, func(ctx context.Context, i int) error {
+		values := load.NewValues(o.Seed+uint64(i), o.ValueSize)
+		for ops := work.take(values); len(ops) > 0; ops = work.take(values) {
+			if err := t.write(ctx, ops); err != nil {
+				return err
 			}
-		})
-	}
-	wg.Wait()
-	for _, err := range errs {
-		if err != nil && !errors.Is(err, context.Canceled) {
-			return err
+			wrote(len(ops))
 		}
-	}
-	return errors.Join(errs...)
-}
-
-func (t *target) fillSome(ctx context.Context, work *txns, values *load.Values, wrote func(int)) error {
-	for ops := work.take(values); len(ops) > 0; ops = work.take(values) {
-		if err := t.write(ctx, ops); err != nil {
-			return err
-		}
-		wrote(len(ops))
-	}
-	return nil
+		return nil
+	})
 }
 
 func (t *target) write(ctx context.Context, ops []clientv3.Op) error {

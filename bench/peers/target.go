@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // defaultConns is the number of connections to a server. With 256 clients on two cores, 4 and 16 connections were no
@@ -147,7 +148,7 @@ func (t *target) repeat(ctx context.Context, backoff time.Duration, try func(con
 		if done || err != nil {
 			return attempt, named(err)
 		}
-		if err := pause(ctx, rand.N(backoff)); err != nil {
+		if err := retry.Sleep(ctx, rand.N(backoff)); err != nil {
 			return attempt, named(err)
 		}
 		backoff = min(2*backoff, lastBackoff)
@@ -187,17 +188,6 @@ func exchange(ctx context.Context, c *clientv3.Client, from, to string) (done bo
 		If(clientv3.Compare(clientv3.ModRevision(from), "=", a[0].ModRevision), clientv3.Compare(clientv3.ModRevision(to), "=", b[0].ModRevision)).
 		Then(clientv3.OpPut(from, string(b[0].Value)), clientv3.OpPut(to, string(a[0].Value))).Commit()
 	return err == nil && txn.Succeeded, err
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // named adds to an error the kind under which it is counted.

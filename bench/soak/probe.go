@@ -50,12 +50,8 @@ func newProbe(ks register) *probe {
 }
 
 func (p *probe) run(ctx context.Context) {
-	for n := int64(0); ; n++ {
-		next := time.Now().Add(probeEvery)
-		p.round(ctx, strconv.AppendInt(nil, n, 10))
-		if retry.Sleep(ctx, time.Until(next)) != nil {
-			return
-		}
+	for n := range retry.Pace(ctx, probeEvery) {
+		p.round(ctx, []byte(strconv.Itoa(n)))
 	}
 }
 

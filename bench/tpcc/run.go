@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/tpcc/app"
 	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/parallel"
 	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/txn"
 )
@@ -84,17 +85,19 @@ func (r *run) measure(ctx context.Context, row Row) (Result, error) {
 	begin := time.Now().Add(r.o.Warmup)
 	end := begin.Add(r.o.Duration)
 	r.mu.tally, r.mu.rolledBack = load.NewTally(begin, end), 0
+	first := r.streams + 1
+	r.streams += uint64(row.Terminals)
 	var terminals sync.WaitGroup
 	defer terminals.Wait()
-	for n := range int64(row.Terminals) {
-		r.streams++
-		t := newTerminal(r.o.random(r.streams), row.Form, n)
-		terminals.Go(func() {
-			for more := true; more; more = ctx.Err() == nil && time.Now().Before(end) {
+	terminals.Go(func() {
+		_ = parallel.Loop(ctx, row.Terminals, func(n int) parallel.Step { // fails only if ctx ends
+			t := newTerminal(r.o.random(first+uint64(n)), row.Form, int64(n))
+			return func(ctx context.Context) (bool, error) {
 				r.transact(ctx, t)
+				return time.Now().Before(end), nil
 			}
 		})
-	}
+	})
 	if err := retry.Sleep(ctx, time.Until(begin)); err != nil {
 		return Result{}, err
 	}

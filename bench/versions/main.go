@@ -23,10 +23,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // clientsOf has the rows, and how many operations of each are in progress at a time.
@@ -144,19 +144,14 @@ type result struct {
 func compare(ctx context.Context, versions [2]*version, row string, d time.Duration) (result, error) {
 	until := strconv.FormatInt(time.Now().Add(d).Unix(), 10)
 	var counts [2]map[int64]int64
-	var errs [2]error
-	var wg sync.WaitGroup
-	for i, v := range versions {
-		wg.Go(func() {
-			var out []byte
-			out, errs[i] = v.generate(ctx, "--row", row, "--clients", strconv.Itoa(clientsOf[row]), "--parity", strconv.Itoa(i), "--until", until)
-			if errs[i] == nil {
-				errs[i] = json.Unmarshal(out, &counts[i])
-			}
-		})
-	}
-	wg.Wait()
-	if err := errors.Join(errs[:]...); err != nil {
+	err := parallel.All(len(versions), func(i int) error {
+		out, err := versions[i].generate(ctx, "--row", row, "--clients", strconv.Itoa(clientsOf[row]), "--parity", strconv.Itoa(i), "--until", until)
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(out, &counts[i])
+	})
+	if err != nil {
 		return result{}, err
 	}
 	return resultOf(pairs(counts[0], counts[1]))

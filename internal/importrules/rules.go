@@ -179,7 +179,7 @@ var components = []component{
 		because: "a backup reads the cluster as every program can, with its user's rights",
 	},
 	{
-		path: "backup/s3", knows: nil, tests: []string{"internal/testport"},
+		path: "backup/s3", knows: []string{"internal/parallel", "internal/retry"}, tests: []string{"internal/testport"},
 		because: "a bucket keeps files and does not know what is in them",
 	},
 	{

@@ -10,9 +10,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // Store is a store with a change feed. Its methods are safe for concurrent use.
@@ -143,20 +144,13 @@ func Run(ctx context.Context, s Store, workload string, o Options) (Result, erro
 // Drive calls op with the numbers from 0 on, from several goroutines, and begins no call after d. It returns the number of calls
 // when all have returned. The first error ends it.
 func Drive(ctx context.Context, clients int, d time.Duration, op func(ctx context.Context, n int64) error) (int64, error) {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
 	var next atomic.Int64
-	var wg sync.WaitGroup
 	begun := time.Now()
-	for range clients {
-		wg.Go(func() {
-			for more := true; more; more = ctx.Err() == nil && time.Since(begun) < d {
-				if err := op(ctx, next.Add(1)-1); err != nil {
-					fail(err)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	return next.Load(), context.Cause(ctx)
+	err := parallel.Loop(ctx, clients, func(int) parallel.Step {
+		return func(ctx context.Context) (bool, error) {
+			err := op(ctx, next.Add(1)-1)
+			return time.Since(begun) < d, err
+		}
+	})
+	return next.Load(), err
 }

@@ -2,15 +2,14 @@ package sidebyside
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // startWithin bounds the start of the servers. It takes far less, even on a busy machine.
@@ -37,22 +36,18 @@ func StartEtcd(ctx context.Context, g *children.Group, helper string) (*Etcd, er
 	for i := range nodes {
 		members = append(members, fmt.Sprintf("etcd%d=%s", i+1, addrs[nodes+i]))
 	}
-	var (
-		wg    sync.WaitGroup
-		procs [nodes]*child.Process
-		ready [nodes]struct{ Version, Address string }
-		errs  [nodes]error
-	)
-	for i := range nodes {
+	var procs [nodes]*child.Process
+	var ready [nodes]struct{ Version, Address string }
+	err = parallel.All(nodes, func(i int) (err error) {
 		name := fmt.Sprintf("etcd%d", i+1)
 		spec := children.Spec{Name: name, Path: helper, Args: []string{
 			"serve", "--name", name, "--data", filepath.Join(g.Dir(), name),
 			"--listen", addrs[i], "--peer-listen", addrs[nodes+i], "--cluster", strings.Join(members, ","),
 		}}
-		wg.Go(func() { procs[i], errs[i] = g.Start(ctx, spec, &ready[i]) })
-	}
-	wg.Wait()
-	if err := errors.Join(errs[:]...); err != nil {
+		procs[i], err = g.Start(ctx, spec, &ready[i])
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	e := &Etcd{Version: ready[0].Version, procs: procs[:]}

@@ -139,7 +139,8 @@ func operationOf(row string, db *client.DB) (func(ctx context.Context, key []byt
 	return nil, fmt.Errorf("there is no row %q", row)
 }
 
-// measure returns the number of operations of each slot, by the slot's number since 1970.
+// measure returns the number of operations of each slot, by the slot's number since 1970. It has its own worker loop,
+// because the generator is also built with the sources of older commits, which lack package parallel.
 func measure(ctx context.Context, operation func(context.Context, []byte) error, clients int, parity int64, until time.Time) (map[int64]int64, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

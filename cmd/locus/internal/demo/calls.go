@@ -7,11 +7,10 @@ import (
 	"strconv"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // The functions that cmd/locus links (examples/functions).
@@ -51,19 +50,18 @@ func (d *demo) raiseCounter(ctx context.Context) error {
 	defer step.Done()
 	ks := d.db.Keyspace("default")
 	begun := time.Now()
-	group, gctx := errgroup.WithContext(ctx)
-	for range callers {
-		group.Go(recoverPanic(func() error {
+	err := parallel.Each(ctx, callers, func(ctx context.Context, _ int) error {
+		return recoverPanic(func() error {
 			for range raises {
-				if _, err := counter.Call(gctx, ks.Key(counterKey), 1); err != nil {
+				if _, err := counter.Call(ctx, ks.Key(counterKey), 1); err != nil {
 					return fmt.Errorf("calling counter: %w", err)
 				}
 				step.Add(1)
 			}
 			return nil
-		}))
-	}
-	if err := group.Wait(); err != nil {
+		})
+	})
+	if err != nil {
 		return err
 	}
 	took := time.Since(begun)

@@ -10,12 +10,11 @@ import (
 	"reflect"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 	"github.com/locuskv/locus/examples/flights"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // The table shows the airports with the worst delays among those with enough flights for a meaningful average.
@@ -93,13 +92,13 @@ func (d *demo) pull(ctx context.Context, page int) (answer, error) {
 		}
 		defer snapshot.Close()
 		parts := make([]flights.Accumulator, len(d.spans))
-		group, ctx := errgroup.WithContext(ctx)
-		for i, s := range d.spans {
-			records := d.db.Keyspace(keyspace).Scan(ctx, d.db.Keyspace(keyspace).Span(s.start, s.end),
+		ks := d.db.Keyspace(keyspace)
+		err = parallel.Each(ctx, len(d.spans), func(ctx context.Context, i int) error {
+			records := ks.Scan(ctx, ks.Span(d.spans[i].start, d.spans[i].end),
 				client.AtTimestamp(snapshot.Timestamp()), client.PageBytes(page))
-			group.Go(recoverPanic(func() error { return accumulate(records, &parts[i], step) }))
-		}
-		if err := group.Wait(); err != nil {
+			return recoverPanic(func() error { return accumulate(records, &parts[i], step) })
+		})
+		if err != nil {
 			return nil, err
 		}
 		var sum flights.Accumulator

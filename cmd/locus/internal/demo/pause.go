@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // writeEvery is the time between two writes to a range: short enough to measure a pause to a few milliseconds, and long
@@ -49,20 +51,10 @@ func startProber(ctx context.Context, records []record, put func(context.Context
 }
 
 func (w *prober) write(ctx context.Context, i int, r record) {
-	pace := time.NewTicker(writeEvery)
-	defer pace.Stop()
-	for {
-		err := recoverPanic(func() error { return w.put(ctx, r) })()
-		if ctx.Err() != nil {
+	for range retry.Pace(ctx, writeEvery) {
+		err := recoverPanic(func() error { return w.put(ctx, r) })
+		if ctx.Err() != nil || w.note(i, err) {
 			return
-		}
-		if w.note(i, err) {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-pace.C:
 		}
 	}
 }
