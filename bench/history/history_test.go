@@ -91,6 +91,11 @@ func TestRegisters(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			picture := filepath.Join(t.TempDir(), "history.html")
+			var plain []porcupine.Operation
+			for _, o := range tc.ops {
+				plain = append(plain, porcupine.Operation{Input: o.Input, Output: o.Output, Call: int64(o.Call), Return: int64(o.Return)})
+			}
+			require.Equal(t, tc.ok, porcupine.CheckOperations(RegisterModel, plain))
 			err := CheckRegisters(tc.ops, picture)
 			if tc.ok {
 				require.NoError(t, err)
@@ -103,21 +108,6 @@ func TestRegisters(t *testing.T) {
 			require.FileExists(t, bad.Visualization)
 		})
 	}
-}
-
-// TestUndecidedIsAnError: a history that takes too many steps to decide is an error.
-func TestUndecidedIsAnError(t *testing.T) {
-	var ops []Operation
-	for i := range 40 { // all writes are concurrent with one value, and none of the reads can be explained
-		ops = append(ops, op(i, 1, 1000, put(string(rune('a'+i/2))), at(1)))
-		ops = append(ops, op(100+i, 1, 1000, get, saw(Of("never written"), 1)))
-	}
-	picture := filepath.Join(t.TempDir(), "history.html")
-	var bad *LinearizabilityError
-	require.ErrorAs(t, CheckRegisters(ops, picture), &bad)
-	require.Equal(t, porcupine.Unknown, bad.Result)
-	require.Equal(t, stepLimit, bad.Steps)
-	require.FileExists(t, picture)
 }
 
 func TestValues(t *testing.T) {

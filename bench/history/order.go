@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -81,8 +82,11 @@ func checkOrder(events []Event, scope Scope) *OrderError {
 // CheckKeys applies CheckOrder to each key of a history of registers. Reads that found nothing have no timestamp and
 // are ignored.
 func CheckKeys(ops []Operation) error {
-	keys, byKey := split(ops)
-	for _, key := range keys {
+	byKey := make(map[string][]Operation)
+	for _, o := range ops {
+		byKey[o.Input.Key] = append(byKey[o.Input.Key], o)
+	}
+	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		if err := checkOrder(Events(byKey[key]), OneKey); err != nil {
 			err.Key = key
 			return err

@@ -52,6 +52,14 @@ var components = []component{
 		because: "the steps of a recovery follow from surveys alone, so that the simulation takes the same ones",
 	},
 	{
+		path: "internal/replicacheck", knows: with("api"), never: []string{"net", "os", "google.golang.org/grpc"},
+		because: "the checker reaches stores through an interface, so that the simulation runs it too",
+	},
+	{
+		path: "internal/ophistory", knows: nil, never: []string{"net", "os"},
+		because: "the checker of histories knows no cluster, so that simulations and real processes are checked alike",
+	},
+	{
 		path: "internal/onnode", knows: with("api"), never: []string{"net", "os"},
 		because: "the hooks by which a node uses the client depend on neither of them",
 	},
@@ -80,7 +88,7 @@ var components = []component{
 		because: "the store knows api and leaf packages; network, functions and placement reach it through its interfaces",
 	},
 	{
-		path: "raftstore/storesim", knows: with("api", "internal/recovery", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "bench/history", "server/checker"), never: []string{"net", "os"},
+		path: "raftstore/storesim", knows: with("api", "internal/recovery", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "internal/ophistory", "internal/replicacheck"), never: []string{"net", "os"},
 		because: "the simulation puts stores and clients into one goroutine: no network, no disk",
 	},
 	{
@@ -221,8 +229,8 @@ var components = []component{
 		because: "a pipeline reaches nodes through interfaces, so that its tests can fail them; package server connects it",
 	},
 	{
-		path: "server/checker", knows: with("api"), never: []string{"net", "google.golang.org/grpc"},
-		because: "the checker reaches stores through an interface, so that the simulation runs it too",
+		path: "server/checker", knows: with("api", "internal/replicacheck"), never: []string{"net", "google.golang.org/grpc"},
+		because: "a node adds only the files of reports to the comparison that the simulation runs too",
 	},
 	{
 		path: "server/events", knows: with("api", "internal/frontier", "raftstore", "udf"), never: []string{"net", "os", "google.golang.org/grpc"},
@@ -268,8 +276,8 @@ var components = []component{
 		because: "functions on the nodes are compared with reads through a client, and with the engine's own iterator",
 	},
 	{
-		path: "bench/history", knows: nil, never: []string{"net", "os"},
-		because: "the checker of histories knows no cluster, so that simulations and real processes are checked alike",
+		path: "bench/history", knows: []string{"internal/ophistory"}, never: []string{"net", "os"},
+		because: "histories are recorded and checked without knowing a cluster",
 	},
 	{
 		path: "bench/load", knows: with(), never: []string{"net", "os"},
@@ -332,6 +340,6 @@ var owners = []owner{
 	{imports: []string{"github.com/HdrHistogram"}, components: []string{"bench/load"}},
 	{imports: []string{"github.com/prometheus"}, components: []string{"server", "bench"}},
 	{imports: []string{"github.com/spf13", "github.com/vbauerster"}, components: []string{"cmd"}},
-	{imports: []string{"github.com/anishathalye/porcupine"}, components: []string{"bench/history"}, tests: true},
+	{imports: []string{"github.com/anishathalye/porcupine"}, components: []string{"bench/history", "internal/ophistory"}, tests: true},
 	{imports: []string{"github.com/stretchr/testify", "github.com/cockroachdb/datadriven"}, components: []string{"raftstore/engine/enginetest"}, tests: true},
 }

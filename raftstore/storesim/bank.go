@@ -9,10 +9,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ophistory"
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
@@ -34,7 +34,7 @@ type bank struct {
 	// Tellers work until rushUntil, and then wait for nextRush.
 	rushUntil, nextRush time.Duration
 	numbers             uint64
-	history             []history.Transaction
+	history             []ophistory.Transaction
 	commits             []hlc.Timestamp
 	seen                []sighting
 }
@@ -186,9 +186,9 @@ func (b *bank) check() error {
 		if err != nil {
 			return err
 		}
-		(&teller{bank: b, process: -1}).record(began, []history.Step{{Key: string(key), List: listOf(g.GetValue())}}, history.Committed)
+		(&teller{bank: b, process: -1}).record(began, []ophistory.Step{{Key: string(key), List: listOf(g.GetValue())}}, ophistory.Committed)
 	}
-	if err := history.CheckAppends(b.history); err != nil {
+	if err := ophistory.CheckAppends(b.history); err != nil {
 		return fmt.Errorf("strict serializability: %w", err)
 	}
 	all := b.r.c.versions

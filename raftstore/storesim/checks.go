@@ -8,9 +8,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/replicacheck"
 	"github.com/locuskv/locus/internal/sim"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/server/checker"
 )
 
 // Every node runs the checker of production. There must be no false alarm, nor even the beginning of one: any two digests
@@ -60,7 +60,7 @@ type checkHost struct {
 func (n *Node) startChecker() {
 	c, proc := n.c, n.proc
 	n.started = uint64(c.W.Now()) + 1
-	n.checker = checker.New(checker.Options{Store: n.ID, Host: checkHost{n, proc}, Now: n.clock.Monotonic, Period: checkPeriod, Logger: c.logger})
+	n.checker = replicacheck.New(replicacheck.Options{Store: n.ID, Host: checkHost{n, proc}, Now: n.clock.Monotonic, Period: checkPeriod, Logger: c.logger})
 	ticks := 0
 	var tick func()
 	tick = func() {
@@ -85,10 +85,10 @@ func (c *Cluster) nodeInfos() []*locuspb.NodeInfo {
 	return infos
 }
 
-func (h checkHost) Ranges() []checker.Range {
-	var out []checker.Range
+func (h checkHost) Ranges() []replicacheck.Range {
+	var out []replicacheck.Range
 	for _, i := range h.n.Store.Ranges() {
-		out = append(out, checker.Range{Descriptor: i.Descriptor, Leaseholder: i.Leaseholder})
+		out = append(out, replicacheck.Range{Descriptor: i.Descriptor, Leaseholder: i.Leaseholder})
 	}
 	return out
 }
@@ -121,7 +121,7 @@ func (h checkHost) Ask(to ids.StoreID, req *locuspb.DigestRangeRequest, done fun
 	})
 }
 
-func (h checkHost) Save(report *checker.Report) (string, error) {
+func (h checkHost) Save(report *replicacheck.Report) (string, error) {
 	c := h.n.c
 	if c.checks.loss == nil {
 		c.violate(fmt.Errorf("false alarm: store %s reports %s for range %s", h.n.ID, report.Result, report.Range))

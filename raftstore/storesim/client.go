@@ -12,9 +12,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ophistory"
 )
 
 // Client runs one operation after another against a cluster, through the same core as the client library, and records
@@ -31,7 +31,7 @@ type Client struct {
 	// think is the longest pause between two operations.
 	think time.Duration
 	// History has the operations on registers.
-	History []history.Operation
+	History []ophistory.Operation
 	process int
 	ctr     []byte
 	Counted struct{ Done, Unknown int }
@@ -98,7 +98,7 @@ func (cl *Client) operate() {
 	if write := req.GetWrite(); write != nil {
 		write.TellReplaced = cl.left%4 != 0 // for most of them
 		op.entry = cl.c.ledger.begin(&keyWrite{
-			key: string(key), value: in.New.Data, deleted: in.Kind == history.Delete, asks: write.TellReplaced, begin: op.begin,
+			key: string(key), value: in.New.Data, deleted: in.Kind == ophistory.Delete, asks: write.TellReplaced, begin: op.begin,
 		})
 		if cl.left%3 == 0 {
 			op.extra = cl.addExtra(op, write)
@@ -109,8 +109,8 @@ func (cl *Client) operate() {
 
 // operation is an operation on a register or on the counter.
 type operation struct {
-	in     history.Input // for a register
-	counts bool          // it is an increment of the counter
+	in     ophistory.Input // for a register
+	counts bool            // it is an increment of the counter
 	key    []byte
 	begin  time.Duration
 	seen   hlc.Timestamp // Client.seen when the operation began
@@ -119,7 +119,7 @@ type operation struct {
 }
 
 // draw chooses an operation. It never writes the same value twice, because the checkers of histories rely on that.
-func (cl *Client) draw() (history.Input, *locuspb.Request, []byte) {
+func (cl *Client) draw() (ophistory.Input, *locuspb.Request, []byte) {
 	w := cl.c.W
 	key := cl.keys[w.Rand.IntN(len(cl.keys))]
 	value := fmt.Sprintf("c%d-%d", cl.id, cl.left)
@@ -137,21 +137,21 @@ func (cl *Client) draw() (history.Input, *locuspb.Request, []byte) {
 			x, key = 50+w.Rand.IntN(30), cl.keys[0]
 		}
 	}
-	in := history.Input{Key: string(key)}
+	in := ophistory.Input{Key: string(key)}
 	switch {
 	case x < 10:
 		return in, peekRequest(key), key
 	case x < 35:
 		return in, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}}, key
 	case x < 65:
-		in.Kind, in.New = history.Put, history.Of(value)
+		in.Kind, in.New = ophistory.Put, ophistory.Of(value)
 		return in, mutation(&locuspb.Mutation{Value: []byte(value)}), key
 	case x < 70:
-		in.Kind = history.Delete
+		in.Kind = ophistory.Delete
 		return in, mutation(&locuspb.Mutation{Delete: true}), key
 	case x < 80:
 		old, at := cl.lastSeen(key)
-		in.Kind, in.Old, in.New = history.CompareAndSwap, old, history.Of(value)
+		in.Kind, in.Old, in.New = ophistory.CompareAndSwap, old, ophistory.Of(value)
 		cond := &locuspb.Condition{Key: key, Kind: locuspb.Condition_ABSENT}
 		if old.Exists && at != 0 && x%2 == 0 {
 			// A timestamp names one version, so the history treats a condition on it as one on the value (rule A5).
@@ -172,18 +172,18 @@ func (cl *Client) draw() (history.Input, *locuspb.Request, []byte) {
 
 // lastSeen is the newest value of a key in this client's history, and the timestamp that was reported for it; 0 if the
 // outcome of its write is unknown.
-func (cl *Client) lastSeen(key []byte) (history.Value, uint64) {
+func (cl *Client) lastSeen(key []byte) (ophistory.Value, uint64) {
 	for i := len(cl.History) - 1; i >= 0; i-- {
 		o := &cl.History[i]
 		switch {
 		case o.Input.Key != string(key):
-		case o.Input.Kind == history.Get || o.Output.Failed:
+		case o.Input.Kind == ophistory.Get || o.Output.Failed:
 			return o.Output.Value, o.Output.Timestamp
 		default:
 			return o.Input.New, o.Output.Timestamp
 		}
 	}
-	return history.Value{}, 0
+	return ophistory.Value{}, 0
 }
 
 // finished records the result of an operation.
@@ -218,9 +218,9 @@ func (cl *Client) counted(op *operation, d clientcore.Done) {
 
 // outcome is the outcome of an operation on a register. did is false if the operation certainly had no effect
 // and returned nothing.
-func (cl *Client) outcome(op *operation, d clientcore.Done) (out history.Output, did bool) {
+func (cl *Client) outcome(op *operation, d clientcore.Done) (out ophistory.Output, did bool) {
 	var cond *api.ConditionError
-	read := op.in.Kind == history.Get
+	read := op.in.Kind == ophistory.Get
 	switch {
 	case d.Err == nil && read:
 		g := gotten(d.Response)
@@ -228,37 +228,37 @@ func (cl *Client) outcome(op *operation, d clientcore.Done) (out history.Output,
 			cl.found(hlc.Timestamp(d.Response.Timestamp), op.key, g, "a linearizable get")
 		}
 		cl.seen = max(cl.seen, hlc.Timestamp(g.GetTimestamp()))
-		return history.Output{Value: valueOf(g), Timestamp: g.GetTimestamp()}, true
+		return ophistory.Output{Value: valueOf(g), Timestamp: g.GetTimestamp()}, true
 	case d.Err == nil:
-		return history.Output{Timestamp: d.Response.Timestamp}, true
+		return ophistory.Output{Timestamp: d.Response.Timestamp}, true
 	case errors.As(d.Err, &cond):
-		v := history.Value{Exists: cond.Exists, Data: string(cond.Value)}
+		v := ophistory.Value{Exists: cond.Exists, Data: string(cond.Value)}
 		if v.Exists {
 			cl.c.ledger.sawInCondition(snapshotRead{key: string(op.key), value: v.Data, ts: cond.Timestamp, who: fmt.Sprintf("client %d's condition", cl.id)})
 		}
-		return history.Output{Failed: true, Value: v, Timestamp: uint64(cond.Timestamp)}, true
+		return ophistory.Output{Failed: true, Value: v, Timestamp: uint64(cond.Timestamp)}, true
 	case uncertain(d.Err):
-		return history.Output{Unknown: true}, !read
+		return ophistory.Output{Unknown: true}, !read
 	}
-	return history.Output{}, false
+	return ophistory.Output{}, false
 }
 
 // record adds an operation on a register to the history.
-func (cl *Client) record(op *operation, out history.Output) {
-	o := history.Operation{Client: cl.process, Input: op.in, Output: out, Call: history.Instant(op.begin), Return: history.Instant(cl.c.W.Now())}
+func (cl *Client) record(op *operation, out ophistory.Output) {
+	o := ophistory.Operation{Client: cl.process, Input: op.in, Output: out, Call: ophistory.Instant(op.begin), Return: ophistory.Instant(cl.c.W.Now())}
 	if out.Unknown {
-		o.Return = history.Never
+		o.Return = ophistory.Never
 		cl.process += 1000 // the operation never ends, so later ones belong to another process of the history
 	}
 	cl.History = append(cl.History, o)
 }
 
 // valueOf is the value that a read returned.
-func valueOf(g *locuspb.GetResponse) history.Value {
+func valueOf(g *locuspb.GetResponse) ophistory.Value {
 	if !g.GetFound() {
-		return history.Value{}
+		return ophistory.Value{}
 	}
-	return history.Of(string(g.GetValue()))
+	return ophistory.Of(string(g.GetValue()))
 }
 
 func uncertain(err error) bool {
@@ -364,17 +364,17 @@ func (cl *Client) do(n *Node, req *locuspb.Request, arrived time.Duration) {
 
 // Check checks the clients' histories (P1) and the counter's final value (P4).
 func Check(clients []*Client, final uint64) error {
-	var ops []history.Operation
+	var ops []ophistory.Operation
 	done, unknown := 0, 0
 	for _, cl := range clients {
 		done += cl.Counted.Done
 		unknown += cl.Counted.Unknown
 		ops = append(ops, cl.History...)
 	}
-	if err := history.CheckRegisters(ops, ""); err != nil {
+	if err := ophistory.CheckRegisters(ops, ""); err != nil {
 		return fmt.Errorf("P1: %w", err)
 	}
-	if err := history.CheckVersions(ops); err != nil {
+	if err := ophistory.CheckVersions(ops); err != nil {
 		return fmt.Errorf("A5: %w", err)
 	}
 	if final < uint64(done) || final > uint64(done+unknown) {

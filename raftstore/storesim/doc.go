@@ -8,7 +8,7 @@
 // During a run, observe.go checks after each relevant step what must hold at every moment, and the store's own
 // invariants stop the run at once. At the end the faults are healed, and every store runs until nothing changes any
 // more. Then replicas must hold equal state (I2), descriptors must tile the key space (I3), the history of each key
-// must be linearizable (P1, checked by bench/history), and a counter must have counted every acknowledged call once
+// must be linearizable (P1, checked by ophistory), and a counter must have counted every acknowledged call once
 // (P4). A ledger of what clients wrote and read (ledger.go) checks consistent cuts (P3), the order of timestamps (P2)
 // and expiry. Each voter must be able to lead (leads.go). Watchers must get exactly the versions that were applied
 // (watchers.go), and triggers and windows must count exactly those (standing.go). Transactions must keep the sum of

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/ophistory"
 )
 
 // addExtra attaches puts of a few other registers to a write, as a bulk writer does, and returns their operations. They
@@ -21,7 +21,7 @@ func (cl *Client) addExtra(op *operation, write *locuspb.WriteRequest) (extra []
 		value := fmt.Sprintf("x%d-%d-%d", cl.id, cl.left, len(extra))
 		last, write.Extra = key, append(write.Extra, &locuspb.Mutation{Key: key, Value: []byte(value)})
 		extra = append(extra, &operation{
-			in: history.Input{Key: string(key), Kind: history.Put, New: history.Of(value)}, key: key, begin: op.begin, seen: op.seen,
+			in: ophistory.Input{Key: string(key), Kind: ophistory.Put, New: ophistory.Of(value)}, key: key, begin: op.begin, seen: op.seen,
 			entry: cl.c.ledger.begin(&keyWrite{key: string(key), value: value, asks: write.TellReplaced, begin: op.begin}),
 		})
 	}
@@ -34,14 +34,14 @@ func (cl *Client) finishedExtra(extra []*operation, d clientcore.Done) {
 	for i, op := range extra {
 		switch written, replaced := message.ExtraResult(d.Response.GetWrite(), i); {
 		case uncertain(d.Err):
-			cl.record(op, history.Output{Unknown: true})
+			cl.record(op, ophistory.Output{Unknown: true})
 		case written:
 			cl.c.Stats.ExtraWritten++
 			cl.settled(op.entry, clientcore.Done{Response: &locuspb.Response{
 				Timestamp: d.Response.Timestamp, Place: d.Response.Place,
 				Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{Replaced: replaced}},
 			}}, op.seen)
-			cl.record(op, history.Output{Timestamp: d.Response.Timestamp})
+			cl.record(op, ophistory.Output{Timestamp: d.Response.Timestamp})
 		default:
 			cl.c.Stats.ExtraSkipped++
 			cl.c.ledger.forget(op.entry)

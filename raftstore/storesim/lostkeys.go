@@ -9,9 +9,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/replicacheck"
 	"github.com/locuskv/locus/internal/sim"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/server/checker"
 )
 
 // At the end of some runs a store loses keys without an error. The checkers must find that by themselves, and name the
@@ -163,7 +163,7 @@ func (r *run) probe(l *loss) {
 }
 
 // checkReport returns an error unless a report blames the victim alone, for exactly the lost keys.
-func (l *loss) checkReport(report *checker.Report) error {
+func (l *loss) checkReport(report *replicacheck.Report) error {
 	if report.Result != locuspb.CheckResult_CHECK_RESULT_DAMAGED || len(report.Versions) != 2 || !slices.Equal(report.Versions[1].Stores, []ids.StoreID{l.victim.ID}) {
 		return fmt.Errorf("store %s has lost keys, and the report is %+v", l.victim.ID, report)
 	}

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/ophistory"
 )
 
 // lull is a period in which the workloads begin no writes, because only ranges at rest merge. Faults, reads, watchers,
@@ -95,7 +95,7 @@ func (cl *Client) readInLull() {
 		if x < 6 {
 			req = peekRequest(key)
 		}
-		op := &operation{in: history.Input{Key: string(key)}, key: key, begin: w.Now(), seen: cl.seen}
+		op := &operation{in: ophistory.Input{Key: string(key)}, key: key, begin: w.Now(), seen: cl.seen}
 		cl.submit(clientcore.Op{Request: req}, func(d clientcore.Done) { cl.finished(op, d) })
 	}
 }

@@ -377,11 +377,11 @@ var mutations = []mutant{
 	{name: "check: a damaged replica counts as one with history (O13)", byHand: ". TestO13ADamagedReplicaKeepsNoHistory", edits: []edit{
 		{"replica_history.go", "if r.mu.state.damaged {", "if false {"},
 	}},
-	{name: "check: a voter that does not answer passes (O10)", byHand: "../server/checker TestO10UncheckedIsNeverAPass", edits: []edit{
-		{"../server/checker/verdict.go", "case len(failures) > 0:", "case false:"},
+	{name: "check: a voter that does not answer passes (O10)", byHand: "../internal/replicacheck TestO10UncheckedIsNeverAPass", edits: []edit{
+		{"../internal/replicacheck/verdict.go", "case len(failures) > 0:", "case false:"},
 	}},
-	{name: "check: one timestamp is enough for a verdict", byHand: "../server/checker TestADifferenceNeedsTwoTimestamps", edits: []edit{
-		{"../server/checker/check.go", "_EQUAL || first.marked:", "_EQUAL || true:"},
+	{name: "check: one timestamp is enough for a verdict", byHand: "../internal/replicacheck TestADifferenceNeedsTwoTimestamps", edits: []edit{
+		{"../internal/replicacheck/check.go", "_EQUAL || first.marked:", "_EQUAL || true:"},
 	}},
 	// The simulation has no package server.
 	{name: "a node is ready for a version before the sync", byHand: "../server/internal/datadir TestReadyMeansDurable", edits: []edit{

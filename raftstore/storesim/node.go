@@ -8,13 +8,13 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/replicacheck"
 	"github.com/locuskv/locus/internal/sim"
 	clusterversion "github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
-	"github.com/locuskv/locus/server/checker"
 )
 
 const (
@@ -39,7 +39,7 @@ type Node struct {
 
 	answered []answeredRequest // the latest requests (timelines.go)
 
-	checker *checker.Checker
+	checker *replicacheck.Checker
 	started uint64 // identifies the process, as NodeInfo.started does
 
 	// lost says that its disk is damaged, and that it never returns.

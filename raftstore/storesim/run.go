@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ophistory"
 	"github.com/locuskv/locus/internal/sim"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
@@ -353,10 +353,10 @@ func (r *run) lastRead(key []byte) error {
 		return err
 	}
 	cl := r.clients[0]
-	cl.History = append(cl.History, history.Operation{
-		Input:  history.Input{Key: string(key)},
-		Output: history.Output{Value: valueOf(g), Timestamp: g.GetTimestamp()},
-		Call:   history.Instant(begin), Return: history.Instant(r.c.W.Now()),
+	cl.History = append(cl.History, ophistory.Operation{
+		Input:  ophistory.Input{Key: string(key)},
+		Output: ophistory.Output{Value: valueOf(g), Timestamp: g.GetTimestamp()},
+		Call:   ophistory.Instant(begin), Return: ophistory.Instant(r.c.W.Now()),
 	})
 	return nil
 }

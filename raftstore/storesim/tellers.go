@@ -12,10 +12,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ophistory"
 	"github.com/locuskv/locus/raftstore"
 )
 
@@ -117,7 +117,7 @@ func readsOf(got map[string]*locuspb.GetResponse) (reads []*locuspb.Read) {
 
 // commit sends a transaction. Right after the answer somebody who has not heard of it puts a key beside each of written.
 // Some transactions commit as procedures do: with a result, and anchored at a key that they need not use.
-func (t *teller) commit(tx *locuspb.TransactRequest, written [][]byte, f func(history.Outcome)) {
+func (t *teller) commit(tx *locuspb.TransactRequest, written [][]byte, f func(ophistory.Outcome)) {
 	stats := &t.r.c.Stats
 	if tx.Txn = t.txn; tx.Call == nil && t.r.c.W.Chance(0.25) {
 		_, result := t.newNumber()
@@ -136,14 +136,14 @@ func (t *teller) commit(tx *locuspb.TransactRequest, written [][]byte, f func(hi
 			}
 			t.held = nil // the commit has ended the reservations
 			t.committed(hlc.Timestamp(d.Response.Timestamp), written)
-			f(history.Committed)
+			f(ophistory.Committed)
 		case uncertain(d.Err), tx.Outcome != nil: // a rejected run is not stored, so a delayed copy may commit (rule T25)
-			f(history.Indeterminate)
+			f(ophistory.Indeterminate)
 		default:
 			if errors.As(d.Err, new(*api.ConflictError)) {
 				stats.Conflicts++
 			}
-			f(history.Aborted)
+			f(ophistory.Aborted)
 		}
 		t.rest()
 	})
@@ -192,7 +192,7 @@ func (t *teller) transfer() {
 			s.underWay++
 			tx.Mutations = append(tx.Mutations, &locuspb.Mutation{Key: t.draw(s.sources, 1)[0], Delete: w.Chance(0.3)})
 		}
-		t.commit(tx, pair, func(history.Outcome) {
+		t.commit(tx, pair, func(ophistory.Outcome) {
 			if followed {
 				s.underWay--
 			}
@@ -205,14 +205,14 @@ func (t *teller) transferByAdds() {
 	w, pair := t.r.c.W, t.draw(t.accounts, 2)
 	if w.Chance(0.5) {
 		n := w.Rand.Int64N(openingBalance)
-		t.commit(&locuspb.TransactRequest{Adds: []*locuspb.Add{{Key: pair[0], Delta: -n}, {Key: pair[1], Delta: n}}}, pair, func(history.Outcome) {})
+		t.commit(&locuspb.TransactRequest{Adds: []*locuspb.Add{{Key: pair[0], Delta: -n}, {Key: pair[1], Delta: n}}}, pair, func(ophistory.Outcome) {})
 		return
 	}
 	t.readToWrite(pair[:1], func(got map[string]*locuspb.GetResponse) {
 		t.commit(&locuspb.TransactRequest{
 			Reads: readsOf(got), Mutations: []*locuspb.Mutation{balance(pair[0], 0)},
 			Adds: []*locuspb.Add{{Key: pair[1], Delta: balanceOf(got[string(pair[0])].GetValue())}},
-		}, pair, func(history.Outcome) {})
+		}, pair, func(ophistory.Outcome) {})
 	})
 }
 
@@ -236,7 +236,7 @@ func (t *teller) view() {
 
 func (t *teller) transferByFunction() {
 	pair := t.draw(t.accounts, 2)
-	t.commit(&locuspb.TransactRequest{Call: &locuspb.CallRequest{Function: moveMoney, Key: pair[0], Keys: pair}}, pair, func(history.Outcome) {})
+	t.commit(&locuspb.TransactRequest{Call: &locuspb.CallRequest{Function: moveMoney, Key: pair[0], Keys: pair}}, pair, func(ophistory.Outcome) {})
 }
 
 // move evaluates moveMoney.
@@ -281,10 +281,10 @@ func (t *teller) newNumber() (uint64, []byte) {
 }
 
 // record adds a transaction that began at a time to the history.
-func (t *teller) record(began time.Duration, steps []history.Step, outcome history.Outcome) {
-	x := history.Transaction{Client: t.process, Steps: steps, Outcome: outcome, Call: history.Instant(began), Return: history.Instant(t.r.c.W.Now())}
-	if outcome == history.Indeterminate {
-		x.Return = history.Never
+func (t *teller) record(began time.Duration, steps []ophistory.Step, outcome ophistory.Outcome) {
+	x := ophistory.Transaction{Client: t.process, Steps: steps, Outcome: outcome, Call: ophistory.Instant(began), Return: ophistory.Instant(t.r.c.W.Now())}
+	if outcome == ophistory.Indeterminate {
+		x.Return = ophistory.Never
 		t.process += 1000
 	}
 	t.history = append(t.history, x)
@@ -302,23 +302,23 @@ func (t *teller) appendAndRead() {
 				r.End = keys.PrefixEnd(r.Key)
 			}
 		}
-		var steps []history.Step
+		var steps []ophistory.Step
 		var written [][]byte
 		for _, key := range lists {
 			old := got[string(key)].GetValue()
-			if steps = append(steps, history.Step{Key: string(key), List: listOf(old)}); w.Chance(0.6) {
+			if steps = append(steps, ophistory.Step{Key: string(key), List: listOf(old)}); w.Chance(0.6) {
 				n, encoded := t.newNumber()
-				steps, written = append(steps, history.Step{Key: string(key), Append: n}), append(written, key)
+				steps, written = append(steps, ophistory.Step{Key: string(key), Append: n}), append(written, key)
 				tx.Mutations = append(tx.Mutations, &locuspb.Mutation{Key: key, Value: slices.Concat(old, encoded)})
 			}
 		}
 		if len(written) > 0 {
-			t.commit(tx, written, func(o history.Outcome) { t.record(began, steps, o) })
+			t.commit(tx, written, func(o ophistory.Outcome) { t.record(began, steps, o) })
 			return
 		}
 		t.readFresh(lists, func(again map[string]*locuspb.GetResponse) { // rule T14
 			if maps.EqualFunc(got, again, func(a, b *locuspb.GetResponse) bool { return a.Timestamp == b.Timestamp }) {
-				t.record(began, steps, history.Committed)
+				t.record(began, steps, ophistory.Committed)
 			}
 			t.rest()
 		})
@@ -341,7 +341,7 @@ func (t *teller) useOneList() {
 	w := t.r.c.W
 	began, key := w.Now(), t.draw(t.lists, 1)
 	found := func(got map[string]*locuspb.GetResponse) {
-		t.record(began, []history.Step{{Key: string(key[0]), List: listOf(got[string(key[0])].GetValue())}}, history.Committed)
+		t.record(began, []ophistory.Step{{Key: string(key[0]), List: listOf(got[string(key[0])].GetValue())}}, ophistory.Committed)
 		t.rest()
 	}
 	switch w.Rand.IntN(4) {
@@ -362,13 +362,13 @@ func (t *teller) useOneList() {
 		n, encoded := t.newNumber()
 		call := &locuspb.CallRequest{Function: appendNumber, Key: key[0], Argument: encoded, Optimistic: w.Chance(0.3)}
 		t.cl.submit(clientcore.Op{Request: &locuspb.Request{Op: &locuspb.Request_Call{Call: call}}}, func(d clientcore.Done) {
-			outcome := history.Committed
+			outcome := ophistory.Committed
 			if uncertain(d.Err) {
-				outcome = history.Indeterminate
+				outcome = ophistory.Indeterminate
 			} else if d.Err != nil {
-				outcome = history.Aborted
+				outcome = ophistory.Aborted
 			}
-			t.record(began, []history.Step{{Key: string(key[0]), Append: n}}, outcome)
+			t.record(began, []ophistory.Step{{Key: string(key[0]), Append: n}}, outcome)
 			t.rest()
 		})
 	}

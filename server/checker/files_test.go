@@ -19,7 +19,7 @@ func testFiles(t *testing.T) Files {
 func TestTheFileOfAReport(t *testing.T) {
 	ts := hlc.Make(1_700_000_000_000, 1)
 	path, err := testFiles(t).Save(&Report{
-		Range: 7, Timestamp: ts, Result: damaged,
+		Range: 7, Timestamp: ts, Result: locuspb.CheckResult_CHECK_RESULT_DAMAGED,
 		Versions: []Version{{Stores: []ids.StoreID{1, 2}, Sum: 255, Entries: 9, Records: 2}, {Stores: []ids.StoreID{3}, Sum: 1, Entries: 9, Records: 1}},
 		Differences: []Difference{
 			{{Position: []byte("dann"), Key: []byte("ann"), Value: []byte("1"), Size: 1, Timestamp: uint64(ts)}, nil},

@@ -1,4 +1,4 @@
-package history
+package ophistory
 
 // observed returns the value that an answered operation found in the register when it took effect.
 func (o *Operation) observed() (Value, bool) {

@@ -1,5 +1,5 @@
-// Package checker compares the replicas of ranges, and so finds damage that no checksum shows: a table that is gone, or
-// a store that has applied an entry wrongly.
+// Package replicacheck compares the replicas of ranges, and so finds damage that no checksum shows: a table that is
+// gone, or a store that has applied an entry wrongly.
 //
 //	closed timestamp T1 -> digests of all voters -> equal? ------------------------------------+
 //	                                                  | no                                     |
@@ -20,9 +20,9 @@
 // timestamp after it has found a difference.
 //
 // Start at checker.go, which chooses the ranges. check.go takes the steps of one check, verdict.go judges the digests,
-// locate.go finds the records that differ, and files.go saves them.
+// and locate.go finds the records that differ. Package server/checker saves them in files.
 //
 // # Locks
 //
 // Checker.mu is a leaf lock. No method of the Host is called under it.
-package checker
+package replicacheck
