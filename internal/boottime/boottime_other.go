@@ -6,8 +6,8 @@ import "time"
 
 var started = time.Now()
 
-// Now is the time since the process started, on the monotonic clock of the Go runtime.
+// system returns the time since the process started, on the monotonic clock of the Go runtime.
 //
 // NB: some systems stop this clock while the machine sleeps. After sleep, a node there may for a moment serve reads
 // under a lease that has expired. Run such nodes with --reads=index.
-func Now() time.Duration { return time.Since(started) }
+func system() time.Duration { return time.Since(started) }

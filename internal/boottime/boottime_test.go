@@ -1,6 +1,12 @@
 package boottime
 
-import "testing"
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
 
 func TestNowNeverFalls(t *testing.T) {
 	last := Now()
@@ -11,6 +17,19 @@ func TestNowNeverFalls(t *testing.T) {
 		}
 		last = now
 	}
+}
+
+func TestFakeTime(t *testing.T) {
+	t.Cleanup(func() { fakeAllowed.Store(false) })
+	synctest.Test(t, func(t *testing.T) { require.False(t, InFakeTime(), "nobody has allowed it") })
+	AllowFakeTime()
+	require.False(t, InFakeTime())
+	synctest.Test(t, func(t *testing.T) {
+		began := Now()
+		require.Positive(t, began)
+		time.Sleep(48 * time.Hour)
+		require.Equal(t, 48*time.Hour, Now()-began)
+	})
 }
 
 func BenchmarkNow(b *testing.B) {
