@@ -139,11 +139,6 @@ func (c *conns) withCluster(ctx context.Context) context.Context {
 }
 
 func newConns(creds credentials.TransportCredentials, dialer func(context.Context, string) (net.Conn, error)) *conns {
-	if dialer == nil {
-		dialer = func(ctx context.Context, addr string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-		}
-	}
 	c := &conns{dialer: dialer}
 	c.mu.byAddr = make(map[string]*grpc.ClientConn)
 	c.mu.members = make(map[string]*member)

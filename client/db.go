@@ -65,7 +65,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	}
 	o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	db := &DB{
-		o: o, conns: newConns(o.credentials(), o.Dial), peers: make(map[ids.StoreID]*peer), local: onnode.LocalOf(ctx),
+		o: o, conns: newConns(o.credentials(), o.dialer(ctx)), peers: make(map[ids.StoreID]*peer), local: onnode.LocalOf(ctx),
 		scanHoldAfter: scanHoldAfter, dropHeardAfter: dropHeardAfter, watchHoldEvery: watchHoldEvery,
 	}
 	db.life.ctx, db.life.cancel = context.WithCancel(context.Background())

@@ -42,6 +42,7 @@ type transport interface {
 type driver struct {
 	begin     time.Time // origin of clientcore.Instant
 	transport transport
+	waiters   sync.Pool // of *waiter; not global, because a channel must stay in its testing/synctest bubble
 
 	// mu guards all fields below. It is taken before the transport's locks.
 	mu     sync.Mutex
@@ -274,18 +275,24 @@ func (w *waiter) complete(d clientcore.Done) {
 	w.ready <- struct{}{}
 }
 
-var waiters = sync.Pool{New: func() any { return &waiter{ready: make(chan struct{}, 1)} }}
+// newWaiter returns a waiter, which the caller gives back to d.waiters.
+func (d *driver) newWaiter() *waiter {
+	if w, ok := d.waiters.Get().(*waiter); ok {
+		return w
+	}
+	return &waiter{ready: make(chan struct{}, 1)}
+}
 
 // do submits an operation and waits for its result.
 func (d *driver) do(ctx context.Context, op clientcore.Op) clientcore.Done {
 	if err := ctx.Err(); err != nil {
 		return clientcore.Done{Err: err}
 	}
-	w := waiters.Get().(*waiter)
+	w := d.newWaiter()
 	op.Tag, op.Traceparent = w, traceparent.From(ctx)
 	id, err := d.submit(op)
 	if err != nil {
-		waiters.Put(w)
+		d.waiters.Put(w)
 		return clientcore.Done{Err: err}
 	}
 	return d.await(ctx, id, w)
@@ -302,7 +309,7 @@ func (d *driver) await(ctx context.Context, id clientcore.OpID, w *waiter) clien
 	}
 	done := w.done
 	w.done = clientcore.Done{}
-	waiters.Put(w)
+	d.waiters.Put(w)
 	for _, r := range done.Retries {
 		traceRetry(ctx, d.begin.Add(r.At), r.Reason)
 	}

@@ -120,7 +120,7 @@ func (db *DB) doAll(ctx context.Context, ops []clientcore.Op) ([]clientcore.Done
 	}
 	deadline, parent := budget(ctx, db.o.Timeout), traceparent.From(ctx)
 	for i := range ops {
-		ops[i].Deadline, ops[i].Traceparent, ops[i].Tag = deadline, parent, waiters.Get().(*waiter)
+		ops[i].Deadline, ops[i].Traceparent, ops[i].Tag = deadline, parent, db.driver.newWaiter()
 	}
 	ids, refused := db.driver.submitAll(ops)
 	var first error

@@ -27,7 +27,7 @@ func Init(ctx context.Context, o Options) (clusterID string, created bool, err e
 	}
 	ctx, cancel := context.WithTimeout(ctx, budget(ctx, cmp.Or(o.Timeout, defaultTimeout)))
 	defer cancel()
-	c := newConns(o.credentials(), o.Dial)
+	c := newConns(o.credentials(), o.dialer(ctx))
 	defer c.close()
 	var last error
 	for i := 0; ; i++ {

@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/tlsfiles"
 )
 
@@ -158,4 +159,12 @@ func applyAll[Option, Settings any](opts []Option, apply func(Option, *Settings)
 		}
 	}
 	return s
+}
+
+// dialer returns Dial, or else the dialer of the machine that the caller of Open runs on.
+func (o Options) dialer(ctx context.Context) func(context.Context, string) (net.Conn, error) {
+	if o.Dial != nil {
+		return o.Dial
+	}
+	return machine.Dialer(machine.From(ctx), nil)
 }

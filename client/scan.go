@@ -174,7 +174,7 @@ func (s *scanner) ask(ctx context.Context) *pending {
 	if err := ctx.Err(); err != nil {
 		return &pending{err: contextError(ctx)}
 	}
-	w := waiters.Get().(*waiter)
+	w := db.driver.newWaiter()
 	id, err := db.driver.submit(clientcore.Op{
 		Request: &locuspb.Request{
 			Consistency: s.o.consistency,
@@ -186,7 +186,7 @@ func (s *scanner) ask(ctx context.Context) *pending {
 		Deadline: budget(ctx, db.o.Timeout), Token: tokenOf(ctx), Traceparent: traceparent.From(ctx), Tag: w,
 	})
 	if err != nil {
-		waiters.Put(w)
+		db.driver.waiters.Put(w)
 		return &pending{err: err}
 	}
 	return &pending{db: db, id: id, w: w}

@@ -48,9 +48,8 @@ func (s *accessService) Tunnel(stream accesspb.Access_TunnelServer) error {
 // dialMember implements relay.Dial. It first asks the store to identify itself, because the address of a member that
 // is down may have passed to another program.
 func (s *accessService) dialMember(ctx context.Context, store ids.StoreID) (net.Conn, error) {
-	var d net.Dialer
 	if store == s.n.ident.StoreID {
-		return d.DialContext(ctx, "tcp", s.n.listener.Addr().String()) // the advertised address may not lead here
+		return s.n.o.machine.Dial(ctx, nil, s.n.listener.Addr().String()) // the advertised address may not lead here
 	}
 	member, ok := s.n.cmap.Node(store)
 	if !ok || member.State == "left" {
@@ -76,8 +75,5 @@ func (s *accessService) dialMember(ctx context.Context, store ids.StoreID) (net.
 	case node.ClusterId != s.n.ident.ClusterID || ids.StoreID(node.StoreId) != store:
 		return nil, fmt.Errorf("another node is at the address of store %d", store)
 	}
-	if s.n.o.DialFrom != "" {
-		d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(s.n.o.DialFrom)}
-	}
-	return d.DialContext(ctx, "tcp", address)
+	return s.n.o.machine.Dial(ctx, net.ParseIP(s.n.o.DialFrom), address)
 }

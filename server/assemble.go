@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -45,7 +44,7 @@ import (
 
 // assemble creates the components that need the node's identity but not its store.
 func (n *Node) assemble(context.Context) error {
-	n.clock = hlc.NewSteadyClock(time.Now, boottime.Now, n.o.MaxClockOffset)
+	n.clock = hlc.NewSteadyClock(n.o.machine.Now, n.o.machine.Monotonic, n.o.MaxClockOffset)
 	n.dial = append(n.o.dialOptions(n.creds), rpc.Identify(n.ident.ClusterID)...)
 	n.pool = rpc.NewPool(n.dial...)
 	n.peers = &kvclient.Peers{Self: n.ident.StoreID, Clock: n.clock, Pool: n.pool, Map: n.cmap, Local: loopback{n}, Hint: n.gossipAddressOf}
@@ -102,7 +101,7 @@ func (n *Node) storeOptions() raftstore.Options {
 	plan := n.o.memoryPlan()
 	return raftstore.Options{
 		Ident: n.ident, Engine: n.buffered, Log: n.raftLog, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
-		Clock: n.clock, Monotonic: boottime.Now, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
+		Clock: n.clock, Monotonic: n.o.machine.Monotonic, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.Retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
@@ -277,7 +276,7 @@ func (n *Node) startGossip(context.Context) error {
 		ClusterID: n.ident.ClusterID, NodeID: n.ident.NodeID, Store: n.ident.StoreID,
 		Address: n.address, HTTPAddress: n.httpAddress, Version: n.o.Version,
 		Listen: n.o.GossipListen, AdvertiseIP: n.o.advertiseIP, SecretKey: key,
-		Fast: onLoopback(n.o.GossipListen), Logger: n.log, Changed: n.membersChanged, Peers: n.findPeers,
+		Fast: onLoopback(n.o.GossipListen), Logger: n.log, Changed: n.membersChanged, Peers: n.findPeers, Network: n.o.machine,
 	})
 	if err != nil {
 		return &ListenError{Address: n.o.GossipListen, Use: "gossip", Cause: bindCause(err)}

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/server/internal/founding"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -57,7 +58,7 @@ func (n *Node) listenForOldCluster(ctx context.Context) error {
 		}
 		return answer
 	}))...)
-	l := &reusableListener{TCPListener: n.listener.(*net.TCPListener)}
+	l := &reusableListener{Listener: n.listener}
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
 	n.log.Info("listening for an old cluster before creating a new one", "address", n.address, "time", bootstrapListenTime)
@@ -103,7 +104,7 @@ func (n *Node) awaitInit() (service *founding.Service, stop func()) {
 			return api.ToStatus(&api.UnavailableError{Reason: `the node is waiting to join a cluster; if the cluster is new, run "locus init"`})
 		}))...)
 	accesspb.RegisterAccessServer(s, service)
-	l := &reusableListener{TCPListener: n.listener.(*net.TCPListener)}
+	l := &reusableListener{Listener: n.listener}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = s.Serve(l) }) // the next server reports a broken listener
 	return service, func() {
@@ -150,14 +151,14 @@ func callerHost(ctx context.Context) string {
 
 // reusableListener is a listener that one gRPC server can close and the next one can use.
 type reusableListener struct {
-	*net.TCPListener
+	machine.Listener
 	closed atomic.Bool
 }
 
 // Accept returns net.ErrClosed once the listener is closed. A server would treat the deadline's error as temporary,
 // and accept again.
 func (l *reusableListener) Accept() (net.Conn, error) {
-	c, err := l.TCPListener.Accept()
+	c, err := l.Listener.Accept()
 	if err != nil && l.closed.Load() {
 		return nil, net.ErrClosed
 	}

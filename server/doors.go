@@ -35,7 +35,7 @@ func (n *Node) dialFromDoor(ctx context.Context, addr string) (net.Conn, error) 
 	if addr == n.address {
 		at = n.listener.Addr().String() // what others call this node may not lead here from inside
 	}
-	c, err := new(net.Dialer).DialContext(ctx, "tcp", at)
+	c, err := n.o.machine.Dial(ctx, nil, at)
 	if err != nil || n.creds.own == nil {
 		return c, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/server/doors"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
@@ -82,7 +83,6 @@ func (n *Node) serveHTTP(context.Context) error {
 // answerWhileJoining answers HTTP requests until stop is called. A node may wait for its cluster for hours, and its port is bound
 // already, so health checks would hang.
 func (n *Node) answerWhileJoining() (stop func()) {
-	port := n.web.(*net.TCPListener)
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/healthz" {
 			n.healthz(w, r)
@@ -91,7 +91,7 @@ func (n *Node) answerWhileJoining() (stop func()) {
 		http.Error(w, "the node is waiting to join its cluster; its log says why", http.StatusServiceUnavailable)
 	})}
 	server.SetKeepAlivesEnabled(false)
-	listener := net.Listener(lentListener{port})
+	listener := net.Listener(lentListener{n.web})
 	if n.o.exposesHTTP() {
 		listener = secure(n.creds.own, server, listener, n.log)
 	}
@@ -100,12 +100,12 @@ func (n *Node) answerWhileJoining() (stop func()) {
 	return func() {
 		_ = server.Close()
 		serving.Wait()
-		_ = port.SetDeadline(time.Time{})
+		_ = n.web.SetDeadline(time.Time{})
 	}
 }
 
 // lentListener stays open when it is closed: only its calls of Accept fail, until its deadline is removed.
-type lentListener struct{ *net.TCPListener }
+type lentListener struct{ machine.Listener }
 
 func (l lentListener) Close() error { return l.SetDeadline(time.Unix(1, 0)) }
 

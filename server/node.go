@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/tlsfiles"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
@@ -117,12 +118,12 @@ type Node struct {
 	gossip          *gossip.Gossip
 	gossiped        atomic.Pointer[map[ids.StoreID]string] // addresses of living members
 
-	listener   net.Listener
+	listener   machine.Listener
 	guard      *rpc.Guard
 	creds      peerCredentials
 	grpc       *grpc.Server
 	http       *http.Server
-	web        net.Listener
+	web        machine.Listener
 	doorClient *doors.Client
 	door       *httpdoor.Door // nil with TLS on loopback
 	page       *web.Pages     // as door
@@ -163,7 +164,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err // before any data is touched
 	}
-	n := &Node{o: o, started: time.Now(), creds: creds, failed: make(chan struct{}), stopped: make(chan struct{}), cmap: &clustermap.Map{}}
+	n := &Node{o: o, started: o.machine.Now(), creds: creds, failed: make(chan struct{}), stopped: make(chan struct{}), cmap: &clustermap.Map{}}
 	n.log = n.o.Logger
 	n.background, n.cancel = context.WithCancel(context.Background())
 	steps := []func(context.Context) error{
@@ -249,20 +250,20 @@ func (n *Node) failure() error {
 // listen binds the addresses first, so that one that is in use is noticed before any data is touched.
 func (n *Node) listen(context.Context) error {
 	var err error
-	if n.listener, err = net.Listen("tcp", n.o.Listen); err != nil {
+	if n.listener, err = n.o.machine.Listen(n.o.Listen); err != nil {
 		return &ListenError{Address: n.o.Listen, Use: "gRPC", Cause: bindCause(err)}
 	}
-	if n.web, err = net.Listen("tcp", n.o.HTTPListen); err != nil {
+	if n.web, err = n.o.machine.Listen(n.o.HTTPListen); err != nil {
 		return &ListenError{Address: n.o.HTTPListen, Use: "HTTP", Cause: bindCause(err)}
 	}
 	if n.o.RedisListen != "" {
-		if n.redis, err = net.Listen("tcp", n.o.RedisListen); err != nil {
+		if n.redis, err = n.o.machine.Listen(n.o.RedisListen); err != nil {
 			return &ListenError{Address: n.o.RedisListen, Use: "Redis", Cause: bindCause(err)}
 		}
 	}
 	// Gossip binds its port itself, later. Whether it is free is checked here; port 0 needs no check.
 	if _, port, _ := splitAddress(n.o.GossipListen); port != 0 {
-		probe, err := net.Listen("tcp", n.o.GossipListen)
+		probe, err := n.o.machine.Listen(n.o.GossipListen)
 		if err != nil {
 			return &ListenError{Address: n.o.GossipListen, Use: "gossip", Cause: bindCause(err)}
 		}
@@ -285,7 +286,7 @@ func (n *Node) listen(context.Context) error {
 	return nil
 }
 
-// bindCause removes the address from an error of net.Listen, because ListenError names it already.
+// bindCause removes the address from an error of Listen, because ListenError names it already.
 func bindCause(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/tlsfiles"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
@@ -132,7 +133,9 @@ type Options struct {
 	MinFreeBytes uint64
 	// fileSystem stands in for statfs in tests.
 	fileSystem func() (capacity, available uint64, err error)
-	// lookup stands in for the system's resolver in tests.
+	// machine is that of the context of Start.
+	machine machine.Machine
+	// lookup stands in for the machine's resolver in tests.
 	lookup lookup
 	// advertiseIP is GossipAdvertise or the address of Advertise, once the options are resolved; nil without both.
 	advertiseIP net.IP
@@ -511,11 +514,7 @@ func (o Options) host() string {
 
 // dialOptions are those of connections to other nodes.
 func (o Options) dialOptions(creds peerCredentials) []grpc.DialOption {
-	out := rpc.DialOptions(creds.client)
-	if o.DialFrom != "" {
-		out = append(out, rpc.From(net.ParseIP(o.DialFrom)))
-	}
-	return out
+	return append(rpc.DialOptions(creds.client), grpc.WithContextDialer(machine.Dialer(o.machine, net.ParseIP(o.DialFrom))))
 }
 
 // splitAddress parses host:port with a numeric port.

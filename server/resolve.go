@@ -12,27 +12,20 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/retry"
 )
 
 // lookup returns the addresses of a host name.
 type lookup func(ctx context.Context, host string) ([]net.IP, error)
 
-func systemLookup(ctx context.Context, host string) ([]net.IP, error) {
-	addrs, err := net.DefaultResolver.LookupIPAddr(ctx, host)
-	ips := make([]net.IP, len(addrs))
-	for i, a := range addrs {
-		ips[i] = a.IP
-	}
-	return ips, err
-}
-
-// resolve replaces the host names that the node listens at by IP addresses, and validates the options again with
-// these. It looks each name up only once: a second answer could be another address, and so could the address that a
-// library finds for the name. The address to advertise keeps its name, because certificates are issued for it.
+// resolve puts the node on the machine of ctx. It replaces the host names that the node listens at by IP addresses, and
+// validates the options again with these. It looks each name up only once: a second answer could be another address,
+// and so could the address that a library finds for the name. The address to advertise keeps its name, because
+// certificates are issued for it.
 func (o Options) resolve(ctx context.Context) (Options, error) {
-	if o.lookup == nil {
-		o.lookup = systemLookup
+	if o.machine = machine.From(ctx); o.lookup == nil {
+		o.lookup = o.machine.LookupIP
 	}
 	names := make(map[string][]net.IP)
 	for _, l := range []struct {

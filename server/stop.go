@@ -13,6 +13,8 @@ const (
 	closeTime = 30 * time.Second
 )
 
+var errCrashed = errors.New("server: the machine has crashed")
+
 // Stop ends the node in order (see the package comment) and returns the errors of the steps. A crash instead loses
 // nothing that was acknowledged, but Stop saves the other nodes an election and this node the recovery. If it is
 // called again, it waits for the first call.
@@ -45,12 +47,17 @@ func (n *Node) stopWithEngine() {
 func (n *Node) stop(ctx context.Context) error {
 	n.ready.Store(false)
 	n.log.Info("node stops", "node", n.ident.NodeID)
+	leave := n.gossip.Stop
+	if n.o.machine.Crashed() {
+		n.store.Halt(errCrashed) // so that the store takes no last checkpoint
+		leave = n.gossip.Abort
+	}
 	if n.failure() == nil {
 		n.warnOfQuorum()
 		_ = n.handOverToStop(ctx, handOverTime) // the remaining ranges hold elections
 	}
 	n.cancel()
-	err := n.gossip.Stop()
+	err := leave()
 	n.endRequests(ctx)
 	n.raft.Close()
 	n.ticking()

@@ -19,6 +19,7 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/vfs"
 )
 
@@ -53,7 +54,7 @@ type tableWatcher struct {
 	tuning   Tuning
 	pacer    *pacer // set once Badger is open, before attached is closed
 	attached chan struct{}
-	turn     sync.Mutex    // held by the part of a compaction that writes the next table
+	turn     machine.Mutex // held by the part of a compaction that writes the next table
 	events   atomic.Uint64 // number of events of any table: created, durable
 	closing  atomic.Bool
 	room     compactionRoom

@@ -4,6 +4,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/locuskv/locus/internal/boottime"
 )
 
 // pollDir implements watchDir by polling, for systems without file notifications.
@@ -19,7 +21,11 @@ func pollDir(dir string, made func(name string)) (io.Closer, error) {
 	}
 	go func() {
 		defer close(p.ended)
-		tick := time.NewTicker(10 * time.Millisecond)
+		every := 10 * time.Millisecond
+		if boottime.InFakeTime() {
+			every = 250 * time.Millisecond // listing the directory more often would be half of the cost of an idle node
+		}
+		tick := time.NewTicker(every)
 		defer tick.Stop()
 		for {
 			select {

@@ -7,10 +7,15 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/locuskv/locus/internal/boottime"
 )
 
 // watchDir calls made with the base name of each file that is created in a directory, until it is closed.
 func watchDir(dir string, made func(name string)) (io.Closer, error) {
+	if boottime.InFakeTime() {
+		return pollDir(dir, made) // waiting for inotify would stop the clock
+	}
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENOSYS) {
 		return pollDir(dir, made) // no inotify instance is left (fs.inotify.max_user_instances), or there is no inotify

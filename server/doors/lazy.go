@@ -2,10 +2,10 @@ package doors
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 )
 
 // UndelegatedClient is a client that acts for no user. With a node's certificate it may do everything, so it is only
@@ -20,7 +20,7 @@ type lazy struct {
 	o  client.Options
 	db atomic.Pointer[client.DB]
 	mu struct {
-		sync.Mutex
+		machine.Mutex
 		closed bool
 	}
 }

@@ -25,9 +25,13 @@ import (
 // Gone says whether the client has closed its connection. The bytes stay in the socket, and the call doesn't wait: Go's
 // sockets don't block.
 func Gone(c net.Conn) bool {
+	if own, ok := c.(*conn); ok {
+		c = own.tcpConn
+	}
 	s, ok := c.(syscall.Conn)
 	if !ok {
-		return false
+		simulated, ok := c.(interface{ PeerClosed() bool })
+		return ok && simulated.PeerClosed()
 	}
 	raw, err := s.SyscallConn()
 	if err != nil {

@@ -2,7 +2,6 @@ package doors
 
 import (
 	"errors"
-	"io"
 	"net"
 	"os"
 	"time"
@@ -23,7 +22,7 @@ type listener struct {
 
 func (l *listener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	if tcp, ok := c.(*net.TCPConn); ok {
+	if tcp, ok := c.(tcpConn); ok {
 		return &conn{tcp, l.stall}, err
 	}
 	return c, err
@@ -31,8 +30,23 @@ func (l *listener) Accept() (net.Conn, error) {
 
 // conn is a connection whose writes fail if the client takes no byte for some time.
 type conn struct {
-	*net.TCPConn // CloseWrite lets a client read the answer to a request that was refused before its end
-	stall        time.Duration
+	tcpConn
+	stall time.Duration
+}
+
+// tcpConn is a *net.TCPConn, or its counterpart on a simulated network.
+type tcpConn interface {
+	net.Conn
+	// CloseWrite lets a client read the answer to a request that was refused before its end.
+	CloseWrite() error
+}
+
+// SetLinger is that of net.TCPConn.
+func (c *conn) SetLinger(seconds int) error {
+	if tcp, ok := c.tcpConn.(*net.TCPConn); ok {
+		return tcp.SetLinger(seconds)
+	}
+	return nil
 }
 
 // Write writes all of b, however long that takes, as long as some of it is taken in each period.
@@ -41,13 +55,10 @@ func (c *conn) Write(b []byte) (written int, err error) {
 		if err := c.SetWriteDeadline(time.Now().Add(c.stall)); err != nil {
 			return written, err
 		}
-		n, err := c.TCPConn.Write(b[written:])
+		n, err := c.tcpConn.Write(b[written:])
 		written += n
 		if err == nil || n == 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return written, err
 		}
 	}
 }
-
-// ReadFrom replaces the one of net.TCPConn, which would write past Write.
-func (c *conn) ReadFrom(r io.Reader) (int64, error) { return io.Copy(struct{ io.Writer }{c}, r) }

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/serf/serf"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/machine"
 )
 
 // Tags of a member. Short, because serf allows 512 bytes for all.
@@ -58,6 +59,8 @@ type Options struct {
 	Changed func([]Member)
 	// Peers lists gossip addresses to rejoin whenever this node is alone. May be nil.
 	Peers func() []string
+	// Network is a simulated network in tests. Default: the real one.
+	Network machine.Network
 }
 
 // Member is a node of the cluster, as gossip knows it.
@@ -82,6 +85,8 @@ type Gossip struct {
 	dirty  chan struct{}
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+	// joining makes calls of Join wait here instead of at the sync.Mutex that serf holds while it dials.
+	joining machine.Mutex
 
 	mu struct {
 		sync.Mutex
@@ -97,7 +102,13 @@ func Start(o Options) (*Gossip, error) {
 	if err != nil {
 		return nil, err
 	}
-	if g.serf, err = serf.Create(config); err != nil {
+	if o.Network != nil && o.Network != machine.Real {
+		config.MemberlistConfig.Transport, err = newTransport(o.Network, o.Listen)
+	}
+	if err == nil {
+		g.serf, err = serf.Create(config)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("gossip: listening on %s: %w", o.Listen, err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -175,6 +186,8 @@ func (g *Gossip) Address() string {
 
 // Join contacts gossip addresses and returns how many answered.
 func (g *Gossip) Join(addresses []string) (int, error) {
+	g.joining.Lock()
+	defer g.joining.Unlock()
 	n, err := g.serf.Join(addresses, true)
 	g.touch()
 	return n, err
@@ -286,7 +299,7 @@ func (g *Gossip) peersAlive() bool {
 
 func (g *Gossip) rejoin() {
 	if peers := g.o.Peers(); len(peers) > 0 {
-		n, err := g.serf.Join(peers, true)
+		n, err := g.Join(peers)
 		g.o.Logger.Debug("gossip rejoined", "answered", n, "error", err)
 	}
 }

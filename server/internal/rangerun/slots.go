@@ -4,6 +4,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/locuskv/locus/internal/boottime"
 )
 
 // trySlot takes a slot if one is free. Requests that wait for a slot come first.
@@ -37,7 +39,7 @@ type poller struct {
 
 // poll ignores errors, because only latency depends on it.
 func (p *poller) poll() {
-	if !p.mu.TryLock() {
+	if boottime.InFakeTime() || !p.mu.TryLock() { // a simulated network needs no poller
 		return
 	}
 	defer p.mu.Unlock()
