@@ -5,14 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/boottime"
 	"github.com/locuskv/locus/internal/child"
 	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/guestcache"
@@ -29,7 +33,10 @@ type Cluster struct {
 	Nodes []*Node
 
 	dir       string
-	keyspaces atomic.Uint64 // how many keyspaces Keyspace has created
+	clients   machine.Machine // of DB
+	keyspaces atomic.Uint64   // how many keyspaces Keyspace has created
+
+	ownsNetwork bool // the network was created for this cluster, and not for its test
 
 	issuer       issuer // only with Permissions
 	certificates atomic.Uint64
@@ -40,6 +47,8 @@ type Node struct {
 	*server.Node
 	// Options are used by the next Restart.
 	Options server.Options
+
+	host *simnet.Host // nil in real time
 }
 
 // Start starts a cluster and waits until every range has its replicas and a leaseholder. ctx limits only the start. The
@@ -51,8 +60,11 @@ func Start(ctx context.Context, options ...Option) (*Cluster, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c := &Cluster{}
-	if err := c.start(ctx, cfg); err != nil {
+	c := &Cluster{clients: machine.From(ctx)}
+	if c.network() == nil && boottime.InFakeTime() {
+		c.clients, c.ownsNetwork = simnet.New().Clients(), true
+	}
+	if err := c.start(machine.With(ctx, c.clients), cfg); err != nil {
 		return nil, errors.Join(fmt.Errorf("locustest: %w", err), c.Close())
 	}
 	return c, nil
@@ -80,28 +92,22 @@ func (c *Cluster) start(ctx context.Context, cfg config) error {
 		}
 	}
 	for i := range cfg.nodes {
-		// With port 0, the kernel could give the ports of a stopped node to another socket.
-		addrs, err := child.FreeAddresses(3)
+		n, err := c.newNode(filepath.Join(c.dir, fmt.Sprint(i)))
 		if err != nil {
 			return err
 		}
-		o := server.Options{
-			Data: filepath.Join(c.dir, fmt.Sprint(i)), CompiledDir: os.Getenv(guestcache.Variable), MinFreeBytes: 1,
-			Listen: addrs[0], GossipListen: addrs[1], HTTPListen: addrs[2], Join: c.Addrs(), Insecure: true,
-			TickInterval: 30 * time.Millisecond, HeartbeatInterval: 100 * time.Millisecond,
-			Functions: functions, Logger: slog.New(slog.DiscardHandler),
-		}
+		o := &n.Options
+		o.Functions = functions
 		if cfg.permissions {
 			o.Insecure, o.TLS, o.TLSNodeName = false, nodeFiles, nodeName
 		}
 		for _, change := range cfg.configure {
-			change(i, &o)
+			change(i, o)
 		}
-		node, err := server.Start(ctx, o)
-		if err != nil {
+		if err := n.start(ctx); err != nil {
 			return fmt.Errorf("start node %d: %w", i, err)
 		}
-		c.Nodes = append(c.Nodes, &Node{Node: node, Options: o})
+		c.Nodes = append(c.Nodes, n)
 	}
 	if c.DB, err = client.Open(ctx, client.Options{Addrs: c.Addrs(), TLSFiles: adminFiles, Timeout: timeout}); err != nil {
 		return err
@@ -111,6 +117,34 @@ func (c *Cluster) start(ctx context.Context, cfg config) error {
 	}
 	_, err = c.DB.Auth().Enable(ctx, Admin)
 	return err
+}
+
+// newNode chooses the options and the host of a node that is to join the cluster.
+func (c *Cluster) newNode(data string) (*Node, error) {
+	n := &Node{Options: server.Options{
+		Data: data, CompiledDir: os.Getenv(guestcache.Variable), MinFreeBytes: 1, Join: c.Addrs(), Insecure: true,
+		Logger: slog.New(slog.DiscardHandler),
+	}}
+	o := &n.Options
+	if network := c.network(); network != nil {
+		n.host = network.Host(data)
+		o.Listen, o.GossipListen, o.HTTPListen = network.FreeAddress(), network.FreeAddress(), network.FreeAddress()
+		return n, nil
+	}
+	// With port 0, the kernel could give the ports of a stopped node to another socket.
+	addrs, err := child.FreeAddresses(3)
+	if err != nil {
+		return nil, err
+	}
+	o.Listen, o.GossipListen, o.HTTPListen = addrs[0], addrs[1], addrs[2]
+	o.TickInterval, o.HeartbeatInterval = 30*time.Millisecond, 100*time.Millisecond
+	return n, nil
+}
+
+// Dial opens a connection to any port of a node, from where the cluster's clients are. In fake time, a client that the
+// test opens itself needs it as client.Options.Dial, and so do HTTP and Redis clients.
+func (c *Cluster) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return c.clients.Dial(ctx, nil, addr)
 }
 
 // Addrs returns the gRPC addresses of all nodes, including stopped ones, for client.Options.
@@ -136,6 +170,9 @@ func (c *Cluster) Close() (err error) {
 	for _, n := range c.Nodes {
 		err = errors.Join(err, n.Stop(context.Background()))
 	}
+	if c.ownsNetwork {
+		simnet.Settle()
+	}
 	return errors.Join(err, os.RemoveAll(c.dir))
 }
 
@@ -143,6 +180,14 @@ func (c *Cluster) Close() (err error) {
 func (n *Node) Restart(ctx context.Context) error {
 	if err := n.Stop(ctx); err != nil {
 		return err
+	}
+	return n.start(ctx)
+}
+
+func (n *Node) start(ctx context.Context) error {
+	if n.host != nil {
+		n.host.Boot()
+		ctx = machine.With(ctx, n.host)
 	}
 	node, err := server.Start(ctx, n.Options)
 	if err == nil {

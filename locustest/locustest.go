@@ -8,7 +8,23 @@
 // they tick and send heartbeats more often, discard their log, and do not insist on free disk space.
 //
 // Tests that do not stop nodes can share a cluster: call [Start] in TestMain, and give each test its own keyspace with
-// [Cluster.Keyspace]. To kill processes or cut network links, use package bench/cluster instead.
+// [Cluster.Keyspace]. To kill real processes, use package bench/cluster instead.
+//
+// # Fake time
+//
+// A cluster that is started in a [testing/synctest] bubble runs on a network in memory, with production's timeouts. Time
+// passes only while all goroutines wait, so a minute takes a fraction of a second, and a busy machine causes no timeout.
+//
+//	synctest.Test(t, func(t *testing.T) {
+//		c := locustest.New(t, locustest.Nodes(3))
+//		c.Partition(c.Nodes[0])
+//		time.Sleep(time.Minute)
+//		c.Heal()
+//	})
+//
+// Only such a cluster has [Link], [Cluster.Partition], [Node.Crash] and [Node.SetClockOffset]. Clients other than
+// Cluster.DB reach it through [Cluster.Dial]. Computing takes no fake time, so the time limits of functions do not end a
+// loop there. The clock stands still while a goroutine of the bubble waits for a real socket, a process or a sync.Mutex.
 package locustest
 
 import (
@@ -16,6 +32,7 @@ import (
 	"testing"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 )
@@ -46,7 +63,7 @@ func Configure(change func(node int, o *server.Options)) Option {
 // New is [Start] for a test: it fails the test if the cluster does not start, and closes the cluster when the test ends.
 func New(t testing.TB, options ...Option) *Cluster {
 	t.Helper()
-	c, err := Start(t.Context(), options...)
+	c, err := Start(simnet.Context(t), options...)
 	if err != nil {
 		t.Fatal(err)
 	}

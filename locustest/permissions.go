@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/server"
 )
 
@@ -32,7 +33,7 @@ func Permissions() Option { return func(c *config) { c.permissions = true } }
 // REQUIRES: the cluster has [Permissions].
 func (c *Cluster) User(t testing.TB, name string, grants ...client.Grant) *client.DB {
 	t.Helper()
-	db, err := client.Open(t.Context(), client.Options{
+	db, err := client.Open(machine.With(t.Context(), c.clients), client.Options{
 		Addrs: c.Addrs(), TLSFiles: client.TLSFiles{CA: c.CA()}, Token: client.StaticToken(c.Token(t, name, grants...)), Timeout: timeout,
 	})
 	if err != nil {
