@@ -47,7 +47,7 @@
 //	eval      the sequencer, which turns commands into entries (entry, overlay, session, fairqueue, keyqueue)
 //	read      leases, ReadIndex, read-only calls, the three caches
 //	txn       the transaction coordinator, locks and lock waits (footprint, locks, reserve)
-//	job       jobs, tasks, messages, triggers, windows, schedules (keyrecord); they use a batch through evalContext
+//	job       tasks, messages, and the steps of jobs, triggers, windows and schedules (jobeval, keyrecord)
 //	feed      change feeds (tail)
 //	gc        expiry, retention of old versions, reclaiming disk space (sweep, retention, garbage)
 //	digest    replica comparison and damaged replicas

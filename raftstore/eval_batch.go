@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/footprint"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/session"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -46,7 +47,7 @@ type batch struct {
 	// queues: the current command waits behind the postponed commands of its keys. postponed: it has to wait.
 	queues, postponed bool
 	// causes has those of the writes that no client has made, by position in entry.Data.
-	causes map[int]cause
+	causes map[int]jobeval.Cause
 	// recordsAt is the position of each key record in entry.Records.
 	recordsAt map[string]int
 	// recordWrites counts the writes of key records.
@@ -151,7 +152,7 @@ func (b *batch) command(c *command) {
 		err = b.q.r.roomFor(c.task != nil)
 	}
 	if c.task != nil && b.failed == nil {
-		err = b.jobs().endTask(c.task, resp, effects{writes, b.sent}, err)
+		err = b.jobs().endTask(c.task, resp, jobeval.Effects{Writes: writes, Sent: b.sent}, err)
 		resp, writes, b.sent = &locuspb.Response{}, nil, nil
 	}
 	switch {
@@ -532,7 +533,7 @@ func (b *batch) writeOf(m *locuspb.Mutation) entry.DataWrite {
 	if m.Delete || m.ExpiresMs <= 0 {
 		return entry.DataWrite{Key: m.Key, Value: m.Value, Delete: m.Delete, Expires: b.expiry(m.TtlMs, m.Delete)}
 	}
-	if at := atMillis(m.ExpiresMs); at > b.entry.TS {
+	if at := hlc.Timestamp(0).AddMillis(m.ExpiresMs); at > b.entry.TS {
 		return entry.DataWrite{Key: m.Key, Value: m.Value, Expires: at}
 	}
 	return entry.DataWrite{Key: m.Key, Delete: true}

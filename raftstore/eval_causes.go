@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
@@ -18,21 +19,15 @@ import (
 // like the writes. So whoever reads a change can tell which trigger has made it, and how many calls led to it. Without that a
 // trigger that stamps each changed record would run for ever (rule Y6).
 
-// cause says why a key was written. The zero value is that of a client's command.
-type cause struct {
-	job   string // the trigger whose function has written the key
-	depth uint32 // the number of calls that led to it, by triggers and messages
-}
-
 // addCaused is add for the writes of a call that the range has begun by itself.
-func (b *batch) addCaused(writes []entry.DataWrite, c cause) {
+func (b *batch) addCaused(writes []entry.DataWrite, c jobeval.Cause) {
 	b.add(writes)
 	// Only triggers read causes, so a cluster whose version has none keeps its entries without them.
-	if c == (cause{}) || len(writes) == 0 || b.q.r.store.opts.Gate.Version() < version.Events && c.job == "" {
+	if c == (jobeval.Cause{}) || len(writes) == 0 || b.q.r.store.opts.Gate.Version() < version.Events && c.Job == "" {
 		return
 	}
 	if b.causes == nil {
-		b.causes = make(map[int]cause)
+		b.causes = make(map[int]jobeval.Cause)
 	}
 	for _, w := range writes {
 		b.causes[b.at[string(w.Key)]] = c
@@ -48,7 +43,7 @@ func (b *batch) recordCauses() {
 	if len(b.causes) == 0 {
 		return
 	}
-	record, listed := &locuspb.Causes{}, make(map[cause]*locuspb.Cause)
+	record, listed := &locuspb.Causes{}, make(map[jobeval.Cause]*locuspb.Cause)
 	keys := 0
 	for i := range b.entry.Data {
 		c, ok := b.causes[i]
@@ -56,7 +51,7 @@ func (b *batch) recordCauses() {
 			continue
 		}
 		if listed[c] == nil {
-			listed[c] = &locuspb.Cause{Job: []byte(c.job), Depth: c.depth}
+			listed[c] = &locuspb.Cause{Job: []byte(c.Job), Depth: c.Depth}
 			record.Causes = append(record.Causes, listed[c])
 		}
 		listed[c].Keys, keys = append(listed[c].Keys, keyHash(b.entry.Data[i].Key)), keys+1

@@ -3,17 +3,69 @@ package raftstore
 import (
 	"cmp"
 	"encoding/binary"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
-// jobs returns the batch as the job_ files see it. This file implements their evalContext.
-func (b *batch) jobs() jobEval { return jobEval{b, b.q.r, b.desc, b.entry.TS} }
+// jobEval is the only access that jobs, tasks and messages have to the batch under evaluation. It is valid on the
+// sequencer, for the duration of one command.
+type jobEval struct {
+	jobeval.Eval
+	b *batch // for the methods in this file
+}
+
+func (b *batch) jobs() jobEval {
+	j, opts := jobBatch{b}, &b.q.r.store.opts
+	return jobEval{b: b, Eval: jobeval.Eval{
+		Reader: jobReader{b.view}, Locks: j, Entry: j, Range: j, Span: b.desc.Span, TS: b.entry.TS,
+		MaxEntryBytes: opts.MaxEntryBytes, MaxCommandBytes: opts.MaxCommandBytes, Windows: opts.Windows,
+	}}
+}
+
+// logged returns the range's last timestamp before this entry.
+func (e jobEval) logged() hlc.Timestamp { return e.b.view.logged }
+
+// forceEntry makes the batch propose an entry even if it writes nothing, which puts its timestamp in the log.
+func (e jobEval) forceEntry() { e.b.closing = true }
+
+// dueNow returns a record that a command was made for, if it is still the same and belongs to this range; otherwise nil
+// (rule R8).
+func (e jobEval) dueNow(d *dueRecord) *keyrecord.Record {
+	rec, err := d.load(e.b.view, e.Span)
+	e.Fail(err)
+	return rec
+}
+
+// attempted returns an optimistic run as a jobeval.Attempt; nil if a is nil.
+func (e jobEval) attempted(a *attempt) jobeval.Attempt {
+	if a == nil {
+		return nil
+	}
+	b := e.b
+	return func() (out jobeval.Effects, err error) {
+		switch valid, err := b.validate(a); {
+		case err == ErrLocked:
+			return out, err
+		case err != nil:
+			return out, b.fail(err)
+		case !valid:
+			return out, ErrConflict
+		}
+		_, out.Writes, err = b.finishAttempt(a, false)
+		out.Sent, b.sent = b.sent, nil
+		if err == nil && len(out.Sent) > 0 {
+			err = b.q.r.roomFor(false)
+		}
+		return out, err
+	}
+}
 
 // jobCommand returns a command that evaluates act, and calls done with the result once its entry is applied.
 func jobCommand[T any](act func(jobEval) (T, error), done func(T, error)) *command {
@@ -35,43 +87,57 @@ func (r *Replica) submitJob(act func(jobEval) error, done func(error)) {
 	})
 }
 
-func (b *batch) reader() *view  { return b.view }
-func (b *batch) size() int      { return b.bytes }
-func (b *batch) forceEntry()    { b.closing = true }
-func (b *batch) failure() error { return b.failed }
+// jobReader implements jobeval.Reader.
+type jobReader struct{ v *view }
+
+func (r jobReader) Scan(span keys.Span, f func(jobeval.Record) bool) error {
+	return r.v.scan(span, func(rec record) bool { return f(jobeval.Record(rec)) })
+}
+
+func (r jobReader) Record(kind keyrecord.Kind, key, id []byte) (*keyrecord.Record, error) {
+	return r.v.record(kind, key, id)
+}
+
+func (r jobReader) Records(kind keyrecord.Kind, span keys.Span, f func(*keyrecord.Record) bool) error {
+	return r.v.records(kind, span, f)
+}
+
+// jobBatch implements jobeval.Locks, jobeval.Entry and jobeval.Range.
+type jobBatch struct{ *batch }
+
+func (b jobBatch) MayScan(span keys.Span) error   { return b.mayScan(span) }
+func (b jobBatch) MayWrite(key []byte) error      { return b.mayWrite(key) }
+func (b jobBatch) SetRecord(r *keyrecord.Record)  { b.setRecord(r) }
+func (b jobBatch) DropRecord(r *keyrecord.Record) { b.dropRecord(r) }
+func (b jobBatch) Size() int                      { return b.bytes }
+func (b jobBatch) Fail(err error) error           { return b.fail(err) }
+func (b jobBatch) Failure() error                 { return b.failed }
+func (b jobBatch) Elapsed() time.Duration         { return b.q.timer.Elapsed() }
+func (b jobBatch) RoomFor(own bool) error         { return b.q.r.roomFor(own) }
+func (b jobBatch) RoomForParts(job []byte) error  { return b.q.r.roomForParts(job) }
+
+func (b jobBatch) Misrouted() error {
+	return &api.EpochMismatchError{Range: b.q.r.id, Routes: b.q.r.store.routesOf(b.desc)}
+}
 
 func (b *batch) fail(err error) error {
 	b.failed = cmp.Or(b.failed, err)
 	return err
 }
 
-func (b *batch) invoke(in invocation) (out effects, err error) {
-	if in.attempt == nil {
-		tx := b.newTx(in.id)
-		tx.only, tx.known = in.only, in.known
-		_, err = b.evaluate(in.call, tx)
-		out = effects{tx.writes, tx.sent}
-	} else {
-		switch valid, err := b.validate(in.attempt); {
-		case err == ErrLocked:
-			return out, err
-		case err != nil:
-			return out, b.fail(err)
-		case !valid:
-			return out, ErrConflict
-		}
-		_, out.writes, err = b.finishAttempt(in.attempt, false)
-		out.sent, b.sent = b.sent, nil
+func (b jobBatch) Invoke(in jobeval.Invocation) (jobeval.Effects, error) {
+	tx := b.newTx(sessionOfTask(in.ID))
+	tx.only, tx.known = in.Only, record(in.Known)
+	_, err := b.evaluate(in.Call, tx)
+	if err == nil && len(tx.sent) > 0 {
+		err = b.RoomFor(in.Own) // calls can send faster than their messages are delivered (rule Q4)
 	}
-	if err == nil && len(out.sent) > 0 {
-		err = b.q.r.roomFor(in.own) // calls can send faster than their messages are delivered (rule Q4)
-	}
-	return out, err
+	return jobeval.Effects{Writes: tx.writes, Sent: tx.sent}, err
 }
 
-func (b *batch) emit(out effects, from []byte, by cause) {
-	b.addCaused(out.writes, by)
-	b.post(out.sent, from, by.depth)
+func (b jobBatch) Emit(out jobeval.Effects, from []byte, by jobeval.Cause) {
+	b.addCaused(out.Writes, by)
+	b.post(out.Sent, from, by.Depth)
 }
 
 // post writes the messages of a successful call to the outbox. from is the key that it was called on, depth the number
@@ -87,7 +153,7 @@ func (b *batch) post(sent []*locuspb.Message, from []byte, depth uint32) {
 	}
 }
 
-func (b *batch) closeIfUnchanged(span keys.Span, since hlc.Timestamp) bool {
+func (b jobBatch) CloseIfUnchanged(span keys.Span, since hlc.Timestamp) bool {
 	if since < b.q.lastData {
 		return false
 	}

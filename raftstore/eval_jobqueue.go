@@ -8,23 +8,18 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
 	"github.com/locuskv/locus/raftstore/internal/flow"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 )
 
 // jobQueue has the steps of jobs that wait for their share of a range's time. After a step, other commands get
 // command.share-1 times as long as it took, if there are any. Only the evaluation uses the queue, except for the
-// atomic fields.
+// atomic fields and pace.
 type jobQueue struct {
 	waiting []*command
 	length  atomic.Int32
 	resume  time.Duration // when the other commands have had their share of time
-	visited atomic.Int32  // keys of the last step
-	unpaid  atomic.Int64  // bytes that steps have written, and that admission control has not counted
-}
-
-// expectedKeys returns about how many keys the next step will visit at most.
-func (q *jobQueue) expectedKeys() int {
-	last := int(q.visited.Load())
-	return min(max(fewestAhead, last+last/4), stepKeys)
+	pace    jobeval.Pace
+	unpaid  atomic.Int64 // bytes that steps have written, and that admission control has not counted
 }
 
 func (q *jobQueue) clear() (steps []*command) {

@@ -24,6 +24,18 @@ func (r *Replica) roomFor(own bool) error {
 	return &api.OverloadedError{What: "tasks and messages of range " + r.id.String(), RetryAfter: retryAfter}
 }
 
+// maxWaitingPartsBytes bounds the undelivered parts of a job in a range, but for those of one step. Puts are better left
+// unread: they take no room, count as lag, and are folded into fewer parts when many are read at once.
+const maxWaitingPartsBytes = 2 * MaxPartsBytes
+
+// roomForParts returns an error if a window job has to wait until more of its parts are delivered.
+func (r *Replica) roomForParts(job []byte) error {
+	if r.outbox.partsBytes(job) < maxWaitingPartsBytes {
+		return nil
+	}
+	return &api.OverloadedError{What: "the delivery to the job's results", RetryAfter: retryAfter}
+}
+
 // maxHeldRest bounds what a task or a message has besides its argument: mainly a key and the name of a function.
 const maxHeldRest = 16 << 10
 

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
@@ -41,8 +42,6 @@ const (
 	// undeliveredPause is the pause after a Deliver or Settle that was not answered.
 	undeliveredPause = 500 * time.Millisecond
 	busyPause        = 50 * time.Millisecond
-	// maxDepth bounds chains of messages. A message beyond it becomes a dead task.
-	maxDepth = 16
 	// maxSent bounds the messages that one call sends.
 	maxSent = 1000
 )
@@ -219,9 +218,13 @@ func (e jobEval) delivered(from []byte, ids [][]byte, partsLeft []uint32) error 
 		if rec == nil {
 			continue
 		}
-		e.dropRecord(rec)
+		e.DropRecord(rec)
 		if i < len(partsLeft) && partsLeft[i] > 0 {
-			if err := e.postPartsLeft(rec, int(partsLeft[i])); err != nil {
+			m, err := decodeMessageRecord(rec)
+			if err != nil {
+				return e.Fail(err)
+			}
+			if err := e.PostPartsLeft(from, m, int(partsLeft[i])); err != nil {
 				return err
 			}
 		}
@@ -234,22 +237,22 @@ func (e jobEval) delivered(from []byte, ids [][]byte, partsLeft []uint32) error 
 func (e jobEval) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
 	answer := &locuspb.DeliverResponse{}
 	resp := &locuspb.Response{Result: &locuspb.Response_Deliver{Deliver: answer}}
-	if e.ts > hlc.Timestamp(d.Shown).Add(lateAfter) {
+	if e.TS > hlc.Timestamp(d.Shown).Add(lateAfter) {
 		answer.Late = true
 		return resp, nil
 	}
-	began := e.elapsed()
+	began := e.Elapsed()
 	for _, m := range d.Messages {
-		if answer.Done > 0 && (e.full() || e.elapsed()-began > deliverTime) {
+		if answer.Done > 0 && (e.Full() || e.Elapsed()-began > deliverTime) {
 			break
 		}
-		receipt, err := e.reader().record(keyrecord.Receipt, d.Key, m.Id)
+		receipt, err := e.Record(keyrecord.Receipt, d.Key, m.Id)
 		if err != nil {
-			return nil, e.fail(err)
+			return nil, e.Fail(err)
 		}
 		if receipt == nil {
 			if receipt, err = e.receiveOne(d, m); err != nil {
-				if answer.Done > 0 && e.failure() == nil {
+				if answer.Done > 0 && e.Failure() == nil {
 					break
 				}
 				return nil, err
@@ -264,18 +267,18 @@ func (e jobEval) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
 func (e jobEval) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) (_ *keyrecord.Record, err error) {
 	left := 0
 	if len(m.Parts) > 0 {
-		left, err = e.mergeParts(d.Key, m.Parts)
+		left, err = e.MergeParts(d.Key, m.Parts)
 	} else {
 		err = e.runMessage(d.Key, m)
 	}
 	if err != nil {
 		return nil, err
 	}
-	receipt := &keyrecord.Record{Kind: keyrecord.Receipt, Key: d.Key, ID: m.Id, Due: e.ts.Add(settleAfter), Revision: 1, Body: d.From}
+	receipt := &keyrecord.Record{Kind: keyrecord.Receipt, Key: d.Key, ID: m.Id, Due: e.TS.Add(settleAfter), Revision: 1, Body: d.From}
 	if left > 0 {
 		receipt.Pieces = []keyrecord.Piece{{Span: keys.KeySpan(d.Key), Data: binary.AppendUvarint(nil, uint64(left))}}
 	}
-	e.setRecord(receipt)
+	e.SetRecord(receipt)
 	return receipt, nil
 }
 
@@ -293,17 +296,17 @@ func partsLeft(receipt *keyrecord.Record) uint32 {
 func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	call := &locuspb.CallRequest{Function: m.Function, Version: m.Version, Key: key, Argument: m.Argument, Codec: locuspb.Codec(m.Codec)}
 	err := api.FromProto(m.Refused)
-	if m.Depth > maxDepth {
-		err = &api.LimitError{What: "length of a chain of messages", Limit: maxDepth, Got: int64(m.Depth)}
+	if m.Depth > jobeval.MaxDepth {
+		err = &api.LimitError{What: "length of a chain of messages", Limit: jobeval.MaxDepth, Got: int64(m.Depth)}
 	}
 	if err == nil {
-		var out effects
-		out, err = e.invoke(invocation{call: call, id: sessionOfTask(m.Id), own: true})
-		if e.failure() != nil {
-			return e.failure()
+		var out jobeval.Effects
+		out, err = e.Invoke(jobeval.Invocation{Call: call, ID: m.Id, Own: true})
+		if e.Failure() != nil {
+			return e.Failure()
 		}
 		if err == nil {
-			e.emit(out, key, cause{depth: m.Depth})
+			e.Emit(out, key, jobeval.Cause{Depth: m.Depth})
 		}
 	}
 	missing := api.CodeOf(err) == api.CodeFunctionNotFound
@@ -312,7 +315,7 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	case Prevented(err) && !missing:
 		return err
 	default:
-		if full := e.r.roomFor(true); full != nil {
+		if full := e.RoomFor(true); full != nil {
 			return full
 		}
 		e.adopt(key, m, err, missing)
@@ -324,16 +327,16 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 // it (rule Q3). A missing function is no attempt.
 func (e jobEval) adopt(key []byte, m *locuspb.Message, err error, missing bool) {
 	task := &locuspb.Task{
-		Function: m.Function, Argument: m.Argument, Codec: m.Codec, Depth: m.Depth, Created: uint64(e.ts), Attempts: 1, Error: shortError(err),
+		Function: m.Function, Argument: m.Argument, Codec: m.Codec, Depth: m.Depth, Created: uint64(e.TS), Attempts: 1, Error: jobeval.ShortError(err),
 	}
-	due := e.ts.Add(firstTaskPause)
+	due := e.TS.Add(firstTaskPause)
 	if missing {
 		task.Attempts = 0
 	}
-	if m.Depth > maxDepth {
+	if m.Depth > jobeval.MaxDepth {
 		task.State, due = locuspb.Task_DEAD, 0
 	}
-	e.setRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: key, ID: m.Id, Due: due, Revision: 1, Body: storefmt.MustMarshal(task)})
+	e.SetRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: key, ID: m.Id, Due: due, Revision: 1, Body: storefmt.MustMarshal(task)})
 }
 
 // settle is the dueHandler of receipts. It asks the sender's range what has become of the message. Once that is gone as
@@ -358,7 +361,7 @@ func (s *Store) settle(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 		r.submitJob(func(e jobEval) error {
 			if rec := e.dueNow(&d); rec != nil {
 				rec.Revision, rec.Due = rec.Revision+1, hlc.Timestamp(answer.Gone).Add(lateAfter)+1
-				e.setRecord(rec)
+				e.SetRecord(rec)
 			}
 			return nil
 		}, written)
@@ -367,14 +370,14 @@ func (s *Store) settle(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 
 // settleMessage answers a Settle. The answer waits until all that the evaluation has seen is applied (rule R9).
 func (e jobEval) settleMessage(q *locuspb.SettleRequest) (*locuspb.Response, error) {
-	rec, err := e.reader().record(keyrecord.Outbox, q.Key, q.Id)
+	rec, err := e.Record(keyrecord.Outbox, q.Key, q.Id)
 	if err != nil {
-		return nil, e.fail(err)
+		return nil, e.Fail(err)
 	}
-	gone := e.reader().logged
-	if deadline := hlc.Timestamp(q.Deadline); rec == nil && gone <= deadline && deadline < e.ts {
+	gone := e.logged()
+	if deadline := hlc.Timestamp(q.Deadline); rec == nil && gone <= deadline && deadline < e.TS {
 		// The clock does not decide: the next leader's may be behind, and it would accept the commit (rule T2).
-		gone = e.ts
+		gone = e.TS
 		e.forceEntry()
 	}
 	return &locuspb.Response{Result: &locuspb.Response_Settle{Settle: &locuspb.SettleResponse{Open: rec != nil, Gone: uint64(gone)}}}, nil

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -115,9 +116,8 @@ func (s *Store) frontiers(span keys.Span) (out []keyFrontier, failed error) {
 	defer s.holds.Release(seq)
 	all := s.storedView(seq)
 	err := all.records(keyrecord.Progress, span, func(r *keyrecord.Record) bool {
-		var p progress
-		failed = p.join(r)
-		if f := p.frontier(); f != nil {
+		var f frontier.Frontier
+		if f, failed = jobeval.FrontierOf(r); f != nil {
 			oldest := slices.MinFunc(f, func(a, b frontier.Piece) int { return cmp.Compare(a.Done, b.Done) })
 			out = append(out, keyFrontier{r.Key, oldest.Done, oldest.Span})
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
@@ -105,13 +106,13 @@ func TestV1APartIsMergedOnce(t *testing.T) {
 func TestV1PartsTravelTogether(t *testing.T) {
 	w := newWindowTest(t)
 	var more []string
-	for i := range maxMessageParts {
+	for i := range jobeval.MaxMessageParts {
 		more = append(more, fmt.Sprintf("y%03d", i))
 	}
 	w.sendPart("1", more...)
-	w.want("", maxMessageParts+1)
+	w.want("", jobeval.MaxMessageParts+1)
 	if n := w.countRecords(20, keyrecord.Receipt); n != 2 {
-		t.Errorf("%d parts have needed %d messages, want 2", maxMessageParts+1, n)
+		t.Errorf("%d parts have needed %d messages, want 2", jobeval.MaxMessageParts+1, n)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
 )
@@ -366,14 +367,14 @@ func TestY5ARestPassesNoChange(t *testing.T) {
 	}
 }
 
-// Rule Y6: a change says which job has made it, and after how many calls. Beyond maxDepth it becomes a dead task.
+// Rule Y6: a change says which job has made it, and after how many calls. Beyond jobeval.MaxDepth it becomes a dead task.
 //
 // *Breaks:* a trigger that stamps each changed record runs for ever.
 func TestY6ChainsEnd(t *testing.T) {
 	c := newTriggerCluster(t, 1)
 	f := c.follower(testRange, "job")
 	c.ok(testRange, put("k", "1"))
-	for depth := range uint32(maxDepth + 1) {
+	for depth := range uint32(jobeval.MaxDepth + 1) {
 		calls := f.calls()
 		calls.Page = f.readOn(c.node(1)).page() // with its own writes
 		if got := calls.Page.Changes; len(got) != 1 || got[0].Depth != depth || (string(got[0].Job) == "job") != (depth > 0) {

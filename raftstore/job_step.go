@@ -1,10 +1,6 @@
 package raftstore
 
 import (
-	"bytes"
-	"crypto/sha256"
-	"encoding/binary"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,90 +10,23 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
 )
 
-// A job visits every key of a span, in any number of ranges. In each range it advances by steps, one after another. A
-// step calls a function on key after key, and its entry has the effects of all calls together with the job's new
-// progress (rule R11):
-//
-//	progress: revision 7, done up to f  ->  one entry: writes to f, g and h; progress: revision 8, done up to i
-//
-// So whatever is lost, repeated or late, each key is visited exactly once. job_progress.go has the records.
+// This file queues the steps of jobs on a range's sequencer, and reads their progress. Package jobeval evaluates them.
 
-// Limits of one step, so that other commands don't wait for long. A call that takes longer than a step may is a step of
-// its own.
 const (
-	stepTime  = 2 * time.Millisecond
-	stepBytes = 256 << 10 // written
-	stepKeys  = 1000
-	// shortStep replaces stepTime if the store has evaluated a client's command within othersGone. A command waits for
-	// the step to be evaluated, and about as long again for it to be applied, also if it is for another range.
-	shortStep  = 250 * time.Microsecond
-	othersGone = 100 * time.Millisecond
 	// stepShare is the share of a range's time that the steps of jobs get while other commands arrive: one in stepShare.
 	stepShare = 4
-	// fewestAhead is the least number of keys that are read before they are visited.
-	fewestAhead = 16
+	// followShare replaces it for triggers, schedules and window jobs. With less they would fall behind the commands whose
+	// changes they handle.
+	followShare = 2
+	// A window whose job is behind asks for the watermark again after a quarter of the time that it has waited, within these
+	// bounds.
+	leastWindowPause   = 100 * time.Millisecond
+	longestWindowPause = 2 * time.Second
 )
-
-// Step is one step of a job in one range.
-type Step struct {
-	// Job identifies the job. No other job ever has the same id.
-	Job []byte
-	// Span has the keys that the job visits in the whole cluster.
-	Span keys.Span
-	// Deadline is the end of the grant under which the step is taken. An entry above it refuses the step (rule R12).
-	Deadline hlc.Timestamp
-	// Seen is the job's progress in this range as the last step returned it. If it is not the newest, the step does
-	// nothing but return the newest (rule R8).
-	Seen Progress
-	// MaxKeys bounds the keys that the step visits; 0: stepKeys.
-	MaxKeys int
-	// MaxSkipped is the number of keys on which the function fails that the step may skip. It ends at the next one.
-	MaxSkipped uint64
-	// Ahead, if set, is called with the progress that the step will make, if the next step may follow it before it is
-	// applied: keys or rows are left, none has failed, and the store has no commands of clients. It runs on the sequencer.
-	Ahead func(Progress)
-	Work
-}
-
-// Work is what a job does with each key.
-type Work struct {
-	// Call is the call of a function on each key. Its own key is not used. The function may read the key's group, and
-	// write only the key (rule J1).
-	Call *locuspb.CallRequest
-	// Group returns the span of a key's group. If it is set, the function is called once for each group that has a record,
-	// on the start of this span, and may write all of it. A group then counts as one key. REQUIRES: neither the job's span nor
-	// a range divides a group.
-	Group func(key []byte) keys.Span
-	// Filter spares the records for which it returns false. Its error counts as that of a call. It runs on the sequencer.
-	// nil: none is spared.
-	Filter func(key, value []byte) (bool, error)
-	// Delete deletes the record.
-	Delete bool
-	// Expires gives the record a new expiry.
-	Expires hlc.Timestamp
-	// Until spares records with a later timestamp (rule J2). 0: none is spared.
-	Until hlc.Timestamp
-	// Rows, if not nil, are what the job writes. It then visits no records, and the other fields are not used.
-	Rows *Rows
-}
-
-// StepResult is the outcome of a step.
-type StepResult struct {
-	Progress
-	// Err is the error of the call on the key Failed, which the step did not get past.
-	Err    error
-	Failed []byte
-	// Keys is the number of keys that this step has visited, and Skips that of those which it has skipped.
-	Keys  int
-	Skips uint64
-}
-
-// ErrGrantEnded refuses a step after the deadline of its grant.
-var ErrGrantEnded = &api.UnavailableError{Reason: "the job's lease on this range has expired"}
 
 // Step takes one step of a job. It calls done exactly once, on an arbitrary worker: with the result once the step is
 // applied, or with an error. After an error the step may still be applied later, which the next step finds out.
@@ -107,7 +36,9 @@ func (s *Store) Step(id ids.RangeID, step *Step, done func(StepResult, error)) {
 		done(StepResult{}, &api.RangeNotFoundError{Range: id})
 		return
 	}
-	c := jobCommand(func(e jobEval) (StepResult, error) { return e.step(step) }, done)
+	c := jobCommand(func(e jobEval) (StepResult, error) {
+		return e.Step(step, &r.seq.steps.pace, time.Duration(s.lastCommand.Load()))
+	}, done)
 	c.share = stepShare
 	s.exec.Go(QueueRead, func() {
 		r.readAhead(step)
@@ -127,278 +58,155 @@ func (r *Replica) readAhead(step *Step) {
 		return
 	}
 	defer v.release()
-	size, n, most := 0, 0, r.seq.steps.expectedKeys()
 	ahead := &view{store: r.store, seq: v.seq, overlay: &overlay.Overlay{}, at: v.at, logged: v.at}
-	_ = ahead.scan(keys.Span{Start: step.Seen.Next, End: step.Span.End}.Intersect(v.desc.Span), func(rec record) bool {
-		size, n = size+len(rec.Value), n+1
-		return n < most && size < stepBytes
-	})
+	r.seq.steps.pace.ReadAhead(jobReader{ahead}, keys.Span{Start: step.Seen.Next, End: step.Span.End}.Intersect(v.desc.Span))
 }
 
-// step evaluates a step of a job.
-func (e jobEval) step(s *Step) (StepResult, error) {
-	p, err := e.progressFor(s.Job, s.Span, s.Deadline)
-	if err != nil {
-		return StepResult{}, err
+// Follow takes one step of a trigger or a window job. It calls done as Step does.
+func (s *Store) Follow(id ids.RangeID, f *Follow, done func(Followed, error)) {
+	submit := func(f *Follow, a *attempt) {
+		submitJobStep(s, id, followShare, func(e jobEval) (Followed, error) { return e.Follow(f, e.attempted(a)) }, done)
 	}
-	before := p.next()
-	if p.revision != s.Seen.Revision || before == nil {
-		return StepResult{Progress: p.public()}, nil
-	}
-	now := e.elapsed()
-	alone := now-time.Duration(e.r.store.lastCommand.Load()) >= othersGone
-	v := &visit{eval: e, step: s, until: now + shortStep, most: stepKeys}
-	if alone {
-		v.until = now + stepTime
-	}
-	if s.MaxKeys > 0 {
-		v.most = min(s.MaxKeys, stepKeys)
-	}
-	for i := range p.pieces {
-		if v.full() {
-			break
-		}
-		if s.Rows != nil {
-			v.write(&p.pieces[i], s.Rows)
-		} else if err := v.piece(&p.pieces[i]); err != nil {
-			return StepResult{}, e.fail(err)
-		}
-	}
-	if v.locked && v.keys == 0 && v.skips == 0 {
-		return StepResult{}, ErrLocked
-	}
-	e.r.seq.steps.visited.Store(int32(v.keys))
-	if next := p.next(); next == nil || !bytes.Equal(next, before) {
-		e.saveProgress(p)
-	}
-	out := StepResult{Progress: p.public(), Err: v.err, Failed: v.failed, Keys: v.keys, Skips: v.skips}
-	if s.Ahead != nil && alone && out.Next != nil && out.Err == nil && (s.Rows == nil || s.Rows.Span.Contains(out.Next)) {
-		s.Ahead(out.Progress)
-	}
-	return out, nil
-}
-
-// grantedPart returns the range's part of a job's span, if the job may take a step with this entry (rule R12).
-func (e jobEval) grantedPart(span keys.Span, deadline hlc.Timestamp) (keys.Span, error) {
-	if e.ts > deadline {
-		return span, ErrGrantEnded
-	}
-	part := span.Intersect(e.desc.Span)
-	if part.Empty() {
-		return part, &api.EpochMismatchError{Range: e.r.id, Routes: e.r.store.routesOf(e.desc)}
-	}
-	return part, nil
-}
-
-// progressFor reads the progress of a job that wants to take a step.
-func (e jobEval) progressFor(job []byte, span keys.Span, deadline hlc.Timestamp) (*progress, error) {
-	part, err := e.grantedPart(span, deadline)
-	if err != nil {
-		return nil, err
-	}
-	p, err := loadProgress(e.reader(), job, part)
-	return p, e.fail(err)
-}
-
-// visit is the work of one step.
-type visit struct {
-	eval  jobEval
-	step  *Step
-	until time.Duration
-	most  int // keys
-	keys  int // visited
-	bytes int // written
-	skips uint64
-	ended bool
-	// locked: it has ended before a key that a transaction has locked.
-	locked bool
-	// request is the step's call on the key that is being visited.
-	request *locuspb.CallRequest
-	// err is the error of the call on the key failed.
-	err    error
-	failed []byte
-}
-
-// full reports whether the step ends here.
-func (v *visit) full() bool {
-	return v.ended || v.keys >= v.most || v.bytes >= stepBytes || v.keys > 0 && v.eval.elapsed() >= v.until
-}
-
-// stops ends the step if err is ErrLocked, and reports whether it is.
-func (v *visit) stops(err error) bool {
-	if err == ErrLocked {
-		v.ended, v.locked = true, true
-	}
-	return err == ErrLocked
-}
-
-// piece visits the keys of a piece that are not done.
-func (v *visit) piece(p *progressPiece) error {
-	for p.Next != nil && !v.full() {
-		most, size := min(max(fewestAhead, v.eval.r.seq.steps.expectedKeys()/4), v.most-v.keys), 0
-		found := make([]record, 0, most)
-		err := v.eval.reader().scan(keys.Span{Start: p.Next, End: p.span.End}, func(r record) bool {
-			r.Key = bytes.Clone(r.Key)
-			if !v.step.Delete || v.step.Filter != nil {
-				r.Value = bytes.Clone(r.Value)
-				size += len(r.Value)
-			}
-			found = append(found, r)
-			return len(found) < most && size < stepBytes
-		})
-		if err != nil {
-			return err
-		}
-		for _, r := range found {
-			if bytes.Compare(r.Key, p.Next) < 0 {
-				continue // it is of the group that was just visited
-			}
-			if v.full() {
-				return nil
-			}
-			target := v.target(r.Key)
-			if v.stops(v.eval.mayScan(keys.Span{Start: p.Next, End: target.End})) { // a locked key may have no record yet
-				return nil
-			}
-			out, err := v.key(p, r, target)
-			if err != nil || v.ended {
-				return err
-			}
-			v.eval.emit(out, target.Start, cause{})
-			v.keys++
-			p.Visited++
-			if len(out.writes) > 0 {
-				p.Changed++
-			}
-			p.Next = target.End // also behind the keys that the call has added to its group (rule J1)
-			if p.Next == nil || !p.span.Contains(p.Next) {
-				p.Next = nil
-				return nil
-			}
-		}
-		if len(found) < most && size < stepBytes && !v.stops(v.eval.mayScan(keys.Span{Start: p.Next, End: p.span.End})) {
-			p.Next = nil
-		}
-	}
-	return nil
-}
-
-// target returns the keys that are visited together with a key: its group, or the key alone.
-func (v *visit) target(key []byte) keys.Span {
-	if v.step.Group != nil {
-		return v.step.Group(key)
-	}
-	return keys.Span{Start: key, End: keys.Next(key)}
-}
-
-// key returns what the job writes to the target of one record. It sets v.ended if the step has to end before this key.
-func (v *visit) key(p *progressPiece, r record, target keys.Span) (effects, error) {
-	if v.step.Until != 0 && r.TS > v.step.Until {
-		return effects{}, nil
-	}
-	if v.step.Filter != nil {
-		fits, err := v.step.Filter(r.Key, r.Value)
-		if err != nil {
-			v.fail(p, target.Start, err)
-		}
-		if err != nil || !fits {
-			return effects{}, nil
-		}
-	}
-	var out effects
-	switch {
-	case v.step.Delete, v.step.Expires != 0 && v.step.Expires <= v.eval.ts:
-		out.writes = []entry.DataWrite{{Key: r.Key, Delete: true}}
-	case v.step.Expires != 0:
-		out.writes = []entry.DataWrite{{Key: r.Key, Value: r.Value, Expires: v.step.Expires}}
-	default:
-		var err error
-		if out, err = v.call(r, target); v.stops(err) {
-			return effects{}, nil
-		} else if err != nil {
-			v.fail(p, target.Start, err)
-			return effects{}, v.eval.failure()
-		}
-	}
-	if len(out.writes) > 0 && v.stops(v.eval.mayWrite(out.writes[0].Key)) { // a call has asked for each of its own
-		return effects{}, nil
-	}
-	size := out.size(target.Start)
-	if v.keys > 0 && v.bytes+size > v.eval.r.store.opts.MaxCommandBytes {
-		v.ended = true // the call runs again in the next step
-		return effects{}, nil
-	}
-	v.bytes += size
-	return out, nil
-}
-
-// fail skips a key on which the function has failed, or ends the step before it. An error that is not the function's own
-// is never skipped.
-func (v *visit) fail(p *progressPiece, key []byte, err error) {
-	if v.skips >= v.step.MaxSkipped || Prevented(err) || v.eval.failure() != nil {
-		v.ended, v.err, v.failed = true, err, key
+	if f.Calls == nil || !f.Calls.Call.Optimistic {
+		submit(f, nil)
 		return
 	}
-	v.skips++
-	v.bytes += v.eval.skip(v.step.Job, p, key, err)
-}
-
-// call runs the job's function on one key or group, whose first record is r.
-func (v *visit) call(r record, target keys.Span) (effects, error) {
-	if v.request == nil {
-		v.request = proto.CloneOf(v.step.Call)
-	}
-	v.request.Key = target.Start
-	return v.eval.invoke(invocation{
-		call: v.request, id: jobCallID(v.step.Job, target.Start),
-		only:  target, // a function that could create keys ahead of itself might never end (rule J1)
-		known: r,      // it is still valid, because the calls before this one have written other targets
-	})
-}
-
-// jobCallID returns what the id of a job's call is made of. It is the same if the call has to run again.
-func jobCallID(job, key []byte) *locuspb.Session {
-	sum := sha256.Sum256(entry.AppendBytes(entry.AppendBytes(make([]byte, 0, 128), job), key))
-	return &locuspb.Session{Id: sum[:16], Number: binary.BigEndian.Uint64(sum[16:])}
-}
-
-// Rows are records that a job writes, instead of visiting those that are there. A step writes the rows that lie behind the
-// job's progress, and its entry has the new progress. So each row is written exactly once, and a step that is repeated
-// does not overwrite what a user has changed since (rule H6).
-type Rows struct {
-	// Span is a part of the job's span. A step does nothing where the job's next key lies outside of it.
-	Span keys.Span
-	// List has all rows that the job has in Span, in the order of their keys. It is not changed.
-	List []Row
-}
-
-// Row is a record that a job writes. Its key is global.
-type Row struct{ Key, Value []byte }
-
-// write writes the rows of a piece that are not done.
-func (v *visit) write(p *progressPiece, rows *Rows) {
-	if p.Next == nil || !rows.Span.Contains(p.Next) {
-		return
-	}
-	left := keys.Span{Start: p.Next, End: rows.Span.End}.Intersect(p.span)
-	first, _ := slices.BinarySearchFunc(rows.List, p.Next, func(r Row, key []byte) int { return bytes.Compare(r.Key, key) })
-	out := effects{writes: make([]entry.DataWrite, 1)} // reused for every row
-	for _, row := range rows.List[first:] {
-		if !left.Contains(row.Key) {
-			break
-		}
-		w := entry.DataWrite{Key: row.Key, Value: row.Value}
-		if v.full() || v.keys > 0 && v.bytes+w.Size() > v.eval.r.store.opts.MaxCommandBytes || v.stops(v.eval.mayWrite(row.Key)) {
-			p.Next, v.ended = row.Key, true
+	s.exec.Go(QueueCall, func() {
+		a, err := s.attemptCall(id, f.Job, f.Calls)
+		if err != nil {
+			done(Followed{}, err)
 			return
 		}
-		out.writes[0] = w
-		v.eval.emit(out, row.Key, cause{})
-		v.keys, v.bytes = v.keys+1, v.bytes+w.Size()
-		p.Visited++
-		p.Changed++
+		step, calls := *f, *f.Calls
+		step.Calls, calls.Most = &calls, 1
+		submit(&step, a)
+	})
+}
+
+// attemptCall runs the next call of an optimistic trigger beside the sequencer (rule A7).
+func (s *Store) attemptCall(id ids.RangeID, job []byte, calls *Calls) (*attempt, error) {
+	r := s.replica(id)
+	if r == nil || r.snapshot().desc == nil {
+		return nil, &api.RangeNotFoundError{Range: id}
 	}
-	if p.Next = left.End; p.Next != nil && !p.span.Contains(p.Next) {
-		p.Next = nil
+	change, call := calls.Page.Changes[calls.Taken], proto.CloneOf(calls.Call)
+	call.Key, call.Argument = change.Key, calls.Argument(change)
+	a, _, err := s.attempt(r, &locuspb.Request{
+		BoundsEpoch: r.snapshot().desc.Epoch.Bounds, Session: sessionOfTask(jobeval.ChangeCallID(job, change)),
+		Op: &locuspb.Request_Call{Call: call},
+	})
+	if api.CodeOf(err) == api.CodeLimit { // the function has read too much, which is its own error
+		a, err = &attempt{err: err}, nil
 	}
+	if asksForRetry(err) { // from a step that error would say that it may still be applied
+		err = &api.UnavailableError{Reason: err.Error()}
+	}
+	return a, err
+}
+
+// Fire takes one step of a schedule. It calls done as Step does. The schedule is next due at the first time after last.
+func (s *Store) Fire(id ids.RangeID, t *Tick, done func(last hlc.Timestamp, err error)) {
+	submitJobStep(s, id, followShare, func(e jobEval) (hlc.Timestamp, error) { return e.Fire(t) }, done)
+}
+
+// submitJobStep queues a step that act evaluates, and calls done with its result once it is applied.
+func submitJobStep[T any](s *Store, id ids.RangeID, share int, act func(jobEval) (T, error), done func(T, error)) {
+	r := s.replica(id)
+	if r == nil || s.stopped() {
+		var none T
+		done(none, &api.RangeNotFoundError{Range: id})
+		return
+	}
+	c := jobCommand(act, done)
+	c.share = share
+	r.seq.submitStep(c)
+}
+
+// Progress reads how far a job has come in the part of span that lies in a range, as of ts. So the progress that was read
+// at one timestamp in several ranges counts each visited key once, whatever was split or merged meanwhile (rule J3).
+func (s *Store) Progress(id ids.RangeID, job []byte, span keys.Span, ts hlc.Timestamp, done func(Progress, error)) {
+	r := s.replica(id)
+	if r == nil || s.stopped() {
+		done(Progress{}, &api.RangeNotFoundError{Range: id})
+		return
+	}
+	if err := s.observeToken(ts); err != nil {
+		done(Progress{}, err)
+		return
+	}
+	r.whenClosed(ts, func(err error) {
+		if err != nil {
+			done(Progress{}, err)
+			return
+		}
+		s.exec.Go(QueueRead, func() { done(r.progressAt(job, span, ts)) })
+	})
+}
+
+func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Progress, error) {
+	st := r.snapshot()
+	if st.desc == nil {
+		return Progress{}, &api.RangeNotFoundError{Range: r.id}
+	}
+	v, err := r.acquireView(st.desc.Epoch.Bounds, ts)
+	if err != nil {
+		return Progress{}, err
+	}
+	defer v.release()
+	part := span.Intersect(v.desc.Span)
+	if part.Empty() {
+		return Progress{}, &api.RangeNotFoundError{Range: r.id}
+	}
+	out, err := jobeval.ReadProgress(jobReader{r.store.storedView(v.seq)}, job, part)
+	if err == nil && out.Frontier != nil {
+		out.Undelivered, err = r.undeliveredParts(v.seq, job, part)
+	}
+	if err != nil {
+		r.store.fatal(err)
+		return Progress{}, err
+	}
+	return out, nil
+}
+
+// Forget removes a job's progress from a range, after the last deadline of its grants. Otherwise a step that is late
+// would find no progress, and begin again (rule R13). The result is the part of span that lies in the range.
+func (s *Store) Forget(id ids.RangeID, job []byte, span keys.Span, deadline hlc.Timestamp, done func(keys.Span, error)) {
+	r := s.replica(id)
+	if r == nil || s.stopped() {
+		done(keys.Span{}, &api.RangeNotFoundError{Range: id})
+		return
+	}
+	r.seq.submit(jobCommand(func(e jobEval) (keys.Span, error) { return e.Forget(job, span, deadline) }, done))
+}
+
+// actOnWindow is the dueHandler of windows.
+func (s *Store) actOnWindow(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	rec, _ := r.loadDue(&d, undeliveredPause, done)
+	if rec == nil {
+		return
+	}
+	job, wanted, err := jobeval.Awaited(rec)
+	if err != nil {
+		s.fatal(err)
+		return
+	}
+	s.opts.Windows.Watermark(job, wanted, func(watermark hlc.Timestamp, ended bool) {
+		now := s.clock.Now()
+		if watermark < wanted && !ended {
+			done(now.Add(min(max(now.Sub(wanted)/4, leastWindowPause), longestWindowPause)))
+			return
+		}
+		r.submitJob(func(e jobEval) error {
+			if rec := e.dueNow(&d); rec != nil {
+				return e.ShowWindow(rec, watermark, ended)
+			}
+			return e.Failure()
+		}, func(err error) {
+			if err != nil {
+				done(now.Add(undeliveredPause))
+				return
+			}
+			done(0)
+		})
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
@@ -472,7 +473,7 @@ func TestJ3SkippedKeysSurviveSplits(t *testing.T) {
 		t.Fatalf("the job has skipped %d keys, and lists %d", skipped, len(listed))
 	}
 	for i, k := range listed[:api.MaxSkippedKeys] {
-		if string(k.Key) != string(key(counterKey(2*i+1))) || len(k.Reason) > maxSkipReason || !utf8.ValidString(k.Reason) {
+		if string(k.Key) != string(key(counterKey(2*i+1))) || len(k.Reason) > jobeval.MaxSkipReason || !utf8.ValidString(k.Reason) {
 			t.Errorf("skipped key %d is %q: %q", i, k.Key, k.Reason)
 		}
 	}
@@ -495,11 +496,11 @@ func TestStepsAreShortBesideOthers(t *testing.T) {
 		c.must(c.take(testRange, job).err)
 		return job.Seen.Visited - before
 	}
-	c.elapse(othersGone)
+	c.elapse(jobeval.OthersGone)
 	alone := step()
 	c.ok(other, put("y", "1"))
 	beside := step()
-	c.elapse(othersGone)
+	c.elapse(jobeval.OthersGone)
 	if again := step(); alone != 20 || beside != 3 || again != 20 {
 		t.Errorf("a step has visited %d keys alone, %d beside others, and %d after them", alone, beside, again)
 	}
@@ -513,7 +514,7 @@ func TestAStepIsBoundedByItsMessages(t *testing.T) {
 		if call.Function != "add" {
 			return &locuspb.CallResponse{}, nil
 		}
-		return &locuspb.CallResponse{}, tx.(Sender).Send(&locuspb.Message{Key: key("zzz"), Function: "take", Argument: make([]byte, stepBytes/2)})
+		return &locuspb.CallResponse{}, tx.(Sender).Send(&locuspb.Message{Key: key("zzz"), Function: "take", Argument: make([]byte, jobeval.StepBytes/2)})
 	}
 	if out := c.take(testRange, c.addJob(0)); out.err != nil || out.Visited != 2 {
 		t.Errorf("a step has visited %d keys, and ended with %v", out.Visited, out.err)

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -12,7 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
@@ -54,7 +53,7 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 	if rec == nil {
 		return
 	}
-	task, err := decodeTask(rec)
+	task, err := jobeval.DecodeTask(rec)
 	if err != nil {
 		s.fatal(err)
 		return
@@ -98,32 +97,13 @@ func (s *Store) admitCall(req *locuspb.Request, done func(release func(), err er
 	s.opts.AdmitCall(req, done)
 }
 
-func decodeTask(rec *keyrecord.Record) (*locuspb.Task, error) {
-	t := &locuspb.Task{}
-	if err := proto.Unmarshal(rec.Body, t); err != nil {
-		return nil, fmt.Errorf("raftstore: task %x: %w", rec.ID, err)
-	}
-	return t, nil
-}
-
-// taskIDLen is the length of a task's id: the session and the number of the command that created it, or what a message
-// or a job has chosen.
-const taskIDLen = 24
-
-// sessionOfTask makes a call's id from that of a task, so that each attempt has the same (Tx.CallID).
+// sessionOfTask makes a call's id from that of a task, so that each attempt has the same (Tx.CallID). A task's id is the
+// session and the number of the command that created it, or what a message or a job has chosen.
 func sessionOfTask(id []byte) *locuspb.Session {
-	if len(id) != taskIDLen {
+	if len(id) != jobeval.CallIDLen {
 		return nil
 	}
 	return &locuspb.Session{Id: id[:16], Number: binary.BigEndian.Uint64(id[16:])}
-}
-
-// dueNow returns a record that a command was made for, if it is still the same and belongs to this range; otherwise nil
-// (rule R8).
-func (e jobEval) dueNow(d *dueRecord) *keyrecord.Record {
-	rec, err := d.load(e.reader(), e.desc.Span)
-	e.fail(err)
-	return rec
 }
 
 // forgetWhenDue is the dueHandler of records that only have to be deleted.
@@ -141,63 +121,55 @@ func (s *Store) againAfter(err error) hlc.Timestamp {
 
 // forget deletes a record whose time has ended.
 func (e jobEval) forget(d dueRecord) error {
-	if rec := e.dueNow(&d); rec != nil && rec.Due <= e.ts {
-		e.dropRecord(rec)
+	if rec := e.dueNow(&d); rec != nil && rec.Due <= e.TS {
+		e.DropRecord(rec)
 	}
-	return e.failure()
+	return e.Failure()
 }
 
 // endTask ends the run of a task: with its effects, or with the error of its function. It returns an error if something
 // else has prevented the run, which then is no attempt (rule Q1).
-func (e jobEval) endTask(run *taskRun, resp *locuspb.Response, out effects, err error) error {
+func (e jobEval) endTask(run *taskRun, resp *locuspb.Response, out jobeval.Effects, err error) error {
 	if Prevented(err) {
 		return err
 	}
 	rec := e.dueNow(&run.dueRecord)
-	if e.failure() != nil {
-		return e.failure()
+	if e.Failure() != nil {
+		return e.Failure()
 	}
 	task := proto.CloneOf(run.task)
 	result := resp.GetCall().GetResult()
 	if err == nil && task.KeepResult && len(result) > maxTaskResult {
 		err = &api.LimitError{What: "size of a task's result", Limit: maxTaskResult, Got: int64(len(result))}
 	}
+	by := jobeval.Cause{Job: string(task.Job), Depth: task.Depth}
 	rec.Revision++
 	switch {
 	case err != nil:
 		task.Attempts++
-		task.Error = shortError(err)
-		rec.Due = e.ts.Add(min(firstTaskPause<<(task.Attempts-1), longestTaskPause))
+		task.Error = jobeval.ShortError(err)
+		rec.Due = e.TS.Add(min(firstTaskPause<<(task.Attempts-1), longestTaskPause))
 		if task.Attempts >= maxTaskAttempts {
 			task.State, rec.Due = locuspb.Task_DEAD, 0
 		}
 	case task.KeepResult:
-		e.emit(out, run.key, cause{string(task.Job), task.Depth})
+		e.Emit(out, run.key, by)
 		task.State, task.Result, task.Error = locuspb.Task_DONE, result, nil
 		task.Argument = nil
-		rec.Due = e.ts.Add(taskResultKept)
+		rec.Due = e.TS.Add(taskResultKept)
 	default:
-		e.emit(out, run.key, cause{string(task.Job), task.Depth})
-		e.dropRecord(rec)
+		e.Emit(out, run.key, by)
+		e.DropRecord(rec)
 		return nil
 	}
 	rec.Body = storefmt.MustMarshal(task)
-	e.setRecord(rec)
+	e.SetRecord(rec)
 	return nil
 }
 
 // Prevented says whether an error is not that of the function: the run has not begun, or could not end, because of the
 // state of the cluster.
-func Prevented(err error) bool {
-	if err == nil {
-		return false
-	}
-	switch api.CodeOf(err) {
-	case api.CodeFunctionNotFound, api.CodeKeyspaceNotFound, api.CodeDiskFull, api.CodeClockOffset:
-		return true
-	}
-	return message.Retryable(err)
-}
+func Prevented(err error) bool { return jobeval.Prevented(err) }
 
 // PreventedPause returns how long to wait before a call that an error has prevented is made again.
 func PreventedPause(err error) time.Duration {
@@ -207,49 +179,40 @@ func PreventedPause(err error) time.Duration {
 	return blockedTaskPause
 }
 
-// shortError returns an error as a task keeps it.
-func shortError(err error) *locuspb.Error {
-	e := api.ToProto(err)
-	if proto.Size(e) > maxKeptResult {
-		e = api.ToProto(&api.InternalError{Reason: "the function failed; the reason was too long to keep"})
-	}
-	return e
-}
-
 // changeTask evaluates a command that creates or changes a task.
 func (e jobEval) changeTask(t *locuspb.TaskRequest, by *locuspb.Session) (*locuspb.Response, error) {
 	answer := &locuspb.TaskResponse{}
 	resp := &locuspb.Response{Result: &locuspb.Response_Task{Task: answer}}
 	if t.Action == locuspb.TaskRequest_LATER {
-		if err := e.r.roomFor(false); err != nil {
+		if err := e.RoomFor(false); err != nil {
 			return nil, err
 		}
 		id := callIDOf(by)
 		task := proto.CloneOf(t.Task)
-		task.Created, task.State, task.Attempts = uint64(e.ts), locuspb.Task_WAITING, 0
+		task.Created, task.State, task.Attempts = uint64(e.TS), locuspb.Task_WAITING, 0
 		task.Job, task.Change = nil, nil // a client can't make a task in the name of a job
-		e.setRecord(&keyrecord.Record{
-			Kind: keyrecord.Task, Key: t.Key, ID: id[:], Due: e.ts.AddMillis(t.DelayMs), Revision: 1, Body: storefmt.MustMarshal(task),
+		e.SetRecord(&keyrecord.Record{
+			Kind: keyrecord.Task, Key: t.Key, ID: id[:], Due: e.TS.AddMillis(t.DelayMs), Revision: 1, Body: storefmt.MustMarshal(task),
 		})
 		answer.Tasks = []*locuspb.Task{{Id: id[:]}}
 		return resp, nil
 	}
-	rec, err := e.reader().record(keyrecord.Task, t.Key, t.Id)
+	rec, err := e.Record(keyrecord.Task, t.Key, t.Id)
 	if err != nil || rec == nil {
-		return resp, e.fail(err)
+		return resp, e.Fail(err)
 	}
-	task, err := decodeTask(rec)
+	task, err := jobeval.DecodeTask(rec)
 	if err != nil {
-		return nil, e.fail(err)
+		return nil, e.Fail(err)
 	}
 	switch {
 	case t.Action == locuspb.TaskRequest_CANCEL && task.State == locuspb.Task_WAITING,
 		t.Action == locuspb.TaskRequest_DISCARD && task.State == locuspb.Task_DEAD:
-		e.dropRecord(rec)
+		e.DropRecord(rec)
 	case t.Action == locuspb.TaskRequest_RETRY && task.State == locuspb.Task_DEAD:
 		task.State, task.Attempts = locuspb.Task_WAITING, 0
-		rec.Due, rec.Revision, rec.Body = e.ts, rec.Revision+1, storefmt.MustMarshal(task)
-		e.setRecord(rec)
+		rec.Due, rec.Revision, rec.Body = e.TS, rec.Revision+1, storefmt.MustMarshal(task)
+		e.SetRecord(rec)
 	default:
 		return resp, nil
 	}
@@ -349,7 +312,7 @@ func (v *readView) tasks(t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) 
 
 // shownTask returns a task as answers have it.
 func shownTask(rec *keyrecord.Record) (*locuspb.Task, error) {
-	t, err := decodeTask(rec)
+	t, err := jobeval.DecodeTask(rec)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 )
 
 func ongoingStalls(n *testNode) (stages []string) {
@@ -127,7 +128,7 @@ func TestPressureSlowsBulkWritesAndJobsFirst(t *testing.T) {
 	job := func(req *locuspb.Request) func() bool {
 		done := false
 		submitJobStep(lead.Store, testRange, 1, func(e jobEval) (bool, error) {
-			e.emit(effects{writes: []entry.DataWrite{kv("k", string(req.GetWrite().Mutations[0].Value))}}, nil, cause{})
+			e.Emit(jobeval.Effects{Writes: []entry.DataWrite{kv("k", string(req.GetWrite().Mutations[0].Value))}}, nil, jobeval.Cause{})
 			return true, nil
 		}, func(ok bool, _ error) { done = ok })
 		return func() bool { return done }

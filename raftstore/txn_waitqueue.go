@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 )
@@ -40,7 +41,7 @@ const maxLockWait = 2500 * time.Millisecond
 
 // ErrLocked stops a command at a key that a transaction has locked, or that can't be written again in the current entry.
 // An Evaluator gets it from the Tx. Whatever it makes of it, the call leaves nothing behind, and runs again when the key is free.
-var ErrLocked = &api.RetryError{Reason: "a transaction has locked a key"}
+var ErrLocked = jobeval.ErrLocked
 
 // lockWait is why a command waits.
 type lockWait struct {

@@ -126,6 +126,11 @@ var components = []component{
 		because: "locks know what conflicts with what; the store decides who waits",
 	},
 	{
+		path: "raftstore/internal/jobeval", never: []string{"net", "os"},
+		knows:   with("api", "internal/frontier", "internal/message", "raftstore/internal/entry", "raftstore/internal/keyrecord", "raftstore/internal/storefmt"),
+		because: "the steps of jobs see one batch through interfaces, and know neither the store nor its replicas",
+	},
+	{
 		path: "raftstore/internal/reserve", knows: with(), never: []string{"net", "os"},
 		because: "whose turn it is depends only on the requests and on the times that the store passes in",
 	},

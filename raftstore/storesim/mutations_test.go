@@ -187,15 +187,15 @@ var mutations = []mutant{
 	{name: "a record that has expired is replaced (A8)", seeds: 20, edits: []edit{
 		{"eval_view.go", " || v.expired(val.Expires) {\n\t\treturn 0, err", " {\n\t\treturn 0, err"},
 	}},
-	{name: "a job's progress is an entry of its own (R11)", seeds: 20, edits: []edit{{
-		"job_step.go", "\t\te.saveProgress(p)\n",
-		"\t\te.r.submitJob(func(e jobEval) error { e.saveProgress(p); return nil }, func(error) {})\n",
-	}}},
+	{name: "a job's progress is an entry of its own (R11)", seeds: 20, edits: []edit{
+		{"internal/jobeval/step.go", "\t\te.saveProgress(p)\n", "\t\te.Range.(interface{ Later(func(Eval)) }).Later(func(e Eval) { e.saveProgress(p) })\n"},
+		{"eval_context.go", "", "func (b jobBatch) Later(f func(jobeval.Eval)) {\nb.q.r.submitJob(func(e jobEval) error { f(e.Eval); return nil }, func(error) {})\n}"},
+	}},
 	{name: "a job's step after the deadline (R12)", byHand: ". TestR12NoStepAfterTheDeadline", edits: []edit{
-		{"job_step.go", "\tif e.ts > deadline {\n", "\tif false {\n"},
+		{"internal/jobeval/step.go", "\tif e.TS > deadline {\n", "\tif false {\n"},
 	}},
 	{name: "a job's progress is removed before the deadline (R13)", byHand: ". TestR13ProgressOutlivesTheGrant", edits: []edit{
-		{"job_progress.go", "if e.ts <= deadline {", "if false {"},
+		{"internal/jobeval/progress.go", "if e.TS <= deadline {", "if false {"},
 	}},
 	{name: "a split does not cut a job's progress (R7)", seeds: 20, edits: []edit{
 		{"eval_keyrecords.go", "\t\t\tif !r.Crosses(at) {\n", "\t\t\tif true {\n"},
@@ -204,13 +204,13 @@ var mutations = []mutant{
 		{"internal/keyrecord/frontier.go", "l, r := f, Frontier{Next: f.Next, Done: f.Done}", "l, r := f, f"},
 	}},
 	{name: "a job that goes by group moves on by one key (J1)", seeds: 20, edits: []edit{
-		{"job_step.go", "p.Next = target.End ", "p.Next = keys.Next(r.Key) "},
+		{"internal/jobeval/step.go", "p.Next = target.End ", "p.Next = keys.Next(r.Key) "},
 	}},
 	{name: "a step writes rows that lie before the job's progress (H6)", seeds: 20, edits: []edit{
-		{"job_step.go", "\tleft := keys.Span{Start: p.Next,", "\tp.Next = rows.Span.Intersect(p.span).Start\n\tleft := keys.Span{Start: p.Next,"},
+		{"internal/jobeval/step.go", "\tleft := keys.Span{Start: p.Next,", "\tp.Next = rows.Span.Intersect(p.span).Start\n\tleft := keys.Span{Start: p.Next,"},
 	}},
 	{name: "a step writes rows that begin behind the job's progress (H6)", seeds: 20, edits: []edit{
-		{"job_step.go", " || !rows.Span.Contains(p.Next) {", " || rows.Span.End != nil && bytes.Compare(p.Next, rows.Span.End) >= 0 {"},
+		{"internal/jobeval/step.go", " || !rows.Span.Contains(p.Next) {", " || rows.Span.End != nil && bytes.Compare(p.Next, rows.Span.End) >= 0 {"},
 	}},
 	{name: "a snapshot has no key records", seeds: 20, edits: []edit{
 		{"snapshot.go", "storefmt.RecordSpans(sr.p.desc.Span)\n", "storefmt.RecordSpans(sr.p.desc.Span)[:0]\n"},
@@ -219,7 +219,7 @@ var mutations = []mutant{
 		{"job_message.go", "hlc.Timestamp(answer.Gone).Add(lateAfter)+1", "hlc.Timestamp(answer.Gone)+1"},
 	}},
 	{name: "a late message is accepted (R10)", seeds: 20, edits: []edit{
-		{"job_message.go", "\tif e.ts > hlc.Timestamp(d.Shown).Add(lateAfter) {\n", "\tif false {\n"},
+		{"job_message.go", "\tif e.TS > hlc.Timestamp(d.Shown).Add(lateAfter) {\n", "\tif false {\n"},
 	}},
 	{name: "a message is deleted before it is delivered", seeds: 20, edits: []edit{
 		{"job_message.go", "\t\tcase resp.GetError() != nil || answer == nil:\n", "\t\tcase resp.GetError() != nil || answer == nil:\n\t\t\tdelivered = len(ids)\n\t\tcase false:\n"},
@@ -236,11 +236,11 @@ var mutations = []mutant{
 	}}},
 	// A step that is taken for an old revision still begins where the progress ends, so no count is wrong.
 	{name: "a job's step does not check the revision (R8)", byHand: ". TestR8AnOldStepDoesNothing", edits: []edit{
-		{"job_step.go", "p.revision != s.Seen.Revision || ", ""},
+		{"internal/jobeval/step.go", "p.revision != s.Seen.Revision || ", ""},
 	}},
 	// Only a merge of ranges leaves records to join.
 	{name: "joined progress has the revision of its first part (R8)", byHand: ". TestR8JoinedProgressHasANewRevision", edits: []edit{
-		{"job_progress.go", "\tp.revision = max(p.revision, r.Revision)\n", "\tif p.revision == 0 {\n\t\tp.revision = r.Revision\n\t}\n"},
+		{"internal/jobeval/progress.go", "\tp.revision = max(p.revision, r.Revision)\n", "\tif p.revision == 0 {\n\t\tp.revision = r.Revision\n\t}\n"},
 	}},
 	// The stores of the simulation are all of one program, and their gates don't change.
 	{name: "key records are applied only behind the gate (R2)", byHand: ". TestR2ApplyingNeverAsksTheGate", edits: []edit{
@@ -314,19 +314,19 @@ var mutations = []mutant{
 		{"../internal/frontier/frontier.go", "\treturn f.Raise(span, at-1)", "\treturn f.Raise(span, at)"},
 	}},
 	{name: "a trigger's step for old progress is taken (Y1)", seeds: 20, edits: []edit{
-		{"job_follow.go", "\tcase p.revision != f.Revision || ", "\tcase "},
+		{"internal/jobeval/follow.go", "\tcase p.revision != f.Revision || ", "\tcase "},
 	}},
 	{name: "a trigger's frontier passes the whole page (Y1)", seeds: 20, edits: []edit{
-		{"job_follow.go", "done.After(f.Calls.Page, out.Taken)", "done.After(f.Calls.Page, len(f.Calls.Page.Changes))"},
+		{"internal/jobeval/follow.go", "done.After(f.Calls.Page, out.Taken)", "done.After(f.Calls.Page, len(f.Calls.Page.Changes))"},
 	}},
 	{name: "a job rests above a change that it has not read (Y5)", seeds: 20, edits: []edit{
 		{"eval_context.go", "since < b.q.lastData", "false"},
 	}},
 	{name: "a trigger's writes have no cause (Y6)", seeds: 20, edits: []edit{
-		{"job_trigger.go", "e.emit(made, change.Key, by)", "e.emit(effects{writes: made.writes}, nil, cause{})\ne.emit(effects{sent: made.sent}, change.Key, by)"},
+		{"internal/jobeval/trigger.go", "e.Emit(made, change.Key, by)", "e.Emit(Effects{Writes: made.Writes}, nil, Cause{})\ne.Emit(Effects{Sent: made.Sent}, change.Key, by)"},
 	}},
 	{name: "a schedule does not save its run (Y7)", seeds: 20, edits: []edit{
-		{"job_schedule.go", "\te.setRecord(rec)\n", ""},
+		{"internal/jobeval/schedule.go", "\te.SetRecord(rec)\n", ""},
 	}},
 	{name: "a part is merged again (V1)", seeds: 20, edits: []edit{
 		{"job_message.go", "if receipt == nil {", "if receipt == nil || len(m.Parts) > 0 {"},
@@ -335,7 +335,7 @@ var mutations = []mutant{
 		{"job_message.go", "partsLeft[i] > 0 {", "false {"},
 	}},
 	{name: "a part is merged in another range than that of its window (V1)", seeds: 20, edits: []edit{
-		{"job_window.go", "e.full() || !e.desc.Span.Contains(key) {", "e.full() {"},
+		{"internal/jobeval/window.go", "e.Full() || !e.Span.Contains(key) {", "e.Full() {"},
 	}},
 	{name: "the outbox lacks the messages from before the lease (V2, Q2)", seeds: 20, edits: []edit{
 		{"job_outbox.go", "if !o.mu.delivered[key] {", "if false {"},
@@ -344,10 +344,10 @@ var mutations = []mutant{
 		{"job_outbox.go", "after = min(after, m.after)", "after = hlc.Max"},
 	}},
 	{name: "a result does not wait for the watermark (V4)", seeds: 20, edits: []edit{
-		{"job_window.go", "if watermark < wanted && !ended {", "if false {"},
+		{"job_step.go", "if watermark < wanted && !ended {", "if false {"},
 	}},
 	{name: "a window is removed with its first result (V4)", seeds: 20, edits: []edit{
-		{"job_window.go", "if ended || watermark >= atMillis(state.FinalMs) {", "if true {"},
+		{"internal/jobeval/window.go", "if ended || watermark >= atMillis(state.FinalMs) {", "if true {"},
 	}},
 	{name: "check: the digest has the applied index (I2)", seeds: 20, edits: []edit{
 		{"digest_range.go", "d.resp.Entries = applied.Count", "d.resp.Entries = uint64(applied.Index)"},

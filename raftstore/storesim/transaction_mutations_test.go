@@ -19,7 +19,7 @@ var transactionMutations = []mutant{
 		{"txn_unlock.go", "\t\tb.q.refuseBlocked(m.Id)\n", ""},
 	}},
 	{name: "a lock is given up by the anchor's clock (T2)", byHand: ". TestT2TheLogPassesTheDeadline", edits: []edit{
-		{"job_message.go", "gone = e.ts\n\t\te.forceEntry()", "gone = e.ts"},
+		{"job_message.go", "gone = e.TS\n\t\te.forceEntry()", "gone = e.TS"},
 	}},
 	{name: "a lock is given up before its deadline (T2)", byHand: ". TestT2TheLogPassesTheDeadline", edits: []edit{
 		{"txn_unlock.go", " || hlc.Timestamp(answer.Gone) <= l.Deadline() {", " {"},
@@ -58,7 +58,7 @@ var transactionMutations = []mutant{
 		{"txn_waitqueue.go", "!q.mustWait(c.wait) || now-c.wait.since >= patience(c.req) }", "!q.mustWait(c.wait) }"},
 	}},
 	{name: "a step passes a locked key without a record (T5)", byHand: ". TestOwnWorkWaitsForLocks", edits: []edit{
-		{"job_step.go", "keys.Span{Start: p.Next, End: target.End}", "target"},
+		{"internal/jobeval/step.go", "keys.Span{Start: p.Next, End: target.End}", "target"},
 	}},
 	{name: "a lock ends within its entry (T6)", byHand: ". TestT6ALockLastsToTheEndOfItsEntry", edits: []edit{
 		{"txn_unlock.go", "\tb.unlocked = append(b.unlocked, l)\n", "\tb.unlocked = append(b.unlocked, l)\n\tb.q.locks.Remove(l.ID)\n"},
@@ -136,7 +136,7 @@ var transactionMutations = []mutant{
 		{"feed_page.go", "if l.Granted < p.to {", "if l.Granted == 0 {"},
 	}},
 	{name: "a job begins above a lock (Y2)", byHand: ". TestY2ABeginningWaitsForLocks", edits: []edit{
-		{"job_follow.go", "e.desc.Span)); err != nil {", "e.desc.Span)); false {"},
+		{"internal/jobeval/follow.go", "e.Span)); err != nil {", "e.Span)); false {"},
 	}},
 	{name: "a page passes a lock (T13)", seeds: 20, edits: []edit{
 		{"feed_page.go", "p.to, p.held = l.Granted, []*locks.Lock{l}", "_ = l"},

@@ -1,4 +1,4 @@
-package raftstore
+package jobeval
 
 import (
 	"bytes"
@@ -7,7 +7,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
@@ -17,10 +16,6 @@ import (
 // (rule Y1), so each change takes effect exactly once, and those of a key in order:
 //
 //	progress: revision 7, done to 100  ->  one entry: effects of a at 101 and b at 103; progress: revision 8, done to 103
-
-// followShare is the share of a range's time that these steps get while other commands arrive: one in followShare. With less
-// they would fall behind the commands whose changes they handle.
-const followShare = 2
 
 // Follow is one step of a trigger or a window job in one range.
 type Follow struct {
@@ -79,38 +74,8 @@ type Followed struct {
 	Burying bool
 }
 
-// Follow takes one step of a trigger or a window job. It calls done as Step does.
-func (s *Store) Follow(id ids.RangeID, f *Follow, done func(Followed, error)) {
-	submit := func(f *Follow) {
-		submitJobStep(s, id, followShare, func(e jobEval) (Followed, error) { return e.follow(f) }, done)
-	}
-	if f.Calls == nil || !f.Calls.Call.Optimistic {
-		submit(f)
-		return
-	}
-	s.exec.Go(QueueCall, func() {
-		if f, err := s.attemptCall(id, *f); err != nil {
-			done(Followed{}, err)
-		} else {
-			submit(f)
-		}
-	})
-}
-
-// submitJobStep queues a step that act evaluates, and calls done with its result once it is applied.
-func submitJobStep[T any](s *Store, id ids.RangeID, share int, act func(jobEval) (T, error), done func(T, error)) {
-	r := s.replica(id)
-	if r == nil || s.stopped() {
-		var none T
-		done(none, &api.RangeNotFoundError{Range: id})
-		return
-	}
-	c := jobCommand(act, done)
-	c.share = share
-	r.seq.submitStep(c)
-}
-
-func (e jobEval) follow(f *Follow) (out Followed, err error) {
+// Follow evaluates a step of a trigger or a window job. If attempt is not nil, it replaces the step's only call.
+func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 	p, err := e.progressFor(f.Job, f.Span, f.Deadline)
 	if err != nil {
 		return out, err
@@ -119,10 +84,10 @@ func (e jobEval) follow(f *Follow) (out Followed, err error) {
 	switch {
 	case stored == nil || f.Restart && p.revision == f.Revision:
 		// The holder of a lock could commit later, and yet below this entry (rule Y2).
-		if err := e.mayScan(f.Span.Intersect(e.desc.Span)); err != nil {
+		if err := e.MayScan(f.Span.Intersect(e.Span)); err != nil {
 			return out, err
 		}
-		p.begin(e.ts, f.Existing, f.Restart)
+		p.begin(e.TS, f.Existing, f.Restart)
 		e.saveProgress(p)
 		return Followed{Progress: p.public(), Stale: true}, nil
 	case p.revision != f.Revision || len(f.Done) == 0 || !f.Done.Span().Equal(stored.Span()): // a split keeps the revision
@@ -136,8 +101,8 @@ func (e jobEval) follow(f *Follow) (out Followed, err error) {
 		return out, err
 	}
 	if f.Calls != nil {
-		if out, counts = e.trigger(f.Job, f.Calls); e.failure() != nil {
-			return out, e.failure()
+		if out, counts = e.trigger(f.Job, f.Calls, attempt); e.Failure() != nil {
+			return out, e.Failure()
 		}
 		if out.Err == ErrLocked {
 			return out, ErrLocked
@@ -179,21 +144,21 @@ func checkFrontier(f frontier.Frontier) error {
 // advanceIdle raises a frontier to the entry's own timestamp, if the range has no change above it. It reports whether it did. A
 // frontier at the range's newest entry needs no history and no further entry, however old it gets (rule Y5). So the entry
 // closes its own timestamp: otherwise closeWhenIdle would add another. REQUIRES: the entry writes no data.
-func (e jobEval) advanceIdle(p *progress) bool {
+func (e Eval) advanceIdle(p *progress) bool {
 	f := p.frontier()
-	if f == nil || f.Resolved() == 0 || !e.closeIfUnchanged(f.Span(), f.Resolved()) {
+	if f == nil || f.Resolved() == 0 || !e.CloseIfUnchanged(f.Span(), f.Resolved()) {
 		return false
 	}
-	p.advance(f.Raise(f.Span(), e.ts), FollowCounts{})
+	p.advance(f.Raise(f.Span(), e.TS), FollowCounts{})
 	return true
 }
 
 // advanceIdleJobs applies advanceIdle to the range's other jobs in the same entry. With separate entries, each job would
 // keep outdating the frontiers of the others.
-func (e jobEval) advanceIdleJobs(job []byte) error {
+func (e Eval) advanceIdleJobs(job []byte) error {
 	var others []*progress
 	var failed error
-	err := e.reader().records(keyrecord.Progress, e.desc.Span, func(r *keyrecord.Record) bool {
+	err := e.Records(keyrecord.Progress, e.Span, func(r *keyrecord.Record) bool {
 		if len(r.Pieces) > 0 && !bytes.Equal(r.ID, job) {
 			p := &progress{job: r.ID}
 			failed, others = p.join(r), append(others, p)
@@ -201,10 +166,10 @@ func (e jobEval) advanceIdleJobs(job []byte) error {
 		return failed == nil
 	})
 	if err = cmp.Or(err, failed); err != nil {
-		return e.fail(err)
+		return e.Fail(err)
 	}
 	for _, p := range others {
-		if !e.full() && e.advanceIdle(p) {
+		if !e.Full() && e.advanceIdle(p) {
 			e.saveProgress(p)
 		}
 	}

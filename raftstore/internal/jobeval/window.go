@@ -1,4 +1,4 @@
-package raftstore
+package jobeval
 
 import (
 	"bytes"
@@ -49,46 +49,39 @@ const (
 	// MaxWindowBytes bounds the accumulator of a part or a window, and MaxPartsBytes what the parts of one step take (Part.Size).
 	MaxWindowBytes = 256 << 10
 	MaxPartsBytes  = keys.MaxWriteBytes
-	// maxMessageParts and maxMessagePartsBytes bound the parts of one message, unless it has only one. The receiver merges them
+	// MaxMessageParts and maxMessagePartsBytes bound the parts of one message, unless it has only one. The receiver merges them
 	// in one turn of its sequencer.
-	maxMessageParts      = 128
+	MaxMessageParts      = 128
 	maxMessagePartsBytes = 64 << 10
-	// maxWaitingPartsBytes bounds the undelivered parts of a job in a range, but for those of one step. Puts are better left
-	// unread: they take no room, count as lag, and are folded into fewer parts when many are read at once.
-	maxWaitingPartsBytes = 2 * MaxPartsBytes
 	// correctionPause is the least time between two results of a window.
 	correctionPause = time.Second
-	// A window whose job is behind asks for the watermark again after a quarter of the time that it has waited, within these
-	// bounds.
-	leastWindowPause   = 100 * time.Millisecond
-	longestWindowPause = 2 * time.Second
 )
 
 // Size returns about how much the part adds to an entry.
 func (p *Part) Size() int { return len(p.From) + len(p.To) + p.SizeVT() + 2*keys.WriteOverhead }
 
 // sendParts sends the parts of a step. Their puts are above a timestamp.
-func (e jobEval) sendParts(parts []Part, after hlc.Timestamp) error {
+func (e Eval) sendParts(parts []Part, after hlc.Timestamp) error {
 	if len(parts) == 0 {
 		return nil
 	}
 	size := 0
 	for i := range parts {
-		if size += parts[i].Size(); size > MaxPartsBytes || parts[i].Size() > keys.MaxValueLen || !e.desc.Span.Contains(parts[i].From) {
+		if size += parts[i].Size(); size > MaxPartsBytes || parts[i].Size() > keys.MaxValueLen || !e.Span.Contains(parts[i].From) {
 			return &api.InternalError{Reason: "the parts of a window job are too large, or belong to another range"}
 		}
 	}
-	if err := e.r.roomFor(false); err != nil {
+	if err := e.RoomFor(false); err != nil {
 		return err
 	}
-	if e.r.outbox.partsBytes(parts[0].Job) >= maxWaitingPartsBytes {
-		return &api.OverloadedError{What: "the delivery to the job's results", RetryAfter: retryAfter}
+	if err := e.RoomForParts(parts[0].Job); err != nil {
+		return err
 	}
 	parts = slices.SortedStableFunc(slices.Values(parts), func(x, y Part) int { return bytes.Compare(x.To, y.To) })
 	for len(parts) > 0 {
 		from, size := parts[0].From, 0
 		var together []*locuspb.WindowPart
-		for _, p := range parts[:min(len(parts), maxMessageParts)] {
+		for _, p := range parts[:min(len(parts), MaxMessageParts)] {
 			if size += p.Size(); size > maxMessagePartsBytes && len(together) > 0 {
 				break
 			}
@@ -102,26 +95,22 @@ func (e jobEval) sendParts(parts []Part, after hlc.Timestamp) error {
 }
 
 // postParts writes a message with parts, which are in the order of their keys.
-func (e jobEval) postParts(from []byte, parts []*locuspb.WindowPart) {
-	e.emit(effects{sent: []*locuspb.Message{{Key: parts[0].Key, Parts: parts}}}, from, cause{})
+func (e Eval) postParts(from []byte, parts []*locuspb.WindowPart) {
+	e.Emit(Effects{Sent: []*locuspb.Message{{Key: parts[0].Key, Parts: parts}}}, from, Cause{})
 }
 
-// postPartsLeft sends the last parts of a message anew. If they are most of it, they may be for many ranges. They then go in two
+// PostPartsLeft sends the last parts of a message anew. If they are most of it, they may be for many ranges. They then go in two
 // messages, so that they don't have to visit these one after another.
-func (e jobEval) postPartsLeft(rec *keyrecord.Record, left int) error {
-	m, err := decodeMessageRecord(rec)
-	if err == nil && left >= len(m.Parts) {
-		err = fmt.Errorf("raftstore: %d of the %d parts of message %x are said to be left", left, len(m.Parts), rec.ID)
-	}
-	if err != nil {
-		return e.fail(err)
+func (e Eval) PostPartsLeft(from []byte, m *locuspb.Message, left int) error {
+	if left >= len(m.Parts) {
+		return e.Fail(fmt.Errorf("raftstore: %d of the %d parts of message %x are said to be left", left, len(m.Parts), m.Id))
 	}
 	merged, each := len(m.Parts)-left, left
 	if left > merged {
 		each = (left + 1) / 2
 	}
 	for parts := range slices.Chunk(m.Parts[merged:], each) {
-		e.postParts(rec.Key, parts)
+		e.postParts(from, parts)
 	}
 	return nil
 }
@@ -137,15 +126,15 @@ func decodeWindow(rec *keyrecord.Record) (*locuspb.WindowPart, error) {
 // atMillis returns the first timestamp of a Unix time, and at least 1: a record that is due at 0 is never due.
 func atMillis(ms int64) hlc.Timestamp { return max(1, hlc.Timestamp(0).AddMillis(ms)) }
 
-// mergeParts merges the parts of a message to a key into their windows, as far as these are in the range and the entry has room.
+// MergeParts merges the parts of a message to a key into their windows, as far as these are in the range and the entry has room.
 // It merges at least the first, and returns how many are left.
-func (e jobEval) mergeParts(key []byte, parts []*locuspb.WindowPart) (left int, err error) {
-	if e.r.store.opts.Windows == nil {
+func (e Eval) MergeParts(key []byte, parts []*locuspb.WindowPart) (left int, err error) {
+	if e.Windows == nil {
 		return 0, &api.UnavailableError{Reason: "this store does not support window jobs"}
 	}
 	for i, part := range parts {
 		if i > 0 {
-			if key = part.Key; e.full() || !e.desc.Span.Contains(key) {
+			if key = part.Key; e.Full() || !e.Span.Contains(key) {
 				return len(parts) - i, nil
 			}
 		}
@@ -156,88 +145,65 @@ func (e jobEval) mergeParts(key []byte, parts []*locuspb.WindowPart) (left int, 
 	return 0, nil
 }
 
-func (e jobEval) mergePart(key []byte, part *locuspb.WindowPart) error {
+func (e Eval) mergePart(key []byte, part *locuspb.WindowPart) error {
 	state := part
-	rec, err := e.reader().record(keyrecord.Window, key, state.Job)
+	rec, err := e.Record(keyrecord.Window, key, state.Job)
 	if rec != nil {
 		state, err = decodeWindow(rec)
 	}
 	switch {
 	case err != nil:
-		return e.fail(err)
+		return e.Fail(err)
 	case rec == nil:
 		state = proto.CloneOf(state)
 		state.After, state.Key = 0, nil
 		rec = &keyrecord.Record{Kind: keyrecord.Window, Key: key, ID: state.Job, Revision: 1, Due: atMillis(state.EndMs)}
 	default:
-		e.r.store.opts.Windows.Merge(state, part)
+		e.Windows.Merge(state, part)
 	}
 	// NB: the revision rises only with the due time. If each merge raised it, parts that keep arriving would keep the result
 	// from being put.
 	if state.Shown && !state.Changed {
-		rec.Due, rec.Revision = min(rec.Due, e.ts.Add(correctionPause)), rec.Revision+1
+		rec.Due, rec.Revision = min(rec.Due, e.TS.Add(correctionPause)), rec.Revision+1
 	}
 	state.Changed = true
 	rec.Body = storefmt.MustMarshal(state)
-	e.setRecord(rec)
+	e.SetRecord(rec)
 	return nil
 }
 
-// actOnWindow is the dueHandler of windows.
-func (s *Store) actOnWindow(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
-	rec, _ := r.loadDue(&d, undeliveredPause, done)
-	if rec == nil {
-		return
-	}
-	state, err := decodeWindow(rec)
+// Awaited returns the job of a window that is due, and the watermark that ShowWindow needs for it.
+func Awaited(window *keyrecord.Record) (job []byte, watermark hlc.Timestamp, err error) {
+	state, err := decodeWindow(window)
 	if err != nil {
-		s.fatal(err)
-		return
+		return nil, 0, err
 	}
-	wanted := atMillis(state.FinalMs)
 	if state.Changed {
-		wanted = atMillis(state.EndMs)
+		return state.Job, atMillis(state.EndMs), nil
 	}
-	s.opts.Windows.Watermark(state.Job, wanted, func(watermark hlc.Timestamp, ended bool) {
-		now := s.clock.Now()
-		if watermark < wanted && !ended {
-			done(now.Add(min(max(now.Sub(wanted)/4, leastWindowPause), longestWindowPause)))
-			return
-		}
-		r.submitJob(func(e jobEval) error { return e.showWindow(d, watermark, ended) }, func(err error) {
-			if err != nil {
-				done(now.Add(undeliveredPause))
-				return
-			}
-			done(0)
-		})
-	})
+	return state.Job, atMillis(state.FinalMs), nil
 }
 
-// showWindow puts the result of a window whose end the watermark has passed, and removes the window if no part can come any
+// ShowWindow puts the result of a window whose end the watermark has passed, and removes the window if no part can come any
 // more. The window of a job that has ended is removed without a result, because parts may be missing.
-func (e jobEval) showWindow(d dueRecord, watermark hlc.Timestamp, ended bool) error {
-	rec := e.dueNow(&d)
-	if rec == nil {
-		return e.failure()
-	}
+func (e Eval) ShowWindow(rec *keyrecord.Record, watermark hlc.Timestamp, ended bool) error {
 	state, err := decodeWindow(rec)
 	if err != nil {
-		return e.fail(err)
+		return e.Fail(err)
 	}
 	if state.Changed && !ended {
-		if err := e.mayWrite(rec.Key); err != nil {
+		if err := e.MayWrite(rec.Key); err != nil {
 			return err
 		}
-		result := entry.DataWrite{Key: rec.Key, Value: e.r.store.opts.Windows.Result(state)}
-		e.emit(effects{writes: []entry.DataWrite{result}}, rec.Key, cause{})
+		result := entry.DataWrite{Key: rec.Key, Value: e.Windows.Result(state)}
+		e.Emit(Effects{Writes: []entry.DataWrite{result}}, rec.Key, Cause{})
 	}
 	if ended || watermark >= atMillis(state.FinalMs) {
-		e.dropRecord(rec)
+		e.DropRecord(rec)
 		return nil
 	}
 	state.Shown, state.Changed = true, false
 	rec.Due, rec.Revision, rec.Body = atMillis(state.FinalMs), rec.Revision+1, storefmt.MustMarshal(state)
-	e.setRecord(rec)
+	e.SetRecord(rec)
 	return nil
 }

@@ -1,4 +1,4 @@
-package raftstore
+package jobeval
 
 import (
 	"bytes"
@@ -10,7 +10,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -30,54 +29,52 @@ type Tick struct {
 	Task    *locuspb.Task
 }
 
-// Fire takes one step of a schedule. It calls done as Step does. The schedule is next due at the first time after last.
-func (s *Store) Fire(id ids.RangeID, t *Tick, done func(last hlc.Timestamp, err error)) {
-	submitJobStep(s, id, followShare, func(e jobEval) (hlc.Timestamp, error) { return e.fire(t) }, done)
-}
-
-func (e jobEval) fire(t *Tick) (last hlc.Timestamp, err error) {
+// Fire evaluates a step of a schedule. The schedule is next due at the first time after last.
+func (e Eval) Fire(t *Tick) (last hlc.Timestamp, err error) {
 	if _, err := e.grantedPart(keys.KeySpan(t.Key), t.Deadline); err != nil {
 		return 0, err
 	}
 	// The progress is in the record's body and not in a piece, because it is no frontier of changes.
 	runs := keyrecord.Frontier{Done: t.Created}
-	rec, err := e.reader().record(keyrecord.Progress, t.Key, t.Job)
+	rec, err := e.Record(keyrecord.Progress, t.Key, t.Job)
 	if rec != nil {
 		runs, err = keyrecord.DecodeFrontier(rec.Body)
 	} else {
 		rec = &keyrecord.Record{Kind: keyrecord.Progress, Key: t.Key, ID: t.Job}
 	}
 	if err != nil {
-		return 0, e.fail(err)
+		return 0, e.Fail(err)
 	}
 	due := t.Next(runs.Done)
-	if e.ts < due {
+	if e.TS < due {
 		return runs.Done, nil
 	}
-	if err := e.r.roomFor(false); err != nil {
+	if err := e.RoomFor(false); err != nil {
 		return 0, err
 	}
-	task, id := proto.CloneOf(t.Task), callIDOf(jobCallID(t.Job, binary.BigEndian.AppendUint64(nil, uint64(due))))
-	task.Created, task.Job = uint64(e.ts), t.Job
-	e.setRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: t.Key, ID: id[:], Due: e.ts, Revision: 1, Body: storefmt.MustMarshal(task)})
-	runs.Done, runs.Visited = e.ts, runs.Visited+1
+	task, id := proto.CloneOf(t.Task), callID(t.Job, binary.BigEndian.AppendUint64(nil, uint64(due)))
+	task.Created, task.Job = uint64(e.TS), t.Job
+	e.SetRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: t.Key, ID: id, Due: e.TS, Revision: 1, Body: storefmt.MustMarshal(task)})
+	runs.Done, runs.Visited = e.TS, runs.Visited+1
 	rec.Revision, rec.Body = rec.Revision+1, runs.Encode()
-	e.setRecord(rec)
+	e.SetRecord(rec)
 	return runs.Done, nil
 }
 
-// failedRuns adds the runs of a schedule that have failed so far to its progress, with the error of one of them. It looks at
-// maxListedTasks tasks at most.
-func failedRuns(v *view, job []byte, span keys.Span, p *Progress) (failed error) {
+// maxSearchedTasks bounds the tasks in which the status of a schedule looks for failed runs.
+const maxSearchedTasks = 1000
+
+// failedRuns adds the runs of a schedule that have failed so far to its progress, with the error of one of them.
+func failedRuns(v Reader, job []byte, span keys.Span, p *Progress) (failed error) {
 	seen := 0
-	err := v.records(keyrecord.Task, span, func(rec *keyrecord.Record) bool {
-		task, err := decodeTask(rec)
+	err := v.Records(keyrecord.Task, span, func(rec *keyrecord.Record) bool {
+		task, err := DecodeTask(rec)
 		if failed = err; task.GetError() != nil && bytes.Equal(task.Job, job) {
 			p.Skipped++
 			p.SkippedKeys = []*locuspb.SkippedKey{{Key: rec.Key, Reason: reasonOf(api.FromProto(task.Error))}}
 		}
 		seen++
-		return failed == nil && seen < maxListedTasks
+		return failed == nil && seen < maxSearchedTasks
 	})
 	return cmp.Or(err, failed)
 }

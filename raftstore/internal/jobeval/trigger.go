@@ -1,4 +1,4 @@
-package raftstore
+package jobeval
 
 import (
 	"bytes"
@@ -8,7 +8,6 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -35,74 +34,54 @@ type Calls struct {
 	// Bury: a change whose call fails becomes a dead task, until a call succeeds. Otherwise the step ends before it, and so
 	// do the later changes wait for it: a retry that ran beside them could handle k=1 after k=2.
 	Bury bool
-
-	// attempt is the run of the next call, if Call is optimistic. Such a step has no other call.
-	attempt *attempt
 }
 
 // ErrConflict ends a step of an optimistic trigger before a change: others have written what its call had read.
 var ErrConflict = &api.RetryError{Reason: "other writes changed what the trigger's function had read"}
 
-// callID returns what the id of the call for a change is made of. It is the same if the call has to run again.
-func callID(job []byte, c *locuspb.Change) *locuspb.Session {
-	return jobCallID(job, binary.BigEndian.AppendUint64(bytes.Clone(c.Key), c.Timestamp))
+// ChangeCallID returns the id of a trigger's call for a change. It is the same if the call has to run again.
+func ChangeCallID(job []byte, c *locuspb.Change) []byte {
+	return callID(job, binary.BigEndian.AppendUint64(bytes.Clone(c.Key), c.Timestamp))
 }
 
-// attemptCall runs the next call of an optimistic trigger beside the sequencer (rule A7), and returns the step that commits it.
-func (s *Store) attemptCall(id ids.RangeID, f Follow) (*Follow, error) {
-	r := s.replica(id)
-	if r == nil || r.snapshot().desc == nil {
-		return nil, &api.RangeNotFoundError{Range: id}
-	}
-	calls := *f.Calls
-	change, call := calls.Page.Changes[calls.Taken], proto.CloneOf(calls.Call)
-	call.Key, call.Argument = change.Key, calls.Argument(change)
-	a, _, err := s.attempt(r, &locuspb.Request{
-		BoundsEpoch: r.snapshot().desc.Epoch.Bounds, Session: callID(f.Job, change), Op: &locuspb.Request_Call{Call: call},
-	})
-	if api.CodeOf(err) == api.CodeLimit { // the function has read too much, which is its own error
-		a, err = &attempt{err: err}, nil
-	}
-	if asksForRetry(err) { // from a step that error would say that it may still be applied
-		err = &api.UnavailableError{Reason: err.Error()}
-	}
-	calls.attempt, calls.Most, f.Calls = a, 1, &calls
-	return &f, err
-}
+// Attempt returns the effects of an optimistic call that has already run beside the sequencer (rule A7). It returns
+// ErrConflict if what the call has read has changed since.
+type Attempt func() (Effects, error)
 
 // trigger makes the calls of one step.
-func (e jobEval) trigger(job []byte, c *Calls) (out Followed, counts FollowCounts) {
+func (e Eval) trigger(job []byte, c *Calls, attempt Attempt) (out Followed, counts FollowCounts) {
 	out.Taken, out.Burying = c.Taken, c.Bury
-	most, until := stepKeys, e.elapsed()+stepTime
+	most, until := stepKeys, e.Elapsed()+stepTime
 	if c.Most > 0 {
 		most = min(c.Most, stepKeys)
 	}
 	call := proto.CloneOf(c.Call)
 	for _, change := range c.Page.Changes[c.Taken:min(len(c.Page.Changes), c.Taken+most)] {
 		first := out.Taken == c.Taken
-		if !first && (e.size() >= stepBytes || e.elapsed() >= until) {
+		if !first && (e.Size() >= StepBytes || e.Elapsed() >= until) {
 			break
 		}
-		by := cause{job: string(job), depth: change.Depth + 1}
-		id := callID(job, change)
-		if call.Key = change.Key; c.attempt == nil {
+		by := Cause{Job: string(job), Depth: change.Depth + 1}
+		if call.Key = change.Key; attempt == nil {
 			call.Argument = c.Argument(change)
 		}
-		var made effects
-		err := c.check(change, by.depth)
-		if err == nil {
-			made, err = e.invoke(invocation{call: call, id: id, attempt: c.attempt})
+		var made Effects
+		err := c.check(change, by.Depth)
+		if err == nil && attempt != nil {
+			made, err = attempt()
+		} else if err == nil {
+			made, err = e.Invoke(Invocation{Call: call, ID: ChangeCallID(job, change)})
 		}
 		switch {
-		case err == ErrLocked && !first, err == nil && !first && e.size()+made.size(change.Key) > e.r.store.opts.MaxCommandBytes:
+		case err == ErrLocked && !first, err == nil && !first && e.Size()+made.Size(change.Key) > e.MaxCommandBytes:
 			return out, counts // the call runs again in the next step
 		case err == nil:
-			if len(made.writes) > 0 || len(made.sent) > 0 {
+			if len(made.Writes) > 0 || len(made.Sent) > 0 {
 				counts.Changed++
 			}
-			e.emit(made, change.Key, by)
+			e.Emit(made, change.Key, by)
 			out.Burying = false
-		case e.failure() != nil || Prevented(err) || !out.Burying && by.depth <= maxDepth:
+		case e.Failure() != nil || Prevented(err) || !out.Burying && by.Depth <= MaxDepth:
 			out.Err = err
 			return out, counts
 		default:
@@ -122,21 +101,21 @@ func (c *Calls) check(change *locuspb.Change, depth uint32) (err error) {
 	if c.Check != nil {
 		err = c.Check(change)
 	}
-	if err == nil && depth > maxDepth {
-		err = &api.LimitError{What: "length of a chain of triggers and messages", Limit: maxDepth, Got: int64(depth)}
+	if err == nil && depth > MaxDepth {
+		err = &api.LimitError{What: "length of a chain of triggers and messages", Limit: MaxDepth, Got: int64(depth)}
 	}
 	return err
 }
 
 // deadLetter makes a dead task of a change whose call has failed.
-func (e jobEval) deadLetter(calls *Calls, c *locuspb.Change, by cause, failure error) error {
-	if err := e.r.roomFor(false); err != nil {
+func (e Eval) deadLetter(calls *Calls, c *locuspb.Change, by Cause, failure error) error {
+	if err := e.RoomFor(false); err != nil {
 		return err
 	}
 	// The task names no version: whoever retries it has fixed the function.
 	task := &locuspb.Task{
-		Function: calls.Call.Function, Codec: uint32(calls.Call.Codec), Optimistic: calls.Call.Optimistic, Job: []byte(by.job), Depth: by.depth,
-		Created: uint64(e.ts), State: locuspb.Task_DEAD, Attempts: TriggerAttempts, Error: shortError(failure),
+		Function: calls.Call.Function, Codec: uint32(calls.Call.Codec), Optimistic: calls.Call.Optimistic, Job: []byte(by.Job), Depth: by.Depth,
+		Created: uint64(e.TS), State: locuspb.Task_DEAD, Attempts: TriggerAttempts, Error: ShortError(failure),
 		Change: &locuspb.Change{
 			Key: c.Key[calls.Strip:], Value: c.Value, Deleted: c.Deleted, Timestamp: c.Timestamp, Expires: c.Expires, Previous: c.Previous,
 		},
@@ -144,7 +123,7 @@ func (e jobEval) deadLetter(calls *Calls, c *locuspb.Change, by cause, failure e
 	if len(c.Value)+len(c.Previous) > keys.MaxValueLen {
 		task.Change.Previous, task.Truncated = nil, true
 	}
-	id := callIDOf(callID(task.Job, c))
-	e.setRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: c.Key, ID: id[:], Revision: 1, Body: storefmt.MustMarshal(task)})
+	id := ChangeCallID(task.Job, c)
+	e.SetRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: c.Key, ID: id, Revision: 1, Body: storefmt.MustMarshal(task)})
 	return nil
 }

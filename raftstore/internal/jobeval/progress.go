@@ -1,4 +1,4 @@
-package raftstore
+package jobeval
 
 import (
 	"bytes"
@@ -9,7 +9,6 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
@@ -59,10 +58,10 @@ type progressPiece struct {
 
 // loadProgress reads a job's progress in a part of its span. It joins the records that it finds. Where there are none,
 // the job has not begun.
-func loadProgress(v *view, job []byte, part keys.Span) (*progress, error) {
+func loadProgress(v Reader, job []byte, part keys.Span) (*progress, error) {
 	p := &progress{job: job}
 	// A range has one record, at the start of the part. There are more only after a merge.
-	r, err := v.record(keyrecord.Progress, part.Start, job)
+	r, err := v.Record(keyrecord.Progress, part.Start, job)
 	if err == nil && r != nil {
 		err = p.join(r)
 	}
@@ -72,7 +71,7 @@ func loadProgress(v *view, job []byte, part keys.Span) (*progress, error) {
 	if !p.covers(part) {
 		p = &progress{job: job}
 		var failed error
-		err := v.records(keyrecord.Progress, part, func(r *keyrecord.Record) bool {
+		err := v.Records(keyrecord.Progress, part, func(r *keyrecord.Record) bool {
 			if bytes.Equal(r.ID, job) {
 				failed = p.join(r)
 			}
@@ -171,7 +170,7 @@ func (p *progress) public() Progress {
 }
 
 // saveProgress writes a job's progress with the entry, as one record.
-func (e jobEval) saveProgress(p *progress) {
+func (e Eval) saveProgress(p *progress) {
 	p.compact()
 	p.revision++
 	r := &keyrecord.Record{Kind: keyrecord.Progress, Key: p.pieces[0].span.Start, ID: p.job, Revision: p.revision}
@@ -180,15 +179,15 @@ func (e jobEval) saveProgress(p *progress) {
 	}
 	for _, old := range p.stale {
 		if !bytes.Equal(old.Key, r.Key) {
-			e.dropRecord(old)
+			e.DropRecord(old)
 		}
 	}
 	p.stale = []*keyrecord.Record{r}
-	e.setRecord(r)
+	e.SetRecord(r)
 }
 
-// maxSkipReason is the length of the longest reason that is kept with a skipped key.
-const maxSkipReason = 256
+// MaxSkipReason is the length of the longest reason that is kept with a skipped key.
+const MaxSkipReason = 256
 
 // skippedID is the id of the records of a job's skipped keys. They are of the kind Progress, but have no pieces and belong
 // to the key itself. So steps don't write them again, and splits need not cut them.
@@ -197,7 +196,7 @@ func skippedID(job []byte) []byte { return append(bytes.Clone(job), "\x00skipped
 // skip counts a key on which a job's function has failed, and writes down the reason if it is among the first of its
 // piece. All keys that a piece has counted lie before its next one, also after a split. So the first skipped keys of the
 // whole span have records. The result is the number of bytes written.
-func (e jobEval) skip(job []byte, p *progressPiece, key []byte, err error) int {
+func (e Eval) skip(job []byte, p *progressPiece, key []byte, err error) int {
 	if p.Failed++; p.Failed > api.MaxSkippedKeys {
 		return 0
 	}
@@ -205,60 +204,26 @@ func (e jobEval) skip(job []byte, p *progressPiece, key []byte, err error) int {
 }
 
 // noteSkipped writes down why a job has skipped a key, and returns the number of bytes written.
-func (e jobEval) noteSkipped(job, key []byte, err error) int {
+func (e Eval) noteSkipped(job, key []byte, err error) int {
 	reason := reasonOf(err)
-	e.setRecord(&keyrecord.Record{Kind: keyrecord.Progress, Key: key, ID: skippedID(job), Revision: 1, Body: []byte(reason)})
+	e.SetRecord(&keyrecord.Record{Kind: keyrecord.Progress, Key: key, ID: skippedID(job), Revision: 1, Body: []byte(reason)})
 	return len(key) + len(reason)
 }
 
 // reasonOf returns the beginning of an error's text.
 func reasonOf(err error) string {
 	reason := strings.TrimPrefix(err.Error(), "locus: ")
-	return strings.ToValidUTF8(reason[:min(len(reason), maxSkipReason)], "?")
+	return strings.ToValidUTF8(reason[:min(len(reason), MaxSkipReason)], "?")
 }
 
-// Progress reads how far a job has come in the part of span that lies in a range, as of ts. So the progress that was read
-// at one timestamp in several ranges counts each visited key once, whatever was split or merged meanwhile (rule J3).
-func (s *Store) Progress(id ids.RangeID, job []byte, span keys.Span, ts hlc.Timestamp, done func(Progress, error)) {
-	r := s.replica(id)
-	if r == nil || s.stopped() {
-		done(Progress{}, &api.RangeNotFoundError{Range: id})
-		return
-	}
-	if err := s.observeToken(ts); err != nil {
-		done(Progress{}, err)
-		return
-	}
-	r.whenClosed(ts, func(err error) {
-		if err != nil {
-			done(Progress{}, err)
-			return
-		}
-		s.exec.Go(QueueRead, func() { done(r.progressAt(job, span, ts)) })
-	})
-}
-
-func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Progress, error) {
-	st := r.snapshot()
-	if st.desc == nil {
-		return Progress{}, &api.RangeNotFoundError{Range: r.id}
-	}
-	v, err := r.acquireView(st.desc.Epoch.Bounds, ts)
-	if err != nil {
-		return Progress{}, err
-	}
-	defer v.release()
-	part := span.Intersect(v.desc.Span)
-	if part.Empty() {
-		return Progress{}, &api.RangeNotFoundError{Range: r.id}
-	}
+// ReadProgress returns a job's progress in a part of its span that lies in one range. It does not set Undelivered.
+func ReadProgress(v Reader, job []byte, part keys.Span) (Progress, error) {
 	out := Progress{Span: part.Clone()}
-	// NB: at ts a record may have covered more than this range does today. Each record counts where its key lies.
+	// NB: in an old view a record may have covered more than this range does today. Each record counts where its key lies.
 	p := &progress{}
 	var failed error
-	at := r.store.storedView(v.seq)
 	skipped := skippedID(job)
-	err = at.records(keyrecord.Progress, part, func(rec *keyrecord.Record) bool {
+	err := v.Records(keyrecord.Progress, part, func(rec *keyrecord.Record) bool {
 		switch {
 		case bytes.Equal(rec.ID, job) && len(rec.Pieces) == 0:
 			var runs keyrecord.Frontier
@@ -275,50 +240,39 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	out.count(p.pieces)
 	p.fill(part)
 	out.Revision, out.Next, out.Frontier = p.revision, bytes.Clone(p.next()), p.frontier().Within(part)
-	if err == nil && out.Frontier != nil {
-		out.Undelivered, err = r.undeliveredParts(v.seq, job, part)
-	}
 	if err == nil && out.Ran != 0 {
-		err = failedRuns(at, job, part, &out)
+		err = failedRuns(v, job, part, &out)
 	}
-	if err != nil {
-		r.store.fatal(err)
-		return Progress{}, err
-	}
-	return out, nil
+	return out, err
 }
 
-// Forget removes a job's progress from a range, after the last deadline of its grants. Otherwise a step that is late
-// would find no progress, and begin again (rule R13). The result is the part of span that lies in the range.
-func (s *Store) Forget(id ids.RangeID, job []byte, span keys.Span, deadline hlc.Timestamp, done func(keys.Span, error)) {
-	r := s.replica(id)
-	if r == nil || s.stopped() {
-		done(keys.Span{}, &api.RangeNotFoundError{Range: id})
-		return
-	}
-	r.seq.submit(jobCommand(func(e jobEval) (keys.Span, error) {
-		if e.ts <= deadline {
-			return keys.Span{}, &api.RetryError{Reason: "steps of the job may still be under way"}
-		}
-		part := span.Intersect(e.desc.Span).Clone()
-		return part, e.forgetJob(job, part)
-	}, done))
+// FrontierOf returns the frontier in a progress record; nil if it is not that of a trigger or a window job.
+func FrontierOf(rec *keyrecord.Record) (frontier.Frontier, error) {
+	var p progress
+	err := p.join(rec)
+	return p.frontier(), err
 }
 
-func (e jobEval) forgetJob(job []byte, part keys.Span) error {
+// Forget removes a job's progress, unless a step could still arrive under a grant with the deadline (rule R13). It
+// returns the part of span that lies in the range.
+func (e Eval) Forget(job []byte, span keys.Span, deadline hlc.Timestamp) (keys.Span, error) {
+	if e.TS <= deadline {
+		return keys.Span{}, &api.RetryError{Reason: "steps of the job may still be under way"}
+	}
+	part := span.Intersect(e.Span).Clone()
 	if part.Empty() {
-		return nil
+		return part, nil
 	}
 	var old []*keyrecord.Record
 	skipped := skippedID(job)
-	err := e.reader().records(keyrecord.Progress, part, func(r *keyrecord.Record) bool {
+	err := e.Records(keyrecord.Progress, part, func(r *keyrecord.Record) bool {
 		if bytes.Equal(r.ID, job) || bytes.Equal(r.ID, skipped) {
 			old = append(old, r)
 		}
 		return true
 	})
 	for _, r := range old {
-		e.dropRecord(r)
+		e.DropRecord(r)
 	}
-	return e.fail(err)
+	return part, e.Fail(err)
 }

@@ -1,0 +1,383 @@
+package jobeval
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/entry"
+)
+
+// A job visits every key of a span, in any number of ranges. In each range it advances by steps, one after another. A
+// step calls a function on key after key, and its entry has the effects of all calls together with the job's new
+// progress (rule R11):
+//
+//	progress: revision 7, done up to f  ->  one entry: writes to f, g and h; progress: revision 8, done up to i
+//
+// So whatever is lost, repeated or late, each key is visited exactly once. progress.go has the records.
+
+// Limits of one step, so that other commands don't wait for long. A call that takes longer than a step may is a step of
+// its own.
+const (
+	stepTime  = 2 * time.Millisecond
+	StepBytes = 256 << 10 // written
+	stepKeys  = 1000
+	// shortStep replaces stepTime if the store has evaluated a client's command within OthersGone. A command waits for
+	// the step to be evaluated, and about as long again for it to be applied, also if it is for another range.
+	shortStep  = 250 * time.Microsecond
+	OthersGone = 100 * time.Millisecond
+	// fewestAhead is the least number of keys that are read before they are visited.
+	fewestAhead = 16
+)
+
+// Step is one step of a job in one range.
+type Step struct {
+	// Job identifies the job. No other job ever has the same id.
+	Job []byte
+	// Span has the keys that the job visits in the whole cluster.
+	Span keys.Span
+	// Deadline is the end of the grant under which the step is taken. An entry above it refuses the step (rule R12).
+	Deadline hlc.Timestamp
+	// Seen is the job's progress in this range as the last step returned it. If it is not the newest, the step does
+	// nothing but return the newest (rule R8).
+	Seen Progress
+	// MaxKeys bounds the keys that the step visits; 0: stepKeys.
+	MaxKeys int
+	// MaxSkipped is the number of keys on which the function fails that the step may skip. It ends at the next one.
+	MaxSkipped uint64
+	// Ahead, if set, is called with the progress that the step will make, if the next step may follow it before it is
+	// applied: keys or rows are left, none has failed, and the store has no commands of clients. It runs on the sequencer.
+	Ahead func(Progress)
+	Work
+}
+
+// Work is what a job does with each key.
+type Work struct {
+	// Call is the call of a function on each key. Its own key is not used. The function may read the key's group, and
+	// write only the key (rule J1).
+	Call *locuspb.CallRequest
+	// Group returns the span of a key's group. If it is set, the function is called once for each group that has a record,
+	// on the start of this span, and may write all of it. A group then counts as one key. REQUIRES: neither the job's span nor
+	// a range divides a group.
+	Group func(key []byte) keys.Span
+	// Filter spares the records for which it returns false. Its error counts as that of a call. It runs on the sequencer.
+	// nil: none is spared.
+	Filter func(key, value []byte) (bool, error)
+	// Delete deletes the record.
+	Delete bool
+	// Expires gives the record a new expiry.
+	Expires hlc.Timestamp
+	// Until spares records with a later timestamp (rule J2). 0: none is spared.
+	Until hlc.Timestamp
+	// Rows, if not nil, are what the job writes. It then visits no records, and the other fields are not used.
+	Rows *Rows
+}
+
+// StepResult is the outcome of a step.
+type StepResult struct {
+	Progress
+	// Err is the error of the call on the key Failed, which the step did not get past.
+	Err    error
+	Failed []byte
+	// Keys is the number of keys that this step has visited, and Skips that of those which it has skipped.
+	Keys  int
+	Skips uint64
+}
+
+// ErrGrantEnded refuses a step after the deadline of its grant.
+var ErrGrantEnded = &api.UnavailableError{Reason: "the job's lease on this range has expired"}
+
+// Pace predicts the size of a range's next step from that of its last one. It is safe for concurrent use.
+type Pace struct{ visited atomic.Int32 }
+
+// expectedKeys returns about how many keys the next step will visit at most.
+func (p *Pace) expectedKeys() int {
+	last := int(p.visited.Load())
+	return min(max(fewestAhead, last+last/4), stepKeys)
+}
+
+// ReadAhead reads as much of span as the next step is expected to. It drops errors, because the step finds them again.
+func (p *Pace) ReadAhead(from Reader, span keys.Span) {
+	size, n, most := 0, 0, p.expectedKeys()
+	_ = from.Scan(span, func(rec Record) bool {
+		size, n = size+len(rec.Value), n+1
+		return n < most && size < StepBytes
+	})
+}
+
+// Step evaluates a step of a job. lastCommand is the value of Elapsed when the store last evaluated a client's command.
+func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, error) {
+	p, err := e.progressFor(s.Job, s.Span, s.Deadline)
+	if err != nil {
+		return StepResult{}, err
+	}
+	before := p.next()
+	if p.revision != s.Seen.Revision || before == nil {
+		return StepResult{Progress: p.public()}, nil
+	}
+	now := e.Elapsed()
+	alone := now-lastCommand >= OthersGone
+	v := &visit{eval: e, step: s, pace: pace, until: now + shortStep, most: stepKeys}
+	if alone {
+		v.until = now + stepTime
+	}
+	if s.MaxKeys > 0 {
+		v.most = min(s.MaxKeys, stepKeys)
+	}
+	for i := range p.pieces {
+		if v.full() {
+			break
+		}
+		if s.Rows != nil {
+			v.write(&p.pieces[i], s.Rows)
+		} else if err := v.piece(&p.pieces[i]); err != nil {
+			return StepResult{}, e.Fail(err)
+		}
+	}
+	if v.locked && v.keys == 0 && v.skips == 0 {
+		return StepResult{}, ErrLocked
+	}
+	pace.visited.Store(int32(v.keys))
+	if next := p.next(); next == nil || !bytes.Equal(next, before) {
+		e.saveProgress(p)
+	}
+	out := StepResult{Progress: p.public(), Err: v.err, Failed: v.failed, Keys: v.keys, Skips: v.skips}
+	if s.Ahead != nil && alone && out.Next != nil && out.Err == nil && (s.Rows == nil || s.Rows.Span.Contains(out.Next)) {
+		s.Ahead(out.Progress)
+	}
+	return out, nil
+}
+
+// grantedPart returns the range's part of a job's span, if the job may take a step with this entry (rule R12).
+func (e Eval) grantedPart(span keys.Span, deadline hlc.Timestamp) (keys.Span, error) {
+	if e.TS > deadline {
+		return span, ErrGrantEnded
+	}
+	part := span.Intersect(e.Span)
+	if part.Empty() {
+		return part, e.Misrouted()
+	}
+	return part, nil
+}
+
+// progressFor reads the progress of a job that wants to take a step.
+func (e Eval) progressFor(job []byte, span keys.Span, deadline hlc.Timestamp) (*progress, error) {
+	part, err := e.grantedPart(span, deadline)
+	if err != nil {
+		return nil, err
+	}
+	p, err := loadProgress(e.Reader, job, part)
+	return p, e.Fail(err)
+}
+
+// visit is the work of one step.
+type visit struct {
+	eval  Eval
+	step  *Step
+	pace  *Pace
+	until time.Duration
+	most  int // keys
+	keys  int // visited
+	bytes int // written
+	skips uint64
+	ended bool
+	// locked: it has ended before a key that a transaction has locked.
+	locked bool
+	// request is the step's call on the key that is being visited.
+	request *locuspb.CallRequest
+	// err is the error of the call on the key failed.
+	err    error
+	failed []byte
+}
+
+// full reports whether the step ends here.
+func (v *visit) full() bool {
+	return v.ended || v.keys >= v.most || v.bytes >= StepBytes || v.keys > 0 && v.eval.Elapsed() >= v.until
+}
+
+// stops ends the step if err is ErrLocked, and reports whether it is.
+func (v *visit) stops(err error) bool {
+	if err == ErrLocked {
+		v.ended, v.locked = true, true
+	}
+	return err == ErrLocked
+}
+
+// piece visits the keys of a piece that are not done.
+func (v *visit) piece(p *progressPiece) error {
+	for p.Next != nil && !v.full() {
+		most, size := min(max(fewestAhead, v.pace.expectedKeys()/4), v.most-v.keys), 0
+		found := make([]Record, 0, most)
+		err := v.eval.Scan(keys.Span{Start: p.Next, End: p.span.End}, func(r Record) bool {
+			r.Key = bytes.Clone(r.Key)
+			if !v.step.Delete || v.step.Filter != nil {
+				r.Value = bytes.Clone(r.Value)
+				size += len(r.Value)
+			}
+			found = append(found, r)
+			return len(found) < most && size < StepBytes
+		})
+		if err != nil {
+			return err
+		}
+		for _, r := range found {
+			if bytes.Compare(r.Key, p.Next) < 0 {
+				continue // it is of the group that was just visited
+			}
+			if v.full() {
+				return nil
+			}
+			target := v.target(r.Key)
+			if v.stops(v.eval.MayScan(keys.Span{Start: p.Next, End: target.End})) { // a locked key may have no record yet
+				return nil
+			}
+			out, err := v.key(p, r, target)
+			if err != nil || v.ended {
+				return err
+			}
+			v.eval.Emit(out, target.Start, Cause{})
+			v.keys++
+			p.Visited++
+			if len(out.Writes) > 0 {
+				p.Changed++
+			}
+			p.Next = target.End // also behind the keys that the call has added to its group (rule J1)
+			if p.Next == nil || !p.span.Contains(p.Next) {
+				p.Next = nil
+				return nil
+			}
+		}
+		if len(found) < most && size < StepBytes && !v.stops(v.eval.MayScan(keys.Span{Start: p.Next, End: p.span.End})) {
+			p.Next = nil
+		}
+	}
+	return nil
+}
+
+// target returns the keys that are visited together with a key: its group, or the key alone.
+func (v *visit) target(key []byte) keys.Span {
+	if v.step.Group != nil {
+		return v.step.Group(key)
+	}
+	return keys.Span{Start: key, End: keys.Next(key)}
+}
+
+// key returns what the job writes to the target of one record. It sets v.ended if the step has to end before this key.
+func (v *visit) key(p *progressPiece, r Record, target keys.Span) (Effects, error) {
+	if v.step.Until != 0 && r.TS > v.step.Until {
+		return Effects{}, nil
+	}
+	if v.step.Filter != nil {
+		fits, err := v.step.Filter(r.Key, r.Value)
+		if err != nil {
+			v.fail(p, target.Start, err)
+		}
+		if err != nil || !fits {
+			return Effects{}, nil
+		}
+	}
+	var out Effects
+	switch {
+	case v.step.Delete, v.step.Expires != 0 && v.step.Expires <= v.eval.TS:
+		out.Writes = []entry.DataWrite{{Key: r.Key, Delete: true}}
+	case v.step.Expires != 0:
+		out.Writes = []entry.DataWrite{{Key: r.Key, Value: r.Value, Expires: v.step.Expires}}
+	default:
+		var err error
+		if out, err = v.call(r, target); v.stops(err) {
+			return Effects{}, nil
+		} else if err != nil {
+			v.fail(p, target.Start, err)
+			return Effects{}, v.eval.Failure()
+		}
+	}
+	if len(out.Writes) > 0 && v.stops(v.eval.MayWrite(out.Writes[0].Key)) { // a call has asked for each of its own
+		return Effects{}, nil
+	}
+	size := out.Size(target.Start)
+	if v.keys > 0 && v.bytes+size > v.eval.MaxCommandBytes {
+		v.ended = true // the call runs again in the next step
+		return Effects{}, nil
+	}
+	v.bytes += size
+	return out, nil
+}
+
+// fail skips a key on which the function has failed, or ends the step before it. An error that is not the function's own
+// is never skipped.
+func (v *visit) fail(p *progressPiece, key []byte, err error) {
+	if v.skips >= v.step.MaxSkipped || Prevented(err) || v.eval.Failure() != nil {
+		v.ended, v.err, v.failed = true, err, key
+		return
+	}
+	v.skips++
+	v.bytes += v.eval.skip(v.step.Job, p, key, err)
+}
+
+// call runs the job's function on one key or group, whose first record is r.
+func (v *visit) call(r Record, target keys.Span) (Effects, error) {
+	if v.request == nil {
+		v.request = proto.CloneOf(v.step.Call)
+	}
+	v.request.Key = target.Start
+	return v.eval.Invoke(Invocation{
+		Call: v.request, ID: callID(v.step.Job, target.Start),
+		Only:  target, // a function that could create keys ahead of itself might never end (rule J1)
+		Known: r,      // it is still valid, because the calls before this one have written other targets
+	})
+}
+
+// callID returns the id of a job's call. It is the same if the call has to run again.
+func callID(job, key []byte) []byte {
+	sum := sha256.Sum256(entry.AppendBytes(entry.AppendBytes(make([]byte, 0, 128), job), key))
+	return sum[:CallIDLen]
+}
+
+// Rows are records that a job writes, instead of visiting those that are there. A step writes the rows that lie behind the
+// job's progress, and its entry has the new progress. So each row is written exactly once, and a step that is repeated
+// does not overwrite what a user has changed since (rule H6).
+type Rows struct {
+	// Span is a part of the job's span. A step does nothing where the job's next key lies outside of it.
+	Span keys.Span
+	// List has all rows that the job has in Span, in the order of their keys. It is not changed.
+	List []Row
+}
+
+// Row is a record that a job writes. Its key is global.
+type Row struct{ Key, Value []byte }
+
+// write writes the rows of a piece that are not done.
+func (v *visit) write(p *progressPiece, rows *Rows) {
+	if p.Next == nil || !rows.Span.Contains(p.Next) {
+		return
+	}
+	left := keys.Span{Start: p.Next, End: rows.Span.End}.Intersect(p.span)
+	first, _ := slices.BinarySearchFunc(rows.List, p.Next, func(r Row, key []byte) int { return bytes.Compare(r.Key, key) })
+	out := Effects{Writes: make([]entry.DataWrite, 1)} // reused for every row
+	for _, row := range rows.List[first:] {
+		if !left.Contains(row.Key) {
+			break
+		}
+		w := entry.DataWrite{Key: row.Key, Value: row.Value}
+		if v.full() || v.keys > 0 && v.bytes+w.Size() > v.eval.MaxCommandBytes || v.stops(v.eval.MayWrite(row.Key)) {
+			p.Next, v.ended = row.Key, true
+			return
+		}
+		out.Writes[0] = w
+		v.eval.Emit(out, row.Key, Cause{})
+		v.keys, v.bytes = v.keys+1, v.bytes+w.Size()
+		p.Visited++
+		p.Changed++
+	}
+	if p.Next = left.End; p.Next != nil && !p.span.Contains(p.Next) {
+		p.Next = nil
+	}
+}

@@ -1,0 +1,45 @@
+package jobeval
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+)
+
+// DecodeTask returns the task in the body of a record.
+func DecodeTask(rec *keyrecord.Record) (*locuspb.Task, error) {
+	t := &locuspb.Task{}
+	if err := proto.Unmarshal(rec.Body, t); err != nil {
+		return nil, fmt.Errorf("raftstore: task %x: %w", rec.ID, err)
+	}
+	return t, nil
+}
+
+// Prevented reports whether the state of the cluster, and not the function, has caused the error of a call.
+func Prevented(err error) bool {
+	if err == nil {
+		return false
+	}
+	switch api.CodeOf(err) {
+	case api.CodeFunctionNotFound, api.CodeKeyspaceNotFound, api.CodeDiskFull, api.CodeClockOffset:
+		return true
+	}
+	return message.Retryable(err)
+}
+
+// maxErrorBytes bounds the error that a task keeps.
+const maxErrorBytes = 4 << 10
+
+// ShortError returns an error as a task keeps it.
+func ShortError(err error) *locuspb.Error {
+	e := api.ToProto(err)
+	if proto.Size(e) > maxErrorBytes {
+		e = api.ToProto(&api.InternalError{Reason: "the function failed; the reason was too long to keep"})
+	}
+	return e
+}
