@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
@@ -109,7 +110,7 @@ type BulkWriter struct {
 	own    ownWrites
 	untold atomic.Uint64
 	shared atomic.Bool // others may write to the keyspace too, so BulkOptions.OwnOnly does not apply
-	before uint64      // driver.writes when the writer was made
+	before uint64      // driver.Writes when the writer was made
 }
 
 // BulkError says which write ended a BulkWriter, and why.
@@ -177,8 +178,8 @@ func (k *Keyspace) BulkWriter(ctx context.Context, o BulkOptions) *BulkWriter {
 	if o.Timeout <= 0 {
 		o.Timeout = time.Minute
 	}
-	w := &BulkWriter{ks: k, o: o, before: k.db.driver.writes.Add(1)}
-	w.shared.Store(k.db.driver.bulk.Add(1) > 1)
+	w := &BulkWriter{ks: k, o: o, before: k.db.driver.Writes.Add(1)}
+	w.shared.Store(k.db.bulkWriters.Add(1) > 1)
 	if o.Events != nil {
 		w.events = *o.Events
 	}
@@ -233,14 +234,14 @@ func (w *BulkWriter) Flush() error {
 // cancelled ends the writer, and cancels the writes that were sent, because the writer's context has ended. If some of
 // these writes may have taken effect, the error is an *AmbiguousError.
 func (w *BulkWriter) cancelled() error {
-	cause := contextError(w.ctx)
+	cause := transport.ContextError(w.ctx)
 	w.mu.Lock()
 	sent := make([]clientcore.OpID, 0, len(w.mu.byKey))
 	for _, b := range w.mu.byKey {
 		sent = append(sent, b.id)
 	}
 	w.mu.Unlock()
-	w.ks.db.driver.cancel(cause, sent...)
+	w.ks.db.driver.Cancel(cause, sent...)
 	return w.fail(cause)
 }
 
@@ -280,10 +281,10 @@ func (w *BulkWriter) Close() error {
 	switch one, ok := w.mu.err.(*BulkError); {
 	case w.mu.err == nil && w.mu.invalid != nil:
 		w.mu.err = w.mu.invalid
-		w.ks.db.driver.bulk.Add(-1)
+		w.ks.db.bulkWriters.Add(-1)
 	case w.mu.err == nil:
 		w.mu.err, w.mu.flushed = ErrClosed, true
-		w.ks.db.driver.bulk.Add(-1)
+		w.ks.db.bulkWriters.Add(-1)
 	case ok && one.Missing == 0 && w.mu.missing > 1: // the first is that of the error itself
 		w.mu.err = &BulkError{Key: one.Key, Cause: one.Cause, Missing: w.mu.missing - 1}
 		err = w.mu.err
@@ -450,12 +451,12 @@ func (w *BulkWriter) submit(writes []*bulkWrite) {
 	if separate {
 		w.send(separateWrites(writes))
 	} else {
-		w.send(groupWrites(writes, w.ks.db.driver.rangeOf))
+		w.send(groupWrites(writes, w.ks.db.driver.RangeOf))
 	}
 }
 
 func (w *BulkWriter) send(commands []*bulkCommand) {
-	ops, now := make([]clientcore.Op, len(commands)), w.ks.db.driver.now()
+	ops, now := make([]clientcore.Op, len(commands)), w.ks.db.driver.Now()
 	for i, c := range commands {
 		for _, b := range c.writes {
 			if !b.skipped { // being skipped does not extend the timeout
@@ -464,7 +465,7 @@ func (w *BulkWriter) send(commands []*bulkCommand) {
 		}
 		ops[i] = clientcore.Op{Request: c.request(), Deadline: budget(w.ctx, w.o.Timeout-(now-c.writes[0].sentAt)), Tag: c}
 	}
-	ids, errs := w.ks.db.driver.submitAll(ops)
+	ids, errs := w.ks.db.driver.SubmitAll(ops)
 	w.mu.Lock()
 	for i, c := range commands {
 		for _, b := range c.writes {
@@ -473,7 +474,7 @@ func (w *BulkWriter) send(commands []*bulkCommand) {
 	}
 	w.mu.Unlock()
 	if w.ctx.Err() != nil { // cancelled may have run before these ids were known
-		w.ks.db.driver.cancel(contextError(w.ctx), ids...)
+		w.ks.db.driver.Cancel(transport.ContextError(w.ctx), ids...)
 	}
 	if errs == nil {
 		return
@@ -497,7 +498,7 @@ func (w *BulkWriter) submitLater(again []*bulkWrite) {
 		case <-time.After(bulkRetry):
 			w.submit(again)
 		case <-w.ctx.Done():
-			w.finishAll(again, contextError(w.ctx))
+			w.finishAll(again, transport.ContextError(w.ctx))
 		case <-ctx.Done():
 			w.finishAll(again, ErrClosed)
 		}
@@ -542,7 +543,7 @@ func (w *BulkWriter) finished(b *bulkWrite, d clientcore.Done, replaced *uint64)
 	case d.Err == nil:
 		w.mu.written += uint64(len(ended))
 		w.mu.window.acknowledged(len(ended))
-		w.mu.window.measure(roundTrip{b.number, d.Range, d.Store, w.ks.db.driver.now() - b.sentAt}, w.mu.accepted)
+		w.mu.window.measure(roundTrip{b.number, d.Range, d.Store, w.ks.db.driver.Now() - b.sentAt}, w.mu.accepted)
 	case refused != nil && w.events.Refused != nil: // the cluster has answered all the same
 		w.mu.window.acknowledged(1)
 	default:

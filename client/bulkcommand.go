@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
@@ -87,7 +88,12 @@ func (c *bulkCommand) request() *locuspb.Request {
 	return &locuspb.Request{Bulk: true, Op: &locuspb.Request_Write{Write: w}}
 }
 
-func (c *bulkCommand) complete(d clientcore.Done) {
+var _ interface {
+	transport.Completer
+	transport.OverloadObserver
+} = (*bulkCommand)(nil)
+
+func (c *bulkCommand) Complete(d clientcore.Done) {
 	first, extra := c.writes[0], c.writes[1:]
 	w, resp := first.w, d.Response.GetWrite()
 	if d.Err != nil && !errors.As(d.Err, new(*api.ConditionError)) {
@@ -115,7 +121,7 @@ func (c *bulkCommand) complete(d clientcore.Done) {
 	w.submit(skipped)
 }
 
-func (c *bulkCommand) overloaded() {
+func (c *bulkCommand) Overloaded() {
 	first := c.writes[0]
 	first.w.mu.Lock()
 	defer first.w.mu.Unlock()

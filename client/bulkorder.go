@@ -31,7 +31,7 @@ func (w *BulkWriter) queueLocked(b *bulkWrite) {
 	w.mu.byKey[key] = b
 	w.waitLocked(b)
 	// Earlier writes to the key have ended, so ownWrites has them.
-	if w.o.OwnOnly && !w.shared.Load() && w.ks.db.driver.writes.Load() == w.before {
+	if w.o.OwnOnly && !w.shared.Load() && w.ks.db.driver.Writes.Load() == w.before {
 		b.write().PresumedNew = !w.own.own(b.mutation.Key, Timestamp(hlc.Max))
 	}
 }

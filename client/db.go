@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/onnode"
 )
@@ -23,20 +23,17 @@ import (
 // A DB is also a Target, for function calls that touch no key.
 type DB struct {
 	o      Options
-	driver *driver
-	conns  *conns
-	peers  map[ids.StoreID]*peer // guarded by the driver's lock
-	// unflushed are the links with requests that were queued since the last flush. The driver's lock guards them.
-	unflushed []*link
-	nodes     directory
-	lastLink  atomic.Uint64
-	parked    atomic.Int64 // questions about tasks that may be parked at the moment
+	driver *transport.Driver
+	conns  *transport.Conns
+	nodes  directory
+	// bulkWriters counts the BulkWriters that have not ended with a successful Close.
+	bulkWriters atomic.Int64
+	parked      atomic.Int64 // questions about tasks that may be parked at the moment
 	// polling counts the other requests for tasks.
 	polling atomic.Int64
 	// undropped are the spans of all keyspaces, present and future, but for those that freshOfAll has found dropped; nil: all.
 	undropped atomic.Pointer[[]keys.Span]
 
-	local      *onnode.Local // the node in whose process the DB runs procedures, or nil
 	hints      txHints
 	contention struct { // see Stats
 		conflicts, waits atomic.Uint64
@@ -44,6 +41,8 @@ type DB struct {
 	}
 
 	scanHoldAfter, dropHeardAfter, watchHoldEvery time.Duration // the constants of these names; tests change them
+	// closeWait is the longest time that Close waits for the ranges to release the sessions. Tests change it.
+	closeWait time.Duration
 
 	life struct {
 		sync.Mutex
@@ -65,14 +64,13 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	}
 	o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	db := &DB{
-		o: o, conns: newConns(o.credentials(), o.dialer(ctx)), peers: make(map[ids.StoreID]*peer), local: onnode.LocalOf(ctx),
+		o: o, closeWait: clientcore.ReleaseTime,
 		scanHoldAfter: scanHoldAfter, dropHeardAfter: dropHeardAfter, watchHoldEvery: watchHoldEvery,
 	}
 	db.life.ctx, db.life.cancel = context.WithCancel(context.Background())
 	db.nodes.seeds = o.Addrs
-	db.conns.entries, db.conns.spawn, db.conns.token = o.Addrs, db.spawn, o.Token
 	db.nodes.keyspaces = make(map[string]*Keyspace)
-	db.driver = newDriver(clientcore.Options{
+	core := clientcore.Options{
 		Rand:           rand.New(rand.NewChaCha8(seed())),
 		MaxOps:         o.MaxInFlight,
 		MaxBytes:       o.MaxInFlightBytes,
@@ -82,7 +80,13 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 		Policy:         policies[o.Balance.Policy],
 		Weight:         o.Balance.weight,
 		Zone:           o.Zone,
-	}, db)
+	}
+	db.conns = transport.NewConns(transport.ConnOptions{
+		Entries: o.Addrs, Credentials: o.credentials(), Dial: o.dialer(ctx), Token: o.Token, Spawn: db.spawn,
+	})
+	db.driver = transport.NewDriver(transport.DriverOptions{
+		Core: core, Conns: db.conns, Local: onnode.LocalOf(ctx), FetchRoutes: db.fetchRoutes, OnRetry: traceRetry,
+	})
 
 	ctx, cancel := context.WithTimeout(ctx, budget(ctx, o.Timeout))
 	defer cancel()
@@ -90,8 +94,8 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	db.conns.cluster.Store(m.ClusterId) // nodes of other clusters refuse requests that name this one
-	if addrs := db.conns.established(); len(addrs) == 1 {
+	db.conns.SetClusterID(m.ClusterId) // nodes of other clusters refuse requests that name this one
+	if addrs := db.conns.Established(); len(addrs) == 1 {
 		db.nodes.beginWith(addrs[0])
 	}
 	db.learn(m)
@@ -120,18 +124,11 @@ func (db *DB) Close() error {
 	}
 	db.life.closed = true
 	db.life.Unlock()
-	db.driver.close()
+	db.driver.Close(db.closeWait)
 	db.life.cancel()
-	db.conns.close()
+	db.conns.Close()
 	db.life.tasks.Wait()
 	return nil
-}
-
-// Token returns a point in time at or after everything that this DB has read or written. See WithToken.
-func (db *DB) Token() Token {
-	db.driver.mu.Lock()
-	defer db.driver.mu.Unlock()
-	return Token(db.driver.core.Token())
 }
 
 // Stats are the counters of a DB since Open.
@@ -148,12 +145,11 @@ type Stats struct {
 
 // Stats returns the counters of this DB.
 func (db *DB) Stats() Stats {
-	db.driver.mu.Lock()
-	s := db.driver.core.Stats()
-	db.driver.mu.Unlock()
+	s, _ := db.driver.Stats()
+	sent, received := db.conns.Traffic()
 	return Stats{
-		BytesSent:     db.conns.traffic.sent.Load(),
-		BytesReceived: db.conns.traffic.received.Load(),
+		BytesSent:     sent,
+		BytesReceived: received,
 		Requests:      s.Requests,
 		Retries:       s.Retries,
 		Conflicts:     db.contention.conflicts.Load(),
@@ -165,7 +161,7 @@ func (db *DB) Stats() Stats {
 // interrupted returns an error if the context has ended or the DB is closed, and nil otherwise.
 func (db *DB) interrupted(ctx context.Context) error {
 	if ctx.Err() != nil {
-		return contextError(ctx)
+		return transport.ContextError(ctx)
 	}
 	if db.life.ctx.Err() != nil {
 		return ErrClosed
@@ -184,64 +180,27 @@ func (db *DB) spawn(f func(context.Context)) bool {
 	return true
 }
 
-// enqueue implements transport.
-func (db *DB) enqueue(store ids.StoreID, req *locuspb.Request) (uint64, error) {
-	p := db.peers[store]
-	if p == nil {
-		return 0, &UnavailableError{Reason: "the address of store " + store.String() + " is not known"}
-	}
-	l, err := p.enqueue(req)
-	if err != nil {
-		return 0, err
-	}
-	if !l.unflushed {
-		l.unflushed = true
-		db.unflushed = append(db.unflushed, l)
-	}
-	return l.id, nil
-}
-
-// flush implements transport.
-func (db *DB) flush() {
-	for i, l := range db.unflushed {
-		l.unflushed = false
-		l.flush()
-		db.unflushed[i] = nil
-	}
-	db.unflushed = db.unflushed[:0]
-}
-
-// fetchRoutes implements transport. It asks one node after another. After Close it does nothing.
-func (db *DB) fetchRoutes(span keys.Span, limit uint64) {
-	db.spawn(func(ctx context.Context) {
-		req := &locuspb.RoutesRequest{Span: &locuspb.Span{Start: span.Start, End: span.End}, Limit: limit}
-		m, err := call(ctx, db, true, rpc(service.Routes, req))
-		if err != nil {
-			db.driver.routesFailed(err)
-			return
-		}
+// fetchRoutes asks one node after another for the routes that the driver lacks.
+func (db *DB) fetchRoutes(ctx context.Context, span keys.Span, limit uint64) error {
+	req := &locuspb.RoutesRequest{Span: &locuspb.Span{Start: span.Start, End: span.End}, Limit: limit}
+	m, err := call(ctx, db, true, rpc(service.Routes, req))
+	if err == nil {
 		db.learn(m)
-	})
+	}
+	return err
 }
 
 // learn records the nodes and routes of a response.
 func (db *DB) learn(m *locuspb.RoutesResponse) {
 	if len(m.Nodes) > 0 {
 		if !db.o.DirectOnly {
-			db.conns.setMembers(m.Nodes)
+			db.conns.SetMembers(m.Nodes)
 		}
 		addrs := db.nodes.set(m.Nodes)
-		db.driver.mu.Lock()
-		for _, n := range m.Nodes {
-			store := ids.StoreID(n.GetStoreId())
-			if p := db.peers[store]; n.GetAddress() != "" && (p == nil || p.addr != n.Address) {
-				db.peers[store] = &peer{store: store, addr: n.Address, db: db}
-			}
-		}
-		db.driver.mu.Unlock()
-		db.conns.retain(addrs)
+		db.driver.SetNodes(m.Nodes)
+		db.conns.Retain(addrs)
 	}
-	db.driver.routesArrived(m)
+	db.driver.RoutesArrived(m)
 }
 
 func (b BalanceOptions) weight(n *locuspb.NodeInfo) int {

@@ -54,7 +54,7 @@ func (db *DB) findNamed(ctx context.Context) (*locuspb.RoutesResponse, error) {
 	if err != nil {
 		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("cluster id %q: %v", db.o.ClusterID, err)}
 	}
-	db.conns.cluster.Store(id.String()) // nodes of other clusters refuse the calls
+	db.conns.SetClusterID(id.String()) // nodes of other clusters refuse the calls
 	for {
 		var last error
 		others := 0

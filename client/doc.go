@@ -82,20 +82,15 @@
 //
 // # How it works
 //
-//	caller --> driver --> clientcore.Core     chooses the store, numbers commands, decides about retries
-//	             |  ^
-//	             v  | answers
-//	           peer --> link ==> node         batching streams: two for small requests, one for scans
-//
-// No operation has a goroutine of its own. The caller submits the operation on its own goroutine and waits. The
-// sender of a link puts all requests that have queued up since its last frame into the next one. The receiver of a
-// link hands the answers of a frame to the core under one lock and wakes the callers.
+// Package internal/clientcore chooses the store for each operation, numbers commands and decides about retries. Package
+// client/internal/transport sends the requests in batches, on a few streams to each node. No operation has a goroutine
+// of its own: the caller submits the operation on its own goroutine and waits.
 //
 // The client never orders events by its own clock, never returns data from a node without checking that it answers the
 // request, and never repeats a request that is not safe to repeat.
 //
-// Lock order: driver.mu comes before DB.life, conns.mu and link.mu. In a BulkWriter, calls comes before mu, and both
+// Lock order: the lock of the transport's driver comes before DB.life. In a BulkWriter, calls comes before mu, and both
 // come before ownWrites; no other lock is taken while one of these three is held.
 //
-// To read the code, start at [DB], then driver.go and package internal/clientcore.
+// To read the code, start at [DB], then op.go and these two packages.
 package client

@@ -2,13 +2,13 @@ package client
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 )
 
 // Sentinel errors, for errors.Is.
@@ -30,7 +30,7 @@ var (
 	// retry.
 	ErrResultNotKept = api.ErrResultNotKept
 	// ErrClosed: the DB or the BulkWriter is closed.
-	ErrClosed = errors.New("locus: the DB or the BulkWriter is closed")
+	ErrClosed = transport.ErrClosed
 )
 
 // Typed errors, for errors.As. The indented lines of each comment are the fields of the type.

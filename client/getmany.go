@@ -8,7 +8,6 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/traceparent"
 )
 
 // getsAtOnce is how many keys of a GetMany are requested at a time.
@@ -94,7 +93,7 @@ func (db *DB) doMany(ctx context.Context, ops []clientcore.Op, f func(*clientcor
 		atOnce = min(atOnce, max(n/2, 1))
 	}
 	for some := range slices.Chunk(ops, atOnce) {
-		answers, err := db.doAll(ctx, some)
+		answers, err := db.driver.DoAll(ctx, some, budget(ctx, db.o.Timeout))
 		for i := 0; i < len(answers) && answers[i].Err == nil; i++ {
 			f(&answers[i])
 		}
@@ -108,39 +107,6 @@ func (db *DB) doMany(ctx context.Context, ops []clientcore.Op, f func(*clientcor
 func (g *getter) failed(err error) error {
 	g.ks.invalidateLayout(err)
 	return public(err, g.ks)
-}
-
-// doAll runs operations concurrently and returns the result of each. The first error cancels the others. Each
-// operation has Options.Timeout, or the context's deadline.
-func (db *DB) doAll(ctx context.Context, ops []clientcore.Op) ([]clientcore.Done, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if err := ctx.Err(); err != nil {
-		return nil, contextError(ctx)
-	}
-	deadline, parent := budget(ctx, db.o.Timeout), traceparent.From(ctx)
-	for i := range ops {
-		ops[i].Deadline, ops[i].Traceparent, ops[i].Tag = deadline, parent, db.driver.newWaiter()
-	}
-	ids, refused := db.driver.submitAll(ops)
-	var first error
-	if i := slices.IndexFunc(refused, func(err error) bool { return err != nil }); i >= 0 {
-		first = refused[i]
-		cancel()
-	}
-	done := make([]clientcore.Done, len(ids))
-	for i, id := range ids {
-		if refused != nil && refused[i] != nil {
-			done[i].Err = refused[i]
-			continue
-		}
-		done[i] = db.driver.await(ctx, id, ops[i].Tag.(*waiter))
-		if err := done[i].Err; err != nil && first == nil {
-			first = err
-			cancel()
-		}
-	}
-	return done, first
 }
 
 // GetMany is Keyspace.GetMany at the snapshot's timestamp.

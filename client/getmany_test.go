@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -64,7 +65,7 @@ func TestGetMany(t *testing.T) {
 	frames, requests = f.frames-frames, f.requests-requests
 	f.mu.Unlock()
 	require.LessOrEqual(t, requests, len(asked)+7, "each key once, and each range for its clock")
-	require.LessOrEqual(t, frames, 2*3*pointStreams, "two rounds to three nodes, each of them one frame a stream")
+	require.LessOrEqual(t, frames, 2*3*transport.PointStreams, "two rounds to three nodes, each of them one frame a stream")
 
 	f.mu.Lock()
 	requests = f.requests

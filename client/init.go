@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -27,8 +28,8 @@ func Init(ctx context.Context, o Options) (clusterID string, created bool, err e
 	}
 	ctx, cancel := context.WithTimeout(ctx, budget(ctx, cmp.Or(o.Timeout, defaultTimeout)))
 	defer cancel()
-	c := newConns(o.credentials(), o.dialer(ctx))
-	defer c.close()
+	c := transport.NewConns(transport.ConnOptions{Credentials: o.credentials(), Dial: o.dialer(ctx)})
+	defer c.Close()
 	var last error
 	for i := 0; ; i++ {
 		resp, err := initAt(ctx, c, o.Addrs[i%len(o.Addrs)])
@@ -44,15 +45,15 @@ func Init(ctx context.Context, o Options) (clusterID string, created bool, err e
 	}
 }
 
-func initAt(ctx context.Context, c *conns, addr string) (*accesspb.InitResponse, error) {
-	p, err := c.connectDirectly(ctx, addr)
+func initAt(ctx context.Context, c *transport.Conns, addr string) (*accesspb.InitResponse, error) {
+	cc, err := c.Connect(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := accesspb.NewAccessClient(p.cc).Init(ctx, &accesspb.InitRequest{})
+	resp, err := accesspb.NewAccessClient(cc).Init(ctx, &accesspb.InitRequest{})
 	if status.Code(err) == codes.Unimplemented { // a node of an earlier release answers only once it has a cluster
 		var routes *locuspb.RoutesResponse
-		routes, err = askRoutes(ctx, serviceOf(p.cc))
+		routes, err = askRoutes(ctx, serviceOf(cc))
 		resp = &accesspb.InitResponse{ClusterId: routes.GetClusterId()}
 	}
 	if err != nil {

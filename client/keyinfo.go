@@ -45,7 +45,7 @@ func (k *Keyspace) FreshKeys(ctx context.Context, list [][]byte) (at Timestamp, 
 
 // freshKeys returns a fresh timestamp of global keys.
 func (k *Keyspace) freshKeys(ctx context.Context, global [][]byte) (Timestamp, error) {
-	done := k.db.driver.do(ctx, clientcore.Op{
+	done := k.db.driver.Do(ctx, clientcore.Op{
 		FreshKeys: slices.SortedFunc(slices.Values(global), bytes.Compare),
 		Deadline:  budget(ctx, k.db.o.Timeout), Token: tokenOf(ctx),
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -155,7 +156,7 @@ func (db *DB) awaitNode(ctx context.Context, store StoreID, done func(NodeStatus
 			return err
 		}
 		if retry.Sleep(ctx, nodePoll) != nil {
-			return public(contextError(ctx), nil)
+			return public(transport.ContextError(ctx), nil)
 		}
 	}
 }

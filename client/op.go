@@ -4,26 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"google.golang.org/protobuf/proto"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/message"
 )
-
-// checkRequest returns an error for a request that is larger than a node accepts. Sending it would end the stream,
-// and fail all requests that wait for an answer there.
-func checkRequest(req *locuspb.Request) error {
-	if approxSize(req) <= maxFrameBytes {
-		return nil
-	}
-	if n := proto.Size(req); n > api.MaxRequest {
-		return &LimitError{What: "size of a request, with its conditions,", Limit: api.MaxRequest, Got: int64(n)}
-	}
-	return nil
-}
 
 // checkArgument returns an error for an argument that is larger than a message can be.
 func checkArgument(function string, argument []byte) error {
@@ -42,11 +30,11 @@ func (db *DB) run(ctx context.Context, ks *Keyspace, req *locuspb.Request, id *R
 }
 
 func (db *DB) runUntraced(ctx context.Context, ks *Keyspace, req *locuspb.Request, id *RequestID) (*locuspb.Response, error) {
-	if err := checkRequest(req); err != nil {
+	if err := transport.CheckRequest(req); err != nil {
 		return nil, err
 	}
 	op := clientcore.Op{Request: req, Deadline: budget(ctx, min(db.o.Timeout, unlimited)+message.Wait(req)), Token: tokenOf(ctx), Identity: id.identity()}
-	done := db.driver.do(ctx, op)
+	done := db.driver.Do(ctx, op)
 	if done.Err == nil && done.Response == nil {
 		done.Err = errNoResponse
 	}
@@ -73,3 +61,18 @@ func undecided(err error) bool {
 		errors.As(err, new(*DiskFullError)) || errors.As(err, new(*FunctionNotFoundError)) ||
 		errors.Is(err, ErrClosed) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
+
+// unlimited is the maximum time of an operation. Callers may pass the greatest duration to have no limit, but the sum
+// of that and the present instant would overflow.
+const unlimited = 100 * 365 * 24 * time.Hour
+
+// budget is the time that an operation has left: until the context's deadline, or def if it has none.
+func budget(ctx context.Context, def time.Duration) time.Duration {
+	if at, ok := ctx.Deadline(); ok {
+		def = time.Until(at)
+	}
+	return min(def, unlimited)
+}
+
+// errNoResponse means that clientcore has a bug.
+var errNoResponse = &api.InternalError{Reason: "an operation ended without an answer"}

@@ -45,7 +45,7 @@ func TestOpenAsksOnce(t *testing.T) {
 		o.ClusterID = id
 		db, err := Open(ctx, o)
 		require.NoError(t, err)
-		require.Equal(t, n.routes.ClusterId, db.conns.cluster.Load())
+		require.Equal(t, n.routes.ClusterId, db.conns.ClusterID())
 		require.NoError(t, db.Close())
 		require.EqualValues(t, i+1, n.asked.Load())
 	}

@@ -168,3 +168,8 @@ func (o Options) dialer(ctx context.Context) func(context.Context, string) (net.
 	}
 	return machine.Dialer(machine.From(ctx), nil)
 }
+
+// StaticToken returns a value for Options.Token that always gives the same token.
+func StaticToken(token string) func(context.Context) (string, error) {
+	return func(context.Context) (string, error) { return token, nil }
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/traceparent"
@@ -248,7 +249,7 @@ func (db *DB) failOver(ctx context.Context, attempt func(addr string, progressed
 		}
 		select {
 		case <-ctx.Done():
-			return contextError(ctx)
+			return transport.ContextError(ctx)
 		case <-db.life.ctx.Done():
 			return ErrClosed
 		case <-time.After(pause):
@@ -310,7 +311,7 @@ type runResponse[M any] interface {
 func streamFrom[M any, R runResponse[M]](
 	ctx context.Context, db *DB, addr string, open func(context.Context, service) (grpc.ServerStreamingClient[M], error), take func(R) bool,
 ) error {
-	p, err := db.conns.connect(ctx, addr)
+	cc, err := db.conns.Connect(ctx, addr)
 	if err != nil {
 		return err
 	}
@@ -318,7 +319,7 @@ func streamFrom[M any, R runResponse[M]](
 	defer watch.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s, err := open(ctx, serviceOf(p.cc))
+	s, err := open(ctx, serviceOf(cc))
 	if err != nil {
 		return api.FromStatus(err)
 	}

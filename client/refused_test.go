@@ -4,9 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"net/http"
-	"net/http/httptest"
-	"strings"
 	"testing"
 	"time"
 
@@ -100,28 +97,6 @@ func TestEndedCalls(t *testing.T) {
 	defer expire()
 	require.EqualError(t, db.CreateKeyspace(expired, "new", KeyspaceOptions{}),
 		"locus: deadline exceeded: no node completed the request before the context's deadline or, without one, within Options.Timeout")
-}
-
-// TestWrongKindOfAddress: if something else listens at the address than the options say, the error names the mistake.
-func TestWrongKindOfAddress(t *testing.T) {
-	web := httptest.NewServer(http.NotFoundHandler())
-	defer web.Close()
-	for _, c := range []struct {
-		addr string
-		tls  *tls.Config
-		want string
-	}{
-		{newFake(t, 1).nodes[0].addr, &tls.Config{}, "the node does not use TLS: does it run with --insecure?"},
-		{web.Listener.Addr().String(), nil, "it is an HTTP server's address, not that of a node's --listen"},
-	} {
-		conns := newConns((&Options{TLS: c.tls}).credentials(), nil)
-		defer conns.close()
-		require.Eventually(t, func() bool {
-			cc, err := conns.get(c.addr)
-			require.NoError(t, err)
-			return strings.Contains(waitReady(ctx, cc).Error(), c.want)
-		}, time.Minute, 10*time.Millisecond, c.want)
-	}
 }
 
 // TestOpenWithoutTheRightTLS: Open does not try for its whole time if the nodes and the client don't agree on TLS. A user

@@ -22,7 +22,7 @@ func (f *fake) releasedSessions() []*locuspb.ReleasedSession {
 func TestOnlyCloseReleasesSessions(t *testing.T) {
 	f := newFake(t, 3)
 	db := f.open()
-	db.driver.releaseTime = time.Minute                                      // however slow the machine is
+	db.closeWait = time.Minute                                               // however slow the machine is
 	w := db.Keyspace("default").BulkWriter(ctx, BulkOptions{MaxInFlight: 1}) // one command for each record
 	for i := range 300 {
 		require.NoError(t, w.Put([]byte{byte(i >> 8), byte(i)}, []byte("v")))

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/authpb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/message"
 )
 
@@ -57,7 +58,7 @@ func call[R any](ctx context.Context, db *DB, repeatable bool, f func(context.Co
 	var first string // the address that a node named as the placement driver's
 	redirects := 0   // redirects since the last pause
 	postponed := make(map[string]bool)
-	var insecure time.Time // since when nodes have given no other answer than a securityError
+	var insecure time.Time // since when nodes have given no other answer than a transport.SecurityError
 	for {
 		addrs := db.nodes.order()
 		if first != "" {
@@ -65,7 +66,7 @@ func call[R any](ctx context.Context, db *DB, repeatable bool, f func(context.Co
 			first = ""
 		}
 		for _, addr := range addrs {
-			if len(addrs) > 1 && !postponed[addr] && db.conns.connectHangs(ctx, addr) {
+			if len(addrs) > 1 && !postponed[addr] && db.conns.ConnectHangs(ctx, addr) {
 				postponed[addr] = true // the next round waits for it, if no other node answers
 				if ctx.Err() == nil || !asked {
 					last, asked = &UnavailableError{Reason: "no connection to " + addr + " in time"}, true
@@ -76,11 +77,11 @@ func call[R any](ctx context.Context, db *DB, repeatable bool, f func(context.Co
 			if err == nil {
 				return r, nil
 			}
-			if !errors.As(err, new(*securityError)) {
+			if !errors.As(err, new(*transport.SecurityError)) {
 				insecure = time.Time{}
 			} else if insecure.IsZero() {
 				insecure = time.Now()
-			} else if db.conns.cluster.Load() == nil && time.Since(insecure) > securityWait {
+			} else if db.conns.ClusterID() == "" && time.Since(insecure) > securityWait {
 				return zero, err
 			}
 			if errors.Is(err, ErrClosed) || !retryable(err) || db.future(err) {
@@ -121,7 +122,7 @@ func callOne[R any](
 	ctx context.Context, db *DB, addr string, repeatable bool, f func(context.Context, service) (R, error),
 ) (R, error) {
 	var zero R
-	p, err := db.conns.connect(ctx, addr)
+	cc, err := db.conns.Connect(ctx, addr)
 	if err != nil {
 		return zero, err
 	}
@@ -131,7 +132,7 @@ func callOne[R any](
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	r, err := f(ctx, serviceOf(p.cc))
+	r, err := f(ctx, serviceOf(cc))
 	if err == nil {
 		return r, nil
 	}
@@ -147,8 +148,8 @@ func callOne[R any](
 
 // unknownOutcome says whether a call that failed with err may have been executed.
 func unknownOutcome(err error) bool {
-	_, transport := status.FromError(err)
-	return errors.As(err, new(*api.DeadlineError)) || errors.As(err, new(*api.RetryError)) || transport
+	_, isStatus := status.FromError(err)
+	return errors.As(err, new(*api.DeadlineError)) || errors.As(err, new(*api.RetryError)) || isStatus
 }
 
 // retryable says whether another node, or the same one later, may succeed where this one failed.
@@ -164,20 +165,20 @@ func retryable(err error) bool {
 		api.CodeClusterMismatch: // the address belongs to a node of another cluster now
 		return true
 	}
-	s, transport := status.FromError(err)
-	return transport && (s.Code() == codes.Unavailable || s.Code() == codes.Unknown || s.Code() == codes.Canceled)
+	s, isStatus := status.FromError(err)
+	return isStatus && (s.Code() == codes.Unavailable || s.Code() == codes.Unknown || s.Code() == codes.Canceled)
 }
 
 // future says whether an error is about a timestamp that is too far ahead of the clocks to wait for it.
 func (db *DB) future(err error) bool {
 	var offset *api.ClockOffsetError
-	return errors.As(err, &offset) && db.driver.future(offset)
+	return errors.As(err, &offset) && db.driver.Future(offset)
 }
 
 // endError is the error of a call whose context ended before any node succeeded. It wraps the context's error and the
 // last error of a node.
 func endError(ctx context.Context, last error) error {
-	why := contextError(ctx)
+	why := transport.ContextError(ctx)
 	if why == nil {
 		return last
 	}

@@ -7,10 +7,10 @@ import (
 	"iter"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/traceparent"
 )
 
 // smallScan is the limit up to which a scan over several ranges first tries to get all its records from one range.
@@ -125,7 +125,7 @@ func (s *scanner) begin(ctx context.Context) (page, error) {
 		return s.ask(ctx).wait(ctx), nil
 	}
 	whole := s.rest
-	tiles := s.ks.db.driver.do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, s.ks.db.o.Timeout)})
+	tiles := s.ks.db.driver.Do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, s.ks.db.o.Timeout)})
 	if tiles.Err != nil {
 		s.ks.invalidateLayout(tiles.Err)
 		return page{}, public(tiles.Err, s.ks)
@@ -150,7 +150,7 @@ func (s *scanner) begin(ctx context.Context) (page, error) {
 
 // fresh returns a timestamp at or above every write to the span that was acknowledged before (rule C2).
 func (db *DB) fresh(ctx context.Context, span keys.Span) (Timestamp, error) {
-	done := db.driver.do(ctx, clientcore.Op{
+	done := db.driver.Do(ctx, clientcore.Op{
 		Fresh: &span, Deadline: budget(ctx, db.o.Timeout), Token: tokenOf(ctx),
 	})
 	return Timestamp(done.Timestamp), done.Err
@@ -159,8 +159,7 @@ func (db *DB) fresh(ctx context.Context, span keys.Span) (Timestamp, error) {
 // pending is a page that was requested.
 type pending struct {
 	db *DB
-	id clientcore.OpID
-	w  *waiter
+	op transport.Pending
 	// err, if not nil, says that the request was not sent.
 	err error
 }
@@ -172,10 +171,9 @@ func (s *scanner) ask(ctx context.Context) *pending {
 	}
 	db := s.ks.db
 	if err := ctx.Err(); err != nil {
-		return &pending{err: contextError(ctx)}
+		return &pending{err: transport.ContextError(ctx)}
 	}
-	w := db.driver.newWaiter()
-	id, err := db.driver.submit(clientcore.Op{
+	op, err := db.driver.Start(ctx, clientcore.Op{
 		Request: &locuspb.Request{
 			Consistency: s.o.consistency,
 			Op: &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{
@@ -183,20 +181,19 @@ func (s *scanner) ask(ctx context.Context) *pending {
 				Reverse: s.o.reverse, Limit: s.left, MaxBytes: s.o.pageBytes, KeysOnly: s.o.keysOnly,
 			}},
 		},
-		Deadline: budget(ctx, db.o.Timeout), Token: tokenOf(ctx), Traceparent: traceparent.From(ctx), Tag: w,
+		Deadline: budget(ctx, db.o.Timeout), Token: tokenOf(ctx),
 	})
 	if err != nil {
-		db.driver.waiters.Put(w)
 		return &pending{err: err}
 	}
-	return &pending{db: db, id: id, w: w}
+	return &pending{db: db, op: op}
 }
 
 func (p *pending) wait(ctx context.Context) page {
 	if p.err != nil {
 		return page{err: p.err}
 	}
-	d := p.db.driver.await(ctx, p.id, p.w)
+	d := p.db.driver.Await(ctx, p.op)
 	return page{resp: d.Response.GetScan(), covered: d.Covered, err: d.Err}
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client/internal/transport"
 )
 
 // TestSilentNodes: nodes that accept a connection and send nothing, like a stopped process, delay a client only
@@ -26,7 +28,7 @@ func TestSilentNodes(t *testing.T) {
 	}
 	begun := time.Now()
 	f.open(func(o *Options) { o.Addrs, o.Timeout = addrs, time.Minute })
-	require.Less(t, time.Since(begun), silent*dialTimeout/2)
+	require.Less(t, time.Since(begun), silent*transport.DialTimeout/2)
 }
 
 // stillConn is a connection to a machine that can lose its power. From then on nothing arrives, not even the end of

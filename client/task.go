@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
@@ -211,7 +212,7 @@ func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 			failure = api.FromProto(found[0].Error)
 		}
 		if retry.Sleep(ctx, pause-time.Since(asked)) != nil {
-			return nil, explained(contextError(ctx))
+			return nil, explained(transport.ContextError(ctx))
 		}
 	}
 }

@@ -2,43 +2,28 @@ package client
 
 import (
 	"context"
-	"errors"
-	"strings"
 
-	"google.golang.org/grpc/metadata"
-
-	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/hlc"
 )
 
-// StaticToken returns a value for Options.Token that always gives the same token.
-func StaticToken(token string) func(context.Context) (string, error) {
-	return func(context.Context) (string, error) { return token, nil }
+type tokenKey struct{}
+
+// Token is a timestamp at or above everything that a DB has read or written. A service passes it on with a message,
+// so that the receiver, which uses another DB, reads nothing older. See DB.Token and WithToken.
+type Token uint64
+
+// WithToken returns a context for operations that have to come after everything that the DB that issued the token had
+// seen. Reads with Eventual ignore it.
+func WithToken(ctx context.Context, t Token) context.Context {
+	return context.WithValue(ctx, tokenKey{}, t)
 }
 
-// withToken adds the user's token to a call, if the options have one.
-func (c *conns) withToken(ctx context.Context) (context.Context, error) {
-	if c.token == nil {
-		return ctx, nil
-	}
-	token, err := c.token(ctx)
-	switch token = strings.TrimSpace(token); {
-	case err != nil && ctx.Err() != nil:
-		return nil, endedBefore(ctx)
-	case err != nil:
-		return nil, &AuthenticationError{Reason: "the client could not get its token: " + err.Error()}
-	case token == "":
-		return nil, &AuthenticationError{Reason: "the client's token is empty"}
-	case strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }):
-		return nil, &AuthenticationError{Reason: "the client's token has a line break or another character that no token has"}
-	}
-	return metadata.AppendToOutgoingContext(ctx, api.AuthorizationKey, api.BearerPrefix+token), nil
+func tokenOf(ctx context.Context) hlc.Timestamp {
+	t, _ := ctx.Value(tokenKey{}).(Token)
+	return hlc.Timestamp(t)
 }
 
-// authenticationError returns the refusal in the error of a gRPC call, or nil. A node sends it only in place of
-// starting a call, so no request of the call was executed.
-func authenticationError(err error) error {
-	if refusal, ok := errors.AsType[*AuthenticationError](api.FromStatus(err)); ok {
-		return refusal
-	}
-	return nil
+// Token returns a point in time at or after everything that this DB has read or written. See WithToken.
+func (db *DB) Token() Token {
+	return Token(db.driver.Token())
 }

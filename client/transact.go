@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/onnode"
@@ -140,7 +141,7 @@ type transaction struct {
 
 func newTransaction(ctx context.Context, db *DB) *transaction {
 	t := &transaction{
-		db: db, procedure: onnode.ProcedureOf(ctx), readOnly: onnode.IsReadOnly(ctx), age: uint64(db.driver.clock()),
+		db: db, procedure: onnode.ProcedureOf(ctx), readOnly: onnode.IsReadOnly(ctx), age: uint64(db.driver.Clock()),
 		commitTime: min(budget(ctx, db.o.Timeout)/10, maxCommitTime),
 	}
 	binary.LittleEndian.PutUint64(t.id[:], rand.Uint64())
@@ -286,10 +287,10 @@ func (t *transaction) pause(ctx context.Context) error {
 		return &DeadlineError{Reason: fmt.Sprintf("Options.Timeout of %s has passed", t.db.o.Timeout)}
 	}
 	if t.queues {
-		return contextError(ctx)
+		return transport.ContextError(ctx)
 	}
 	if retry.Sleep(ctx, rand.N(min(first<<min(t.conflict.Tries, 10), longest))) != nil {
-		return contextError(ctx)
+		return transport.ContextError(ctx)
 	}
 	return nil
 }
@@ -317,7 +318,7 @@ func (t *transaction) giveUp(cause error) error {
 
 // commit sends what the run has read and written. A conflict is an *api.ConflictError.
 func (tx *Tx) commit() (Timestamp, error) {
-	if err := contextError(tx.ctx); err != nil {
+	if err := transport.ContextError(tx.ctx); err != nil {
 		return 0, err
 	}
 	if tx.t.contended() && budget(tx.ctx, unlimited) < tx.t.commitTime {

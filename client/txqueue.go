@@ -214,13 +214,13 @@ func (tx *Tx) reserveSpan(span keys.Span) error {
 			claims = append(claims, claim{key: []byte(key), always: true, shared: !written})
 		}
 	}
-	if tx.db.hints.isQueue(span.Start, tx.db.driver.now()) {
+	if tx.db.hints.isQueue(span.Start, tx.db.driver.Now()) {
 		resp, err := tx.await(claim{key: span.Start, always: true})
 		if err != nil {
 			return err
 		}
 		if resp.GetGet().GetWaitedUs() > 0 {
-			tx.db.hints.markQueue(span.Start, tx.db.driver.now())
+			tx.db.hints.markQueue(span.Start, tx.db.driver.Now())
 		}
 	}
 	slices.SortFunc(claims, func(a, b claim) int { return bytes.Compare(a.key, b.key) })
@@ -255,7 +255,7 @@ func (tx *Tx) noteConflict(key []byte) {
 		}
 		writesIt := func(m *locuspb.Mutation) bool { return s.whole.Contains(m.Key) }
 		if s.span.Contains(key) && slices.ContainsFunc(tx.request.Mutations, writesIt) {
-			tx.db.hints.markQueue(s.whole.Start, tx.db.driver.now())
+			tx.db.hints.markQueue(s.whole.Start, tx.db.driver.Now())
 		}
 	}
 	t.conflict.Tries++

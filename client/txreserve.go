@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 )
 
@@ -18,7 +19,7 @@ const renewEvery = 250 * time.Millisecond
 // reservations renews and releases the reservations of one run. They are only advice, so nobody waits for these
 // requests, and their errors are ignored.
 type reservations struct {
-	driver *driver
+	driver *transport.Driver
 	txn    *locuspb.Txn
 
 	mu      sync.Mutex // taken after Tx.mu, and before the driver's lock
@@ -104,7 +105,7 @@ func (r *reservations) sendAll(action locuspb.ReservationRequest_Action) {
 func (r *reservations) send(action locuspb.ReservationRequest_Action, sorted [][]byte) {
 	var ops []clientcore.Op
 	for len(sorted) > 0 {
-		span, known := r.driver.rangeOf(sorted[0])
+		span, known := r.driver.RangeOf(sorted[0])
 		n := 1
 		for known && n < len(sorted) && span.Contains(sorted[n]) {
 			n++
@@ -117,6 +118,6 @@ func (r *reservations) send(action locuspb.ReservationRequest_Action, sorted [][
 		sorted = sorted[n:]
 	}
 	if len(ops) > 0 {
-		r.driver.submitAll(ops)
+		r.driver.SubmitAll(ops)
 	}
 }

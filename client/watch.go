@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
@@ -103,7 +104,9 @@ type feedCompleter struct {
 	part *clientcore.FeedPart
 }
 
-func (c feedCompleter) complete(d clientcore.Done) {
+var _ transport.Completer = feedCompleter{}
+
+func (c feedCompleter) Complete(d clientcore.Done) {
 	c.w.arrived.Lock()
 	c.w.arrived.answers = append(c.w.arrived.answers, feedAnswer{c.part, d})
 	c.w.arrived.Unlock()
@@ -175,7 +178,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	if err != nil {
 		return err
 	}
-	tiles := db.driver.do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, db.o.Timeout)})
+	tiles := db.driver.Do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, db.o.Timeout)})
 	if tiles.Err != nil {
 		return tiles.Err
 	}
@@ -205,7 +208,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 		select { // the requests end with the time of ctx, and say what they waited for
 		case <-w.wake:
 		case <-w.ctx.Done():
-			return contextError(w.ctx)
+			return transport.ContextError(w.ctx)
 		}
 	}
 }
@@ -215,7 +218,7 @@ func (w *Watcher) firstPosition(ctx context.Context, span keys.Span, o *watchOpt
 	var at Timestamp
 	switch {
 	case len(o.position) > 0:
-		return o.position.of(w.ks.db.conns.clusterID(), span)
+		return o.position.of(w.ks.db.conns.ClusterID(), span)
 	case o.from != nil:
 		at = *o.from
 	case o.existing || o.hold > 0:
@@ -250,7 +253,7 @@ func (w *Watcher) take(a feedAnswer) error {
 		return err
 	}
 	if !waited { // the client's queue is full, or a node of an earlier release leads the range
-		time.AfterFunc(watchPause, func() { feedCompleter{w, a.part}.complete(clientcore.Done{Err: &DeadlineError{}}) })
+		time.AfterFunc(watchPause, func() { feedCompleter{w, a.part}.Complete(clientcore.Done{Err: &DeadlineError{}}) })
 		return nil
 	}
 	feed.Failed(a.part)
@@ -274,10 +277,10 @@ func (w *Watcher) submit(left time.Duration) {
 			ops[i].Deadline = 2 * message.MaxWait // it is repeated then
 		}
 	}
-	ids, errs := db.driver.submitAll(ops)
+	ids, errs := db.driver.SubmitAll(ops)
 	for i, p := range asks {
 		if errs != nil && errs[i] != nil {
-			feedCompleter{w, p}.complete(clientcore.Done{Err: errs[i]})
+			feedCompleter{w, p}.Complete(clientcore.Done{Err: errs[i]})
 			continue
 		}
 		w.mu.underWay[p] = ids[i]
@@ -300,7 +303,7 @@ func (w *Watcher) Changes() iter.Seq2[Change, error] {
 func (w *Watcher) next() (Change, error) {
 	for w.failed == nil {
 		if w.ctx.Err() != nil {
-			return Change{}, contextError(w.ctx)
+			return Change{}, transport.ContextError(w.ctx)
 		}
 		c, markIn, err := w.ready()
 		if err != nil {
@@ -346,7 +349,7 @@ func (w *Watcher) ready() (c Change, markIn time.Duration, err error) {
 	}
 	if err := w.mu.err; err != nil {
 		if w.ctx.Err() != nil { // the requests were canceled
-			return Change{}, 0, contextError(w.ctx)
+			return Change{}, 0, transport.ContextError(w.ctx)
 		}
 		w.ks.invalidateLayout(err)
 		return Change{}, 0, public(err, w.ks)
@@ -397,7 +400,7 @@ func (w *Watcher) Position() Position {
 	defer w.mu.Unlock()
 	f := w.mu.feed.Position()
 	w.mu.taken = f.Oldest()
-	return f.EncodeIn(w.ks.db.conns.clusterID())
+	return f.EncodeIn(w.ks.db.conns.ClusterID())
 }
 
 // needed returns the timestamp from which the caller may want to go on: that of the last position that it has taken, or of the
@@ -424,7 +427,7 @@ func (w *Watcher) end() {
 	held := w.mu.held
 	w.mu.underWay, w.mu.held = nil, nil
 	w.mu.Unlock()
-	w.ks.db.driver.cancel(context.Canceled, ids...)
+	w.ks.db.driver.Cancel(context.Canceled, ids...)
 	held.end()
 }
 

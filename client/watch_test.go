@@ -37,9 +37,8 @@ func emptyPage(op *locuspb.ChangesRequest, to uint64) *locuspb.Response {
 }
 
 func (db *DB) liveOps() int {
-	db.driver.mu.Lock()
-	defer db.driver.mu.Unlock()
-	return db.driver.core.Live()
+	_, live := db.driver.Stats()
+	return live
 }
 
 func awaitWatch(t *testing.T, what string, f func() bool) {

@@ -112,10 +112,7 @@ type RequestID struct {
 // NewRequestID makes an id for a command that is still to be issued.
 func (db *DB) NewRequestID(ctx context.Context) (RequestID, error) {
 	for {
-		var id clientcore.Identity
-		var ok bool
-		db.driver.event(func(core *clientcore.Core, now clientcore.Instant) { id, ok = core.NewIdentity(now) })
-		if ok {
+		if id, ok := db.driver.NewIdentity(); ok {
 			return RequestID{id.Session, id.FirstAttempt}, nil
 		}
 		m, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RoutesResponse, error) {

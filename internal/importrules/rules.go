@@ -184,6 +184,10 @@ var components = []component{
 		because: "programs that call a cluster must not link a node",
 	},
 	{
+		path: "client/internal/transport", knows: with("api", "internal/clientcore", "internal/onnode", "internal/version"),
+		because: "the transport carries what the client's core decides, and knows nothing of the client's API",
+	},
+	{
 		path: "client/otellocus", knows: with("api", "client"), tests: []string{"locustest", "server", "udf"},
 		because: "tracing uses the client's public hook, so that programs that do not trace do not link OpenTelemetry",
 	},

@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/onnode"
@@ -22,11 +24,11 @@ const (
 	maxFrameBytes    = 1 << 20
 )
 
-// A node has pointStreams streams for small requests, one for scans, whose responses are long, and one for change feeds,
+// A node has PointStreams streams for small requests, one for scans, whose responses are long, and one for change feeds,
 // whose requests stay at the node until there is a change.
 const (
-	pointStreams = 2
-	scanStream   = pointStreams
+	PointStreams = 2
+	scanStream   = PointStreams
 	feedStream   = scanStream + 1
 )
 
@@ -57,8 +59,48 @@ type link struct {
 type peer struct {
 	store ids.StoreID
 	addr  string
-	db    *DB
+	d     *Driver
 	links [feedStream + 1]*link // guarded by the driver's lock
+}
+
+// SetNodes records the addresses of stores. The streams to a store's former address stay open until their connection
+// is closed.
+func (d *Driver) SetNodes(nodes []*locuspb.NodeInfo) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, n := range nodes {
+		store := ids.StoreID(n.GetStoreId())
+		if p := d.peers[store]; n.GetAddress() != "" && (p == nil || p.addr != n.Address) {
+			d.peers[store] = &peer{store: store, addr: n.Address, d: d}
+		}
+	}
+}
+
+// enqueue queues a request until the next flush, and returns the id of its link. REQUIRES: d.mu is held.
+func (d *Driver) enqueue(store ids.StoreID, req *locuspb.Request) (uint64, error) {
+	p := d.peers[store]
+	if p == nil {
+		return 0, &api.UnavailableError{Reason: "the address of store " + store.String() + " is not known"}
+	}
+	l, err := p.enqueue(req)
+	if err != nil {
+		return 0, err
+	}
+	if !l.unflushed {
+		l.unflushed = true
+		d.unflushed = append(d.unflushed, l)
+	}
+	return l.id, nil
+}
+
+// flush lets the links send what enqueue has queued. REQUIRES: d.mu is held.
+func (d *Driver) flush() {
+	for i, l := range d.unflushed {
+		l.unflushed = false
+		l.flush()
+		d.unflushed[i] = nil
+	}
+	d.unflushed = d.unflushed[:0]
 }
 
 // enqueue queues a request on one of the node's streams.
@@ -85,14 +127,14 @@ func (p *peer) enqueue(req *locuspb.Request) (*link, error) {
 		}
 		p.links[i] = nil // the stream has ended
 	}
-	return nil, &UnavailableError{Reason: "the connection to " + p.addr + " failed"}
+	return nil, &api.UnavailableError{Reason: "the connection to " + p.addr + " failed"}
 }
 
 // pointStream chooses the stream for a small request: the first one with fewer than fullStream requests, or else the one
 // with the fewest.
 func (p *peer) pointStream() int {
 	best, least := 0, int32(-1)
-	for i := range pointStreams {
+	for i := range PointStreams {
 		n := int32(0)
 		if l := p.links[i]; l != nil {
 			n = l.waiting.Load()
@@ -107,10 +149,11 @@ func (p *peer) pointStream() int {
 	return best
 }
 
-// open starts a stream. It returns nil if the DB is closed.
+// open starts a stream. It returns nil if the client is closed.
 func (p *peer) open(i int) *link {
-	l := &link{id: p.db.lastLink.Add(1), node: p, wake: make(chan struct{}, 1)}
-	if !p.db.spawn(l.run) {
+	p.d.lastLink++
+	l := &link{id: p.d.lastLink, node: p, wake: make(chan struct{}, 1)}
+	if !p.d.o.Conns.o.Spawn(l.run) {
 		return nil
 	}
 	p.links[i] = l
@@ -155,34 +198,35 @@ func (l *link) run(ctx context.Context) {
 	unsent := l.mu.queue
 	l.mu.queue = nil
 	l.mu.Unlock()
-	l.node.db.driver.linkDown(l.id, unsent, err)
+	l.node.d.linkDown(l.id, unsent, err)
 }
 
 func (l *link) serve(ctx context.Context, cancel context.CancelFunc) error {
-	if local := l.node.db.local; local != nil && local.Store == l.node.store {
+	if local := l.node.d.o.Local; local != nil && local.Store == l.node.store {
 		return l.serveLocal(ctx, local)
 	}
-	p, err := l.node.db.conns.connectMember(ctx, l.node.addr)
+	conns := l.node.d.o.Conns
+	p, err := conns.connectMember(ctx, l.node.addr)
 	if err != nil {
 		return err
 	}
 	// Opening the stream waits for the connection until its context ends. The stream needs the same context
 	// afterwards, so it can't have a deadline: a timer cancels it instead.
-	giveUp := time.AfterFunc(dialTimeout, cancel)
+	giveUp := time.AfterFunc(DialTimeout, cancel)
 	s, err := locuspb.NewLocusClient(p.cc).Batch(ctx)
 	if err != nil {
 		return err
 	}
 	giveUp.Stop()
 	received := make(chan error, 1)
-	if !l.node.db.spawn(func(context.Context) {
+	if !conns.o.Spawn(func(context.Context) {
 		received <- l.receive(s)
 		cancel()
 	}) {
 		return ErrClosed
 	}
 	if p.replaced != nil {
-		l.node.db.spawn(func(context.Context) { l.retire(ctx, p, cancel) })
+		conns.o.Spawn(func(context.Context) { l.retire(ctx, p, cancel) })
 	}
 	sendErr := l.send(ctx, s.Send)
 	cancel()
@@ -210,7 +254,7 @@ func (l *link) retire(ctx context.Context, p *path, end context.CancelFunc) {
 // serveLocal passes the requests to the node in this process.
 func (l *link) serveLocal(ctx context.Context, local *onnode.Local) error {
 	deliver := func(resp *locuspb.Response) {
-		l.node.db.driver.delivered(&locuspb.BatchResponse{Clock: local.Clock(), Responses: []*locuspb.Response{resp}})
+		l.node.d.delivered(&locuspb.BatchResponse{Clock: local.Clock(), Responses: []*locuspb.Response{resp}})
 	}
 	return l.send(ctx, func(frame *locuspb.BatchRequest) error {
 		for _, req := range frame.Requests {
@@ -226,7 +270,7 @@ func (l *link) receive(s grpc.BidiStreamingClient[locuspb.BatchRequest, locuspb.
 		if err != nil {
 			return fmt.Errorf("stream to %s: %w", l.node.addr, err)
 		}
-		l.node.db.driver.delivered(m)
+		l.node.d.delivered(m)
 	}
 }
 
@@ -307,4 +351,16 @@ func approxSize(r *locuspb.Request) int {
 		n += x.Changes.SizeVT()
 	}
 	return n
+}
+
+// CheckRequest returns an error for a request that is larger than a node accepts. Sending it would end the stream,
+// and fail all requests that wait for an answer there.
+func CheckRequest(req *locuspb.Request) error {
+	if approxSize(req) <= maxFrameBytes {
+		return nil
+	}
+	if n := proto.Size(req); n > api.MaxRequest {
+		return &api.LimitError{What: "size of a request, with its conditions,", Limit: api.MaxRequest, Got: int64(n)}
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -24,11 +24,11 @@ var errMemberDown = errors.New("the node can't reach it")
 
 // dialTunnel connects to a store through one of the configured addresses. It prefers those that it is connected to, and
 // otherwise takes them in random order, so that an unresponsive one does not fail every attempt.
-func (c *conns) dialTunnel(ctx context.Context, store uint64) (net.Conn, error) {
+func (c *Conns) dialTunnel(ctx context.Context, store uint64) (net.Conn, error) {
 	var connected, others []string
-	established := c.established()
-	for _, i := range rand.Perm(len(c.entries)) {
-		if entry := c.entries[i]; slices.Contains(established, entry) {
+	established := c.Established()
+	for _, i := range rand.Perm(len(c.o.Entries)) {
+		if entry := c.o.Entries[i]; slices.Contains(established, entry) {
 			connected = append(connected, entry)
 		} else {
 			others = append(others, entry)
@@ -49,7 +49,7 @@ func (c *conns) dialTunnel(ctx context.Context, store uint64) (net.Conn, error) 
 }
 
 // tunnelThrough opens a tunnel. As with any dialer, ctx bounds only the opening.
-func (c *conns) tunnelThrough(ctx context.Context, entry string, store uint64) (_ net.Conn, err error) {
+func (c *Conns) tunnelThrough(ctx context.Context, entry string, store uint64) (_ net.Conn, err error) {
 	p, err := c.connectDirectly(ctx, entry)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (c *conns) tunnelThrough(ctx context.Context, entry string, store uint64) (
 		return nil, fmt.Errorf("%w: %s", errMemberDown, first.Failure)
 	}
 	near, far := net.Pipe() // provides the deadlines that TLS and gRPC need
-	if !c.spawn(func(context.Context) { copyTunnel(stream, far) }) {
+	if !c.o.Spawn(func(context.Context) { copyTunnel(stream, far) }) {
 		return nil, ErrClosed
 	}
 	return &bufferedConn{Conn: tunnelConn{near, end}}, nil

@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -33,15 +33,15 @@ const (
 )
 
 // member chooses between the two ways to the node at an advertised address: a direct connection, and a tunnel through
-// one of Options.Addrs (tunnel.go). It uses neither before the node at the other end has identified itself, because on
+// one of the entries (tunnel.go). It uses neither before the node at the other end has identified itself, because on
 // the client's network the address may lead to another node or another cluster.
 type member struct {
-	conns *conns
+	conns *Conns
 	addr  string
 	// nodes are the stores with this address. There are several after a node has lost its data and joined again.
 	nodes atomic.Pointer[[]*locuspb.NodeInfo]
 
-	// conns.mu guards these fields.
+	// Conns.mu guards these fields.
 	path   *path            // nil until a caller needs one
 	tunnel *grpc.ClientConn // nil until it is first tried
 }
@@ -54,8 +54,8 @@ type path struct {
 	replaced chan struct{} // closed when a direct connection replaces this tunnel; nil if the path is direct
 }
 
-// setMembers records which stores the advertised addresses stand for.
-func (c *conns) setMembers(nodes []*locuspb.NodeInfo) {
+// SetMembers records which stores the advertised addresses stand for. Without it, all connections are direct.
+func (c *Conns) SetMembers(nodes []*locuspb.NodeInfo) {
 	byAddr := make(map[string][]*locuspb.NodeInfo)
 	for _, n := range nodes {
 		if n.GetAddress() != "" && n.State != "left" {
@@ -83,16 +83,21 @@ func (c *conns) setMembers(nodes []*locuspb.NodeInfo) {
 	}
 }
 
-// connect returns an established path for calls that any node can serve. A configured address is used as it is,
+// Connect returns an established connection for calls that any node can serve. A configured address is used as it is,
 // whichever node it leads to, so the client can always refresh its list of members. After an error, nothing was sent.
-func (c *conns) connect(ctx context.Context, addr string) (*path, error) {
-	if slices.Contains(c.entries, addr) {
-		return c.connectDirectly(ctx, addr)
+func (c *Conns) Connect(ctx context.Context, addr string) (*grpc.ClientConn, error) {
+	connect := c.connectMember
+	if slices.Contains(c.o.Entries, addr) {
+		connect = c.connectDirectly
 	}
-	return c.connectMember(ctx, addr)
+	p, err := connect(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return p.cc, nil
 }
 
-func (c *conns) connectDirectly(ctx context.Context, addr string) (*path, error) {
+func (c *Conns) connectDirectly(ctx context.Context, addr string) (*path, error) {
 	cc, err := c.get(addr)
 	if err != nil {
 		return nil, err
@@ -101,7 +106,7 @@ func (c *conns) connectDirectly(ctx context.Context, addr string) (*path, error)
 }
 
 // connectMember returns an established path to the member that advertises an address.
-func (c *conns) connectMember(ctx context.Context, addr string) (*path, error) {
+func (c *Conns) connectMember(ctx context.Context, addr string) (*path, error) {
 	c.mu.Lock()
 	m := c.mu.members[addr]
 	if m == nil || ctx.Err() != nil {
@@ -114,7 +119,7 @@ func (c *conns) connectMember(ctx context.Context, addr string) (*path, error) {
 	}
 	p := m.path
 	c.mu.Unlock()
-	if first && !c.spawn(func(ctx context.Context) { m.maintain(ctx, p) }) {
+	if first && !c.o.Spawn(func(ctx context.Context) { m.maintain(ctx, p) }) {
 		p.err = ErrClosed
 		close(p.chosen)
 	}
@@ -165,7 +170,7 @@ func (m *member) setPath(p *path) {
 // race returns the first connection on which the member identifies itself. The direct one has a head start, unless the
 // previous race was won by a tunnel.
 func (m *member) race(ctx context.Context) (cc *grpc.ClientConn, tunneled bool, err error) {
-	ctx, finish := context.WithTimeout(ctx, dialTimeout)
+	ctx, finish := context.WithTimeout(ctx, DialTimeout)
 	defer finish()
 	waiting, stopWaiting := context.WithTimeout(ctx, headStart)
 	defer stopWaiting()
@@ -269,15 +274,15 @@ func (m *member) verify(ctx context.Context, cc *grpc.ClientConn) error {
 	}
 	for _, n := range *m.nodes.Load() {
 		earlierRelease := status.Code(err) == codes.Unimplemented && version.Number(n.Supports) < version.Merges
-		if earlierRelease || err == nil && got.ClusterId == m.conns.clusterID() && got.StoreId == n.StoreId {
+		if earlierRelease || err == nil && got.ClusterId == m.conns.ClusterID() && got.StoreId == n.StoreId {
 			return nil
 		}
 	}
 	if err == nil {
-		return &UnavailableError{Reason: "the address " + m.addr + " leads to another node"}
+		return &api.UnavailableError{Reason: "the address " + m.addr + " leads to another node"}
 	}
 	if err = api.FromStatus(err); api.CodeOf(err) == api.CodeClusterMismatch {
 		return err
 	}
-	return &UnavailableError{Reason: "the node at " + m.addr + " does not identify itself: " + err.Error()}
+	return &api.UnavailableError{Reason: "the node at " + m.addr + " does not identify itself: " + err.Error()}
 }
