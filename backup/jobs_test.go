@@ -84,7 +84,7 @@ func restorePaused(t *testing.T, db *client.DB, r *Repository, o RestoreOptions,
 	return done
 }
 
-func TestO10JobsAreRestoredPaused(t *testing.T) {
+func TestO16JobsAreRestoredPaused(t *testing.T) {
 	t.Parallel()
 	_, r := backupWithJobs(t)
 	db, ctx := jobCluster(t), t.Context()

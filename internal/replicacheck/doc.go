@@ -7,6 +7,10 @@
 //	                                                  | no                 (damage/)
 //	                                              unchecked
 //
+// Leaseholders check their ranges periodically; docs/operations/replica-checks.md describes this for operators. A
+// damaged replica stops serving (rule O12, package raftstore), and the placement driver replaces it (rules O13 to O15,
+// package placement).
+//
 // # What it guarantees
 //
 // A range is called equal only if every voter has answered (rule O10). A replica is called damaged only if it differs from

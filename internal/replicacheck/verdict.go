@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -18,6 +19,15 @@ type verdict struct {
 }
 
 // judge compares the answers of all voters of a range.
+//
+// Rule O10: An incomplete check never passes.
+// A range is reported as equal only if every voter returns the same digest. An inconclusive check is repeated, and does
+// not reset the age of the last result. A replica is marked as damaged only if it differs from a majority at two
+// timestamps. A marked replica does not count towards that majority.
+//
+// Without it: a replica that always times out is corrupt for months while the dashboard shows no problem.
+//
+// Tests: TestO10UncheckedIsNeverAPass, TestVerdicts, TestADifferenceNeedsTwoTimestamps; in server, TestO10ANodeIsDown.
 func judge(answers []answer) verdict {
 	votes := make(map[uint64]int)
 	var format uint32
@@ -56,6 +66,7 @@ func judge(answers []answer) verdict {
 	case len(failures) > 0: // rule O10
 		return verdict{reason: "no digest from " + strings.Join(failures, "; ")}
 	}
+	invariant.Check(votes[leading] == len(answers), "O10: %d of %d voters have the digest of an equal range", votes[leading], len(answers))
 	return verdict{result: locuspb.CheckResult_CHECK_RESULT_EQUAL}
 }
 

@@ -126,7 +126,7 @@ func (t *teller) audit() {
 	})
 }
 
-// recordsOf returns the records of a page, and the key of the last. Each key must appear once and in order (P8).
+// recordsOf returns the records of a page, and the key of the last. Each key must appear once and in order.
 func recordsOf(batches [][]byte, reverse bool) (records map[string]snapshotRead, last []byte, err error) {
 	records = make(map[string]snapshotRead)
 	for _, batch := range batches {

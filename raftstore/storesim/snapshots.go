@@ -219,7 +219,7 @@ func (cl *Client) scanFrom(t hlc.Timestamp, from []byte, seen map[string]snapsho
 	})
 }
 
-// collect reads the records of one answer. Each key must appear once and in order (P8).
+// collect reads the records of one answer. Each key must appear once and in order.
 func (cl *Client) collect(s *locuspb.ScanResponse, t hlc.Timestamp, from []byte, seen map[string]snapshotRead) (last []byte, err error) {
 	for _, batch := range s.GetBatches() {
 		r := packed.NewReader(batch)

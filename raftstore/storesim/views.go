@@ -85,7 +85,7 @@ func (cl *Client) checkView(v raftstore.View, d *topology.Descriptor) error {
 	return nil
 }
 
-// viewReader collects the records that a view shows in a span. Each key must appear once and in order (P8).
+// viewReader collects the records that a view shows in a span. Each key must appear once and in order.
 type viewReader struct {
 	span keys.Span
 	last []byte

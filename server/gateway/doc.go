@@ -10,7 +10,7 @@
 //
 // A map function has no accumulators: its outputs are passed on page by page (stream.go).
 //
-// Guarantees: every key of the span is visited exactly once at the timestamp (promise P8). A part of a segment is
+// Guarantees: every key of the span is visited exactly once at the timestamp. A part of a segment is
 // done completely or not at all: its accumulator, or its page of outputs, is used only if the whole answer arrived.
 // After a split, a move or a change of leader only the interrupted part is tiled again and repeated. A gateway that
 // resumes a run from a continuation does not repeat the parts that the continuation lists as done. A part of the span

@@ -142,7 +142,7 @@ func accumulators(parts []*segment) [][]byte {
 	return accs
 }
 
-// complete checks that the segments are done and tile the span (promise P8). Invariant: it never fails. Without the
+// complete checks that the segments are done and tile the span. Invariant: it never fails. Without the
 // check, a violation would give a wrong result that nobody notices.
 func (r *run) complete() error {
 	at := r.span.Start

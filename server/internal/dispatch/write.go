@@ -102,5 +102,5 @@ func (d *Dispatcher) ownKey(key []byte) bool {
 }
 
 // errNoSession refuses a command without a session. If its answer were lost, the sender would repeat it, and without
-// a session number it would take effect twice (rule I7, promise P4).
+// a session number it would take effect twice (rule I7).
 var errNoSession = &api.InvalidArgumentError{Reason: "a command that writes needs a session"}

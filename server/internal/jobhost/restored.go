@@ -38,7 +38,7 @@ func wantedVersion(req *locuspb.CreateJobRequest) uint32 {
 // Without it: a billing schedule runs on a trial copy between its creation and its pause. Or a trigger that was defined
 // with --existing handles every restored order a second time.
 //
-// Tests: in backup, TestO10JobsAreRestoredPaused, TestJobsOfReplacedAndRenamedKeyspaces.
+// Tests: in backup, TestO16JobsAreRestoredPaused, TestJobsOfReplacedAndRenamedKeyspaces.
 func pauseRestored(j *locuspb.Job) {
 	j.Wanted, j.State = locuspb.JobState_JOB_STATE_PAUSED, locuspb.JobState_JOB_STATE_PAUSED
 	if api.ReadsChanges(j.Work) {
