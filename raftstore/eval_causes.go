@@ -16,8 +16,8 @@ import (
 )
 
 // An entry with writes of triggers or messages says so in the range's record storefmt.SuffixCauses, which gets the entry's sequence
-// like the writes. So whoever reads a change can tell which trigger has made it, and how many calls led to it. Without that a
-// trigger that stamps each changed record would run for ever (rule Y6).
+// like the writes. So whoever reads a change can tell which trigger has made it, and how many calls led to it.
+// Triggers need that to end loops (rule Y6).
 
 // addCaused is add for the writes of a call that the range has begun by itself.
 func (b *batch) addCaused(writes []entry.DataWrite, c jobeval.Cause) {

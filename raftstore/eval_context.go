@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -35,8 +36,17 @@ func (e jobEval) logged() hlc.Timestamp { return e.b.view.logged }
 // forceEntry makes the batch propose an entry even if it writes nothing, which puts its timestamp in the log.
 func (e jobEval) forceEntry() { e.b.closing = true }
 
-// dueNow returns a record that a command was made for, if it is still the same and belongs to this range; otherwise nil
-// (rule R8).
+// dueNow returns a record that a command was made for, if it is still the same and belongs to this range; otherwise
+// nil.
+//
+// Rule R8: Revisions only increase.
+// Every write that changes a task, a receipt or a job's progress increments the record's revision, and so does every
+// write that may change when a window is due. When records are joined, the result gets their highest revision plus one.
+// A command that acts on a record specifies the expected revision, and does nothing if it differs.
+//
+// Without it: both the old and the new leaseholder run the same task.
+//
+// Tests: TestR8ATaskThatIsStartedTwiceRunsOnce, TestR8AnOldStepDoesNothing, TestR8JoinedProgressHasANewRevision.
 func (e jobEval) dueNow(d *dueRecord) *keyrecord.Record {
 	rec, err := d.load(e.b.view, e.Span)
 	e.Fail(err)
@@ -159,6 +169,9 @@ func (b jobBatch) CloseIfUnchanged(span keys.Span, since hlc.Timestamp) bool {
 	}
 	if len(b.q.locks.ExclusiveIn(span)) > 0 {
 		return false // the end of a lock may bring a change below this entry (rule T13)
+	}
+	if len(b.entry.Data) > 0 {
+		invariant.Fail("Y5: range %s: a frontier passes the %d writes of its own entry", b.q.r.id, len(b.entry.Data))
 	}
 	b.entry.Closed = b.entry.TS
 	return true

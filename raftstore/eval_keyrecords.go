@@ -6,6 +6,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
@@ -63,8 +64,16 @@ func (b *batch) addRecord(w entry.RecordWrite) {
 // maxCutBytes bounds the records that the entry of a split contains. A split that needs more is tried again later.
 const maxCutBytes = 2 << 20
 
-// cutRecords divides the key records with pieces on both sides of a split key, within the split's entry (rule R7).
-// Otherwise a job that is done up to q in [a, z) would begin anew in [m, q) after a split at m.
+// cutRecords divides the key records that cross a split key, within the split's entry.
+//
+// Rule R7: The leaseholder divides key records at a split.
+// If a key record has pieces on both sides of the split key, the split entry writes both halves with the same revision.
+// If this would take more than 2 MiB, the split is rejected and retried later.
+//
+// Without it: a job on [a, z) has reached q when the range is split at m. The new range finds no progress and processes
+// [m, q) again.
+//
+// Tests: TestR7ASplitCutsProgress.
 func (b *batch) cutRecords(at []byte) error {
 	left := keys.Span{Start: b.desc.Span.Start, End: at}
 	size := 0
@@ -79,6 +88,8 @@ func (b *batch) cutRecords(at []byte) error {
 				cutErr = err
 				return false
 			}
+			invariant.Check(!l.Crosses(at) && !left.Contains(o.Key) && l.Revision == o.Revision,
+				"R7: range %s: a split at %q divides a record into %+v and %+v", b.q.r.id, at, l, o)
 			b.setRecord(l)
 			b.setRecord(o)
 			size += len(l.EncodeValue()) + len(o.EncodeValue())

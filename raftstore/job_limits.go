@@ -11,8 +11,17 @@ import (
 
 func holds(k keyrecord.Kind) bool { return k == keyrecord.Task || k == keyrecord.Outbox }
 
-// roomFor returns an error if the range has no room for another task or message. Calls that the range runs by itself have
-// twice as much as clients: if two full ranges send to each other, one of them must be able to take a message.
+// roomFor returns an error if the range has no room for another task or message. own is true for the calls of tasks and
+// messages.
+//
+// Rule Q4: Internal calls have more queue space than clients.
+// A range accepts up to Options.MaxHeldBytes (256 MiB) of tasks and messages from clients, and up to twice that from
+// calls that it runs itself. A job counts as a client, and waits for space.
+//
+// Without it: two full ranges send messages to each other and deadlock, because neither can accept the message that
+// would free space.
+//
+// Tests: TestQ4OwnCallsHaveRoomWhenClientsHaveNone, TestQ4ASplitMakesRoom, TestQ4AJobWaitsForRoom.
 func (r *Replica) roomFor(own bool) error {
 	limit := r.store.opts.MaxHeldBytes
 	if own {

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -25,9 +26,6 @@ import (
 //	range of a: [effects, outbox 7] -- Deliver(7) --> range of b: [effects of the call, receipt 7]
 //	range of a: [outbox 7 removed]  <-- done -------- range of b
 //	range of a: "gone as of T" <-- Settle(7), later -- range of b, which then removes receipt 7
-//
-// Messages from one key to another are delivered in the order in which they were sent: several in one Deliver, and the
-// next ones when it is answered (rule Q2).
 
 const (
 	// lateAfter is how old a Deliver may be. A receipt stays for longer than any Deliver may still arrive (rule R10).
@@ -183,6 +181,15 @@ func (s *Store) deliverNext(r *Replica, from, to []byte, ended func(ok bool)) {
 }
 
 // undelivered returns the next messages from one key to another.
+//
+// Rule Q2: Messages from one key to another are delivered in order.
+// Each delivery starts with the oldest message that is not known to be delivered, and the next one is sent when it is
+// answered. The target runs the messages for which it has no receipt.
+//
+// Without it: a function sends a put and then a delete of an index entry. The messages are reordered, leaving a
+// dangling entry.
+//
+// Tests: TestQ2MessagesKeepTheirOrder.
 func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) {
 	v, err := r.acquireView(r.snapshot().desc.Epoch.Bounds, 0)
 	if err != nil {
@@ -201,6 +208,9 @@ func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) 
 			return false
 		}
 		if bytes.Equal(m.Key, to) {
+			if n := len(out.Messages); n > 0 && bytes.Compare(out.Messages[n-1].Id, m.Id) >= 0 {
+				invariant.Fail("Q2: range %s: message %x is delivered after %x", r.id, m.Id, out.Messages[n-1].Id)
+			}
 			out.Messages, size = append(out.Messages, m), size+len(rec.Body)
 		}
 		return len(out.Messages) < maxDelivered && size < maxDeliveredBytes
@@ -232,8 +242,17 @@ func (e jobEval) delivered(from []byte, ids [][]byte, partsLeft []uint32) error 
 	return nil
 }
 
-// receive evaluates a Deliver: it runs the calls that have not run here yet, in order, and writes their receipts. It ends
-// early if a call can't run at present.
+// receive evaluates a Deliver: it runs the calls that have not run here yet, in order, and writes their receipts. It
+// ends early if a call can't run at present.
+//
+// Rule R10: Late duplicates of a message are rejected.
+// A delivery carries the applied timestamp at which the sender's range still contained the message. The target rejects
+// the delivery if its own entry is more than a minute later. It deletes a receipt only in an entry that is more than a
+// minute after a timestamp at which the sender no longer had the message.
+//
+// Without it: a duplicate arrives two hours late, finds no receipt, and runs the call again.
+//
+// Tests: TestR10LateDuplicates; simulation.
 func (e jobEval) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
 	answer := &locuspb.DeliverResponse{}
 	resp := &locuspb.Response{Result: &locuspb.Response_Deliver{Deliver: answer}}
@@ -276,6 +295,7 @@ func (e jobEval) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) (_ *k
 	}
 	receipt := &keyrecord.Record{Kind: keyrecord.Receipt, Key: d.Key, ID: m.Id, Due: e.TS.Add(settleAfter), Revision: 1, Body: d.From}
 	if left > 0 {
+		invariant.Check(left < len(m.Parts), "V1: none of the %d parts of message %x was merged", left, m.Id)
 		receipt.Pieces = []keyrecord.Piece{{Span: keys.KeySpan(d.Key), Data: binary.AppendUvarint(nil, uint64(left))}}
 	}
 	e.SetRecord(receipt)
@@ -323,8 +343,15 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	return nil
 }
 
-// adopt makes a task of a message whose call has failed, so that its sender is done, and later messages don't wait for
-// it (rule Q3). A missing function is no attempt.
+// adopt makes a task of a message whose call has failed. A missing function does not count as an attempt.
+//
+// Rule Q3: The target handles a failed message.
+// If the function fails, the target commits the receipt together with a task that retries the call. The sender treats
+// the message as delivered, and later messages do not wait for the task.
+//
+// Without it: one broken function fills the outboxes of all its senders.
+//
+// Tests: TestQ3AnErrorIsTheTargets.
 func (e jobEval) adopt(key []byte, m *locuspb.Message, err error, missing bool) {
 	task := &locuspb.Task{
 		Function: m.Function, Argument: m.Argument, Codec: m.Codec, Depth: m.Depth, Created: uint64(e.TS), Attempts: 1, Error: jobeval.ShortError(err),
@@ -368,7 +395,15 @@ func (s *Store) settle(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 	})
 }
 
-// settleMessage answers a Settle. The answer waits until all that the evaluation has seen is applied (rule R9).
+// settleMessage answers a Settle, which asks whether the sender still has a message.
+//
+// Rule R9: Queries about a message's status are linearizable.
+// The response is sent only after everything that its evaluation observed has been applied.
+//
+// Without it: the entry that removes a delivered message is still in flight when the sender reports the message as
+// gone, so the target deletes its receipt. The entry is lost, and the next leaseholder delivers the message again.
+//
+// Tests: TestR9SettleWaitsForWhatItHasSeen, TestR9AReceiptOutlivesALostEntry.
 func (e jobEval) settleMessage(q *locuspb.SettleRequest) (*locuspb.Response, error) {
 	rec, err := e.Record(keyrecord.Outbox, q.Key, q.Id)
 	if err != nil {

@@ -145,9 +145,18 @@ func (r *Replica) messages(seq ids.Seq, span keys.Span, f func(*keyrecord.Record
 	return nil
 }
 
-// undeliveredParts returns the highest timestamp up to which the puts of a job's steps in a span, as of a sequence, have all
-// reached their windows; hlc.Max if no part is on its way. Otherwise a window would be closed before its last part arrives (rule
-// V2). Newer messages count, too: one may have the parts that were left of a message that is gone.
+// undeliveredParts returns the highest timestamp up to which the puts of a job's steps in a span, as of a sequence,
+// have all reached their windows; hlc.Max if no part is on its way. Newer messages count, too: one may have the parts
+// that were left of a message that is gone.
+//
+// Rule V2: An undelivered part holds back its range's watermark.
+// A range's watermark is just below its oldest unread change (server/internal/jobhost/continuous_range.go: addUnread).
+// While a step has an undelivered part, the watermark cannot exceed the frontier from before that step.
+//
+// Without it: a window is closed while its last part is in flight.
+//
+// Tests: TestV2PartsThatAreLeftHoldTheWatermarkBack, TestV2AnUndeliveredPartHoldsTheWatermarkBack,
+// TestTheOutboxHasMessagesFromBeforeItsBeginning; simulation.
 func (r *Replica) undeliveredParts(seq ids.Seq, job []byte, span keys.Span) (hlc.Timestamp, error) {
 	after := hlc.Max
 	note := func(m waitingMessage) {

@@ -15,14 +15,28 @@ import (
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
-// Every replica keeps the versions that the triggers and window jobs of its range have yet to read (rule Y4). It knows their
-// frontiers from its own progress records, so this needs no other node, and works while the range has no quorum.
-
 // surveysPerWindow is how often the frontiers are read within the retention window. A change that the last survey has not seen
 // is so young that the window keeps it.
 const surveysPerWindow = 20
 
-// surveyFrontiersDue reads the frontiers if it is time for that, or if garbage collection waits for them after a restart.
+// surveyFrontiersDue reads the frontiers if it is time for that, or if garbage collection waits for them after a
+// restart.
+//
+// Rule Y4: Every replica retains unread changes.
+// Each store reads the frontiers in its progress records 20 times per retention window, and retains newer versions for
+// up to Options.UnreadKept (an hour). This needs no other node, so it works while the range has no quorum. A frontier
+// acts as a hold (rule C9) for its own range, and does not restrict the moves of other ranges. A leaseholder that was
+// created from a snapshot reads older changes from another replica (server/internal/jobhost/continuous_range.go:
+// elsewhere).
+//
+// If no replica has the next changes, the job pauses and reports the gap. It skips the gap only if the latest Resume
+// asks for that (server/events/follower.go: read).
+//
+// Without it: a range loses its quorum for 20 minutes while its trigger is 50 ms behind. The retention window moves on,
+// and the first of two overwrites is lost.
+//
+// Tests: TestY4EveryReplicaKeepsUnreadChanges, TestY4UnreadChangesConcernTheirOwnRange,
+// TestY4AYoungLeaseholderReadsElsewhere, TestY4AGapPausesATrigger.
 func (s *Store) surveyFrontiersDue() {
 	every := max(1, int32(s.opts.Retention/surveysPerWindow/s.opts.TickInterval/housekeepingTicks))
 	resume := s.restart.mayResume()
@@ -126,8 +140,8 @@ func (s *Store) frontiers(span keys.Span) (out []keyFrontier, failed error) {
 	return out, cmp.Or(err, failed)
 }
 
-// keepsFor reports whether history is to be kept for a job with a frontier. It is not if the job is at rest, or has lost changes
-// already. A frontier below floor may be one that was at rest until a moment ago.
+// keepsFor reports whether history is to be kept for a job with a frontier. It is not if the job is at rest (rule Y5), or has
+// lost changes already. A frontier below floor may be one that was at rest until a moment ago.
 func (r *Replica) keepsFor(span keys.Span, done, floor hlc.Timestamp) (bool, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -168,8 +168,8 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	return out, nil
 }
 
-// Forget removes a job's progress from a range, after the last deadline of its grants. Otherwise a step that is late
-// would find no progress, and begin again (rule R13). The result is the part of span that lies in the range.
+// Forget removes a job's progress from a range, unless the last deadline of its grants has yet to pass (rule R13). The
+// result is the part of span that lies in the range.
 func (s *Store) Forget(id ids.RangeID, job []byte, span keys.Span, deadline hlc.Timestamp, done func(keys.Span, error)) {
 	r := s.replica(id)
 	if r == nil || s.stopped() {

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -122,6 +123,9 @@ func (s *Store) againAfter(err error) hlc.Timestamp {
 // forget deletes a record whose time has ended.
 func (e jobEval) forget(d dueRecord) error {
 	if rec := e.dueNow(&d); rec != nil && rec.Due <= e.TS {
+		if rec.Kind == keyrecord.Receipt && rec.Revision == 1 {
+			invariant.Fail("R10: the receipt of message %x is deleted before its sender has reported it as gone", rec.ID)
+		}
 		e.DropRecord(rec)
 	}
 	return e.Failure()
@@ -136,6 +140,9 @@ func (e jobEval) endTask(run *taskRun, resp *locuspb.Response, out jobeval.Effec
 	rec := e.dueNow(&run.dueRecord)
 	if e.Failure() != nil {
 		return e.Failure()
+	}
+	if rec == nil {
+		invariant.Fail("R8: task %x has run, but is not at revision %d", run.id, run.revision)
 	}
 	task := proto.CloneOf(run.task)
 	result := resp.GetCall().GetResult()

@@ -10,14 +10,14 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
-// A request for a task that has not run yet may park at the leaseholder (rule Q5). It is woken when an entry changes the
-// task, when its time is over, and whenever this replica might not hear of such an entry any more. A request that is woken
-// is an ordinary linearizable read, so waking too often does no harm. Parked requests don't keep a range from quiescing.
+// A request for a task that has not run yet may park at the leaseholder (rule Q5). A request that is woken is an
+// ordinary linearizable read, so waking too often does no harm. Parked requests don't keep a range from quiescing.
 
 const (
 	// maxTaskWaiters bounds the requests that are parked in a store. Further ones are answered at once.
@@ -87,12 +87,23 @@ func (t *taskWaiters) take(prefix string, due func(*taskWaiter) bool) (out []*ta
 	for _, w := range out {
 		ordered.AsMap(&t.parked).Delete(w.place)
 	}
-	t.count.Add(-int32(len(out)))
+	if count, parked := t.count.Add(-int32(len(out))), ordered.AsMap(&t.parked).Len(); int(count) != parked {
+		invariant.Fail("Q5: %d requests are parked, but %d are counted", parked, count)
+	}
 	return out
 }
 
-// awaitTask answers a GET that may wait. It parks the request before it reads the task: otherwise an entry that is applied
-// in between would wake nobody.
+// awaitTask answers a GET that may wait.
+//
+// Rule Q5: A request that waits for a task always returns.
+// The leaseholder registers the waiting request before it reads the task. It responds when an entry changes the task,
+// or after at most 30 seconds. It also responds if it loses leadership, the range splits, the store stops, or it has
+// not heard from a majority of the range's stores for three seconds (tickWaiters).
+//
+// Without it: the task runs between the read and the registration, and the wakeup is lost. Or a quiesced leader is
+// partitioned and never steps down, so its waiters never learn that its successor ran the task.
+//
+// Tests: TestQ5WaitersHaveNoDeadEnds, TestQ5AQuiescedLeaderThatIsCutOff.
 func (r *Replica) awaitTask(req *locuspb.Request, reply func(*locuspb.Response)) {
 	s := r.store
 	w := &taskWaiter{r: r, req: req, reply: reply, until: s.opts.Monotonic() + waitOf(req)}

@@ -11,10 +11,11 @@
 // # Guarantees
 //
 // Nodes take steps under a grant, which ends at the deadline in the record. So a job that is paused or canceled stands
-// still everywhere once its record says so: either all nodes have confirmed it, or the deadline has passed (rule R12,
-// docs/internals/invariants). The progress in the ranges is removed only after the last deadline (R13), and counted before (J3).
+// still everywhere once its record says so: either all nodes have confirmed it, or the deadline has passed (rule R12).
+// The progress in the ranges is removed only after the last deadline (rule R13), and counted before (rule J3).
 //
-// The package never touches data, and does not know how a step works: package raftstore does (step.go).
+// The package never touches data, and does not know how a step works. Package raftstore/internal/jobeval does, and its
+// comment describes the whole protocol.
 //
 // Start reading at coordinator.go.
 package jobs

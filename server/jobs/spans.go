@@ -59,6 +59,15 @@ type Total struct {
 
 // Sum adds up the parts that follow each other from the beginning of a span. Nodes answer at different moments, so that
 // parts may overlap after a split, merge or move. Each key counts once, because all parts were read at one timestamp.
+//
+// Rule V3: A job's watermark requires reports for its whole span.
+// The job's watermark is the minimum of range watermarks that were read at one timestamp and cover the span without
+// gaps. It stays valid forever and can be recomputed, so it is not stored. A node polls the ranges when one of its
+// windows is due, unless the job is paused (server/internal/jobhost/continuous_service.go: SurveyWindows).
+//
+// Without it: half of a newly split range has not reported yet, and is treated as finished.
+//
+// Tests: TestV3AWatermarkNeedsTheWholeSpan, TestV3TheWatermarkNeverFalls, TestV3Surveys.
 func Sum(parts []*locuspb.JobPart, span keys.Span) Total {
 	t := Total{Rest: span, Frontier: hlc.Max, Begun: true}
 	for !t.Rest.Empty() {

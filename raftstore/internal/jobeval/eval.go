@@ -124,6 +124,14 @@ func (f Effects) Size(from []byte) (size int) {
 }
 
 // Cause says why a key was written. The zero value is that of a client's command.
+//
+// Rule Y6: A change records its cause.
+// For each key written by a trigger, task or message, the entry records the job and the length of the chain of calls
+// that led to it. A trigger skips its own writes unless it is Recursive. The 17th call in a chain becomes a dead task.
+//
+// Without it: a trigger that updates each changed record loops forever.
+//
+// Tests: TestY6ChainsEnd, TestTriggerLoopsEnd; simulation.
 type Cause struct {
 	Job   string // the trigger whose function has written the key
 	Depth uint32 // the number of calls that led to it, by triggers and messages

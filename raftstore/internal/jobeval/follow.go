@@ -7,17 +7,13 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
-// Triggers and window jobs follow the changes of a span. In each range their progress is a frontier. The leaseholder's node
-// reads pages above it, and takes steps. A step is one entry with the effects of some changes and the frontier behind them
-// (rule Y1), so each change takes effect exactly once, and those of a key in order:
-//
-//	progress: revision 7, done to 100  ->  one entry: effects of a at 101 and b at 103; progress: revision 8, done to 103
-
-// Follow is one step of a trigger or a window job in one range.
+// Follow is one step of a trigger or a window job in one range. Such a job follows the changes of a span, and its
+// progress in each range is a frontier. The leaseholder's node reads pages above the frontier, and takes steps.
 type Follow struct {
 	// Job, Span and Deadline are as in Step.
 	Job      []byte
@@ -75,6 +71,21 @@ type Followed struct {
 }
 
 // Follow evaluates a step of a trigger or a window job. If attempt is not nil, it replaces the step's only call.
+//
+// Rule Y1: A step is one entry and is conditional on the progress.
+// A trigger's step processes the changes of a page in order, up to 2 ms, 1,000 changes or 256 KiB of writes. A step's
+// effects, its messages and the new frontier form one entry. The step specifies the revision and the span of the
+// progress that it expects, and does nothing if either differs. The span is needed because a split keeps the revision
+// (rule R7). Each change therefore takes effect exactly once, and in order for each key:
+//
+//	progress: revision 7, done to 100  ->  one entry: effects of a@101 and b@103; progress: revision 8, done to 103
+//
+// If the frontier would exceed 512 KiB, checkFrontier rejects the step and the job pauses.
+//
+// Without it: the response to a step is lost, and the next leaseholder repeats it. Or a step that was prepared before a
+// split processes keys that belong to another range.
+//
+// Tests: TestY1AStepIsTakenOnce, TestY1ASplitOutdatesAStep, TestAFrontierThatIsTooLargeIsRefused; simulation.
 func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 	p, err := e.progressFor(f.Job, f.Span, f.Deadline)
 	if err != nil {
@@ -101,8 +112,12 @@ func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 		return out, err
 	}
 	if f.Calls != nil {
+		size := e.Size()
 		if out, counts = e.trigger(f.Job, f.Calls, attempt); e.Failure() != nil {
 			return out, e.Failure()
+		}
+		if passed := out.Taken > f.Calls.Taken && out.Err != ErrLocked; !passed && e.Size() != size {
+			invariant.Fail("Y1: a step of trigger %q has written, but its frontier stays (error: %v)", f.Job, out.Err)
 		}
 		if out.Err == ErrLocked {
 			return out, ErrLocked
@@ -141,9 +156,19 @@ func checkFrontier(f frontier.Frontier) error {
 	return nil
 }
 
-// advanceIdle raises a frontier to the entry's own timestamp, if the range has no change above it. It reports whether it did. A
-// frontier at the range's newest entry needs no history and no further entry, however old it gets (rule Y5). So the entry
-// closes its own timestamp: otherwise closeWhenIdle would add another. REQUIRES: the entry writes no data.
+// advanceIdle raises a frontier to the entry's own timestamp, if the range has no change above it. It reports whether
+// it did. REQUIRES: the entry writes no data.
+//
+// Rule Y5: All jobs of an idle range become idle together.
+// A job that has had no work for a quarter of the retention window saves its frontier. That entry closes its own
+// timestamp, and also advances to it every frontier in the range that has no unread write. A frontier at the range's
+// last entry needs no history and no further entries, however old it is.
+//
+// Without it: two triggers keep invalidating each other's frontiers, or the entry that closes an idle range's timestamp
+// does (rule C5), so idle ranges never stop writing. Or the first change after an idle day finds its trigger too far
+// behind. Or a put between the empty page and the step is never processed.
+//
+// Tests: TestY5AnIdleRangeComesToRest, TestY5ARestPassesNoChange.
 func (e Eval) advanceIdle(p *progress) bool {
 	f := p.frontier()
 	if f == nil || f.Resolved() == 0 || !e.CloseIfUnchanged(f.Span(), f.Resolved()) {
@@ -153,8 +178,7 @@ func (e Eval) advanceIdle(p *progress) bool {
 	return true
 }
 
-// advanceIdleJobs applies advanceIdle to the range's other jobs in the same entry. With separate entries, each job would
-// keep outdating the frontiers of the others.
+// advanceIdleJobs applies advanceIdle to the range's other jobs in the same entry (rule Y5).
 func (e Eval) advanceIdleJobs(job []byte) error {
 	var others []*progress
 	var failed error
@@ -192,7 +216,16 @@ func (p *progress) frontier() (f frontier.Frontier) {
 	return f
 }
 
-// begin begins at a timestamp in the pieces that have none, or in all.
+// begin sets the frontier to a timestamp in the pieces that have none, or in all.
+//
+// Rule Y2: A job starts at an entry in each range.
+// The first step in a range only records its own entry's timestamp as the frontier, after waiting for transactions that
+// have locked keys in the span. CreateTrigger and CreateWindow return once these records cover the whole span.
+//
+// Without it: one timestamp is chosen for all ranges, and a range with a slow clock commits a later write below it, as
+// in rule W2.
+//
+// Tests: TestY2AJobBeginsAtItsOwnEntry, TestY2ExistingRecordsSurviveASplit, TestY2ABeginningWaitsForLocks.
 func (p *progress) begin(at hlc.Timestamp, existing, all bool) {
 	for i := range p.pieces {
 		if piece := &p.pieces[i]; piece.Done == 0 || all {

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
@@ -171,13 +172,22 @@ func (p *progress) public() Progress {
 
 // saveProgress writes a job's progress with the entry, as one record.
 func (e Eval) saveProgress(p *progress) {
+	var before, after Progress
+	before.count(p.pieces)
 	p.compact()
+	after.count(p.pieces)
+	if before.Visited != after.Visited || before.Changed != after.Changed || before.Skipped != after.Skipped || before.Late != after.Late {
+		invariant.Fail("J3: joining the pieces of job %q has changed its counts from %+v to %+v", p.job, before, after)
+	}
 	p.revision++
 	r := &keyrecord.Record{Kind: keyrecord.Progress, Key: p.pieces[0].span.Start, ID: p.job, Revision: p.revision}
 	for i := range p.pieces {
 		r.Pieces = append(r.Pieces, keyrecord.Piece{Span: p.pieces[i].span, Data: p.pieces[i].Encode()})
 	}
 	for _, old := range p.stale {
+		if old.Revision >= r.Revision {
+			invariant.Fail("R8: revision %d of the progress of job %q replaces revision %d", r.Revision, p.job, old.Revision)
+		}
 		if !bytes.Equal(old.Key, r.Key) {
 			e.DropRecord(old)
 		}
@@ -217,6 +227,17 @@ func reasonOf(err error) string {
 }
 
 // ReadProgress returns a job's progress in a part of its span that lies in one range. It does not set Undelivered.
+//
+// Rule J3: Counts are stored with the progress.
+// After a split, the counts stay with the left range. The counts of all ranges are read at one timestamp, before the
+// progress is deleted. Skipped keys are counted in the same way, and the records that list them are written in the
+// step's entry. If a job is canceled while a range is unavailable, its counts are marked as incomplete and are
+// completed later.
+//
+// Without it: the coordinator adds up responses instead, and the total is wrong when one is lost.
+//
+// Tests: TestJ3CountsSurviveSplits, TestJ3SkippedKeysSurviveSplits, TestJ3CountsSurviveMerges,
+// TestJ3AJobThatIsCanceledIsCountedLater, TestJ3AJobThatIsCanceledAfterADrop.
 func ReadProgress(v Reader, job []byte, part keys.Span) (Progress, error) {
 	out := Progress{Span: part.Clone()}
 	// NB: in an old view a record may have covered more than this range does today. Each record counts where its key lies.
@@ -253,8 +274,14 @@ func FrontierOf(rec *keyrecord.Record) (frontier.Frontier, error) {
 	return p.frontier(), err
 }
 
-// Forget removes a job's progress, unless a step could still arrive under a grant with the deadline (rule R13). It
-// returns the part of span that lies in the range.
+// Forget removes a job's progress, and returns the part of span that lies in the range.
+//
+// Rule R13: Progress outlives every job lease.
+// A job's progress is deleted only in an entry that is later than the deadline of its last job lease.
+//
+// Without it: a delayed step finds no progress and starts from the beginning.
+//
+// Tests: TestR13ProgressOutlivesTheGrant; simulation.
 func (e Eval) Forget(job []byte, span keys.Span, deadline hlc.Timestamp) (keys.Span, error) {
 	if e.TS <= deadline {
 		return keys.Span{}, &api.RetryError{Reason: "steps of the job may still be under way"}

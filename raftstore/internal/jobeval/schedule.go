@@ -15,9 +15,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
-// Tick is one step of a schedule, in the range of the key that its function is called on. If a due time has passed, the step's
-// entry has a task together with the schedule's new progress. So the function runs once for each due time, whoever leads, and
-// once for all that an outage has missed.
+// Tick is one step of a schedule, in the range of the key that its function is called on.
 type Tick struct {
 	// Job and Deadline are as in Step.
 	Job      []byte
@@ -30,6 +28,16 @@ type Tick struct {
 }
 
 // Fire evaluates a step of a schedule. The schedule is next due at the first time after last.
+//
+// Rule Y7: A schedule writes its task and its last run time together.
+// A schedule's step runs in the range of its key. If the entry's timestamp has reached the next due time, the entry
+// creates a task and stores that timestamp as the schedule's progress. So the function runs once for each due time,
+// whichever replica leads, and once for all the times that an outage has missed.
+//
+// Without it: the old and the new leaseholder both start a run for the same due time. Or a one-day outage is followed
+// by 1,440 runs.
+//
+// Tests: TestY7OneRunForEachDueTime; simulation.
 func (e Eval) Fire(t *Tick) (last hlc.Timestamp, err error) {
 	if _, err := e.grantedPart(keys.KeySpan(t.Key), t.Deadline); err != nil {
 		return 0, err

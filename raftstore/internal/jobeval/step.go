@@ -12,17 +12,10 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
-
-// A job visits every key of a span, in any number of ranges. In each range it advances by steps, one after another. A
-// step calls a function on key after key, and its entry has the effects of all calls together with the job's new
-// progress (rule R11):
-//
-//	progress: revision 7, done up to f  ->  one entry: writes to f, g and h; progress: revision 8, done up to i
-//
-// So whatever is lost, repeated or late, each key is visited exactly once. progress.go has the records.
 
 // Limits of one step, so that other commands don't wait for long. A call that takes longer than a step may is a step of
 // its own.
@@ -38,7 +31,8 @@ const (
 	fewestAhead = 16
 )
 
-// Step is one step of a job in one range.
+// Step is one step of a job in one range. A job visits every key of a span, in any number of ranges. In each range it
+// advances by steps, one after another. A step calls a function on key after key.
 type Step struct {
 	// Job identifies the job. No other job ever has the same id.
 	Job []byte
@@ -114,6 +108,16 @@ func (p *Pace) ReadAhead(from Reader, span keys.Span) {
 }
 
 // Step evaluates a step of a job. lastCommand is the value of Elapsed when the store last evaluated a client's command.
+//
+// Rule R11: A job step is a single entry.
+// The entry contains the effects of all the step's calls together with the job's new progress. So each key is visited
+// exactly once, whichever requests are lost, repeated or late:
+//
+//	progress: revision 7, done up to f  ->  one entry: writes to f, g and h; progress: revision 8, done up to i
+//
+// Without it: the response to a step is lost, and a counter is incremented twice.
+//
+// Tests: TestR11AStepIsOneEntry; simulation.
 func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, error) {
 	p, err := e.progressFor(s.Job, s.Span, s.Deadline)
 	if err != nil {
@@ -132,6 +136,7 @@ func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, 
 	if s.MaxKeys > 0 {
 		v.most = min(s.MaxKeys, stepKeys)
 	}
+	size := e.Size()
 	for i := range p.pieces {
 		if v.full() {
 			break
@@ -143,11 +148,14 @@ func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, 
 		}
 	}
 	if v.locked && v.keys == 0 && v.skips == 0 {
+		invariant.Check(e.Size() == size, "R11: a step of job %q has written, and will be evaluated again", s.Job)
 		return StepResult{}, ErrLocked
 	}
 	pace.visited.Store(int32(v.keys))
 	if next := p.next(); next == nil || !bytes.Equal(next, before) {
 		e.saveProgress(p)
+	} else if s.Rows == nil && e.Size() != size { // rows come from other nodes, and could repeat a key
+		invariant.Fail("R11: a step of job %q has written, but its progress stays at %q", s.Job, next)
 	}
 	out := StepResult{Progress: p.public(), Err: v.err, Failed: v.failed, Keys: v.keys, Skips: v.skips}
 	if s.Ahead != nil && alone && out.Next != nil && out.Err == nil && (s.Rows == nil || s.Rows.Span.Contains(out.Next)) {
@@ -156,7 +164,14 @@ func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, 
 	return out, nil
 }
 
-// grantedPart returns the range's part of a job's span, if the job may take a step with this entry (rule R12).
+// grantedPart returns the range's part of a job's span, if the job may take a step with this entry.
+//
+// Rule R12: No step runs after its job lease has expired.
+// A step is rejected if its entry's timestamp is later than the deadline of the job lease.
+//
+// Without it: a step that was in flight changes data after the job's cancellation has returned.
+//
+// Tests: TestR12NoStepAfterTheDeadline.
 func (e Eval) grantedPart(span keys.Span, deadline hlc.Timestamp) (keys.Span, error) {
 	if e.TS > deadline {
 		return span, ErrGrantEnded
@@ -271,6 +286,14 @@ func (v *visit) target(key []byte) keys.Span {
 }
 
 // key returns what the job writes to the target of one record. It sets v.ended if the step has to end before this key.
+//
+// Rule J2: Delete and expire jobs skip newer records.
+// Such a job has a timestamp, Work.Until, and skips records that were written after it. The call that creates the job
+// returns only when this timestamp is closed in every range of the span.
+//
+// Without it: a client deletes a span and then puts a record into it, and the job deletes the new record.
+//
+// Tests: TestJ2DeletingSparesLaterRecords, TestJ2DeletingBeginsAtAClosedTimestamp.
 func (v *visit) key(p *progressPiece, r Record, target keys.Span) (Effects, error) {
 	if v.step.Until != 0 && r.TS > v.step.Until {
 		return Effects{}, nil
@@ -323,16 +346,29 @@ func (v *visit) fail(p *progressPiece, key []byte, err error) {
 }
 
 // call runs the job's function on one key or group, whose first record is r.
+//
+// Rule J1: A job's call writes only its own key or group.
+// A job that runs by group makes one call per group, and continues after the group's last possible key.
+//
+// Without it: a function that copies k to k+"x" visits its own copy next, and the job never finishes.
+//
+// Tests: TestJ1ACallWritesOnlyItsKey, TestJ1ACallByGroupWritesItsGroup.
 func (v *visit) call(r Record, target keys.Span) (Effects, error) {
 	if v.request == nil {
 		v.request = proto.CloneOf(v.step.Call)
 	}
 	v.request.Key = target.Start
-	return v.eval.Invoke(Invocation{
+	out, err := v.eval.Invoke(Invocation{
 		Call: v.request, ID: callID(v.step.Job, target.Start),
-		Only:  target, // a function that could create keys ahead of itself might never end (rule J1)
-		Known: r,      // it is still valid, because the calls before this one have written other targets
+		Only:  target,
+		Known: r, // it is still valid, because the calls before this one have written other targets
 	})
+	for i := range out.Writes {
+		if !target.Contains(out.Writes[i].Key) {
+			invariant.Fail("J1: the call of job %q on %s has written %q", v.step.Job, target, out.Writes[i].Key)
+		}
+	}
+	return out, err
 }
 
 // callID returns the id of a job's call. It is the same if the call has to run again.

@@ -21,6 +21,15 @@ func DecodeTask(rec *keyrecord.Record) (*locuspb.Task, error) {
 }
 
 // Prevented reports whether the state of the cluster, and not the function, has caused the error of a call.
+//
+// Rule Q1: Only the function's own errors count as attempts.
+// If the function is missing on a node, a disk is full or the range is overloaded, the task waits without using an
+// attempt.
+//
+// Without it: during a rolling upgrade, the old nodes lack a new native function, and all its tasks are dead within
+// minutes.
+//
+// Tests: TestQ1OnlyOwnErrorsAreAttempts.
 func Prevented(err error) bool {
 	if err == nil {
 		return false

@@ -31,8 +31,8 @@ type Calls struct {
 	Strip int
 	// Check, if set, runs before each call, on the sequencer. Its error counts as that of the call, which is not made.
 	Check func(*locuspb.Change) error
-	// Bury: a change whose call fails becomes a dead task, until a call succeeds. Otherwise the step ends before it, and so
-	// do the later changes wait for it: a retry that ran beside them could handle k=1 after k=2.
+	// Bury: a change whose call fails becomes a dead task, until a call succeeds. Otherwise the step ends before it, and the
+	// later changes wait (rule Y3).
 	Bury bool
 }
 
@@ -49,6 +49,17 @@ func ChangeCallID(job []byte, c *locuspb.Change) []byte {
 type Attempt func() (Effects, error)
 
 // trigger makes the calls of one step.
+//
+// Rule Y3: Later changes wait for a failing change.
+// If the function or the condition fails on a change, it is attempted three times, one second apart. The change then
+// becomes a dead task, in the same entry that advances the frontier past it. Subsequent changes get one attempt each
+// until a call succeeds. Failures that the cluster causes do not count (rule Q1).
+//
+// Without it: the retry of k=1 runs after k=2. Or one record that is too large for a regular expression blocks the
+// trigger forever.
+//
+// Tests: TestY3LaterChangesWait, TestY3APreventedCallIsNoAttempt, TestY3Attempts,
+// TestATriggerPassesARecordThatItsConditionFailsOn.
 func (e Eval) trigger(job []byte, c *Calls, attempt Attempt) (out Followed, counts FollowCounts) {
 	out.Taken, out.Burying = c.Taken, c.Bury
 	most, until := stepKeys, e.Elapsed()+stepTime

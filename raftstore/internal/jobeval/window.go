@@ -11,22 +11,12 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
-
-// A window job folds the puts of each range into parts: one for each group and window of time. A step sends them as messages
-// to the keys of the results, where each is merged exactly once into the window's key record (rule V1):
-//
-//	range of the puts: [frontier, parts] -- Deliver --> range of the result: [windows, receipt] ... [result, window removed]
-//
-// One message has the parts for many neighbouring keys, and goes to the first. The sender does not know where the receiver's
-// range ends, so the receipt and the answer say how many parts are left. The entry that removes the message sends those anew.
-//
-// The result is put when the job's watermark has passed the window's end: every put committed before has been merged by then.
-// Parts that come later correct it, until the watermark passes the time from which no put counts any more (rule V4).
 
 // Windows is what a store needs for the results of window jobs.
 type Windows interface {
@@ -39,7 +29,26 @@ type Windows interface {
 	Watermark(job []byte, wanted hlc.Timestamp, done func(watermark hlc.Timestamp, ended bool))
 }
 
-// Part is what a step sends to one window. From is a key of the range, under which it may be kept until it is delivered.
+// Part is what a step sends to one window: the aggregate of a range's puts for one group and window of time. From is a
+// key of the range, under which the part may be kept until it is delivered.
+//
+// Rule V1: Parts are merged exactly once and a merge never fails.
+// A step produces one accumulator per group and window, and sends accumulators for neighbouring result keys in one
+// message, to the first of these keys. The sender does not know where the receiver's range ends. The receiving range
+// merges the parts that belong to it, and in the same entry writes a receipt with the number that remain. The entry
+// that removes the message sends the remainder again.
+//
+//	range of the puts: [frontier, parts] -- Deliver --> range of the result: [windows, receipt]
+//
+// A window's result is an error if its accumulator exceeds 256 KiB, or if a single put needs more than 2 MiB for the
+// accumulators of all its windows. A large put starts a new step, so that other windows are unaffected
+// (server/events/window.go: mayFill).
+//
+// Without it: the response to a delivery is lost, and its puts are counted twice. Or a part that cannot be merged is
+// never delivered, and holds back the watermark of all windows.
+//
+// Tests: TestV1APartIsMergedOnce, TestV1PartsThatAreLeftAreSentOnce, TestV1PartsThatAreTooLargeAreRefused,
+// TestV1ManyGroups, TestV1LargePuts.
 type Part struct {
 	From, To []byte
 	*locuspb.WindowPart
@@ -146,6 +155,9 @@ func (e Eval) MergeParts(key []byte, parts []*locuspb.WindowPart) (left int, err
 }
 
 func (e Eval) mergePart(key []byte, part *locuspb.WindowPart) error {
+	if !e.Span.Contains(key) {
+		invariant.Fail("V1: a part for the window %q is merged in the range %s", key, e.Span)
+	}
 	state := part
 	rec, err := e.Record(keyrecord.Window, key, state.Job)
 	if rec != nil {
@@ -184,8 +196,21 @@ func Awaited(window *keyrecord.Record) (job []byte, watermark hlc.Timestamp, err
 	return state.Job, atMillis(state.FinalMs), nil
 }
 
-// ShowWindow puts the result of a window whose end the watermark has passed, and removes the window if no part can come any
-// more. The window of a job that has ended is removed without a result, because parts may be missing.
+// ShowWindow puts the result of a window, and deletes the window if no part can arrive any more. REQUIRES: the job has
+// ended, or watermark is at least what Awaited returns.
+//
+// Rule V4: A window is kept until no put can affect it.
+// A result is written when the job's watermark passes the window's end, because every earlier put has been merged by
+// then. Later parts correct it, at most once a second. The window is deleted when the watermark passes its end plus the
+// allowed lateness.
+//
+// A put that commits from that time onwards is counted as late and produces no part. Because this depends only on the
+// commit timestamp, no part can arrive after the deletion. If the job has ended, parts may be missing, so its windows
+// are deleted when they are due, without a result.
+//
+// Without it: a late put finds no window, creates it again, and overwrites the result.
+//
+// Tests: TestV4LatePartsCorrectTheResult, TestV4WindowsEndWithTheirJob, TestV4ALatePutMakesNoPart; simulation.
 func (e Eval) ShowWindow(rec *keyrecord.Record, watermark hlc.Timestamp, ended bool) error {
 	state, err := decodeWindow(rec)
 	if err != nil {
