@@ -1,65 +1,166 @@
 package raftstore
 
-import "github.com/locuskv/locus/raftstore/internal/jobeval"
+import (
+	"bytes"
+	"iter"
+	"slices"
+	"time"
 
-// The arguments and results of the steps of jobs. Package raftstore/internal/jobeval documents each field.
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
+)
 
-// Step is the argument of [Store.Step]: one step of a job in one range. Job and Span identify the job and its keys,
-// Deadline ends its grant, Seen is the Progress that the last step returned, and the embedded Work says what to do with
-// each key. MaxKeys and MaxSkipped bound the step. Ahead, if set, learns the new progress before it is applied. See
-// [jobeval.Step].
-type Step = jobeval.Step
+// This file has the arguments and results of the steps of jobs. They are part of the released API, so they are defined
+// in this package, and converted for package jobeval.
 
-// Work is what a job does with each key, or with each Group: it makes a Call, does a Delete, or sets Expires. Filter
-// and Until spare records. A job with Rows writes those instead of visiting records. See [jobeval.Work].
-type Work = jobeval.Work
+// Step is one step of a job in one range. A job visits every key of a span, in any number of ranges. In each range it
+// advances by steps, one after another. A step calls a function on key after key.
+type Step struct {
+	// Job identifies the job. No other job ever has the same id.
+	Job []byte
+	// Span has the keys that the job visits in the whole cluster.
+	Span keys.Span
+	// Deadline is the end of the grant under which the step is taken. An entry above it refuses the step (rule R12).
+	Deadline hlc.Timestamp
+	// Seen is the job's progress in this range as the last step returned it. If it is not the newest, the step does
+	// nothing but return the newest (rule R8).
+	Seen Progress
+	// MaxKeys bounds the keys that the step visits; 0: 1,000.
+	MaxKeys int
+	// MaxSkipped is the number of keys on which the function fails that the step may skip. It ends at the next one.
+	MaxSkipped uint64
+	// Ahead, if set, is called with the progress that the step will make, if the next step may follow it before it is
+	// applied: keys or rows are left, none has failed, and the store has no commands of clients. It runs on the sequencer.
+	Ahead func(Progress)
+	Work
+}
 
-// Rows is the List of the records that a job writes in a Span, in key order. Each is written exactly once. See
-// [jobeval.Rows].
-type Rows = jobeval.Rows
+// Work is what a job does with each key.
+type Work struct {
+	// Call is the call of a function on each key. Its own key is not used. The function may read the key's group, and
+	// write only the key (rule J1).
+	Call *locuspb.CallRequest
+	// Group returns the span of a key's group. If it is set, the function is called once for each group that has a record,
+	// on the start of this span, and may write all of it. A group then counts as one key. REQUIRES: neither the job's span nor
+	// a range divides a group.
+	Group func(key []byte) keys.Span
+	// Filter spares the records for which it returns false. Its error counts as that of a call. It runs on the sequencer.
+	// nil: none is spared.
+	Filter func(key, value []byte) (bool, error)
+	// Delete deletes the record.
+	Delete bool
+	// Expires gives the record a new expiry.
+	Expires hlc.Timestamp
+	// Until spares records with a later timestamp (rule J2). 0: none is spared.
+	Until hlc.Timestamp
+	// Rows, if not nil, are what the job writes. It then visits no records, and the other fields are not used.
+	Rows *Rows
+}
 
-// Row is the global Key and the Value of a record that a job writes. See [jobeval.Row].
-type Row = jobeval.Row
+// StepResult is the outcome of a step.
+type StepResult struct {
+	Progress
+	// Err is the error of the call on the key Failed, which the step did not get past.
+	Err    error
+	Failed []byte
+	// Keys is the number of keys that this step has visited, and Skips that of those which it has skipped.
+	Keys  int
+	Skips uint64
+}
 
-// StepResult is the outcome of a Step: the new Progress, the numbers of Keys visited and of Skips, and the error Err of
-// the call on the key Failed, if the step has ended there. See [jobeval.StepResult].
-type StepResult = jobeval.StepResult
+// Rows are records that a job writes, each exactly once (rule H6), instead of visiting those that are there.
+type Rows struct {
+	// Span is a part of the job's span. A step does nothing where the job's next key lies outside of it.
+	Span keys.Span
+	// List has all rows that the job has in Span, in the order of their keys. It is not changed.
+	List []Row
+}
+
+// Row is a record that a job writes. Its key is global.
+type Row struct{ Key, Value []byte }
+
+// from returns the keys and values of the rows that are at or above a key.
+func (r *Rows) from(key []byte) iter.Seq2[[]byte, []byte] {
+	first, _ := slices.BinarySearchFunc(r.List, key, func(r Row, key []byte) int { return bytes.Compare(r.Key, key) })
+	return func(yield func(key, value []byte) bool) {
+		for i := first; i < len(r.List) && yield(r.List[i].Key, r.List[i].Value); i++ {
+		}
+	}
+}
 
 // Progress says how far a job has come in a Span: up to the key Next, or for a trigger or a window job up to a
 // Frontier. It has the Revision of its record and the counts Visited, Changed, Skipped and Late. Only [Store.Progress]
 // sets SkippedKeys, Undelivered and Ran. See [jobeval.Progress].
-type Progress = jobeval.Progress
+type Progress jobeval.Progress
 
-// Follow is the argument of [Store.Follow]: one step of a trigger or a window job in one range. Job, Span and Deadline
-// are as in Step. If the progress still has the Revision, the step advances it to Done, and sends Parts or makes Calls.
-// Restart and Existing say how the job begins. See [jobeval.Follow].
-type Follow = jobeval.Follow
+// Follow is one step of a trigger or a window job in one range. Such a job follows the changes of a span, and its
+// progress in each range is a frontier. The leaseholder's node reads pages above the frontier, and takes steps.
+type Follow struct {
+	// Job, Span and Deadline are as in Step.
+	Job      []byte
+	Span     keys.Span
+	Deadline hlc.Timestamp
+	// Revision is that of the progress that the last step returned. If there is another, the step only returns that (rule R8).
+	Revision uint64
+	// A job begins where it has no progress, or anew with Restart: at the step's own entry, and with Existing first with the
+	// records that are there (rule Y2).
+	Restart, Existing bool
+	// Done is the frontier up to which no change needs a call; only Parts remain to be sent. It is at or above the progress.
+	Done frontier.Frontier
+	// Parts are those of a window job, and Counts says of how many puts they were made.
+	Parts  []Part
+	Counts FollowCounts
+	// Calls are those of a trigger, for the changes behind Done; nil: there are none.
+	Calls *Calls
+}
+
+// Followed is the outcome of a Follow.
+type Followed struct {
+	Progress
+	// Stale: the step has handled nothing, because it was made for other progress. The caller goes on from Progress.
+	Stale bool
+	// Taken is the number of the page's changes that are handled by now. Err is the error of the call for the next one.
+	Taken int
+	Err   error
+	// Burying is Calls.Bury for the next step.
+	Burying bool
+}
 
 // FollowCounts has the numbers of changes that were Visited, Changed, Failed and Late. Its method Fail counts a change
 // that has failed, and keeps the errors of the first ones. See [jobeval.FollowCounts].
-type FollowCounts = jobeval.FollowCounts
+type FollowCounts jobeval.FollowCounts
 
-// Followed is the outcome of a Follow: the new Progress, the number of changes that are Taken, and the error Err of the
-// call for the next one. If it is Stale, the step has handled nothing, and the caller continues from Progress. See
-// [jobeval.Followed].
-type Followed = jobeval.Followed
+// Fail counts a change that has failed.
+func (c *FollowCounts) Fail(key []byte, err error) { (*jobeval.FollowCounts)(c).Fail(key, err) }
 
 // Calls describes the Call of a trigger's function for each change of a Page after the first Taken. With Bury, a change
 // whose call fails becomes a dead task; otherwise the step ends before it. See [jobeval.Calls].
-type Calls = jobeval.Calls
+type Calls jobeval.Calls
 
 // Tick is the argument of [Store.Fire]: one step of a schedule, which creates the Task on the Key if the due time that
 // Next returns has passed. See [jobeval.Tick].
-type Tick = jobeval.Tick
-
-// Windows computes the results of window jobs for a store. Merge adds a part to the state of a window, Result returns
-// the value to put, and Watermark reports up to when all puts of a job have reached their windows. See
-// [jobeval.Windows].
-type Windows = jobeval.Windows
+type Tick jobeval.Tick
 
 // Part is the partial aggregate that a step sends From a key of its range To the key of a window's result. See
 // [jobeval.Part].
-type Part = jobeval.Part
+type Part jobeval.Part
+
+// Size returns about how much the part adds to an entry.
+func (p *Part) Size() int { return (*jobeval.Part)(p).Size() }
+
+// Windows is what a store needs for the results of window jobs.
+type Windows interface {
+	// Merge adds a part to the state of its window. It never fails: an error becomes the state. It runs on the sequencer.
+	Merge(state, part *locuspb.WindowPart)
+	// Result returns the value that is put for a window, at most keys.MaxValueLen long. It runs on the sequencer.
+	Result(state *locuspb.WindowPart) []byte
+	// Watermark calls done once with a timestamp up to which all puts of a job have reached their windows, and tries for one
+	// that is at least wanted. It must not wait. ended: the job does not exist any more.
+	Watermark(job []byte, wanted hlc.Timestamp, done func(watermark hlc.Timestamp, ended bool))
+}
 
 const (
 	// TriggerAttempts is how often a trigger's function is called for a change before that becomes a dead task.
@@ -76,3 +177,32 @@ var (
 	// ErrConflict ends a step of an optimistic trigger before a change: others have written what its call had read.
 	ErrConflict = jobeval.ErrConflict
 )
+
+// step evaluates a Step.
+func (e jobEval) step(s *Step, pace *jobeval.Pace, lastCommand time.Duration) (StepResult, error) {
+	in := &jobeval.Step{
+		Job: s.Job, Span: s.Span, Deadline: s.Deadline, Revision: s.Seen.Revision, MaxKeys: s.MaxKeys, MaxSkipped: s.MaxSkipped,
+		Call: s.Call, Group: s.Group, Filter: s.Filter, Delete: s.Delete, Expires: s.Expires, Until: s.Until,
+	}
+	if s.Ahead != nil {
+		in.Ahead = func(p jobeval.Progress) { s.Ahead(Progress(p)) }
+	}
+	if s.Rows != nil {
+		in.Rows = &jobeval.Rows{Span: s.Rows.Span, From: s.Rows.from}
+	}
+	out, err := e.Step(in, pace, lastCommand)
+	return StepResult{Progress: Progress(out.Progress), Err: out.Err, Failed: out.Failed, Keys: out.Keys, Skips: out.Skips}, err
+}
+
+// follow evaluates a Follow. If a is not nil, it is the run of the step's only call.
+func (e jobEval) follow(f *Follow, a *attempt) (Followed, error) {
+	in := &jobeval.Follow{
+		Job: f.Job, Span: f.Span, Deadline: f.Deadline, Revision: f.Revision, Restart: f.Restart, Existing: f.Existing, Done: f.Done,
+		Parts: make([]jobeval.Part, len(f.Parts)), Counts: jobeval.FollowCounts(f.Counts), Calls: (*jobeval.Calls)(f.Calls),
+	}
+	for i, p := range f.Parts {
+		in.Parts[i] = jobeval.Part(p)
+	}
+	out, err := e.Follow(in, e.attempted(a))
+	return Followed{Progress: Progress(out.Progress), Stale: out.Stale, Taken: out.Taken, Err: out.Err, Burying: out.Burying}, err
+}

@@ -37,7 +37,7 @@ func (s *Store) Step(id ids.RangeID, step *Step, done func(StepResult, error)) {
 		return
 	}
 	c := jobCommand(func(e jobEval) (StepResult, error) {
-		return e.Step(step, &r.seq.steps.pace, time.Duration(s.lastCommand.Load()))
+		return e.step(step, &r.seq.steps.pace, time.Duration(s.lastCommand.Load()))
 	}, done)
 	c.share = stepShare
 	s.exec.Go(QueueRead, func() {
@@ -65,7 +65,7 @@ func (r *Replica) readAhead(step *Step) {
 // Follow takes one step of a trigger or a window job. It calls done as Step does.
 func (s *Store) Follow(id ids.RangeID, f *Follow, done func(Followed, error)) {
 	submit := func(f *Follow, a *attempt) {
-		submitJobStep(s, id, followShare, func(e jobEval) (Followed, error) { return e.Follow(f, e.attempted(a)) }, done)
+		submitJobStep(s, id, followShare, func(e jobEval) (Followed, error) { return e.follow(f, a) }, done)
 	}
 	if f.Calls == nil || !f.Calls.Call.Optimistic {
 		submit(f, nil)
@@ -106,7 +106,7 @@ func (s *Store) attemptCall(id ids.RangeID, job []byte, calls *Calls) (*attempt,
 
 // Fire takes one step of a schedule. It calls done as Step does. The schedule is next due at the first time after last.
 func (s *Store) Fire(id ids.RangeID, t *Tick, done func(last hlc.Timestamp, err error)) {
-	submitJobStep(s, id, followShare, func(e jobEval) (hlc.Timestamp, error) { return e.Fire(t) }, done)
+	submitJobStep(s, id, followShare, func(e jobEval) (hlc.Timestamp, error) { return e.Fire((*jobeval.Tick)(t)) }, done)
 }
 
 // submitJobStep queues a step that act evaluates, and calls done with its result once it is applied.
@@ -165,7 +165,7 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 		r.store.fatal(err)
 		return Progress{}, err
 	}
-	return out, nil
+	return Progress(out), nil
 }
 
 // Forget removes a job's progress from a range, unless the last deadline of its grants has yet to pass (rule R13). The

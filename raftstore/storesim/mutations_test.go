@@ -236,7 +236,7 @@ var mutations = []mutant{
 	}}},
 	// A step that is taken for an old revision still begins where the progress ends, so no count is wrong.
 	{name: "a job's step does not check the revision (R8)", byHand: ". TestR8AnOldStepDoesNothing", edits: []edit{
-		{"internal/jobeval/step.go", "p.revision != s.Seen.Revision || ", ""},
+		{"internal/jobeval/step.go", "p.revision != s.Revision || ", ""},
 	}},
 	// Only a merge of ranges leaves records to join.
 	{name: "joined progress has the revision of its first part (R8)", byHand: ". TestR8JoinedProgressHasANewRevision", edits: []edit{

@@ -12,25 +12,17 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
-// Follow is one step of a trigger or a window job in one range. Such a job follows the changes of a span, and its
-// progress in each range is a frontier. The leaseholder's node reads pages above the frontier, and takes steps.
+// Follow is one step of a trigger or a window job in one range. raftstore.Follow describes its fields.
 type Follow struct {
-	// Job, Span and Deadline are as in Step.
-	Job      []byte
-	Span     keys.Span
-	Deadline hlc.Timestamp
-	// Revision is that of the progress that the last step returned. If there is another, the step only returns that (rule R8).
-	Revision uint64
-	// A job begins where it has no progress, or anew with Restart: at the step's own entry, and with Existing first with the
-	// records that are there (rule Y2).
+	Job               []byte
+	Span              keys.Span
+	Deadline          hlc.Timestamp
+	Revision          uint64
 	Restart, Existing bool
-	// Done is the frontier up to which no change needs a call; only Parts remain to be sent. It is at or above the progress.
-	Done frontier.Frontier
-	// Parts are those of a window job, and Counts says of how many puts they were made.
-	Parts  []Part
-	Counts FollowCounts
-	// Calls are those of a trigger, for the changes behind Done; nil: there are none.
-	Calls *Calls
+	Done              frontier.Frontier
+	Parts             []Part
+	Counts            FollowCounts
+	Calls             *Calls
 }
 
 // FollowCounts are numbers of changes.
@@ -58,16 +50,12 @@ func (c *FollowCounts) Fail(key []byte, err error) {
 	}
 }
 
-// Followed is the outcome of a Follow.
+// Followed is the outcome of a Follow; see raftstore.Followed.
 type Followed struct {
 	Progress
-	// Stale: the step has handled nothing, because it was made for other progress. The caller goes on from Progress.
-	Stale bool
-	// Taken is the number of the page's changes that are handled by now. Err is the error of the call for the next one.
-	Taken int
-	Err   error
-	// Burying is Calls.Bury for the next step.
-	Burying bool
+	Stale, Burying bool
+	Taken          int
+	Err            error
 }
 
 // Follow evaluates a step of a trigger or a window job. If attempt is not nil, it replaces the step's only call.

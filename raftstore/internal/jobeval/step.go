@@ -3,7 +3,7 @@ package jobeval
 import (
 	"bytes"
 	"crypto/sha256"
-	"slices"
+	"iter"
 	"sync/atomic"
 	"time"
 
@@ -31,59 +31,30 @@ const (
 	fewestAhead = 16
 )
 
-// Step is one step of a job in one range. A job visits every key of a span, in any number of ranges. In each range it
-// advances by steps, one after another. A step calls a function on key after key.
+// Step is one step of a job in one range. raftstore.Step and raftstore.Work describe its fields.
 type Step struct {
-	// Job identifies the job. No other job ever has the same id.
-	Job []byte
-	// Span has the keys that the job visits in the whole cluster.
-	Span keys.Span
-	// Deadline is the end of the grant under which the step is taken. An entry above it refuses the step (rule R12).
-	Deadline hlc.Timestamp
-	// Seen is the job's progress in this range as the last step returned it. If it is not the newest, the step does
-	// nothing but return the newest (rule R8).
-	Seen Progress
-	// MaxKeys bounds the keys that the step visits; 0: stepKeys.
-	MaxKeys int
-	// MaxSkipped is the number of keys on which the function fails that the step may skip. It ends at the next one.
-	MaxSkipped uint64
-	// Ahead, if set, is called with the progress that the step will make, if the next step may follow it before it is
-	// applied: keys or rows are left, none has failed, and the store has no commands of clients. It runs on the sequencer.
-	Ahead func(Progress)
-	Work
+	Job            []byte
+	Span           keys.Span
+	Deadline       hlc.Timestamp
+	Revision       uint64 // of the progress that the caller has seen
+	MaxKeys        int
+	MaxSkipped     uint64
+	Ahead          func(Progress)
+	Call           *locuspb.CallRequest
+	Group          func(key []byte) keys.Span
+	Filter         func(key, value []byte) (bool, error)
+	Delete         bool
+	Expires, Until hlc.Timestamp
+	Rows           *Rows
 }
 
-// Work is what a job does with each key.
-type Work struct {
-	// Call is the call of a function on each key. Its own key is not used. The function may read the key's group, and
-	// write only the key (rule J1).
-	Call *locuspb.CallRequest
-	// Group returns the span of a key's group. If it is set, the function is called once for each group that has a record,
-	// on the start of this span, and may write all of it. A group then counts as one key. REQUIRES: neither the job's span nor
-	// a range divides a group.
-	Group func(key []byte) keys.Span
-	// Filter spares the records for which it returns false. Its error counts as that of a call. It runs on the sequencer.
-	// nil: none is spared.
-	Filter func(key, value []byte) (bool, error)
-	// Delete deletes the record.
-	Delete bool
-	// Expires gives the record a new expiry.
-	Expires hlc.Timestamp
-	// Until spares records with a later timestamp (rule J2). 0: none is spared.
-	Until hlc.Timestamp
-	// Rows, if not nil, are what the job writes. It then visits no records, and the other fields are not used.
-	Rows *Rows
-}
-
-// StepResult is the outcome of a step.
+// StepResult is the outcome of a step; see raftstore.StepResult.
 type StepResult struct {
 	Progress
-	// Err is the error of the call on the key Failed, which the step did not get past.
 	Err    error
 	Failed []byte
-	// Keys is the number of keys that this step has visited, and Skips that of those which it has skipped.
-	Keys  int
-	Skips uint64
+	Keys   int
+	Skips  uint64
 }
 
 // ErrGrantEnded refuses a step after the deadline of its grant.
@@ -124,7 +95,7 @@ func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, 
 		return StepResult{}, err
 	}
 	before := p.next()
-	if p.revision != s.Seen.Revision || before == nil {
+	if p.revision != s.Revision || before == nil {
 		return StepResult{Progress: p.public()}, nil
 	}
 	now := e.Elapsed()
@@ -288,7 +259,7 @@ func (v *visit) target(key []byte) keys.Span {
 // key returns what the job writes to the target of one record. It sets v.ended if the step has to end before this key.
 //
 // Rule J2: Delete and expire jobs skip newer records.
-// Such a job has a timestamp, Work.Until, and skips records that were written after it. The call that creates the job
+// Such a job has a timestamp, Step.Until, and skips records that were written after it. The call that creates the job
 // returns only when this timestamp is closed in every range of the span.
 //
 // Without it: a client deletes a span and then puts a record into it, and the job deletes the new record.
@@ -383,12 +354,9 @@ func callID(job, key []byte) []byte {
 type Rows struct {
 	// Span is a part of the job's span. A step does nothing where the job's next key lies outside of it.
 	Span keys.Span
-	// List has all rows that the job has in Span, in the order of their keys. It is not changed.
-	List []Row
+	// From returns the keys and values of the rows in Span that are at or above a key, in order.
+	From func(key []byte) iter.Seq2[[]byte, []byte]
 }
-
-// Row is a record that a job writes. Its key is global.
-type Row struct{ Key, Value []byte }
 
 // write writes the rows of a piece that are not done.
 func (v *visit) write(p *progressPiece, rows *Rows) {
@@ -396,19 +364,18 @@ func (v *visit) write(p *progressPiece, rows *Rows) {
 		return
 	}
 	left := keys.Span{Start: p.Next, End: rows.Span.End}.Intersect(p.span)
-	first, _ := slices.BinarySearchFunc(rows.List, p.Next, func(r Row, key []byte) int { return bytes.Compare(r.Key, key) })
 	out := Effects{Writes: make([]entry.DataWrite, 1)} // reused for every row
-	for _, row := range rows.List[first:] {
-		if !left.Contains(row.Key) {
+	for key, value := range rows.From(p.Next) {
+		if !left.Contains(key) {
 			break
 		}
-		w := entry.DataWrite{Key: row.Key, Value: row.Value}
-		if v.full() || v.keys > 0 && v.bytes+w.Size() > v.eval.MaxCommandBytes || v.stops(v.eval.MayWrite(row.Key)) {
-			p.Next, v.ended = row.Key, true
+		w := entry.DataWrite{Key: key, Value: value}
+		if v.full() || v.keys > 0 && v.bytes+w.Size() > v.eval.MaxCommandBytes || v.stops(v.eval.MayWrite(key)) {
+			p.Next, v.ended = key, true
 			return
 		}
 		out.Writes[0] = w
-		v.eval.Emit(out, row.Key, Cause{})
+		v.eval.Emit(out, key, Cause{})
 		v.keys, v.bytes = v.keys+1, v.bytes+w.Size()
 		p.Visited++
 		p.Changed++

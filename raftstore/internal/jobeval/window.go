@@ -18,15 +18,10 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
-// Windows is what a store needs for the results of window jobs.
+// Windows is the part of raftstore.Windows that runs on the sequencer.
 type Windows interface {
-	// Merge adds a part to the state of its window. It never fails: an error becomes the state. It runs on the sequencer.
 	Merge(state, part *locuspb.WindowPart)
-	// Result returns the value that is put for a window, at most keys.MaxValueLen long. It runs on the sequencer.
 	Result(state *locuspb.WindowPart) []byte
-	// Watermark calls done once with a timestamp up to which all puts of a job have reached their windows, and tries for one
-	// that is at least wanted. It must not wait. ended: the job does not exist any more.
-	Watermark(job []byte, wanted hlc.Timestamp, done func(watermark hlc.Timestamp, ended bool))
 }
 
 // Part is what a step sends to one window: the aggregate of a range's puts for one group and window of time. From is a
