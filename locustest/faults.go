@@ -17,7 +17,7 @@ func (c *Cluster) Link(a, b *Node) Link { return Link{a.simulated(), b.simulated
 // ClientLink returns the link between a node and all clients. REQUIRES: the cluster runs in fake time.
 func (c *Cluster) ClientLink(n *Node) Link { return Link{n.simulated(), c.network().Clients()} }
 
-// Delay sets the time that data needs in each direction, which is half of a round trip.
+// Delay sets the time that data needs in each direction, which is half of a round trip. The default is 1 ms.
 func (l Link) Delay(oneWay time.Duration) { l.a.Network().Delay(l.a, l.b, oneWay) }
 
 // Cut silently blocks the link until it is healed. Connections stay open, so their users notice it only by timeouts.

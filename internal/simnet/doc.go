@@ -9,8 +9,9 @@
 //	})
 //
 // All hosts share one space of addresses, as the processes of one computer do, so nodes listen at 127.0.0.1. Faults
-// apply to the link between two hosts, whatever addresses they use. Bandwidth is unlimited and computing takes no fake
-// time, so the time of a request is the sum of the delays and timers on its path. That counts its round trips exactly.
+// apply to the link between two hosts, whatever addresses they use. A link has a delay of a millisecond by default.
+// Computing takes no fake time, so the time of a request is the sum of the delays and timers on its path. That counts its
+// round trips exactly.
 //
 // The order of goroutines is still random, so a run is not reproducible. Package storesim is.
 //
@@ -25,5 +26,6 @@
 //     sync.Once or an io.Pipe's writer while the holder sleeps. The goroutine dump of a test that hangs shows the cause:
 //     a goroutine of the bubble whose state is not marked "durable".
 //   - Code that computes takes no time. A request that must still be running at some moment has to be held there, and
-//     limits on CPU time need the real clock.
+//     limits on CPU time need the real clock. A loop that neither sleeps nor crosses a link stops the clock.
+//   - The clock starts in the year 2000. Create certificates inside the bubble, and sleep before opening later data.
 package simnet

@@ -23,6 +23,10 @@ type Network struct {
 	healed     chan struct{} // closed and replaced whenever a link is healed or a host crashes
 }
 
+// DefaultDelay is the time that data needs between two hosts. Without one, a client that sends requests in a loop would
+// never let the clock advance.
+const DefaultDelay = time.Millisecond
+
 // link is one direction between two hosts.
 type link struct {
 	delay time.Duration
@@ -57,6 +61,9 @@ func (n *Network) link(from, to *Host) *link {
 	k := [2]*Host{from, to}
 	if n.links[k] == nil {
 		n.links[k] = &link{}
+		if from != to {
+			n.links[k].delay = DefaultDelay
+		}
 	}
 	return n.links[k]
 }
