@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // MaxValueLen is the maximum size of a candidate's value in bytes.
@@ -96,10 +97,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 				yield(Leader{}, err)
 				return
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(retryPause):
-			}
+			_ = retry.Sleep(ctx, retryPause)
 		}
 		yield(Leader{}, ctx.Err())
 	}

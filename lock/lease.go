@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -83,10 +84,7 @@ func (l *Lease) keepAlive() {
 		case !transient(err):
 			l.end(fmt.Errorf("%w: %w", ErrLost, err))
 		default:
-			select {
-			case <-l.ctx.Done():
-			case <-time.After(retryPause):
-			}
+			_ = retry.Sleep(l.ctx, retryPause)
 		}
 	}
 }
@@ -101,10 +99,7 @@ func (l *Lease) sleep(age time.Duration) bool {
 		if left <= 0 {
 			return true
 		}
-		select {
-		case <-l.ctx.Done():
-		case <-time.After(min(left, clockInterval)):
-		}
+		_ = retry.Sleep(l.ctx, min(left, clockInterval))
 	}
 	return false
 }

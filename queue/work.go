@@ -52,10 +52,8 @@ func (q *Queue) whileExtending(ctx context.Context, job *Job, handle func(contex
 	defer stop()
 	extender.Go(func() {
 		for timeout := q.options.VisibilityTimeout; ; {
-			select {
-			case <-running.Done():
+			if retry.Sleep(running, timeout/3) != nil {
 				return
-			case <-time.After(timeout / 3):
 			}
 			if err := job.Extend(running, timeout); errors.Is(err, ErrNotOwner) {
 				lose(err)

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -62,12 +63,7 @@ func (a *acks) longestEver() time.Duration {
 func (a *acks) silent(t time.Time) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for i, last := range a.last {
-		if last.Before(t) {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(a.last[:], func(last time.Time) bool { return last.Before(t) })
 }
 
 func (a *acks) total() int {

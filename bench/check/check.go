@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,18 +62,12 @@ type Options struct {
 
 // WithDefaults replaces zero values by the defaults.
 func (o Options) WithDefaults() Options {
-	if o.Time == 0 {
-		o.Time = time.Minute
-	}
+	o.Time = cmp.Or(o.Time, time.Minute)
 	if o.Faults == nil {
 		o.Faults = Faults()
 	}
-	if o.Clients == 0 {
-		o.Clients = 8
-	}
-	if o.Nodes == 0 {
-		o.Nodes = MinNodes
-	}
+	o.Clients = cmp.Or(o.Clients, 8)
+	o.Nodes = cmp.Or(o.Nodes, MinNodes)
 	return o
 }
 

@@ -60,9 +60,7 @@ func Make(o Options) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster: making a directory: %w", err)
 	}
-	if o.Data == "" {
-		o.Data = dir
-	}
+	o.Data = cmp.Or(o.Data, dir)
 	c := &Cluster{o: o, dir: dir}
 	c.mu.args = o.Args
 	if o.Links {

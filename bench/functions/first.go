@@ -1,6 +1,7 @@
 package functions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,9 +30,7 @@ func (b *bench) firstCalls(ctx context.Context, row *Row) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Remove()) }()
-	if b.report.Version == "" {
-		b.report.Version = n.Version
-	}
+	b.report.Version = cmp.Or(b.report.Version, n.Version)
 	if err := fillFirst(ctx, n.DB); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,11 +90,8 @@ func Run(ctx context.Context, t Target, o Options, live func(Second)) (*Report, 
 func prepare(t Target, o Options) *run {
 	w, _ := workloadNamed(o.Workload) // o was validated
 	r := &run{
-		target: t, o: o, workload: w, choice: o.Choice, noise: newNoise(o.Seed, o.ValueSize),
+		target: t, o: o, workload: w, choice: cmp.Or(o.Choice, w.choice), noise: newNoise(o.Seed, o.ValueSize),
 		inserts: newInserts(uint64(o.Keys)), recorder: newRecorder(),
-	}
-	if r.choice == "" {
-		r.choice = w.choice
 	}
 	if r.choice != Uniform {
 		r.zeta = zeta(0, 0, uint64(o.Keys)) // takes about 30 ns per key, so it is done before the run begins

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/cron"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/raftstore"
 )
 
@@ -50,10 +51,8 @@ func RunSchedule(ctx context.Context, r Range, job *locuspb.Job) error {
 			return err
 		}
 		for due := next(last); r.Now() < due; {
-			select {
-			case <-ctx.Done():
+			if retry.Sleep(ctx, min(due.Sub(r.Now())+time.Millisecond, longestSleep)) != nil {
 				return ctx.Err()
-			case <-time.After(min(due.Sub(r.Now())+time.Millisecond, longestSleep)):
 			}
 		}
 	}

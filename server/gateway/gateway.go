@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -87,15 +88,9 @@ func (o Options) withDefaults() Options {
 	set(&o.WorkBytes, 32<<20)
 	set(&o.PendingBytes, 64<<20)
 	set(&o.TokenBytes, 8<<20)
-	if o.RetryTimeout == 0 {
-		o.RetryTimeout = 20 * time.Second
-	}
-	if o.ProgressEvery == 0 {
-		o.ProgressEvery = 100 * time.Millisecond
-	}
-	if o.TokenLife == 0 {
-		o.TokenLife = time.Hour
-	}
+	o.RetryTimeout = cmp.Or(o.RetryTimeout, 20*time.Second)
+	o.ProgressEvery = cmp.Or(o.ProgressEvery, 100*time.Millisecond)
+	o.TokenLife = cmp.Or(o.TokenLife, time.Hour)
 	return o
 }
 

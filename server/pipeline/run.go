@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -78,12 +79,8 @@ func NewRun(o Options, name string, def *locuspb.Pipeline, ts hlc.Timestamp) (*R
 	if err != nil {
 		return nil, err
 	}
-	if o.PartBytes == 0 {
-		o.PartBytes = 32 << 20
-	}
-	if o.BroadcastBytes == 0 {
-		o.BroadcastBytes = MaxJoined
-	}
+	o.PartBytes = cmp.Or(o.PartBytes, 32<<20)
+	o.BroadcastBytes = cmp.Or(o.BroadcastBytes, MaxJoined)
 	r := &Run{o: o, name: name, def: def, compiled: compiled, ts: ts}
 	add := func(s *stage) *stage {
 		r.stages = append(r.stages, s)

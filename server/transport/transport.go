@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -55,9 +56,7 @@ func (o Options) withDefaults() Options {
 	set(&o.QueueBytes, DefaultQueueBytes)
 	set(&o.FrameBytes, DefaultFrameBytes)
 	set(&o.SnapshotRate, DefaultSnapshotRate)
-	if o.Snapshots == 0 {
-		o.Snapshots = DefaultSnapshots
-	}
+	o.Snapshots = cmp.Or(o.Snapshots, DefaultSnapshots)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

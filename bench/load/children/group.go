@@ -2,6 +2,7 @@ package children
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,9 +79,7 @@ func (g *Group) launch(s Spec, start func(child.Spec) (*child.Process, error)) (
 	if g.mu.closed {
 		return nil, errors.New("the group is closed")
 	}
-	if s.Dir == "" {
-		s.Dir = g.dir
-	}
+	s.Dir = cmp.Or(s.Dir, g.dir)
 	p, err := start(child.Spec{Name: s.Name, Path: s.Path, Args: s.Args, Dir: s.Dir, Log: filepath.Join(g.dir, s.Name+".log")})
 	if err != nil {
 		return nil, err

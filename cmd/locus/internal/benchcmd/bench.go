@@ -2,6 +2,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -102,10 +103,7 @@ func onEtcd(env *cli.Env, cmd *cobra.Command, t benchTarget, verb string, args [
 				return err
 			}
 		}
-		timeout := env.Timeout
-		if timeout == 0 {
-			timeout = cli.Never
-		}
+		timeout := cmp.Or(env.Timeout, cli.Never)
 		line := live(env)
 		defer line.done()
 		all := slices.Concat([]string{

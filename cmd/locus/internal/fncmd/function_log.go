@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // followPause is the time between two polls of a log that is followed.
@@ -164,9 +165,7 @@ func (l *logReader) follow(ctx context.Context, db *client.DB) error {
 		case err != nil:
 			l.warn(cli.ErrorLine(err) + "; trying again")
 		}
-		select {
-		case <-time.After(followPause):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, followPause) != nil {
 			return nil
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // Flags are the flags of commands that begin a job.
@@ -258,10 +259,7 @@ func awaitJob(ctx context.Context, env *cli.Env, job *client.Job) error {
 			if now, err := job.Status(watched); err == nil {
 				step.Set(int64(now.Visited))
 			}
-			select {
-			case <-watched.Done():
-			case <-time.After(time.Second):
-			}
+			_ = retry.Sleep(watched, time.Second)
 		}
 	}()
 	return job.Wait(ctx)
