@@ -16,10 +16,10 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/merge"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
-	"github.com/locuskv/locus/raftstore/internal/tail"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
@@ -409,7 +409,7 @@ func (a *applier) publish(o *outcome, last bool) {
 		absorb = a.absorb(r, o.absorbed)
 	}
 	var current ids.Term
-	var woken tail.Woken[*feedRequest]
+	var woken feed.Woken
 	locksChanged := false
 	r.update(func(s *replicaState) {
 		if locksChanged = s.locks != o.locks; locksChanged {
@@ -447,7 +447,7 @@ func (a *applier) publish(o *outcome, last bool) {
 		r.dueQueue.applied(o.entry.Records) // before the commands are answered, because those who act on records rely on it
 		a.s.acknowledge(r.seq.onAccepted(o.entry.Term, o.entry.Base, o.committed))
 		r.wakeTaskWaiters(o.entry.Records)
-		a.s.wakeFeeds(woken)
+		a.s.feeds.Wake(woken)
 	}
 	if locksChanged {
 		a.s.wakeLockWaiters(r)

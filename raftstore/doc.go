@@ -48,7 +48,7 @@
 //	read      leases, ReadIndex, read-only calls, the three caches
 //	txn       the transaction coordinator, locks and lock waits (footprint, locks, reserve)
 //	job       tasks, messages, and the steps of jobs, triggers, windows and schedules (jobeval, keyrecord)
-//	feed      change feeds (tail)
+//	feed      what change feeds use of the store and its replicas (feed, tail)
 //	gc        expiry, retention of old versions, reclaiming disk space (sweep, retention, garbage)
 //	digest    replica comparison and damaged replicas
 //	lost      surveying and reviving ranges that have lost their majority, for "locus recover"
@@ -138,7 +138,7 @@
 //
 // A lock on the left of an arrow is acquired before those on its right:
 //
-//	Store.mu, lockWaiters.mu, logKeeper.mu -> Replica.mu -> feeds.mu, the locks of internal/retention and internal/tail
+//	Store.mu, lockWaiters.mu, logKeeper.mu -> Replica.mu -> the locks of internal/feed, retention and tail
 //	Store.mu, logKeeper.mu -> Replica.inbox
 //	dueQueues.mu -> dueQueue.mu
 //

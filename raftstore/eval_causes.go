@@ -1,14 +1,7 @@
 package raftstore
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
-	"fmt"
-
-	"google.golang.org/protobuf/proto"
-
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
@@ -54,71 +47,10 @@ func (b *batch) recordCauses() {
 			listed[c] = &locuspb.Cause{Job: []byte(c.Job), Depth: c.Depth}
 			record.Causes = append(record.Causes, listed[c])
 		}
-		listed[c].Keys, keys = append(listed[c].Keys, keyHash(b.entry.Data[i].Key)), keys+1
+		listed[c].Keys, keys = append(listed[c].Keys, storefmt.CauseHash(b.entry.Data[i].Key)), keys+1
 	}
 	if len(listed) == 1 && len(b.causes) == len(b.entry.Data) {
 		record.Causes[0].Keys = nil
 	}
 	b.entry.Local = append(b.entry.Local, entry.LocalWrite{Suffix: []byte{storefmt.SuffixCauses}, Value: storefmt.MustMarshal(record)})
-}
-
-func keyHash(key []byte) uint64 {
-	sum := sha256.Sum256(key)
-	return binary.BigEndian.Uint64(sum[:])
-}
-
-// causeIndex finds the causes of the writes of one entry.
-type causeIndex struct {
-	all   *locuspb.Cause
-	byKey map[uint64]*locuspb.Cause
-}
-
-// causesIn returns an entry's record of causes; nil if it has none.
-func causesIn(e *entry.Batch) []byte {
-	for _, w := range e.Local {
-		if len(w.Suffix) == 1 && w.Suffix[0] == storefmt.SuffixCauses {
-			return w.Value
-		}
-	}
-	return nil
-}
-
-// causesAt reads the causes of the entry that a range has applied at a sequence.
-func (s *Store) causesAt(id ids.RangeID, seq ids.Seq) (causeIndex, error) {
-	record, version, _, err := s.engine.Get(storefmt.LocalKey(id, storefmt.SuffixCauses), seq)
-	if err != nil || version != seq {
-		return causeIndex{}, err
-	}
-	return decodeCauses(record)
-}
-
-func decodeCauses(record []byte) (x causeIndex, err error) {
-	if record == nil {
-		return x, nil
-	}
-	var m locuspb.Causes
-	if err := proto.Unmarshal(record, &m); err != nil {
-		return x, fmt.Errorf("raftstore: causes of an entry: %w", err)
-	}
-	x.byKey = make(map[uint64]*locuspb.Cause)
-	for _, c := range m.Causes {
-		if len(c.Keys) == 0 {
-			x.all = c
-		}
-		for _, k := range c.Keys {
-			x.byKey[k] = c
-		}
-	}
-	return x, nil
-}
-
-// explain adds its cause to a change, which may be nil.
-func (x causeIndex) explain(c *locuspb.Change) {
-	found := x.all
-	if c != nil && len(x.byKey) > 0 {
-		found = x.byKey[keyHash(c.Key)]
-	}
-	if c != nil && found != nil {
-		c.Job, c.Depth = found.Job, found.Depth
-	}
 }

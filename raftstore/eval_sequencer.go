@@ -143,7 +143,7 @@ type sequencer struct {
 	// expiring lists the keys that expire next, with the writes that are proposed (gc_expiry.go). It is nil while this
 	// replica is not the leaseholder.
 	expiring atomic.Pointer[sweep.Index]
-	// expiriesAwaited is the timestamp until which a reader of changes is waiting for expiries (feed_expiry.go).
+	// expiriesAwaited is the timestamp until which a reader of changes is waiting for expiries (internal/feed).
 	expiriesAwaited atomic.Uint64
 	// filled is the used part of the session table's limit, in thousandths. It is 0 while this replica is not the
 	// leaseholder.

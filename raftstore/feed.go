@@ -1,22 +1,21 @@
 package raftstore
 
 import (
-	"time"
+	"iter"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/internal/feed"
+	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+	"github.com/locuskv/locus/raftstore/internal/tail"
 )
 
-// The engine keeps every version for the retention window, so "all changes of this span above T" is an ordinary read. A
-// watcher repeats it with a newer T, and no store remembers a watcher between two requests. Splits, moves and new leaders
-// therefore need no handover.
-//
-//	request --> the range has reached T? --> read a page --> empty, and there is time left? --> answer
-//	                 ^                       (feed_page.go)              |
-//	                 +----- a change, the time, a lost lead ---- parked (feed_wait.go)
+// Package internal/feed answers requests for changes. This file connects it to the store and its replicas, and has all the
+// code that takes Replica.mu for it.
 
 // Feed has what a node adds to a request for changes. The zero value adds nothing.
 type Feed struct {
@@ -37,186 +36,142 @@ type Pacer interface {
 	Leave()
 }
 
-// noPacer has room for all pages.
-type noPacer struct{}
-
-func (noPacer) Enter(f func()) { f() }
-func (noPacer) Leave()         {}
-
-// feedRequest is a request for changes, from its arrival to its answer. One step at a time works on it.
-type feedRequest struct {
-	Feed
-	r     *Replica
-	req   *locuspb.Request
-	op    *locuspb.ChangesRequest
-	span  keys.Span
-	reply func(*locuspb.Response)
-	// from begins as that of the request, and rises while the span has no change.
-	from hlc.Timestamp
-	// until is when the request stops waiting, on the store's monotonic clock; 0: it does not wait, or not any more.
-	until time.Duration
-}
-
 // ReadChanges answers a request for changes. It calls done exactly once, on an arbitrary worker, unless the Pacer never has room.
 func (s *Store) ReadChanges(req *locuspb.Request, f Feed, done func(*locuspb.Response)) {
-	op := req.GetChanges()
-	q := &feedRequest{Feed: f, req: req, op: op, span: api.SpanFromProto(op.GetSpan()), from: hlc.Timestamp(op.GetFrom())}
-	q.reply = func(resp *locuspb.Response) {
-		resp.Id = req.Id
-		done(resp)
-	}
-	if q.Pacer == nil {
-		q.Pacer = noPacer{}
-	}
-	var err error
-	if q.r, err = s.replicaFor(req); err == nil {
-		err = checkChanges(op, q.span)
-	}
+	r, err := s.replicaFor(req)
 	if err != nil {
-		q.fail(err)
+		done(&locuspb.Response{Id: req.Id, Error: api.ToProto(err)})
 		return
 	}
-	if wait := waitOf(req); wait > 0 {
-		q.until = s.opts.Monotonic() + wait
-	}
-	if op.Kind == locuspb.ChangesRequest_BEGIN && !op.AnyReplica {
-		q.r.confirmLeadership(hlc.Timestamp(req.Token), q.unlessFailed(q.start)) // rule W2
-		return
-	}
-	q.start()
+	s.feeds.Read(feedRange{r}, feed.Request{Req: req, Wait: waitOf(req), Match: f.Match, Check: f.Check, Pacer: f.Pacer, Done: done})
 }
 
-func checkChanges(op *locuspb.ChangesRequest, span keys.Span) error {
+// Watchers returns the number of requests that are parked until a key changes.
+func (s *Store) Watchers() int {
+	requests, _ := s.feeds.Parked()
+	return int(requests)
+}
+
+// openFeed returns the range's feed, and begins one if necessary; nil if this replica is not the leaseholder.
+func (r *Replica) openFeed() *feed.Watched {
+	r.mu.RLock()
+	w := r.mu.feed
+	r.mu.RUnlock()
+	if w != nil {
+		return w
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if s := &r.mu.state; r.mu.feed == nil && s.leaseholder && !s.gone {
+		r.mu.feed = r.store.feeds.Watch(feedRange{r}, s.applied.TS)
+	}
+	return r.mu.feed
+}
+
+// closeFeed ends the range's feed, if it has one. The requests that were parked begin again (rule W6).
+func (r *Replica) closeFeed() {
+	r.mu.Lock()
+	woken := r.closeFeedLocked()
+	r.mu.Unlock()
+	r.store.feeds.Wake(woken)
+}
+
+func (r *Replica) closeFeedLocked() (woken feed.Woken) {
+	if r.mu.feed != nil {
+		woken, r.mu.feed = r.mu.feed.Close(), nil
+	}
+	return woken
+}
+
+// feedLocked tells the range's feed of an entry, in the critical section that makes the entry visible (rule W5).
+func (r *Replica) feedLocked(o *outcome) (woken feed.Woken) {
 	switch {
-	case span.Empty():
-		return &api.InvalidArgumentError{Reason: "the span's start must be before its end"}
-	case op.Kind < 0 || op.Kind > locuspb.ChangesRequest_BEGIN:
-		return &api.InvalidArgumentError{Reason: "the request for changes is of an unknown kind"}
-	case op.From == 0 && (op.Kind != locuspb.ChangesRequest_BEGIN || op.AnyReplica):
-		return &api.InvalidArgumentError{Reason: "a request for changes needs a timestamp"}
-	case op.UpTo != 0 && op.UpTo < op.From:
-		return &api.InvalidArgumentError{Reason: "a request for changes ends before it begins"}
+	case r.mu.feed == nil || !o.accepted:
+		return woken
+	case o.absorbed != nil:
+		return r.closeFeedLocked() // the tail lacks the changes of the absorbed range
+	case o.child != nil:
+		return r.closeFeedLocked() // the requests are for keys that the range may not have any more
+	}
+	return r.mu.feed.Add(tail.Entry{Batch: o.entry, Seq: o.seq, Bytes: o.bytes}, o.locks)
+}
+
+// feedStore implements feed.Store.
+type feedStore struct{ s *Store }
+
+func (f feedStore) Go(step func())  { f.s.exec.Go(QueueRead, step) }
+func (f feedStore) Yield()          { f.s.yield() }
+func (f feedStore) Fatal(err error) { f.s.fatal(err) }
+
+func (f feedStore) Stopped() error {
+	if f.s.stopped() {
+		return errStopping
 	}
 	return nil
 }
 
-// waitOf returns how long a request may be parked. Its answer has to arrive before the client gives up.
-func waitOf(req *locuspb.Request) time.Duration {
-	ms := message.Wait(req).Milliseconds()
-	if req.TimeoutMs > 0 {
-		ms = min(ms, req.TimeoutMs-req.TimeoutMs/10)
-	}
-	return time.Duration(ms) * time.Millisecond
+// feedRange implements feed.Range.
+type feedRange struct{ r *Replica }
+
+func (f feedRange) ID() ids.RangeID               { return f.r.id }
+func (f feedRange) TooOld(ts hlc.Timestamp) error { return f.r.tooOld(ts) }
+func (f feedRange) NotLeaseholder() error         { return f.r.notLeaseholder() }
+func (f feedRange) Watch() *feed.Watched          { return f.r.openFeed() }
+func (f feedRange) Unwatch()                      { f.r.closeFeed() }
+
+func (f feedRange) CutOff() bool { return !f.r.hearsMajority(f.r.store.opts.Monotonic() - cutOffAfter) }
+
+func (f feedRange) AwaitExpiries(until hlc.Timestamp) { f.r.seq.expiriesAwaited.Store(uint64(until)) }
+
+func (f feedRange) ConfirmLeadership(token hlc.Timestamp, done func(error)) {
+	f.r.confirmLeadership(token, done)
 }
 
-func (q *feedRequest) fail(err error) { q.reply(&locuspb.Response{Error: api.ToProto(err)}) }
+func (f feedRange) WhenClosed(ts hlc.Timestamp, done func(error)) { f.r.whenClosed(ts, done) }
 
-// unlessFailed returns a callback that goes on with next, or answers with its error.
-func (q *feedRequest) unlessFailed(next func()) func(error) {
-	return func(err error) {
-		if err != nil {
-			q.fail(err)
-			return
+func (f feedRange) CloseNow(done func(error)) {
+	f.r.seq.submit(&command{closeNow: true, done: func(resp *locuspb.Response) { done(api.FromProto(resp.Error)) }})
+}
+
+func (f feedRange) AwaitLocks(held []*locks.Lock, start []byte, done func(error)) {
+	f.r.awaitLocks(held, start, ended, done)
+}
+
+func (f feedRange) DeletedAt(key []byte, seq ids.Seq) (hlc.Timestamp, error) {
+	return f.r.store.deletedAt(key, seq)
+}
+
+func (f feedRange) Role() (leaseholder bool, applied hlc.Timestamp) {
+	s := f.r.snapshot()
+	return s.leaseholder, s.applied.TS
+}
+
+func (f feedRange) WithState(span keys.Span, bounds uint64, use func(feed.State) error) (err error) {
+	r := f.r
+	defer func() { // after the unlock, because the routes need Store.mu
+		if moved, ok := err.(*api.EpochMismatchError); ok {
+			moved.Routes = r.store.routesOf(r.snapshot().desc)
 		}
-		next()
+	}()
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	s := &r.mu.state
+	if err := r.servable(s, bounds); err != nil {
+		return err
 	}
+	if !s.desc.Span.ContainsSpan(span) {
+		return &api.EpochMismatchError{Range: r.id}
+	}
+	return use(feed.State{Applied: s.applied.TS, Visible: s.visible, Locks: s.locks, LocksSince: s.locksSince, History: r.history})
 }
 
-// start reads a page, once the range's log has reached the timestamps of the request. They may come from another range,
-// whose clock is ahead: this one could still commit a write below them (rule W2).
-func (q *feedRequest) start() {
-	st := q.r.snapshot()
-	switch need := max(q.from, hlc.Timestamp(q.op.UpTo), 1); {
-	case !st.leaseholder && !q.op.AnyReplica:
-		q.fail(q.r.notLeaseholder())
-	case !st.leaseholder && q.op.Kind == locuspb.ChangesRequest_CHANGES && st.applied.TS <= q.from:
-		// The follower may be cut off. After an empty page its client would ask it again at once, and never ask another.
-		q.fail(q.r.notLeaseholder())
-	case st.applied.TS < need:
-		q.r.whenClosed(need, q.unlessFailed(q.schedule))
-	default:
-		q.schedule()
+func (f feedRange) Complete(s feed.State, span keys.Span, seq ids.Seq, at hlc.Timestamp) ([]*locks.Lock, iter.Seq2[keys.Span, ids.Seq], error) {
+	v := &readView{r: f.r, seq: seq, at: at, locks: s.Locks, visible: s.Visible, locksSince: s.LocksSince}
+	held, err := v.complete(span)
+	if len(v.late) == 0 {
+		return held, nil, err
 	}
-}
-
-func (q *feedRequest) schedule() {
-	q.Pacer.Enter(func() {
-		q.r.store.exec.Go(QueueRead, func() {
-			defer q.Pacer.Leave()
-			q.serve()
-		})
-	})
-}
-
-// serve answers with the next page, or waits if that is empty.
-func (q *feedRequest) serve() {
-	s := q.r.store
-	if err := q.check(); err != nil {
-		q.fail(err)
-		return
-	}
-	q.awaitExpiries()
-	feed := q.r.openFeed()
-	p := newPage(q)
-	err := p.read(feed)
-	if err == nil && len(p.changes) > 0 {
-		err = q.check() // the page may have the deletes of a keyspace that was dropped since the first check
-	}
-	if err != nil {
-		q.fail(err)
-		return
-	}
-	stands := q.op.Kind != locuspb.ChangesRequest_CHANGES || p.to == hlc.Timestamp(q.op.From)
-	if len(p.changes) == 0 && len(p.held) > 0 && (stands || p.span.Equal(q.span) && s.opts.Monotonic() < q.until) {
-		q.from = p.to
-		q.awaitLocks(p)
-		return
-	}
-	if len(p.changes) > 0 || len(p.held) > 0 || q.until == 0 || !p.span.Equal(q.span) || feed == nil {
-		q.answer(p)
-		return
-	}
-	q.from = p.to
-	if s.opts.Monotonic() < q.until {
-		q.wait(feed, p)
-		return
-	}
-	q.until = 0
-	if age := q.op.MaxAgeMs; age <= 0 || p.to >= s.clock.Now().AddMillis(-age) {
-		q.answer(p)
-		return
-	}
-	q.r.seq.submit(&command{closeNow: true, done: func(resp *locuspb.Response) { q.unlessFailed(q.start)(api.FromProto(resp.Error)) }})
-}
-
-// awaitLocks waits for the locks that keep a request from getting any further. An empty page would make its client ask again at once.
-func (q *feedRequest) awaitLocks(p *page) {
-	q.r.awaitLocks(p.held, p.span.Start, ended, func(err error) {
-		switch {
-		case err == nil:
-			q.start()
-		case api.CodeOf(err) == api.CodeOverloaded && q.op.Kind == locuspb.ChangesRequest_CHANGES && q.from > hlc.Timestamp(q.op.From):
-			q.answer(p) // it has got somewhere since it came
-		default:
-			q.fail(err)
-		}
-	})
-}
-
-func (q *feedRequest) check() error {
-	if q.r.store.stopped() {
-		return errStopping
-	}
-	if q.Check == nil {
-		return nil
-	}
-	return q.Check()
-}
-
-func (q *feedRequest) answer(p *page) {
-	q.r.store.metrics.changesRead.Add(uint64(len(p.changes)))
-	q.reply(&locuspb.Response{Timestamp: uint64(p.to), Result: &locuspb.Response_Changes{Changes: &locuspb.ChangesResponse{
-		Span: api.SpanToProto(p.span), To: uint64(p.to), Changes: p.changes, Existing: q.op.Kind == locuspb.ChangesRequest_EXISTING,
-		Expiries: q.op.Expiries,
-	}}})
+	return held, func(yield func(keys.Span, ids.Seq) bool) {
+		v.pieces(storefmt.DataSpan(span), false)(func(piece keys.Span, of *readView) bool { return yield(piece, of.seq) })
+	}, err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/internal/feed"
 )
 
 // changesOf asks for the changes of the keys from start to end, above a timestamp.
@@ -290,7 +291,7 @@ func TestW5ATailBeginsDuringAPublication(t *testing.T) {
 				n.replica(testRange).openFeed()
 			}
 			if r := n.replica(testRange); r.mu.feed != nil {
-				if _, _, ok := r.mu.feed.Read(r.snapshot().applied.TS, 0); !ok {
+				if !r.mu.feed.Reaches(r.snapshot().applied.TS) {
 					t.Errorf("at yield %d the tail lacks the visible entry", yields)
 				}
 			}
@@ -374,7 +375,7 @@ func TestW7AHotKey(t *testing.T) {
 		}
 		for i := 0; i < writes; i += 2 {
 			op := changesOf("a", "z", from)
-			op.MaxBytes = 2 * changeOverhead
+			op.MaxBytes = 2 * feed.ChangeOverhead
 			p := n.readChanges(testRange, op)
 			c.wantChanges(p, fmt.Sprintf("x=%02d x=%02d", i, i+1))
 			if from = p.ts(); !api.SpanFromProto(p.page().Span).Contains(key("x")) {
@@ -422,13 +423,13 @@ func TestParkedFeedsAreBounded(t *testing.T) {
 		n.readChanges(testRange, op)
 	}
 	want[*api.OverloadedError](t, "a request without room", n.readChanges(testRange, op).err())
-	c.pass(2 * unparkedAge)
+	c.pass(2 * feed.UnparkedAge)
 	other := c.ok(testRange, put("~", ""))
 	if p := n.readChanges(testRange, op); p.ts() != other.ts() || n.Watchers() != 8 {
 		t.Errorf("%d requests are parked, and one with an old position got %v", n.Watchers(), p.resp)
 	}
 	c.ok(testRange, put("x", "2"))
-	if bytes := n.feeds.parkedBytes.Load(); bytes != 0 {
+	if _, bytes := n.feeds.Parked(); bytes != 0 {
 		t.Errorf("%d bytes are parked after a change", bytes)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
@@ -290,7 +291,7 @@ func TestY4EveryReplicaKeepsUnreadChanges(t *testing.T) {
 			t.Errorf("store %s has the changes %v: %v", n.id, p.page(), p.err())
 		}
 	}
-	pass(int(feedKept/time.Second) + 2) // until then the leaseholder has the entries in memory
+	pass(int(feed.TailKept/time.Second) + 2) // until then the leaseholder has the entries in memory
 	for _, n := range c.nodes {
 		want[*api.TimestampUnavailableError](t, "after UnreadKept", f.readOn(n).err())
 		if kept := n.holds.OldestKept(n.clock.Wall()); kept != 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -127,6 +128,15 @@ func (r *Replica) awaitTask(req *locuspb.Request, reply func(*locuspb.Response))
 // TaskWaiters returns the number of requests that are parked until a task changes.
 func (s *Store) TaskWaiters() int { return int(s.waiters.count.Load()) }
 
+// waitOf returns how long a request may be parked. Its answer has to arrive before the client gives up.
+func waitOf(req *locuspb.Request) time.Duration {
+	ms := message.Wait(req).Milliseconds()
+	if req.TimeoutMs > 0 {
+		ms = min(ms, req.TimeoutMs-req.TimeoutMs/10)
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
 // answerWaiters answers requests that were parked.
 func (s *Store) answerWaiters(woken []*taskWaiter) {
 	if len(woken) == 0 {
@@ -197,7 +207,7 @@ func (r *Replica) hearsMajority(since time.Duration) bool {
 
 // refuseWaiters answers all parked requests of a store that has stopped.
 func (s *Store) refuseWaiters() {
-	s.refuseFeeds()
+	s.feeds.Refuse()
 	s.wakeLockWaiters(nil)
 	for _, w := range s.waiters.take("", nil) {
 		w.reply(&locuspb.Response{Error: api.ToProto(errStopping)})

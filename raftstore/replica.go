@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -32,7 +33,7 @@ type Replica struct {
 		sync.RWMutex
 		state replicaState
 		// feed is set on a leaseholder whose range is watched.
-		feed *rangeFeed
+		feed *feed.Watched
 	}
 
 	// The Raft side.

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
+	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/retention"
@@ -55,7 +56,7 @@ type Store struct {
 	deadRounds  recounter // of counting dead tasks
 	dueQueues   dueQueues
 	waiters     taskWaiters
-	feeds       feeds
+	feeds       *feed.Feeds
 	digests     digests
 	surveying   atomic.Bool // the frontiers of triggers are being read
 	// handlers act on key records that are due. Records of other kinds are never due.
@@ -299,7 +300,7 @@ func (s *Store) Tick() {
 	s.tickWaiters()
 	s.wakeLockWaiters(nil)
 	s.tickAlarms()
-	s.tickFeeds()
+	s.feeds.Tick(s.ticks.Load()%housekeepingTicks == 0)
 	s.tickDigests()
 	s.tickFlow()
 	s.tickReplay()

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
+	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
@@ -54,7 +55,6 @@ func Open(o Options) (*Store, error) {
 	if o.Windows != nil {
 		s.handlers[keyrecord.Window] = s.actOnWindow
 	}
-	s.feeds.budget.Each, s.feeds.budget.All = o.TailBytes, 16*o.TailBytes
 	s.mu.replicas = make(map[ids.RangeID]*Replica)
 	s.mu.wiping = make(map[ids.RangeID]keys.Span)
 	s.mu.tombstones = make(map[ids.RangeID]ids.ReplicaID)
@@ -75,6 +75,10 @@ func Open(o Options) (*Store, error) {
 	}
 	s.holds = retention.NewHolds(checkpoint, undone)
 	s.engine.SetDiscard(ids.Seq(checkpoint.Discard))
+	s.feeds = feed.New(feed.Options{
+		Store: feedStore{s}, Engine: s.engine, Holds: s.holds, Clock: s.clock, Monotonic: o.Monotonic,
+		TailBytes: o.TailBytes, WaitingBytes: o.WaitingBytes, Changes: &s.metrics.changesRead,
+	})
 	s.applier = newApplier(s, seq)
 	s.rows = rowcache.NewSeeded(o.RowCacheBytes, seq, o.Rand.Uint64())
 	s.scans = scancache.New(o.ScanCacheBytes, o.CellBytes, storefmt.PrefixData, o.Rand.Uint64())

@@ -118,6 +118,13 @@ var components = []component{
 		because: "the next step of a merge depends only on descriptors and applied states",
 	},
 	{
+		path: "raftstore/internal/feed",
+		knows: with("api", "internal/message", "raftstore/engine", "raftstore/internal/entry", "raftstore/internal/locks",
+			"raftstore/internal/retention", "raftstore/internal/storefmt", "raftstore/internal/tail"),
+		never:   []string{"net", "os"},
+		because: "change feeds read the engine and the tails, and reach replicas through interfaces",
+	},
+	{
 		path: "raftstore/internal/tail", knows: with("raftstore/internal/entry"), never: []string{"net", "os"},
 		because: "a tail has entries and those who wait for them; the store decides what becomes of both",
 	},

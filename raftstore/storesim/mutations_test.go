@@ -34,7 +34,7 @@ var mutations = []mutant{
 	{name: "a put does not lower the range's first expiry (C10)", byHand: ". TestC10ScheduleIsReplicated", edits: []edit{
 		{"apply.go", "\t\t\tst.Expiries.Add(w)\n", ""},
 	}},
-	{name: "watchers that read the engine see sweeps (C10)", seeds: 10, edits: []edit{{"feed_page.go", "case facts.swept:", "case false:"}}},
+	{name: "watchers that read the engine see sweeps (C10)", seeds: 10, edits: []edit{{"internal/feed/page.go", "case facts.swept:", "case false:"}}},
 	{name: "writes of one key share a timestamp (A5)", seeds: 10, edits: []edit{
 		{"eval_postpone.go", "\t\tb.sealed[i] = true\n", "\t\tb.sealed[i], ok = false, false\n"},
 	}},
@@ -254,25 +254,25 @@ var mutations = []mutant{
 		{"scancache/cells.go", "\tleast := p.leastPart\n", "\tleast := p.leastPart\n\tr.fill.End()\n\tr.fill = r.c.Begin(r.within)\n"},
 	}},
 	{name: "a page ends at the clock (W1)", seeds: 10, edits: []edit{
-		{"feed.go", "\tq.r.store.metrics.changesRead.", "\tif q.op.Kind == 0 && q.op.UpTo == 0 && !p.full() {\n\t\tp.to = max(p.to, q.r.store.clock.Now())\n\t}\n\tq.r.store.metrics.changesRead."},
+		{"internal/feed/request.go", "\tq.feeds.o.Changes.", "\tif q.op.Kind == 0 && q.op.UpTo == 0 && !p.full() {\n\t\tp.to = max(p.to, q.feeds.o.Clock.Now())\n\t}\n\tq.feeds.o.Changes."},
 	}},
 	// The next request closes the timestamp a moment later, and a deposed leader only makes a watch begin earlier.
 	{name: "a watch begins at a timestamp that is not closed (W2)", byHand: ". TestW2ARangeClosesTheBeginning", edits: []edit{
-		{"feed.go", "\tcase st.applied.TS < need:", "\tcase st.applied.TS < need && q.op.Kind != locuspb.ChangesRequest_BEGIN:"},
+		{"internal/feed/request.go", "\tcase applied < need:", "\tcase applied < need && q.op.Kind != locuspb.ChangesRequest_BEGIN:"},
 	}},
 	{name: "a deposed leader begins a watch (W2)", byHand: ". TestW2ADeposedLeaderBeginsNothing", edits: []edit{
-		{"feed.go", "_BEGIN && !op.AnyReplica {", "_BEGIN && false && !op.AnyReplica {"},
+		{"internal/feed/request.go", "_BEGIN && !op.AnyReplica {", "_BEGIN && false && !op.AnyReplica {"},
 	}},
 	{name: "undone versions are changes (W3)", seeds: 10, edits: []edit{
-		{"feed_page.go", "return u.Contains(r.Version) }", "return false }"},
+		{"internal/feed/page.go", "return u.Contains(r.Version) }", "return false }"},
 	}},
 	// It needs a tail whose entries are older than the retention window.
 	{name: "the values before are read without a hold (W3)", byHand: ". TestW3DroppedHistoryIsRefused", edits: []edit{
-		{"feed_page.go", "q.Match == nil && !q.op.Previous && !q.op.Expiries {", "true {"},
+		{"internal/feed/page.go", "q.Match == nil && !q.op.Previous && !q.op.Expiries {", "true {"},
 	}},
 	// A watcher that is refused for long enough ends because its position is too old, which is no violation.
 	{name: "only the leaseholder answers for changes (W3)", byHand: ". TestW3AYoungReplicaRefersToOthers", edits: []edit{
-		{"feed.go", "case !st.leaseholder && !q.op.AnyReplica:", "case !st.leaseholder:"},
+		{"internal/feed/request.go", "case !leaseholder && !q.op.AnyReplica:", "case !leaseholder:"},
 	}},
 	{name: "a tombstone is looked up without the lineage (W4)", seeds: 40, edits: []edit{
 		{"internal/retention/history.go", "\t\tif seq > le.lo {", "\t\tif true {"},
@@ -286,29 +286,29 @@ var mutations = []mutant{
 	}},
 	// These delay a watcher by 30 s at most, or until the partition ends, which the simulation allows.
 	{name: "a follower answers with an empty page (W5)", byHand: ". TestW5AFollowerWithNothingNewRefuses", edits: []edit{
-		{"feed.go", "_CHANGES && st.applied.TS <= q.from:", "_CHANGES && false && st.applied.TS <= q.from:"},
+		{"internal/feed/request.go", "_CHANGES && applied <= q.from:", "_CHANGES && false && applied <= q.from:"},
 	}},
 	{name: "a split leaves requests for changes parked (W6)", byHand: ". TestW6FeedsHaveNoDeadEnds", edits: []edit{
-		{"feed_wait.go", "case o.child != nil:", "case false:"},
+		{"feed.go", "case o.child != nil:", "case false:"},
 	}},
 	{name: "a lost lead leaves requests for changes parked (W6)", byHand: ". TestW6FeedsHaveNoDeadEnds", edits: []edit{
 		{"raft_ready.go", "\tr.closeFeed()\n", ""},
 	}},
 	{name: "a store that stops leaves requests for changes parked (W6)", byHand: ". TestW6FeedsHaveNoDeadEnds", edits: []edit{
-		{"job_taskwait.go", "\ts.refuseFeeds()\n", ""},
+		{"job_taskwait.go", "\ts.feeds.Refuse()\n", ""},
 	}},
 	{name: "a leader that is cut off leaves requests for changes parked (W6)", byHand: ". TestW6AQuiescedLeaderThatIsCutOff", edits: []edit{
-		{"feed_wait.go", "cutOff := thorough &&", "cutOff := false && thorough &&"},
+		{"internal/feed/wait.go", "cutOff := thorough &&", "cutOff := false && thorough &&"},
 	}},
 	// The simulation drops no keyspaces.
 	{name: "a page is not checked after its read (W6)", byHand: ". TestW6NoDeletesOfADropDuringTheRead", edits: []edit{
-		{"feed.go", "if err == nil && len(p.changes) > 0 {", "if false && err == nil && len(p.changes) > 0 {"},
+		{"internal/feed/request.go", "if err == nil && len(p.changes) > 0 {", "if false && err == nil && len(p.changes) > 0 {"},
 	}},
 	{name: "the page of a hot key keeps its end (W7)", seeds: 10, edits: []edit{
-		{"feed_page.go", "\t\t\tp.span.End, p.to = keys.Next(k.key), last\n", "\t\t\tp.span.End, _ = keys.Next(k.key), last\n"},
+		{"internal/feed/page.go", "\t\t\tp.span.End, p.to = keys.Next(k.key), last\n", "\t\t\tp.span.End, _ = keys.Next(k.key), last\n"},
 	}},
 	{name: "a record that leaves the selection is no change (W8)", seeds: 10, edits: []edit{
-		{"feed_page.go", "\t\tdeleted = !matches\n", "\t\tif !matches {\n\t\t\treturn nil, nil\n\t\t}\n"},
+		{"internal/feed/page.go", "\t\tdeleted = !matches\n", "\t\tif !matches {\n\t\t\treturn nil, nil\n\t\t}\n"},
 	}},
 	{name: "a position covers the rest of an entry whose first change was taken", seeds: 30, edits: []edit{
 		{"../internal/frontier/frontier.go", "\treturn f.Raise(span, at-1)", "\treturn f.Raise(span, at)"},

@@ -133,19 +133,19 @@ var transactionMutations = []mutant{
 		{"txn_unlock.go", "\t\tif w.Delete {\n", "\t\tif false {\n"},
 	}},
 	{name: "a watch begins above a lock (W2)", byHand: ". TestW2ABeginningWaitsForLocks", edits: []edit{
-		{"feed_page.go", "if l.Granted < p.to {", "if l.Granted == 0 {"},
+		{"internal/feed/page.go", "if l.Granted < p.to {", "if l.Granted == 0 {"},
 	}},
 	{name: "a job begins above a lock (Y2)", byHand: ". TestY2ABeginningWaitsForLocks", edits: []edit{
 		{"internal/jobeval/follow.go", "e.Span)); err != nil {", "e.Span)); false {"},
 	}},
 	{name: "a page passes a lock (T13)", seeds: 20, edits: []edit{
-		{"feed_page.go", "p.to, p.held = l.Granted, []*locks.Lock{l}", "_ = l"},
+		{"internal/feed/page.go", "p.to, p.held = l.Granted, []*locks.Lock{l}", "_ = l"},
 	}},
 	{name: "a request stays parked at a locked key (T13)", byHand: ". TestT13FeedsEndAtLocks", edits: []edit{
-		{"feed_wait.go", "Bytes: o.bytes}, locked...)", "Bytes: o.bytes}, locked[:0]...)"},
+		{"internal/feed/wait.go", "Add(e, locked...)", "Add(e, locked[:0]...)"},
 	}},
 	{name: "a page up to a timestamp lacks late writes (T13)", byHand: ". TestT13FeedsEndAtLocks", edits: []edit{
-		{"feed_page.go", " && p.to < s.applied.TS && !v.late {", " && p.to < s.applied.TS {"},
+		{"internal/feed/page.go", " && p.to < s.Applied && !v.late {", " && p.to < s.Applied {"},
 	}},
 	{name: "a trigger rests above a lock (T13)", byHand: ". TestT13ARestPassesNoLock", edits: []edit{
 		{"eval_context.go", "if len(b.q.locks.ExclusiveIn(span)) > 0 {", "if false {"},

@@ -2,7 +2,7 @@
 // All watchers of the range share this one copy, so that only those who are behind read the engine.
 //
 // A tail knows every entry above its base. A waiter is added only if it has seen the newest entry, under the lock under
-// which entries are added. So no entry passes a waiter unnoticed (rule W5, docs/internals/invariants).
+// which entries are added. So no entry passes a waiter unnoticed (rule W5).
 //
 // A Tail is safe for concurrent use. It calls nothing under its lock but the function that Take is given.
 package tail
@@ -15,6 +15,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
@@ -144,6 +145,7 @@ func (t *Tail[W]) Take(due func(W) bool) (woken Woken[W], left int) {
 func (t *Tail[W]) Close() Woken[W] {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	invariant.Check(!t.closed, "a tail is closed twice")
 	t.closed = true
 	t.trim(0)
 	t.budget.tails.Add(-1)

@@ -16,7 +16,7 @@ import (
 // maxChangesRequest bounds a request for changes, which is mostly its condition: it outlives its stream while it is parked.
 const maxChangesRequest = 64 << 10
 
-// changes executes a request for changes (raftstore/feed.go). It is neither load nor latency, because it may be parked, and a
+// changes executes a request for changes (raftstore/internal/feed). It is neither load nor latency, because it may be parked, and a
 // node that stops does not wait for it. pacer may be nil.
 func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer raftstore.Pacer, done func(*locuspb.Response)) {
 	finish := func(resp *locuspb.Response) { done(d.enrich(req, resp)) }

@@ -1,4 +1,4 @@
-package raftstore
+package feed
 
 import (
 	"bytes"
@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
@@ -22,14 +22,23 @@ import (
 const (
 	// maxPageBytes is the size at which a page ends. Changes that a filter drops count too, so it also bounds the work.
 	maxPageBytes = 1 << 20
-	// changeOverhead is about what a change takes on the wire besides its key and its values.
-	changeOverhead = 32
+	// ChangeOverhead is about what a change takes on the wire besides its key and its values.
+	ChangeOverhead = 32
 )
 
 // page collects all changes of span above the request's from, up to to. If there are too many, it narrows span or lowers to.
+//
+// Rule W3: A page is either complete or rejected.
+// The sequence for from (rule C6) is protected from garbage collection while the page is read. Versions that recovery has
+// undone are skipped. A replica that was created from a snapshot after from responds with Elsewhere, and the client asks
+// the other replicas, including followers.
+//
+// Without it: after k=1, k=2 and a power loss, recovery restores k=1 and replays k=2. The watcher sees 1, 2, 1, 2.
+//
+// Tests: TestW3UndoneVersionsAreSkipped, TestW3DroppedHistoryIsRefused, TestW3AYoungReplicaRefersToOthers.
 type page struct {
-	q       *feedRequest
-	store   *Store
+	q       *request
+	o       *Options
 	span    keys.Span
 	to      hlc.Timestamp
 	changes []*locuspb.Change
@@ -40,8 +49,8 @@ type page struct {
 	held []*locks.Lock
 }
 
-func newPage(q *feedRequest) *page {
-	p := &page{q: q, store: q.r.store, span: q.span, most: maxPageBytes}
+func newPage(q *request) *page {
+	p := &page{q: q, o: &q.feeds.o, span: q.span, most: maxPageBytes}
 	if n := q.op.MaxBytes; n > 0 && n < maxPageBytes {
 		p.most = int(n)
 	}
@@ -51,33 +60,33 @@ func newPage(q *feedRequest) *page {
 func (p *page) full() bool { return p.bytes >= p.most }
 
 // read fills the page, from the range's newest entries if they reach back far enough.
-func (p *page) read(feed *rangeFeed) error {
+func (p *page) read(watched *Watched) error {
 	q := p.q
-	st := q.r.snapshot()
-	if err := q.servable(&st); err != nil {
-		return q.withRoutes(err)
-	}
-	if feed != nil && q.op.Kind == locuspb.ChangesRequest_CHANGES {
-		if entries, _, ok := feed.Read(q.from, 0); ok { // also those above the page, which may end locks
+	if watched != nil && q.op.Kind == locuspb.ChangesRequest_CHANGES {
+		var st State
+		if err := q.r.WithState(q.span, q.Req.BoundsEpoch, func(s State) error { st = s; return nil }); err != nil {
+			return err
+		}
+		if entries, _, ok := watched.tail.Read(q.from, 0); ok { // also those above the page, which may end locks
 			p.end(&st)
 			if len(entries) == 0 || q.Match == nil && !q.op.Previous && !q.op.Expiries {
 				return p.addEntries(entries)
 			}
-			if before := entries[0].Seq - 1; p.store.holds.AcquireOld(before) { // the values before are in the engine
-				defer p.store.holds.Release(before)
+			if before := entries[0].Seq - 1; p.o.Holds.AcquireOld(before) { // the values before are in the engine
+				defer p.o.Holds.Release(before)
 				return p.addEntries(entries)
 			}
 		}
 	}
 	v, err := p.acquireVersions()
 	if err != nil {
-		return q.withRoutes(err)
+		return err
 	}
-	defer v.view.release()
+	defer p.o.Holds.Release(v.after)
 	switch {
 	case q.op.Kind == locuspb.ChangesRequest_EXISTING:
-		return p.addExisting(v.view)
-	case v.view.seq < v.upTo:
+		return p.addExisting(v)
+	case v.after < v.upTo:
 		return p.addVersions(v)
 	}
 	return nil
@@ -86,12 +95,20 @@ func (p *page) read(feed *rangeFeed) error {
 // end sets where a page of changes ends in a state of its range. A transaction that has locked a key of the span commits above the
 // timestamp of its lock, and its changes come later. So the page ends there (rule T13). If that is at the end which the request
 // asks for, nothing is missing.
-func (p *page) end(s *replicaState) {
-	p.to, p.held = s.applied.TS, nil
+//
+// Rule W1: A page ends at the applied timestamp.
+// to is at most the range's applied timestamp, which is read atomically with the visible sequence, or before the tail is
+// read. By rule I4, every later entry has a higher timestamp, whichever replica leads.
+//
+// Without it: if to came from the clock, an entry in flight could have a lower timestamp and would never be delivered.
+//
+// Tests: TestW1APageEndsAtTheAppliedTimestamp.
+func (p *page) end(s *State) {
+	p.to, p.held = s.Applied, nil
 	if upTo := hlc.Timestamp(p.q.op.UpTo); upTo != 0 {
 		p.to = min(p.to, upTo)
 	}
-	for _, l := range s.locks.ExclusiveIn(p.span) {
+	for _, l := range s.Locks.ExclusiveIn(p.span) {
 		if l.Granted <= p.to && (l.Granted < hlc.Timestamp(p.q.op.UpTo) || p.q.op.UpTo == 0) {
 			p.to, p.held = l.Granted, []*locks.Lock{l}
 		}
@@ -99,29 +116,35 @@ func (p *page) end(s *replicaState) {
 	p.to = max(p.to, p.q.from)
 }
 
-func (q *feedRequest) servable(s *replicaState) error {
-	if err := q.r.servable(s, q.req.BoundsEpoch); err != nil {
-		return err
+// verify asserts that a page has only changes that it claims to cover, in order, and that the range has applied its end. These
+// conditions depend on stored data and on snapshots too, so production does not check them.
+func (p *page) verify() {
+	_, applied := p.q.r.Role()
+	invariant.Check(p.to <= applied, "range %s: a page ends at %s, above the applied %s (W1)", p.q.r.ID(), p.to, applied)
+	invariant.Check(!p.span.Empty(), "range %s: a page covers no key (W7)", p.q.r.ID())
+	if p.q.op.Kind != locuspb.ChangesRequest_CHANGES {
+		return
 	}
-	if !s.desc.Span.ContainsSpan(q.span) {
-		return &api.EpochMismatchError{Range: q.r.id}
+	least := p.q.op.From + 1
+	for _, c := range p.changes {
+		invariant.Check(least <= c.Timestamp && c.Timestamp <= uint64(p.to) && p.span.Contains(c.Key),
+			"range %s: the page of %v up to %s has a change of %q at %d, below %d or outside (W3)",
+			p.q.r.ID(), p.span, p.to, c.Key, c.Timestamp, least)
+		least = c.Timestamp
 	}
-	return nil
 }
 
-// withRoutes adds the routes to an error that needs them. REQUIRES: the caller holds no lock.
-func (q *feedRequest) withRoutes(err error) error {
-	if moved, ok := err.(*api.EpochMismatchError); ok {
-		moved.Routes = q.r.store.routesOf(q.r.snapshot().desc)
-	}
-	return err
-}
-
-// add adds a change that the entry with a sequence has made, unless the filter drops it. The filter applies to the state: a
-// record that does not match any more is a delete (rule W8).
+// add adds a change that the entry with a sequence has made, unless the filter drops it.
+//
+// Rule W8: A record that stops matching a filter is delivered as a delete.
+// The filter applies to the state, so a watcher can maintain a copy of exactly the records that match.
+//
+// Without it: a copy of all open orders keeps the orders that have been closed.
+//
+// Tests: TestW8FiltersApplyToTheState.
 func (p *page) add(key []byte, v engine.Value, deleted bool, seq ids.Seq) (added *locuspb.Change, err error) {
 	q := p.q
-	p.bytes += len(key) + len(v.Data) + changeOverhead
+	p.bytes += len(key) + len(v.Data) + ChangeOverhead
 	if q.Match != nil && !deleted {
 		matches, err := q.Match(key, v.Data)
 		if err != nil {
@@ -161,7 +184,7 @@ func (p *page) next() *locuspb.Change {
 
 // before returns the value that an entry has replaced; nil if there was none, or if the filter does not select it.
 func (p *page) before(key []byte, seq ids.Seq, at hlc.Timestamp) ([]byte, error) {
-	stored, _, found, err := p.store.engine.Get(storefmt.DataKey(key), seq-1)
+	stored, _, found, err := p.o.Engine.Get(storefmt.DataKey(key), seq-1)
 	if err != nil || !found {
 		return nil, p.damaged(err)
 	}
@@ -181,7 +204,7 @@ func (p *page) before(key []byte, seq ids.Seq, at hlc.Timestamp) ([]byte, error)
 // damaged stops the store after an error of the engine, and returns the error.
 func (p *page) damaged(err error) error {
 	if err != nil {
-		p.store.fatal(err)
+		p.o.Store.Fatal(err)
 	}
 	return err
 }
@@ -246,85 +269,86 @@ func (p *page) addEntries(entries []tail.Entry) (err error) {
 	return nil
 }
 
-// versions says where the engine has the changes of a request: in the versions above the view, up to upTo.
+// versions says where the engine has the changes of a request: in the versions above after, up to upTo.
 type versions struct {
-	view *readView // as of the request's from
-	upTo ids.Seq
-	// late: the range has had locks since the view, so a version may have a timestamp below that of its entry.
-	late    bool
-	history *retention.History
-	undone  []retention.Interval
+	State
+	after ids.Seq // as of the request's from
+	upTo  ids.Seq
+	// late: the range has had locks since after, so a version may have a timestamp below that of its entry.
+	late   bool
+	undone []retention.Interval
 	// entries remembers what was read of the entries that have made the versions.
 	entries map[ids.Seq]entryFacts
 }
 
 // acquireVersions fixes bounds, sequences and the page's timestamp in one critical section (rules W1 and W3). The caller must
-// release the view. REQUIRES: the range has applied the timestamps of the request.
+// release the hold of after. REQUIRES: the range has applied the timestamps of the request.
 func (p *page) acquireVersions() (*versions, error) {
-	q, r, holds := p.q, p.q.r, p.store.holds
+	v := &versions{}
 	var failure error
-	defer func() { _ = p.damaged(failure) }() // after the unlock: stopping the store takes locks that come before r.mu
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	s := &r.mu.state
-	if err := q.servable(s); err != nil {
-		return nil, err
-	}
-	v := &versions{view: r.newView(s), upTo: s.visible, history: r.history, undone: holds.Undone()}
-	if p.to = cmp.Or(q.from, s.applied.TS); q.op.Kind == locuspb.ChangesRequest_CHANGES {
+	err := p.q.r.WithState(p.q.span, p.q.Req.BoundsEpoch, func(s State) error {
+		var kept bool
+		if kept, failure = p.acquireLocked(v, &s); kept || failure != nil {
+			return failure
+		}
+		return p.q.r.TooOld(p.q.from)
+	})
+	_ = p.damaged(failure) // after the unlock: stopping the store takes locks that come before the replica's
+	return v, err
+}
+
+// acquireLocked fills v. It returns false, and takes no hold, if the versions are not kept. REQUIRES: the replica's lock.
+func (p *page) acquireLocked(v *versions, s *State) (kept bool, err error) {
+	q, holds := p.q, p.o.Holds
+	v.State, v.upTo, v.undone = *s, s.Visible, holds.Undone()
+	if p.to = cmp.Or(q.from, s.Applied); q.op.Kind == locuspb.ChangesRequest_CHANGES {
 		p.end(s)
 	} else if q.op.Kind == locuspb.ChangesRequest_BEGIN {
 		// These transactions may yet commit below the beginning. Then they must do so before the watcher is told (rule W2).
-		for _, l := range s.locks.ExclusiveIn(p.span) {
+		for _, l := range s.Locks.ExclusiveIn(p.span) {
 			if l.Granted < p.to {
 				p.held = append(p.held, l)
 			}
 		}
 	}
-	if q.from == 0 || q.from == s.applied.TS {
-		v.view.seq = holds.Acquire(s.visible)
-		return v, nil
+	if q.from == 0 || q.from == s.Applied {
+		v.after = holds.Acquire(s.Visible)
+		return true, nil
 	}
 	oldest := holds.AcquireOldest()
 	defer holds.Release(oldest)
-	states := retention.States{Engine: r.store.engine, Records: storefmt.AppliedRecords{}, Undone: v.undone}
+	states := retention.States{Engine: p.o.Engine, Records: storefmt.AppliedRecords{}, Undone: v.undone}
 	span := p.span
 	if q.op.Kind == locuspb.ChangesRequest_BEGIN {
 		span = keys.KeySpan(span.Start) // a watcher that resumes names the timestamp of its first piece
 	}
-	after, ok, err := r.history.SpanAt(states, span, q.from, oldest, s.visible)
-	v.view.seq, v.view.at, v.late = after, q.from, after < s.locksSince
+	after, ok, err := s.History.SpanAt(states, span, q.from, oldest, s.Visible)
+	v.after, v.late = after, after < s.LocksSince
 	if q.op.Kind != locuspb.ChangesRequest_CHANGES {
 		v.upTo = after
-	} else if ok && p.to < s.applied.TS && !v.late {
-		v.upTo, ok, err = r.history.SpanAt(states, p.span, p.to, oldest, s.visible)
+	} else if ok && p.to < s.Applied && !v.late {
+		v.upTo, ok, err = s.History.SpanAt(states, p.span, p.to, oldest, s.Visible)
 	}
-	if err != nil {
-		failure = err
-		return nil, err
-	}
-	if !ok || !holds.AcquireOld(after) {
-		return nil, r.tooOld(q.from)
-	}
-	return v, nil
+	return err == nil && ok && holds.AcquireOld(after), err
 }
 
-// addExisting adds the records of a view, unless it has to wait for locks (rule T12).
-func (p *page) addExisting(v *readView) (err error) {
-	if err = p.addRecords(storefmt.DataSpan(p.span), v.seq); err == nil {
-		p.held, err = v.complete(p.span)
+// addExisting adds the records as of the request's from, unless it has to wait for locks (rule T12).
+func (p *page) addExisting(v *versions) error {
+	if err := p.addRecords(storefmt.DataSpan(p.span), v.after); err != nil {
+		return err
 	}
-	if err != nil || len(p.held) == 0 && len(v.late) == 0 {
+	held, pieces, err := p.q.r.Complete(v.State, p.span, v.after, p.to)
+	if p.held = held; err != nil || len(held) == 0 && pieces == nil {
 		return err
 	}
 	if p.changes, p.bytes = nil, 0; len(p.held) > 0 {
 		return nil
 	}
-	for span, piece := range v.pieces(storefmt.DataSpan(p.span), false) {
+	for span, seq := range pieces {
 		if !p.span.Contains(span.Start[1:]) { // the page has ended
 			break
 		}
-		if err := p.addRecords(span, piece.seq); err != nil {
+		if err := p.addRecords(span, seq); err != nil {
 			return err
 		}
 	}
@@ -333,7 +357,7 @@ func (p *page) addExisting(v *readView) (err error) {
 
 // addRecords adds the records that a span of engine keys has at a sequence.
 func (p *page) addRecords(span keys.Span, seq ids.Seq) error {
-	it := p.store.engine.NewIterator(engine.IterOptions{Span: span, Seq: seq})
+	it := p.o.Engine.NewIterator(engine.IterOptions{Span: span, Seq: seq})
 	defer it.Close()
 	for ; it.Valid(); it.Next() {
 		key := bytes.Clone(it.Key()[1:])
@@ -346,7 +370,7 @@ func (p *page) addRecords(span keys.Span, seq ids.Seq) error {
 			return p.damaged(err)
 		}
 		if v.Expired(p.to) {
-			p.bytes += changeOverhead
+			p.bytes += ChangeOverhead
 		} else if _, err := p.add(key, v, false, 0); err != nil {
 			return err
 		}
@@ -365,8 +389,8 @@ type keyVersions struct {
 func (p *page) addVersions(v *versions) error {
 	var k keyVersions
 	var failed error
-	more, most := true, p.most/changeOverhead+3 // so many versions of one key fill a page, whatever their size
-	err := p.store.engine.Versions(storefmt.DataSpan(p.span), v.view.seq, v.upTo, func(r engine.Record) bool {
+	more, most := true, p.most/ChangeOverhead+3 // so many versions of one key fill a page, whatever their size
+	err := p.o.Engine.Versions(storefmt.DataSpan(p.span), v.after, v.upTo, func(r engine.Record) bool {
 		// Recovery has taken such a version back, and a later one repeats it (rule W3).
 		if slices.ContainsFunc(v.undone, func(u retention.Interval) bool { return u.Contains(r.Version) }) {
 			return true
@@ -403,7 +427,14 @@ func (p *page) addVersions(v *versions) error {
 }
 
 // addKey adds the changes of one key, and reports whether the page goes on. If they don't fit, the page ends before the key.
-// If they are the first, the page has the oldest of them and nothing else (rule W7).
+//
+// Rule W7: A hot key gets its own pages.
+// If the first key has more changes than fit in a page, the page covers only that key. It contains the oldest changes, and
+// to is lowered to the last of them. A page from the tail is in the order of timestamps, so addEntries lowers to instead.
+//
+// Without it: a counter with 60,000 changes per minute blocks the feed.
+//
+// Tests: TestW7AHotKey.
 func (p *page) addKey(k *keyVersions, v *versions) (more bool, err error) {
 	first, kept := p.bytes == 0, len(p.changes)
 	var last hlc.Timestamp
@@ -417,6 +448,7 @@ func (p *page) addKey(k *keyVersions, v *versions) (more bool, err error) {
 		case value.Timestamp > p.to:
 			return true, nil
 		case p.full() && first:
+			invariant.Check(last > p.q.from, "the page of a hot key makes no progress (W7)")
 			p.span.End, p.to = keys.Next(k.key), last
 			return false, nil
 		case p.full():
@@ -446,8 +478,16 @@ type entryFacts struct {
 	swept  bool // its deletes are those of expired records
 }
 
-// version returns the value of a version. A tombstone has no header: its timestamp is that of the applied state with the same
-// sequence (rule W4), unless a transaction has written it.
+// version returns the value of a version.
+//
+// Rule W4: A delete has the timestamp of its entry.
+// A tombstone stores no timestamp. The feed takes it from the applied state with the same sequence, in the range that
+// applied the entry, which may be an ancestor of the current range (retention.History.Source). A transaction's delete has
+// its own timestamp, which is stored in the key's record of the kind keyrecord.Exclusive.
+//
+// Without it: a key is deleted and its range is split. The new range has no applied state at that sequence.
+//
+// Tests: TestW4ATombstoneFromBeforeSplits.
 func (p *page) version(key []byte, r engine.Record, v *versions) (value engine.Value, facts entryFacts, err error) {
 	if r.Deleted || p.q.op.Causes {
 		if facts, err = p.entryAt(r.Version, v); err != nil {
@@ -456,13 +496,13 @@ func (p *page) version(key []byte, r engine.Record, v *versions) (value engine.V
 	}
 	if r.Deleted {
 		if v.late {
-			value.Timestamp, err = p.store.deletedAt(key, r.Version)
+			value.Timestamp, err = p.q.r.DeletedAt(key, r.Version)
 		}
 		value.Timestamp = cmp.Or(value.Timestamp, facts.ts)
 		return value, facts, err
 	}
 	if r.Value == nil {
-		if r.Value, _, _, err = p.store.engine.Get(storefmt.DataKey(key), r.Version); err != nil {
+		if r.Value, _, _, err = p.o.Engine.Get(storefmt.DataKey(key), r.Version); err != nil {
 			return value, facts, err
 		}
 	}
@@ -475,10 +515,10 @@ func (p *page) entryAt(seq ids.Seq, v *versions) (facts entryFacts, err error) {
 	if known {
 		return facts, nil
 	}
-	source := v.history.Source(seq)
-	state, version, _, err := p.store.engine.Get(storefmt.LocalKey(source, storefmt.SuffixApplied), seq)
+	source := v.History.Source(seq)
+	state, version, _, err := p.o.Engine.Get(storefmt.LocalKey(source, storefmt.SuffixApplied), seq)
 	if err == nil && version != seq {
-		err = fmt.Errorf("raftstore: range %s has data of sequence %d, which no entry of range %s has written", p.q.r.id, seq, source)
+		err = fmt.Errorf("raftstore: range %s has data of sequence %d, which no entry of range %s has written", p.q.r.ID(), seq, source)
 	}
 	if err == nil {
 		var applied storefmt.AppliedState
@@ -486,7 +526,7 @@ func (p *page) entryAt(seq ids.Seq, v *versions) (facts entryFacts, err error) {
 		facts.ts, facts.swept = applied.TS, applied.Swept
 	}
 	if err == nil && p.q.op.Causes {
-		facts.causes, err = p.store.causesAt(source, seq)
+		facts.causes, err = causesAt(p.o.Engine, source, seq)
 	}
 	if v.entries == nil {
 		v.entries = make(map[ids.Seq]entryFacts)

@@ -1,4 +1,4 @@
-package raftstore
+package feed
 
 import (
 	"fmt"
@@ -17,25 +17,25 @@ import (
 const expiriesAwaitedFor = 2 * message.MaxWait
 
 // awaitExpiries tells the range's sweeps that a reader is waiting for them.
-func (q *feedRequest) awaitExpiries() {
+func (q *request) awaitExpiries() {
 	if q.op.Expiries {
-		q.r.seq.expiriesAwaited.Store(uint64(q.r.store.clock.Wall().Add(expiriesAwaitedFor)))
+		q.r.AwaitExpiries(q.feeds.o.Clock.Wall().Add(expiriesAwaitedFor))
 	}
 }
 
 // addExpiry adds a delete that the sweep with the given sequence has made, if the request asks for it and the filter selects
 // the expired value. A delete that is left out still counts for the page's size, which bounds the work.
 func (p *page) addExpiry(key []byte, at hlc.Timestamp, seq ids.Seq) error {
-	p.bytes += changeOverhead
+	p.bytes += ChangeOverhead
 	if !p.q.op.Expiries {
 		return nil
 	}
-	stored, _, found, err := p.store.engine.Get(storefmt.DataKey(key), seq-1)
+	stored, _, found, err := p.o.Engine.Get(storefmt.DataKey(key), seq-1)
 	if err != nil {
 		return p.damaged(err)
 	}
 	if !found {
-		return fmt.Errorf("raftstore: range %s lacks the expired record that the entry of sequence %d has deleted", p.q.r.id, seq)
+		return fmt.Errorf("raftstore: range %s lacks the expired record that the entry of sequence %d has deleted", p.q.r.ID(), seq)
 	}
 	expired, err := engine.ParseValue(stored)
 	if err != nil {
