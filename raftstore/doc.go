@@ -110,7 +110,8 @@
 //   - Timestamps follow the order of locks, commits and later writes (rules T8 and T9, txn_coordinator.go).
 //   - A write reaches a participant after its timestamp, so these readers wait for locks: reads of the latest data and
 //     of snapshots (rules T10 and T12, txn_asof.go), fresh timestamps (rule T11, store_requests.go) and change feeds
-//     (rule T13). The client validates what a transaction without a commit has read (rule T14, package client).
+//     (rule T13, internal/feed). The client validates what a transaction without a commit has read (rule T14,
+//     package client).
 //   - Reservations make the transactions on a busy key take turns, and are only advice: rules T17 and T19 are in
 //     txn_reserve.go, T18, T20 and T22 in txn_reserve_write.go, T21 in internal/reserve, and T27 in package client.
 //   - A procedure is a transaction that a node runs. Rules T24 and T26 are in server/internal/procedure, and T25 is in
