@@ -95,6 +95,14 @@ func (p *page) read(watched *Watched) error {
 // end sets where a page of changes ends in a state of its range. If a lock is at the end which the request asks for,
 // nothing is missing.
 //
+// Rule W1: A page ends at the applied timestamp.
+// to is at most the range's applied timestamp, which is read atomically with the visible sequence, or before the tail is
+// read. By rule I4, every later entry has a higher timestamp, whichever replica leads.
+//
+// Without it: if to came from the clock, an entry in flight could have a lower timestamp and would never be delivered.
+//
+// Tests: TestW1APageEndsAtTheAppliedTimestamp.
+//
 // Rule T13: A page of changes ends at the oldest lock in its span.
 // A transaction that has locked a key of the span commits above the timestamp of its lock, and its changes come later.
 // So the page ends at the lowest timestamp of a lock, and sorts changes by their own timestamps. No request stays
