@@ -1,24 +1,25 @@
 # Shortcuts for those who work on Locus. Users need none of them: go run ./cmd/locus demo, go test ./...
 
-.PHONY: help test soak race lint fuzz proto guests demo ci
+.PHONY: help test integration soak race lint fuzz proto guests demo ci
 
 help: ## print this
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 10
+	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
 
 test: ## the default tests
 	go test ./...
 
+integration: ## the tests that need old releases, many processes, a browser or other programs
+	.ci/integration
+
 soak: ## also the long tests: full sizes, benchmarks and mutations; takes hours, and needs an idle machine
-	LOCUS_SOAK=1 go test -count=1 -p 1 -timeout 4h ./...
+	LOCUS_SOAK=1 go test -tags integration -count=1 -p 1 -timeout 4h ./...
 	LOCUS_SOAK=1 .ci/race -count=1
 
 race: ## the core packages under the race detector, with the costly invariant checks
 	.ci/race
 
 lint: ## formatting, vet, staticcheck, import rules
-	@bad=$$(git ls-files '*.go' ':!:*.pb.go' | xargs gofmt -l); test -z "$$bad" || { echo "not formatted: $$bad"; exit 1; }
-	go vet ./...
-	go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
+	.ci/lint
 	go test -count=1 -run '^TestImportRules$$' ./internal/importrules
 
 FUZZTIME ?= 10s

@@ -3,7 +3,7 @@
 // backup, a looping function or transactions, HTTP and Redis's protocol and the Go client. Others load a range's session
 // table, ask for the web page, or read keys that transactions lock.
 //
-//	go test ./bench/aims -run xxx -bench Queue -benchtime 5x
+//	go test -tags integration ./bench/aims -run xxx -bench Queue -benchtime 5x
 //
 // Each iteration is one turn, and each figure is the median of the turns. docs/internals/benchmarks.md has the aims and commands.
 package aims

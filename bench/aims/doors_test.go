@@ -1,3 +1,5 @@
+//go:build integration
+
 package aims
 
 import (
@@ -17,6 +19,7 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/locusload"
 	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // BenchmarkHTTPGet reads a record by the Go client and by HTTP, one request at a time: from the node with the range's
@@ -114,9 +117,7 @@ func BenchmarkRedis(b *testing.B) {
 // startRedis starts a Redis and returns its address. It skips the benchmark if Redis is not installed.
 func startRedis(b *testing.B) string {
 	for _, tool := range []string{"redis-server", "redis-benchmark"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			b.Skipf("%s is not in PATH; bench/redis.sh installs it", tool)
-		}
+		testflag.Program(b, tool) // bench/redis.sh installs it
 	}
 	addrs, err := child.FreeAddresses(1)
 	require.NoError(b, err)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package flights
 
 import (
@@ -12,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/examples/flights"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 var file = flag.String("flights.file", "", "also check this file of flights (CSV, gzipped or not)")
@@ -19,11 +22,7 @@ var file = flag.String("flights.file", "", "also check this file of flights (CSV
 // independent returns the result of the independent program for a file.
 func independent(t *testing.T, path string) []flights.Airport {
 	t.Helper()
-	python, err := exec.LookPath("python3")
-	if err != nil {
-		t.Skip("python3 is not in PATH")
-	}
-	cmd := exec.Command(python, "check.py", path)
+	cmd := exec.Command(testflag.Program(t, "python3"), "check.py", path)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	require.NoError(t, err)

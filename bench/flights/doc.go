@@ -9,5 +9,5 @@
 // TestWindows compares window jobs over the flights with a plain loop in Go, and with queries. It takes 3,000 flights of the
 // bundled sample, or all of a file:
 //
-//	go test ./bench/flights -run TestWindows -v -timeout 0 -flights.file FILE.csv.gz -flights.records 0
+//	go test -tags integration ./bench/flights -run TestWindows -v -timeout 0 -flights.file FILE.csv.gz -flights.records 0
 package flights

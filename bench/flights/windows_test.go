@@ -1,3 +1,5 @@
+//go:build integration
+
 package flights
 
 import (
@@ -73,9 +75,6 @@ var windowings = []windowing{
 // TestWindows writes flights in random order into four ranges on three nodes, so that nearly every put corrects a result.
 // The results of window jobs must equal those of a plain loop over the flights, and those of queries.
 func TestWindows(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	ctx, all := t.Context(), shuffled(t)
 	db := startCluster(t)
 	splits := client.KeyspaceOptions{SplitAt: [][]byte{[]byte("D"), []byte("L"), []byte("P")}}

@@ -1,22 +1,22 @@
+//go:build integration
+
 package functions
 
 import (
 	"context"
-	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/examples/flights"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // TestDuckDB compares all statements with plain loops, and checks that wrong answers, errors and cancellation end a
 // measurement.
 func TestDuckDB(t *testing.T) {
-	if _, err := exec.LookPath("duckdb"); err != nil {
-		t.Skip("duckdb is not in PATH")
-	}
+	testflag.Program(t, "duckdb")
 	ctx := t.Context()
 	g, err := children.NewGroup(t.TempDir(), "it's a directory")
 	require.NoError(t, err)
@@ -55,12 +55,4 @@ func TestDuckDB(t *testing.T) {
 	cancel()
 	_, err = d.query(canceled, "SELECT sum(hash(range)) FROM range(1000000000000)")
 	require.ErrorIs(t, err, context.Canceled)
-}
-
-func TestWithoutDuckDB(t *testing.T) {
-	t.Setenv("PATH", t.TempDir())
-	b := &bench{report: new(Report)}
-	require.NoError(t, b.startDuckDB(t.Context()))
-	require.Nil(t, b.duck)
-	require.Equal(t, "duckdb is not in PATH", b.report.DuckDB)
 }

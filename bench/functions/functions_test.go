@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -161,7 +162,21 @@ func TestHasFunctions(t *testing.T) {
 	}
 }
 
-// TestDelay: data arrives completely, in order and not too early, and when one side closes the connection, the other
+func TestDelayedRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, echo := net.Pipe()
+		go func() { _, _ = io.Copy(echo, echo) }()
+		c, begun := delayed(node), time.Now()
+		defer c.Close()
+		_, err := c.Write([]byte("x"))
+		require.NoError(t, err)
+		_, err = io.ReadFull(c, make([]byte, 1))
+		require.NoError(t, err)
+		require.Equal(t, 2*oneWay, time.Since(begun))
+	})
+}
+
+// TestDelay: data arrives completely and in order, and when one side closes the connection, the other
 // side sees it.
 func TestDelay(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -178,12 +193,6 @@ func TestDelay(t *testing.T) {
 	}()
 	c, err := dialDelayed(t.Context(), l.Addr().String())
 	require.NoError(t, err)
-	begun := time.Now()
-	_, err = c.Write([]byte("x"))
-	require.NoError(t, err)
-	_, err = io.ReadFull(c, make([]byte, 1))
-	require.NoError(t, err)
-	require.GreaterOrEqual(t, time.Since(begun), 2*oneWay)
 
 	sent := make([]byte, 40*readSize+17)
 	for i := range sent {
@@ -237,4 +246,12 @@ func TestLimit(t *testing.T) {
 	cancel()
 	_, err = Run(ctx, o)
 	require.ErrorIs(t, err, context.Canceled, "who interrupts it wants no report")
+}
+
+func TestWithoutDuckDB(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	b := &bench{report: new(Report)}
+	require.NoError(t, b.startDuckDB(t.Context()))
+	require.Nil(t, b.duck)
+	require.Equal(t, "duckdb is not in PATH", b.report.DuckDB)
 }

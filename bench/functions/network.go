@@ -23,10 +23,15 @@ func dialDelayed(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return delayed(node), nil
+}
+
+// delayed returns the client's end of a relay to a connection.
+func delayed(node net.Conn) net.Conn {
 	client, relay := net.Pipe()
 	go delayCopy(relay, node)
 	go delayCopy(node, relay)
-	return client, nil
+	return client
 }
 
 // delayCopy copies data from one connection to the other with the delay oneWay. When either connection ends, it closes

@@ -178,8 +178,8 @@ func (c idleCluster) usage() ([]child.Usage, error) {
 }
 
 // during measures the CPU time that the nodes use in a period.
-func (c idleCluster) during(ctx context.Context, d time.Duration) (cpu [nodes]time.Duration, took time.Duration, err error) {
-	before, err := c.usage()
+func during(ctx context.Context, d time.Duration, usage func() ([]child.Usage, error)) (cpu [nodes]time.Duration, took time.Duration, err error) {
+	before, err := usage()
 	if err != nil {
 		return cpu, 0, err
 	}
@@ -187,7 +187,7 @@ func (c idleCluster) during(ctx context.Context, d time.Duration) (cpu [nodes]ti
 	if err := retry.Sleep(ctx, d); err != nil {
 		return cpu, 0, err
 	}
-	after, err := c.usage()
+	after, err := usage()
 	if err != nil {
 		return cpu, 0, err
 	}
@@ -213,7 +213,7 @@ func (c idleCluster) settle(ctx context.Context, look time.Duration) error {
 	var leases [nodes]uint64
 	calm := 0
 	for begun := time.Now(); calm < 2 && time.Since(begun) < settleWithin; {
-		cpu, _, err := c.during(ctx, look)
+		cpu, _, err := during(ctx, look, c.usage)
 		if err != nil {
 			return err
 		}
@@ -239,7 +239,7 @@ func (c idleCluster) settle(ctx context.Context, look time.Duration) error {
 // measure fills in the measurements of the report.
 func (c idleCluster) measure(ctx context.Context, d time.Duration, r *Report) error {
 	r.LoadBefore = child.LoadAverage()
-	cpu, took, err := c.during(ctx, d)
+	cpu, took, err := during(ctx, d, c.usage)
 	if err != nil {
 		return err
 	}

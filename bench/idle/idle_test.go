@@ -2,9 +2,12 @@ package idle
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/child"
 )
 
 func TestOptions(t *testing.T) {
@@ -17,4 +20,18 @@ func TestOptions(t *testing.T) {
 	} {
 		require.ErrorContains(t, o.Validate(), want)
 	}
+}
+
+// A measurement lasts for the whole period, and counts only the CPU time that the nodes use in it.
+func TestMeasurementCoversThePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		started := time.Now().Add(-time.Hour)
+		cpu, took, err := during(t.Context(), 2*time.Second, func() ([]child.Usage, error) {
+			age := time.Since(started)
+			return []child.Usage{{CPU: age}, {CPU: age / 2}, {}}, nil
+		})
+		require.NoError(t, err)
+		require.Equal(t, 2*time.Second, took)
+		require.Equal(t, [nodes]time.Duration{2 * time.Second, time.Second, 0}, cpu)
+	})
 }

@@ -4,8 +4,8 @@
 // The load, the faults and the checks are those of bench/check: every acknowledged key exists with its value, counters
 // are exact, registers are linearizable, and timestamps agree with real time.
 //
-//	go test ./bench/kill                                    a small version
-//	LOCUS_SOAK=1 go test ./bench/kill -timeout 30m -v       50,000 writes and 20 kills at least
+//	go test -tags integration ./bench/kill                                    a small version
+//	LOCUS_SOAK=1 go test -tags integration ./bench/kill -timeout 30m -v       50,000 writes and 20 kills at least
 //
-// "go test ./bench/kill -args -h" lists the other flags. Start reading at TestKill.
+// "go test -tags integration ./bench/kill -args -h" lists the other flags. Start reading at TestKill.
 package kill

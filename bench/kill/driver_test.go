@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -25,9 +27,6 @@ import (
 // renew the function-map lease of its own node.
 func TestDriverThatWasReplaced(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	if runtime.GOOS != "linux" {
 		t.Skip("needs addresses of 127.0.0.0/8")
 	}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -27,9 +29,6 @@ import (
 func TestFilledByOthers(t *testing.T) {
 	testflag.SoakOnly(t, "fills an ext4 file system twice and restarts a node three times")
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	mount := ext4Disk(t, 4<<30)
 	binary := *locus
 	if binary == "" {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -50,9 +52,6 @@ type fullDisk struct {
 
 // newFullDisk starts the given number of nodes. The last one is on the disk.
 func newFullDisk(t *testing.T, nodes int, args ...string) *fullDisk {
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	s := &fullDisk{t: t, disk: clustertest.NewDisk(t), gone: make(map[string]bool), binary: *locus}
 	if s.binary == "" {
 		s.binary = clustertest.Binary(t)
@@ -301,7 +300,7 @@ func ext4Disk(t *testing.T, size int64) string {
 	require.NoError(t, os.WriteFile(image, nil, 0o600))
 	require.NoError(t, os.Truncate(image, size))
 	for _, args := range [][]string{{"mkfs.ext4", "-q", "-m", "0", image}, {"mount", "-o", "loop", image, dir}} {
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+		if out, err := exec.Command(testflag.Program(t, args[0]), args[1:]...).CombinedOutput(); err != nil {
 			t.Skipf("%s: %v: %s", args[0], err, out)
 		}
 	}

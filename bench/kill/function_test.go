@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -344,39 +346,6 @@ func (s *story) report() string {
 		"%.0f of them were gone on with, of %.0f parts %.0f were interrupted; %d runs were too slow for the machine; in %s",
 		s.kills, s.splits.Load(), s.transfers.Load(), s.runs[0].Load(), s.runs[1].Load(), s.runs[2].Load(), s.records,
 		s.continued, s.parts, s.failed, s.starved.Load(), round(time.Since(s.began)))
-}
-
-// functionMutations are the bugs that TestFunctionMutants puts into a binary.
-var functionMutations = map[string]struct {
-	file  string
-	wrong clustertest.Break
-}{
-	"a leaseholder says to go on some keys later": {"server/internal/rangerun/runner.go", clustertest.Break{
-		Right: "at := append(w.layout.Encode(lastKey(batch)), 0); ", Wrong: "at := keys.PrefixEnd(w.layout.Encode(lastKey(batch)[:7])); ",
-	}},
-	"what a continuation says is done is done again": {"server/gateway/run.go", clustertest.Break{
-		Right: "		left.Start = s.span.End\n", Wrong: "",
-	}},
-	"the result does not care": {"server/gateway/run.go", clustertest.Break{
-		Right: "if err := r.complete(); err != nil {\n		return err\n	}", Wrong: "r.segments = append(r.segments, r.segments[0])",
-	}},
-	"accumulators are merged as they come": {"server/gateway/segment.go", clustertest.Break{
-		Right: "accs[i] = p.acc", Wrong: "accs[len(accs)-1-i] = p.acc",
-	}},
-	"a continuation says that what is under way is done": {"server/gateway/checkpoint.go", clustertest.Break{
-		Right: "if s.status != done {", Wrong: "if s.status != done && !s.running {",
-	}},
-	"a continuation has no accumulators": {"server/gateway/checkpoint.go", clustertest.Break{
-		Right: "Accumulator: s.acc, ", Wrong: "",
-	}},
-}
-
-// TestFunctionMutantsMatch checks that the source still has the lines that TestFunctionMutants, which takes minutes, breaks.
-func TestFunctionMutantsMatch(t *testing.T) {
-	withoutSync(t)
-	for _, m := range functionMutations {
-		clustertest.Overlay(t, m.file, "", m.wrong)
-	}
 }
 
 // TestFunctionMutants: TestFunctions finds nodes that process parts twice, leave parts out, or forget finished parts.

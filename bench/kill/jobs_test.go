@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -20,9 +22,6 @@ import (
 // another keyspace, while one node after another is killed. Every counter must be exact.
 func TestJobsAndMessages(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	counters := testflag.Size(5_000, 200_000)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()

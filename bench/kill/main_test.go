@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -35,9 +37,6 @@ func TestMain(m *testing.M) {
 // newCluster creates a cluster as the flags say. args are further flags of its nodes.
 func newCluster(t *testing.T, args ...string) *cluster.Cluster {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	o := cluster.Options{Binary: *locus, Args: append([]string{"--log-level", *level, check.FunctionsFlag}, args...)}
 	if o.Binary == "" && *race {
 		o.Binary = clustertest.Binary(t, "-race")

@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -16,9 +18,6 @@ import (
 // must be right, and a watcher of the keyspace must see it exactly once (rules H3 and H6).
 func TestQueryInto(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	groups := testflag.Size(5_000, 300_000)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()

@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -27,9 +29,6 @@ var (
 // true.
 func TestPowerLoss(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	disk := newDisk(t)
 	o := cluster.Options{Binary: *locus, Args: []string{"--log-level", *level, check.FunctionsFlag}, Data: disk.Dir()}
 	if *without {
@@ -57,13 +56,6 @@ func TestPowerLoss(t *testing.T) {
 	judge(ctx, t, l, 3)
 	t.Log(messages(c))
 	t.Logf("all of it took %s", round(time.Since(begun)))
-}
-
-// withoutSync returns an overlay for "go build" with which a store acknowledges writes that are not in a durable log.
-func withoutSync(t *testing.T) string {
-	const right = "if err := w.s.log.Sync(); err != nil {"
-	return clustertest.Overlay(t, "raftstore/raft_logwriter.go", "var syncs int",
-		clustertest.Break{Right: right, Wrong: "if syncs++; syncs%20 != 0 {\n\t\t} else " + right})
 }
 
 func newDisk(t *testing.T) *clustertest.Disk {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package kill
 
 import (
@@ -119,9 +121,6 @@ func startArgs(dir string, more ...string) []string {
 
 func TestStartOnUnusableDirectory(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	file := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(file, []byte("mine"), 0o600))
 	foreign := t.TempDir()

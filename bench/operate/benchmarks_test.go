@@ -1,3 +1,5 @@
+//go:build integration
+
 package operate
 
 import (
@@ -90,7 +92,8 @@ func TestIdle(t *testing.T) {
 	require.Positive(t, leases)
 	require.InDelta(t, all, r.CPUPercent, 1e-6)
 	require.Positive(t, r.CPUPercent)
-	require.GreaterOrEqual(t, r.Seconds, 2.0)
+	require.Equal(t, "measuring for 2s", lines[2]) // TestMeasurementCoversThePeriod checks that it lasts so long
+	require.Positive(t, r.Seconds)
 	left, err := os.ReadDir(o.Parent)
 	require.NoError(t, err)
 	require.Empty(t, left)

@@ -2,9 +2,9 @@
 // restart, a drain, and the decommission of a live and of a killed node. No request may fail, and every acknowledged write
 // must be there afterwards. A second test measures how the cluster follows a hot spot.
 //
-//	go test ./bench/operate -v                                                 a small version, without the hot spot
-//	LOCUS_SOAK=1 go test ./bench/operate -run TestOperations -timeout 30m -v   more ranges, data and clients
-//	LOCUS_SOAK=1 go test ./bench/operate -run TestHotSpot -timeout 30m -v      about six minutes
+//	go test -tags integration ./bench/operate -v   # a small version, without the hot spot
+//	LOCUS_SOAK=1 go test -tags integration ./bench/operate -run TestOperations -timeout 30m -v   # more of everything
+//	LOCUS_SOAK=1 go test -tags integration ./bench/operate -run TestHotSpot -timeout 30m -v      # about six minutes
 //
 // Start reading at TestOperations.
 package operate

@@ -1,3 +1,5 @@
+//go:build integration
+
 package operate
 
 import (
@@ -48,9 +50,6 @@ type site struct {
 // newSite starts nodes with their default settings, and creates a keyspace of so many ranges.
 func newSite(t *testing.T, size, ranges int) *site {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes; not with -short")
-	}
 	s := &site{t: t, Cluster: clustertest.New(t, cluster.Options{Args: []string{"--log-level", *level}}, *keep)}
 	require.NoError(t, s.Start(t.Context(), size))
 	s.admin = s.open()

@@ -74,3 +74,10 @@ replace github.com/locuskv/locus => ../..
 
 // etcd is measured with the gRPC that it is released with, not with the one that Locus requires.
 replace google.golang.org/grpc => google.golang.org/grpc v1.83.2
+
+// The main module's versions, so that both modules share their compiled packages.
+replace (
+	golang.org/x/crypto => golang.org/x/crypto v0.57.0
+	golang.org/x/net => golang.org/x/net v0.60.0
+	golang.org/x/text => golang.org/x/text v0.42.0
+)

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // Disk is a file system that can lose everything that was not synced, and that can be full (bench/power). A separate
@@ -63,7 +65,7 @@ func buildPower(t testing.TB) string {
 	t.Helper()
 	download := exec.Command("go", "-C", filepath.Join(moduleRoot(t), "bench", "power"), "mod", "download")
 	if out, err := download.CombinedOutput(); err != nil {
-		t.Skipf("the disk's FUSE library is not here and can't be fetched: %v\n%s", err, out)
+		testflag.Missing(t, fmt.Sprintf("the disk's FUSE library (%v: %s)", err, out))
 	}
 	return built(t, "bench/power")
 }

@@ -13,8 +13,8 @@ type Release struct {
 	Version uint32 // the highest cluster version that it supports
 }
 
-// Releases returns all releases, oldest first.
-func Releases() []Release { return []Release{{"7b1e193", 1}, {"8f724f84", 6}} }
+// Releases returns all releases, oldest first. Each also has a heading in the changelog.
+func Releases() []Release { return []Release{{"7b1e193", 1}, {"8f724f84", 6}, {"4295ca58", 11}} }
 
 // Released returns the path of the locus binary of the first release.
 func Released(t testing.TB) string {
@@ -39,7 +39,10 @@ func (r Release) Binary(t testing.TB) (path string) {
 		if out, err := exec.Command("tar", "-xf", archive, "-C", sources).CombinedOutput(); err != nil {
 			t.Fatalf("unpacking the released sources: %v\n%s", err, out)
 		}
-		build(t, filepath.Join(sources, "cmd", "locus"), path+".new", "-buildvcs=false")
+		// The release's own packages compile in 60% of the time without inlining. Its dependencies keep the default flags,
+		// and so share the build cache with this tree.
+		build(t, filepath.Join(sources, "cmd", "locus"), path+".new", "-buildvcs=false",
+			"-gcflags=github.com/locuskv/locus/...=-l -dwarf=false")
 		check(t, os.Rename(path+".new", path))
 	})
 	if err != nil {

@@ -4,11 +4,15 @@ go 1.26.0
 
 replace github.com/locuskv/locus => ../../../..
 
+// The main module's version, so that both modules share their compiled packages.
+replace golang.org/x/sys => golang.org/x/sys v0.49.0
+
 require (
 	github.com/locuskv/locus v0.0.0-00010101000000-000000000000
-	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
 )
+
+require go.uber.org/atomic v1.12.0 // indirect
 
 require (
 	github.com/DataDog/sketches-go v1.4.8 // indirect
@@ -45,6 +49,7 @@ require (
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.72.0 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/robfig/cron/v3 v3.0.1 // indirect
 	github.com/sean-/seed v0.0.0-20170313163322-e2103e2c3529 // indirect
 	github.com/tetratelabs/wazero v1.12.0 // indirect
@@ -57,7 +62,6 @@ require (
 	go.opentelemetry.io/otel v1.45.0 // indirect
 	go.opentelemetry.io/otel/metric v1.45.0 // indirect
 	go.opentelemetry.io/otel/trace v1.45.0 // indirect
-	go.uber.org/atomic v1.12.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/net v0.60.0 // indirect
 	golang.org/x/sync v0.24.0 // indirect
