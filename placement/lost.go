@@ -28,6 +28,8 @@ import (
 // return and find the locks of an acknowledged transaction gone (rule T15). The same could happen if an unresponsive
 // node had become a voter without the placement driver's knowledge.
 //
+// Also enforced in package server (answerForLost).
+//
 // Tests: TestT16RangesAreLostWithTheirMajority, TestT16WhatTheDriverMustKnow in placement;
 // TestT16TransactionsEndWithoutALostRange in server.
 

@@ -181,6 +181,9 @@ func (a *applier) step() {
 		if it.r.snapshot().gone {
 			continue
 		}
+		if a.ingest != nil && a.ingest.r == it.r {
+			invariant.Fail("range %s: entry %d is applied during an ingest (E4)", it.r.id, it.entry.GetIndex())
+		}
 		o, ops, err := a.plan(it)
 		if err != nil {
 			a.s.fatal(err)
@@ -188,6 +191,9 @@ func (a *applier) step() {
 		}
 		a.seq++
 		o.seq = a.seq
+		if o.desc != nil && len(items) > 1 {
+			invariant.Fail("range %s: a descriptor change is applied among %d entries (A2)", it.r.id, len(items))
+		}
 		if o.deletes > 0 {
 			a.s.reclaim.deleted(o.deletes, o.deletedBytes, o.seq, a.s.clock.Wall())
 		}
@@ -250,7 +256,12 @@ func (a *applier) finish() {
 func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 	r, e := it.r, it.entry
 	st := r.apply.state
-	invariant.Check(ids.Index(e.GetIndex()) == st.Index+1, "range %s: entry %d follows applied index %d", r.id, e.GetIndex(), st.Index)
+	if ids.Index(e.GetIndex()) != st.Index+1 {
+		invariant.Fail("range %s: entry %d follows applied index %d (I2)", r.id, e.GetIndex(), st.Index)
+	}
+	if ids.Term(e.GetTerm()) < st.Term {
+		invariant.Fail("range %s: entry %d of term %d follows term %d (I1)", r.id, e.GetIndex(), e.GetTerm(), st.Term)
+	}
 	st.Index, st.Term = ids.Index(e.GetIndex()), ids.Term(e.GetTerm())
 	st.Swept = false
 	data := e.GetData()
@@ -327,6 +338,12 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 	invariant.Check(be.TS > st.TS && be.TS > st.Closed, "range %s: entry timestamp %s after %s, closed %s (I4, I5)", r.id, be.TS, st.TS, st.Closed)
 	invariant.Check(be.Closed >= st.Closed && be.Closed <= be.TS, "range %s: entry closes %s after %s", r.id, be.Closed, st.Closed)
 	invariant.Check(!st.Merge.Frozen() || be.Kind == entry.KindMerge, "range %s: entry of kind %d while frozen (M4)", r.id, be.Kind)
+	if (be.Kind == entry.KindReplicas) != (o.conf != nil) {
+		invariant.Fail("range %s: Raft and an entry of kind %d disagree on a change of replicas (I2)", r.id, be.Kind)
+	}
+	if invariant.Enabled {
+		assertWrites(r.apply.desc, be)
+	}
 	a.s.clock.Advance(be.TS)
 	st.Count, st.TS, st.Closed = st.Count+1, be.TS, be.Closed
 	ops := make([]engine.Op, 0, len(be.Local)+len(be.Data)+len(be.Records)+4)
@@ -381,6 +398,14 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: range %s: descriptor change: %w", r.id, err)
 	}
+	invariant.Check(!st.Merge.Active(), "range %s: entry of kind %d during a merge (M2)", r.id, be.Kind)
+	invariant.Check((right != nil) == (be.Kind == entry.KindSplit),
+		"range %s: entry of kind %d has the child %v (I3)", r.id, be.Kind, right)
+	invariant.Check(right == nil || be.Closed == be.TS,
+		"range %s: the split at %s closes only %s (C1)", r.id, be.TS, be.Closed)
+	if invariant.Enabled {
+		assertChange(r.apply.desc, left, right)
+	}
 	r.apply.desc, o.desc = left, left
 	ops = append(ops, engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixDescriptor), Value: storefmt.EncodeDescriptor(left)})
 	if right != nil {
@@ -412,6 +437,14 @@ func (a *applier) publish(o *outcome, last bool) {
 	var woken feed.Woken
 	locksChanged := false
 	r.update(func(s *replicaState) {
+		if o.applied.Index <= s.applied.Index || o.seq <= s.visible {
+			invariant.Fail("range %s: entry %d at sequence %d is published after entry %d at %d (D1)",
+				r.id, o.applied.Index, o.seq, s.applied.Index, s.visible)
+		}
+		if o.applied.Closed < s.applied.Closed {
+			invariant.Fail("range %s: readers see the closed timestamp fall from %s to %s (I5)",
+				r.id, s.applied.Closed, o.applied.Closed)
+		}
 		if locksChanged = s.locks != o.locks; locksChanged {
 			s.locks, s.locksSince = o.locks, o.seq
 		}
@@ -471,7 +504,11 @@ func (r *Replica) applied(o *outcome, refused bool) {
 	// snapshot's index may still be in the apply queue at that time. They are part of that configuration and must not
 	// be applied again.
 	if o.conf != nil && o.applied.Index > r.raft.restored {
-		r.raft.node.ApplyConfChange(o.conf)
+		conf := r.raft.node.ApplyConfChange(o.conf)
+		if invariant.Enabled && conf.Equivalent(confState(o.desc)) != nil {
+			invariant.Fail("range %s: Raft has the configuration %v, the descriptor %v (I2)",
+				r.id, conf, o.desc.Replicas)
+		}
 	}
 	for _, m := range o.responses {
 		r.step(m)

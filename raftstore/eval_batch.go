@@ -145,6 +145,9 @@ func (b *batch) command(c *command) {
 	b.sent = nil
 	resp, writes, err := b.run(c)
 	if err == ErrLocked {
+		if b.recordWrites != recorded {
+			invariant.Fail("range %s: a command that waits for a lock has written key records (T5)", b.q.r.id)
+		}
 		b.block(c)
 		return
 	}
@@ -169,6 +172,7 @@ func (b *batch) command(c *command) {
 		// write anything after the client was told that there was nothing to write.
 		b.post(b.sent, message.Call(c.req).GetKey(), 0)
 		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded || isProcedure(c.req) {
+			b.assertUnlocked(writes)
 			b.add(writes)
 			if resp.GetWrite() != nil || isProcedure(c.req) {
 				for i := range writes {
@@ -275,6 +279,9 @@ func (b *batch) resultInBatch(p *locuspb.Session) *session.Result {
 //
 // Tests: TestB4…, TestAReleaseCostsNothing.
 func (b *batch) answerRetry(c *command, prior *session.Result) {
+	if invariant.Enabled && prior.TS > b.entry.TS {
+		invariant.Fail("range %s: a retry at %s finds a result from %s (B4, C1)", b.q.r.id, b.entry.TS, prior.TS)
+	}
 	resp := &locuspb.Response{Timestamp: uint64(prior.TS), Place: prior.Place}
 	var err error
 	switch {
@@ -375,6 +382,9 @@ func (b *batch) recordResult(p *locuspb.Session, kind session.ResultKind, result
 		return
 	}
 	d := b.delta(session.ID(p.Id))
+	if d.Find(p.Number) != nil {
+		invariant.Fail("range %s: command %d of session %x ran twice in one entry (I7)", b.q.r.id, p.Number, p.Id)
+	}
 	d.Floor, d.TS = max(d.Floor, p.Floor), max(d.TS, hlc.Timestamp(p.FirstAttempt))
 	if len(result) > maxKeptResult {
 		result = nil
@@ -725,7 +735,7 @@ func callIDOf(s *locuspb.Session) (id [24]byte) {
 // Range returns the range that evaluates the call.
 func (t *checkedTx) Range() ids.RangeID { return t.r.id }
 
-// change evaluates a descriptor change. It is the only command of its batch, and the overlay is empty (rule A2).
+// change evaluates a descriptor change. It is the only command of its batch, and no entry is in flight (rule A2).
 func (b *batch) change(c *command) {
 	ch := c.change
 	if b.desc.Epoch != ch.epoch {
@@ -745,6 +755,7 @@ func (b *batch) change(c *command) {
 		c.fail(err)
 		return
 	}
+	assertChange(b.desc, left, right)
 	if right != nil {
 		if b.maySplit() != nil {
 			b.block(c)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyqueue"
@@ -49,6 +50,9 @@ func (p *postponedQueue) pop() *command {
 	c := p.Pop()
 	p.bytes -= c.bytes
 	p.length.Add(-1)
+	if p.bytes < 0 || p.Empty() && p.bytes != 0 {
+		invariant.Fail("%d postponed commands count %d bytes (A5)", p.length.Load(), p.bytes)
+	}
 	return c
 }
 

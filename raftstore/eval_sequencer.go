@@ -320,9 +320,18 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 		q.base, q.lastTS, q.closed = s.applied.Count, max(s.applied.TS, s.applied.Closed), s.applied.Closed
 		q.lastData = s.applied.TS
 	}
+	if s.applied.Count > q.base || s.applied.TS > q.lastTS {
+		invariant.Fail("range %s: applied %d entries up to %s, but proposed %d up to %s (A1, A4)",
+			r.id, s.applied.Count, s.applied.TS, q.base, q.lastTS)
+	}
 	if q.sessions == nil || q.bounds != s.desc.Epoch.Bounds {
+		invariant.Check(q.base == s.applied.Count, "range %s: new bounds with entries in flight (A2)", r.id)
 		q.loadLocks(s)
 		q.loadExpiring(s)
+	}
+	if invariant.Enabled && q.base == s.applied.Count && q.locks.Len() != s.locks.Len() && !r.store.stopped() {
+		invariant.Fail("range %s: the sequencer has %d locks, the applied state %d (T3)",
+			r.id, q.locks.Len(), s.locks.Len())
 	}
 	q.frozen = s.applied.Merge.Frozen()
 	// In an idle range the discard sequence may have passed the visible sequence. It must not pass the sequence that is
@@ -334,8 +343,8 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 // is full. It takes nothing while enough entries are in flight.
 //
 // Rule A2: A descriptor change runs alone.
-// A split, a replica change or a step of a merge is evaluated only when the overlay is empty. Nothing else is evaluated
-// until the change has been applied.
+// A split, a replica change or a step of a merge is evaluated only when no entry is in flight, so that the overlay has
+// no write that is not applied. Nothing else is evaluated until the change has been applied.
 //
 // Without it: a put is evaluated behind a split that is still in flight, against the old bounds, although its key
 // belongs to the new range. Or a split copies the session table while results are still in the overlay.
@@ -367,6 +376,9 @@ func (q *sequencer) take() (cmds []*command, more bool) {
 	clear(q.mu.waiting[:n])
 	q.mu.waiting = q.mu.waiting[n:]
 	q.mu.bytes -= size
+	if q.mu.bytes < 0 || len(q.mu.waiting) == 0 && q.mu.bytes != 0 {
+		invariant.Fail("range %s: %d waiting commands count %d bytes", q.r.id, len(q.mu.waiting), q.mu.bytes)
+	}
 	return cmds, len(q.mu.waiting) > 0
 }
 
@@ -451,6 +463,7 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 	}}
 	commands := len(cmds)
 	if commands > 0 && cmds[0].change != nil {
+		invariant.Check(commands == 1, "range %s: a descriptor change among %d commands (A2)", q.r.id, commands)
 		b.change(cmds[0])
 	} else {
 		if q.sessions.Crowded() {
@@ -476,6 +489,12 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 		s.fatal(b.failed)
 		return
 	}
+	if v.overlay != q.overlay {
+		invariant.Fail("range %s: the view still has the private overlay of a call (A4)", q.r.id)
+	}
+	if len(cmds) == 1 && cmds[0].change != nil && len(b.answers) == 0 && !b.empty() {
+		invariant.Fail("range %s: a refused descriptor change has left writes (A2)", q.r.id)
+	}
 	if b.empty() {
 		if len(b.answers) > 0 {
 			q.answerUnwritten(b)
@@ -498,7 +517,22 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 // Tests: TestC1ClosingIsBoundedByTheClock, TestC1AChildBeginsAboveItsParent.
 func (q *sequencer) propose(b *batch) {
 	e := b.entry
-	invariant.Check(e.TS > q.lastTS && e.TS > q.closed, "range %s: entry timestamp %s not above %s and closed %s (I4, I5)", q.r.id, e.TS, q.lastTS, q.closed)
+	if e.TS <= q.lastTS || e.TS <= q.closed {
+		invariant.Fail("range %s: entry timestamp %s not above %s and closed %s (I4, I5)",
+			q.r.id, e.TS, q.lastTS, q.closed)
+	}
+	if e.Closed < q.closed || e.Closed > e.TS {
+		invariant.Fail("range %s: the entry at %s closes %s after %s (I5, C1)", q.r.id, e.TS, e.Closed, q.closed)
+	}
+	if q.frozen && e.Kind != entry.KindMerge {
+		invariant.Fail("range %s: proposes an entry of kind %d while frozen (M4)", q.r.id, e.Kind)
+	}
+	if n := len(e.Data) + len(e.Local) + len(e.Records); int64(n) > q.r.store.engine.Limits().MaxBatchOps {
+		invariant.Fail("range %s: the engine would refuse an entry of %d writes (A6)", q.r.id, n)
+	}
+	if invariant.Enabled {
+		assertWrites(b.desc, e)
+	}
 	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers, postponed: q.postponed.served, bytes: b.bytes}
 	f.enter(timeline.Replication, f.proposed)
 	q.base, q.lastTS, q.closed = e.Base+1, e.TS, e.Closed
@@ -510,6 +544,10 @@ func (q *sequencer) propose(b *batch) {
 		q.reserved.Wrote(e.Data[i].Key)
 	}
 	q.mu.Lock()
+	if len(q.mu.inflight) > 0 && (e.Kind != entry.KindBatch || q.changingLocked()) {
+		invariant.Fail("range %s: a descriptor change is one of %d batches in flight (A2)",
+			q.r.id, len(q.mu.inflight)+1)
+	}
 	q.mu.inflight = append(q.mu.inflight, f)
 	more := len(q.mu.waiting) > 0
 	q.mu.Unlock()
@@ -584,6 +622,10 @@ func (q *sequencer) onAccepted(term ids.Term, base uint64, committed time.Durati
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, f := range q.mu.inflight {
+		if f.entry != nil && f.entry.Term == term && f.applied != (f.base < base) {
+			invariant.Fail("range %s: entry %d is accepted, and entry %d has applied=%t (A1)",
+				q.r.id, base, f.base, f.applied)
+		}
 		if f.entry != nil && f.entry.Term == term && f.base == base {
 			f.applied = true
 			q.r.store.metrics.committing.Observe(committed - f.proposed)

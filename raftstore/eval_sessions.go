@@ -7,6 +7,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/raftstore/internal/session"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
@@ -87,6 +88,7 @@ type releases struct {
 func (q *releases) add(r release) {
 	if i, ok := q.place[r.id]; ok {
 		o := &q.queue[i-q.taken]
+		invariant.Check(o.id == r.id, "a release would change another session (B2)")
 		o.floor, o.ended = max(o.floor, r.floor), o.ended || r.ended
 		return
 	}
@@ -106,6 +108,9 @@ func (q *releases) take(most int) []release {
 	out := q.queue[:n:n]
 	for _, r := range out {
 		delete(q.place, r.id)
+	}
+	if len(q.place) != len(q.queue)-n {
+		invariant.Fail("%d releases are queued, and %d are indexed (B4)", len(q.queue)-n, len(q.place))
 	}
 	q.taken += n
 	if q.queue = q.queue[n:]; len(q.queue) == 0 {

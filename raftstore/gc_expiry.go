@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -262,6 +263,7 @@ func isLocked(table *locks.Table, key []byte) bool {
 // sweep deletes those candidates that have a stored record which has expired at the entry's timestamp, unless they are
 // locked. It returns their size. REQUIRES: the batch has no other command.
 func (b *batch) sweep(candidates [][]byte) (deleted uint64) {
+	invariant.Check(len(b.answers) == 0 && len(b.entry.Data) == 0, "range %s: a sweep shares its entry (C10)", b.q.r.id)
 	index := b.q.expiring.Load()
 	for _, key := range candidates {
 		size, expires, err := b.view.stored(key)

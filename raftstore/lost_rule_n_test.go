@@ -231,6 +231,7 @@ func TestN5TheSpanEndsAtANewerRange(t *testing.T) {
 	lock := &locks.Lock{ID: make([]byte, locks.IDLen), Granted: e.TS.Add(time.Hour), Anchor: key("a")}
 	lock.Reads = []keys.Span{{Start: key("b"), End: key("ma")}}
 	e.Records = []entry.RecordWrite{{Key: lock.Record().EncodeKey(), Value: lock.Record().EncodeValue()}}
+	c.node(1).replica(testRange).seq.stop(e.Term) // a sequencer asserts that it has proposed every accepted entry
 	c.forge(c.node(1), testRange, e)
 	c.elect(testRange, 3)
 	c.cut(2)

@@ -37,6 +37,8 @@ func (a *applier) planMerge(o *outcome, st *storefmt.AppliedState, ops []engine.
 	if err := a.raiseFormat(version.Merges); err != nil {
 		return nil, err
 	}
+	assertMergeStep(r.id, st.Merge, step)
+	invariant.Check(st.Closed == st.TS, "range %s: the merge entry at %s closes only %s (M5)", r.id, st.TS, st.Closed)
 	o.merge, o.desc = step.Action, r.apply.desc.Clone()
 	switch step.Action {
 	case merge.Thaw:
@@ -70,6 +72,13 @@ func (a *applier) planAbsorption(o *outcome, st *storefmt.AppliedState, step mer
 	from := &right.apply.state
 	// The leaseholder's clock passed the freeze when its store applied that entry, which was before its promise.
 	invariant.Check(st.TS > from.TS, "range %s: merge at %s, but range %s has reached %s (M5)", left.id, st.TS, right.id, from.TS)
+	invariant.Check(right.apply.desc.Epoch == st.Merge.Epoch,
+		"range %s is frozen at epoch %s, not at %s (M2)", right.id, right.apply.desc.Epoch, st.Merge.Epoch)
+	mismatch := merge.CheckPair(left.apply.desc, right.apply.desc)
+	invariant.Check(mismatch == nil, "range %s absorbs range %s (M1): %v", left.id, right.id, mismatch)
+	if invariant.Enabled && left.apply.locks.Len()+right.apply.locks.Len() > 0 {
+		invariant.Fail("ranges %s and %s merge with locks (M6)", left.id, right.id)
+	}
 	st.Bytes, st.Records = st.Bytes+from.Bytes, st.Records+from.Records
 	st.Expiries.Join(from.Expiries)
 
@@ -130,6 +139,7 @@ func (a *applier) absorb(left *Replica, m *absorption) func(*replicaState) {
 //
 // Tests: TestM9TheLogEndsWithACheckpoint.
 func (a *applier) endAbsorbed(r *Replica) {
+	invariant.Check(!r.snapshot().gone, "range %s is absorbed after its removal (M3, M9)", r.id)
 	r.update(func(st *replicaState) { st.gone, st.leaseholder = true, false })
 	a.s.setTombstone(r.id, endedTombstone)
 	a.ended = append(a.ended, tombstoneRecord(r.id, endedTombstone, keys.Span{}, false))

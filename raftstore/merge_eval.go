@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/merge"
@@ -42,6 +43,7 @@ func (b *batch) mergeStep(c *command) {
 		c.fail(err)
 		return
 	}
+	assertMergeStep(r.id, c.change.mergeFrom, step)
 	if step.Action == merge.Want || step.Action == merge.Freeze {
 		// An idle range keeps its expired sessions, which must not count against the merge (rule M7).
 		b.entry.Local = b.q.sessions.Expire(b.entry.TS, r.store.opts.MaxSessionBytes/session.Overhead)
@@ -142,6 +144,10 @@ func (b *batch) commitMerge(own *replicaState, step *merge.Step) error {
 	if err != nil {
 		return err
 	}
+	invariant.Check(own.applied.Merge.Awaits(q.r.id, right.applied.Merge),
+		"range %s commits a merge, but range %s is not frozen for it (M3)", q.r.id, right.desc.ID)
+	invariant.Check(b.entry.TS > right.applied.TS,
+		"range %s: merge at %s, but range %s has reached %s (M5)", q.r.id, b.entry.TS, right.desc.ID, right.applied.TS)
 	atRest := func() error { return cmp.Or(s.atRest(own), s.atRest(right)) }
 	if err := atRest(); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
@@ -195,6 +196,7 @@ func (s *Store) receiver(env *locuspb.RaftEnvelope, creates bool) (*Replica, err
 // createLocked creates an uninitialized replica. If the log has state of an older replica of the range, that is deleted
 // first. State of this same replica is kept.
 func (s *Store) createLocked(id ids.RangeID, self ids.ReplicaID, span keys.Span, env *locuspb.RaftEnvelope) *Replica {
+	invariant.Check(self >= s.mu.tombstones[id], "range %s: the removed replica %s is created again (I11)", id, self)
 	r := newReplica(s, id, self)
 	r.mu.state.reserved, r.mu.state.reservedBounds = span, env.BoundsEpoch
 	r.mu.state.notePeer(env)

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
@@ -152,6 +153,8 @@ func (r *Replica) truncate(to ids.Index) {
 	if r.raft.stopped {
 		return
 	}
+	applied := r.snapshot().applied.Index
+	invariant.Check(to <= applied, "range %s: the log is truncated to %d, but applied to %d (I10)", r.id, to, applied)
 	term, err := r.store.log.Term(r.id, to)
 	if errors.Is(err, raftlog.ErrNoGroup) || errors.Is(err, raft.ErrCompacted) {
 		return // meanwhile a snapshot has reset the group's log, or the replica was removed

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
@@ -68,6 +69,7 @@ func (w *logWriter) append(t *appendTask) {
 // write appends one frame with all pending tasks.
 func (w *logWriter) write() {
 	w.mu.Lock()
+	invariant.Check(w.mu.scheduled && len(w.mu.pending) > 0, "two frames of the log are written at a time (I9)")
 	tasks := w.mu.pending
 	w.mu.pending = nil
 	w.mu.Unlock()
@@ -107,6 +109,8 @@ func (w *logWriter) sync(tasks []*appendTask, needed bool) {
 		w.s.metrics.appending.Observe(w.s.opts.Stopwatch() - w.began)
 	}
 	for _, t := range tasks {
+		invariant.Check(needed || t.durable == nil && len(t.responses) == 0,
+			"a frame is reported as durable without a sync (I9)")
 		if t.durable != nil {
 			t.durable()
 		}

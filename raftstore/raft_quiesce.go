@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -110,6 +111,8 @@ func (r *Replica) quiesceLeader() {
 		r.raft.quiesceTicks = 0 // there was activity since the tick
 		return
 	}
+	invariant.Check(s.locks == nil, "range %s quiesces with locks (T15)", r.id)
+	invariant.Check(!s.applied.Merge.Active(), "range %s quiesces during a merge (M2)", r.id)
 	for _, rep := range s.desc.Replicas {
 		if rep.ID != r.self {
 			r.sendQuiesce(&s, rep)
@@ -138,6 +141,8 @@ func (r *Replica) repeatQuiesce(to ids.ReplicaID) {
 		return
 	}
 	s := r.snapshot()
+	invariant.Check(s.applied.Index == r.raft.lastAppended,
+		"range %s is quiesced with entry %d applied of %d (D8)", r.id, s.applied.Index, r.raft.lastAppended)
 	if rep, ok := s.desc.Replica(to); ok && rep.ID != r.self {
 		r.sendQuiesce(&s, rep)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -30,6 +31,7 @@ import (
 //
 // Tests: the simulation (observe.go: leads, after each step); TestE2ReplayingASplitLowersNothing.
 func (r *Replica) openRaft() error {
+	invariant.Check(r.raft.node == nil, "range %s: the Raft group is opened twice (I1)", r.id)
 	s := r.snapshot()
 	r.raft.storage = &groupStorage{r: r, log: r.store.log}
 	r.raft.pinned = make(map[string]*pinnedSnapshot)
@@ -224,6 +226,8 @@ func (r *Replica) resetSequencer(generation uint64) {
 // entries that it accepted before.
 func (r *Replica) finishReset() {
 	if g := r.raft.reset; g > 0 {
+		invariant.Check(r.raft.stopped || !r.raft.node.HasReady(),
+			"range %s: reset before all entries are appended (A1)", r.id)
 		r.raft.reset = 0
 		r.seq.reset(g, r.raft.lastAppended)
 	}
@@ -236,6 +240,8 @@ func (r *Replica) confChange(p *proposal) (*raftpb.ConfChangeV2, error) {
 		return nil, err
 	}
 	s := r.snapshot()
+	invariant.Check(next.Epoch.Conf == s.desc.Epoch.Conf+1,
+		"range %s: epoch %s is proposed at %s (A2)", r.id, next.Epoch, s.desc.Epoch)
 	cc := confChangeBetween(s.desc, next)
 	cc.Context = p.data
 	return cc, nil
@@ -278,6 +284,9 @@ func confChangeBetween(from, to *topology.Descriptor) *raftpb.ConfChangeV2 {
 // ready hands out what Raft has produced: storage messages go to their queues in the order in which the library gives
 // them, messages to other replicas are sent at once.
 func (r *Replica) ready() {
+	if r.raft.stopped {
+		invariant.Fail("range %s: replica %s acts after it has stopped (I11)", r.id, r.self)
+	}
 	rd := r.raft.node.Ready()
 	if rd.SoftState != nil || rd.HardState.GetTerm() != 0 {
 		r.roleChanged()
@@ -380,6 +389,12 @@ func (r *Replica) roleChanged() {
 	leads := st.RaftState == raft.StateLeader
 	var was, began bool
 	r.update(func(s *replicaState) {
+		if term < s.term {
+			invariant.Fail("range %s: term %d after %d (I1, E2)", r.id, term, s.term)
+		}
+		if leads && s.desc == nil {
+			invariant.Fail("range %s: replica %s leads without a descriptor (E4)", r.id, r.self)
+		}
 		was = s.isLeader && (!leads || s.term != term)
 		began = leads && (!s.isLeader || s.term != term)
 		if was || began {
@@ -424,6 +439,9 @@ func (r *Replica) maybeBecomeLeaseholder() {
 	var term ids.Term
 	r.update(func(s *replicaState) {
 		if s.isLeader && !s.leaseholder && !s.gone && s.applied.Term == s.term && !r.unfit(s) {
+			invariant.Check(s.leaseUntil == 0, "range %s: term %d begins with an earlier lease (D3)", r.id, s.term)
+			invariant.Check(r.store.clock.Last() >= s.applied.TS,
+				"range %s: the clock is below the log at %s (C3)", r.id, s.applied.TS)
 			s.leaseholder, became, term = true, true, s.term
 		}
 	})
@@ -625,6 +643,10 @@ func (r *Replica) append(m *raftpb.Message) {
 		return
 	}
 	if m.GetTerm() != 0 {
+		if l := r.raft.logged; m.GetTerm() < l.term || m.GetTerm() == l.term && l.vote != 0 && m.GetVote() != l.vote {
+			invariant.Fail("range %s: a vote for %d in term %d after one for %d in term %d (I1)",
+				r.id, m.GetVote(), m.GetTerm(), l.vote, l.term)
+		}
 		r.raft.logged.term, r.raft.logged.vote = m.GetTerm(), m.GetVote()
 	}
 	r.appendNow(m)
@@ -634,6 +656,10 @@ func (r *Replica) append(m *raftpb.Message) {
 // beyond the entries that were passed to the log writer.
 func (r *Replica) logCommit() {
 	if r.raft.commitWaits != 0 && !r.raft.ingesting && !r.raft.stopped {
+		if r.raft.commitWaits > r.raft.lastAppended {
+			invariant.Fail("range %s: commit index %d in a log that ends at %d (E3)",
+				r.id, r.raft.commitWaits, r.raft.lastAppended)
+		}
 		r.store.logWriter.append(&appendTask{r: r, write: raftlog.Write{Group: r.id, Commit: r.raft.commitWaits}})
 		r.raft.commitWaits = 0
 	}
@@ -653,7 +679,15 @@ func (r *Replica) appendNow(m *raftpb.Message) {
 		r.raft.lastAppended = max(r.raft.lastAppended, r.raft.restored)
 	}
 	if n := len(m.GetEntries()); n > 0 {
+		if first := ids.Index(m.GetEntries()[0].GetIndex()); first > r.raft.lastAppended+1 || first <= r.raft.restored {
+			invariant.Fail("range %s: entry %d is appended to a log from %d to %d (I9)",
+				r.id, first, r.raft.restored, r.raft.lastAppended)
+		}
 		r.raft.lastAppended = ids.Index(m.GetEntries()[n-1].GetIndex())
+	}
+	if t.write.Commit > r.raft.lastAppended {
+		invariant.Fail("range %s: commit index %d in a log that ends at %d (E3)",
+			r.id, t.write.Commit, r.raft.lastAppended)
 	}
 	if r.raft.ingesting {
 		r.raft.blocked = append(r.raft.blocked, t)
@@ -672,6 +706,7 @@ func (r *Replica) ingestDone() {
 	if r.raft.stopped {
 		return
 	}
+	invariant.Check(r.raft.ingesting, "range %s: appends did not wait for an ingest (E4)", r.id)
 	r.raft.ingesting = false
 	r.raft.reads.release(r, r.snapshot().applied.Index)
 	blocked := r.raft.blocked

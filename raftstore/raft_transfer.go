@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -129,6 +130,7 @@ func (r *Replica) transferToBest(s *replicaState) {
 
 // transfer begins a transfer of leadership to a replica.
 func (r *Replica) transfer(to ids.ReplicaID) {
+	invariant.Check(to != r.self, "range %s: replica %s gives up its lease to itself (D3)", r.id, to)
 	r.wake()
 	// before any message of the transfer is sent (rule D3)
 	r.update(func(s *replicaState) { s.transferring, s.leaseVoid = true, true })

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/topology"
@@ -83,6 +84,12 @@ func (r *Replica) acquireViewLocked(span keys.Span, bounds uint64, ts hlc.Timest
 
 // viewLocked fixes the sequence of a view. published is as for rowsAt. REQUIRES: r.mu, and the replica is readable.
 func (r *Replica) viewLocked(s *replicaState, span keys.Span, published ids.Seq, ts hlc.Timestamp) (*readView, error) {
+	if s.ingesting || s.gone {
+		invariant.Fail("range %s is read while its data is replaced or wiped (E4, I11)", r.id)
+	}
+	if s.locksSince > s.visible {
+		invariant.Fail("range %s: locks from sequence %d are visible at %d (T12)", r.id, s.locksSince, s.visible)
+	}
 	v := r.newView(s)
 	if ts == 0 || ts >= s.applied.TS {
 		if ts > s.applied.Closed {
@@ -100,6 +107,9 @@ func (r *Replica) viewLocked(s *replicaState, span keys.Span, published ids.Seq,
 	r.store.holds.Release(oldest)
 	if err != nil {
 		return nil, r.store.failRead(err)
+	}
+	if ok && seq > s.visible {
+		invariant.Fail("range %s: %s maps to sequence %d, above the visible %d (C6)", r.id, ts, seq, s.visible)
 	}
 	if ok && seq == s.visible {
 		v.seq, v.at = r.store.holds.Acquire(seq), ts
@@ -257,7 +267,12 @@ func (r *Replica) whenClosedFor(tl *timeline.Timeline, ts hlc.Timestamp, f func(
 		f(&api.ClockOffsetError{Remote: ts, Local: r.store.clock.Last(), Max: r.store.clock.MaxOffset()})
 	default:
 		tl.Enter(timeline.Queue)
-		r.seq.submit(&command{closeTo: ts, timeline: tl, done: func(resp *locuspb.Response) { f(api.FromProto(resp.Error)) }})
+		r.seq.submit(&command{closeTo: ts, timeline: tl, done: func(resp *locuspb.Response) {
+			if closed := r.snapshot().applied.Closed; resp.Error == nil && closed < ts {
+				invariant.Fail("range %s: %s is reported as closed, but only %s is (A3)", r.id, ts, closed)
+			}
+			f(api.FromProto(resp.Error))
+		}})
 	}
 }
 
@@ -337,6 +352,9 @@ func (v *readView) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestamp
 	rec, found, err := v.record(op.Key)
 	if err != nil {
 		return nil, 0, err
+	}
+	if invariant.Enabled && found && rec.Timestamp > v.at {
+		invariant.Fail("range %s: a view at %s has a version from %s (D1, D4)", v.r.id, v.at, rec.Timestamp)
 	}
 	found = found && !rec.Expired(v.at)
 	out := getResponse(found, rec.Data, rec.Timestamp, rec.Expires)

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/timeline"
 )
 
@@ -105,6 +106,9 @@ func (q *readRounds) begin(r *Replica) {
 	if q.underWay || !r.snapshot().leaseholder {
 		return
 	}
+	if len(q.current) > 0 {
+		invariant.Fail("range %s: %d reads are left from an earlier round (I6)", r.id, len(q.current))
+	}
 	q.current, q.next = q.next, nil
 	q.underWay = true
 	q.since = r.store.opts.Monotonic() // NB: taken before the round is sent (rule D3)
@@ -140,6 +144,9 @@ func (q *readRounds) confirmed(r *Replica, rs raft.ReadState) {
 	}
 	if id := binary.LittleEndian.Uint64(rs.RequestCtx); id < q.first || id > q.id {
 		return // the answer to a round that was given up
+	}
+	if ids.Index(rs.Index) > r.raft.lastAppended {
+		invariant.Fail("range %s: reads wait for entry %d of %d (I6)", r.id, rs.Index, r.raft.lastAppended)
 	}
 	r.grantLease(q.since)
 	done := q.current

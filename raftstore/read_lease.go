@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 )
 
 // Rule D3: A lease expires before another leader can be elected.
@@ -114,6 +115,9 @@ func (r *Replica) grantLease(asked time.Duration) {
 	}
 	until := asked + r.store.opts.leaseLength()
 	r.update(func(s *replicaState) {
+		if !s.isLeader {
+			invariant.Fail("range %s: a round has outlasted the leadership of term %d (I8)", r.id, s.term)
+		}
 		if s.leaseholder && !s.leaseVoid {
 			s.leaseUntil = max(s.leaseUntil, until)
 		}

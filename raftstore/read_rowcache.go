@@ -6,6 +6,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/rowcache"
@@ -117,6 +118,9 @@ func (r *Replica) getCached(req *locuspb.Request, key []byte, arrived time.Durat
 	row, ok := s.rows.Get(key, rows.gen, rows.at)
 	if !ok || (row.Expires != 0 && (!s.clock.Anchored() || row.Expires <= s.clock.Now())) {
 		return nil, false // if it has expired by the clock, the log decides (rule C7)
+	}
+	if invariant.Enabled && row.Timestamp > at {
+		invariant.Fail("range %s: a get at %s finds a cached row from %s (D4)", r.id, at, row.Timestamp)
 	}
 	r.leaseUsed()
 	s.metrics.reads.Add(1)

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/scancache"
@@ -9,6 +10,9 @@ import (
 // commit writes batches to the engine. Once the store is open, all engine writes go through it, so that the scan cache
 // and the gap cache are updated before any reader can see the writes (rule D5). REQUIRES: the apply queue.
 func (s *Store) commit(batches ...engine.Batch) error {
+	if first := batches[0].Seq; uint64(first) <= s.published.Load() {
+		invariant.Fail("a write at sequence %d, although %d is visible (D1)", first, s.published.Load())
+	}
 	if err := s.engine.Apply(batches); err != nil {
 		return err
 	}

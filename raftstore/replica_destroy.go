@@ -6,6 +6,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -50,6 +51,8 @@ func (s *Store) destroy(r *Replica, next ids.ReplicaID) {
 // Tests: TestI11RemovedReplicasNeverAct, TestRemovedReplicasStayWhileTheyAreNeeded,
 // TestUnsettledRemovalsKeepTheReplica.
 func (s *Store) destroyNow(r *Replica, next ids.ReplicaID) {
+	invariant.Check(s.applier.ingest == nil, "range %s is removed during an ingest (E4)", r.id)
+	invariant.Check(next > r.self, "range %s: the tombstone %s does not cover replica %s (I11)", r.id, next, r.self)
 	var span keys.Span
 	var initialized, again bool
 	r.update(func(st *replicaState) {
@@ -82,6 +85,7 @@ func (s *Store) destroyNow(r *Replica, next ids.ReplicaID) {
 
 // halt stops a replica that is gone and answers everybody who waits for it. It calls stopped once the Raft side has stopped.
 func (r *Replica) halt(stopped func()) {
+	invariant.Check(r.snapshot().gone, "range %s: replica %s stops, but still serves reads (I11)", r.id, r.self)
 	r.seq.stop(^ids.Term(0))
 	r.dueQueue.end()
 	r.wakeAllWaiters()

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -132,6 +133,8 @@ func (s *Store) openChild(parent *Replica, c *childRange) {
 	r := newReplica(s, c.desc.ID, c.self)
 	r.apply.state, r.apply.desc, r.apply.locks, r.history = c.state, c.desc, c.locks, c.history
 	from := parent.snapshot()
+	invariant.Check(from.desc.Span.ContainsSpan(c.desc.Span),
+		"range %s has given up %s before range %s exists (I3)", parent.id, c.desc.Span, r.id)
 	if r.mu.state.locks, r.mu.state.locksSince = c.locks, from.locksSince; from.locks != nil {
 		r.mu.state.locksSince = c.seq
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -104,6 +105,7 @@ func (r *Replica) sendSnapshot(s *replicaState, to ids.StoreID, m *raftpb.Messag
 		report(errors.New("raftstore: the snapshot is not pinned"))
 		return
 	}
+	invariant.Check(!p.sent, "range %s: the snapshot at sequence %d is sent, and released, twice (C8)", r.id, p.seq)
 	p.sent = true
 	r.store.metrics.sent.Add(1)
 	header := &locuspb.SnapshotHeader{

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/version"
@@ -77,6 +78,7 @@ func (a *applier) whenNoIngest(f func()) {
 
 // beginIngest opens the snapshot's file, sets the ingest flag and queues the first step.
 func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
+	invariant.Check(a.ingest == nil, "range %s: an ingest begins during another one (E4)", r.id)
 	r.outbox.reset(false)
 	if r.snapshot().gone {
 		// The replica was removed meanwhile, and its data is being wiped. New data might be left behind.
@@ -110,6 +112,9 @@ func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
 		a.s.fatal(err)
 		return
 	}
+	invariant.Check(r.snapshot().ingesting, "range %s is wiped while it serves reads (E4)", r.id)
+	invariant.Check(g.applied.Index > r.apply.state.Index,
+		"range %s: a snapshot at entry %d replaces the state at %d (E2)", r.id, g.applied.Index, r.apply.state.Index)
 	if old := r.apply.desc; old != nil {
 		g.wipe = append(append(g.wipe, storefmt.DataSpan(old.Span)), storefmt.RecordSpans(old.Span)...)
 	}
@@ -248,6 +253,9 @@ func (g *ingest) finish() {
 	a.s.checkpointNow(raftlog.Batch{Groups: []raftlog.Write{w}}, func() {
 		r.mu.Lock()
 		st := &r.mu.state
+		invariant.Check(st.ingesting, "range %s has served reads before its snapshot was durable (E4)", r.id)
+		invariant.Check(seq > st.visible,
+			"range %s: a snapshot at sequence %d, but %d is visible (D1)", r.id, seq, st.visible)
 		r.history = h
 		st.desc, st.applied, st.visible, st.ingesting = g.desc, g.applied, seq, false
 		st.gen, st.change = a.s.gens.Add(1), lastChangeOf(g.applied)

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
@@ -42,8 +43,10 @@ func (s *Store) checkpoint(extra raftlog.Batch, durable func()) {
 //
 // Tests: TestI10TruncationFollowsTheCheckpoint; the simulation.
 func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
+	invariant.Check(s.applier.ingest == nil, "a checkpoint is taken during an ingest (E4)")
 	cut := &locuspb.Checkpoint{Seq: uint64(s.applier.seq), Clock: uint64(s.clock.Last())}
 	discard, kept := s.holds.WindowStart(s.clock.Wall(), s.opts.Retention, s.clock.MaxOffset())
+	invariant.Check(discard <= s.applier.seq, "the checkpoint at sequence %d discards up to %d (C8)", cut.Seq, discard)
 	cut.Discard, cut.KeptFrom = uint64(discard), uint64(kept)
 	cut.Samples = s.holds.SavedSamples(s.opts.Retention)
 	s.remeasured.Store(false)
@@ -55,6 +58,10 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 			continue
 		}
 		st := r.apply.state
+		if !shared.ingesting && shared.applied.Index != st.Index {
+			invariant.Fail("range %s: a checkpoint has entry %d, but %d is published (I10)",
+				r.id, st.Index, shared.applied.Index)
+		}
 		applied = append(applied, coveredLog{r, st.Index})
 		cut.Applied = append(cut.Applied, &locuspb.AppliedIndex{
 			RangeId: uint64(r.id), Index: uint64(st.Index), Term: uint64(st.Term),

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
@@ -253,6 +254,9 @@ func (r *Replica) clockAt(req *locuspb.Request, tl *timeline.Timeline, reply fun
 		if err != nil {
 			reply(&locuspb.Response{Error: api.ToProto(err)})
 			return
+		}
+		if last := r.store.clock.Last(); last < st.applied.TS {
+			invariant.Fail("range %s: the clock at %s is below the log at %s (C2, C3)", r.id, last, st.applied.TS)
 		}
 		now := uint64(r.store.clock.Now())
 		reply(&locuspb.Response{Timestamp: now, Result: &locuspb.Response_ClockAt{ClockAt: &locuspb.ClockResponse{Clock: now}}})

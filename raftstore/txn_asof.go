@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -96,6 +97,12 @@ func (q *lockedRead) read() {
 		_, err = q.look(v)
 	}
 	if err == nil && len(held) == 0 {
+		if q.ts != 0 && v.at != q.ts {
+			invariant.Fail("range %s: a read at %s has a view at %s (I12)", r.id, q.ts, v.at)
+		}
+		if q.ts == 0 && len(v.late) > 0 {
+			invariant.Fail("range %s: a view of the latest data has late writes (T10, T12)", r.id)
+		}
 		q.done(v, nil)
 		return
 	}

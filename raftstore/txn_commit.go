@@ -7,6 +7,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore/internal/entry"
@@ -26,7 +27,7 @@ import (
 // Without it: the anchor's keyspace is dropped right after the commit, and acknowledged writes to another keyspace are
 // lost.
 //
-// Also enforced in eval_keyrecords.go (dropRecords) and eval_batch.go (deleteSpan).
+// Also enforced in eval_keyrecords.go (dropRecords), eval_batch.go (deleteSpan) and server/internal/dispatch (lock).
 //
 // Tests: TestT15ErasingMindsTransactions, TestT15Limits.
 const maxUnlockBytes = 16 << 20
@@ -51,8 +52,17 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if a.commit != 0 {
+		invariant.Fail("range %s: an attempt commits at %s and at %s (T2)", b.q.r.id, a.commit, b.entry.TS)
+	}
+	if a.dropped {
+		invariant.Fail("range %s: an attempt commits after it has released its locks (T2)", b.q.r.id)
+	}
 	anchor := message.RoutingKey(a.req)
 	for i, p := range a.parts {
+		if granted := hlc.Timestamp(p.grant.Granted); granted >= b.entry.TS {
+			invariant.Fail("range %s: the commit at %s is not above its lock at %s (T8)", b.q.r.id, b.entry.TS, granted)
+		}
 		m := p.unlock()
 		m.Granted, m.Commit = p.grant.Granted, uint64(b.entry.TS)
 		for _, w := range writes[i+1] {

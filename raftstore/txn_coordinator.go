@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
@@ -93,7 +94,9 @@ func (r *Replica) transact(req *locuspb.Request, size int, tl *timeline.Timeline
 		return
 	}
 	t.reply = func(resp *locuspb.Response) {
-		s.transactions.Add(-1)
+		if s.transactions.Add(-1) < 0 {
+			invariant.Fail("range %s: a transaction is answered twice", r.id)
+		}
 		reply(resp)
 	}
 	if s.transactions.Add(1) > maxTransactions {
@@ -213,6 +216,9 @@ func (a *try) locked(p *part, resp *locuspb.Response) {
 	}
 	switch code := api.CodeOf(err); {
 	case grant.GetGranted() != 0:
+		if p.grant != nil {
+			invariant.Fail("range %s: the lock %x is granted twice to one request (T3)", a.r.id, p.id)
+		}
 		p.grant = grant
 		if a.waiting--; a.waiting == 0 {
 			a.submit()
@@ -245,6 +251,9 @@ func (p *part) unlock() *locuspb.Unlock {
 // drop ends the locks of an attempt that will never commit, and its requests that wait for one. refused are parts that have
 // none. A lock that does not hear of it ends by itself, a second later.
 func (a *try) drop(refused ...*part) {
+	if a.commit != 0 {
+		invariant.Fail("range %s: the locks of the commit at %s are dropped (T2)", a.r.id, a.commit)
+	}
 	if a.dropped {
 		return
 	}
@@ -282,6 +291,9 @@ func (t *transaction) again() {
 // Tests: TestT8TheCommitIsAboveItsLocks, TestT8WritesAreBelowTheirEntry, TestT8AClockFarBehindIsRefused,
 // TestT8AnExpiryIsAConflict.
 func (a *try) submit() {
+	if a.refusal == nil && (a.decided || a.waiting > 0) {
+		invariant.Fail("range %s: a commit is submitted twice, or lacks %d locks (T2)", a.r.id, a.waiting)
+	}
 	a.decided = true
 	for _, p := range a.parts {
 		a.r.store.clock.Advance(hlc.Timestamp(p.grant.GetGranted())) // the commit is above every lock (rule T8)
@@ -309,6 +321,9 @@ func (a *try) submit() {
 // Tests: TestT9TheParticipantsClockIsAdvanced, TestT9AnotherStoresClockDoesNotCount, TestT9ANewLeaderWaitsForLocks,
 // TestT9ARetryWaitsForTheDelivery, TestT9ASplitWaitsForLocks.
 func (a *try) advance() {
+	if a.answer != nil || a.waiting != 0 {
+		invariant.Fail("range %s: the commit at %s is answered before clocks are advanced (T9)", a.r.id, a.commit)
+	}
 	var asked []uint64 // the ranges of a store share its clock
 	for _, p := range a.parts {
 		if len(p.Writes) == 0 || slices.Contains(asked, p.grant.Store) {

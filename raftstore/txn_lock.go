@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore/internal/footprint"
@@ -115,6 +116,11 @@ func anyOlder(holders []*locks.Lock, age []byte) bool {
 
 // grant writes a lock with the entry.
 func (b *batch) grant(l *locks.Lock) *locks.Lock {
+	for _, key := range l.Writes {
+		if h := b.q.locks.Exclusive(key); h != nil && !locks.SameAttempt(h.ID, l.ID) {
+			invariant.Fail("range %s: the locks %x and %x have the same key (T4)", b.q.r.id, h.ID, l.ID)
+		}
+	}
 	b.q.locks.Add(l)
 	b.setRecord(l.Record())
 	for _, key := range l.Writes {

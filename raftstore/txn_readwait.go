@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 )
 
@@ -107,6 +108,9 @@ func (s *Store) wakeLockWaiters(of *Replica) {
 		return over
 	})
 	all.length.Add(-int32(len(woken)))
+	if n := int(all.length.Load()); n != len(all.list) {
+		invariant.Fail("%d reads wait for locks, but %d are counted (T10)", len(all.list), n)
+	}
 	all.mu.Unlock()
 	for _, w := range woken {
 		w.r.noteLockWait(w.key, now-w.since)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -132,6 +133,9 @@ func (b *batch) endLock(l *locks.Lock, m *locuspb.Unlock) {
 		b.dropRecord(locks.Held(key, l.Granted))
 	}
 	commit := hlc.Timestamp(m.GetCommit())
+	if commit >= b.entry.TS {
+		invariant.Fail("range %s: the entry at %s has writes from %s (T8, I14)", b.q.r.id, b.entry.TS, commit)
+	}
 	if commit != 0 {
 		b.q.reserved.Committed(txnOfAge(l.Age).ID)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
@@ -87,6 +88,12 @@ func (a *lockWaitQueue) take(leaves func(*command) bool) (left []*command) {
 		}
 		return true
 	})
+	if len(a.waiting) == 0 && a.bytes != 0 {
+		invariant.Fail("an empty lock wait queue counts %d bytes (T5)", a.bytes)
+	}
+	if a.backlog < 0 || a.backlog > len(a.waiting) {
+		invariant.Fail("%d of %d commands that wait for locks count as postponed (T5)", a.backlog, len(a.waiting))
+	}
 	a.length.Store(int32(len(a.waiting)))
 	return left
 }
@@ -304,6 +311,9 @@ func (q *sequencer) refuseBlocked(id []byte) {
 // removeUnlocked removes the locks from the table that the batch has ended.
 func (b *batch) removeUnlocked() {
 	for _, l := range b.unlocked {
+		if b.q.locks.Find(l.ID) != l {
+			invariant.Fail("range %s: the lock %x has ended before its entry (T6)", b.q.r.id, l.ID)
+		}
 		b.q.locks.Remove(l.ID)
 	}
 	if len(b.unlocked) > 0 {

@@ -51,7 +51,8 @@ func (o *Overlay) Put(key string, w entry.DataWrite, at hlc.Timestamp, base uint
 
 // PutRecord adds a write of a key record.
 func (o *Overlay) PutRecord(key string, value []byte, base uint64) {
-	ordered.AsMap(&o.records).Set(key, Record{value, base})
+	old, _ := ordered.AsMap(&o.records).Set(key, Record{value, base})
+	invariant.Check(old.base <= base, "a pending key record is replaced by one of an earlier entry (A4)")
 }
 
 // Get returns the pending write of a key.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/ordered"
 )
@@ -100,7 +101,7 @@ type Account struct {
 //
 // Without it: a frozen client blocks a key, or one busy key stops a range.
 //
-// Also enforced in slotOf, where a node assigns the slots of a stream.
+// Also enforced in server/internal/dispatch (slotOf).
 //
 // Tests: TestT21ReservationsEnd, TestT21WaitersAreBounded; TestT21ReservationsAndTheirStream in server.
 type Table struct {
@@ -204,6 +205,9 @@ func (t *Table) serve(q *queue, settled func(key string) bool) {
 			}
 		}
 		r.granted, q.waiting, q.holders = t.ticket(), without(q.waiting, r), append(q.holders, r)
+		if len(q.holders) > 1 && !(r.Shared && q.holders[0].Shared) {
+			invariant.Fail("an exclusive reservation is one of %d on its key (T17)", len(q.holders))
+		}
 	}
 	for _, r := range q.holders {
 		if !r.read && settled(q.key) && !q.writersBefore(r, t.now) {
@@ -316,13 +320,19 @@ func (t *Table) remove(r *Request) {
 	if t.Empty() {
 		t.byTxn = nil // a map never shrinks
 	}
-	t.account.Bytes.Add(-int64(r.Bytes))
+	if left := t.account.Bytes.Add(-int64(r.Bytes)); left < 0 {
+		invariant.Fail("reservations count %d bytes (T21)", left)
+	}
 	if !r.read {
 		t.answer(r, Queued)
+	}
+	if t.Empty() && t.waiters != 0 {
+		invariant.Fail("an empty table of reservations counts %d waiters (T21)", t.waiters)
 	}
 }
 
 func (t *Table) answer(r *Request, o Outcome) {
+	invariant.Check(r.Done != nil, "a request for a reservation is answered twice (T21)")
 	t.waiters--
 	r.Done(o, t.now-r.since)
 	r.Done = nil

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 )
@@ -76,6 +77,7 @@ func NewHistory(id ids.RangeID, lo ids.Seq, oldest hlc.Timestamp) *History {
 
 // Child returns the history of a range that is split off at seq: its own from seq on, and the parent's before.
 func (h *History) Child(parent, id ids.RangeID, seq ids.Seq) *History {
+	invariant.Check(seq > h.lineage[0].lo, "range %s splits at sequence %d, before its own history (C6)", parent, seq)
 	c := NewHistory(id, seq-1, h.lineage[0].oldest)
 	own := h.lineage[0]
 	own.source, own.hi = parent, seq-1
@@ -120,6 +122,9 @@ func (h *History) Add(ts hlc.Timestamp, seq ids.Seq) {
 	defer h.mu.Unlock()
 	if h.mu.added++; h.mu.added%sampleEvery != 0 {
 		return
+	}
+	if n := len(h.mu.samples); n > 0 && (ts < h.mu.samples[n-1].ts || seq <= h.mu.samples[n-1].seq) {
+		invariant.Fail("%s at sequence %d follows %v in a history (I4, C6)", ts, seq, h.mu.samples[n-1])
 	}
 	if len(h.mu.samples) == maxSamples {
 		h.mu.samples = slices.Delete(h.mu.samples, 0, maxSamples/2)

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 )
 
 // Interval is an interval (Lo, Hi] of sequences that recovery has undone. At Hi the engine has the same state as at Lo.
@@ -113,7 +114,13 @@ func (h *Holds) AcquireOld(seq ids.Seq) bool {
 func (h *Holds) Release(seq ids.Seq) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.readers[seq]--; h.readers[seq] <= 0 {
+	if h.readers[seq] == 0 {
+		invariant.Fail("a reader at sequence %d is released twice (C8)", seq)
+	}
+	if seq < h.discard {
+		invariant.Fail("the discard sequence %d has passed a reader at %d (C8)", h.discard, seq)
+	}
+	if h.readers[seq]--; h.readers[seq] == 0 {
 		delete(h.readers, seq)
 	}
 }
@@ -124,6 +131,9 @@ func (h *Holds) Sample(now hlc.Timestamp, seq ids.Seq) {
 	defer h.mu.Unlock()
 	if n := len(h.window); n > 0 && h.window[n-1].seq == seq {
 		return // otherwise an idle store's window would grow for ever: only checkpoints trim it, and it takes none
+	}
+	if n := len(h.window); n > 0 && h.window[n-1].seq > seq {
+		invariant.Fail("a sample at sequence %d follows one at %d (C8)", seq, h.window[n-1].seq)
 	}
 	h.window = append(h.window, sample{ts: now, seq: seq})
 }
@@ -138,6 +148,7 @@ func (h *Holds) Discarded() ids.Seq {
 // Checkpointed is called once a checkpoint at seq, which names a discard sequence, is durable.
 func (h *Holds) Checkpointed(seq, discard ids.Seq) {
 	h.mu.Lock()
+	invariant.Check(seq >= h.checkpoint, "the checkpoint at sequence %d follows one at %d (E1, I10)", seq, h.checkpoint)
 	h.checkpoint = max(h.checkpoint, seq)
 	h.permitted = max(h.permitted, discard)
 	h.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -22,6 +23,7 @@ const maxUnchangedBytes = 128 << 10
 // sides in no common order, so their applied states can't map a timestamp to one sequence. But from a side's last
 // write on, its data is that of the sequence before the merge. discard is the store's discard sequence.
 func Merged(id ids.RangeID, seq, discard ids.Seq, left, right Side) *History {
+	invariant.Check(seq > discard, "range %s merges at sequence %d, but %d is discarded (M6, C8)", id, seq, discard)
 	oldest := max(left.LastWrite, right.LastWrite)
 	h := NewHistory(id, seq-1, oldest)
 	h.lineage = append(h.lineage, lineageEntry{

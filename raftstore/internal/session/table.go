@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
@@ -317,6 +318,11 @@ func (t *Table) Record(id ID, base uint64, d *Delta) []entry.LocalWrite {
 	if len(s.records) == 0 || s.written >= reuseBytes {
 		s.firstSlot, s.written = base, 0
 	}
+	for i := range d.Results {
+		if _, ran := s.results[d.Results[i].Number]; ran {
+			invariant.Fail("command %d of session %x has run twice (I7)", d.Results[i].Number, id)
+		}
+	}
 	highest := t.add(s, d)
 	d.Floor, d.TS = s.floor, s.lastFirstAttempt
 	slot := s.freeSlot()
@@ -405,6 +411,9 @@ func (t *Table) Drop(writes []entry.LocalWrite, id ID) []entry.LocalWrite {
 }
 
 func (t *Table) drop(writes []entry.LocalWrite, s *session) []entry.LocalWrite {
+	if s.part.byEnd[s.index] != s {
+		invariant.Fail("session %x is not at its place in the order of expiry (B2)", s.id)
+	}
 	for _, ref := range s.records {
 		writes = append(writes, entry.LocalWrite{Suffix: suffix(s.id, ref.slot)})
 	}
@@ -415,6 +424,15 @@ func (t *Table) drop(writes []entry.LocalWrite, s *session) []entry.LocalWrite {
 	s.part.records -= len(s.records)
 	heap.Remove(&s.part.byEnd, s.index)
 	delete(t.sessions, s.id)
+	if s.part.bytes < 0 || s.pool.bytes < 0 {
+		invariant.Fail("sessions count %d bytes, and those of one client %d (B3)", s.part.bytes, s.pool.bytes)
+	}
+	if len(s.part.byEnd) == 0 && s.part.records != 0 {
+		invariant.Fail("%d records belong to no session (B3)", s.part.records)
+	}
+	if n := len(t.short.byEnd) + len(t.long.byEnd); n != len(t.sessions) {
+		invariant.Fail("%d of %d sessions will expire (B3)", n, len(t.sessions))
+	}
 	return writes
 }
 
