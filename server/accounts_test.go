@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -15,12 +15,14 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 )
 
 // TestFunctionStats: any of three nodes returns how often each function was called and what it read and wrote on all
 // of them, by version and by range.
 func TestFunctionStats(t *testing.T) {
 	t.Parallel()
+	// This test runs in real time, because computing takes no fake time.
 	c, db := threeNodes(t)
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
@@ -85,7 +87,7 @@ func TestFunctionStats(t *testing.T) {
 	// The metrics of all nodes together say the same.
 	var lines []string
 	for _, n := range c.nodes() {
-		resp, err := http.Get("http://" + n.HTTPAddr() + "/metrics")
+		resp, err := simnet.HTTPClient(t).Get("http://" + n.HTTPAddr() + "/metrics")
 		require.NoError(t, err)
 		text, err := io.ReadAll(resp.Body)
 		require.NoError(t, err)
@@ -129,17 +131,19 @@ func (s *resultStream) Send(m *locuspb.RunResponse) error {
 // TestRunIsCountedBeforeItsResult: a caller that has the result of a run finds the run in the counters.
 func TestRunIsCountedBeforeItsResult(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "data")))
-	var calls []uint64
-	stream := &resultStream{ctx: t.Context(), done: func() {
-		for _, s := range n.functions.State(&locuspb.FunctionStateRequest{Name: "rows"}).Stats {
-			calls = append(calls, s.Calls)
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "data")))
+		var calls []uint64
+		stream := &resultStream{ctx: t.Context(), done: func() {
+			for _, s := range n.functions.State(&locuspb.FunctionStateRequest{Name: "rows"}).Stats {
+				calls = append(calls, s.Calls)
+			}
+		}}
+		for range 2 {
+			require.NoError(t, (&locusService{n: n}).Run(&locuspb.RunRequest{
+				Function: "rows", Argument: []byte("0"), Codec: locuspb.Codec_JSON, Span: api.SpanToProto(defaultLayout.All()),
+			}, stream))
 		}
-	}}
-	for range 2 {
-		require.NoError(t, (&locusService{n: n}).Run(&locuspb.RunRequest{
-			Function: "rows", Argument: []byte("0"), Codec: locuspb.Codec_JSON, Span: api.SpanToProto(defaultLayout.All()),
-		}, stream))
-	}
-	require.Equal(t, []uint64{1, 2}, calls)
+		require.Equal(t, []uint64{1, 2}, calls)
+	})
 }

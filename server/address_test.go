@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,39 +16,41 @@ import (
 // the same ids. A client of the first cluster neither reads nor writes there.
 func TestAddressOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t, filepath.Join(t.TempDir(), "first"))
-	reserveAddress(t, &o)
-	first := startNode(t, o)
-	db := openClient(t, []*Node{first})
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	defer cancel()
-	mine := db.Keyspace("default")
-	_, err := mine.Put(ctx, []byte("k"), []byte("of the first"))
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, filepath.Join(t.TempDir(), "first"))
+		reserveAddress(t, &o)
+		first := startNode(t, o)
+		db := openClient(t, []*Node{first})
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		mine := db.Keyspace("default")
+		_, err := mine.Put(ctx, []byte("k"), []byte("of the first"))
+		require.NoError(t, err)
 
-	stopNode(t, first)
-	o.Data = filepath.Join(t.TempDir(), "second")
-	second := startNode(t, o)
-	there := openClient(t, []*Node{second}).Keyspace("default")
-	_, err = there.Put(ctx, []byte("k"), []byte("of the second"))
-	require.NoError(t, err)
+		stopNode(t, first)
+		o.Data = filepath.Join(t.TempDir(), "second")
+		second := startNode(t, o)
+		there := openClient(t, []*Node{second}).Keyspace("default")
+		_, err = there.Put(ctx, []byte("k"), []byte("of the second"))
+		require.NoError(t, err)
 
-	soon := func() (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, 2*time.Second) }
-	short, stop := soon()
-	defer stop()
-	_, err = mine.Put(short, []byte("k"), []byte("astray"))
-	require.Error(t, err)
-	short, stop = soon()
-	defer stop()
-	item, err := mine.Get(short, []byte("k"))
-	require.Error(t, err, "it read %q", item.Value)
-	require.NotErrorIs(t, err, client.ErrNotFound)
-	short, stop = soon()
-	defer stop()
-	_, err = db.Status(short)
-	require.Error(t, err)
+		soon := func() (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, 2*time.Second) }
+		short, stop := soon()
+		defer stop()
+		_, err = mine.Put(short, []byte("k"), []byte("astray"))
+		require.Error(t, err)
+		short, stop = soon()
+		defer stop()
+		item, err := mine.Get(short, []byte("k"))
+		require.Error(t, err, "it read %q", item.Value)
+		require.NotErrorIs(t, err, client.ErrNotFound)
+		short, stop = soon()
+		defer stop()
+		_, err = db.Status(short)
+		require.Error(t, err)
 
-	item, err = there.Get(ctx, []byte("k"))
-	require.NoError(t, err)
-	require.Equal(t, "of the second", string(item.Value))
+		item, err = there.Get(ctx, []byte("k"))
+		require.NoError(t, err)
+		require.Equal(t, "of the second", string(item.Value))
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -41,9 +42,14 @@ func bootstrappingNode(t *testing.T, o Options) (n *Node, beginning <-chan error
 func TestListenForOldCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	ca := newAuthority(t, dir, "ca")
 	open := Options{Insecure: true}
-	closed := Options{TLS: ca.issue(t, dir, "node")}
+	var closed Options
+	var other, alice, bob TLSFiles
+	synctest.Test(t, func(t *testing.T) { // so that the certificates are valid in the bubbles below
+		ca := newAuthority(t, dir, "ca")
+		closed.TLS, other = ca.issue(t, dir, "node"), ca.issue(t, dir, "other")
+		alice, bob = ca.issue(t, dir, "alice", clientOnly), ca.issue(t, dir, "bob", clientOnly)
+	})
 	for _, c := range []struct {
 		name  string
 		o     Options
@@ -56,41 +62,43 @@ func TestListenForOldCluster(t *testing.T) {
 		{"a member that starts again", open, TLSFiles{}, joinOld("old"), nil, true},
 		{"a new node", open, TLSFiles{}, joinOld(""), nil, false},
 		{"a client", open, TLSFiles{}, routes, nil, false},
-		{"a node with a certificate", closed, ca.issue(t, dir, "other"), allocate, rpc.Identify("old"), true},
-		{"a client that says it is a node", closed, ca.issue(t, dir, "alice", clientOnly), allocate, rpc.Identify("old"), false},
-		{"a client that says it is a member", closed, ca.issue(t, dir, "bob", clientOnly), joinOld("old"), nil, false},
+		{"a node with a certificate", closed, other, allocate, rpc.Identify("old"), true},
+		{"a client that says it is a node", closed, alice, allocate, rpc.Identify("old"), false},
+		{"a client that says it is a member", closed, bob, joinOld("old"), nil, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			n, beginning := bootstrappingNode(t, c.o)
-			creds := insecure.NewCredentials()
-			if !c.o.Insecure {
-				o, err := Options{TLS: c.files}.credentials()
+			synctest.Test(t, func(t *testing.T) {
+				n, beginning := bootstrappingNode(t, c.o)
+				creds := insecure.NewCredentials()
+				if !c.o.Insecure {
+					o, err := Options{TLS: c.files}.credentials()
+					require.NoError(t, err)
+					creds = o.client
+				}
+				conn, err := grpc.NewClient("passthrough:///"+n.address, append(dialOptions(t, creds), c.mark...)...)
 				require.NoError(t, err)
-				creds = o.client
-			}
-			conn, err := grpc.NewClient("passthrough:///"+n.address, append(rpc.DialOptions(creds), c.mark...)...)
-			require.NoError(t, err)
-			defer conn.Close()
-			require.Equal(t, codes.Unavailable, status.Code(c.call(t.Context(), conn)))
-			err = <-beginning
-			if c.fails {
-				var old *OldClusterError
-				require.ErrorAs(t, err, &old)
-				require.Equal(t, OldClusterError{Address: n.address, Caller: "127.0.0.1", Cluster: "old"}, *old)
-				return
-			}
-			require.NoError(t, err)
-			n.guard = &rpc.Guard{Cluster: "new"}
-			s := grpc.NewServer(append(rpc.ServerOptions(insecure.NewCredentials()), n.guard.Options()...)...)
-			locuspb.RegisterNodeServer(s, &nodeService{n: n})
-			defer s.Stop()
-			go func() { _ = s.Serve(n.listener) }()
-			next, err := grpc.NewClient("passthrough:///"+n.address, rpc.DialOptions(insecure.NewCredentials())...)
-			require.NoError(t, err)
-			defer next.Close()
-			var other *api.ClusterMismatchError
-			require.ErrorAs(t, api.FromStatus(allocate(t.Context(), next)), &other, "the next server answers")
+				defer conn.Close()
+				require.Equal(t, codes.Unavailable, status.Code(c.call(t.Context(), conn)))
+				err = <-beginning
+				if c.fails {
+					var old *OldClusterError
+					require.ErrorAs(t, err, &old)
+					require.Equal(t, OldClusterError{Address: n.address, Caller: "127.0.0.1", Cluster: "old"}, *old)
+					return
+				}
+				require.NoError(t, err)
+				n.guard = &rpc.Guard{Cluster: "new"}
+				s := grpc.NewServer(append(rpc.ServerOptions(insecure.NewCredentials()), n.guard.Options()...)...)
+				locuspb.RegisterNodeServer(s, &nodeService{n: n})
+				defer s.Stop()
+				go func() { _ = s.Serve(n.listener) }()
+				next, err := grpc.NewClient("passthrough:///"+n.address, dialOptions(t, insecure.NewCredentials())...)
+				require.NoError(t, err)
+				defer next.Close()
+				var other *api.ClusterMismatchError
+				require.ErrorAs(t, api.FromStatus(allocate(t.Context(), next)), &other, "the next server answers")
+			})
 		})
 	}
 }
@@ -116,25 +124,27 @@ func joinOld(cluster string) func(context.Context, grpc.ClientConnInterface) err
 // so that it learns of its old cluster when it is about to begin a new one.
 func TestSilentStoresAreCalled(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	n, beginning := bootstrappingNode(t, Options{Insecure: true})
-	s := &storeProber{
-		options: append(rpc.DialOptions(insecure.NewCredentials()), rpc.Identify("old")...), ctx: ctx, log: n.log,
-		stores: func() []*locuspb.NodeInfo { return []*locuspb.NodeInfo{{StoreId: 1, Address: n.address}} },
-		spawn:  func(f func()) { go f() },
-	}
-	ticker := time.NewTicker(heartbeat.DriverPeriod)
-	defer ticker.Stop()
-	for {
-		select {
-		case err := <-beginning:
-			var old *OldClusterError
-			require.ErrorAs(t, err, &old)
-			require.Equal(t, "old", old.Cluster)
-			return
-		case <-ticker.C:
-			s.tick()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		n, beginning := bootstrappingNode(t, Options{Insecure: true})
+		s := &storeProber{
+			options: append(dialOptions(t, insecure.NewCredentials()), rpc.Identify("old")...), ctx: ctx, log: n.log,
+			stores: func() []*locuspb.NodeInfo { return []*locuspb.NodeInfo{{StoreId: 1, Address: n.address}} },
+			spawn:  func(f func()) { go f() },
 		}
-	}
+		ticker := time.NewTicker(heartbeat.DriverPeriod)
+		defer ticker.Stop()
+		for {
+			select {
+			case err := <-beginning:
+				var old *OldClusterError
+				require.ErrorAs(t, err, &old)
+				require.Equal(t, "old", old.Cluster)
+				return
+			case <-ticker.C:
+				s.tick()
+			}
+		}
+	})
 }

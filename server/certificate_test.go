@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/internal/certs"
 )
 
@@ -29,28 +30,30 @@ func expiring(at time.Time) func(*x509.Certificate) {
 // at its start, a certificate that was renewed in time would expire all the same.
 func TestRenewedCertificate(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	ca := newAuthority(t, dir, "ca")
-	files := ca.issue(t, dir, "node", serial(10))
-	n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), files))
-	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
-	require.NoError(t, err)
-	roots := x509.NewCertPool()
-	roots.AddCert(ca.cert)
-	shown := func() int64 {
-		conn, err := tls.Dial("tcp", n.Addr(), &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}})
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		ca := newAuthority(t, dir, "ca")
+		files := ca.issue(t, dir, "node", serial(10))
+		n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), files))
+		pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 		require.NoError(t, err)
-		defer conn.Close()
-		return conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64()
-	}
-	require.EqualValues(t, 10, shown())
+		roots := x509.NewCertPool()
+		roots.AddCert(ca.cert)
+		shown := func() int64 {
+			conn, err := dialTLS(t, n.Addr(), &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}})
+			require.NoError(t, err)
+			defer conn.Close()
+			return conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64()
+		}
+		require.EqualValues(t, 10, shown())
 
-	next := ca.issue(t, dir, "next", serial(11))
-	require.NoError(t, os.Rename(next.Cert, files.Cert))
-	eventually(t, "the node looks at the files", func() bool { return shown() == 10 && n.creds.own.ReloadFailed() })
-	require.NoError(t, os.Rename(next.Key, files.Key))
-	eventually(t, "the new certificate is shown", func() bool { return shown() == 11 })
-	require.False(t, n.creds.own.ReloadFailed())
+		next := ca.issue(t, dir, "next", serial(11))
+		require.NoError(t, os.Rename(next.Cert, files.Cert))
+		eventually(t, "the node looks at the files", func() bool { return shown() == 10 && n.creds.own.ReloadFailed() })
+		require.NoError(t, os.Rename(next.Key, files.Key))
+		eventually(t, "the new certificate is shown", func() bool { return shown() == 11 })
+		require.False(t, n.creds.own.ReloadFailed())
+	})
 }
 
 // TestExpiredCertificate: a node whose certificate has expired does not start. Otherwise it would report that it is
@@ -78,26 +81,28 @@ func TestExpiredCertificate(t *testing.T) {
 // does, which no new certificate of the node cures.
 func TestEndingCertificatesAreTold(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	ca := newAuthority(t, dir, "ca") // lives for two hours, of which one is left
-	files := ca.issue(t, dir, "node", expiring(time.Now().Add(10*time.Minute)))
-	n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), files))
-	db, err := client.Open(t.Context(), client.Options{Addrs: []string{n.Addr()}, TLS: clientTLS(t, files)})
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = db.Close() })
-	eventually(t, "the driver knows it", func() bool {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		ca := newAuthority(t, dir, "ca") // lives for two hours, of which one is left
+		files := ca.issue(t, dir, "node", expiring(time.Now().Add(10*time.Minute)))
+		n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), files))
+		db, err := client.Open(simnet.Context(t), client.Options{Addrs: []string{n.Addr()}, TLS: clientTLS(t, files)})
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = db.Close() })
+		eventually(t, "the driver knows it", func() bool {
+			nodes, err := db.Nodes(t.Context())
+			return err == nil && len(nodes) == 1 && nodes[0].Certificate != nil
+		})
 		nodes, err := db.Nodes(t.Context())
-		return err == nil && len(nodes) == 1 && nodes[0].Certificate != nil
+		require.NoError(t, err)
+		c := nodes[0].Certificate
+		require.WithinDuration(t, time.Now().Add(10*time.Minute), c.Expires, time.Minute)
+		require.Equal(t, ca.cert.NotAfter.Unix(), c.AuthorityExpires.Unix())
+		require.True(t, c.ExpiresSoon)
+		require.False(t, c.AuthorityExpiresSoon)
+		_, metrics := request(t, n, http.MethodGet, "/metrics", "")
+		require.Regexp(t, `\nlocus_tls_certificate_expires_timestamp_seconds \d`, metrics)
+		require.Regexp(t, `\nlocus_tls_certificate_lifetime_seconds [1-9]`, metrics)
+		require.Regexp(t, `\nlocus_tls_authority_expires_timestamp_seconds \d`, metrics)
 	})
-	nodes, err := db.Nodes(t.Context())
-	require.NoError(t, err)
-	c := nodes[0].Certificate
-	require.WithinDuration(t, time.Now().Add(10*time.Minute), c.Expires, time.Minute)
-	require.Equal(t, ca.cert.NotAfter.Unix(), c.AuthorityExpires.Unix())
-	require.True(t, c.ExpiresSoon)
-	require.False(t, c.AuthorityExpiresSoon)
-	_, metrics := request(t, n, http.MethodGet, "/metrics", "")
-	require.Regexp(t, `\nlocus_tls_certificate_expires_timestamp_seconds \d`, metrics)
-	require.Regexp(t, `\nlocus_tls_certificate_lifetime_seconds [1-9]`, metrics)
-	require.Regexp(t, `\nlocus_tls_authority_expires_timestamp_seconds \d`, metrics)
 }

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/internal/datadir"
 )
@@ -59,10 +60,6 @@ type checkedCluster struct {
 }
 
 func startChecked(t *testing.T, nodes int, period time.Duration) *checkedCluster {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("several nodes")
-	}
 	c := &checkedCluster{t: t, change: func(o *Options) { o.CheckPeriod = period }}
 	c.testCluster = startCluster(t, nodes, c.change)
 	var addrs []string
@@ -70,7 +67,7 @@ func startChecked(t *testing.T, nodes int, period time.Duration) *checkedCluster
 		addrs = append(addrs, n.Addr())
 	}
 	var err error
-	c.db, err = client.Open(t.Context(), client.Options{Addrs: addrs, Timeout: testTimeout})
+	c.db, err = client.Open(simnet.Context(t), client.Options{Addrs: addrs, Timeout: testTimeout})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.db.Close()) })
 	require.NoError(t, c.db.CreateKeyspace(t.Context(), "users", client.KeyspaceOptions{}))
@@ -165,83 +162,92 @@ func (c *checkedCluster) reports() (out []string) {
 //
 // Rule O15: damage on a second store is only reported, and serves nothing until an operator has it repaired.
 func TestO14DamageIsRepairedOnThreeNodes(t *testing.T) {
-	c := startChecked(t, 3, 8*time.Second)
-	first := c.theRange().Replicas[0]
-	c.damage(first.Store, "k012")
-	after := c.replaced(first)
-	require.True(t, slices.ContainsFunc(after.Replicas, func(r client.ReplicaInfo) bool { return r.Store == first.Store }))
-	require.NotEmpty(t, c.reports())
-	report := c.reports()[0]
-	require.Equal(t, 10, strings.Count(report, `"keyspace": "users"`))
-	require.Contains(t, report, `"key": "k0129"`)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startChecked(t, 3, 8*time.Second)
+		first := c.theRange().Replicas[0]
+		c.damage(first.Store, "k012")
+		after := c.replaced(first)
+		require.True(t, slices.ContainsFunc(after.Replicas, func(r client.ReplicaInfo) bool { return r.Store == first.Store }))
+		require.NotEmpty(t, c.reports())
+		report := c.reports()[0]
+		require.Equal(t, 10, strings.Count(report, `"keyspace": "users"`))
+		require.Contains(t, report, `"key": "k0129"`)
 
-	second := after.Replicas[slices.IndexFunc(after.Replicas, func(r client.ReplicaInfo) bool { return r.Store != first.Store })]
-	n := c.damage(second.Store, "k0500")
-	eventually(t, "the status has the damage", func() bool {
-		s, err := c.db.Status(t.Context())
-		return err == nil && slices.Equal(s.Damage, []client.Damage{{Range: after.ID, Store: second.Store}})
-	})
-	require.Contains(t, metricsOf(t, n), "\nlocus_replicas_damaged 1\n")
-	for range 50 { // such reads go to all replicas
-		_, err := c.ks.Get(t.Context(), []byte("k0500"), client.Eventual())
+		second := after.Replicas[slices.IndexFunc(after.Replicas, func(r client.ReplicaInfo) bool { return r.Store != first.Store })]
+		n := c.damage(second.Store, "k0500")
+		eventually(t, "the status has the damage", func() bool {
+			s, err := c.db.Status(t.Context())
+			return err == nil && slices.Equal(s.Damage, []client.Damage{{Range: after.ID, Store: second.Store}})
+		})
+		require.Contains(t, metricsOf(t, n), "\nlocus_replicas_damaged 1\n")
+		for range 50 { // such reads go to all replicas
+			_, err := c.ks.Get(t.Context(), []byte("k0500"), client.Eventual())
+			require.NoError(t, err)
+		}
+		stores, err := c.db.RepairRange(t.Context(), after.ID)
 		require.NoError(t, err)
-	}
-	stores, err := c.db.RepairRange(t.Context(), after.ID)
-	require.NoError(t, err)
-	require.Equal(t, []client.StoreID{second.Store}, stores)
-	c.replaced(second)
+		require.Equal(t, []client.StoreID{second.Store}, stores)
+		c.replaced(second)
+	})
 }
 
 // Rule O13: with a fourth node the new replica is made there, although the damaged one has the lease and is asked to check.
 func TestO13DamageIsRepairedOnAnotherNode(t *testing.T) {
-	c := startChecked(t, 4, -1)
-	bad := c.pinned().Replicas[0]
-	c.damage(bad.Store, "k07")
-	eventually(t, "the damaged replica has the lease", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-		defer cancel()
-		err := c.db.TransferRange(ctx, c.theRange().ID, bad.Store)
-		if err != nil {
-			require.NotContains(t, err.Error(), "has no voter")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startChecked(t, 4, -1)
+		bad := c.pinned().Replicas[0]
+		c.damage(bad.Store, "k07")
+		eventually(t, "the damaged replica has the lease", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			defer cancel()
+			err := c.db.TransferRange(ctx, c.theRange().ID, bad.Store)
+			if err != nil {
+				require.NotContains(t, err.Error(), "has no voter")
+			}
+			return err == nil
+		})
+		before := c.theRange()
+		check := c.await(client.CheckDamaged)
+		require.EqualValues(t, 100, check.Differing)
+		require.FileExists(t, check.File)
+		for _, r := range check.Replicas {
+			require.Equal(t, r.Store == bad.Store, r.Damaged)
 		}
-		return err == nil
+		_, err := c.ks.Get(t.Context(), []byte("k0700"))
+		require.NoError(t, err)
+		fewest := 3
+		eventually(t, "the damaged replica is gone", func() bool {
+			replicas := c.theRange().Replicas
+			fewest = min(fewest, len(replicas))
+			return !slices.ContainsFunc(replicas, func(r client.ReplicaInfo) bool { return r.ID == bad.ID })
+		})
+		require.Equal(t, 3, fewest, "the new replica is added first")
+		require.Greater(t, c.replaced(bad).ConfEpoch, before.ConfEpoch)
 	})
-	before := c.theRange()
-	check := c.await(client.CheckDamaged)
-	require.EqualValues(t, 100, check.Differing)
-	require.FileExists(t, check.File)
-	for _, r := range check.Replicas {
-		require.Equal(t, r.Store == bad.Store, r.Damaged)
-	}
-	_, err := c.ks.Get(t.Context(), []byte("k0700"))
-	require.NoError(t, err)
-	fewest := 3
-	eventually(t, "the damaged replica is gone", func() bool {
-		replicas := c.theRange().Replicas
-		fewest = min(fewest, len(replicas))
-		return !slices.ContainsFunc(replicas, func(r client.ReplicaInfo) bool { return r.ID == bad.ID })
-	})
-	require.Equal(t, 3, fewest, "the new replica is added first")
-	require.Greater(t, c.replaced(bad).ConfEpoch, before.ConfEpoch)
 }
 
 // Rule O10: a range with a voter whose node is down is unchecked, through whichever node the request comes.
 func TestO10ANodeIsDown(t *testing.T) {
-	c := startChecked(t, 3, -1)
-	id := c.theRange().ID
-	down := c.nodes()[0]
-	stopNode(t, down)
-	check, err := c.db.CheckRange(t.Context(), id)
-	require.NoError(t, err)
-	require.Equal(t, client.CheckUnchecked, check.Result)
-	require.Contains(t, check.Reason, fmt.Sprintf("no digest from s%d", down.StoreID()))
-	require.Contains(t, metricsOf(t, c.leader(ids.RangeID(id))), `locus_range_checks_total{result="unchecked"} `)
-	_, err = c.db.CheckRange(t.Context(), 999)
-	require.ErrorContains(t, err, "the cluster has no range 999")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startChecked(t, 3, -1)
+		id := c.theRange().ID
+		down := c.nodes()[0]
+		stopNode(t, down)
+		check, err := c.db.CheckRange(t.Context(), id)
+		require.NoError(t, err)
+		require.Equal(t, client.CheckUnchecked, check.Result)
+		require.Contains(t, check.Reason, fmt.Sprintf("no digest from s%d", down.StoreID()))
+		require.Contains(t, metricsOf(t, c.leader(ids.RangeID(id))), `locus_range_checks_total{result="unchecked"} `)
+		_, err = c.db.CheckRange(t.Context(), 999)
+		require.ErrorContains(t, err, "the cluster has no range 999")
+	})
 }
 
 func metricsOf(t *testing.T, n *Node) string {
-	resp, err := http.Get("http://" + n.HTTPAddr() + "/metrics")
+	resp, err := simnet.HTTPClient(t).Get("http://" + n.HTTPAddr() + "/metrics")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

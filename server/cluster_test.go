@@ -9,16 +9,20 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/internal/testport"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/rpc"
@@ -74,7 +78,7 @@ func testFunctions(t testing.TB) *udf.Registry {
 	return r
 }
 
-// testOptions are those of a small, quick node.
+// testOptions are those of a node with production's timeouts.
 func testOptions(t testing.TB, dir string, join ...string) Options {
 	level := slog.LevelWarn
 	if os.Getenv("LOCUS_TEST_LOG") != "" {
@@ -83,13 +87,36 @@ func testOptions(t testing.TB, dir string, join ...string) Options {
 	return Options{
 		Data: dir, Listen: "127.0.0.1:0", Join: join, Insecure: true, Functions: testFunctions(t),
 		MinFreeBytes: 1, // so that the free space of the machine does not matter
-		TickInterval: 30 * time.Millisecond, HeartbeatInterval: 200 * time.Millisecond,
-		Logger: slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: level})),
+		Logger:       slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: level})),
 	}
 }
 
 // reserveAddress gives a node an address that stays free while the node is down.
-func reserveAddress(t testing.TB, o *Options) { listenAt(o, testport.Reserve(t)) }
+func reserveAddress(t testing.TB, o *Options) { listenAt(o, freeAddress(t)) }
+
+// freeAddress returns an address at which nothing listens.
+func freeAddress(t testing.TB) string {
+	if network := simnet.Of(t); network != nil {
+		return network.FreeAddress()
+	}
+	return testport.Reserve(t)
+}
+
+// onHost returns a context that starts a node on the host of its directory, if the test runs in fake time.
+func onHost(ctx context.Context, t testing.TB, o Options) context.Context {
+	network := simnet.Of(t)
+	if network == nil {
+		return ctx
+	}
+	host := network.Host(o.Data)
+	host.Boot()
+	return machine.With(ctx, host)
+}
+
+// dialOptions are those of a connection from the test to a node.
+func dialOptions(t testing.TB, creds credentials.TransportCredentials) []grpc.DialOption {
+	return append(rpc.DialOptions(creds), grpc.WithContextDialer(simnet.Dial(t)))
+}
 
 // listenAt makes a node listen at a reserved address. The kernel chooses its other ports, because the default ones, which
 // are derived from the address, may be in use.
@@ -115,7 +142,7 @@ func startNode(t testing.TB, o Options) *Node {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	n, err := Start(ctx, o)
+	n, err := Start(onHost(ctx, t, o), o)
 	require.NoError(t, err)
 	t.Cleanup(func() { stopNode(t, n) })
 	return n
@@ -127,15 +154,13 @@ func stopNode(t testing.TB, n *Node) {
 	require.NoError(t, n.Stop(ctx))
 }
 
-// eventually waits for a condition.
+// eventually waits for a condition. It checks less often as time goes on, because checks are most of the cost of a wait.
 func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(testTimeout)
-	for !f() {
-		if time.Now().After(deadline) {
+	for began := time.Now(); !f(); time.Sleep(min(5*time.Millisecond+time.Since(began)/10, 250*time.Millisecond)) {
+		if time.Since(began) > testTimeout {
 			t.Fatalf("waited too long: %s", what)
 		}
-		time.Sleep(5 * time.Millisecond)
 	}
 }
 
@@ -162,7 +187,7 @@ func (c *testClient) conn(address string) *grpc.ClientConn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.conns[address] == nil {
-		conn, err := grpc.NewClient("passthrough:///"+address, rpc.DialOptions(insecure.NewCredentials())...)
+		conn, err := grpc.NewClient("passthrough:///"+address, dialOptions(c.t, insecure.NewCredentials())...)
 		require.NoError(c.t, err)
 		c.conns[address] = conn
 	}
@@ -332,57 +357,59 @@ func one(n *Node) func() []*Node { return func() []*Node { return []*Node{n} } }
 
 func TestOneNode(t *testing.T) {
 	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "data")
-	n := startNode(t, testOptions(t, dir))
-	c := newTestClient(t, one(n))
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "data")
+		n := startNode(t, testOptions(t, dir))
+		c := newTestClient(t, one(n))
 
-	require.NoError(t, c.put(defaultLayout, "a", "1"))
-	v, found, err := c.get(defaultLayout, "a")
-	require.NoError(t, err)
-	require.True(t, found)
-	require.Equal(t, "1", v)
-	_, found, err = c.get(defaultLayout, "missing")
-	require.NoError(t, err)
-	require.False(t, found)
-
-	got, err := c.pure(n, "square", 0, 5)
-	require.NoError(t, err)
-	require.Equal(t, "25", got)
-	_, err = c.pure(n, "nothing", 0, 5)
-	var notFound *api.FunctionNotFoundError
-	require.ErrorAs(t, err, &notFound)
-	require.Equal(t, "nothing", notFound.Name)
-	require.Equal(t, n.NodeID(), notFound.Node)
-	_, err = c.pure(n, "square", 3, 5)
-	require.ErrorAs(t, err, &notFound)
-	require.Equal(t, uint32(3), notFound.Version)
-
-	for i := 1; i <= 10; i++ {
-		got, err := c.call(defaultLayout, "count", "counter", 1)
+		require.NoError(t, c.put(defaultLayout, "a", "1"))
+		v, found, err := c.get(defaultLayout, "a")
 		require.NoError(t, err)
-		require.Equal(t, fmt.Sprint(i), got)
-	}
-	_, err = c.call(defaultLayout, "stray", "a", 1)
-	require.ErrorIs(t, err, api.ErrNotOneGroup)
-	_, found, err = c.get(defaultLayout, "elsewhere")
-	require.NoError(t, err)
-	require.False(t, found)
+		require.True(t, found)
+		require.Equal(t, "1", v)
+		_, found, err = c.get(defaultLayout, "missing")
+		require.NoError(t, err)
+		require.False(t, found)
 
-	result, last, err := c.run(n, defaultLayout, "rows", 0)
-	require.NoError(t, err)
-	require.Equal(t, "2", result) // a and counter
-	require.Equal(t, uint64(2), last.Progress.Records)
+		got, err := c.pure(n, "square", 0, 5)
+		require.NoError(t, err)
+		require.Equal(t, "25", got)
+		_, err = c.pure(n, "nothing", 0, 5)
+		var notFound *api.FunctionNotFoundError
+		require.ErrorAs(t, err, &notFound)
+		require.Equal(t, "nothing", notFound.Name)
+		require.Equal(t, n.NodeID(), notFound.Node)
+		_, err = c.pure(n, "square", 3, 5)
+		require.ErrorAs(t, err, &notFound)
+		require.Equal(t, uint32(3), notFound.Version)
 
-	before := n.ClusterID()
-	stopNode(t, n)
-	n = startNode(t, testOptions(t, dir))
-	require.Equal(t, before, n.ClusterID())
-	c = newTestClient(t, one(n))
-	v, found, err = c.get(defaultLayout, "a")
-	require.NoError(t, err)
-	require.True(t, found)
-	require.Equal(t, "1", v)
-	got, err = c.call(defaultLayout, "count", "counter", 5)
-	require.NoError(t, err)
-	require.Equal(t, "15", got)
+		for i := 1; i <= 10; i++ {
+			got, err := c.call(defaultLayout, "count", "counter", 1)
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprint(i), got)
+		}
+		_, err = c.call(defaultLayout, "stray", "a", 1)
+		require.ErrorIs(t, err, api.ErrNotOneGroup)
+		_, found, err = c.get(defaultLayout, "elsewhere")
+		require.NoError(t, err)
+		require.False(t, found)
+
+		result, last, err := c.run(n, defaultLayout, "rows", 0)
+		require.NoError(t, err)
+		require.Equal(t, "2", result) // a and counter
+		require.Equal(t, uint64(2), last.Progress.Records)
+
+		before := n.ClusterID()
+		stopNode(t, n)
+		n = startNode(t, testOptions(t, dir))
+		require.Equal(t, before, n.ClusterID())
+		c = newTestClient(t, one(n))
+		v, found, err = c.get(defaultLayout, "a")
+		require.NoError(t, err)
+		require.True(t, found)
+		require.Equal(t, "1", v)
+		got, err = c.call(defaultLayout, "count", "counter", 5)
+		require.NoError(t, err)
+		require.Equal(t, "15", got)
+	})
 }

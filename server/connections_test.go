@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/heartbeat"
@@ -46,7 +46,7 @@ func (b *busyNode) AllocateIDs(context.Context, *locuspb.AllocateIDsRequest) (*l
 // them ends. If heartbeats shared a connection with range functions, a node with that many functions under way on the
 // driver's node would fall silent, and count as dead.
 func TestHeartbeatsPassRangeFunctions(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := simnet.Machine(t).Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	node := &busyNode{}
 	s := grpc.NewServer(rpc.ServerOptions(insecure.NewCredentials())...)
@@ -54,7 +54,7 @@ func TestHeartbeatsPassRangeFunctions(t *testing.T) {
 	go func() { _ = s.Serve(listener) }()
 	t.Cleanup(s.Stop)
 
-	pool := rpc.NewPool(rpc.DialOptions(insecure.NewCredentials())...)
+	pool := rpc.NewPool(dialOptions(t, insecure.NewCredentials())...)
 	t.Cleanup(pool.Close)
 	cmap := &clustermap.Map{}
 	cmap.AddNodes([]*locuspb.NodeInfo{{StoreId: 2, Address: listener.Addr().String()}})

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,55 +37,57 @@ func TestADamagedTableStopsItsNode(t *testing.T) {
 	t.Parallel()
 	for _, finder := range []string{"scan", "background"} {
 		t.Run(finder, func(t *testing.T) {
-			c, ctx := startChecked(t, 3, -1), t.Context()
-			_, err := c.ks.Put(ctx, []byte("k0500"), []byte("flip here"))
-			require.NoError(t, err)
-			c.await(client.CheckEqual)
-			n, peer := c.nodes()[2], c.nodes()[0]
-			stopNode(t, n) // flushes the memtable
-			o := testOptions(t, n.o.Data, peer.Addr())
-			listenAt(&o, n.Addr())
-			c.change(&o)
-			n, err = Start(ctx, o)
-			require.NoError(t, err)
-			defer func() { require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt) }()
-			store := client.StoreID(n.StoreID())
-			lead := func() bool { return c.db.TransferRange(ctx, c.theRange().ID, store) == nil }
-			eventually(t, "the node has the lease", lead)
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx := startChecked(t, 3, -1), t.Context()
+				_, err := c.ks.Put(ctx, []byte("k0500"), []byte("flip here"))
+				require.NoError(t, err)
+				c.await(client.CheckEqual)
+				n, peer := c.nodes()[2], c.nodes()[0]
+				stopNode(t, n) // flushes the memtable
+				o := testOptions(t, n.o.Data, peer.Addr())
+				listenAt(&o, n.Addr())
+				c.change(&o)
+				n, err = Start(onHost(ctx, t, o), o)
+				require.NoError(t, err)
+				defer func() { require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt) }()
+				store := client.StoreID(n.StoreID())
+				lead := func() bool { return c.db.TransferRange(ctx, c.theRange().ID, store) == nil }
+				eventually(t, "the node has the lease", lead)
 
-			table := flipInTable(t, n)
-			scan := func() {
-				records := 0
-				for _, err := range c.ks.Scan(ctx, c.ks.All()) {
-					require.NoError(t, err)
-					records++
+				table := flipInTable(t, n)
+				scan := func() {
+					records := 0
+					for _, err := range c.ks.Scan(ctx, c.ks.All()) {
+						require.NoError(t, err)
+						records++
+					}
+					require.Equal(t, 1000, records)
 				}
-				require.Equal(t, 1000, records)
-			}
-			if finder == "background" {
-				require.Error(t, n.engine.Verify())
-			}
-			eventually(t, "the node has failed", func() bool {
-				if finder == "scan" && n.failure() == nil && lead() { // balancing may have moved the lease
-					scan()
+				if finder == "background" {
+					require.Error(t, n.engine.Verify())
 				}
-				return n.failure() != nil
+				eventually(t, "the node has failed", func() bool {
+					if finder == "scan" && n.failure() == nil && lead() { // balancing may have moved the lease
+						scan()
+					}
+					return n.failure() != nil
+				})
+				require.ErrorContains(t, n.Wait(), table)
+				_, err = c.ks.Put(ctx, []byte("k0500"), []byte("written without the node"))
+				require.NoError(t, err)
+				scan()
+
+				require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt)
+				_, err = Start(onHost(ctx, t, o), o)
+				require.ErrorIs(t, err, engine.ErrCorrupt)
+				require.ErrorContains(t, err, table)
+				require.ErrorContains(t, err, "recorded in DAMAGED")
+
+				require.NoError(t, os.Rename(o.Data, o.Data+".damaged"))
+				c.set(o.Data, startNode(t, o))
+				require.NoError(t, c.db.DecommissionNode(ctx, store))
+				c.await(client.CheckEqual)
 			})
-			require.ErrorContains(t, n.Wait(), table)
-			_, err = c.ks.Put(ctx, []byte("k0500"), []byte("written without the node"))
-			require.NoError(t, err)
-			scan()
-
-			require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt)
-			_, err = Start(ctx, o)
-			require.ErrorIs(t, err, engine.ErrCorrupt)
-			require.ErrorContains(t, err, table)
-			require.ErrorContains(t, err, "recorded in DAMAGED")
-
-			require.NoError(t, os.Rename(o.Data, o.Data+".damaged"))
-			c.set(o.Data, startNode(t, o))
-			require.NoError(t, c.db.DecommissionNode(ctx, store))
-			c.await(client.CheckEqual)
 		})
 	}
 }

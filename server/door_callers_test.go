@@ -16,12 +16,14 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/httprecord"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -45,52 +47,54 @@ const (
 
 func TestFrontendPermissions(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	f := &frontends{ca: newAuthority(t, dir, "ca"), tokens: map[string]string{}}
-	f.root = f.ca.issue(t, dir, "root", clientOnly, nameless)
-	o := secureOptions(t, filepath.Join(dir, "n"), f.ca.issue(t, dir, "node", alsoNamed("node.test")))
-	o.exposedHTTP, o.TLSNodeName, o.RedisListen, o.AuditLog = true, "node.test", "127.0.0.1:0", filepath.Join(dir, "audit")
-	var err error
-	o.Functions, err = udf.NewRegistry(
-		udf.ReadWrite("peek", func(_ context.Context, tx udf.Tx, _ any) (bool, error) {
-			_, found, err := tx.Get(tx.Call().Key)
-			return found, err
-		}),
-		udf.Map("sizes", func(_ context.Context, _ any, b udf.Batch, emit func(int) error) error { return emit(b.Len()) }))
-	require.NoError(t, err)
-	f.Node = startNode(t, o)
-	eventually(t, "it is ready", func() bool { return f.unready() == "" })
-	f.db, err = client.Open(t.Context(), client.Options{Addrs: []string{f.Addr()}, TLSFiles: client.TLSFiles(f.root)})
-	require.NoError(t, err)
-	defer f.db.Close()
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		f := &frontends{ca: newAuthority(t, dir, "ca"), tokens: map[string]string{}}
+		f.root = f.ca.issue(t, dir, "root", clientOnly, nameless)
+		o := secureOptions(t, filepath.Join(dir, "n"), f.ca.issue(t, dir, "node", alsoNamed("node.test")))
+		o.exposedHTTP, o.TLSNodeName, o.RedisListen, o.AuditLog = true, "node.test", "127.0.0.1:0", filepath.Join(dir, "audit")
+		var err error
+		o.Functions, err = udf.NewRegistry(
+			udf.ReadWrite("peek", func(_ context.Context, tx udf.Tx, _ any) (bool, error) {
+				_, found, err := tx.Get(tx.Call().Key)
+				return found, err
+			}),
+			udf.Map("sizes", func(_ context.Context, _ any, b udf.Batch, emit func(int) error) error { return emit(b.Len()) }))
+		require.NoError(t, err)
+		f.Node = startNode(t, o)
+		eventually(t, "it is ready", func() bool { return f.unready() == "" })
+		f.db, err = client.Open(simnet.Context(t), client.Options{Addrs: []string{f.Addr()}, TLSFiles: client.TLSFiles(f.root)})
+		require.NoError(t, err)
+		defer f.db.Close()
 
-	stranger := f.ca.issue(t, dir, "stranger", clientOnly, nameless)
-	early, earlyHTTP := f.redis(t, &stranger), browser(t, f.ca, &stranger)
-	require.Equal(t, "+OK", early.do("SET k 1"))
-	require.Contains(t, early.do("AUTH x"), "without any password configured")
-	require.Equal(t, http.StatusOK, f.ask(t, earlyHTTP, "GET /v1/kv/default?key=k").StatusCode)
-	_, err = f.db.Auth().Enable(t.Context(), "root")
-	require.NoError(t, err)
-	require.Contains(t, early.do("GET k"), "-NOAUTH")
-	require.Equal(t, http.StatusUnauthorized, f.ask(t, earlyHTTP, "GET /v1/kv/default?key=k").StatusCode)
+		stranger := f.ca.issue(t, dir, "stranger", clientOnly, nameless)
+		early, earlyHTTP := f.redis(t, &stranger), browser(t, f.ca, &stranger)
+		require.Equal(t, "+OK", early.do("SET k 1"))
+		require.Contains(t, early.do("AUTH x"), "without any password configured")
+		require.Equal(t, http.StatusOK, f.ask(t, earlyHTTP, "GET /v1/kv/default?key=k").StatusCode)
+		_, err = f.db.Auth().Enable(t.Context(), "root")
+		require.NoError(t, err)
+		require.Contains(t, early.do("GET k"), "-NOAUTH")
+		require.Equal(t, http.StatusUnauthorized, f.ask(t, earlyHTTP, "GET /v1/kv/default?key=k").StatusCode)
 
-	read, write := grantOn(client.PermissionRead, ""), grantOn(client.PermissionWrite, "")
-	peek, sizes := grantOn(client.PermissionExecute, ""), grantOn(client.PermissionExecute, "")
-	peek.Function, sizes.Function = "peek", "sizes"
-	for name, grants := range map[string][]client.Grant{
-		"none": nil, "read": {read}, "write": {write}, "both": {read, write}, "execute": {peek, sizes},
-		"admin": {{Permission: client.PermissionAdmin, Keyspace: client.AllKeyspaces}}, "prefix": {grantOn(client.PermissionRead, "p/")},
-	} {
-		f.user(t, name, grants...)
-	}
-	t.Run("audit", f.testAudit) // first, because the log omits refusals beyond a rate
-	t.Run("routes", f.testRoutes)
-	t.Run("commands", f.testCommands)
-	t.Run("HTTP credentials", f.testHTTPCredentials)
-	t.Run("Redis credentials", f.testRedisCredentials)
-	t.Run("remembered state", f.testRememberedState)
-	t.Run("rate limit", f.testRateLimit)
-	t.Run("revocation", f.testRevocation)
+		read, write := grantOn(client.PermissionRead, ""), grantOn(client.PermissionWrite, "")
+		peek, sizes := grantOn(client.PermissionExecute, ""), grantOn(client.PermissionExecute, "")
+		peek.Function, sizes.Function = "peek", "sizes"
+		for name, grants := range map[string][]client.Grant{
+			"none": nil, "read": {read}, "write": {write}, "both": {read, write}, "execute": {peek, sizes},
+			"admin": {{Permission: client.PermissionAdmin, Keyspace: client.AllKeyspaces}}, "prefix": {grantOn(client.PermissionRead, "p/")},
+		} {
+			f.user(t, name, grants...)
+		}
+		simnet.Step(t, "audit", f.testAudit) // first, because the log omits refusals beyond a rate
+		simnet.Step(t, "routes", f.testRoutes)
+		simnet.Step(t, "commands", f.testCommands)
+		simnet.Step(t, "HTTP credentials", f.testHTTPCredentials)
+		simnet.Step(t, "Redis credentials", f.testRedisCredentials)
+		simnet.Step(t, "remembered state", f.testRememberedState)
+		simnet.Step(t, "rate limit", f.testRateLimit)
+		simnet.Step(t, "revocation", f.testRevocation)
+	})
 }
 
 func (f *frontends) testRoutes(t *testing.T) {
@@ -419,7 +423,7 @@ func (f *frontends) redis(t *testing.T, files *TLSFiles) textConn {
 
 func (f *frontends) dial(t *testing.T, address string, files *TLSFiles) textConn {
 	t.Helper()
-	c, err := tls.Dial("tcp", address, browser(t, f.ca, files).Transport.(*http.Transport).TLSClientConfig)
+	c, err := dialTLS(t, address, browser(t, f.ca, files).Transport.(*http.Transport).TLSClientConfig)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	require.NoError(t, c.SetDeadline(time.Now().Add(testTimeout)))

@@ -9,12 +9,14 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/doors"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/server/internal/kvclient"
@@ -25,7 +27,7 @@ func request(t testing.TB, n *Node, method, path, body string) (int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTPAddr()+path, strings.NewReader(body))
 	require.NoError(t, err)
-	resp, err := http.DefaultClient.Do(r)
+	resp, err := simnet.HTTPClient(t).Do(r)
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -38,99 +40,104 @@ func request(t testing.TB, n *Node, method, path, body string) (int, string) {
 // is given it, as an error in the lookup of names would do.
 func TestDoorIsAClient(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, testOptions(t, t.TempDir()))
-	eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
-	n.cmap.Apply(&locuspb.HeartbeatResponse{
-		MapVersion: math.MaxUint64, Keyspaces: append(n.cmap.Keyspaces(), &locuspb.Keyspace{Name: "system", Id: uint32(kvclient.SystemKeyspace)}),
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t, testOptions(t, t.TempDir()))
+		eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
+		n.cmap.Apply(&locuspb.HeartbeatResponse{
+			MapVersion: math.MaxUint64, Keyspaces: append(n.cmap.Keyspaces(), &locuspb.Keyspace{Name: "system", Id: uint32(kvclient.SystemKeyspace)}),
+		})
+		code, body := request(t, n, http.MethodGet, "/v1/kv/system?prefix=conf/", "")
+		require.Equal(t, http.StatusOK, code, body)
+		code, body = request(t, n, http.MethodPut, "/v1/kv/system?key=conf/x", "1")
+		require.Equal(t, http.StatusForbidden, code, body)
+		code, body = request(t, n, http.MethodGet, "/v1/kv/system?prefix=secret/", "")
+		require.Equal(t, http.StatusForbidden, code, body)
 	})
-	code, body := request(t, n, http.MethodGet, "/v1/kv/system?prefix=conf/", "")
-	require.Equal(t, http.StatusOK, code, body)
-	code, body = request(t, n, http.MethodPut, "/v1/kv/system?key=conf/x", "1")
-	require.Equal(t, http.StatusForbidden, code, body)
-	code, body = request(t, n, http.MethodGet, "/v1/kv/system?prefix=secret/", "")
-	require.Equal(t, http.StatusForbidden, code, body)
 }
 
 // TestNoDataByHTTPWithTLS: a node with TLS serves no data and no page by HTTP. Otherwise every user of its machine could read the
 // whole cluster without a certificate.
 func TestNoDataByHTTPWithTLS(t *testing.T) {
 	t.Parallel()
-	files := t.TempDir()
-	n := startNode(t, secureOptions(t, t.TempDir(), newAuthority(t, files, "ca").issue(t, files, "node")))
-	for _, path := range []string{"/", "/cluster.json", "/v1/kv/default", "/v1/kv/default?key=a", "/v1/request-id", "/v1/"} {
-		code, _ := request(t, n, http.MethodGet, path, "")
-		require.Equal(t, http.StatusNotFound, code, path)
-	}
-	code, _ := request(t, n, http.MethodGet, "/metrics", "")
-	require.Equal(t, http.StatusOK, code)
+	synctest.Test(t, func(t *testing.T) {
+		files := t.TempDir()
+		n := startNode(t, secureOptions(t, t.TempDir(), newAuthority(t, files, "ca").issue(t, files, "node")))
+		for _, path := range []string{"/", "/cluster.json", "/v1/kv/default", "/v1/kv/default?key=a", "/v1/request-id", "/v1/"} {
+			code, _ := request(t, n, http.MethodGet, path, "")
+			require.Equal(t, http.StatusNotFound, code, path)
+		}
+		code, _ := request(t, n, http.MethodGet, "/metrics", "")
+		require.Equal(t, http.StatusOK, code)
+	})
 }
 
 // TestStopBreaksScans: a node that stops ends the scans that it serves by HTTP, and the clients see that records are
 // missing. The stop does not wait for a client that reads no further.
 func TestStopBreaksScans(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, testOptions(t, t.TempDir()))
-	ks := openClient(t, []*Node{n}).Keyspace("default")
-	w := ks.BulkWriter(t.Context(), client.BulkOptions{})
-	for i := range 24 { // more than the buffers between the node and the reader hold
-		require.NoError(t, w.Put(fmt.Append(nil, i), make([]byte, 512<<10)))
-	}
-	require.NoError(t, w.Close())
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t, testOptions(t, t.TempDir()))
+		ks := openClient(t, []*Node{n}).Keyspace("default")
+		w := ks.BulkWriter(t.Context(), client.BulkOptions{})
+		for i := range 24 { // more than the buffers between the node and the reader hold
+			require.NoError(t, w.Put(fmt.Append(nil, i), make([]byte, 512<<10)))
+		}
+		require.NoError(t, w.Close())
 
-	resp, err := http.Get("http://" + n.HTTPAddr() + "/v1/kv/default")
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	body := bufio.NewReader(resp.Body)
-	_, err = body.ReadBytes('\n')
-	require.NoError(t, err)
-	stopNode(t, n)
-	_, err = io.Copy(io.Discard, body)
-	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		resp, err := simnet.HTTPClient(t).Get("http://" + n.HTTPAddr() + "/v1/kv/default")
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		body := bufio.NewReader(resp.Body)
+		_, err = body.ReadBytes('\n')
+		require.NoError(t, err)
+		stopNode(t, n)
+		_, err = io.Copy(io.Discard, body)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 
-	refused := httptest.NewRecorder()
-	n.door.ServeHTTP(refused, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/v1/kv/default?key=a", nil))
-	require.Equal(t, http.StatusServiceUnavailable, refused.Code)
-	require.Contains(t, refused.Body.String(), `"stopping"`)
+		refused := httptest.NewRecorder()
+		n.door.ServeHTTP(refused, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/v1/kv/default?key=a", nil))
+		require.Equal(t, http.StatusServiceUnavailable, refused.Code)
+		require.Contains(t, refused.Body.String(), `"stopping"`)
+	})
 }
 
 // TestDoorsOfACluster: every node serves all keys by HTTP, also those that others lead. Without a quorum a request fails
 // within its time, and the answer says whether a write may have taken effect.
 func TestDoorsOfACluster(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
-	c := startCluster(t, 3)
-	probe := newTestClient(t, c.nodes)
-	eventually(t, "three replicas of everything", func() bool {
-		s := c.status(probe)
-		return s.LiveNodes == 3 && s.Underreplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
-	})
-	nodes := c.nodes()
-	for i, n := range nodes {
-		code, body := request(t, n, http.MethodPut, "/v1/kv/default?key=a", fmt.Sprint(i))
-		require.Equal(t, http.StatusNoContent, code, body)
-		for _, other := range nodes {
-			_, body := request(t, other, http.MethodGet, "/v1/kv/default?key=a", "")
-			require.Equal(t, fmt.Sprint(i), body)
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		probe := newTestClient(t, c.nodes)
+		eventually(t, "three replicas of everything", func() bool {
+			s := c.status(probe)
+			return s.LiveNodes == 3 && s.Underreplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
+		})
+		nodes := c.nodes()
+		for i, n := range nodes {
+			code, body := request(t, n, http.MethodPut, "/v1/kv/default?key=a", fmt.Sprint(i))
+			require.Equal(t, http.StatusNoContent, code, body)
+			for _, other := range nodes {
+				_, body := request(t, other, http.MethodGet, "/v1/kv/default?key=a", "")
+				require.Equal(t, fmt.Sprint(i), body)
+			}
 		}
-	}
-	reaches := doors.NewClient(client.Options{Addrs: []string{nodes[0].Addr()}, Dial: nodes[0].dialFromDoor, Timeout: 500 * time.Millisecond}, doorAuthority{nodes[0]})
-	t.Cleanup(reaches.Close)
-	left := httpdoor.New(httpdoor.Options{Client: reaches})
-	ask := func(method string) (int, string) {
-		w := httptest.NewRecorder()
-		left.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, "http://localhost/v1/kv/default?key=a", nil))
-		return w.Code, w.Body.String()
-	}
-	code, body := ask(http.MethodGet)
-	require.Equal(t, http.StatusOK, code, body)
-	crash(t, nodes[1])
-	crash(t, nodes[2])
-	eventually(t, "the remaining node's lease has ended", func() bool { code, _ := ask(http.MethodGet); return code != http.StatusOK })
-	code, body = ask(http.MethodGet)
-	require.Equal(t, http.StatusGatewayTimeout, code, body)
-	code, body = ask(http.MethodPut)
-	require.Equal(t, http.StatusGatewayTimeout, code, body)
-	require.Regexp(t, `"(timeout|outcome_unknown)"`, body)
+		reaches := doors.NewClient(client.Options{Addrs: []string{nodes[0].Addr()}, Dial: nodes[0].dialFromDoor, Timeout: 500 * time.Millisecond}, doorAuthority{nodes[0]})
+		t.Cleanup(reaches.Close)
+		left := httpdoor.New(httpdoor.Options{Client: reaches})
+		ask := func(method string) (int, string) {
+			w := httptest.NewRecorder()
+			left.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, "http://localhost/v1/kv/default?key=a", nil))
+			return w.Code, w.Body.String()
+		}
+		code, body := ask(http.MethodGet)
+		require.Equal(t, http.StatusOK, code, body)
+		crash(t, nodes[1])
+		crash(t, nodes[2])
+		eventually(t, "the remaining node's lease has ended", func() bool { code, _ := ask(http.MethodGet); return code != http.StatusOK })
+		code, body = ask(http.MethodGet)
+		require.Equal(t, http.StatusGatewayTimeout, code, body)
+		code, body = ask(http.MethodPut)
+		require.Equal(t, http.StatusGatewayTimeout, code, body)
+		require.Regexp(t, `"(timeout|outcome_unknown)"`, body)
+	})
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -47,45 +49,47 @@ func failing() []udf.Function {
 // repeated call, which would end the leaseholder, and range and map functions would return "error while marshaling".
 func TestErrorTextIsNotUTF8(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	defer cancel()
-	db := streamNode(t, failing()...)
-	ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 3)
-	requireText := func(t *testing.T, err error) {
-		t.Helper()
-		var failed *client.FunctionError
-		require.ErrorAs(t, err, &failed)
-		require.Contains(t, failed.Message, readable)
-	}
-	for _, name := range []string{"read", "write", "coded", "panics"} {
-		t.Run(name, func(t *testing.T) {
-			f := client.NewFunc[int, int](name)
-			id, err := db.NewRequestID(ctx)
-			require.NoError(t, err)
-			for range 3 { // the second call is a retry, whose error is recorded; the third is answered with the record
-				_, err = f.Call(ctx, ks.Key([]byte("k00001")), 1, client.WithRequestID(id))
-				requireText(t, err)
-			}
-			_, err = f.Call(ctx, ks.Key([]byte("k00001")), 1, client.Optimistic())
-			requireText(t, err)
-		})
-	}
-	t.Run("pure", func(t *testing.T) {
-		_, err := client.NewFunc[int, int]("pure").Call(ctx, db, 1)
-		requireText(t, err)
-	})
-	for _, name := range []string{"add", "result"} {
-		t.Run(name, func(t *testing.T) {
-			_, err := client.NewRangeFunc[int, int](name).Run(ctx, ks.Prefix(nil), 1)
-			requireText(t, err)
-		})
-	}
-	t.Run("map", func(t *testing.T) {
-		var err error
-		for _, e := range client.NewRangeFunc[int, int]("map").Stream(ctx, ks.Prefix(nil), 1) {
-			err = e
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		db := streamNode(t, failing()...)
+		ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 3)
+		requireText := func(t *testing.T, err error) {
+			t.Helper()
+			var failed *client.FunctionError
+			require.ErrorAs(t, err, &failed)
+			require.Contains(t, failed.Message, readable)
 		}
-		requireText(t, err)
+		for _, name := range []string{"read", "write", "coded", "panics"} {
+			simnet.Step(t, name, func(t *testing.T) {
+				f := client.NewFunc[int, int](name)
+				id, err := db.NewRequestID(ctx)
+				require.NoError(t, err)
+				for range 3 { // the second call is a retry, whose error is recorded; the third is answered with the record
+					_, err = f.Call(ctx, ks.Key([]byte("k00001")), 1, client.WithRequestID(id))
+					requireText(t, err)
+				}
+				_, err = f.Call(ctx, ks.Key([]byte("k00001")), 1, client.Optimistic())
+				requireText(t, err)
+			})
+		}
+		simnet.Step(t, "pure", func(t *testing.T) {
+			_, err := client.NewFunc[int, int]("pure").Call(ctx, db, 1)
+			requireText(t, err)
+		})
+		for _, name := range []string{"add", "result"} {
+			simnet.Step(t, name, func(t *testing.T) {
+				_, err := client.NewRangeFunc[int, int](name).Run(ctx, ks.Prefix(nil), 1)
+				requireText(t, err)
+			})
+		}
+		simnet.Step(t, "map", func(t *testing.T) {
+			var err error
+			for _, e := range client.NewRangeFunc[int, int]("map").Stream(ctx, ks.Prefix(nil), 1) {
+				err = e
+			}
+			requireText(t, err)
+		})
 	})
 }
 
@@ -93,29 +97,31 @@ func TestErrorTextIsNotUTF8(t *testing.T) {
 // connection stays usable.
 func TestNamesThatAreNotUTF8(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	defer cancel()
-	db := streamNode(t)
-	ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 1)
-	key := ks.Key([]byte("k00000"))
-	for what, f := range map[string]func() error{
-		"create": func() error { return db.CreateKeyspace(ctx, latin, client.KeyspaceOptions{}) },
-		"drop":   func() error { return db.DropKeyspace(ctx, latin) },
-		"get":    func() error { _, err := db.Keyspace(latin).Get(ctx, []byte("k")); return err },
-		"run":    func() error { _, err := client.NewRangeFunc[int, int](latin).Run(ctx, ks.All(), 1); return err },
-		"call":   func() error { _, err := client.NewFunc[int, int](latin).Call(ctx, key, 1); return err },
-		"describe": func() error {
-			_, err := db.DescribeFunction(ctx, latin)
-			return err
-		},
-		"register": func() error { _, err := db.RegisterFunction(ctx, latin, []byte("x")); return err },
-		"activate": func() error { _, err := db.ActivateFunction(ctx, latin, 1); return err },
-		"remove":   func() error { _, err := db.RemoveFunction(ctx, latin); return err },
-		"stats":    func() error { _, err := db.FunctionStats(ctx, latin); return err },
-	} {
-		var bad *client.InvalidArgumentError
-		require.ErrorAs(t, f(), &bad, what)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		db := streamNode(t)
+		ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 1)
+		key := ks.Key([]byte("k00000"))
+		for what, f := range map[string]func() error{
+			"create": func() error { return db.CreateKeyspace(ctx, latin, client.KeyspaceOptions{}) },
+			"drop":   func() error { return db.DropKeyspace(ctx, latin) },
+			"get":    func() error { _, err := db.Keyspace(latin).Get(ctx, []byte("k")); return err },
+			"run":    func() error { _, err := client.NewRangeFunc[int, int](latin).Run(ctx, ks.All(), 1); return err },
+			"call":   func() error { _, err := client.NewFunc[int, int](latin).Call(ctx, key, 1); return err },
+			"describe": func() error {
+				_, err := db.DescribeFunction(ctx, latin)
+				return err
+			},
+			"register": func() error { _, err := db.RegisterFunction(ctx, latin, []byte("x")); return err },
+			"activate": func() error { _, err := db.ActivateFunction(ctx, latin, 1); return err },
+			"remove":   func() error { _, err := db.RemoveFunction(ctx, latin); return err },
+			"stats":    func() error { _, err := db.FunctionStats(ctx, latin); return err },
+		} {
+			var bad *client.InvalidArgumentError
+			require.ErrorAs(t, f(), &bad, what)
+		}
+	})
 }
 
 // TestResultsTooLong: if a result is too long for a message, its call fails and has written nothing. If the result
@@ -123,25 +129,27 @@ func TestNamesThatAreNotUTF8(t *testing.T) {
 // until its deadline.
 func TestResultsTooLong(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	defer cancel()
-	long := make([]byte, 17<<20)
-	db := streamNode(t,
-		udf.Pure("pure", func(context.Context, []byte) ([]byte, error) { return long, nil }, udf.Raw()),
-		udf.ReadWrite("write", func(_ context.Context, tx udf.Tx, _ []byte) ([]byte, error) {
-			return long, tx.Put(tx.Call().Key, []byte("written"))
-		}, udf.Raw()),
-		udf.ReadWrite("fail", func(context.Context, udf.Tx, []byte) ([]byte, error) { return nil, errors.New(string(long)) }, udf.Raw()),
-	)
-	ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 1)
-	var limit *client.LimitError
-	_, err := client.NewFunc[[]byte, []byte]("pure", client.Raw).Call(ctx, db, nil)
-	require.ErrorAs(t, err, &limit)
-	_, err = client.NewFunc[[]byte, []byte]("write", client.Raw).Call(ctx, ks.Key([]byte("a")), nil)
-	require.ErrorAs(t, err, &limit)
-	_, err = ks.Get(ctx, []byte("a"))
-	require.ErrorIs(t, err, client.ErrNotFound)
-	var failed *client.FunctionError
-	_, err = client.NewFunc[[]byte, []byte]("fail", client.Raw).Call(ctx, ks.Key([]byte("a")), nil)
-	require.ErrorAs(t, err, &failed)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		long := make([]byte, 17<<20)
+		db := streamNode(t,
+			udf.Pure("pure", func(context.Context, []byte) ([]byte, error) { return long, nil }, udf.Raw()),
+			udf.ReadWrite("write", func(_ context.Context, tx udf.Tx, _ []byte) ([]byte, error) {
+				return long, tx.Put(tx.Call().Key, []byte("written"))
+			}, udf.Raw()),
+			udf.ReadWrite("fail", func(context.Context, udf.Tx, []byte) ([]byte, error) { return nil, errors.New(string(long)) }, udf.Raw()),
+		)
+		ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 1)
+		var limit *client.LimitError
+		_, err := client.NewFunc[[]byte, []byte]("pure", client.Raw).Call(ctx, db, nil)
+		require.ErrorAs(t, err, &limit)
+		_, err = client.NewFunc[[]byte, []byte]("write", client.Raw).Call(ctx, ks.Key([]byte("a")), nil)
+		require.ErrorAs(t, err, &limit)
+		_, err = ks.Get(ctx, []byte("a"))
+		require.ErrorIs(t, err, client.ErrNotFound)
+		var failed *client.FunctionError
+		_, err = client.NewFunc[[]byte, []byte]("fail", client.Raw).Call(ctx, ks.Key([]byte("a")), nil)
+		require.ErrorAs(t, err, &failed)
+	})
 }

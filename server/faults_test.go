@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -97,117 +98,116 @@ func gatedFunctions(t *testing.T, g *gate) *udf.Registry {
 // does the same with processes and WebAssembly.
 func TestRunsThroughFaults(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three nodes, each of which crashes")
-	}
-	g := &gate{permits: make(chan struct{}, 1000)}
-	functions := gatedFunctions(t, g)
-	c := startCluster(t, 3, func(o *Options) { o.Functions, o.workBytes = functions, partBytes })
-	db := openClient(t, c.nodes())
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	defer cancel()
-	healthy := func() bool {
-		s, err := db.Status(ctx)
-		return err == nil && s.LiveNodes == 3 && s.UnderReplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
-	}
-	eventually(t, "three replicas of everything", healthy)
-	ks, want := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00900"), []byte("k01800")}}, 3000)
-	truth := chain{P: 1}
-	var outputs []string
-	for item, err := range ks.Scan(ctx, ks.All()) {
-		require.NoError(t, err)
-		truth = truth.add(item.Key, item.Value)
-		outputs = append(outputs, fmt.Sprintf("%s=%d", item.Key, len(item.Value)))
-	}
-	require.Equal(t, uint64(len(want)), truth.N)
+	synctest.Test(t, func(t *testing.T) {
+		g := &gate{permits: make(chan struct{}, 1000)}
+		functions := gatedFunctions(t, g)
+		c := startCluster(t, 3, func(o *Options) { o.Functions, o.workBytes = functions, partBytes })
+		db := openClient(t, c.nodes())
+		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+		defer cancel()
+		healthy := func() bool {
+			s, err := db.Status(ctx)
+			return err == nil && s.LiveNodes == 3 && s.UnderReplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
+		}
+		eventually(t, "three replicas of everything", healthy)
+		ks, want := loadRecords(t, db, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("k00900"), []byte("k01800")}}, 3000)
+		truth := chain{P: 1}
+		var outputs []string
+		for item, err := range ks.Scan(ctx, ks.All()) {
+			require.NoError(t, err)
+			truth = truth.add(item.Key, item.Value)
+			outputs = append(outputs, fmt.Sprintf("%s=%d", item.Key, len(item.Value)))
+		}
+		require.Equal(t, uint64(len(want)), truth.N)
 
-	var runs sync.WaitGroup
-	var begun atomic.Int64 // runs that have got somewhere
-	progress := func(last *client.Progress) client.RunOption {
-		once := sync.OnceFunc(func() { begun.Add(1) })
-		return client.OnProgress(func(p client.Progress) {
-			if *last = p; p.Records > 0 {
-				once()
-			}
-		})
-	}
-	at, err := db.Snapshot(ctx)
-	require.NoError(t, err)
-	defer at.Close()
-	runs.Go(func() {
-		var last client.Progress
-		r, err := client.NewRangeFunc[any, chain]("chain").Do(ctx, ks.All(), nil, client.AtTimestamp(at.Timestamp()), progress(&last))
-		check(t, err == nil && r.Value == truth, "the run: %v, %+v and not %+v", err, r.Value, truth)
-		check(t, last.Records == truth.N && r.Timestamp == at.Timestamp(), "the run counts %+v, at %s", last, r.Timestamp)
-	})
-	for _, o := range [][]client.RunOption{{client.KeyOrder()}, nil} {
+		var runs sync.WaitGroup
+		var begun atomic.Int64 // runs that have got somewhere
+		progress := func(last *client.Progress) client.RunOption {
+			once := sync.OnceFunc(func() { begun.Add(1) })
+			return client.OnProgress(func(p client.Progress) {
+				if *last = p; p.Records > 0 {
+					once()
+				}
+			})
+		}
+		at, err := db.Snapshot(ctx)
+		require.NoError(t, err)
+		defer at.Close()
 		runs.Go(func() {
-			var got []string
 			var last client.Progress
-			o = append(o, client.AtTimestamp(at.Timestamp()), progress(&last))
-			for s, err := range client.NewRangeFunc[any, string]("each").Stream(ctx, ks.All(), nil, o...) {
-				check(t, err == nil, "a stream: %v", err)
-				got = append(got, s)
-			}
-			if len(o) == 2 {
-				slices.Sort(got)
-			}
-			check(t, slices.Equal(got, outputs), "a stream of %d outputs, not %d", len(got), len(outputs))
-			check(t, last.Records == truth.N, "a stream counts %+v", last)
+			r, err := client.NewRangeFunc[any, chain]("chain").Do(ctx, ks.All(), nil, client.AtTimestamp(at.Timestamp()), progress(&last))
+			check(t, err == nil && r.Value == truth, "the run: %v, %+v and not %+v", err, r.Value, truth)
+			check(t, last.Records == truth.N && r.Timestamp == at.Timestamp(), "the run counts %+v, at %s", last, r.Timestamp)
 		})
-	}
-	faults := 0
-	gateways := c.nodes()
-	hurt := func(what string, f func() error) {
-		g.let(4)
-		if err := f(); err != nil {
-			t.Logf("%s: %v", what, err) // a range that moved, or was split, meanwhile
-			return
+		for _, o := range [][]client.RunOption{{client.KeyOrder()}, nil} {
+			runs.Go(func() {
+				var got []string
+				var last client.Progress
+				o = append(o, client.AtTimestamp(at.Timestamp()), progress(&last))
+				for s, err := range client.NewRangeFunc[any, string]("each").Stream(ctx, ks.All(), nil, o...) {
+					check(t, err == nil, "a stream: %v", err)
+					got = append(got, s)
+				}
+				if len(o) == 2 {
+					slices.Sort(got)
+				}
+				check(t, slices.Equal(got, outputs), "a stream of %d outputs, not %d", len(got), len(outputs))
+				check(t, last.Records == truth.N, "a stream counts %+v", last)
+			})
 		}
-		faults++
-	}
-	eventually(t, "all runs are on their way", func() bool { g.let(1); return begun.Load() == 3 })
-	for i, n := range c.nodes() {
-		hurt("split", func() error { return c.splitSome(ctx, db, i) })
-		hurt("transfer", func() error { return c.transferSome(ctx, db, i) })
-		w := ks.BulkWriter(ctx, client.BulkOptions{})
-		for j := i; j < len(want); j += 3 {
-			require.NoError(t, w.Put([]byte(want[j]), []byte("overwritten")))
-		}
-		require.NoError(t, w.Put(fmt.Appendf(nil, "k%05d-new", i), nil))
-		require.NoError(t, w.Close())
-		hurt("crash", func() error {
-			c.set(n.o.Data, nil)
-			crash(t, n)
+		faults := 0
+		gateways := c.nodes()
+		hurt := func(what string, f func() error) {
 			g.let(4)
-			back := testOptions(t, n.o.Data, c.nodes()[0].Addr())
-			back.Functions, back.workBytes = functions, partBytes
-			again := startNode(t, back)
-			c.set(n.o.Data, again)
-			gateways = append(gateways, again)
-			return nil
-		})
-		eventually(t, "the node is back", healthy)
-	}
-	require.GreaterOrEqual(t, faults, 6)
-	done := make(chan struct{})
-	go func() { runs.Wait(); close(done) }()
-	eventually(t, "the end of all runs", func() bool {
-		g.let(8)
-		select {
-		case <-done:
-			return true
-		default:
-			return false
+			if err := f(); err != nil {
+				t.Logf("%s: %v", what, err) // a range that moved, or was split, meanwhile
+				return
+			}
+			faults++
 		}
+		eventually(t, "all runs are on their way", func() bool { g.let(1); return begun.Load() == 3 })
+		for i, n := range c.nodes() {
+			hurt("split", func() error { return c.splitSome(ctx, db, i) })
+			hurt("transfer", func() error { return c.transferSome(ctx, db, i) })
+			w := ks.BulkWriter(ctx, client.BulkOptions{})
+			for j := i; j < len(want); j += 3 {
+				require.NoError(t, w.Put([]byte(want[j]), []byte("overwritten")))
+			}
+			require.NoError(t, w.Put(fmt.Appendf(nil, "k%05d-new", i), nil))
+			require.NoError(t, w.Close())
+			hurt("crash", func() error {
+				c.set(n.o.Data, nil)
+				crash(t, n)
+				g.let(4)
+				back := testOptions(t, n.o.Data, c.nodes()[0].Addr())
+				back.Functions, back.workBytes = functions, partBytes
+				again := startNode(t, back)
+				c.set(n.o.Data, again)
+				gateways = append(gateways, again)
+				return nil
+			})
+			eventually(t, "the node is back", healthy)
+		}
+		require.GreaterOrEqual(t, faults, 6)
+		done := make(chan struct{})
+		go func() { runs.Wait(); close(done) }()
+		eventually(t, "the end of all runs", func() bool {
+			g.let(8)
+			select {
+			case <-done:
+				return true
+			default:
+				return false
+			}
+		})
+		var stats gateway.Stats
+		for _, n := range gateways {
+			s := n.gateway.Stats()
+			stats = gateway.Stats{Runs: stats.Runs + s.Runs, Continued: stats.Continued + s.Continued, Parts: stats.Parts + s.Parts, Failed: stats.Failed + s.Failed}
+		}
+		t.Logf("%d faults; gateways: %+v", faults, stats)
+		require.GreaterOrEqual(t, stats.Continued, uint64(3), "every run lost its gateway once at least, and went on")
 	})
-	var stats gateway.Stats
-	for _, n := range gateways {
-		s := n.gateway.Stats()
-		stats = gateway.Stats{Runs: stats.Runs + s.Runs, Continued: stats.Continued + s.Continued, Parts: stats.Parts + s.Parts, Failed: stats.Failed + s.Failed}
-	}
-	t.Logf("%d faults; gateways: %+v", faults, stats)
-	require.GreaterOrEqual(t, stats.Continued, uint64(3), "every run lost its gateway once at least, and went on")
 }
 
 // check is an assertion that goroutines of a test may use.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -48,7 +49,9 @@ func TestNumbersThatCannotWork(t *testing.T) {
 // TestLeastMemTable: a node starts with the smallest memtable that the options allow.
 func TestLeastMemTable(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t, t.TempDir())
-	o.MemTableBytes = leastMemTable
-	startNode(t, o)
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, t.TempDir())
+		o.MemTableBytes = leastMemTable
+		startNode(t, o)
+	})
 }

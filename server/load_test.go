@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -18,35 +19,39 @@ import (
 // TestLoadOfRanges: whoever lists the ranges sees which one gets requests.
 func TestLoadOfRanges(t *testing.T) {
 	t.Parallel()
-	db := openClient(t, []*Node{startNode(t, testOptions(t, t.TempDir()))})
-	ks := db.Keyspace("default")
-	eventually(t, "the range has a load", func() bool {
-		for range 500 {
-			_, err := ks.Get(t.Context(), []byte("a"))
-			require.ErrorIs(t, err, client.ErrNotFound)
-		}
-		ranges, err := ks.Ranges(t.Context())
-		return err == nil && ranges[0].Requests > 0 && ranges[0].Work > 0
+	synctest.Test(t, func(t *testing.T) {
+		db := openClient(t, []*Node{startNode(t, testOptions(t, t.TempDir()))})
+		ks := db.Keyspace("default")
+		eventually(t, "the range has a load", func() bool {
+			for range 500 {
+				_, err := ks.Get(t.Context(), []byte("a"))
+				require.ErrorIs(t, err, client.ErrNotFound)
+			}
+			ranges, err := ks.Ranges(t.Context())
+			return err == nil && ranges[0].Requests > 0 && ranges[0].Work > 0
+		})
 	})
 }
 
 // TestWorkOfFunctions: the time of calls reaches those who list the ranges, with the group that causes it.
 func TestWorkOfFunctions(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t, t.TempDir())
-	var err error
-	o.Functions, err = udf.NewRegistry(udf.ReadWrite("slow", func(context.Context, udf.Tx, int64) (int64, error) {
-		time.Sleep(20 * time.Millisecond) // its time is what counts
-		return 0, nil
-	}))
-	require.NoError(t, err)
-	n := startNode(t, o)
-	db, calls := openClient(t, []*Node{n}), newTestClient(t, func() []*Node { return []*Node{n} })
-	eventually(t, "the group is hot", func() bool {
-		_, err := calls.call(defaultLayout, "slow", "a", 0)
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, t.TempDir())
+		var err error
+		o.Functions, err = udf.NewRegistry(udf.ReadWrite("slow", func(context.Context, udf.Tx, int64) (int64, error) {
+			time.Sleep(20 * time.Millisecond) // its time is what counts
+			return 0, nil
+		}))
 		require.NoError(t, err)
-		ranges, err := db.Keyspace("default").Ranges(t.Context())
-		return err == nil && string(ranges[0].HotGroup) == "a" && ranges[0].Work > 50*time.Millisecond
+		n := startNode(t, o)
+		db, calls := openClient(t, []*Node{n}), newTestClient(t, func() []*Node { return []*Node{n} })
+		eventually(t, "the group is hot", func() bool {
+			_, err := calls.call(defaultLayout, "slow", "a", 0)
+			require.NoError(t, err)
+			ranges, err := db.Keyspace("default").Ranges(t.Context())
+			return err == nil && string(ranges[0].HotGroup) == "a" && ranges[0].Work > 50*time.Millisecond
+		})
 	})
 }
 
@@ -54,42 +59,42 @@ func TestWorkOfFunctions(t *testing.T) {
 // still there.
 func TestRangesSplitByLoad(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
-	c := startCluster(t, 3, func(o *Options) {
-		o.MaxRangeRequests, o.loadSampling, o.loadMinBusy = 20, 1, 2*time.Second
-	})
-	client := newTestClient(t, c.nodes)
-	eventually(t, "three replicas of everything", func() bool {
-		s := c.status(client)
-		return s.LiveNodes == 3 && s.Underreplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3 && s.Ranges >= 3
-	})
-	const records = 100
-	for n := range records {
-		require.NoError(t, client.put(defaultLayout, fmt.Sprintf("%02d", n), "v"))
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	for range 4 {
-		wg.Go(func() {
-			for ctx.Err() == nil {
-				_, found, err := client.get(defaultLayout, fmt.Sprintf("%02d", rand.IntN(records)))
-				assert.NoError(t, err)
-				assert.True(t, found)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 3, func(o *Options) {
+			o.MaxRangeRequests, o.loadSampling, o.loadMinBusy = 20, 1, 2*time.Second
 		})
-	}
-	eventually(t, "a split", func() bool { return len(c.nodes()[0].cmap.Tile(defaultLayout.All())) > 1 })
-	cancel()
-	wg.Wait()
-	first := c.nodes()[0].cmap.Tile(defaultLayout.All())
-	for _, p := range first[1:] {
-		user, err := defaultLayout.Decode(p.Span.Start)
+		client := newTestClient(t, c.nodes)
+		eventually(t, "three replicas of everything", func() bool {
+			s := c.status(client)
+			return s.LiveNodes == 3 && s.Underreplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3 && s.Ranges >= 3
+		})
+		const records = 100
+		for n := range records {
+			require.NoError(t, client.put(defaultLayout, fmt.Sprintf("%02d", n), "v"))
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		var wg sync.WaitGroup
+		for range 4 {
+			wg.Go(func() {
+				for ctx.Err() == nil {
+					_, found, err := client.get(defaultLayout, fmt.Sprintf("%02d", rand.IntN(records)))
+					assert.NoError(t, err)
+					assert.True(t, found)
+					time.Sleep(20 * time.Millisecond)
+				}
+			})
+		}
+		eventually(t, "a split", func() bool { return len(c.nodes()[0].cmap.Tile(defaultLayout.All())) > 1 })
+		cancel()
+		wg.Wait()
+		first := c.nodes()[0].cmap.Tile(defaultLayout.All())
+		for _, p := range first[1:] {
+			user, err := defaultLayout.Decode(p.Span.Start)
+			require.NoError(t, err)
+			require.Regexp(t, "^[0-9][0-9]$", string(user), "a key that was asked for")
+		}
+		result, _, err := client.run(c.nodes()[0], defaultLayout, "rows", 0)
 		require.NoError(t, err)
-		require.Regexp(t, "^[0-9][0-9]$", string(user), "a key that was asked for")
-	}
-	result, _, err := client.run(c.nodes()[0], defaultLayout, "rows", 0)
-	require.NoError(t, err)
-	require.Equal(t, fmt.Sprint(records), result)
+		require.Equal(t, fmt.Sprint(records), result)
+	})
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,52 +21,51 @@ const clientTimeout = 3 * time.Second
 // also after the node was restarted alone.
 func TestAnswersWithoutADriver(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
-	c := startCluster(t, 3)
-	client := newTestClient(t, c.nodes)
-	eventually(t, "three replicas of everything", func() bool {
-		s := c.status(client)
-		return s.LiveNodes == 3 && s.Underreplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		client := newTestClient(t, c.nodes)
+		eventually(t, "three replicas of everything", func() bool {
+			s := c.status(client)
+			return s.LiveNodes == 3 && s.Underreplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		_, err := client.locus(c.nodes()[0]).CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "flights"})
+		require.NoError(t, err)
+
+		require.NoError(t, c.nodes()[0].jobs.EnsureJobKeyspace(ctx)) // a keyspace that users don't see
+
+		var last *Node
+		var dir string
+		driver := c.leader(ids.SystemRange)
+		for d, n := range c.by {
+			if n != driver {
+				last, dir = n, d
+			}
+		}
+		eventually(t, "the last node to know the keyspaces", func() bool { return len(last.knownKeyspaces()) == 3 })
+		for d, n := range c.by {
+			if n != last {
+				c.set(d, nil)
+				crash(t, n)
+			}
+		}
+
+		status := client.viewOf(last, 1)
+		require.Positive(t, status.LocalView.AgeMs)
+		require.EqualValues(t, 2, status.Keyspaces, "flights and the default keyspace")
+
+		// Another node may reach a driver, so this one returns an error before the caller's deadline.
+		_, err = client.locus(last).CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "more"})
+		require.Equal(t, api.CodeUnavailable, api.CodeOf(api.FromStatus(err)), "%v", err)
+
+		join := driver.Addr()
+		crash(t, last)
+		last = startNode(t, testOptions(t, dir, join))
+		c.set(dir, last)
+		status = client.viewOf(last, 1)
+		require.Zero(t, status.LocalView.AgeMs, "no driver has answered since the start")
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	_, err := client.locus(c.nodes()[0]).CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "flights"})
-	require.NoError(t, err)
-
-	require.NoError(t, c.nodes()[0].jobs.EnsureJobKeyspace(ctx)) // a keyspace that users don't see
-
-	var last *Node
-	var dir string
-	driver := c.leader(ids.SystemRange)
-	for d, n := range c.by {
-		if n != driver {
-			last, dir = n, d
-		}
-	}
-	eventually(t, "the last node to know the keyspaces", func() bool { return len(last.knownKeyspaces()) == 3 })
-	for d, n := range c.by {
-		if n != last {
-			c.set(d, nil)
-			crash(t, n)
-		}
-	}
-
-	status := client.viewOf(last, 1)
-	require.Positive(t, status.LocalView.AgeMs)
-	require.EqualValues(t, 2, status.Keyspaces, "flights and the default keyspace")
-
-	// Another node may reach a driver, so this one returns an error before the caller's deadline.
-	_, err = client.locus(last).CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "more"})
-	require.Equal(t, api.CodeUnavailable, api.CodeOf(api.FromStatus(err)), "%v", err)
-
-	join := driver.Addr()
-	crash(t, last)
-	last = startNode(t, testOptions(t, dir, join))
-	c.set(dir, last)
-	status = client.viewOf(last, 1)
-	require.Zero(t, status.LocalView.AgeMs, "no driver has answered since the start")
 }
 
 // viewOf checks the answers of a node without a driver, in a cluster of three of which live are alive.
@@ -117,29 +117,28 @@ func (c *testClient) viewOf(n *Node, live int) *locuspb.StatusResponse {
 // answer for the cluster until it writes something, some half a minute later. With it, it does so until its lease has ended.
 func TestDriverWithoutAMajority(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
-	c := startCluster(t, 3)
-	client := newTestClient(t, c.nodes)
-	eventually(t, "three replicas of everything", func() bool {
-		s := c.status(client)
-		return s.LiveNodes == 3 && s.Underreplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
-	})
-	driver := c.leader(ids.SystemRange)
-	eventually(t, "the driver's ranges to quiesce", func() bool {
-		ranges := uint64(len(driver.store.Ranges()))
-		return driver.store.Collect().Quiesced >= ranges
-	})
-	for d, n := range c.by {
-		if n != driver {
-			c.set(d, nil)
-			crash(t, n)
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		client := newTestClient(t, c.nodes)
+		eventually(t, "three replicas of everything", func() bool {
+			s := c.status(client)
+			return s.LiveNodes == 3 && s.Underreplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
+		})
+		driver := c.leader(ids.SystemRange)
+		eventually(t, "the driver's ranges to quiesce", func() bool {
+			ranges := uint64(len(driver.store.Ranges()))
+			return driver.store.Collect().Quiesced >= ranges
+		})
+		for d, n := range c.by {
+			if n != driver {
+				c.set(d, nil)
+				crash(t, n)
+			}
 		}
-	}
-	require.Eventually(t, func() bool {
-		status, err := client.locus(driver).Status(t.Context(), &locuspb.StatusRequest{})
-		return err == nil && status.LocalView != nil
-	}, 12*time.Second, 100*time.Millisecond)
-	client.viewOf(driver, 1)
+		require.Eventually(t, func() bool {
+			status, err := client.locus(driver).Status(t.Context(), &locuspb.StatusRequest{})
+			return err == nil && status.LocalView != nil
+		}, 12*time.Second, 100*time.Millisecond)
+		client.viewOf(driver, 1)
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,64 +28,63 @@ import (
 // nodes have restarted, each of which then only knows its own replicas.
 func TestLostRangesAreCounted(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("five nodes")
-	}
-	const short = 2 * time.Second
-	c := startCluster(t, 5, func(o *Options) { o.DeadAfter = short })
-	client := newTestClient(t, c.nodes)
-	healthy := func() bool {
-		s := c.status(client)
-		return s.LiveNodes == 5 && s.WantedReplicas == 3 && s.Underreplicated == 0 && s.Unavailable == 0
-	}
-	eventually(t, "three replicas of everything", healthy)
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	for i := range 9 {
-		_, err := client.locus(c.nodes()[0]).CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: fmt.Sprint("k", i)})
-		require.NoError(t, err)
-	}
-	eventually(t, "three replicas of the new ranges", healthy)
+	synctest.Test(t, func(t *testing.T) {
+		const short = 2 * time.Second
+		c := startCluster(t, 5, func(o *Options) { o.DeadAfter = short })
+		client := newTestClient(t, c.nodes)
+		healthy := func() bool {
+			s := c.status(client)
+			return s.LiveNodes == 5 && s.WantedReplicas == 3 && s.Underreplicated == 0 && s.Unavailable == 0
+		}
+		eventually(t, "three replicas of everything", healthy)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		for i := range 9 {
+			_, err := client.locus(c.nodes()[0]).CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: fmt.Sprint("k", i)})
+			require.NoError(t, err)
+		}
+		eventually(t, "three replicas of the new ranges", healthy)
 
-	driver := c.leader(ids.SystemRange)
-	shared := func(n *Node) (count int) {
-		for _, r := range n.store.Ranges() {
-			if _, has := r.Descriptor.On(driver.ident.StoreID); has {
-				count++
+		driver := c.leader(ids.SystemRange)
+		shared := func(n *Node) (count int) {
+			for _, r := range n.store.Ranges() {
+				if _, has := r.Descriptor.On(driver.ident.StoreID); has {
+					count++
+				}
+			}
+			return count
+		}
+		var other *Node
+		for _, n := range c.nodes() {
+			if n != driver && (other == nil || shared(n) > shared(other)) {
+				other = n
 			}
 		}
-		return count
-	}
-	var other *Node
-	for _, n := range c.nodes() {
-		if n != driver && (other == nil || shared(n) > shared(other)) {
-			other = n
+		for dir, n := range c.by {
+			if n == driver || n == other {
+				c.set(dir, nil)
+				crash(t, n)
+			}
 		}
-	}
-	for dir, n := range c.by {
-		if n == driver || n == other {
-			c.set(dir, nil)
+		c.requireCounts(client)
+
+		living := c.nodes()
+		for _, n := range living {
+			eventually(t, "a node is ready although other nodes have taken majorities with them", func() bool { return n.unready() == "" })
+		}
+		for _, n := range living {
 			crash(t, n)
 		}
-	}
-	c.requireCounts(client)
-
-	living := c.nodes()
-	for _, n := range living {
-		eventually(t, "a node is ready although other nodes have taken majorities with them", func() bool { return n.unready() == "" })
-	}
-	for _, n := range living {
-		crash(t, n)
-	}
-	var join []string
-	for _, n := range living {
-		o := testOptions(t, n.o.Data, join...)
-		o.DeadAfter = short
-		again := startNode(t, o)
-		c.set(n.o.Data, again)
-		join = []string{again.Addr()}
-	}
-	c.requireCounts(client)
+		var join []string
+		for _, n := range living {
+			o := testOptions(t, n.o.Data, join...)
+			o.DeadAfter = short
+			again := startNode(t, o)
+			c.set(n.o.Data, again)
+			join = []string{again.Addr()}
+		}
+		c.requireCounts(client)
+	})
 }
 
 // requireCounts waits until the status, the list of nodes and the list of ranges agree in a cluster of five nodes, two
@@ -165,91 +165,100 @@ func (c *testCluster) loseKeyspace(ctx context.Context, db *client.DB, before fu
 // snapshots, and with them backups, from being made.
 func TestSnapshotBesideALostKeyspace(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	c := startCluster(t, 3)
-	db := openClient(t, c.nodes())
-	var written client.Timestamp
-	c.loseKeyspace(ctx, db, func() {
-		var err error
-		written, err = openClient(t, c.nodes()).Keyspace("default").Put(ctx, []byte("k"), []byte("v"))
-		require.NoError(t, err)
-	})
-	require.NoError(t, db.DropKeyspace(ctx, "solo"))
-	s, err := db.Snapshot(ctx, client.Hold(time.Minute))
-	require.NoError(t, err)
-	require.GreaterOrEqual(t, s.Timestamp(), written)
-	require.NoError(t, s.Close())
-
-	// The client waits for the lost range only once, and sees later keyspaces too.
-	other := openClient(t, c.nodes())
-	require.NoError(t, other.CreateKeyspace(ctx, "later", client.KeyspaceOptions{}))
-	written, err = other.Keyspace("later").Put(ctx, []byte("k"), nil)
-	require.NoError(t, err)
-	within := func(db *client.DB, d time.Duration) bool {
-		short, cancel := context.WithTimeout(ctx, d)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
-		s, err := db.Snapshot(short)
-		require.True(t, err != nil || s.Timestamp() >= written)
-		return err == nil
-	}
-	eventually(t, "a snapshot without a wait", func() bool { return within(db, 200*time.Millisecond) })
-	eventually(t, "a snapshot of a client that has only short deadlines", func() bool { return within(other, 200*time.Millisecond) })
+		c := startCluster(t, 3)
+		db := openClient(t, c.nodes())
+		var written client.Timestamp
+		c.loseKeyspace(ctx, db, func() {
+			var err error
+			written, err = openClient(t, c.nodes()).Keyspace("default").Put(ctx, []byte("k"), []byte("v"))
+			require.NoError(t, err)
+		})
+		require.NoError(t, db.DropKeyspace(ctx, "solo"))
+		s, err := db.Snapshot(ctx, client.Hold(time.Minute))
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, s.Timestamp(), written)
+		require.NoError(t, s.Close())
+
+		// The client waits for the lost range only once, and sees later keyspaces too.
+		other := openClient(t, c.nodes())
+		require.NoError(t, other.CreateKeyspace(ctx, "later", client.KeyspaceOptions{}))
+		written, err = other.Keyspace("later").Put(ctx, []byte("k"), nil)
+		require.NoError(t, err)
+		within := func(db *client.DB, d time.Duration) bool {
+			short, cancel := context.WithTimeout(ctx, d)
+			defer cancel()
+			s, err := db.Snapshot(short)
+			require.True(t, err != nil || s.Timestamp() >= written)
+			return err == nil
+		}
+		eventually(t, "a snapshot without a wait", func() bool { return within(db, 200*time.Millisecond) })
+		eventually(t, "a snapshot of a client that has only short deadlines", func() bool { return within(other, 200*time.Millisecond) })
+	})
 }
 
 // Rule T16: a lock whose anchor is lost stays until the anchor's node has been decommissioned, and then ends. Meanwhile requests
 // for its key say why they fail.
 func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("four nodes")
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
-	defer cancel()
-	var log lockedBuffer
-	c := startCluster(t, 4, func(o *Options) {
-		o.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&log, testWriter{t}), nil))
-	})
-	db := openClient(t, c.nodes())
-	ks, k := db.Keyspace("default"), []byte("k")
-	solo, store := c.loseKeyspace(ctx, db, func() {})
-	carry := func(req *locuspb.Request) *locuspb.Response {
-		answer := make(chan *locuspb.Response, 1)
-		c.nodes()[0].carry(req, func(resp *locuspb.Response) { answer <- resp })
-		return <-answer
-	}
-	key := defaultLayout.Encode(k)
-	eventually(t, "the lock", func() bool {
-		return carry(&locuspb.Request{Op: &locuspb.Request_Lock{Lock: &locuspb.LockRequest{
-			Key: key, Id: make([]byte, 18), Age: []byte{1}, Anchor: solo.Encode(k), Clock: uint64(c.nodes()[0].clock.Now()), Writes: [][]byte{key},
-		}}}).GetLock().GetGranted() != 0
-	})
-	require.NoError(t, db.DropKeyspace(ctx, "solo"))
-	eventually(t, "a get and a put that name the lock", func() bool {
-		errs := make(chan error, 2)
-		short, cancel := context.WithTimeout(ctx, 4*time.Second)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 		defer cancel()
-		go func() { _, err := ks.Get(short, k); errs <- err }()
-		go func() { _, err := ks.Put(short, k, k); errs <- err }()
-		first, second := <-errs, <-errs
-		require.Error(t, first, "a drop alone has ended the lock")
-		require.Error(t, second, "a drop alone has ended the lock")
-		return strings.Contains(first.Error(), "has locked keys") && strings.Contains(second.Error(), "has locked keys")
-	})
+		var log lockedBuffer
+		c := startCluster(t, 4, func(o *Options) {
+			o.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&log, testWriter{t}), nil))
+		})
+		db := openClient(t, c.nodes())
+		ks, k := db.Keyspace("default"), []byte("k")
+		solo, store := c.loseKeyspace(ctx, db, func() {})
+		carry := func(req *locuspb.Request) *locuspb.Response {
+			answer := make(chan *locuspb.Response, 1)
+			c.nodes()[0].carry(req, func(resp *locuspb.Response) { answer <- resp })
+			return <-answer
+		}
+		key := defaultLayout.Encode(k)
+		eventually(t, "the lock", func() bool {
+			return carry(&locuspb.Request{Op: &locuspb.Request_Lock{Lock: &locuspb.LockRequest{
+				Key: key, Id: make([]byte, 18), Age: []byte{1}, Anchor: solo.Encode(k), Clock: uint64(c.nodes()[0].clock.Now()), Writes: [][]byte{key},
+			}}}).GetLock().GetGranted() != 0
+		})
+		require.NoError(t, db.DropKeyspace(ctx, "solo"))
+		eventually(t, "a get and a put that name the lock", func() bool {
+			errs := make(chan error, 2)
+			short, cancel := context.WithTimeout(ctx, 4*time.Second)
+			defer cancel()
+			go func() { _, err := ks.Get(short, k); errs <- err }()
+			go func() { _, err := ks.Put(short, k, k); errs <- err }()
+			first, second := <-errs, <-errs
+			require.Error(t, first, "a drop alone has ended the lock")
+			require.Error(t, second, "a drop alone has ended the lock")
+			return strings.Contains(first.Error(), "has locked keys") && strings.Contains(second.Error(), "has locked keys")
+		})
 
-	require.NoError(t, db.DecommissionNode(ctx, store))
-	_, err := ks.Put(ctx, k, k)
-	require.NoError(t, err)
-	require.Regexp(t, `a lock is released without applying its transaction.* writes=1 keys="\\"k\\" of default"`, log.String())
-	require.NotContains(t, log.String(), "majority of their replicas again")
-	eventually(t, "a list of ranges without the lost one", func() bool {
-		ranges, err := db.Ranges(ctx)
-		return err == nil && !slices.ContainsFunc(ranges, func(r client.RangeInfo) bool { return r.Replicas[0].Store == store })
-	})
-	eventually(t, "a message to the lost range counts as delivered", func() bool {
-		return carry(&locuspb.Request{Op: &locuspb.Request_Unlock{Unlock: &locuspb.Unlock{Key: solo.Encode(k)}}}).GetUnlock() != nil
+		// Each placement driver waits anew for 20 s of stable nodes, so the lock stays while drivers change more often.
+		require.NoError(t, db.DecommissionNode(ctx, store))
+		admin := newTestClient(t, c.nodes)
+		for range 6 {
+			c.moveDriver(admin, c.leader(ids.SystemRange))
+			short, cancel := context.WithTimeout(ctx, 12*time.Second)
+			_, err := ks.Get(short, k)
+			cancel()
+			require.ErrorContains(t, err, "has locked keys")
+		}
+		stable := time.Now()
+		_, err := ks.Put(ctx, k, k)
+		require.NoError(t, err)
+		require.Less(t, time.Since(stable), 30*time.Second)
+		require.Regexp(t, `a lock is released without applying its transaction.* writes=1 keys="\\"k\\" of default"`, log.String())
+		require.NotContains(t, log.String(), "majority of their replicas again")
+		eventually(t, "a list of ranges without the lost one", func() bool {
+			ranges, err := db.Ranges(ctx)
+			return err == nil && !slices.ContainsFunc(ranges, func(r client.RangeInfo) bool { return r.Replicas[0].Store == store })
+		})
+		eventually(t, "a message to the lost range counts as delivered", func() bool {
+			return carry(&locuspb.Request{Op: &locuspb.Request_Unlock{Unlock: &locuspb.Unlock{Key: solo.Encode(k)}}}).GetUnlock() != nil
+		})
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
@@ -23,34 +24,36 @@ const metricReferenceHeader = "# Metrics\n\n" +
 // TestMetricReference checks that the reference page lists exactly the metrics of a running node.
 func TestMetricReference(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, testOptions(t, t.TempDir()))
-	_, err := newTestClient(t, one(n)).call(defaultLayout, "stray", "a", 1)
-	require.Error(t, err, "a failed call creates all series of a function")
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t, testOptions(t, t.TempDir()))
+		_, err := newTestClient(t, one(n)).call(defaultLayout, "stray", "a", 1)
+		require.Error(t, err, "a failed call creates all series of a function")
 
-	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(newCollector(n), n.functions.Collector())
-	families, err := registry.Gather()
-	require.NoError(t, err)
-	declared := make(chan *prometheus.Desc, 10_000)
-	registry.Describe(declared)
-	require.Equal(t, len(declared), len(families), "a declared metric has no series, so the page would omit it")
-	_, served := fetch(t, n, "/metrics")
-	require.Equal(t, strings.Count(served, "# TYPE locus_"), len(families), "the node has another collector")
+		registry := prometheus.NewPedanticRegistry()
+		registry.MustRegister(newCollector(n), n.functions.Collector())
+		families, err := registry.Gather()
+		require.NoError(t, err)
+		declared := make(chan *prometheus.Desc, 10_000)
+		registry.Describe(declared)
+		require.Equal(t, len(declared), len(families), "a declared metric has no series, so the page would omit it")
+		_, served := fetch(t, n, "/metrics")
+		require.Equal(t, strings.Count(served, "# TYPE locus_"), len(families), "the node has another collector")
 
-	page := []byte(metricReferenceHeader)
-	for _, f := range families {
-		var labels []string
-		for _, l := range f.GetMetric()[0].GetLabel() {
-			labels = append(labels, "`"+l.GetName()+"`")
+		page := []byte(metricReferenceHeader)
+		for _, f := range families {
+			var labels []string
+			for _, l := range f.GetMetric()[0].GetLabel() {
+				labels = append(labels, "`"+l.GetName()+"`")
+			}
+			page = fmt.Appendf(page, "| `%s` | %s | %s | %s |\n",
+				f.GetName(), strings.ToLower(f.GetType().String()), strings.Join(labels, ", "), f.GetHelp())
 		}
-		page = fmt.Appendf(page, "| `%s` | %s | %s | %s |\n",
-			f.GetName(), strings.ToLower(f.GetType().String()), strings.Join(labels, ", "), f.GetHelp())
-	}
-	const path = "../docs/reference/metrics.md"
-	if *update {
-		require.NoError(t, os.WriteFile(path, page, 0o644))
-	}
-	stored, err := os.ReadFile(path)
-	require.NoError(t, err)
-	require.Equal(t, string(page), string(stored), "run go test ./server -run TestMetricReference -update")
+		const path = "../docs/reference/metrics.md"
+		if *update {
+			require.NoError(t, os.WriteFile(path, page, 0o644))
+		}
+		stored, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Equal(t, string(page), string(stored), "run go test ./server -run TestMetricReference -update")
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,6 +16,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -22,37 +24,39 @@ import (
 // map alone; all else is as in a real cluster.
 func TestPageOfManyRanges(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, testOptions(t, t.TempDir()))
-	eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
-	n.cmap.Learn(manyRoutes())
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t, testOptions(t, t.TempDir()))
+		eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
+		n.cmap.Learn(manyRoutes())
 
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.HTTPAddr()+"/cluster.json", nil)
-	require.NoError(t, err)
-	r.Header.Set("Accept-Encoding", "gzip")
-	begun := time.Now()
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	packed, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	t.Logf("%d bytes after %s", len(packed), time.Since(begun))
-	require.Equal(t, http.StatusOK, resp.StatusCode, string(packed))
-	require.Less(t, len(packed), 200_000)
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.HTTPAddr()+"/cluster.json", nil)
+		require.NoError(t, err)
+		r.Header.Set("Accept-Encoding", "gzip")
+		begun := time.Now()
+		resp, err := simnet.HTTPClient(t).Do(r)
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		packed, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		t.Logf("%d bytes after %s", len(packed), time.Since(begun))
+		require.Equal(t, http.StatusOK, resp.StatusCode, string(packed))
+		require.Less(t, len(packed), 200_000)
 
-	body, err := gzip.NewReader(bytes.NewReader(packed))
-	require.NoError(t, err)
-	var got struct {
-		Ranges    int
-		Keyspaces []struct {
-			Name  string
-			Start []string
+		body, err := gzip.NewReader(bytes.NewReader(packed))
+		require.NoError(t, err)
+		var got struct {
+			Ranges    int
+			Keyspaces []struct {
+				Name  string
+				Start []string
+			}
 		}
-	}
-	require.NoError(t, json.NewDecoder(body).Decode(&got))
-	require.Equal(t, 10_002, got.Ranges, "with those of the system and of the rest of the key space")
-	require.Equal(t, "default", got.Keyspaces[1].Name)
-	require.Len(t, got.Keyspaces[1].Start, 10_000)
-	require.Equal(t, "customer/00007919/orders", got.Keyspaces[1].Start[1])
+		require.NoError(t, json.NewDecoder(body).Decode(&got))
+		require.Equal(t, 10_002, got.Ranges, "with those of the system and of the rest of the key space")
+		require.Equal(t, "default", got.Keyspaces[1].Name)
+		require.Len(t, got.Keyspaces[1].Start, 10_000)
+		require.Equal(t, "customer/00007919/orders", got.Keyspaces[1].Start[1])
+	})
 }
 
 // manyRoutes divides the default keyspace among 10,000 ranges.

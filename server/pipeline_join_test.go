@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -49,18 +50,20 @@ func loadJoinData(t *testing.T, db *client.DB) {
 // TestShuffledJoinsNeedTheirVersion: below it, a join that fits is broadcast, and a larger one is refused.
 func TestShuffledJoinsNeedTheirVersion(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t, t.TempDir())
-	smallBroadcasts(&o)
-	o.supports = version.Queries - 1
-	db := openClient(t, []*Node{startNode(t, o)})
-	loadJoinData(t, db)
-	count := func(keyspace string) (string, error) {
-		join := client.Join{Span: db.Keyspace(keyspace).All(), As: "j", On: "id == j.id"}
-		return rowsOf(t.Context(), db, db.Keyspace("orders").All(), client.Query{Joins: []client.Join{join}})
-	}
-	got, err := count("regions")
-	require.NoError(t, err)
-	require.Equal(t, "[10]", got)
-	_, err = count("people")
-	require.ErrorAs(t, err, new(*client.LimitError))
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, t.TempDir())
+		smallBroadcasts(&o)
+		o.supports = version.Queries - 1
+		db := openClient(t, []*Node{startNode(t, o)})
+		loadJoinData(t, db)
+		count := func(keyspace string) (string, error) {
+			join := client.Join{Span: db.Keyspace(keyspace).All(), As: "j", On: "id == j.id"}
+			return rowsOf(t.Context(), db, db.Keyspace("orders").All(), client.Query{Joins: []client.Join{join}})
+		}
+		got, err := count("regions")
+		require.NoError(t, err)
+		require.Equal(t, "[10]", got)
+		_, err = count("people")
+		require.ErrorAs(t, err, new(*client.LimitError))
+	})
 }

@@ -11,11 +11,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
@@ -33,7 +35,7 @@ func redisSays(t testing.TB, c net.Conn, commands ...string) string {
 
 func dialRedis(t testing.TB, n *Node) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", n.RedisAddr())
+	c, err := simnet.Dial(t)(t.Context(), n.RedisAddr())
 	require.NoError(t, err)
 	return c
 }
@@ -43,76 +45,81 @@ func dialRedis(t testing.TB, n *Node) net.Conn {
 // error in the lookup of names would do.
 func TestRedisIsAClient(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t, t.TempDir())
-	o.RedisListen, o.RedisKeyspace = "127.0.0.1:0", "system"
-	n := startNode(t, o)
-	eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
-	n.cmap.Apply(&locuspb.HeartbeatResponse{
-		MapVersion: math.MaxUint64, Keyspaces: append(n.cmap.Keyspaces(), &locuspb.Keyspace{Name: "system", Id: uint32(kvclient.SystemKeyspace)}),
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, t.TempDir())
+		o.RedisListen, o.RedisKeyspace = "127.0.0.1:0", "system"
+		n := startNode(t, o)
+		eventually(t, "the node knows its cluster", func() bool { return n.unready() == "" && len(n.cmap.Nodes()) == 1 })
+		n.cmap.Apply(&locuspb.HeartbeatResponse{
+			MapVersion: math.MaxUint64, Keyspaces: append(n.cmap.Keyspaces(), &locuspb.Keyspace{Name: "system", Id: uint32(kvclient.SystemKeyspace)}),
+		})
+		require.Equal(t, "$-1\r\n", redisSays(t, dialRedis(t, n), "GET conf/x"))
+		for _, command := range []string{"SET conf/x 1", "INCR conf/x", "GET secret/x", "SCAN 0 MATCH secret/*"} {
+			require.Contains(t, redisSays(t, dialRedis(t, n), command), "-NOPERM ", command)
+		}
 	})
-	require.Equal(t, "$-1\r\n", redisSays(t, dialRedis(t, n), "GET conf/x"))
-	for _, command := range []string{"SET conf/x 1", "INCR conf/x", "GET secret/x", "SCAN 0 MATCH secret/*"} {
-		require.Contains(t, redisSays(t, dialRedis(t, n), command), "-NOPERM ", command)
-	}
 }
 
 // TestRedisWithTLS: with TLS, a client needs a certificate of the cluster's authority.
 func TestRedisWithTLS(t *testing.T) {
 	t.Parallel()
-	files := t.TempDir()
-	ca := newAuthority(t, files, "ca")
-	o := secureOptions(t, t.TempDir(), ca.issue(t, files, "node"))
-	o.RedisListen = "127.0.0.1:0"
-	n := startNode(t, o)
-	config := &tls.Config{RootCAs: x509.NewCertPool()}
-	config.RootCAs.AddCert(ca.cert)
-	dial := func() (net.Conn, error) { return tls.Dial("tcp", n.RedisAddr(), config) }
+	synctest.Test(t, func(t *testing.T) {
+		files := t.TempDir()
+		ca := newAuthority(t, files, "ca")
+		o := secureOptions(t, t.TempDir(), ca.issue(t, files, "node"))
+		o.RedisListen = "127.0.0.1:0"
+		n := startNode(t, o)
+		config := &tls.Config{RootCAs: x509.NewCertPool()}
+		config.RootCAs.AddCert(ca.cert)
+		dial := func() (net.Conn, error) { return dialTLS(t, n.RedisAddr(), config) }
 
-	stranger, err := dial()
-	if err == nil { // TLS 1.3 tells a client of its refusal with the first answer
-		_, err = stranger.Read(make([]byte, 1))
-	}
-	require.ErrorContains(t, err, "certificate required")
-	_, err = io.WriteString(dialRedis(t, n), "SET a 1\r\n")
-	require.NoError(t, err)
+		stranger, err := dial()
+		if err == nil { // TLS 1.3 tells a client of its refusal with the first answer
+			_, err = stranger.Read(make([]byte, 1))
+		}
+		require.ErrorContains(t, err, "certificate required")
+		_, err = io.WriteString(dialRedis(t, n), "SET a 1\r\n")
+		require.NoError(t, err)
 
-	alice := ca.issue(t, files, "alice", clientOnly, nameless)
-	pair, err := tls.LoadX509KeyPair(alice.Cert, alice.Key)
-	require.NoError(t, err)
-	config.Certificates = []tls.Certificate{pair}
-	c, err := dial()
-	require.NoError(t, err)
-	require.Equal(t, "$-1\r\n+OK\r\n:2\r\n", redisSays(t, c, "GET a", "SET a 1", "INCR a"))
+		alice := ca.issue(t, files, "alice", clientOnly, nameless)
+		pair, err := tls.LoadX509KeyPair(alice.Cert, alice.Key)
+		require.NoError(t, err)
+		config.Certificates = []tls.Certificate{pair}
+		c, err := dial()
+		require.NoError(t, err)
+		require.Equal(t, "$-1\r\n+OK\r\n:2\r\n", redisSays(t, c, "GET a", "SET a 1", "INCR a"))
+	})
 }
 
 // TestRedisOfACluster: every node serves all keys, also those that others lead. A node that stops answers the commands that
 // it has begun.
 func TestRedisOfACluster(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
-	c := startCluster(t, 3, func(o *Options) { o.RedisListen = "127.0.0.1:0" })
-	for i, n := range c.nodes() {
-		require.Equal(t, fmt.Sprintf(":%d\r\n", i+1), redisSays(t, dialRedis(t, n), "INCR n"))
-	}
-	for _, n := range c.nodes() {
-		require.Equal(t, "$1\r\n3\r\n", redisSays(t, dialRedis(t, n), "GET n"))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 3, func(o *Options) { o.RedisListen = "127.0.0.1:0" })
+		for i, n := range c.nodes() {
+			require.Equal(t, fmt.Sprintf(":%d\r\n", i+1), redisSays(t, dialRedis(t, n), "INCR n"))
+		}
+		for _, n := range c.nodes() {
+			require.Equal(t, "$1\r\n3\r\n", redisSays(t, dialRedis(t, n), "GET n"))
+		}
+	})
 }
 
 // TestRedisWithAFullDisk: a client can make room. DEL is a call that may write, which ranges refuse then.
 func TestRedisWithAFullDisk(t *testing.T) {
 	t.Parallel()
-	var available atomic.Uint64
-	available.Store(1 << 30)
-	o := testOptions(t, t.TempDir())
-	o.RedisListen, o.MinFreeBytes = "127.0.0.1:0", 1<<20
-	o.fileSystem = func() (uint64, uint64, error) { return 1 << 30, available.Load(), nil }
-	n := startNode(t, o)
-	require.Equal(t, "+OK\r\n", redisSays(t, dialRedis(t, n), "MSET a 1 c 1"))
-	available.Store(1)
-	eventually(t, "puts are refused", func() bool { return strings.HasPrefix(redisSays(t, dialRedis(t, n), "SET a 1"), "-OOM ") })
-	require.Equal(t, "$1\r\n1\r\n:1\r\n:0\r\n", redisSays(t, dialRedis(t, n), "GET a", "DEL a b", "DEL a"))
-	require.Equal(t, ":1\r\n:1\r\n+OK\r\n:0\r\n", redisSays(t, dialRedis(t, n), "EXISTS a c", "DBSIZE", "FLUSHDB", "DBSIZE"))
+	synctest.Test(t, func(t *testing.T) {
+		var available atomic.Uint64
+		available.Store(1 << 30)
+		o := testOptions(t, t.TempDir())
+		o.RedisListen, o.MinFreeBytes = "127.0.0.1:0", 1<<20
+		o.fileSystem = func() (uint64, uint64, error) { return 1 << 30, available.Load(), nil }
+		n := startNode(t, o)
+		require.Equal(t, "+OK\r\n", redisSays(t, dialRedis(t, n), "MSET a 1 c 1"))
+		available.Store(1)
+		eventually(t, "puts are refused", func() bool { return strings.HasPrefix(redisSays(t, dialRedis(t, n), "SET a 1"), "-OOM ") })
+		require.Equal(t, "$1\r\n1\r\n:1\r\n:0\r\n", redisSays(t, dialRedis(t, n), "GET a", "DEL a b", "DEL a"))
+		require.Equal(t, ":1\r\n:1\r\n+OK\r\n:0\r\n", redisSays(t, dialRedis(t, n), "EXISTS a c", "DBSIZE", "FLUSHDB", "DBSIZE"))
+	})
 }

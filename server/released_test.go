@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,68 +38,72 @@ func TestOpensReleased(t *testing.T) {
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-			defer cancel()
-			dir := t.TempDir()
-			unpack(t, filepath.Join("testdata", how+".tar.gz"), dir)
-			o := testOptions(t, dir)
-			registry, err := udf.NewRegistry(examples.All()...)
-			require.NoError(t, err)
-			o.Functions = registry
-			n, err := Start(ctx, o)
-			require.NoError(t, err)
-			db := openClient(t, []*Node{n})
+			today := time.Now()
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(time.Until(today)) // the data must not be from the future
+				ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+				defer cancel()
+				dir := t.TempDir()
+				unpack(t, filepath.Join("testdata", how+".tar.gz"), dir)
+				o := testOptions(t, dir)
+				registry, err := udf.NewRegistry(examples.All()...)
+				require.NoError(t, err)
+				o.Functions = registry
+				n, err := Start(onHost(ctx, t, o), o)
+				require.NoError(t, err)
+				db := openClient(t, []*Node{n})
 
-			require.Equal(t, string(unzip(t, filepath.Join("testdata", how+".records.gz"))), listing(t, db))
-			area := client.NewFunc[int64, int64]("area")
-			r, err := area.Call(ctx, db, 12)
-			require.NoError(t, err)
-			require.Equal(t, int64(144), r)
-			f, err := db.DescribeFunction(ctx, "area")
-			require.NoError(t, err)
-			require.Len(t, f.Versions, 2)
-			latest := strings.HasPrefix(how, "format11")
-			if latest {
-				requireFormat11(ctx, t, db)
-			}
-			if strings.HasPrefix(how, "format10") {
-				requireFormat10(ctx, t, db)
-			}
-			if strings.HasPrefix(how, "format9") {
-				requireFormat9(ctx, t, db)
-			}
-			if strings.HasPrefix(how, "format8") {
-				requireFormat8(ctx, t, db) // before the paused job resumes, which also adds to the sales
-			}
-			if strings.HasPrefix(how, "format") {
-				requireFormat2(ctx, t, db)
-			}
-			if strings.HasPrefix(how, "format") && !strings.HasPrefix(how, "format2") {
-				requireFormat3(ctx, t, db)
-			}
-			if strings.HasPrefix(how, "format4") {
-				requireFormat4(ctx, t, db)
-			}
-			if strings.HasPrefix(how, "format5") {
-				requireFormat5(ctx, t, db)
-			}
-			if strings.HasPrefix(how, "format6") {
-				requireFormat6(ctx, t, db, n)
-			}
-			if strings.HasPrefix(how, "format7") {
-				requireFormat7(ctx, t, db, n)
-			}
+				require.Equal(t, string(unzip(t, filepath.Join("testdata", how+".records.gz"))), listing(t, db))
+				area := client.NewFunc[int64, int64]("area")
+				r, err := area.Call(ctx, db, 12)
+				require.NoError(t, err)
+				require.Equal(t, int64(144), r)
+				f, err := db.DescribeFunction(ctx, "area")
+				require.NoError(t, err)
+				require.Len(t, f.Versions, 2)
+				latest := strings.HasPrefix(how, "format11")
+				if latest {
+					requireFormat11(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format10") {
+					requireFormat10(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format9") {
+					requireFormat9(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format8") {
+					requireFormat8(ctx, t, db) // before the paused job resumes, which also adds to the sales
+				}
+				if strings.HasPrefix(how, "format") {
+					requireFormat2(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format") && !strings.HasPrefix(how, "format2") {
+					requireFormat3(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format4") {
+					requireFormat4(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format5") {
+					requireFormat5(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format6") {
+					requireFormat6(ctx, t, db, n)
+				}
+				if strings.HasPrefix(how, "format7") {
+					requireFormat7(ctx, t, db, n)
+				}
 
-			_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
-			require.NoError(t, err)
-			want := listing(t, db)
-			require.Equal(t, latest, n.gate.Refuse(version.Supported) == nil, "a new program alone does not raise the version")
-			eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
-			eventually(t, "the latest version", func() bool { return n.gate.Refuse(version.Supported) == nil })
-			require.NoError(t, n.Stop(ctx))
-			again := startNode(t, testOptions(t, dir))
-			require.NoError(t, again.gate.Need(version.Supported))
-			require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
+				_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
+				require.NoError(t, err)
+				want := listing(t, db)
+				require.Equal(t, latest, n.gate.Refuse(version.Supported) == nil, "a new program alone does not raise the version")
+				eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
+				eventually(t, "the latest version", func() bool { return n.gate.Refuse(version.Supported) == nil })
+				require.NoError(t, n.Stop(ctx))
+				again := startNode(t, testOptions(t, dir))
+				require.NoError(t, again.gate.Need(version.Supported))
+				require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
+			})
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -18,29 +19,27 @@ import (
 // a backup, for example, would count although its keyspace was dropped and created again.
 func TestReplacedDriverAnswersNothing(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	t.Cleanup(cancel)
-	for name, ask := range map[string]func(n *Node, locus locuspb.LocusClient) error{
-		"list": func(_ *Node, locus locuspb.LocusClient) error {
+	for name, ask := range map[string]func(ctx context.Context, n *Node, locus locuspb.LocusClient) error{
+		"list": func(ctx context.Context, _ *Node, locus locuspb.LocusClient) error {
 			resp, err := locus.ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
 			if err == nil && (len(resp.Keyspaces) != 2 || resp.Keyspaces[0].Name != "created") {
 				err = fmt.Errorf("the keyspaces are %v", resp.Keyspaces)
 			}
 			return err
 		},
-		"look up": func(_ *Node, locus locuspb.LocusClient) error {
+		"look up": func(ctx context.Context, _ *Node, locus locuspb.LocusClient) error {
 			_, err := locus.LookupKeyspace(ctx, &locuspb.LookupKeyspaceRequest{Name: "created"})
 			return err
 		},
-		"create": func(_ *Node, locus locuspb.LocusClient) error {
+		"create": func(ctx context.Context, _ *Node, locus locuspb.LocusClient) error {
 			_, err := locus.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "dropped"})
 			return err
 		},
-		"drop": func(_ *Node, locus locuspb.LocusClient) error {
+		"drop": func(ctx context.Context, _ *Node, locus locuspb.LocusClient) error {
 			_, err := locus.DropKeyspace(ctx, &locuspb.DropKeyspaceRequest{Name: "created"})
 			return err
 		},
-		"fetch for this node": func(n *Node, _ locuspb.LocusClient) error {
+		"fetch for this node": func(ctx context.Context, n *Node, _ locuspb.LocusClient) error {
 			err := n.refetchKeyspaces(ctx)
 			if _, ok := n.cmap.Keyspace("created"); err == nil && !ok {
 				err = errors.New("the node does not know the new keyspace")
@@ -49,19 +48,23 @@ func TestReplacedDriverAnswersNothing(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := startNode(t, testOptions(t, t.TempDir()))
-			locus := newTestClient(t, func() []*Node { return []*Node{n} }).locus(n)
-			_, err := locus.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "dropped"})
-			require.NoError(t, err)
-			n.replaceDriver(t, func(other *placement.Driver) {
-				other.DropKeyspace(&locuspb.DropKeyspaceRequest{Name: "dropped"}, func(error) {})
-				other.CreateKeyspace(&locuspb.CreateKeyspaceRequest{Name: "created"}, func(*locuspb.Keyspace, error) {})
-				eventually(t, "the new keyspace", func() bool {
-					_, err := other.LookupKeyspace("created")
-					return err == nil
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+				defer cancel()
+				n := startNode(t, testOptions(t, t.TempDir()))
+				locus := newTestClient(t, func() []*Node { return []*Node{n} }).locus(n)
+				_, err := locus.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "dropped"})
+				require.NoError(t, err)
+				n.replaceDriver(t, func(other *placement.Driver) {
+					other.DropKeyspace(&locuspb.DropKeyspaceRequest{Name: "dropped"}, func(error) {})
+					other.CreateKeyspace(&locuspb.CreateKeyspaceRequest{Name: "created"}, func(*locuspb.Keyspace, error) {})
+					eventually(t, "the new keyspace", func() bool {
+						_, err := other.LookupKeyspace("created")
+						return err == nil
+					})
 				})
+				require.NoError(t, ask(ctx, n, locus))
 			})
-			require.NoError(t, ask(n, locus))
 		})
 	}
 }

@@ -2,9 +2,9 @@ package server
 
 import (
 	"context"
-	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/rpc"
@@ -35,7 +36,7 @@ func losingFirstAnswers(t *testing.T, n *Node) *locusService {
 	}))
 	locuspb.RegisterLocusServer(lossy, &locusService{n: n})
 	locuspb.RegisterNodeServer(lossy, &nodeService{n: n})
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := simnet.Machine(t).Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	go func() { _ = lossy.Serve(listener) }()
 	t.Cleanup(lossy.Stop)
@@ -52,35 +53,37 @@ func losingFirstAnswers(t *testing.T, n *Node) *locusService {
 // A request whose answer was lost succeeds when the node retries it. A new request for the same change still fails.
 func TestRetriesRecognizeTheirOwnWork(t *testing.T) {
 	t.Parallel()
-	ctx, n := t.Context(), startNode(t, testOptions(t, t.TempDir()))
-	db := openClient(t, []*Node{n})
-	_, err := db.RegisterFunction(ctx, "vcall", versionGuest('1'))
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, n := t.Context(), startNode(t, testOptions(t, t.TempDir()))
+		db := openClient(t, []*Node{n})
+		_, err := db.RegisterFunction(ctx, "vcall", versionGuest('1'))
+		require.NoError(t, err)
 
-	t.Run("create and drop", func(t *testing.T) {
-		s := losingFirstAnswers(t, n)
-		made, err := s.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "a"})
-		require.NoError(t, err)
-		_, err = s.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "a"})
-		require.ErrorAs(t, err, new(*api.KeyspaceExistsError))
-		_, err = losingFirstAnswers(t, n).DropKeyspace(ctx, &locuspb.DropKeyspaceRequest{Name: "a", Id: &made.Keyspace.Id})
-		require.NoError(t, err)
-	})
-	t.Run("split", func(t *testing.T) {
-		s, key := losingFirstAnswers(t, n), append(keys.KeyspacePrefix(1), 'm')
-		split, err := s.SplitRange(ctx, &locuspb.SplitRangeRequest{Key: key})
-		require.NoError(t, err)
-		require.Equal(t, key, split.Key)
-		_, err = s.SplitRange(ctx, &locuspb.SplitRangeRequest{Key: key})
-		require.ErrorContains(t, err, `begins at key "m" already`)
-	})
-	t.Run("remove a function", func(t *testing.T) {
-		s := losingFirstAnswers(t, n)
-		resp, err := s.RemoveFunction(ctx, &locuspb.RemoveFunctionRequest{Name: "vcall"})
-		require.NoError(t, err)
-		require.Len(t, resp.Removed, 1)
-		_, err = s.RemoveFunction(ctx, &locuspb.RemoveFunctionRequest{Name: "vcall"})
-		require.ErrorAs(t, err, new(*api.FunctionNotFoundError))
+		simnet.Step(t, "create and drop", func(t *testing.T) {
+			s := losingFirstAnswers(t, n)
+			made, err := s.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "a"})
+			require.NoError(t, err)
+			_, err = s.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "a"})
+			require.ErrorAs(t, err, new(*api.KeyspaceExistsError))
+			_, err = losingFirstAnswers(t, n).DropKeyspace(ctx, &locuspb.DropKeyspaceRequest{Name: "a", Id: &made.Keyspace.Id})
+			require.NoError(t, err)
+		})
+		simnet.Step(t, "split", func(t *testing.T) {
+			s, key := losingFirstAnswers(t, n), append(keys.KeyspacePrefix(1), 'm')
+			split, err := s.SplitRange(ctx, &locuspb.SplitRangeRequest{Key: key})
+			require.NoError(t, err)
+			require.Equal(t, key, split.Key)
+			_, err = s.SplitRange(ctx, &locuspb.SplitRangeRequest{Key: key})
+			require.ErrorContains(t, err, `begins at key "m" already`)
+		})
+		simnet.Step(t, "remove a function", func(t *testing.T) {
+			s := losingFirstAnswers(t, n)
+			resp, err := s.RemoveFunction(ctx, &locuspb.RemoveFunctionRequest{Name: "vcall"})
+			require.NoError(t, err)
+			require.Len(t, resp.Removed, 1)
+			_, err = s.RemoveFunction(ctx, &locuspb.RemoveFunctionRequest{Name: "vcall"})
+			require.ErrorAs(t, err, new(*api.FunctionNotFoundError))
+		})
 	})
 }
 

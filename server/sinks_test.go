@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -28,66 +29,70 @@ func (r channelReceiver) Send(_ context.Context, changes []client.Change) error 
 // anew.
 func TestASinkThatHasLostChanges(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t, t.TempDir())
-	o.Retention, o.checkpointTicks = time.Second, 10
-	db := openClient(t, []*Node{startNode(t, o)})
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	ks, job, got := db.Keyspace("default"), db.Job("late"), make(channelReceiver, 100)
-	old := positionNow(t, ks)
-	outlive(t, ks, old)
-	_, err := ks.Put(ctx, []byte("k"), []byte("last"))
-	require.NoError(t, err)
-	earlier, err := ks.OpenSink(ctx, job.ID(), ks.All(), client.SinkOptions{Target: got.Target()})
-	require.NoError(t, err)
-	_, _, err = earlier.Claim(ctx)
-	require.NoError(t, err)
-	_, err = earlier.Report(ctx, client.SinkReport{Position: old, Release: true})
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, t.TempDir())
+		o.Retention, o.checkpointTicks = time.Second, 10
+		db := openClient(t, []*Node{startNode(t, o)})
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		ks, job, got := db.Keyspace("default"), db.Job("late"), make(channelReceiver, 100)
+		old := positionNow(t, ks)
+		outlive(t, ks, old)
+		_, err := ks.Put(ctx, []byte("k"), []byte("last"))
+		require.NoError(t, err)
+		earlier, err := ks.OpenSink(ctx, job.ID(), ks.All(), client.SinkOptions{Target: got.Target()})
+		require.NoError(t, err)
+		_, _, err = earlier.Claim(ctx)
+		require.NoError(t, err)
+		_, err = earlier.Report(ctx, client.SinkReport{Position: old, Release: true})
+		require.NoError(t, err)
 
-	done := make(chan error, 1)
-	go func() { done <- sink.Run(ctx, ks, ks.All(), got, sink.Options{Name: job.ID(), Takeover: time.Second}) }()
-	require.ErrorAs(t, job.Wait(ctx), new(*client.TimestampUnavailableError))
-	require.ErrorContains(t, job.Resume(ctx), "resume it with --existing")
-	require.ErrorAs(t, job.Wait(ctx), new(*client.TimestampUnavailableError))
-	require.Empty(t, got)
-	require.NoError(t, job.Resume(ctx, client.FromExisting()))
-	select {
-	case value := <-got:
-		require.Equal(t, "last", value)
-	case err := <-done:
-		t.Fatalf("the sink has ended: %v", err)
-	}
-	status, err := job.Status(ctx)
-	require.NoError(t, err)
-	require.NoError(t, status.Err)
-	cancel()
-	require.NoError(t, <-done)
+		done := make(chan error, 1)
+		go func() { done <- sink.Run(ctx, ks, ks.All(), got, sink.Options{Name: job.ID(), Takeover: time.Second}) }()
+		require.ErrorAs(t, job.Wait(ctx), new(*client.TimestampUnavailableError))
+		require.ErrorContains(t, job.Resume(ctx), "resume it with --existing")
+		require.ErrorAs(t, job.Wait(ctx), new(*client.TimestampUnavailableError))
+		require.Empty(t, got)
+		require.NoError(t, job.Resume(ctx, client.FromExisting()))
+		select {
+		case value := <-got:
+			require.Equal(t, "last", value)
+		case err := <-done:
+			t.Fatalf("the sink has ended: %v", err)
+		}
+		status, err := job.Status(ctx)
+		require.NoError(t, err)
+		require.NoError(t, status.Err)
+		cancel()
+		require.NoError(t, <-done)
+	})
 }
 
 // The position of a sink is held, also after its process has ended.
 func TestASinkOutlastsTheRetentionWindow(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t, t.TempDir())
-	o.Retention, o.checkpointTicks = time.Second, 10
-	ks, ctx := openClient(t, []*Node{startNode(t, o)}).Keyspace("default"), t.Context()
-	process, err := ks.OpenSink(ctx, "held", ks.All(), client.SinkOptions{})
-	require.NoError(t, err)
-	_, _, err = process.Claim(ctx)
-	require.NoError(t, err)
-	_, err = ks.Put(ctx, []byte("k"), nil)
-	require.NoError(t, err)
-	saved := positionNow(t, ks)
-	_, err = process.Report(ctx, client.SinkReport{Position: saved})
-	require.NoError(t, err)
-	_, err = process.Report(ctx, client.SinkReport{Release: true})
-	require.NoError(t, err)
-	eventually(t, "three retention windows have passed", func() bool {
-		_, err := ks.Put(ctx, []byte("k"), nil)
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, t.TempDir())
+		o.Retention, o.checkpointTicks = time.Second, 10
+		ks, ctx := openClient(t, []*Node{startNode(t, o)}).Keyspace("default"), t.Context()
+		process, err := ks.OpenSink(ctx, "held", ks.All(), client.SinkOptions{})
 		require.NoError(t, err)
-		return time.Since(saved.Timestamp().Time()) > 3*o.Retention
+		_, _, err = process.Claim(ctx)
+		require.NoError(t, err)
+		_, err = ks.Put(ctx, []byte("k"), nil)
+		require.NoError(t, err)
+		saved := positionNow(t, ks)
+		_, err = process.Report(ctx, client.SinkReport{Position: saved})
+		require.NoError(t, err)
+		_, err = process.Report(ctx, client.SinkReport{Release: true})
+		require.NoError(t, err)
+		eventually(t, "three retention windows have passed", func() bool {
+			_, err := ks.Put(ctx, []byte("k"), nil)
+			require.NoError(t, err)
+			return time.Since(saved.Timestamp().Time()) > 3*o.Retention
+		})
+		require.NoError(t, resumeAt(ctx, ks, saved))
 	})
-	require.NoError(t, resumeAt(ctx, ks, saved))
 }
 
 func positionNow(t *testing.T, ks *client.Keyspace) client.Position {

@@ -19,6 +19,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -31,6 +32,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/rpc"
@@ -135,7 +137,7 @@ func callerWith(t *testing.T, n *Node, files TLSFiles, chain ...authority) *grpc
 	pool := x509.NewCertPool()
 	require.True(t, pool.AppendCertsFromPEM(ca))
 	creds := credentials.NewTLS(&tls.Config{RootCAs: pool, Certificates: []tls.Certificate{cert}})
-	conn, err := grpc.NewClient("passthrough:///"+n.Addr(), append(rpc.DialOptions(creds), rpc.Identify(n.ClusterID())...)...)
+	conn, err := grpc.NewClient("passthrough:///"+n.Addr(), append(dialOptions(t, creds), rpc.Identify(n.ClusterID())...)...)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn
@@ -163,75 +165,77 @@ func nodeCalls(ctx context.Context, t *testing.T, conn *grpc.ClientConn) map[str
 // the Node service, write the system keyspace and read its secrets. Others can do what clients can.
 func TestHeaderMakesNoNode(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	ca := newAuthority(t, dir, "ca")
-	n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), ca.issue(t, dir, "node")))
-	eventually(t, "it is ready", func() bool { return n.unready() == "" })
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	defer cancel()
-	clients := ca.below(t, dir, "clients-ca")
-	for _, c := range []struct {
-		name string
-		conn *grpc.ClientConn
-		node bool
-	}{
-		{"a node", callerWith(t, n, ca.issue(t, dir, "other-node")), true},
-		{"a node whose certificate is good for everything", callerWith(t, n, ca.issue(t, dir, "free-node", unlimited)), true},
-		{"a client", callerWith(t, n, ca.issue(t, dir, "alice", clientOnly, nameless)), false},
-		{"a client at a host", callerWith(t, n, ca.issue(t, dir, "bob", clientOnly)), false},
-		{"without a host", callerWith(t, n, ca.issue(t, dir, "carol", nameless)), false},
-		{"without a host and a limit", callerWith(t, n, ca.issue(t, dir, "dave", nameless, unlimited)), false},
-		{"below an authority for clients", callerWith(t, n, clients.issue(t, dir, "erin", unlimited), clients), false},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			for method, err := range nodeCalls(ctx, t, c.conn) {
-				if c.node {
-					require.NotErrorIs(t, err, api.ErrPermission, method)
-				} else {
-					require.ErrorIs(t, err, api.ErrPermission, method)
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		ca := newAuthority(t, dir, "ca")
+		n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), ca.issue(t, dir, "node")))
+		eventually(t, "it is ready", func() bool { return n.unready() == "" })
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		clients := ca.below(t, dir, "clients-ca")
+		for _, c := range []struct {
+			name string
+			conn *grpc.ClientConn
+			node bool
+		}{
+			{"a node", callerWith(t, n, ca.issue(t, dir, "other-node")), true},
+			{"a node whose certificate is good for everything", callerWith(t, n, ca.issue(t, dir, "free-node", unlimited)), true},
+			{"a client", callerWith(t, n, ca.issue(t, dir, "alice", clientOnly, nameless)), false},
+			{"a client at a host", callerWith(t, n, ca.issue(t, dir, "bob", clientOnly)), false},
+			{"without a host", callerWith(t, n, ca.issue(t, dir, "carol", nameless)), false},
+			{"without a host and a limit", callerWith(t, n, ca.issue(t, dir, "dave", nameless, unlimited)), false},
+			{"below an authority for clients", callerWith(t, n, clients.issue(t, dir, "erin", unlimited), clients), false},
+		} {
+			simnet.Step(t, c.name, func(t *testing.T) {
+				for method, err := range nodeCalls(ctx, t, c.conn) {
+					if c.node {
+						require.NotErrorIs(t, err, api.ErrPermission, method)
+					} else {
+						require.ErrorIs(t, err, api.ErrPermission, method)
+					}
 				}
-			}
-			stream, err := locuspb.NewLocusClient(c.conn).Batch(ctx)
-			require.NoError(t, err)
-			do := func(req *locuspb.Request) error {
-				req.Id, req.RangeId = 1, uint64(ids.SystemRange)
-				if l, ok := keys.KeyspaceOf(keyOf(req)); ok && l != kvclient.SystemKeyspace {
-					route, ok := n.cmap.Locate(keyOf(req))
-					require.True(t, ok)
-					req.RangeId, req.BoundsEpoch = uint64(route.Route.Descriptor.ID), route.Route.Descriptor.Epoch.Bounds
-				} else {
-					r, ok := n.store.Range(ids.SystemRange)
-					require.True(t, ok)
-					req.BoundsEpoch = r.Descriptor.Epoch.Bounds
-				}
-				require.NoError(t, stream.Send(&locuspb.BatchRequest{Requests: []*locuspb.Request{req}}))
-				frame, err := stream.Recv()
+				stream, err := locuspb.NewLocusClient(c.conn).Batch(ctx)
 				require.NoError(t, err)
-				return api.FromProto(frame.Responses[0].Error)
-			}
-			put := func(key []byte) error {
-				session := kvclient.NewSession(n.clock)
-				p := session.Begin()
-				defer session.End(p)
-				return do(&locuspb.Request{Session: p, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
-					Mutations: []*locuspb.Mutation{{Key: key, Value: []byte("v")}},
-				}}})
-			}
-			get := func(key []byte) error {
-				return do(&locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}})
-			}
-			require.NoError(t, put(defaultLayout.Encode([]byte("k"))))
-			require.NoError(t, get(defaultLayout.Encode([]byte("k"))))
-			system := []error{put(kvclient.SystemLayout.Encode([]byte("test/k"))), get(kvclient.SystemLayout.Encode([]byte(rangerun.PrefixSecret + "k")))}
-			for i, err := range system {
-				if c.node {
+				do := func(req *locuspb.Request) error {
+					req.Id, req.RangeId = 1, uint64(ids.SystemRange)
+					if l, ok := keys.KeyspaceOf(keyOf(req)); ok && l != kvclient.SystemKeyspace {
+						route, ok := n.cmap.Locate(keyOf(req))
+						require.True(t, ok)
+						req.RangeId, req.BoundsEpoch = uint64(route.Route.Descriptor.ID), route.Route.Descriptor.Epoch.Bounds
+					} else {
+						r, ok := n.store.Range(ids.SystemRange)
+						require.True(t, ok)
+						req.BoundsEpoch = r.Descriptor.Epoch.Bounds
+					}
+					require.NoError(t, stream.Send(&locuspb.BatchRequest{Requests: []*locuspb.Request{req}}))
+					frame, err := stream.Recv()
 					require.NoError(t, err)
-				} else {
-					require.ErrorIs(t, err, api.ErrPermission, "%d", i)
+					return api.FromProto(frame.Responses[0].Error)
 				}
-			}
-		})
-	}
+				put := func(key []byte) error {
+					session := kvclient.NewSession(n.clock)
+					p := session.Begin()
+					defer session.End(p)
+					return do(&locuspb.Request{Session: p, Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{
+						Mutations: []*locuspb.Mutation{{Key: key, Value: []byte("v")}},
+					}}})
+				}
+				get := func(key []byte) error {
+					return do(&locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}})
+				}
+				require.NoError(t, put(defaultLayout.Encode([]byte("k"))))
+				require.NoError(t, get(defaultLayout.Encode([]byte("k"))))
+				system := []error{put(kvclient.SystemLayout.Encode([]byte("test/k"))), get(kvclient.SystemLayout.Encode([]byte(rangerun.PrefixSecret + "k")))}
+				for i, err := range system {
+					if c.node {
+						require.NoError(t, err)
+					} else {
+						require.ErrorIs(t, err, api.ErrPermission, "%d", i)
+					}
+				}
+			})
+		}
+	})
 }
 
 func keyOf(req *locuspb.Request) []byte {
@@ -245,46 +249,48 @@ func keyOf(req *locuspb.Request) []byte {
 // identifies the nodes.
 func TestNodeName(t *testing.T) {
 	t.Parallel()
-	const name = "node.locus.internal"
-	dir := t.TempDir()
-	ca := newAuthority(t, dir, "ca")
-	var log lockedBuffer
-	secure := func(name string, files TLSFiles, join ...string) Options {
-		o := secureOptions(t, filepath.Join(dir, name), files, join...)
-		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		return o
-	}
-	// All nodes have the name before the first of them requires it.
-	a := startNode(t, secure("a", ca.issue(t, dir, "cert-a", alsoNamed(name))))
-	o := secure("b", ca.issue(t, dir, "cert-b", alsoNamed(name)), a.Addr())
-	o.TLSNodeName = name
-	b := startNode(t, o)
-	eventually(t, "both are ready", func() bool { return a.unready() == "" && b.unready() == "" })
+	synctest.Test(t, func(t *testing.T) {
+		const name = "node.locus.internal"
+		dir := t.TempDir()
+		ca := newAuthority(t, dir, "ca")
+		var log lockedBuffer
+		secure := func(name string, files TLSFiles, join ...string) Options {
+			o := secureOptions(t, filepath.Join(dir, name), files, join...)
+			o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			return o
+		}
+		// All nodes have the name before the first of them requires it.
+		a := startNode(t, secure("a", ca.issue(t, dir, "cert-a", alsoNamed(name))))
+		o := secure("b", ca.issue(t, dir, "cert-b", alsoNamed(name)), a.Addr())
+		o.TLSNodeName = name
+		b := startNode(t, o)
+		eventually(t, "both are ready", func() bool { return a.unready() == "" && b.unready() == "" })
 
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	defer cancel()
-	service := ca.issue(t, dir, "service")
-	require.NotErrorIs(t, nodeCalls(ctx, t, callerWith(t, a, service))["Heartbeat"], api.ErrPermission, "without the option")
-	for method, err := range nodeCalls(ctx, t, callerWith(t, b, service)) {
-		require.ErrorIs(t, err, api.ErrPermission, method)
-	}
-	o = secure("c", service, b.Addr())
-	require.ErrorContains(t, tryStart(t, o), "treats this node's certificate as a client certificate")
-	o.TLSNodeName = name
-	var bad *OptionError
-	require.ErrorAs(t, tryStart(t, o), &bad)
-	require.Equal(t, "--tls-node-name", bad.Option)
-	require.ErrorContains(t, bad, "service.pem")
-	require.NotContains(t, log.String(), "could be accepted as a node certificate")
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		service := ca.issue(t, dir, "service")
+		require.NotErrorIs(t, nodeCalls(ctx, t, callerWith(t, a, service))["Heartbeat"], api.ErrPermission, "without the option")
+		for method, err := range nodeCalls(ctx, t, callerWith(t, b, service)) {
+			require.ErrorIs(t, err, api.ErrPermission, method)
+		}
+		o = secure("c", service, b.Addr())
+		require.ErrorContains(t, tryStart(t, o), "treats this node's certificate as a client certificate")
+		o.TLSNodeName = name
+		var bad *OptionError
+		require.ErrorAs(t, tryStart(t, o), &bad)
+		require.Equal(t, "--tls-node-name", bad.Option)
+		require.ErrorContains(t, bad, "service.pem")
+		require.NotContains(t, log.String(), "could be accepted as a node certificate")
 
-	// A node logs once that a client has a certificate that a node could use.
-	for range 2 {
-		db, err := client.Open(ctx, client.Options{Addrs: []string{a.Addr()}, TLS: clientTLS(t, service)})
-		require.NoError(t, err)
-		require.NoError(t, db.Close())
-	}
-	require.Equal(t, 1, strings.Count(log.String(), "could be accepted as a node certificate"), log.String())
-	require.Contains(t, log.String(), "CN=service")
+		// A node logs once that a client has a certificate that a node could use.
+		for range 2 {
+			db, err := client.Open(simnet.Context(t), client.Options{Addrs: []string{a.Addr()}, TLS: clientTLS(t, service)})
+			require.NoError(t, err)
+			require.NoError(t, db.Close())
+		}
+		require.Equal(t, 1, strings.Count(log.String(), "could be accepted as a node certificate"), log.String())
+		require.Contains(t, log.String(), "CN=service")
+	})
 }
 
 // clientTLS returns the TLS configuration of a client with a certificate.
@@ -319,70 +325,74 @@ func (b *lockedBuffer) String() string {
 
 func TestTLS(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	ca := newAuthority(t, dir, "ca")
-	secure := func(name string, join ...string) Options {
-		return secureOptions(t, filepath.Join(dir, name), ca.issue(t, dir, "cert-"+name), join...)
-	}
-	a := startNode(t, secure("a"))
-	b := startNode(t, secure("b", a.Addr()))
-	eventually(t, "both are ready", func() bool { return a.unready() == "" && b.unready() == "" })
-	eventually(t, "they gossip", func() bool { return len(a.gossip.Members()) == 2 && len(b.gossip.Members()) == 2 })
-
-	for name, key := range map[string]string{"no": "", "another": base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{1}, 32))} {
-		o := secure("key-"+name, a.Addr())
-		o.GossipKey = key
-		require.ErrorContains(t, tryStart(t, o), "the --gossip-key is not the one that "+a.Addr()+" has", name)
-	}
-	require.Len(t, a.cmap.Nodes(), 2, "refused nodes are not in the cluster map")
-
-	status := func(creds credentials.TransportCredentials) error {
-		conn, err := grpc.NewClient("passthrough:///"+b.Addr(), grpc.WithTransportCredentials(creds))
-		require.NoError(t, err)
-		defer conn.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-		defer cancel()
-		s, err := locuspb.NewLocusClient(conn).Status(ctx, &locuspb.StatusRequest{})
-		if err == nil {
-			require.Equal(t, b.NodeID(), s.NodeId)
-			require.Equal(t, uint64(2), s.LiveNodes)
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		ca := newAuthority(t, dir, "ca")
+		secure := func(name string, join ...string) Options {
+			return secureOptions(t, filepath.Join(dir, name), ca.issue(t, dir, "cert-"+name), join...)
 		}
-		return err
-	}
-	pool := x509.NewCertPool()
-	pool.AddCert(ca.cert)
-	certificate := func(f TLSFiles) []tls.Certificate {
-		c, err := tls.LoadX509KeyPair(f.Cert, f.Key)
-		require.NoError(t, err)
-		return []tls.Certificate{c}
-	}
-	mine := certificate(ca.issue(t, dir, "client"))
-	stranger := certificate(newAuthority(t, dir, "other-ca").issue(t, dir, "stranger"))
-	require.NoError(t, status(credentials.NewTLS(&tls.Config{RootCAs: pool, Certificates: mine})))
-	require.Error(t, status(credentials.NewTLS(&tls.Config{RootCAs: pool})), "without a certificate")
-	require.Error(t, status(credentials.NewTLS(&tls.Config{RootCAs: pool, Certificates: stranger})), "of another authority")
-	require.Error(t, status(insecure.NewCredentials()), "in the clear")
+		a := startNode(t, secure("a"))
+		b := startNode(t, secure("b", a.Addr()))
+		eventually(t, "both are ready", func() bool { return a.unready() == "" && b.unready() == "" })
+		eventually(t, "they gossip", func() bool { return len(a.gossip.Members()) == 2 && len(b.gossip.Members()) == 2 })
+
+		for name, key := range map[string]string{"no": "", "another": base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{1}, 32))} {
+			o := secure("key-"+name, a.Addr())
+			o.GossipKey = key
+			require.ErrorContains(t, tryStart(t, o), "the --gossip-key is not the one that "+a.Addr()+" has", name)
+		}
+		require.Len(t, a.cmap.Nodes(), 2, "refused nodes are not in the cluster map")
+
+		status := func(creds credentials.TransportCredentials) error {
+			conn, err := grpc.NewClient("passthrough:///"+b.Addr(), dialOptions(t, creds)...)
+			require.NoError(t, err)
+			defer conn.Close()
+			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+			defer cancel()
+			s, err := locuspb.NewLocusClient(conn).Status(ctx, &locuspb.StatusRequest{})
+			if err == nil {
+				require.Equal(t, b.NodeID(), s.NodeId)
+				require.Equal(t, uint64(2), s.LiveNodes)
+			}
+			return err
+		}
+		pool := x509.NewCertPool()
+		pool.AddCert(ca.cert)
+		certificate := func(f TLSFiles) []tls.Certificate {
+			c, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+			require.NoError(t, err)
+			return []tls.Certificate{c}
+		}
+		mine := certificate(ca.issue(t, dir, "client"))
+		stranger := certificate(newAuthority(t, dir, "other-ca").issue(t, dir, "stranger"))
+		require.NoError(t, status(credentials.NewTLS(&tls.Config{RootCAs: pool, Certificates: mine})))
+		require.Error(t, status(credentials.NewTLS(&tls.Config{RootCAs: pool})), "without a certificate")
+		require.Error(t, status(credentials.NewTLS(&tls.Config{RootCAs: pool, Certificates: stranger})), "of another authority")
+		require.Error(t, status(insecure.NewCredentials()), "in the clear")
+	})
 }
 
 func TestTLSFilesAreChecked(t *testing.T) {
-	dir := t.TempDir()
-	files := newAuthority(t, dir, "ca").issue(t, dir, "node")
-	empty := filepath.Join(dir, "empty.pem")
-	require.NoError(t, os.WriteFile(empty, nil, 0o600))
-	for name, set := range map[string]func(*TLSFiles){
-		"--tls-cert": func(f *TLSFiles) { f.Cert = filepath.Join(dir, "missing") },
-		"--tls-key":  func(f *TLSFiles) { f.Key = empty },
-		"--tls-ca":   func(f *TLSFiles) { f.CA = empty },
-	} {
-		o := testOptions(t, filepath.Join(dir, "data"))
-		o.Insecure, o.TLS = false, files
-		set(&o.TLS)
-		var bad *OptionError
-		require.ErrorAs(t, tryStart(t, o), &bad, name)
-		require.Contains(t, bad.Option, name)
-		_, err := os.Stat(o.Data)
-		require.ErrorIs(t, err, os.ErrNotExist, "no data was touched")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		files := newAuthority(t, dir, "ca").issue(t, dir, "node")
+		empty := filepath.Join(dir, "empty.pem")
+		require.NoError(t, os.WriteFile(empty, nil, 0o600))
+		for name, set := range map[string]func(*TLSFiles){
+			"--tls-cert": func(f *TLSFiles) { f.Cert = filepath.Join(dir, "missing") },
+			"--tls-key":  func(f *TLSFiles) { f.Key = empty },
+			"--tls-ca":   func(f *TLSFiles) { f.CA = empty },
+		} {
+			o := testOptions(t, filepath.Join(dir, "data"))
+			o.Insecure, o.TLS = false, files
+			set(&o.TLS)
+			var bad *OptionError
+			require.ErrorAs(t, tryStart(t, o), &bad, name)
+			require.Contains(t, bad.Option, name)
+			_, err := os.Stat(o.Data)
+			require.ErrorIs(t, err, os.ErrNotExist, "no data was touched")
+		}
+	})
 }
 
 // TestCertificateFaults: a node tells at its start what others will refuse its certificate for.
