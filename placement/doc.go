@@ -43,6 +43,9 @@
 //   - Balancing terminates: a move or transfer begins only where it gives a range a better score (rules.go), or
 //     lowers the sum of the squares of the stores' replicas or weights, with all operators under way counted as done.
 //
+// Rules L1 to L24 cover the lifecycle of nodes, the driver's decisions, and how clients choose a cluster and a replica.
+// Those that the driver enforces stand in this package's source; docs/internals/invariants.md leads to the others.
+//
 // # What it never does
 //
 // It has no goroutine, no clock and no I/O of its own; the deadlines of holds go by the clocks in requests and

@@ -30,7 +30,7 @@ import (
 //
 // Also enforced in eval_batch.go (command).
 //
-// Tests: TestA7.
+// Tests: TestA7….
 
 const (
 	// maxAttempts is the number of runs after which an optimistic call is refused.

@@ -36,7 +36,7 @@ func request(t testing.TB, n *Node, method, path, body string) (int, string) {
 }
 
 // TestDoorIsAClient: a node takes the requests that reach it by HTTP for those of a client, so curl can neither write
-// the system keyspace nor read its secrets (rule U2 of the design of doors). No keyspace has the system's id; here one
+// the system keyspace nor read its secrets (rule U2). No keyspace has the system's id; here one
 // is given it, as an error in the lookup of names would do.
 func TestDoorIsAClient(t *testing.T) {
 	t.Parallel()

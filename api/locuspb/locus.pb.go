@@ -275,7 +275,7 @@ func (x *BatchResponse) GetResponses() []*Response {
 	return nil
 }
 
-// Session identifies a command, so that it takes effect exactly once (rules B1 and B2, docs/internals/invariants).
+// Session identifies a command, so that it takes effect exactly once (rules B1 and B2, docs/internals/invariants.md).
 type Session struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Id     []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // 16 random bytes

@@ -17,7 +17,7 @@
 //
 //   - A command (a write, or a call on a key) takes effect at most once, however often it is sent. All its attempts
 //     carry the same session, the same number and the same until, the last moment at which it may be evaluated (rules
-//     B1 and B2, docs/internals/invariants). It gets others only if all attempts so far certainly did nothing. The whole
+//     B1 and B2). It gets others only if all attempts so far certainly did nothing. The whole
 //     command goes to the range that holds its first key at that time (rule B5).
 //   - The floor of a session, the lowest number that a range has to remember, is never above the number of a command
 //     that a caller still waits for.

@@ -22,7 +22,7 @@ import (
 )
 
 // modelRange models one range with all its replicas: one state, a leader that changes, and a session table that
-// follows docs/internals/invariants.
+// follows rules B1 to B5.
 type modelRange struct {
 	desc     *topology.Descriptor
 	leader   ids.StoreID

@@ -18,7 +18,7 @@ import (
 
 // Fresh returns a timestamp that is not below any write that was acknowledged before the call: the highest of the
 // token and the clocks of the leaseholders of all ranges of the span, each read behind a check that the node is still
-// the leaseholder (rule C2, docs/internals/invariants). The clock of a single node would not do, because it may be behind.
+// the leaseholder (rule C2). The clock of a single node would not do, because it may be behind.
 func (g *Gateway) Fresh(ctx context.Context, span keys.Span, token hlc.Timestamp) (hlc.Timestamp, error) {
 	if err := g.o.Clock.Update(token); err != nil {
 		return 0, err

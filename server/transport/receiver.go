@@ -56,7 +56,7 @@ func (r *Receiver) Raft(stream grpc.ClientStreamingServer[locuspb.RaftFrame, loc
 			return err
 		}
 		// A clock that is too far ahead does not advance this one, but the messages are accepted all the same: refusing
-		// them would isolate the replicas (rule C4, docs/internals/invariants).
+		// them would isolate the replicas (rule C4).
 		if err := r.Clock.Update(hlc.Timestamp(frame.Clock)); err != nil {
 			if r.clockSkew.Add(1)%1024 == 1 {
 				r.Logger.Warn("a store's clock is too far ahead", "store", frame.FromStore, "error", err)
