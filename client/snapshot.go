@@ -6,7 +6,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -15,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/machine"
 )
 
 // Snapshot is the data of the whole cluster as of one timestamp. It can be read for the retention window, 10 minutes
@@ -26,7 +26,7 @@ type Snapshot struct {
 	db *DB
 	at Timestamp
 
-	mu     sync.Mutex // also held during requests, so that no renewal follows the release
+	mu     machine.Mutex // also held during requests, so that no renewal follows the release
 	hold   hold
 	closed bool
 }

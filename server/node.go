@@ -136,7 +136,7 @@ type Node struct {
 	wg         sync.WaitGroup
 	ticking    context.CancelFunc
 
-	stopOnce sync.Once
+	stopping atomic.Bool
 	ready    atomic.Bool
 	caughtUp atomic.Bool   // the replicas have applied what they missed before the start
 	led      atomic.Bool   // since the start, all ranges here have had a leader at the same time

@@ -19,13 +19,13 @@ var errCrashed = errors.New("server: the machine has crashed")
 // nothing that was acknowledged, but Stop saves the other nodes an election and this node the recovery. If it is
 // called again, it waits for the first call.
 func (n *Node) Stop(ctx context.Context) error {
-	n.stopOnce.Do(func() {
+	if !n.stopping.Swap(true) {
 		err := n.stop(ctx)
 		n.mu.Lock()
 		n.mu.stopErr = err
 		n.mu.Unlock()
 		close(n.stopped)
-	})
+	}
 	<-n.stopped
 	n.mu.Lock()
 	defer n.mu.Unlock()

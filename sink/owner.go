@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -20,7 +21,7 @@ type owner struct {
 	wake chan struct{} // of capacity 1: a report was answered
 
 	// reporting is held during a report, so that the cluster gets positions in order. It guards process.cluster.
-	reporting sync.Mutex
+	reporting machine.Mutex
 	mu        struct {
 		sync.Mutex
 		next   client.SinkReport // what the next report says

@@ -23,6 +23,15 @@ func (m *Mutex) Lock() {
 	m.held = true
 }
 
+// TryLock takes the mutex if it is free, and reports whether it did.
+func (m *Mutex) TryLock() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	free := !m.held
+	m.held = true
+	return free
+}
+
 // Unlock frees the mutex.
 func (m *Mutex) Unlock() {
 	m.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/nettest"
+
+	"github.com/locuskv/locus/internal/machine"
 )
 
 // pair is a connection from the host a to the host b.
@@ -145,6 +148,24 @@ func TestCrashClosesSocketsUntilBoot(t *testing.T) {
 		p.b.Boot()
 		_, err = p.b.Listen(address)
 		require.NoError(t, err)
+	})
+}
+
+// With a sync.Mutex, the clock would stand still and this test would hang.
+func TestWaitingForAMutexLetsTimePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu machine.Mutex
+		var holders sync.WaitGroup
+		began := time.Now()
+		for range 3 {
+			holders.Go(func() {
+				mu.Lock()
+				defer mu.Unlock()
+				time.Sleep(time.Second)
+			})
+		}
+		holders.Wait()
+		require.Equal(t, 3*time.Second, time.Since(began), "one holder at a time")
 	})
 }
 

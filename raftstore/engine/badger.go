@@ -15,6 +15,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/raftstore/engine/internal/scrub"
 )
 
@@ -33,11 +34,11 @@ type Badger struct {
 	scrubber *scrub.Scrubber
 	hooks    *hooks
 
-	writing   sync.Mutex // orders Apply and the writes of Rewrite
+	writing   machine.Mutex // orders Apply and the writes of Rewrite
 	maxSeq    atomic.Uint64
 	iterators atomic.Int64
 
-	flattening  sync.Mutex    // held while Badger's Flatten runs
+	flattening  machine.Mutex // held while Badger's Flatten runs
 	reclaimEnds chan struct{} // closed by EndReclaim
 	endReclaim  sync.Once
 

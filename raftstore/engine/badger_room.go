@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/locuskv/locus/internal/machine"
 )
 
 // A compaction writes all of its tables before it deletes its inputs, and can't be cancelled. One that runs out of disk
@@ -21,7 +23,10 @@ type compactionRoom struct {
 }
 
 // beginning is a compaction's wait for room. Several parts of a compaction may wait at once.
-type beginning struct{ once sync.Once }
+type beginning struct {
+	machine.Mutex // held by the part that waits
+	over          bool
+}
 
 // spareBytes is the space that a table claims beyond its estimated size.
 func spareBytes(table int64) int64 { return table/8 + fileSlack }
@@ -39,22 +44,26 @@ func (c *compactionRoom) await(t *tableWatcher, compactor int, kept float64) {
 		c.begun[compactor] = b
 	}
 	c.mu.Unlock()
-	b.once.Do(func() {
-		spare := tablesInFlight * spareBytes(t.tuning.TableBytes)
-		for warned := false; ; time.Sleep(100 * time.Millisecond) {
-			bytes := int64(kept * float64(t.pacer.tree.Inputs().Bytes)) // it falls when another compaction ends
-			err := t.disk.EnsureFree(bytes+spare, math.MaxInt64)        // without releasing the reserve
-			if err == nil || t.pressed() != nil {
-				return
-			}
-			if !warned {
-				t.log.to.Warn("a compaction does not begin before the disk has room for all of its tables", "error", err)
-				warned = true
-				c.waiting.Add(1)
-				defer c.waiting.Add(-1)
-			}
+	b.Lock()
+	defer b.Unlock()
+	if b.over {
+		return
+	}
+	b.over = true
+	spare := tablesInFlight * spareBytes(t.tuning.TableBytes)
+	for warned := false; ; time.Sleep(100 * time.Millisecond) {
+		bytes := int64(kept * float64(t.pacer.tree.Inputs().Bytes)) // it falls when another compaction ends
+		err := t.disk.EnsureFree(bytes+spare, math.MaxInt64)        // without releasing the reserve
+		if err == nil || t.pressed() != nil {
+			return
 		}
-	})
+		if !warned {
+			t.log.to.Warn("a compaction does not begin before the disk has room for all of its tables", "error", err)
+			warned = true
+			c.waiting.Add(1)
+			defer c.waiting.Add(-1)
+		}
+	}
 }
 
 // end is called when a compaction has ended.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/machine"
 )
 
 const (
@@ -33,9 +34,9 @@ type Collector struct {
 	Fetch func(context.Context, ids.StoreID) ([]Sample, error)
 
 	mu struct {
-		sync.Mutex // held during a round, whose result the waiting callers share
-		series     []Series
-		at         time.Time // the end of the last round
+		machine.Mutex // held during a round, whose result the waiting callers share
+		series        []Series
+		at            time.Time // the end of the last round
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -29,7 +30,7 @@ type Engine struct {
 	discard atomic.Uint64
 
 	mu struct {
-		sync.Mutex
+		machine.Mutex
 		flushEnded sync.Cond
 		err        error // of a flush
 	}

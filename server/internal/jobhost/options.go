@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/rangerun"
 )
@@ -87,7 +87,7 @@ type skipBudget struct {
 	// count returns the number of keys that the job has skipped in the whole span, and the number of nodes.
 	count func(context.Context) (skipped uint64, nodes int, err error)
 
-	mu   sync.Mutex // held during a step that may skip keys
+	mu   machine.Mutex // held during a step that may skip keys
 	left uint64
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
@@ -57,7 +58,7 @@ type Keyring struct {
 	wanted chan struct{} // of capacity 1: the current key was requested and is not known
 	ready  chan struct{} // closed once a key is known
 
-	loading sync.Mutex // serialises loads; taken before mu
+	loading machine.Mutex // serialises loads; taken before mu
 
 	mu struct {
 		sync.Mutex
