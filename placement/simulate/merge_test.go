@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // shrink gives all ranges a size, and allows them to merge.
@@ -19,8 +20,8 @@ func shrink(c *Cluster, bytes uint64) {
 }
 
 func TestEmptiedRangesMerge(t *testing.T) {
-	for _, stores := range []int{3, 9, 30} {
-		c := even(t, rand.New(rand.NewPCG(1, 2)), stores, 1000)
+	for _, stores := range testflag.Size([]int{3, 9}, []int{3, 9, 30}) {
+		c := even(t, rand.New(rand.NewPCG(1, 2)), stores, testflag.Size(300, 1000))
 		shrink(c, 0)
 		w := settle(t, c)
 		require.Len(t, w.view.Ranges, 1)

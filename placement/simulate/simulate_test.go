@@ -16,17 +16,12 @@ import (
 	"github.com/locuskv/locus/placement"
 )
 
-var seeds = flag.Uint64("simulate.seeds", 1000, "number of random clusters")
+var seeds = flag.Uint64("simulate.seeds", testflag.Size[uint64](300, 1000), "number of random clusters")
 
 const rangeBytes = 64 << 20
 
 // mostStores is the size of the largest cluster that the tests simulate.
-func mostStores() int {
-	if testing.Short() {
-		return 9
-	}
-	return testflag.Size(99, 1000)
-}
+func mostStores() int { return testflag.Size(9, 1000) }
 
 // even returns a cluster in three zones whose ranges have a voter in each, on a store that is drawn from those with the
 // fewest, after the planner has balanced the leases.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -172,7 +173,7 @@ func walkTwoTables(e *engine.Badger, reverse bool, move func(engine.Iterator)) e
 func TestNoReadSucceedsOverAFlippedBit(t *testing.T) {
 	t.Parallel()
 	s, rng := newTwoTables(t), rand.New(rand.NewSource(1))
-	for i := range 200 {
+	for i := range testflag.Size(80, 200) {
 		block := s.blocks[rng.Intn(len(s.blocks))]
 		bit := 8*block.start + rng.Intn(8*(block.trailer-block.start))
 		if i < 32 {

@@ -5,7 +5,6 @@ package engine_test
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -20,28 +19,21 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
-// mountSmall mounts a new file system of the given size for the duration of the test.
-func mountSmall(t *testing.T, kind string, size int64) string {
+// mountTmpfs mounts a new file system of the given size for the duration of the test.
+func mountTmpfs(t *testing.T, size int64) string {
 	t.Helper()
 	dir := t.TempDir()
-	commands := [][]string{{"mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d", size), "tmpfs", dir}}
-	if kind == "ext4" {
-		image := filepath.Join(t.TempDir(), "image")
-		require.NoError(t, os.WriteFile(image, nil, 0o600))
-		require.NoError(t, os.Truncate(image, size))
-		commands = [][]string{{"mkfs.ext4", "-q", "-m", "0", image}, {"mount", "-o", "loop", image, dir}}
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", size)); err != nil {
+		t.Skipf("a file system can't be mounted here: %v", err)
 	}
-	for _, args := range commands {
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("a file system can't be mounted here: %s: %v: %s", args[0], err, out)
-		}
-	}
-	t.Cleanup(func() {
-		// A lazy unmount: an engine that has failed keeps its files open until the process ends.
-		out, err := exec.Command("umount", "-l", dir).CombinedOutput()
-		require.NoError(t, err, "%s", out)
-	})
+	unmountLater(t, dir)
 	return dir
+}
+
+// unmountLater unmounts lazily when the test ends, because an engine that has failed keeps its files open until the
+// process ends.
+func unmountLater(t *testing.T, dir string) {
+	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 }
 
 // awaitFlushes waits until Badger has flushed all memtables but the active one.
@@ -83,46 +75,45 @@ func TestBadgerOnAFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it writes much, in one goroutine")
 	}
-	for _, kind := range []string{"ext4", "tmpfs"} {
-		t.Run(kind, func(t *testing.T) {
-			disk := mountSmall(t, kind, 256<<20)
-			reserve := vfs.NewReserve(filepath.Join(disk, "RESERVE"), 64<<20)
-			require.NoError(t, reserve.Refill(0))
-			require.EqualValues(t, 64<<20, reserve.Held())
-			o := smallBadger(filepath.Join(disk, "engine"))
-			o.Reserve = reserve
-			e, err := engine.OpenBadger(o)
-			require.NoError(t, err)
-			last := writeKeys(t, e, 0, 0, 100_000)
-			// Space that is taken in the milliseconds in which a table is created can't be claimed in time.
-			awaitFlushes(t, o.Dir)
-			require.NoError(t, e.Reclaim())
+	testOnAFullDisk(t, mountTmpfs(t, 256<<20))
+}
 
-			fillUp(t, filepath.Join(disk, "other"))
-			deleted, long := 0, strings.Repeat("k", 1000)
-			for ; err == nil; deleted++ {
-				last++
-				b := engine.Batch{Seq: last}
-				for i := range 100 {
-					b.Ops = append(b.Ops, del(fmt.Sprintf("key/%08d%s", deleted*100+i, long)))
-				}
-				err = e.Apply([]engine.Batch{b})
-			}
-			t.Logf("%d deletes, then: %v", deleted*100, err)
-			require.Greater(t, deleted*100, 20_000)
-			var full *vfs.FullError
-			require.ErrorAs(t, err, &full)
-			require.ErrorContains(t, err, "the disk is full")
-			require.Error(t, e.Close())
-		})
+func testOnAFullDisk(t *testing.T, disk string) {
+	reserve := vfs.NewReserve(filepath.Join(disk, "RESERVE"), 64<<20)
+	require.NoError(t, reserve.Refill(0))
+	require.EqualValues(t, 64<<20, reserve.Held())
+	o := smallBadger(filepath.Join(disk, "engine"))
+	o.Reserve = reserve
+	e, err := engine.OpenBadger(o)
+	require.NoError(t, err)
+	last := writeKeys(t, e, 0, 0, 100_000)
+	// Space that is taken in the milliseconds in which a table is created can't be claimed in time.
+	awaitFlushes(t, o.Dir)
+	require.NoError(t, e.Reclaim())
+
+	fillUp(t, filepath.Join(disk, "other"))
+	deleted, long := 0, strings.Repeat("k", 1000)
+	for ; err == nil; deleted++ {
+		last++
+		b := engine.Batch{Seq: last}
+		for i := range 100 {
+			b.Ops = append(b.Ops, del(fmt.Sprintf("key/%08d%s", deleted*100+i, long)))
+		}
+		err = e.Apply([]engine.Batch{b})
 	}
+	t.Logf("%d deletes, then: %v", deleted*100, err)
+	require.Greater(t, deleted*100, 20_000)
+	var full *vfs.FullError
+	require.ErrorAs(t, err, &full)
+	require.ErrorContains(t, err, "the disk is full")
+	require.Error(t, e.Close())
 }
 
 // TestCompactionAwaitsRoomForAllTables: a compaction that ran out of space in the middle would keep its inputs and what
 // it has written, and the disk would stay full until the next start. So without room it writes nothing.
 func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 	t.Parallel()
-	disk := mountSmall(t, "tmpfs", 256<<20)
+	disk := mountTmpfs(t, 256<<20)
 	o := smallBadger(filepath.Join(disk, "engine"))
 	e := openSmall(t, o.Dir)
 	last := writeKeys(t, e, 0, 0, 60_000)
@@ -176,7 +167,7 @@ func TestCompactionAwaitsRoomForAllTables(t *testing.T) {
 // incomplete, so that the store repeats it.
 func TestRewriteEndsWhenTheDiskFillsUp(t *testing.T) {
 	t.Parallel()
-	disk := mountSmall(t, "tmpfs", 256<<20)
+	disk := mountTmpfs(t, 256<<20)
 	dir, other := filepath.Join(disk, "engine"), filepath.Join(disk, "other")
 	e := openSmall(t, dir)
 	last := writeKeys(t, e, 0, 0, 1000)
@@ -203,7 +194,7 @@ func TestRewriteEndsWhenTheDiskFillsUp(t *testing.T) {
 // the next open writes, and the MANIFEST, which it rewrites after a failure, must get their space from the reserve.
 func TestBadgerOpensOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := mountSmall(t, "tmpfs", 256<<20)
+	disk := mountTmpfs(t, 256<<20)
 	reserve := vfs.NewReserve(filepath.Join(disk, "RESERVE"), 64<<20)
 	require.NoError(t, reserve.Refill(0))
 	o := smallBadger(filepath.Join(disk, "engine"))
@@ -225,35 +216,34 @@ func TestBadgerOpensOnAFullDisk(t *testing.T) {
 // engine does not close Badger, which would end the process with SIGBUS.
 func TestBadgerClosesOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	for kind, reserved := range map[string]int64{"tmpfs": 64 << 20, "ext4": 0} {
-		t.Run(kind, func(t *testing.T) {
-			disk := mountSmall(t, kind, 256<<20)
-			o := smallBadger(filepath.Join(disk, "engine"))
-			o.Reserve = vfs.NewReserve(filepath.Join(disk, "RESERVE"), reserved)
-			require.NoError(t, o.Reserve.Refill(0))
-			e, err := engine.OpenBadger(o)
-			require.NoError(t, err)
-			last := writeKeys(t, e, 0, 0, 1000)
-			fillUp(t, filepath.Join(disk, "other"))
-			err = e.Close()
-			if reserved == 0 {
-				require.ErrorContains(t, err, "the disk is full")
-				return
-			}
-			require.NoError(t, err)
-			e, err = engine.OpenBadger(o)
-			require.NoError(t, err)
-			require.Len(t, contents(t, e, last), 1000)
-			require.NoError(t, e.Close())
-		})
+	testClosesOnAFullDisk(t, mountTmpfs(t, 256<<20), 64<<20)
+}
+
+func testClosesOnAFullDisk(t *testing.T, disk string, reserved int64) {
+	o := smallBadger(filepath.Join(disk, "engine"))
+	o.Reserve = vfs.NewReserve(filepath.Join(disk, "RESERVE"), reserved)
+	require.NoError(t, o.Reserve.Refill(0))
+	e, err := engine.OpenBadger(o)
+	require.NoError(t, err)
+	last := writeKeys(t, e, 0, 0, 1000)
+	fillUp(t, filepath.Join(disk, "other"))
+	err = e.Close()
+	if reserved == 0 {
+		require.ErrorContains(t, err, "the disk is full")
+		return
 	}
+	require.NoError(t, err)
+	e, err = engine.OpenBadger(o)
+	require.NoError(t, err)
+	require.Len(t, contents(t, e, last), 1000)
+	require.NoError(t, e.Close())
 }
 
 // TestBadgerOnADiskWithoutASize: some file systems report no size, such as a tmpfs without a limit. They must not count
 // as full.
 func TestBadgerOnADiskWithoutASize(t *testing.T) {
 	t.Parallel()
-	disk := mountSmall(t, "tmpfs", 0)
+	disk := mountTmpfs(t, 0)
 	e := openSmall(t, filepath.Join(disk, "engine"))
 	writeKeys(t, e, 0, 0, 1000)
 	require.NotZero(t, e.Fillers())
@@ -318,7 +308,7 @@ func TestBadgerReclaimEnds(t *testing.T) {
 // so each has to make room first. Otherwise the reserve was released while the flush ran, at times too late: SIGBUS.
 func TestEachCallMakesRoomForTheFlush(t *testing.T) {
 	t.Parallel()
-	disk := mountSmall(t, "tmpfs", 128<<20)
+	disk := mountTmpfs(t, 128<<20)
 	o := smallBadger(filepath.Join(disk, "engine"))
 	o.Reserve = vfs.NewReserve(filepath.Join(disk, "RESERVE"), 32<<20)
 	require.NoError(t, o.Reserve.Refill(0))

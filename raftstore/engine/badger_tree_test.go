@@ -13,11 +13,12 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
-const treeRecords = 40_000
+var treeRecords = testflag.Size(20_000, 40_000)
 
-// grownTree returns an engine with 40 MB in some 160 tables, all in the last level.
+// grownTree returns an engine with treeRecords records of 1 kB in tables of some 250 records, all in the last level.
 func grownTree(t *testing.T) *Badger {
 	t.Helper()
 	t.Parallel()
@@ -29,7 +30,7 @@ func grownTree(t *testing.T) *Badger {
 	writeEvery(t, e, 1, treeRecords, false)
 	e.SetDiscard(e.MaxSeq())
 	rewrite(t, e)
-	require.Greater(t, len(e.tables.pacer.tree.TableIDs(e.lastLevel())), 150)
+	require.Greater(t, len(e.tables.pacer.tree.TableIDs(e.lastLevel())), 150*treeRecords/40_000)
 	return e
 }
 
@@ -112,7 +113,7 @@ func TestRewriteEndsUnderWrites(t *testing.T) {
 		time.Sleep(10 * time.Millisecond) // up to five memtables a second
 	}
 	require.Equal(t, 200, countKeys(t, e, IterOptions{Seq: e.MaxSeq()}))
-	require.Less(t, e.tables.pacer.tree.Levels()[e.lastLevel()].Size, int64(10<<20))
+	require.Less(t, e.tables.pacer.tree.Levels()[e.lastLevel()].Size, int64(10<<20*treeRecords/40_000))
 }
 
 // TestReadAheadIsForScans asks the kernel which mappings have read-ahead.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/engine/enginetest"
 )
@@ -59,6 +60,6 @@ func TestBadgerModel(t *testing.T) {
 	enginetest.Model(t, e, func(t *testing.T, old engine.Engine) engine.Engine {
 		e = reopen(t, old)
 		return e
-	}, enginetest.ModelOptions{Steps: 1500, LargeValues: true})
+	}, enginetest.ModelOptions{Steps: testflag.Size(750, 1500), LargeValues: true})
 	require.NoError(t, e.Close())
 }

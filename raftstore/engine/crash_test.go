@@ -223,6 +223,6 @@ func testCrashModel(t *testing.T, open opener, buffered bool) {
 		require.NoError(t, e.Close())
 		power.synced = nil // all data is in tables, and the logs are new
 		return open(t, power.dir)
-	}, enginetest.ModelOptions{Steps: 800, LargeValues: true, Crasher: power, TornBatches: buffered})
+	}, enginetest.ModelOptions{Steps: testflag.Size(400, 800), LargeValues: true, Crasher: power, TornBatches: buffered})
 	require.NoError(t, e.Close())
 }

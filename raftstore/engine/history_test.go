@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // past is an artificial history of a range's applied-state key, including undos.
@@ -74,10 +75,7 @@ func (p *past) inside(seq ids.Seq) bool {
 
 func TestSeqAtAgainstBruteForce(t *testing.T) {
 	t.Parallel()
-	found, floored, seeds := 0, 0, int64(1500)
-	if testing.Short() {
-		seeds = 300
-	}
+	found, floored, seeds := 0, 0, testflag.Size[int64](300, 1500)
 	for seed := int64(1); seed <= seeds; seed++ {
 		rng := rand.New(rand.NewSource(seed))
 		p := randomPast(rng)

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // blockOf returns a batch as the scan cache would keep it: as columns without the records.
@@ -40,7 +41,7 @@ func (g generator) cut(batch []byte, mean int) (batches [][]byte) {
 // TestBlocksAnswerAsSingleRecords: kernels, bounds, selections and shared results, none of which a single record uses,
 // change neither the rows of random queries and projections nor their mismatches.
 func TestBlocksAnswerAsSingleRecords(t *testing.T) {
-	for seed := range uint64(400) {
+	for seed := range testflag.Size[uint64](100, 400) {
 		g := generator{rand.New(rand.NewPCG(seed, 3))}
 		n := []int{40, 100, 200, 300, 2*chunkLen + 50}[seed%5]
 		batch := g.records(n)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // streams generate sequences of values: random ones with different skews, and sequences that are difficult for a
@@ -112,7 +113,7 @@ func decoded(t *testing.T, q *frequent) *frequent {
 // all counts are exact.
 func TestFrequentAgainstCounts(t *testing.T) {
 	for name, stream := range streams {
-		for seed := range uint64(4) {
+		for seed := range testflag.Size[uint64](2, 4) {
 			r := rand.New(rand.NewPCG(seed, 7))
 			list := stream(r, 1+r.IntN(30_000))
 			truth := map[int]uint64{}

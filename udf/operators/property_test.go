@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 // sample is a record of the property test, as Go values.
@@ -166,7 +167,7 @@ func folded(t *testing.T, r *rand.Rand, p *plan, list []sample) *accumulator {
 // TestAgainstReference: for any data, splits and trees of merges, exact answers equal the reference, and approximate
 // ones are within their errors.
 func TestAgainstReference(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range testflag.Size[uint64](20, 60) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		floats := seed%2 == 1
 		list := randomSamples(r, 1+r.IntN(1500), floats)
