@@ -29,6 +29,7 @@ func findExported(env *cli.Env, l *load) error {
 				err = fmt.Errorf("%s has exported records and %s has others: import them one after the other", l.files[0], name)
 			}
 		}
+		f.watch.done()
 		if err != nil || !f.file.IsStream() {
 			f.close()
 		} else {
