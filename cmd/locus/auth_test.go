@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/prompt"
 	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf"
 )
@@ -48,16 +49,17 @@ func succeeds(t *testing.T, env map[string]string, line string) answer {
 }
 
 func TestPermissions(t *testing.T) {
-	t.Parallel()
-	s := secured{Cluster: locustest.New(t, locustest.Permissions(), locustest.Functions(append(functions.All(), countRecords)...))}
-	s.root = s.withCertificate(t, locustest.Admin)
-	succeeds(t, s.root, "keyspace create shop")
-	t.Run("suggested grants", s.testSuggestedGrants)
-	t.Run("grants", s.testGrants)
-	t.Run("tokens", s.testTokens)
-	t.Run("everyday commands", s.testEverydayCommands)
-	t.Run("backup", s.testBackup)
-	t.Run("lock-out", s.testLockOut)
+	inFakeTime(t, func(t *testing.T) {
+		s := secured{Cluster: locustest.New(t, locustest.Permissions(), locustest.Functions(append(functions.All(), countRecords)...))}
+		s.root = s.withCertificate(t, locustest.Admin)
+		succeeds(t, s.root, "keyspace create shop")
+		simnet.Step(t, "suggested grants", s.testSuggestedGrants)
+		simnet.Step(t, "grants", s.testGrants)
+		simnet.Step(t, "tokens", s.testTokens)
+		simnet.Step(t, "everyday commands", s.testEverydayCommands)
+		simnet.Step(t, "backup", s.testBackup)
+		simnet.Step(t, "lock-out", s.testLockOut)
+	})
 }
 
 var countRecords = udf.Range("count-records", udf.Aggregate[any, int, int]{
@@ -221,7 +223,7 @@ func (s secured) testEverydayCommands(t *testing.T) {
 		Streams: cli.Streams{Out: io.Discard, Err: &notes, Getenv: func(k string) string { return writer[k] }},
 		Confirm: func(context.Context) bool { return true },
 	}
-	require.Zero(t, asking.Execute(t.Context(), newRoot(asking), strings.Fields("delete -k shop --prefix z")), notes.String())
+	require.Zero(t, asking.Execute(simnet.Context(t), newRoot(asking), strings.Fields("delete -k shop --prefix z")), notes.String())
 	require.Contains(t, notes.String(), "a preview needs the permission to read")
 
 	analyst := s.withToken(s.Token(t, "analyst"))

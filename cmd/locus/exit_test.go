@@ -18,40 +18,41 @@ import (
 
 // TestExitStatus: scripts rely on these numbers, which "locus --help" lists.
 func TestExitStatus(t *testing.T) {
-	t.Parallel()
-	env := node(t)
-	locus(t, env, "put", "a", "1").is(t, "")
-	for line, want := range map[string]int{
-		"delete nothere":                         0,
-		"get a -k nothere":                       1,
-		"put a --file /nonexistent":              1,
-		"fn call nothere":                        1,
-		"bogus":                                  2,
-		"get":                                    2,
-		"get a --bogus":                          2,
-		"get a -o yaml":                          2,
-		"scan --limit -1":                        2,
-		"check --nodes 2":                        2,
-		"get a --addr localhost":                 2,
-		"start --insecure --reads foo":           2,
-		"start --insecure --log-level trace":     2,
-		"start --insecure --listen 127.0.0.1":    2,
-		"get nothere":                            3,
-		"get a nothere":                          3,
-		"put a 2 --if-absent":                    4,
-		"get a --addr 127.0.0.1:1 --timeout .1s": 5,
-	} {
-		require.Equal(t, want, locus(t, env, strings.Fields(line)...).code, line)
-	}
-	// An empty key, as from an unset variable, and one wrong key among several: no node is asked.
-	for _, args := range [][]string{{"put", "", "x"}, {"get", ""}, {"delete", "a", ""}, {"get", "--hex", "61", "xy"}, {"delete", "--hex", "61", "xy"}} {
-		require.Equal(t, cli.StatusUsage, locus(t, env, args...).code, args)
-	}
-	locus(t, env, "get", "a").is(t, "1\n")
-	help := locus(t, nil, "--help").out
-	for _, n := range []int{0, cli.StatusFailed, cli.StatusUsage, cli.StatusNotFound, cli.StatusCondition, cli.StatusUnavailable, cli.StatusUnknown, 130} {
-		require.Regexp(t, fmt.Sprintf(`(?m)^  %d +\w`, n), help)
-	}
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		locus(t, env, "put", "a", "1").is(t, "")
+		for line, want := range map[string]int{
+			"delete nothere":                         0,
+			"get a -k nothere":                       1,
+			"put a --file /nonexistent":              1,
+			"fn call nothere":                        1,
+			"bogus":                                  2,
+			"get":                                    2,
+			"get a --bogus":                          2,
+			"get a -o yaml":                          2,
+			"scan --limit -1":                        2,
+			"check --nodes 2":                        2,
+			"get a --addr localhost":                 2,
+			"start --insecure --reads foo":           2,
+			"start --insecure --log-level trace":     2,
+			"start --insecure --listen 127.0.0.1":    2,
+			"get nothere":                            3,
+			"get a nothere":                          3,
+			"put a 2 --if-absent":                    4,
+			"get a --addr 127.0.0.1:1 --timeout .1s": 5,
+		} {
+			require.Equal(t, want, locus(t, env, strings.Fields(line)...).code, line)
+		}
+		// An empty key, as from an unset variable, and one wrong key among several: no node is asked.
+		for _, args := range [][]string{{"put", "", "x"}, {"get", ""}, {"delete", "a", ""}, {"get", "--hex", "61", "xy"}, {"delete", "--hex", "61", "xy"}} {
+			require.Equal(t, cli.StatusUsage, locus(t, env, args...).code, args)
+		}
+		locus(t, env, "get", "a").is(t, "1\n")
+		help := locus(t, nil, "--help").out
+		for _, n := range []int{0, cli.StatusFailed, cli.StatusUsage, cli.StatusNotFound, cli.StatusCondition, cli.StatusUnavailable, cli.StatusUnknown, 130} {
+			require.Regexp(t, fmt.Sprintf(`(?m)^  %d +\w`, n), help)
+		}
+	})
 }
 
 // TestInterrupted: Ctrl-C ends a command, whatever it waits for. The commands have no timeout, so nothing else can end

@@ -33,31 +33,32 @@ func TestFnTestProcedure(t *testing.T) {
 }
 
 func TestFnCallProcedure(t *testing.T) {
-	t.Parallel()
-	c := locustest.New(t)
-	call := func(args string) string { return fn(t, "", args+" --addr "+c.Addrs()[0]) }
-	put := func(keyspace, key, value string) {
-		_, err := c.DB.Keyspace(keyspace).Put(t.Context(), []byte(key), []byte(value))
+	inFakeTime(t, func(t *testing.T) {
+		c := locustest.New(t)
+		call := func(args string) string { return fn(t, "", args+" --addr "+c.Addrs()[0]) }
+		put := func(keyspace, key, value string) {
+			_, err := c.DB.Keyspace(keyspace).Put(t.Context(), []byte(key), []byte(value))
+			require.NoError(t, err)
+		}
+		for _, name := range []string{"carts", "orders", "stock", "sales", "prices", "discounts"} {
+			require.NoError(t, c.DB.CreateKeyspace(t.Context(), name, client.KeyspaceOptions{}))
+		}
+		put("stock", "tea", "5")
+		for _, step := range []struct{ language, want string }{{"c", "ann/1000000001"}, {"rust", "ann/1000000002"}, {"c", "sold out"}} {
+			require.Contains(t, call("register checkout "+guestModules+step.language+"/checkout.wasm"), "checkout")
+			put("carts", "ann/tea", "2")
+			require.Contains(t, call("call checkout -k carts --home ann --raw"), step.want)
+		}
+		sales, err := c.DB.Keyspace("sales").Get(t.Context(), []byte("tea"))
 		require.NoError(t, err)
-	}
-	for _, name := range []string{"carts", "orders", "stock", "sales", "prices", "discounts"} {
-		require.NoError(t, c.DB.CreateKeyspace(t.Context(), name, client.KeyspaceOptions{}))
-	}
-	put("stock", "tea", "5")
-	for _, step := range []struct{ language, want string }{{"c", "ann/1000000001"}, {"rust", "ann/1000000002"}, {"c", "sold out"}} {
-		require.Contains(t, call("register checkout "+guestModules+step.language+"/checkout.wasm"), "checkout")
-		put("carts", "ann/tea", "2")
-		require.Contains(t, call("call checkout -k carts --home ann --raw"), step.want)
-	}
-	sales, err := c.DB.Keyspace("sales").Get(t.Context(), []byte("tea"))
-	require.NoError(t, err)
-	require.Equal(t, "4", string(sales.Value))
+		require.Equal(t, "4", string(sales.Value))
 
-	require.Contains(t, call("call checkout --key ann --raw"), "use --home")
-	require.Contains(t, call("call checkout --home ann"), "add --raw")
-	require.Contains(t, call("call checkout --home ann --dry-run"), "--home cannot be used with")
-	require.Contains(t, call("call checkout --home= --raw"), "--home is empty")
-	require.Contains(t, call("call checkout --raw"), `"checkout" is a procedure`)
-	call("register order " + guestModules + "c/order.wasm")
-	require.Contains(t, call("call order --home ann --raw tea"), "use --key instead of --home")
+		require.Contains(t, call("call checkout --key ann --raw"), "use --home")
+		require.Contains(t, call("call checkout --home ann"), "add --raw")
+		require.Contains(t, call("call checkout --home ann --dry-run"), "--home cannot be used with")
+		require.Contains(t, call("call checkout --home= --raw"), "--home is empty")
+		require.Contains(t, call("call checkout --raw"), `"checkout" is a procedure`)
+		call("register order " + guestModules + "c/order.wasm")
+		require.Contains(t, call("call order --home ann --raw tea"), "use --key instead of --home")
+	})
 }

@@ -17,37 +17,39 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/internal/simnet"
 )
 
 // TestImportAgain: importing a file again succeeds, and reports that it replaced the records.
 func TestImportAgain(t *testing.T) {
-	t.Parallel()
-	env := node(t)
-	file := filepath.Join(t.TempDir(), "f.csv")
-	load := func(text string, flags ...string) (a answer, result importcmd.ImportedJSON) {
-		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-		a = locus(t, env, append([]string{"import", file, "--key", "day/seq", "-o", "json"}, flags...)...)
-		require.NoError(t, json.Unmarshal([]byte(a.out), &result), a.err)
-		return a, result
-	}
-	first, result := load("day,n\nmon,1\nmon,2\ntue,3\n")
-	require.Zero(t, first.code)
-	require.NotContains(t, first.err, "replaced")
-	require.Zero(t, result.ReplacedEarlier+result.ReplacedOwn+result.ReplacedUnknown+result.Refused)
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		file := filepath.Join(t.TempDir(), "f.csv")
+		load := func(text string, flags ...string) (a answer, result importcmd.ImportedJSON) {
+			require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+			a = locus(t, env, append([]string{"import", file, "--key", "day/seq", "-o", "json"}, flags...)...)
+			require.NoError(t, json.Unmarshal([]byte(a.out), &result), a.err)
+			return a, result
+		}
+		first, result := load("day,n\nmon,1\nmon,2\ntue,3\n")
+		require.Zero(t, first.code)
+		require.NotContains(t, first.err, "replaced")
+		require.Zero(t, result.ReplacedEarlier+result.ReplacedOwn+result.ReplacedUnknown+result.Refused)
 
-	again, result := load("day,n\nmon,4\nmon,5\nwed,6\n")
-	require.Zero(t, again.code)
-	require.Contains(t, again.err, "2 records replaced earlier ones, first mon/0000\n")
-	require.EqualValues(t, 2, result.ReplacedEarlier)
-	require.Equal(t, "mon/0000", result.FirstEarlier)
-	require.EqualValues(t, 3, result.Records)
+		again, result := load("day,n\nmon,4\nmon,5\nwed,6\n")
+		require.Zero(t, again.code)
+		require.Contains(t, again.err, "2 records replaced earlier ones, first mon/0000\n")
+		require.EqualValues(t, 2, result.ReplacedEarlier)
+		require.Equal(t, "mon/0000", result.FirstEarlier)
+		require.EqualValues(t, 3, result.Records)
 
-	refused, result := load("day,n\nmon,7\nmon,8\nmon,9\n", "--no-replace")
-	require.Equal(t, 1, refused.code)
-	require.Contains(t, refused.err, "--no-replace: 2 records left out whose key was there before, first record 1, key mon/0000\n")
-	require.EqualValues(t, 1, result.Records)
-	require.EqualValues(t, 2, result.Refused)
-	locus(t, env, "scan", "--prefix", "mon/").is(t, "mon/0000\t{\"day\":\"mon\",\"n\":4}\nmon/0001\t{\"day\":\"mon\",\"n\":5}\nmon/0002\t{\"day\":\"mon\",\"n\":9}\n")
+		refused, result := load("day,n\nmon,7\nmon,8\nmon,9\n", "--no-replace")
+		require.Equal(t, 1, refused.code)
+		require.Contains(t, refused.err, "--no-replace: 2 records left out whose key was there before, first record 1, key mon/0000\n")
+		require.EqualValues(t, 1, result.Records)
+		require.EqualValues(t, 2, result.Refused)
+		locus(t, env, "scan", "--prefix", "mon/").is(t, "mon/0000\t{\"day\":\"mon\",\"n\":4}\nmon/0001\t{\"day\":\"mon\",\"n\":5}\nmon/0002\t{\"day\":\"mon\",\"n\":9}\n")
+	})
 }
 
 // TestImportWithoutKey: without --key, the error proposes one that fits the file.
@@ -93,27 +95,28 @@ func TestImportWithoutKeyBelowManyLines(t *testing.T) {
 
 // without waiting for the stream, and the number of records that were written is reported.
 func TestImportOfAStreamEndsAtOnce(t *testing.T) {
-	t.Parallel()
-	env := node(t)
-	for records := range 3 {
-		in, feed := io.Pipe()
-		ctx, interrupt := context.WithCancel(t.Context())
-		errs, ended := &bytes.Buffer{}, make(chan int)
-		go func() {
-			ended <- run(ctx, []string{"import", "-", "--key", "id"}, cli.Streams{In: in, Out: io.Discard, Err: errs, Getenv: func(k string) string { return env[k] }})
-		}()
-		for i := range records {
-			_, err := fmt.Fprintf(feed, "{\"id\":\"%d/%d\"}\n", records, i)
-			require.NoError(t, err)
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		for records := range 3 {
+			in, feed := io.Pipe()
+			ctx, interrupt := context.WithCancel(simnet.Context(t))
+			errs, ended := &bytes.Buffer{}, make(chan int)
+			go func() {
+				ended <- run(ctx, []string{"import", "-", "--key", "id"}, cli.Streams{In: in, Out: io.Discard, Err: errs, Getenv: func(k string) string { return env[k] }})
+			}()
+			for i := range records {
+				_, err := fmt.Fprintf(feed, "{\"id\":\"%d/%d\"}\n", records, i)
+				require.NoError(t, err)
+			}
+			require.Eventually(t, func() bool {
+				return strings.Count(locus(t, env, "scan", "--prefix", fmt.Sprint(records, "/")).out, "\n") == records
+			}, time.Minute, 100*time.Millisecond)
+			interrupt()
+			require.NotZero(t, <-ended)
+			if records > 0 { // otherwise the import may have ended before it read a record
+				require.Contains(t, errs.String(), fmt.Sprintf("stopped: %s written to default\n", output.Quantity(int64(records), "record")))
+			}
+			require.NoError(t, feed.Close())
 		}
-		require.Eventually(t, func() bool {
-			return strings.Count(locus(t, env, "scan", "--prefix", fmt.Sprint(records, "/")).out, "\n") == records
-		}, time.Minute, 10*time.Millisecond)
-		interrupt()
-		require.NotZero(t, <-ended)
-		if records > 0 { // otherwise the import may have ended before it read a record
-			require.Contains(t, errs.String(), fmt.Sprintf("stopped: %s written to default\n", output.Quantity(int64(records), "record")))
-		}
-		require.NoError(t, feed.Close())
-	}
+	})
 }

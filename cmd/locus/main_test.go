@@ -3,15 +3,18 @@ package main
 import (
 	"bytes"
 	"os"
+	"os/signal"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf/guestcache"
@@ -26,6 +29,10 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	// Commands subscribe to signals. The first subscription starts goroutines that never end, so it must not be in a bubble.
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, os.Interrupt)
+	signal.Stop(signals)
 	guestcache.Share()
 	testflag.Parallel(8)
 	os.Exit(m.Run())
@@ -47,7 +54,7 @@ func locus(t *testing.T, env map[string]string, args ...string) answer {
 func locusWith(t *testing.T, in string, env map[string]string, args ...string) answer {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := run(t.Context(), args, cli.Streams{
+	code := run(simnet.Context(t), args, cli.Streams{
 		In: strings.NewReader(in), Out: &out, Err: &errs, HintTime: time.Minute, Getenv: func(k string) string {
 			if v, ok := env[k]; ok || k != cli.CompiledDirVariable {
 				return v
@@ -63,6 +70,19 @@ func node(t *testing.T) map[string]string {
 	t.Helper()
 	return map[string]string{"LOCUS_ADDR": locustest.New(t, locustest.Functions(functions.All()...)).Addrs()[0]}
 }
+
+// inFakeTime runs a parallel test in a bubble, where its nodes and commands use a network in memory. The clock starts in
+// 2026 instead of 2000, so the dates in the tests' records are in the past, and timestamps have their usual length.
+func inFakeTime(t *testing.T, test func(t *testing.T)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)))
+		test(t)
+	})
+}
+
+// freeAddress returns an address at which nothing listens. REQUIRES: the test runs in fake time.
+func freeAddress(t *testing.T) string { return simnet.Of(t).FreeAddress() }
 
 // progressLine is what a command prints every two seconds of a step. On a busy machine any step may take that long.
 var progressLine = regexp.MustCompile(`(?m)^  \S.*: .*[0-9] ?s( left)?\n`)

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
-	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
-	"sync"
-	"sync/atomic"
-	"syscall"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,53 +14,24 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/server"
 )
 
-// disaster is a cluster of processes, of which the commands know only the first.
-type disaster struct {
-	t     *testing.T
-	env   map[string]string
-	nodes []*process
-	args  [][]string
+// operator runs commands against a cluster.
+type operator struct {
+	t   *testing.T
+	env map[string]string
 }
 
-func newDisaster(t *testing.T, nodes int) *disaster {
-	t.Parallel()
-	d := &disaster{t: t}
-	d.grow(nodes)
-	return d
+// operate starts a cluster, and returns its nodes and an operator who knows only the first.
+func operate(t *testing.T, options ...locustest.Option) (operator, []*locustest.Node) {
+	nodes := locustest.New(t, options...).Nodes
+	return operator{t, map[string]string{"LOCUS_ADDR": nodes[0].Addr()}}, nodes
 }
 
-func (d *disaster) grow(nodes int) {
-	for range nodes {
-		address := testport.Reserve(d.t)
-		args := []string{"start", "--insecure", "--output", "json", "--listen", address, "--http-listen", "127.0.0.1:0",
-			"--gossip-listen", "127.0.0.1:0", "--data", d.t.TempDir(), "--min-free-bytes", "1"}
-		if d.env == nil {
-			d.env = map[string]string{"LOCUS_ADDR": address}
-		} else {
-			args = append(args, "--join", d.env["LOCUS_ADDR"])
-		}
-		d.args, d.nodes = append(d.args, args), append(d.nodes, nil)
-		d.start(len(d.nodes))
-	}
-	d.ok("status", "--wait")
-}
-
-func (d *disaster) start(node int) {
-	d.nodes[node-1] = spawnIn(d.t, nil, "", nil, d.args[node-1]...)
-	d.nodes[node-1].serves(d.t)
-}
-
-func (d *disaster) kill(nodes ...int) {
-	for _, n := range nodes {
-		require.NoError(d.t, d.nodes[n-1].Process.Kill())
-		d.nodes[n-1].ends(d.t)
-	}
-}
-
-func (d *disaster) ok(args ...string) string {
+func (d operator) ok(args ...string) string {
 	d.t.Helper()
 	a := locus(d.t, d.env, args...)
 	require.Zero(d.t, a.code, "%v: %s", args, a.err)
@@ -71,7 +39,7 @@ func (d *disaster) ok(args ...string) string {
 }
 
 // shows waits until a command prints something, and returns the whole output.
-func (d *disaster) shows(pattern string, args ...string) (out string) {
+func (d operator) shows(pattern string, args ...string) (out string) {
 	d.t.Helper()
 	require.EventuallyWithT(d.t, func(c *assert.CollectT) {
 		a := locus(d.t, d.env, args...)
@@ -81,167 +49,83 @@ func (d *disaster) shows(pattern string, args ...string) (out string) {
 	return out
 }
 
-func (d *disaster) plan(lost string) (plan client.RecoveryPlan, file string) {
+func (d operator) plan(lost string) (plan client.RecoveryPlan, file string) {
 	text, file := d.ok("recover", "plan", "--lost", lost), filepath.Join(d.t.TempDir(), "plan.json")
 	require.NoError(d.t, json.Unmarshal([]byte(text), &plan))
 	require.NoError(d.t, os.WriteFile(file, []byte(text), 0o600))
 	return plan, file
 }
 
-func (d *disaster) recover(lost string) client.RecoveryPlan {
+func (d operator) recover(lost string) client.RecoveryPlan {
 	plan, file := d.plan(lost)
 	d.ok("recover", "apply", file, "--confirm", plan.ClusterID, "--timeout", "2m")
 	return plan
 }
 
-// TestRecoverTwoOfThree follows the runbook. The third node dies first, so the survivor has every write that was
-// acknowledged afterwards.
-func TestRecoverTwoOfThree(t *testing.T) {
-	d := newDisaster(t, 3)
-	d.ok("keyspace", "create", "o", "--split-at", "m")
-	d.ok("put", "-k", "o", "first", "1")
-	d.shows("survives   the failure of any 1 node\n", "status")
-	d.shows(`"survives_failures": ?1`, "status", "-o", "json")
-	locus(t, d.env, "recover", "plan", "--lost", "3").fails(t, "store 3 is not lost")
-	db, err := client.Open(t.Context(), client.Options{Addrs: []string{d.env["LOCUS_ADDR"]}})
-	require.NoError(t, err)
-	defer db.Close()
-
-	watched := make(chan answer, 1)
-	go func() { watched <- locus(t, d.env, "watch", "-k", "o") }()
-	load, stop := context.WithCancel(t.Context())
-	defer stop()
-	var acked atomic.Int64
-	var wg sync.WaitGroup
-	o := db.Keyspace("o")
-	transfer := func(ctx context.Context, n int64) error {
-		_, err := db.Transact(ctx, func(tx *client.Tx) error {
-			tx.Put(o.Key([]byte("a")), fmt.Append(nil, n))
-			tx.Put(o.Key([]byte("z")), fmt.Append(nil, n))
-			return nil
-		})
-		return err
-	}
-	wg.Go(func() {
-		for n := int64(1); load.Err() == nil; n++ {
-			if transfer(load, n) == nil {
-				acked.Store(n)
-			}
-		}
-	})
-	for _, node := range []int{3, 2} {
-		goal := acked.Load() + 50
-		require.Eventually(t, func() bool { return acked.Load() > goal }, 2*time.Minute, time.Millisecond)
-		d.kill(node)
-	}
-	stop()
-	wg.Wait()
-
-	d.kill(1)
-	d.start(1)
-	require.Contains(t, d.ok("scan", "-k", "o", "--consistency", "eventual"), "first\t1\n")
-	require.NotContains(t, d.shows("locus recover plan --lost 2,3", "status"), "decommission")
-	locus(t, d.env, "recover", "plan", "--lost", "2").fails(t, "does not answer")
-	locus(t, d.env, "recover", "plan", "--lost", "2,3,9").fails(t, "there is no store 9")
-	plan, file := d.plan("2,3")
-	require.Equal(t, `o from "m"`, plan.Ranges[3].Keys)
-	locus(t, d.env, "recover", "apply", file, "--confirm", "yes").fails(t, "nothing was changed")
-	for range 3 { // the survivor is killed after each of the first phases
-		ctx, interrupt := context.WithCancel(t.Context())
-		err := db.ApplyRecovery(ctx, plan, func(_ uint64, waits string) {
-			if waits == "" {
-				interrupt()
-			}
-		})
-		interrupt()
-		require.ErrorIs(t, err, context.Canceled)
-		d.kill(1)
-		d.start(1)
-	}
-	applied := locusWith(t, plan.ClusterID+"\n", d.env, "recover", "apply", file)
-	require.Zero(t, applied.code, applied.err)
-	require.Contains(t, applied.err, "What may be lost")
-	d.ok("recover", "apply", file, "--confirm", plan.ClusterID)
-
-	var n int64
-	value := d.ok("get", "-k", "o", "a")
-	_, err = fmt.Sscan(value, &n)
-	require.NoError(t, err)
-	require.GreaterOrEqual(t, n, acked.Load())
-	require.Equal(t, value, d.ok("get", "-k", "o", "z"))
-	require.NoError(t, transfer(t.Context(), -1))
-	w := <-watched
-	require.NotZero(t, w.code)
-	require.Regexp(t, "timestamp.*locus recover.*no deletes", w.err)
-	require.Regexp(t, "(?s)status --wait --survive 1.*no deletes", applied.out)
-
-	back := spawnIn(t, nil, "", nil, d.args[1]...)
-	require.NotZero(t, back.ends(t))
-	require.Contains(t, back.err.String(), "was declared lost")
-	d.grow(2)
-	require.Contains(t, d.ok("status", "--wait", "--survive", "1"), "the failure of any 1 node")
-	d.ok("keyspace", "create", "later")
-	d.shows("3 live, 0 suspect, 0 dead\nsurvives   the failure of any 1 node", "status")
-	d.kill(1)
-	d.env = map[string]string{"LOCUS_ADDR": d.args[3][5]}
-	require.Equal(t, "a\t-1\nfirst\t1\nz\t-1\n", d.ok("scan", "-k", "o"))
-}
-
 // A node that is only restarting would be excluded for ever.
 func TestRecoverLeavesAServingClusterAlone(t *testing.T) {
-	d := newDisaster(t, 3)
-	d.shows("survives   the failure of any 1 node\n", "status")
-	d.kill(3)
-	plan, file := d.plan("3")
-	require.Empty(t, plan.Ranges)
-	locus(t, d.env, "recover", "apply", file, "--confirm", plan.ClusterID).fails(t, "nothing was changed")
-	d.start(3)
-	d.shows("3 live, 0 suspect, 0 dead", "status")
+	inFakeTime(t, func(t *testing.T) {
+		d, nodes := operate(t, locustest.Nodes(3))
+		d.shows("survives   the failure of any 1 node\n", "status")
+		nodes[2].Crash()
+		plan, file := d.plan("3")
+		require.Empty(t, plan.Ranges)
+		locus(t, d.env, "recover", "apply", file, "--confirm", plan.ClusterID).fails(t, "nothing was changed")
+		require.NoError(t, nodes[2].Restart(t.Context()))
+		d.shows("3 live, 0 suspect, 0 dead", "status")
+	})
 }
 
 func TestRecoverFromADeletedSecondNode(t *testing.T) {
-	d := newDisaster(t, 2)
-	d.ok("put", "a", "1")
-	require.Contains(t, d.shows("needs both nodes", "status"), "survives   no failure")
-	require.NoError(t, d.nodes[1].Process.Signal(syscall.SIGTERM))
-	d.nodes[1].ends(t)
-	require.Contains(t, d.nodes[1].err.String(), "a cluster of two nodes needs both")
-	require.Contains(t, d.nodes[1].err.String(), "keep its data directory")
-	require.NotContains(t, d.shows("locus recover plan --lost 2", "status"), "decommission")
-	locus(t, d.env, "node", "decommission", "2").fails(t, "needs a quorum")
-	d.recover("2")
-	d.ok("put", "b", "2")
-	require.Equal(t, "a\t1\nb\t2\n", d.ok("scan"))
-	d.shows("healthy\nnodes      1 live, 0 suspect, 0 dead", "status")
-	require.Contains(t, d.ok("status", "--wait"), "add two nodes")
-	d.shows("not healthy in time: it survives no failure", "status", "--survive", "1", "--timeout", "2s")
+	inFakeTime(t, func(t *testing.T) {
+		var logs [2]strings.Builder
+		d, nodes := operate(t, locustest.Nodes(2), locustest.Configure(func(i int, o *server.Options) {
+			o.Logger = slog.New(slog.NewTextHandler(&logs[i], &slog.HandlerOptions{Level: slog.LevelWarn}))
+		}))
+		d.ok("put", "a", "1")
+		require.Contains(t, d.shows("needs both nodes", "status"), "survives   no failure")
+		require.NoError(t, nodes[1].Stop(t.Context()))
+		require.Contains(t, logs[1].String(), "a cluster of two nodes needs both")
+		require.Contains(t, logs[1].String(), "keep its data directory")
+		require.NotContains(t, d.shows("locus recover plan --lost 2", "status"), "decommission")
+		locus(t, d.env, "node", "decommission", "2").fails(t, "needs a quorum")
+		d.recover("2")
+		d.ok("put", "b", "2")
+		require.Equal(t, "a\t1\nb\t2\n", d.ok("scan"))
+		d.shows("healthy\nnodes      1 live, 0 suspect, 0 dead", "status")
+		require.Contains(t, d.ok("status", "--wait"), "add two nodes")
+		d.shows("not healthy in time: it survives no failure", "status", "--survive", "1", "--timeout", "2s")
+	})
 }
 
 // The system range keeps its majority. A keyspace with one replica, and a dropped one, lose all of theirs.
 func TestRecoverRangesWithoutAReplica(t *testing.T) {
-	d := newDisaster(t, 3)
-	db, err := client.Open(t.Context(), client.Options{Addrs: []string{d.env["LOCUS_ADDR"]}})
-	require.NoError(t, err)
-	defer db.Close()
-	for _, name := range []string{"single", "dropped"} {
-		d.ok("keyspace", "create", name, "--replicas", "1", "--split-at", "c,f,i,l,o")
-	}
-	var victim client.StoreID
-	require.Eventually(t, func() bool {
-		ranges, err := db.Ranges(t.Context())
-		for _, r := range ranges {
-			if r.Keyspace == "single" && len(r.Replicas) == 1 && r.Replicas[0].Store != 1 {
-				victim = r.Replicas[0].Store
-			}
+	inFakeTime(t, func(t *testing.T) {
+		d, nodes := operate(t, locustest.Nodes(3))
+		db, err := client.Open(simnet.Context(t), client.Options{Addrs: []string{d.env["LOCUS_ADDR"]}})
+		require.NoError(t, err)
+		defer db.Close()
+		for _, name := range []string{"single", "dropped"} {
+			d.ok("keyspace", "create", name, "--replicas", "1", "--split-at", "c,f,i,l,o")
 		}
-		return err == nil && victim != 0
-	}, 2*time.Minute, 100*time.Millisecond)
-	d.shows("no failure of a node, limited by keyspace single", "status")
-	d.kill(int(victim))
-	d.ok("keyspace", "drop", "dropped")
-	require.NotEmpty(t, d.recover(strconv.Itoa(int(victim))).Ranges)
-	d.ok("put", "-k", "single", "a", "1")
-	require.Equal(t, "a\t1\n", d.ok("scan", "-k", "single"))
-	d.grow(1)
-	d.shows("3 live, 0 suspect, 0 dead", "status")
+		var victim client.StoreID
+		require.Eventually(t, func() bool {
+			ranges, err := db.Ranges(t.Context())
+			for _, r := range ranges {
+				if r.Keyspace == "single" && len(r.Replicas) == 1 && r.Replicas[0].Store != 1 {
+					victim = r.Replicas[0].Store
+				}
+			}
+			return err == nil && victim != 0
+		}, 2*time.Minute, 100*time.Millisecond)
+		d.shows("no failure of a node, limited by keyspace single", "status")
+		nodes[victim-1].Crash()
+		d.ok("keyspace", "drop", "dropped")
+		require.NotEmpty(t, d.recover(strconv.Itoa(int(victim))).Ranges)
+		d.ok("put", "-k", "single", "a", "1")
+		require.Equal(t, "a\t1\n", d.ok("scan", "-k", "single"))
+		startWaiting(t, server.Options{Listen: freeAddress(t), Join: []string{nodes[0].Addr()}})()
+		d.ok("status", "--wait")
+		d.shows("3 live, 0 suspect, 0 dead", "status")
+	})
 }

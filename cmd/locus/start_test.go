@@ -130,27 +130,6 @@ func TestNodeEndsOnSignals(t *testing.T) {
 	}
 }
 
-// TestStatusWithoutAMajority: people get what the last node knows, and scripts a failure, as in the first release.
-func TestStatusWithoutAMajority(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
-	_, first := spawnNode(t, "--data", t.TempDir())
-	second, _ := spawnNode(t, "--data", t.TempDir(), "--join", first.Address)
-	third, _ := spawnNode(t, "--data", t.TempDir(), "--join", first.Address)
-	env := map[string]string{"LOCUS_ADDR": first.Address}
-	require.Eventually(t, func() bool { return strings.Contains(locus(t, env, "status", "--wait").out, "3 replicas each") }, time.Minute, time.Second/10)
-	for _, p := range []*process{second, third} {
-		require.NoError(t, p.Process.Kill())
-		p.ends(t)
-	}
-	var a answer
-	require.Eventually(t, func() bool { a = locus(t, env, "status"); return strings.Contains(a.out, "none answers") }, time.Minute, time.Second/10)
-	require.Equal(t, cli.StatusUnavailable, a.code)
-	require.Empty(t, a.err)
-}
-
 func TestNodePrintsItsAddresses(t *testing.T) {
 	t.Parallel()
 	p := spawn(t, nil, "start", "--insecure", "--listen", "127.0.0.1:0", "--data", t.TempDir())

@@ -154,27 +154,30 @@ func TestWrongUse(t *testing.T) {
 }
 
 func TestNoNode(t *testing.T) {
-	t.Parallel()
-	for _, line := range []string{"get a", "put a b", "scan", "status", "status --wait", "node list", "fn call square 5"} {
-		failsEventually(t, "127.0.0.1:1", append(strings.Fields(line), "--addr", "127.0.0.1:1")...)
-	}
+	inFakeTime(t, func(t *testing.T) {
+		for _, line := range []string{"get a", "put a b", "scan", "status", "status --wait", "node list", "fn call square 5"} {
+			locus(t, nil, append(strings.Fields(line), "--addr", "127.0.0.1:1", "--timeout", "200ms")...).fails(t, "127.0.0.1:1")
+		}
+	})
 }
 
 // TestNoNodeFailsSoon: a command fails within seconds, not after --timeout, if no node runs.
 func TestNoNodeFailsSoon(t *testing.T) {
-	t.Parallel()
-	begun := time.Now()
-	locus(t, nil, "get", "a", "--addr", "127.0.0.1:1,127.0.0.1:2").fails(t, "no node runs at 127.0.0.1:1, 127.0.0.1:2: connection refused")
-	require.Less(t, time.Since(begun), cli.DefaultTimeout/2)
+	inFakeTime(t, func(t *testing.T) {
+		begun := time.Now()
+		locus(t, nil, "get", "a", "--addr", "127.0.0.1:1,127.0.0.1:2").fails(t, "no node runs at 127.0.0.1:1, 127.0.0.1:2: connection refused")
+		require.Less(t, time.Since(begun), cli.DefaultTimeout/2)
+	})
 }
 
 func TestFlagsGoBeforeTheEnvironment(t *testing.T) {
-	t.Parallel()
-	env := map[string]string{"LOCUS_ADDR": "127.0.0.1:2", "LOCUS_TLS_CA": "/nonexistent.pem"}
-	locus(t, env, "get", "a").fails(t, "--tls-ca: open /nonexistent.pem")
-	env["LOCUS_TLS_CA"] = ""
-	locus(t, env, "get", "a").fails(t, "127.0.0.1:2")
-	locus(t, env, "get", "a", "--addr", "127.0.0.1:1").fails(t, "127.0.0.1:1")
+	inFakeTime(t, func(t *testing.T) {
+		env := map[string]string{"LOCUS_ADDR": "127.0.0.1:2", "LOCUS_TLS_CA": "/nonexistent.pem"}
+		locus(t, env, "get", "a").fails(t, "--tls-ca: open /nonexistent.pem")
+		env["LOCUS_TLS_CA"] = ""
+		locus(t, env, "get", "a").fails(t, "127.0.0.1:2")
+		locus(t, env, "get", "a", "--addr", "127.0.0.1:1").fails(t, "127.0.0.1:1")
+	})
 }
 
 func TestVersion(t *testing.T) {

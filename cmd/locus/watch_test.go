@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/follower"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/simnet"
 )
 
 func TestWrongUseOfFeeds(t *testing.T) {
@@ -46,14 +48,52 @@ func TestWrongUseOfFeeds(t *testing.T) {
 	}
 }
 
-// running is locus as a process whose output is read line by line while it runs.
-type running struct {
-	*exec.Cmd
-	stdout    io.Closer
+// following is a command whose output is read line by line while it runs.
+type following struct {
 	out, errs *bufio.Reader
+	wait      func() (status int)
 }
 
-// StartCommand starts a command, and returns when its error stream has had a line with the text.
+// background starts a command in this process, and returns when its error stream has had a line with the text.
+func background(t *testing.T, env map[string]string, await string, args ...string) *following {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(simnet.Context(t), time.Minute)
+	out, stdout := bufferedPipe(t)
+	errs, stderr := bufferedPipe(t)
+	status := make(chan int, 1)
+	go func() {
+		defer stdout.Close()
+		defer stderr.Close()
+		status <- run(ctx, args, cli.Streams{Out: stdout, Err: stderr, Getenv: func(name string) string { return env[name] }})
+	}()
+	p := &following{out: out, errs: errs, wait: sync.OnceValue(func() int { return <-status })}
+	t.Cleanup(func() {
+		cancel()
+		p.wait()
+	})
+	p.says(t, await)
+	return p
+}
+
+// bufferedPipe returns a pipe that, unlike io.Pipe, takes output that nobody reads, and unlike os.Pipe works in fake time.
+func bufferedPipe(t *testing.T) (*bufio.Reader, io.WriteCloser) {
+	l := simnet.Listen(t)
+	w, err := simnet.Dial(t)(t.Context(), l.Addr().String())
+	require.NoError(t, err)
+	r, err := l.Accept()
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = r.Close() })
+	return bufio.NewReader(r), w
+}
+
+// running is a command that is followed as a process, so that it can get signals.
+type running struct {
+	*exec.Cmd
+	following
+	stdout io.Closer
+}
+
+// startCommand starts a process, and returns when its error stream has had a line with the text.
 func startCommand(t *testing.T, env map[string]string, await string, args ...string) *running {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -67,6 +107,10 @@ func startCommand(t *testing.T, env map[string]string, await string, args ...str
 	errs, err := p.StderrPipe()
 	require.NoError(t, err)
 	p.stdout, p.out, p.errs = out, bufio.NewReader(out), bufio.NewReader(errs)
+	p.wait = func() int {
+		_ = p.Wait()
+		return shellStatus(p.ProcessState)
+	}
 	require.NoError(t, p.Start())
 	t.Cleanup(func() {
 		cancel()
@@ -77,7 +121,7 @@ func startCommand(t *testing.T, env map[string]string, await string, args ...str
 }
 
 // says reads the error stream up to a line with the text, and returns what it has read.
-func (p *running) says(t *testing.T, text string) (all string) {
+func (p *following) says(t *testing.T, text string) (all string) {
 	t.Helper()
 	for !strings.Contains(all, text) {
 		line, err := p.errs.ReadString('\n')
@@ -87,7 +131,7 @@ func (p *running) says(t *testing.T, text string) (all string) {
 	return all
 }
 
-func (p *running) line(t *testing.T) string {
+func (p *following) line(t *testing.T) string {
 	t.Helper()
 	line, err := p.out.ReadString('\n')
 	require.NoError(t, err)
@@ -95,154 +139,159 @@ func (p *running) line(t *testing.T) string {
 }
 
 // ends returns the exit status and the rest of the error stream.
-func (p *running) ends() (status int, errs string) {
+func (p *following) ends() (status int, errs string) {
 	rest, _ := io.ReadAll(p.errs)
-	_ = p.Wait()
-	return shellStatus(p.ProcessState), string(rest)
+	return p.wait(), string(rest)
 }
 
 var timestampField = regexp.MustCompile(`,"timestamp":"\d{13}\.\d{5}"`)
 
 func withoutTimestamps(lines string) string { return timestampField.ReplaceAllString(lines, "") }
 
+// watch runs a watch that ends by itself, and returns its lines without their timestamps.
+func watch(t *testing.T, env map[string]string, args ...string) string {
+	t.Helper()
+	a := locus(t, env, append([]string{"watch"}, args...)...)
+	require.Zero(t, a.code, a.err)
+	return withoutTimestamps(a.out)
+}
+
 func TestWatch(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		put := func(t *testing.T, args ...string) { locus(t, env, append([]string{"put"}, args...)...).is(t, "") }
+
+		simnet.Step(t, "an expired record is a delete with its expiry time", func(t *testing.T) {
+			p := background(t, env, "watching keyspace default", "watch", "brief", "--expiries", "--previous")
+			put(t, "brief", "v", "--ttl", "100ms")
+			require.Contains(t, p.line(t), `"kind":"put"`)
+			require.Regexp(t, `^{"kind":"delete","key":"brief","previous":"v","expires":"20.*Z"}`, withoutTimestamps(p.line(t)))
+		})
+
+		simnet.Step(t, "lines come at once, and outlast --timeout", func(t *testing.T) {
+			p := background(t, env, "watching keyspace default", "watch", "--prefix", "a/", "--previous", "--resolved", "100ms", "--timeout", "10")
+			next := func() (line string) {
+				for line = p.line(t); strings.Contains(line, `"resolved"`); {
+					line = p.line(t)
+				}
+				return withoutTimestamps(line)
+			}
+			for began := time.Now(); time.Since(began) < 10200*time.Millisecond; {
+				require.Equal(t, `{"kind":"resolved"}`+"\n", withoutTimestamps(p.line(t)))
+			}
+			put(t, "a/1", "")
+			require.Equal(t, `{"kind":"put","key":"a/1","value":""}`+"\n", next())
+			put(t, "b", "outside")
+			put(t, "a/1", "\xff", "--ttl", "1h")
+			require.Regexp(t, `^{"kind":"put","key":"a/1","value_base64":"/w==","previous":"","expires":"20.*Z"}`, next())
+			locus(t, env, "delete", "a/1").is(t, "")
+			require.Equal(t, `{"kind":"delete","key":"a/1","previous_base64":"/w=="}`+"\n", next())
+		})
+
+		simnet.Step(t, "records are written as by scan", func(t *testing.T) {
+			put(t, "--hex", "652fff09", `{"é":"a"}`, "--ttl", "1h")
+			scanned := locus(t, env, "scan", "-o", "json", "--prefix", "e/").out
+			a := locus(t, env, "watch", "--prefix", "e/", "--existing", "--limit", "1")
+			require.JSONEq(t, `{"kind":"put",`+scanned[1:], a.out)
+			require.Contains(t, watch(t, env, "--hex", "652fff09", "--existing", "--limit", "1"), `"key":"652fff09","key_base64":"ZS//CQ=="`)
+		})
+
+		simnet.Step(t, "one key, from the past", func(t *testing.T) {
+			require.Zero(t, locus(t, env, "keyspace", "create", "hashed", "--partition", "hash").code)
+			for _, ks := range []string{"default", "hashed"} {
+				var first struct{ Timestamp string }
+				require.NoError(t, json.Unmarshal([]byte(locus(t, env, "put", "-k", ks, "k", "1", "-o", "json").out), &first))
+				put(t, "-k", ks, "k2", "longer")
+				put(t, "-k", ks, "k", "2")
+				require.Equal(t, `{"kind":"put","key":"k","value":"2"}`+"\n", watch(t, env, "-k", ks, "k", "--from", first.Timestamp, "--limit", "1"))
+				ts, _ := hlc.Parse(first.Timestamp)
+				at := ts.Time().Format(time.RFC3339Nano)
+				require.Equal(t, `{"kind":"put","key":"k","value":"1"}`+"\n", watch(t, env, "-k", ks, "k", "--from", at, "--limit", "1"))
+			}
+		})
+
+		simnet.Step(t, "a position stays young without lines", func(t *testing.T) {
+			db, err := client.Open(simnet.Context(t), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
+			require.NoError(t, err)
+			defer db.Close()
+			name := filepath.Join(t.TempDir(), "position")
+			file, err := follower.Open(name)
+			require.NoError(t, err)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			ks, done, young := db.Keyspace("default"), make(chan error), time.Now().Add(300*time.Millisecond)
+			go func() {
+				done <- follower.Run(ctx, ks, ks.All(), closedPipe{}, follower.Options{File: file, Refresh: 100 * time.Millisecond, Begun: func() {}})
+			}()
+			require.Eventually(t, func() bool {
+				position, _ := os.ReadFile(name)
+				return client.Position(position).Timestamp().Time().After(young)
+			}, 20*time.Second, 100*time.Millisecond)
+			cancel()
+			require.NoError(t, <-done)
+		})
+	})
+}
+
+// TestWatchPosition: a watch goes on behind the last line that it has written, however its process has ended.
+func TestWatchPosition(t *testing.T) {
 	t.Parallel()
 	env := node(t)
-	watch := func(t *testing.T, args ...string) string {
-		t.Helper()
-		a := locus(t, env, append([]string{"watch"}, args...)...)
-		require.Zero(t, a.code, a.err)
-		return withoutTimestamps(a.out)
+	file := filepath.Join(t.TempDir(), "position")
+	args := []string{"--prefix", "p/", "--where", "n > 0", "--position", file}
+	line := func(i int) string { return fmt.Sprintf(`{"kind":"put","key":"p/%d","value":"{\"n\":%d}"}`+"\n", i, i) }
+	write := func(i int) { locus(t, env, "put", fmt.Sprint("p/", i), fmt.Sprintf(`{"n":%d}`, i)).is(t, "") }
+	p := startCommand(t, env, "watching", append([]string{"watch"}, args...)...)
+	require.NoError(t, p.Process.Kill())
+	p.ends()
+	for i := range 4 {
+		write(i)
 	}
-	put := func(t *testing.T, args ...string) { locus(t, env, append([]string{"put"}, args...)...).is(t, "") }
+	require.Equal(t, line(1), watch(t, env, append(args, "--limit", "1")...), "the beginning was saved before it was announced")
+	p = startCommand(t, env, "from the position in "+file, append([]string{"watch"}, args...)...)
+	require.Equal(t, line(2)+line(3), withoutTimestamps(p.line(t)+p.line(t)))
+	require.NoError(t, p.Process.Signal(syscall.SIGINT))
+	status, errs := p.ends()
+	require.Zero(t, status, errs)
 
-	t.Run("an expired record is a delete with its expiry time", func(t *testing.T) {
-		p := startCommand(t, env, "watching keyspace default", "watch", "brief", "--expiries", "--previous")
-		put(t, "brief", "v", "--ttl", "100ms")
-		require.Contains(t, p.line(t), `"kind":"put"`)
-		require.Regexp(t, `^{"kind":"delete","key":"brief","previous":"v","expires":"20.*Z"}`, withoutTimestamps(p.line(t)))
-	})
+	p = startCommand(t, env, "watching", append([]string{"watch"}, args...)...)
+	require.NoError(t, p.stdout.Close())
+	write(4)
+	status, errs = p.ends()
+	require.Equal(t, 128+int(syscall.SIGPIPE), status)
+	require.Empty(t, errs)
+	var closed strings.Builder // as at the prompt, where a closed pipe is an error and no signal
+	require.NotZero(t, run(simnet.Context(t), append([]string{"watch"}, args...), cli.Streams{
+		Out: closedPipe{}, Err: &closed, Getenv: func(name string) string { return env[name] },
+	}))
+	write(5)
+	require.Equal(t, line(4), watch(t, env, append(args, "--limit", "1")...), "a line that was not written comes again")
 
-	t.Run("lines come at once, and outlast --timeout", func(t *testing.T) {
-		p := startCommand(t, env, "watching keyspace default", "watch", "--prefix", "a/", "--previous", "--resolved", "100ms", "--timeout", "10")
-		next := func() (line string) {
-			for line = p.line(t); strings.Contains(line, `"resolved"`); {
-				line = p.line(t)
-			}
-			return withoutTimestamps(line)
-		}
-		for began := time.Now(); time.Since(began) < 10200*time.Millisecond; {
-			require.Equal(t, `{"kind":"resolved"}`+"\n", withoutTimestamps(p.line(t)))
-		}
-		put(t, "a/1", "")
-		require.Equal(t, `{"kind":"put","key":"a/1","value":""}`+"\n", next())
-		put(t, "b", "outside")
-		put(t, "a/1", "\xff", "--ttl", "1h")
-		require.Regexp(t, `^{"kind":"put","key":"a/1","value_base64":"/w==","previous":"","expires":"20.*Z"}`, next())
-		locus(t, env, "delete", "a/1").is(t, "")
-		require.Equal(t, `{"kind":"delete","key":"a/1","previous_base64":"/w=="}`+"\n", next())
-	})
-
-	t.Run("records are written as by scan", func(t *testing.T) {
-		put(t, "--hex", "652fff09", `{"é":"a"}`, "--ttl", "1h")
-		scanned := locus(t, env, "scan", "-o", "json", "--prefix", "e/").out
-		a := locus(t, env, "watch", "--prefix", "e/", "--existing", "--limit", "1")
-		require.JSONEq(t, `{"kind":"put",`+scanned[1:], a.out)
-		require.Contains(t, watch(t, "--hex", "652fff09", "--existing", "--limit", "1"), `"key":"652fff09","key_base64":"ZS//CQ=="`)
-	})
-
-	t.Run("one key, from the past", func(t *testing.T) {
-		require.Zero(t, locus(t, env, "keyspace", "create", "hashed", "--partition", "hash").code)
-		for _, ks := range []string{"default", "hashed"} {
-			var first struct{ Timestamp string }
-			require.NoError(t, json.Unmarshal([]byte(locus(t, env, "put", "-k", ks, "k", "1", "-o", "json").out), &first))
-			put(t, "-k", ks, "k2", "longer")
-			put(t, "-k", ks, "k", "2")
-			require.Equal(t, `{"kind":"put","key":"k","value":"2"}`+"\n", watch(t, "-k", ks, "k", "--from", first.Timestamp, "--limit", "1"))
-			ts, _ := hlc.Parse(first.Timestamp)
-			at := ts.Time().Format(time.RFC3339Nano)
-			require.Equal(t, `{"kind":"put","key":"k","value":"1"}`+"\n", watch(t, "-k", ks, "k", "--from", at, "--limit", "1"))
-		}
-	})
-
-	t.Run("a position goes on behind the last line", func(t *testing.T) {
-		file := filepath.Join(t.TempDir(), "position")
-		args := []string{"--prefix", "p/", "--where", "n > 0", "--position", file}
-		line := func(i int) string { return fmt.Sprintf(`{"kind":"put","key":"p/%d","value":"{\"n\":%d}"}`+"\n", i, i) }
-		write := func(i int) { put(t, fmt.Sprint("p/", i), fmt.Sprintf(`{"n":%d}`, i)) }
-		p := startCommand(t, env, "watching", append([]string{"watch"}, args...)...)
-		require.NoError(t, p.Process.Kill())
-		p.ends()
-		for i := range 4 {
-			write(i)
-		}
-		require.Equal(t, line(1), watch(t, append(args, "--limit", "1")...), "the beginning was saved before it was announced")
-		p = startCommand(t, env, "from the position in "+file, append([]string{"watch"}, args...)...)
-		require.Equal(t, line(2)+line(3), withoutTimestamps(p.line(t)+p.line(t)))
-		require.NoError(t, p.Process.Signal(syscall.SIGINT))
-		status, errs := p.ends()
-		require.Zero(t, status, errs)
-
-		p = startCommand(t, env, "watching", append([]string{"watch"}, args...)...)
-		require.NoError(t, p.stdout.Close())
-		write(4)
-		status, errs = p.ends()
-		require.Equal(t, 128+int(syscall.SIGPIPE), status)
-		require.Empty(t, errs)
-		var closed strings.Builder // as at the prompt, where a closed pipe is an error and no signal
-		require.NotZero(t, run(t.Context(), append([]string{"watch"}, args...), cli.Streams{
-			Out: closedPipe{}, Err: &closed, Getenv: func(name string) string { return env[name] },
-		}))
-		write(5)
-		require.Equal(t, line(4), watch(t, append(args, "--limit", "1")...), "a line that was not written comes again")
-
-		locus(t, env, "watch", "--position", file).fails(t, "the position belongs to a watch on different keys; specify this watch's position file, or remove")
-		a := locus(t, env, "watch", "--prefix", "p/", "--position", file, "--where", "n >")
-		a.fails(t, "where")
-		require.NotContains(t, a.err, "remove")
-		for content, want := range map[string]string{"": "the file is empty", "some notes": "damaged"} {
-			require.NoError(t, os.WriteFile(file, []byte(content), 0o600))
-			a := locus(t, env, "watch", "--position", file)
-			a.fails(t, want)
-			require.Contains(t, a.err, "remove the file to start over")
-			kept, err := os.ReadFile(file)
-			require.NoError(t, err)
-			require.Equal(t, content, string(kept))
-		}
-	})
-
-	t.Run("a position stays young without lines", func(t *testing.T) {
-		db, err := client.Open(t.Context(), client.Options{Addrs: []string{env["LOCUS_ADDR"]}})
+	locus(t, env, "watch", "--position", file).fails(t, "the position belongs to a watch on different keys; specify this watch's position file, or remove")
+	a := locus(t, env, "watch", "--prefix", "p/", "--position", file, "--where", "n >")
+	a.fails(t, "where")
+	require.NotContains(t, a.err, "remove")
+	for content, want := range map[string]string{"": "the file is empty", "some notes": "damaged"} {
+		require.NoError(t, os.WriteFile(file, []byte(content), 0o600))
+		a := locus(t, env, "watch", "--position", file)
+		a.fails(t, want)
+		require.Contains(t, a.err, "remove the file to start over")
+		kept, err := os.ReadFile(file)
 		require.NoError(t, err)
-		defer db.Close()
-		name := filepath.Join(t.TempDir(), "position")
-		file, err := follower.Open(name)
-		require.NoError(t, err)
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		ks, done, young := db.Keyspace("default"), make(chan error), time.Now().Add(300*time.Millisecond)
-		go func() {
-			done <- follower.Run(ctx, ks, ks.All(), closedPipe{}, follower.Options{File: file, Refresh: 100 * time.Millisecond, Begun: func() {}})
-		}()
-		require.Eventually(t, func() bool {
-			position, _ := os.ReadFile(name)
-			return client.Position(position).Timestamp().Time().After(young)
-		}, 20*time.Second, 20*time.Millisecond)
-		cancel()
-		require.NoError(t, <-done)
-	})
+		require.Equal(t, content, string(kept))
+	}
 }
 
 // The test follows the advice of each message.
 func TestFeedsOfAReplacedKeyspace(t *testing.T) {
 	t.Parallel()
-	d := &disaster{t: t, env: node(t)}
+	d := operator{t, node(t)}
 	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer receiver.Close()
 	d.ok("keyspace", "create", "big")
 	d.ok("keyspace", "create", "restored-big")
 	sink := []string{"sink", "webhook", "crm", "-k", "big", "--url", receiver.URL, "--takeover", "2s"}
-	feeds := []*running{startCommand(t, d.env, "is sending", sink...), startCommand(t, d.env, "watching", "watch", "-k", "big")}
+	feeds := []*following{background(t, d.env, "is sending", sink...), background(t, d.env, "watching", "watch", "-k", "big")}
 	d.ok("keyspace", "rename", "restored-big", "big", "--replace")
 	for _, p := range feeds {
 		status, errs := p.ends()
@@ -252,7 +301,7 @@ func TestFeedsOfAReplacedKeyspace(t *testing.T) {
 	d.shows("keyspace was replaced: crm", "status")
 	locus(t, d.env, "job", "resume", "crm", "--existing").fails(t, "restart the sink's process")
 
-	p := startCommand(t, d.env, `is paused until "locus job resume crm --existing" (all records but no deletes`, sink...)
+	p := background(t, d.env, `is paused until "locus job resume crm --existing" (all records but no deletes`, sink...)
 	locus(t, d.env, "job", "resume", "crm").fails(t, "resume it with --existing")
 	d.ok("job", "resume", "crm", "--existing")
 	p.says(t, "is sending")

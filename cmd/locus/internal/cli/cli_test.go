@@ -136,7 +136,7 @@ func TestReach(t *testing.T) {
 			defer cancel()
 			late := timedOut{ctx}
 			tries := 0
-			err := reach(late, []string{"a", "b"}, func(ctx context.Context, _, address string) (net.Conn, error) {
+			err := reach(late, []string{"a", "b"}, func(ctx context.Context, address string) (net.Conn, error) {
 				if tries++; tries > c.tries || address == c.slow {
 					if tries > c.tries+c.early {
 						cancel()

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 )
 
 // defaultAddress is the address that a node listens on by default. It repeats server.DefaultListen, so that the
@@ -164,15 +165,15 @@ func (env *Env) Reach(ctx context.Context) error {
 	if env.WaitForNode {
 		return nil
 	}
-	return reach(ctx, env.Addrs, (&net.Dialer{}).DialContext)
+	return reach(ctx, env.Addrs, machine.Dialer(machine.From(ctx), nil))
 }
 
-func reach(ctx context.Context, addrs []string, dial func(ctx context.Context, network, address string) (net.Conn, error)) error {
+func reach(ctx context.Context, addrs []string, dial func(ctx context.Context, address string) (net.Conn, error)) error {
 	limited, cancel := context.WithTimeout(ctx, reachTime)
 	defer cancel()
 	for round := 0; ; round++ {
 		for _, address := range addrs {
-			conn, err := dial(limited, "tcp", address)
+			conn, err := dial(limited, address)
 			if err == nil {
 				return conn.Close()
 			}
