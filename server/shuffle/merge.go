@@ -181,8 +181,11 @@ func (m *Merger) From(ctx context.Context, key []byte) *Reader {
 	return newReader(ctx, lanes, span, m.memory)
 }
 
-// Close deletes the merger's runs.
-func (m *Merger) Close() { deleteAll(m.runs) }
+// Close deletes the merger's runs. Further calls do nothing.
+func (m *Merger) Close() {
+	deleteAll(m.runs)
+	m.runs = nil
+}
 
 // Reader merges outputs. It fetches only when its caller needs rows, so a slow caller stops the work behind it. It is not safe
 // for concurrent use.

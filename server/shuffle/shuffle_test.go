@@ -167,6 +167,25 @@ func TestH4DiskIsBounded(t *testing.T) {
 	require.ErrorAs(t, err, new(*api.LimitError))
 }
 
+func TestH4AMergerGivesItsSpaceBackOnce(t *testing.T) {
+	s := openStore(t)
+	in := Inputs{"run", nil, func(_ context.Context, _ ids.StoreID, req *locuspb.ReadOutputRequest) (*locuspb.ReadOutputResponse, error) {
+		return s.Read(req), nil
+	}}
+	for range 3 {
+		o, err := s.sorted(t.Context(), evenRows(10), 0)
+		require.NoError(t, err)
+		in.Outputs = append(in.Outputs, o)
+	}
+	before := s.Stats().Memory
+	m, err := s.NewMerger(t.Context(), in, keys.Span{}, blockBytes)
+	require.NoError(t, err)
+	require.Greater(t, s.Stats().Memory, before, "the merger has written no run")
+	m.Close()
+	m.Close()
+	require.Equal(t, before, s.Stats().Memory)
+}
+
 func TestH4APartWaitsForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openStore(t)
