@@ -335,9 +335,15 @@ func (a *applier) raiseFormat(to version.Number) error {
 //
 // Tests: the simulation (versions.go: add).
 func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState, o *outcome) ([]engine.Op, error) {
-	invariant.Check(be.TS > st.TS && be.TS > st.Closed, "range %s: entry timestamp %s after %s, closed %s (I4, I5)", r.id, be.TS, st.TS, st.Closed)
-	invariant.Check(be.Closed >= st.Closed && be.Closed <= be.TS, "range %s: entry closes %s after %s", r.id, be.Closed, st.Closed)
-	invariant.Check(!st.Merge.Frozen() || be.Kind == entry.KindMerge, "range %s: entry of kind %d while frozen (M4)", r.id, be.Kind)
+	if be.TS <= st.TS || be.TS <= st.Closed {
+		invariant.Fail("range %s: entry timestamp %s after %s, closed %s (I4, I5)", r.id, be.TS, st.TS, st.Closed)
+	}
+	if be.Closed < st.Closed || be.Closed > be.TS {
+		invariant.Fail("range %s: entry closes %s after %s", r.id, be.Closed, st.Closed)
+	}
+	if st.Merge.Frozen() && be.Kind != entry.KindMerge {
+		invariant.Fail("range %s: entry of kind %d while frozen (M4)", r.id, be.Kind)
+	}
 	if (be.Kind == entry.KindReplicas) != (o.conf != nil) {
 		invariant.Fail("range %s: Raft and an entry of kind %d disagree on a change of replicas (I2)", r.id, be.Kind)
 	}
