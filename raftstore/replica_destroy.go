@@ -126,7 +126,7 @@ func tombstoneRecord(id ids.RangeID, next ids.ReplicaID, span keys.Span, wiping 
 //
 // Also enforced in raft_inbound.go (receiver).
 //
-// Tests: TestE7ASpanBeingWipedIsOccupied.
+// Tests: TestE7ASpanBeingWipedIsOccupied, TestE7AParentWaitsForTheWipeOfItsChild.
 func (s *Store) wipe(id ids.RangeID, next ids.ReplicaID, span keys.Span, initialized bool) {
 	spans := []keys.Span{storefmt.LocalSpan(id)}
 	if initialized {

@@ -46,7 +46,8 @@ type childRange struct {
 //
 // Also enforced in store.go (reserveSpan, overlapLocked).
 //
-// Tests: the simulation (observe.go: stepped, after each step); TestE7ASpanBeingWipedIsOccupied.
+// Tests: the simulation (observe.go: stepped, after each step); TestE7ASpanBeingWipedIsOccupied,
+// TestI3ALaterSnapshotDoesNotFreeAReservedSpan.
 func splitDescriptors(key []byte, child ids.RangeID, pin bool) func(*topology.Descriptor) (left, right *topology.Descriptor, err error) {
 	return func(d *topology.Descriptor) (*topology.Descriptor, *topology.Descriptor, error) {
 		switch {

@@ -242,6 +242,8 @@ func (s *Store) replaying(parent ids.RangeID) ids.Index {
 
 // reserveSpan reserves a span for a replica that is about to receive a snapshot. It refuses if the span overlaps
 // another range on this store, or if the replica is being removed or already ingests a snapshot.
+//
+// A reservation never shrinks, because Raft may just be accepting a snapshot from before a split (rule I3).
 func (s *Store) reserveSpan(r *Replica, span keys.Span) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -253,7 +255,7 @@ func (s *Store) reserveSpan(r *Replica, span keys.Span) error {
 	}
 	busy := false
 	r.update(func(st *replicaState) {
-		if busy = st.ingesting || st.gone; !busy && st.desc == nil {
+		if busy = st.ingesting || st.gone; !busy && st.desc == nil && !st.reserved.ContainsSpan(span) {
 			st.reserved = span
 		}
 	})

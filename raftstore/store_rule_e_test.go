@@ -2,6 +2,8 @@ package raftstore
 
 import (
 	"fmt"
+	"io"
+	"slices"
 	"testing"
 	"time"
 
@@ -535,6 +537,176 @@ func TestE7ASpanBeingWipedIsOccupied(t *testing.T) {
 	c.equal(testRange)
 	c.healthy()
 }
+
+// Rule E7: a store never runs two wipes for one range, which would share an entry of Store.mu.wiping and a tombstone.
+// The second would be that of a split whose child was removed here. But the parent cannot arrive from before the split
+// until the first wipe has ended, because the child occupies its span until then.
+func TestE7AParentWaitsForTheWipeOfItsChild(t *testing.T) {
+	const child ids.RangeID = 9
+	for _, tc := range []struct {
+		name                 string
+		initialized, restart bool
+	}{{name: "uninitialized"}, {name: "initialized", initialized: true}, {name: "resumed", initialized: true, restart: true}} {
+		t.Run(tc.name, func(t *testing.T) {
+			c := newTestCluster(t, 3)
+			n := c.node(3)
+			late := addAgainWithoutSnapshot(c, n)
+			n.crash(true) // ends the parent's reservation of the span
+			n.start()
+
+			// Only the child of a split reaches the store, and is removed from it.
+			c.lose = func(l testMessage) bool {
+				if l.snap != nil {
+					return !tc.initialized || l.snap.header.Envelope.RangeId != uint64(child)
+				}
+				return l.to == 3 && l.env.RangeId == uint64(testRange)
+			}
+			c.split(testRange, "m", child)
+			c.tick(10)
+			r := n.replica(child)
+			if r == nil || (r.snapshot().desc != nil) != tc.initialized {
+				t.Fatal("the child's replica is not in the intended state")
+			}
+			c.cut(3)
+			lead, op := c.operator(child)
+			op.Repair = true // the replica need not have reported its history (rule C9)
+			op.Step = &locuspb.Operator_Remove{Remove: &locuspb.RemoveReplica{ReplicaId: uint64(r.self)}}
+			c.must(c.operate(lead, op))
+			n.RemoveReplica(child, r.self+1)
+
+			// The parent's snapshot is offered after every step until it is accepted.
+			for restart := tc.restart; ; {
+				_, wiping := n.mu.wiping[child]
+				busy := wiping || n.replica(child) != nil
+				err := streamSnapshot(n.Store, late.header, &delayedSnapshot{chunks: late.chunks})
+				if !busy {
+					c.must(err)
+					break
+				}
+				want[*api.RetryError](t, "the parent's snapshot during the wipe of its child", err)
+				if !slices.ContainsFunc(n.exec.queues, (*stepQueue).step) {
+					t.Fatal("the wipe does not end")
+				}
+				if _, logged := n.wal.Group(child); restart && !logged {
+					c.must(n.wal.Sync())
+					n.crash(true)
+					n.start()
+					if restart = false; len(n.mu.wiping) == 0 {
+						t.Fatal("the wipe was not resumed")
+					}
+				}
+			}
+
+			// The parent applies the split, and wipes the child's half of the snapshot.
+			c.heal()
+			c.lose = nil
+			c.tick(20)
+			left, _, err := keysIn(n.eng, storefmt.DataSpan(c.info(child, 1).Descriptor.Span), n.eng.MaxSeq(), 1)
+			c.must(err)
+			if splits := n.metrics.splits.Load(); splits != 1 || len(left) > 0 || len(n.mu.wiping) > 0 {
+				t.Fatalf("after %d splits the store has the keys %q of the child, and wipes %v", splits, left, n.mu.wiping)
+			}
+			c.healthy()
+		})
+	}
+}
+
+// Rule I3: a replica keeps the span of a snapshot that Raft has accepted, even if a snapshot from after a split begins
+// to arrive before the ingest does. Otherwise the store would have the child and the undivided parent at the same time.
+func TestI3ALaterSnapshotDoesNotFreeAReservedSpan(t *testing.T) {
+	const child ids.RangeID = 9
+	c := newTestCluster(t, 3)
+	n := c.node(3)
+	undivided := addAgainWithoutSnapshot(c, n)
+	c.split(testRange, "m", child)
+	var divided *locuspb.SnapshotHeader
+	c.lose = func(l testMessage) bool {
+		if l.snap != nil {
+			divided = l.snap.header
+		}
+		return l.snap != nil
+	}
+	if c.tick(5); divided == nil {
+		t.Fatal("the leader has sent no snapshot after the split")
+	}
+
+	// The replica reads the clock after Raft has accepted the snapshot, and before the ingest starts.
+	c.must(streamSnapshot(n.Store, undivided.header, undivided))
+	began := false
+	n.opts.Monotonic = func() time.Duration {
+		if !began {
+			began = true
+			sink, err := n.BeginSnapshot(divided)
+			c.must(err)
+			sink.Abort()
+		}
+		return n.mono
+	}
+	n.exec.hold(true, QueueApply)
+	if n.exec.run(); !began || !n.replica(testRange).snapshot().ingesting {
+		t.Fatal("the snapshots did not meet")
+	}
+	if c.tick(5); n.replica(child) != nil {
+		t.Fatal("the child was created over the span that its parent is ingesting")
+	}
+	c.lose = nil
+	n.exec.hold(false, QueueApply)
+	c.tick(20)
+	c.equal(testRange)
+	c.equal(child)
+	c.healthy()
+}
+
+// addAgainWithoutSnapshot removes a store's replica of testRange and adds a learner there. It returns the first
+// snapshot for the learner. All snapshots are lost from then on.
+func addAgainWithoutSnapshot(c *testCluster, n *testNode) (first *delayedSnapshot) {
+	c.t.Helper()
+	c.ok(testRange, put("x", "1"))
+	c.removeOn(testRange, n.id)
+	for i := 0; n.replica(testRange) != nil; i++ {
+		if c.tick(1); i == 100 {
+			c.t.Fatalf("store %s keeps its replica", n.id)
+		}
+	}
+	c.lose = func(l testMessage) bool {
+		if l.snap != nil && first == nil {
+			first = delaySnapshot(c, l)
+		}
+		return l.snap != nil
+	}
+	lead, op := c.operator(testRange)
+	op.Step = &locuspb.Operator_AddLearner{AddLearner: &locuspb.AddLearner{StoreId: uint64(n.id)}}
+	c.must(c.operate(lead, op))
+	if c.tick(5); first == nil {
+		c.t.Fatal("the leader has sent no snapshot")
+	}
+	return first
+}
+
+// delayedSnapshot is a snapshot that has been read from its sender, so that it can be delivered at any time.
+type delayedSnapshot struct {
+	header *locuspb.SnapshotHeader
+	chunks [][]byte
+}
+
+func delaySnapshot(c *testCluster, l testMessage) *delayedSnapshot {
+	d := &delayedSnapshot{header: l.snap.header}
+	for chunk, err := l.snap.r.Next(); err != io.EOF; chunk, err = l.snap.r.Next() {
+		c.must(err)
+		d.chunks = append(d.chunks, chunk)
+	}
+	return d
+}
+
+func (d *delayedSnapshot) Next() (chunk []byte, err error) {
+	if len(d.chunks) == 0 {
+		return nil, io.EOF
+	}
+	chunk, d.chunks = d.chunks[0], d.chunks[1:]
+	return chunk, nil
+}
+
+func (d *delayedSnapshot) Close() error { return nil }
 
 func snapMessage(from, to uint64, id []byte, conf *raftpb.ConfState) []byte {
 	return storefmt.MustMarshal(&raftpb.Message{
