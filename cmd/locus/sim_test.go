@@ -10,8 +10,10 @@ import (
 )
 
 // TestSim: the same seeds give the same summary, which is the last line, except for the time that it took.
+//
+// The test is not parallel, because the command limits the memory of the whole process. The nodes of other tests would
+// count against that limit.
 func TestSim(t *testing.T) {
-	t.Parallel()
 	line := strings.Fields("sim --seeds 2 --first-seed 4 --steps 60")
 	a := locus(t, nil, line...)
 	require.Zero(t, a.code, a.err)
