@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"os"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -130,7 +131,7 @@ func (h *Host) connect(from netip.Addr, to netip.AddrPort) (_ *conn, roundTrip t
 		return nil, 0, nil, syscall.ENETDOWN
 	}
 	if l == nil || !l.at.Addr().IsUnspecified() && l.at.Addr() != to.Addr() {
-		return nil, 0, nil, syscall.ECONNREFUSED
+		return nil, 0, nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}
 	out, back := n.link(h, l.host), n.link(l.host, h)
 	if out.isCut() || back.isCut() {
