@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -13,17 +12,18 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
 )
 
-const patience = 30 * time.Second
+const patience = 2 * time.Minute
 
 // story is a keyspace of two ranges, a receiver, and a sink of the keyspace's name.
 type story struct {
@@ -84,15 +84,16 @@ func (s *story) answers(f func(w http.ResponseWriter, r *http.Request, lines int
 
 // start runs a process of the sink. stop ends it if it runs, and wait returns its error.
 func (s *story) start(o Options) (stop func(), wait func() error) {
+	// With this timeout, all failures of receiverFails fall within troubleEvery.
 	to, err := NewWebhook(WebhookOptions{URL: s.http.URL + "/hook?secret", Timeout: time.Second})
 	require.NoError(s, err)
-	o.Name, o.Takeover = s.name, max(o.Takeover, time.Second)
+	o.Name = s.name
 	o.Note = func(text string) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.notes = append(s.notes, text)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(simnet.Context(s.T), 5*patience)
 	done := make(chan error, 1)
 	go func() { done <- Run(ctx, s.ks, s.ks.All(), to, o) }()
 	wait = sync.OnceValue(func() error { defer to.Close(); return <-done })
@@ -151,7 +152,6 @@ func (s *story) put(key, value string) {
 }
 
 func TestSinks(t *testing.T) {
-	db := locustest.New(t).DB
 	for name, f := range map[string]func(*story){
 		"failures": receiverFails, "retry-after": receiverAsksForTime, "too-large": receiverTakesLittle, "hand-over": processesHandOver,
 		"pause": jobIsPaused, "drop": keyspaceIsDropped, "fence": replacedProcessSavesNothing,
@@ -159,18 +159,21 @@ func TestSinks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			require.NoError(t, db.CreateKeyspace(t.Context(), name, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}}))
-			s := &story{T: t, db: db, ks: db.Keyspace(name), name: name, last: map[string]string{}, applied: map[string][]string{}}
-			s.listen(testport.Reserve(t))
-			t.Cleanup(func() { s.http.Close() })
-			f(s)
+			synctest.Test(t, func(t *testing.T) {
+				db := locustest.New(t).DB
+				require.NoError(t, db.CreateKeyspace(t.Context(), name, client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}}))
+				s := &story{T: t, db: db, ks: db.Keyspace(name), name: name, last: map[string]string{}, applied: map[string][]string{}}
+				s.listen("127.0.0.1:0")
+				t.Cleanup(func() { s.http.Close() })
+				f(s)
+			})
 		})
 	}
 }
 
 // listen starts the receiver.
 func (s *story) listen(address string) {
-	listener, err := net.Listen("tcp", address)
+	listener, err := simnet.Machine(s.T).Listen(address)
 	require.NoError(s, err)
 	s.http = &httptest.Server{Listener: listener, Config: &http.Server{Handler: s}}
 	s.http.Start()

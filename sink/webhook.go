@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 )
 
 // DefaultRequestTimeout is the default of WebhookOptions.Timeout.
@@ -70,6 +72,9 @@ func NewWebhook(o WebhookOptions) (*Webhook, error) {
 	o.Header = header
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: o.RootCAs}, IdleConnTimeout: time.Minute,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return machine.From(ctx).Dial(ctx, nil, address)
+		},
 	}
 	return &Webhook{o: o, target: u.Scheme + "://" + u.Host, client: &http.Client{Transport: transport, CheckRedirect: noRedirect}}, nil
 }
