@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -78,83 +79,89 @@ func TestGroupWrites(t *testing.T) {
 // Rule B7: each record is written once, and reports what it replaced, although answers are lost, ranges split before the
 // retries, and some attempts reach nodes that ignore extra mutations.
 func TestBulkCommandsTakeEffectOnce(t *testing.T) {
-	const n = 4000
-	f := newFake(t, 3)
-	ks := f.open().Keyspace("default")
-	name := func(i int) []byte { return fmt.Appendf(nil, "k%04d", i) }
-	rng, want, splits := rand.New(rand.NewPCG(1, 2)), map[string]Timestamp{}, 0
-	f.mu.Lock()
-	for i := 0; i < n; i += 3 {
-		f.put(keys.Layout{ID: 1}.Encode(name(i)), fakeVersion{ts: f.now()})
-		want[string(name(i))] = Timestamp(f.ts)
-	}
-	clear(f.applied)
-	f.intercept = func(store ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
-		extra := r.GetWrite().GetExtra()
-		f.noExtra = splits > 8 && rng.IntN(8) == 0
-		if len(extra) == 0 || r.Session.Retry || splits == 40 {
-			return nil, true
+	synctest.Test(t, func(t *testing.T) {
+		const n = 4000
+		f := newFake(t, 3)
+		ks := f.open().Keyspace("default")
+		name := func(i int) []byte { return fmt.Appendf(nil, "k%04d", i) }
+		rng, want, splits := rand.New(rand.NewPCG(1, 2)), map[string]Timestamp{}, 0
+		f.mu.Lock()
+		for i := 0; i < n; i += 3 {
+			f.put(keys.Layout{ID: 1}.Encode(name(i)), fakeVersion{ts: f.now()})
+			want[string(name(i))] = Timestamp(f.ts)
 		}
-		if splits%2 == 0 { // otherwise the request itself is lost
-			f.execute(store, r)
+		clear(f.applied)
+		f.intercept = func(store ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
+			extra := r.GetWrite().GetExtra()
+			f.noExtra = splits > 8 && rng.IntN(8) == 0
+			if len(extra) == 0 || r.Session.Retry || splits == 40 {
+				return nil, true
+			}
+			if splits%2 == 0 { // otherwise the request itself is lost
+				f.execute(store, r)
+			}
+			f.splitLocked(extra[len(extra)/2].Key)
+			splits++
+			return refuse(&api.RetryError{Reason: "the outcome is unknown"}), true
 		}
-		f.splitLocked(extra[len(extra)/2].Key)
-		splits++
-		return refuse(&api.RetryError{Reason: "the outcome is unknown"}), true
-	}
-	f.mu.Unlock()
+		f.mu.Unlock()
 
-	got := map[string]Timestamp{}
-	w := ks.BulkWriter(ctx, BulkOptions{Events: &BulkEvents{Replaced: func(r BulkReplaced) { got[string(r.Key)] = r.Timestamp }}})
-	for _, i := range rand.New(rand.NewPCG(3, 4)).Perm(n) {
-		require.NoError(t, w.Put(name(i), nil))
-	}
-	require.NoError(t, w.Close())
-	require.EqualValues(t, n, w.Written())
-	require.Zero(t, w.Untold())
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	require.Greater(t, splits, 1)
-	require.Equal(t, n, len(f.applied))
-	for key, times := range f.applied {
-		require.Equal(t, 1, times, "%q", key)
-	}
-	require.Equal(t, want, got)
+		got := map[string]Timestamp{}
+		w := ks.BulkWriter(ctx, BulkOptions{Events: &BulkEvents{Replaced: func(r BulkReplaced) { got[string(r.Key)] = r.Timestamp }}})
+		for _, i := range rand.New(rand.NewPCG(3, 4)).Perm(n) {
+			require.NoError(t, w.Put(name(i), nil))
+		}
+		require.NoError(t, w.Close())
+		require.EqualValues(t, n, w.Written())
+		require.Zero(t, w.Untold())
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		require.Greater(t, splits, 1)
+		require.Equal(t, n, len(f.applied))
+		for key, times := range f.applied {
+			require.Equal(t, 1, times, "%q", key)
+		}
+		require.Equal(t, want, got)
+	})
 }
 
 // Nodes of earlier releases ignore extra mutations. The writer must not keep sending every record twice.
 func TestBulkWriterStopsGroupingForOldNodes(t *testing.T) {
-	const n = 5000
-	f := newFake(t, 1)
-	ignored := 0
-	f.noExtra, f.intercept = true, func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
-		ignored += len(r.GetWrite().GetExtra())
-		return nil, true
-	}
-	w := f.open().Keyspace("default").BulkWriter(ctx, BulkOptions{MaxInFlight: 64})
-	for i := range n {
-		require.NoError(t, w.Put(fmt.Append(nil, i), nil))
-	}
-	require.NoError(t, w.Close())
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	require.Equal(t, n, len(f.applied))
-	require.Less(t, ignored, n/10)
-	require.Greater(t, f.requests, 3*f.frames, "requests do not share frames")
+	synctest.Test(t, func(t *testing.T) {
+		const n = 5000
+		f := newFake(t, 1)
+		ignored := 0
+		f.noExtra, f.intercept = true, func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
+			ignored += len(r.GetWrite().GetExtra())
+			return nil, true
+		}
+		w := f.open().Keyspace("default").BulkWriter(ctx, BulkOptions{MaxInFlight: 64})
+		for i := range n {
+			require.NoError(t, w.Put(fmt.Append(nil, i), nil))
+		}
+		require.NoError(t, w.Close())
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		require.Equal(t, n, len(f.applied))
+		require.Less(t, ignored, n/10)
+		require.Greater(t, f.requests, 3*f.frames, "requests do not share frames")
+	})
 }
 
 // The records of a slow stream are written without a Flush, even while an earlier write gets no answer.
 func TestBulkWriterDoesNotHoldWritesBack(t *testing.T) {
-	f := newFake(t, 1)
-	f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
-		return nil, !strings.HasSuffix(string(message.RoutingKey(r)), "unanswered")
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	w := f.open().Keyspace("default").BulkWriter(ctx, BulkOptions{})
-	require.NoError(t, w.Put([]byte("unanswered"), nil))
-	for i := range uint64(2) {
-		require.NoError(t, w.Put(fmt.Append(nil, i), nil))
-		require.Eventually(t, func() bool { return w.Written() == i+1 }, 20*time.Second, time.Millisecond)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
+			return nil, !strings.HasSuffix(string(message.RoutingKey(r)), "unanswered")
+		}
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		w := f.open().Keyspace("default").BulkWriter(ctx, BulkOptions{})
+		require.NoError(t, w.Put([]byte("unanswered"), nil))
+		for i := range uint64(2) {
+			require.NoError(t, w.Put(fmt.Append(nil, i), nil))
+			require.Eventually(t, func() bool { return w.Written() == i+1 }, 20*time.Second, time.Millisecond)
+		}
+	})
 }

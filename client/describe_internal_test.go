@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -52,11 +53,13 @@ func TestDelimiterOf(t *testing.T) {
 
 // TestDescribeByOldNodes: if nodes of an earlier version lack the function, the error says so.
 func TestDescribeByOldNodes(t *testing.T) {
-	_, ks, _ := withKeys(t)
-	_, err := ks.Describe(ctx)
-	var unknown *FunctionNotFoundError
-	require.ErrorAs(t, err, &unknown)
-	require.ErrorContains(t, err, "a node runs an earlier version, which can't describe keyspaces")
+	synctest.Test(t, func(t *testing.T) {
+		_, ks, _ := withKeys(t)
+		_, err := ks.Describe(ctx)
+		var unknown *FunctionNotFoundError
+		require.ErrorAs(t, err, &unknown)
+		require.ErrorContains(t, err, "a node runs an earlier version, which can't describe keyspaces")
+	})
 }
 
 // TestFailsWithNotes: a query is repeated without notes only after an error that a node of an earlier version may

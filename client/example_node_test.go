@@ -28,7 +28,7 @@ var node struct {
 	*locustest.Cluster
 }
 
-// frequentHeartbeats shortens the many operations that wait for the placement driver.
+// frequentHeartbeats shortens the many operations that wait for the placement driver. Examples run in real time.
 var frequentHeartbeats = locustest.Configure(func(_ int, o *server.Options) { o.HeartbeatInterval = 20 * time.Millisecond })
 
 // startNode returns the address of the node, and a client that is connected to it.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"sort"
 	"strconv"
@@ -29,7 +28,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -117,7 +116,7 @@ func newFake(t *testing.T, nodes int) *fake {
 	for i := range nodes {
 		n := &fakeNode{f: f, store: ids.StoreID(i + 1)}
 		f.nodes = append(f.nodes, n)
-		n.addr = n.start(testport.Reserve(t))
+		n.addr = n.start("127.0.0.1:0")
 	}
 	t.Cleanup(func() {
 		for _, n := range f.nodes {
@@ -131,7 +130,7 @@ func newFake(t *testing.T, nodes int) *fake {
 
 // start serves on an address and returns it. If the port is 0, the result has the chosen one.
 func (n *fakeNode) start(addr string) string {
-	lis, err := net.Listen("tcp", addr)
+	lis, err := simnet.Of(n.f.t).Host(fmt.Sprint("store", n.store)).Listen(addr)
 	require.NoError(n.f.t, err)
 	srv := grpc.NewServer(grpc.MaxRecvMsgSize(32<<20), grpc.MaxSendMsgSize(32<<20))
 	locuspb.RegisterLocusServer(srv, n)
@@ -153,7 +152,7 @@ func (f *fake) open(change ...func(*Options)) *DB {
 	for _, c := range change {
 		c(&o)
 	}
-	db, err := Open(context.Background(), o)
+	db, err := Open(simnet.Context(f.t), o)
 	require.NoError(f.t, err)
 	f.t.Cleanup(func() { require.NoError(f.t, db.Close()) })
 	return db

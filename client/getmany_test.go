@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,99 +28,103 @@ func values(items []Item) (out []string) {
 }
 
 func TestGetMany(t *testing.T) {
-	f := newFake(t, 3)
-	db := f.open()
-	ks := db.Keyspace("default")
-	var asked [][]byte
-	var want []string
-	for i := range 600 {
-		key := fmt.Appendf(nil, "k%03d", i)
-		if i%100 == 0 {
-			f.split(ks.mustLayout(t).Encode(key))
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 3)
+		db := f.open()
+		ks := db.Keyspace("default")
+		var asked [][]byte
+		var want []string
+		for i := range 600 {
+			key := fmt.Appendf(nil, "k%03d", i)
+			if i%100 == 0 {
+				f.split(ks.mustLayout(t).Encode(key))
+			}
+			if i%7 != 0 {
+				_, err := ks.Put(ctx, key, key)
+				require.NoError(t, err)
+				want = append(want, string(key))
+			} else {
+				want = append(want, "-")
+			}
+			asked = append(asked, key)
 		}
-		if i%7 != 0 {
-			_, err := ks.Put(ctx, key, key)
-			require.NoError(t, err)
-			want = append(want, string(key))
-		} else {
-			want = append(want, "-")
+		empty := []byte("empty")
+		_, err := ks.Put(ctx, empty, nil)
+		require.NoError(t, err)
+		asked, want = append(asked, empty, asked[1]), append(want, "", "k001")
+
+		f.mu.Lock()
+		frames, requests := f.frames, f.requests
+		f.mu.Unlock()
+		items, err := ks.GetMany(ctx, asked)
+		require.NoError(t, err)
+		require.Equal(t, want, values(items))
+		for i, item := range items {
+			require.Equal(t, asked[i], item.Key)
+			require.Equal(t, item.Value != nil, item.Timestamp != 0)
 		}
-		asked = append(asked, key)
-	}
-	empty := []byte("empty")
-	_, err := ks.Put(ctx, empty, nil)
-	require.NoError(t, err)
-	asked, want = append(asked, empty, asked[1]), append(want, "", "k001")
+		f.mu.Lock()
+		frames, requests = f.frames-frames, f.requests-requests
+		f.mu.Unlock()
+		require.LessOrEqual(t, requests, len(asked)+7, "each key once, and each range for its clock")
+		require.LessOrEqual(t, frames, 2*3*transport.PointStreams, "two rounds to three nodes, each of them one frame a stream")
 
-	f.mu.Lock()
-	frames, requests := f.frames, f.requests
-	f.mu.Unlock()
-	items, err := ks.GetMany(ctx, asked)
-	require.NoError(t, err)
-	require.Equal(t, want, values(items))
-	for i, item := range items {
-		require.Equal(t, asked[i], item.Key)
-		require.Equal(t, item.Value != nil, item.Timestamp != 0)
-	}
-	f.mu.Lock()
-	frames, requests = f.frames-frames, f.requests-requests
-	f.mu.Unlock()
-	require.LessOrEqual(t, requests, len(asked)+7, "each key once, and each range for its clock")
-	require.LessOrEqual(t, frames, 2*3*transport.PointStreams, "two rounds to three nodes, each of them one frame a stream")
+		f.mu.Lock()
+		requests = f.requests
+		f.mu.Unlock()
+		items, err = ks.GetMany(ctx, asked[1:2])
+		require.NoError(t, err)
+		require.Equal(t, want[1:2], values(items))
+		f.mu.Lock()
+		require.Equal(t, requests+1, f.requests, "one key is of one timestamp by itself")
+		f.mu.Unlock()
 
-	f.mu.Lock()
-	requests = f.requests
-	f.mu.Unlock()
-	items, err = ks.GetMany(ctx, asked[1:2])
-	require.NoError(t, err)
-	require.Equal(t, want[1:2], values(items))
-	f.mu.Lock()
-	require.Equal(t, requests+1, f.requests, "one key is of one timestamp by itself")
-	f.mu.Unlock()
-
-	items, err = ks.GetMany(ctx, nil)
-	require.NoError(t, err)
-	require.Empty(t, items)
-	_, err = ks.GetMany(ctx, [][]byte{[]byte("a"), nil})
-	require.ErrorContains(t, err, "the key is empty")
-	_, err = db.Keyspace("nothere").GetMany(ctx, asked)
-	require.ErrorAs(t, err, new(*KeyspaceNotFoundError))
+		items, err = ks.GetMany(ctx, nil)
+		require.NoError(t, err)
+		require.Empty(t, items)
+		_, err = ks.GetMany(ctx, [][]byte{[]byte("a"), nil})
+		require.ErrorContains(t, err, "the key is empty")
+		_, err = db.Keyspace("nothere").GetMany(ctx, asked)
+		require.ErrorAs(t, err, new(*KeyspaceNotFoundError))
+	})
 }
 
 // TestGetManyIsOfOneTimestamp: a transfer between two ranges, made while the keys are read, is visible on both or on
 // neither.
 func TestGetManyIsOfOneTimestamp(t *testing.T) {
-	f := newFake(t, 2)
-	db := f.open()
-	ks := db.Keyspace("default")
-	a, b := []byte("a"), []byte("b")
-	f.split(ks.mustLayout(t).Encode(b))
-	write := func(value string) {
-		for _, key := range [][]byte{a, b} {
-			_, err := ks.Put(ctx, key, []byte(value))
-			require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 2)
+		db := f.open()
+		ks := db.Keyspace("default")
+		a, b := []byte("a"), []byte("b")
+		f.split(ks.mustLayout(t).Encode(b))
+		write := func(value string) {
+			for _, key := range [][]byte{a, b} {
+				_, err := ks.Put(ctx, key, []byte(value))
+				require.NoError(t, err)
+			}
 		}
-	}
-	write("old")
-	other := f.open().Keyspace("default")
-	global := ks.mustLayout(t).Encode(b)
-	written := false
-	f.mu.Lock()
-	f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
-		if g := r.GetGet(); g != nil && !written && string(g.Key) == string(global) {
-			written = true
-			f.put(global, fakeVersion{ts: f.now(), value: []byte("new")})
+		write("old")
+		other := f.open().Keyspace("default")
+		global := ks.mustLayout(t).Encode(b)
+		written := false
+		f.mu.Lock()
+		f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
+			if g := r.GetGet(); g != nil && !written && string(g.Key) == string(global) {
+				written = true
+				f.put(global, fakeVersion{ts: f.now(), value: []byte("new")})
+			}
+			return nil, true
 		}
-		return nil, true
-	}
-	f.mu.Unlock()
-	items, err := ks.GetMany(ctx, [][]byte{b, a})
-	require.NoError(t, err)
-	require.True(t, written)
-	require.Equal(t, []string{"old", "old"}, values(items))
-	item, err := other.Get(ctx, b)
-	require.NoError(t, err)
-	require.Equal(t, "new", string(item.Value))
+		f.mu.Unlock()
+		items, err := ks.GetMany(ctx, [][]byte{b, a})
+		require.NoError(t, err)
+		require.True(t, written)
+		require.Equal(t, []string{"old", "old"}, values(items))
+		item, err := other.Get(ctx, b)
+		require.NoError(t, err)
+		require.Equal(t, "new", string(item.Value))
+	})
 }
 
 func TestSpansAfterAndBefore(t *testing.T) {
@@ -167,32 +172,34 @@ func TestSpansAfterAndBefore(t *testing.T) {
 func TestPages(t *testing.T) {
 	for name, partition := range map[string]keys.Partition{"range": keys.PartitionRange, "hash": keys.PartitionHash} {
 		t.Run(name, func(t *testing.T) {
-			f := newFake(t, 1)
-			f.createKeyspace(&locuspb.Keyspace{Name: "pages", Partition: uint32(partition), Group: &locuspb.GroupRule{}})
-			ks := f.open().Keyspace("pages")
-			for i := range 25 {
-				_, err := ks.Put(ctx, fmt.Appendf(nil, "k%02d", i), nil)
-				require.NoError(t, err)
-			}
-			all := collectKeys(t, ks, ks.All())
-			require.Len(t, all, 25)
-			var paged []string
-			for last := []byte(nil); ; last = []byte(paged[len(paged)-1]) {
-				page := collectKeys(t, ks, ks.All().After(last), Limit(10))
-				if paged = append(paged, page...); len(page) < 10 {
-					break
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake(t, 1)
+				f.createKeyspace(&locuspb.Keyspace{Name: "pages", Partition: uint32(partition), Group: &locuspb.GroupRule{}})
+				ks := f.open().Keyspace("pages")
+				for i := range 25 {
+					_, err := ks.Put(ctx, fmt.Appendf(nil, "k%02d", i), nil)
+					require.NoError(t, err)
 				}
-			}
-			require.Equal(t, all, paged)
-			var back []string
-			for last := []byte(nil); ; last = []byte(back[len(back)-1]) {
-				page := collectKeys(t, ks, ks.All().Before(last), Limit(10), Reverse())
-				if back = append(back, page...); len(page) < 10 {
-					break
+				all := collectKeys(t, ks, ks.All())
+				require.Len(t, all, 25)
+				var paged []string
+				for last := []byte(nil); ; last = []byte(paged[len(paged)-1]) {
+					page := collectKeys(t, ks, ks.All().After(last), Limit(10))
+					if paged = append(paged, page...); len(page) < 10 {
+						break
+					}
 				}
-			}
-			require.Len(t, back, 25)
-			require.Equal(t, all[0], back[24])
+				require.Equal(t, all, paged)
+				var back []string
+				for last := []byte(nil); ; last = []byte(back[len(back)-1]) {
+					page := collectKeys(t, ks, ks.All().Before(last), Limit(10), Reverse())
+					if back = append(back, page...); len(page) < 10 {
+						break
+					}
+				}
+				require.Len(t, back, 25)
+				require.Equal(t, all[0], back[24])
+			})
 		})
 	}
 }
@@ -214,45 +221,49 @@ func (k *Keyspace) mustLayout(t *testing.T) *keys.Layout {
 // TestASlowScanHoldsItsTimestamp: a slow loop gets all records, because the scan holds its timestamp, renews the
 // hold, and releases it at the end. A short scan makes no hold.
 func TestASlowScanHoldsItsTimestamp(t *testing.T) {
-	f, ks, want := withKeys(t)
-	n := 0
-	for _, err := range ks.Scan(ctx, ks.All(), PageBytes(1)) {
-		require.NoError(t, err)
-		n++
-	}
-	require.Equal(t, len(want), n)
-	made, _ := f.held()
-	require.Zero(t, made, "it did not take long")
-
-	ks.db.scanHoldAfter = time.Millisecond
-	n = 0
-	for _, err := range ks.Scan(ctx, ks.All(), PageBytes(1)) {
-		require.NoError(t, err)
-		if n++; n == 1 {
-			require.Eventually(t, func() bool { made, _ := f.held(); return made >= 3 }, time.Minute, time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, want := withKeys(t)
+		n := 0
+		for _, err := range ks.Scan(ctx, ks.All(), PageBytes(1)) {
+			require.NoError(t, err)
+			n++
 		}
-	}
-	require.Equal(t, len(want), n)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, h := range f.holds {
-		require.Equal(t, f.holds[0].Id, h.Id, "renewed, not made again")
-		require.Equal(t, f.holds[0].Timestamp, h.Timestamp)
-	}
-	require.Equal(t, []string{string(f.holds[0].Id)}, f.released)
+		require.Equal(t, len(want), n)
+		made, _ := f.held()
+		require.Zero(t, made, "it did not take long")
+
+		ks.db.scanHoldAfter = time.Millisecond
+		n = 0
+		for _, err := range ks.Scan(ctx, ks.All(), PageBytes(1)) {
+			require.NoError(t, err)
+			if n++; n == 1 {
+				require.Eventually(t, func() bool { made, _ := f.held(); return made >= 3 }, time.Minute, time.Millisecond)
+			}
+		}
+		require.Equal(t, len(want), n)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for _, h := range f.holds {
+			require.Equal(t, f.holds[0].Id, h.Id, "renewed, not made again")
+			require.Equal(t, f.holds[0].Timestamp, h.Timestamp)
+		}
+		require.Equal(t, []string{string(f.holds[0].Id)}, f.released)
+	})
 }
 
 func TestAbandonedScanEndsItsHoldWithTheTransaction(t *testing.T) {
-	f, ks, _ := withKeys(t)
-	ks.db.scanHoldAfter = time.Millisecond
-	var stop func()
-	_, _ = ks.db.Transact(ctx, func(tx *Tx) error {
-		var next func() (Item, error, bool)
-		next, stop = iter.Pull2(tx.Scan(ks.All(), PageBytes(1)))
-		_, err, _ := next()
-		require.Eventually(t, func() bool { made, _ := f.held(); return made > 0 }, time.Minute, time.Millisecond)
-		return err
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, _ := withKeys(t)
+		ks.db.scanHoldAfter = time.Millisecond
+		var stop func()
+		_, _ = ks.db.Transact(ctx, func(tx *Tx) error {
+			var next func() (Item, error, bool)
+			next, stop = iter.Pull2(tx.Scan(ks.All(), PageBytes(1)))
+			_, err, _ := next()
+			require.Eventually(t, func() bool { made, _ := f.held(); return made > 0 }, time.Minute, time.Millisecond)
+			return err
+		})
+		defer stop()
+		require.Eventually(t, func() bool { made, left := f.held(); return left < made }, 20*time.Second, time.Millisecond)
 	})
-	defer stop()
-	require.Eventually(t, func() bool { made, left := f.held(); return left < made }, 20*time.Second, time.Millisecond)
 }

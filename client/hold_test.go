@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -25,187 +26,201 @@ func (f *fake) held() (made, left int) {
 // TestRunsHold: a run with Hold holds its timestamp before it begins, and releases it however it ends. A run without
 // Hold makes none.
 func TestRunsHold(t *testing.T) {
-	f, ks, want := withKeys(t)
-	count := NewRangeFunc[struct{}, int]("count")
-	is := func(wantMade int) {
-		t.Helper()
-		made, left := f.held()
-		require.Equal(t, wantMade, made)
-		require.Zero(t, left)
-	}
-	_, err := count.Run(ctx, ks.All(), struct{}{})
-	require.NoError(t, err)
-	is(0)
-	r, err := count.Do(ctx, ks.All(), struct{}{}, Hold(30*time.Minute))
-	require.NoError(t, err)
-	require.Equal(t, len(want), r.Value)
-	is(1)
-	h := f.holds[0]
-	require.EqualValues(t, r.Timestamp, h.Timestamp)
-	require.Equal(t, 30*time.Minute.Milliseconds(), h.DurationMs)
-	require.Equal(t, "function count", h.Owner)
-	require.Equal(t, string(h.Id), f.released[0])
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, want := withKeys(t)
+		count := NewRangeFunc[struct{}, int]("count")
+		is := func(wantMade int) {
+			t.Helper()
+			made, left := f.held()
+			require.Equal(t, wantMade, made)
+			require.Zero(t, left)
+		}
+		_, err := count.Run(ctx, ks.All(), struct{}{})
+		require.NoError(t, err)
+		is(0)
+		r, err := count.Do(ctx, ks.All(), struct{}{}, Hold(30*time.Minute))
+		require.NoError(t, err)
+		require.Equal(t, len(want), r.Value)
+		is(1)
+		h := f.holds[0]
+		require.EqualValues(t, r.Timestamp, h.Timestamp)
+		require.Equal(t, 30*time.Minute.Milliseconds(), h.DurationMs)
+		require.Equal(t, "function count", h.Owner)
+		require.Equal(t, string(h.Id), f.released[0])
 
-	at := Timestamp(ks.db.Token())
-	require.Len(t, collect(t, ks, AtTimestamp(at), Hold(time.Minute)), len(want))
-	is(2)
-	require.EqualValues(t, at, f.holds[1].Timestamp)
-	require.NotEqual(t, h.Id, f.holds[1].Id)
-	for range streamKeys.Stream(ctx, ks.All(), struct{}{}, Hold(time.Minute)) {
-		break
-	}
-	is(3)
-	cut, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for range streamKeys.Stream(cut, ks.All(), struct{}{}, Hold(time.Minute)) {
-		cancel()
-		break
-	}
-	is(4)
-	_, err = NewRangeFunc[struct{}, int]("unknown").Run(ctx, ks.All(), struct{}{}, Hold(time.Minute))
-	require.Error(t, err)
-	is(5)
+		at := Timestamp(ks.db.Token())
+		require.Len(t, collect(t, ks, AtTimestamp(at), Hold(time.Minute)), len(want))
+		is(2)
+		require.EqualValues(t, at, f.holds[1].Timestamp)
+		require.NotEqual(t, h.Id, f.holds[1].Id)
+		for range streamKeys.Stream(ctx, ks.All(), struct{}{}, Hold(time.Minute)) {
+			break
+		}
+		is(3)
+		cut, cancel := context.WithCancel(ctx)
+		defer cancel()
+		for range streamKeys.Stream(cut, ks.All(), struct{}{}, Hold(time.Minute)) {
+			cancel()
+			break
+		}
+		is(4)
+		_, err = NewRangeFunc[struct{}, int]("unknown").Run(ctx, ks.All(), struct{}{}, Hold(time.Minute))
+		require.Error(t, err)
+		is(5)
+	})
 }
 
 // TestARunWithoutItsHold: a run does not begin if its timestamp can't be held.
 func TestARunWithoutItsHold(t *testing.T) {
-	f, ks, _ := withKeys(t)
-	f.noHolds = &api.TimestampUnavailableError{Timestamp: 5, Oldest: 7, Reason: "gone"}
-	progress := 0
-	_, err := NewRangeFunc[struct{}, int]("count").Run(ctx, ks.All(), struct{}{}, AtTimestamp(5), Hold(time.Minute), OnProgress(func(Progress) { progress++ }))
-	var gone *TimestampUnavailableError
-	require.True(t, errors.As(err, &gone) && gone.Oldest == 7, "%v", err)
-	require.Zero(t, progress)
-	_, err = ks.db.Snapshot(ctx, AtTimestamp(5), Hold(time.Minute))
-	require.True(t, errors.As(err, &gone) && gone.Oldest == 7, "%v", err)
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, _ := withKeys(t)
+		f.noHolds = &api.TimestampUnavailableError{Timestamp: 5, Oldest: 7, Reason: "gone"}
+		progress := 0
+		_, err := NewRangeFunc[struct{}, int]("count").Run(ctx, ks.All(), struct{}{}, AtTimestamp(5), Hold(time.Minute), OnProgress(func(Progress) { progress++ }))
+		var gone *TimestampUnavailableError
+		require.True(t, errors.As(err, &gone) && gone.Oldest == 7, "%v", err)
+		require.Zero(t, progress)
+		_, err = ks.db.Snapshot(ctx, AtTimestamp(5), Hold(time.Minute))
+		require.True(t, errors.As(err, &gone) && gone.Oldest == 7, "%v", err)
+	})
 }
 
 // TestCloseWaitsForReleases: a hold whose making has failed may exist all the same, so Close returns when it is released.
 func TestCloseWaitsForReleases(t *testing.T) {
-	f, ks, _ := withKeys(t)
-	f.noHolds = &api.TimestampUnavailableError{Timestamp: 5, Oldest: 7, Reason: "gone"}
-	answer := make(chan struct{})
-	f.onRelease = func() { <-answer }
-	_, err := ks.db.Snapshot(ctx, AtTimestamp(5), Hold(time.Minute))
-	require.Error(t, err)
-	closed := make(chan struct{})
-	go func() {
-		defer close(closed)
-		_ = ks.db.Close()
-	}()
-	select {
-	case <-closed:
-		t.Error("Close did not wait")
-	case <-time.After(500 * time.Millisecond): // Close waits for other answers up to 100 ms
-	}
-	close(answer)
-	<-closed
-	_, left := f.held()
-	require.Equal(t, -1, left) // released, and never made
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, _ := withKeys(t)
+		f.noHolds = &api.TimestampUnavailableError{Timestamp: 5, Oldest: 7, Reason: "gone"}
+		answer := make(chan struct{})
+		f.onRelease = func() { <-answer }
+		_, err := ks.db.Snapshot(ctx, AtTimestamp(5), Hold(time.Minute))
+		require.Error(t, err)
+		closed := make(chan struct{})
+		go func() {
+			defer close(closed)
+			_ = ks.db.Close()
+		}()
+		select {
+		case <-closed:
+			t.Error("Close did not wait")
+		case <-time.After(500 * time.Millisecond): // Close waits for other answers up to 100 ms
+		}
+		close(answer)
+		<-closed
+		_, left := f.held()
+		require.Equal(t, -1, left) // released, and never made
+	})
 }
 
 func TestSnapshotsHold(t *testing.T) {
-	f, ks, _ := withKeys(t)
-	free, err := ks.db.Snapshot(ctx)
-	require.NoError(t, err)
-	require.NoError(t, free.Close())
-	made, _ := f.held()
-	require.Zero(t, made)
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, _ := withKeys(t)
+		free, err := ks.db.Snapshot(ctx)
+		require.NoError(t, err)
+		require.NoError(t, free.Close())
+		made, _ := f.held()
+		require.Zero(t, made)
 
-	s, err := ks.db.Snapshot(ctx, Hold(time.Minute))
-	require.NoError(t, err)
-	made, left := f.held()
-	require.Equal(t, 1, made)
-	require.Equal(t, 1, left)
-	require.EqualValues(t, s.Timestamp(), f.holds[0].Timestamp)
-	require.NoError(t, s.Close())
-	_, left = f.held()
-	require.Zero(t, left)
+		s, err := ks.db.Snapshot(ctx, Hold(time.Minute))
+		require.NoError(t, err)
+		made, left := f.held()
+		require.Equal(t, 1, made)
+		require.Equal(t, 1, left)
+		require.EqualValues(t, s.Timestamp(), f.holds[0].Timestamp)
+		require.NoError(t, s.Close())
+		_, left = f.held()
+		require.Zero(t, left)
+	})
 }
 
 // TestRenew: a renewal names the hold and the timestamp of the snapshot. There is none without a hold, nor after Close.
 func TestRenew(t *testing.T) {
-	f, ks, _ := withKeys(t)
-	var invalid *InvalidArgumentError
-	free, err := ks.db.Snapshot(ctx)
-	require.NoError(t, err)
-	require.ErrorAs(t, free.Renew(ctx, time.Minute), &invalid)
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, _ := withKeys(t)
+		var invalid *InvalidArgumentError
+		free, err := ks.db.Snapshot(ctx)
+		require.NoError(t, err)
+		require.ErrorAs(t, free.Renew(ctx, time.Minute), &invalid)
 
-	s, err := ks.db.Snapshot(ctx, Hold(time.Minute))
-	require.NoError(t, err)
-	require.NoError(t, s.Renew(ctx, time.Hour))
-	require.Equal(t, f.holds[0].Id, f.holds[1].Id)
-	require.Equal(t, f.holds[0].Timestamp, f.holds[1].Timestamp)
-	require.Equal(t, time.Hour.Milliseconds(), f.holds[1].DurationMs)
+		s, err := ks.db.Snapshot(ctx, Hold(time.Minute))
+		require.NoError(t, err)
+		require.NoError(t, s.Renew(ctx, time.Hour))
+		require.Equal(t, f.holds[0].Id, f.holds[1].Id)
+		require.Equal(t, f.holds[0].Timestamp, f.holds[1].Timestamp)
+		require.Equal(t, time.Hour.Milliseconds(), f.holds[1].DurationMs)
 
-	// Otherwise the release could overtake a renewal, and the hold would stay for an hour.
-	waits := false
-	f.onHold = func() {
-		if waits = !s.mu.TryLock(); !waits {
-			s.mu.Unlock()
+		// Otherwise the release could overtake a renewal, and the hold would stay for an hour.
+		waits := false
+		f.onHold = func() {
+			if waits = !s.mu.TryLock(); !waits {
+				s.mu.Unlock()
+			}
 		}
-	}
-	require.NoError(t, s.Renew(ctx, time.Minute))
-	require.True(t, waits, "Close does not wait for a renewal")
-	require.NoError(t, s.Close())
-	require.Equal(t, []string{string(f.holds[0].Id)}, f.released)
-	require.ErrorAs(t, s.Renew(ctx, time.Minute), &invalid)
-	require.Len(t, f.holds, 3)
+		require.NoError(t, s.Renew(ctx, time.Minute))
+		require.True(t, waits, "Close does not wait for a renewal")
+		require.NoError(t, s.Close())
+		require.Equal(t, []string{string(f.holds[0].Id)}, f.released)
+		require.ErrorAs(t, s.Renew(ctx, time.Minute), &invalid)
+		require.Len(t, f.holds, 3)
+	})
 }
 
 // TestRenewOfAnEarlierRelease: a driver of an earlier release ends a hold after an hour, and says that the timestamp is
 // gone or the limit reached. The error tells why.
 func TestRenewOfAnEarlierRelease(t *testing.T) {
-	f, ks, _ := withKeys(t)
-	gone := &api.TimestampUnavailableError{Timestamp: 5, Oldest: 7, Reason: "let go"}
-	for _, c := range []struct {
-		renewableUntil uint64
-		age            time.Duration
-		refusal        error
-		earlier        bool
-	}{
-		{0, time.Hour, gone, true},
-		{0, time.Hour, &api.LimitError{What: "seconds that a hold can be renewed for", Limit: 3600, Got: 3601}, true},
-		{0, 0, gone, false},
-		{9, time.Hour, gone, false},
-	} {
-		f.noHolds, f.renewableUntil = nil, c.renewableUntil
-		s, err := ks.db.Snapshot(ctx, Hold(time.Minute))
-		require.NoError(t, err)
-		s.hold.made = s.hold.made.Add(-c.age)
-		require.NoError(t, s.Renew(ctx, time.Minute))
-		f.noHolds = c.refusal
-		err = s.Renew(ctx, time.Minute)
-		require.True(t, errors.As(err, new(*TimestampUnavailableError)) || errors.As(err, new(*LimitError)), "%v", err)
-		require.Equal(t, c.earlier, strings.Contains(err.Error(), "the cluster has nodes of an earlier release, which hold a timestamp for at most an hour"), "%v", err)
-		require.NoError(t, s.Close())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, _ := withKeys(t)
+		gone := &api.TimestampUnavailableError{Timestamp: 5, Oldest: 7, Reason: "let go"}
+		for _, c := range []struct {
+			renewableUntil uint64
+			age            time.Duration
+			refusal        error
+			earlier        bool
+		}{
+			{0, time.Hour, gone, true},
+			{0, time.Hour, &api.LimitError{What: "seconds that a hold can be renewed for", Limit: 3600, Got: 3601}, true},
+			{0, 0, gone, false},
+			{9, time.Hour, gone, false},
+		} {
+			f.noHolds, f.renewableUntil = nil, c.renewableUntil
+			s, err := ks.db.Snapshot(ctx, Hold(time.Minute))
+			require.NoError(t, err)
+			s.hold.made = s.hold.made.Add(-c.age)
+			require.NoError(t, s.Renew(ctx, time.Minute))
+			f.noHolds = c.refusal
+			err = s.Renew(ctx, time.Minute)
+			require.True(t, errors.As(err, new(*TimestampUnavailableError)) || errors.As(err, new(*LimitError)), "%v", err)
+			require.Equal(t, c.earlier, strings.Contains(err.Error(), "the cluster has nodes of an earlier release, which hold a timestamp for at most an hour"), "%v", err)
+			require.NoError(t, s.Close())
+		}
+	})
 }
 
 // TestAHeldStreamFailsOver: if the gateway of a held stream fails, another one continues it at the same timestamp and
 // with the same version.
 func TestAHeldStreamFailsOver(t *testing.T) {
-	f, ks, want := withKeys(t)
-	var attempts []*locuspb.RunRequest
-	f.mu.Lock()
-	f.onPage = func(_ *fakeNode, r *locuspb.RunRequest, i int, _ *locuspb.RunResponse) error {
-		if i == 0 {
-			attempts = append(attempts, r)
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, want := withKeys(t)
+		var attempts []*locuspb.RunRequest
+		f.mu.Lock()
+		f.onPage = func(_ *fakeNode, r *locuspb.RunRequest, i int, _ *locuspb.RunResponse) error {
+			if i == 0 {
+				attempts = append(attempts, r)
+			}
+			if i == 3 {
+				return status.Error(codes.Unavailable, "the gateway is gone")
+			}
+			return nil
 		}
-		if i == 3 {
-			return status.Error(codes.Unavailable, "the gateway is gone")
+		f.mu.Unlock()
+		require.Equal(t, want, collect(t, ks, KeyOrder(), Hold(time.Minute)))
+		require.Greater(t, len(attempts), 3)
+		require.Zero(t, attempts[0].Version)
+		for _, a := range attempts[1:] {
+			require.Equal(t, f.holds[0].Timestamp, a.Timestamp)
+			require.Equal(t, uint32(3), a.Version)
 		}
-		return nil
-	}
-	f.mu.Unlock()
-	require.Equal(t, want, collect(t, ks, KeyOrder(), Hold(time.Minute)))
-	require.Greater(t, len(attempts), 3)
-	require.Zero(t, attempts[0].Version)
-	for _, a := range attempts[1:] {
-		require.Equal(t, f.holds[0].Timestamp, a.Timestamp)
-		require.Equal(t, uint32(3), a.Version)
-	}
-	made, left := f.held()
-	require.Equal(t, 1, made)
-	require.Zero(t, left)
+		made, left := f.held()
+		require.Equal(t, 1, made)
+		require.Zero(t, left)
+	})
 }

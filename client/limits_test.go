@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,15 +14,17 @@ import (
 
 // TestWithoutATimeLimit: the greatest duration and a deadline in the far future mean that there is no limit.
 func TestWithoutATimeLimit(t *testing.T) {
-	db := newFake(t, 1).open(func(o *Options) { o.Timeout = math.MaxInt64 })
-	far, cancel := context.WithDeadline(ctx, time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC))
-	defer cancel()
-	for _, ctx := range []context.Context{ctx, far} {
-		_, err := db.Keyspace("default").Put(ctx, []byte("a"), nil)
-		require.NoError(t, err)
-		_, err = db.Keyspace("default").Get(ctx, []byte("a"))
-		require.NoError(t, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		db := newFake(t, 1).open(func(o *Options) { o.Timeout = math.MaxInt64 })
+		far, cancel := context.WithDeadline(ctx, time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC))
+		defer cancel()
+		for _, ctx := range []context.Context{ctx, far} {
+			_, err := db.Keyspace("default").Put(ctx, []byte("a"), nil)
+			require.NoError(t, err)
+			_, err = db.Keyspace("default").Get(ctx, []byte("a"))
+			require.NoError(t, err)
+		}
+	})
 }
 
 // TestBatchSize: a batch of MaxBatchBytes, by its Size, is accepted in every kind of keyspace.

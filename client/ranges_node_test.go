@@ -3,6 +3,7 @@ package client_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,33 +18,37 @@ func TestRangeSpansOfANode(t *testing.T) {
 	count := client.NewRangeFunc[any, Count]("count")
 	for name, partition := range map[string]client.Partition{"spans-range": client.PartitionRange, "spans-hash": client.PartitionHash} {
 		t.Run(name, func(t *testing.T) {
-			db, ks := newKeyspace(name, client.KeyspaceOptions{Partition: partition})
-			for i := range records {
-				_, err := ks.Put(ctx, fmt.Appendf(nil, "%03d", i), []byte("v"))
-				require.NoError(t, err)
-			}
-			for n := 1; n <= 8; n++ {
-				ranges, err := ks.Ranges(ctx)
-				require.NoError(t, err)
-				require.Len(t, ranges, n)
-				_, err = db.SplitRange(ctx, ranges[n/2].ID)
-				require.NoError(t, err)
-				seen, counted := make(map[string]int), 0
-				for _, r := range ranges {
-					for item, err := range ks.Scan(ctx, ks.RangeSpan(r)) {
-						require.NoError(t, err)
-						seen[string(item.Key)]++
-					}
-					part, err := count.Run(ctx, ks.RangeSpan(r), nil)
+			synctest.Test(t, func(t *testing.T) {
+				db := startTxNode(t, exampleFunctions()...)
+				require.NoError(t, db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Partition: partition}))
+				ks := db.Keyspace(name)
+				for i := range records {
+					_, err := ks.Put(ctx, fmt.Appendf(nil, "%03d", i), []byte("v"))
 					require.NoError(t, err)
-					counted += part.Records
 				}
-				require.Len(t, seen, records)
-				for key, times := range seen {
-					require.Equal(t, 1, times, "%s", key)
+				for n := 1; n <= 8; n++ {
+					ranges, err := ks.Ranges(ctx)
+					require.NoError(t, err)
+					require.Len(t, ranges, n)
+					_, err = db.SplitRange(ctx, ranges[n/2].ID)
+					require.NoError(t, err)
+					seen, counted := make(map[string]int), 0
+					for _, r := range ranges {
+						for item, err := range ks.Scan(ctx, ks.RangeSpan(r)) {
+							require.NoError(t, err)
+							seen[string(item.Key)]++
+						}
+						part, err := count.Run(ctx, ks.RangeSpan(r), nil)
+						require.NoError(t, err)
+						counted += part.Records
+					}
+					require.Len(t, seen, records)
+					for key, times := range seen {
+						require.Equal(t, 1, times, "%s", key)
+					}
+					require.Equal(t, records, counted)
 				}
-				require.Equal(t, records, counted)
-			}
+			})
 		})
 	}
 }

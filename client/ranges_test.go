@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -23,48 +24,50 @@ func TestRangeSpans(t *testing.T) {
 		"hash of groups": {Partition: 1, Group: &locuspb.GroupRule{Length: 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFake(t, 2)
-			k.Name = "k"
-			f.createKeyspace(k)
-			ks := f.open().Keyspace("k")
-			for i := range 200 {
-				_, err := ks.Put(ctx, fmt.Appendf(nil, "%03d", i), nil)
-				require.NoError(t, err)
-			}
-			l := ks.mustLayout(t)
-			all := collectKeys(t, ks, ks.All())
-			require.Len(t, all, 200)
-			read := func(ranges []RangeInfo, opts ...ReadOption) (keys []string) {
-				for _, r := range ranges {
-					keys = append(keys, collectKeys(t, ks, ks.RangeSpan(r), opts...)...)
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake(t, 2)
+				k.Name = "k"
+				f.createKeyspace(k)
+				ks := f.open().Keyspace("k")
+				for i := range 200 {
+					_, err := ks.Put(ctx, fmt.Appendf(nil, "%03d", i), nil)
+					require.NoError(t, err)
 				}
-				return keys
-			}
-			split := func(key string) { f.split(l.SplitKey(l.Encode([]byte(key)))) }
-			for _, key := range []string{"040", "100", "101", "160"} {
-				split(key)
-			}
-			before, err := ks.Ranges(ctx)
-			require.NoError(t, err)
-			require.GreaterOrEqual(t, len(before), 4)
-			require.Equal(t, all, read(before))
-			for _, key := range []string{"020", "120", "180"} {
-				split(key)
-			}
-			require.Equal(t, all, read(before), "the ranges of an older list were split")
-			after, err := ks.Ranges(ctx)
-			require.NoError(t, err)
-			require.Greater(t, len(after), len(before))
-			require.Equal(t, all, read(after))
-			slices.Reverse(after)
-			back := read(after, Reverse())
-			slices.Reverse(back)
-			require.Equal(t, all, back)
+				l := ks.mustLayout(t)
+				all := collectKeys(t, ks, ks.All())
+				require.Len(t, all, 200)
+				read := func(ranges []RangeInfo, opts ...ReadOption) (keys []string) {
+					for _, r := range ranges {
+						keys = append(keys, collectKeys(t, ks, ks.RangeSpan(r), opts...)...)
+					}
+					return keys
+				}
+				split := func(key string) { f.split(l.SplitKey(l.Encode([]byte(key)))) }
+				for _, key := range []string{"040", "100", "101", "160"} {
+					split(key)
+				}
+				before, err := ks.Ranges(ctx)
+				require.NoError(t, err)
+				require.GreaterOrEqual(t, len(before), 4)
+				require.Equal(t, all, read(before))
+				for _, key := range []string{"020", "120", "180"} {
+					split(key)
+				}
+				require.Equal(t, all, read(before), "the ranges of an older list were split")
+				after, err := ks.Ranges(ctx)
+				require.NoError(t, err)
+				require.Greater(t, len(after), len(before))
+				require.Equal(t, all, read(after))
+				slices.Reverse(after)
+				back := read(after, Reverse())
+				slices.Reverse(back)
+				require.Equal(t, all, back)
 
-			// A part of a range's span.
-			first := collectKeys(t, ks, ks.RangeSpan(before[1]))
-			require.Equal(t, first[1:], collectKeys(t, ks, ks.RangeSpan(before[1]).After([]byte(first[0]))))
-			require.Equal(t, first[:1], collectKeys(t, ks, ks.RangeSpan(before[1]).Before([]byte(first[1]))))
+				// A part of a range's span.
+				first := collectKeys(t, ks, ks.RangeSpan(before[1]))
+				require.Equal(t, first[1:], collectKeys(t, ks, ks.RangeSpan(before[1]).After([]byte(first[0]))))
+				require.Equal(t, first[:1], collectKeys(t, ks, ks.RangeSpan(before[1]).Before([]byte(first[1]))))
+			})
 		})
 	}
 }
@@ -107,34 +110,38 @@ func TestRangesAreAPartition(t *testing.T) {
 // TestRangesOfANewKeyspace: a handle that has looked up a keyspace which was dropped since lists the ranges of the one
 // that has the name.
 func TestRangesOfANewKeyspace(t *testing.T) {
-	f := newFake(t, 1)
-	db, other := f.open(), f.open()
-	require.NoError(t, db.CreateKeyspace(ctx, "k", KeyspaceOptions{}))
-	old, err := db.Keyspace("k").Ranges(ctx)
-	require.NoError(t, err)
-	require.NoError(t, other.DropKeyspace(ctx, "k"))
-	require.NoError(t, other.CreateKeyspace(ctx, "k", KeyspaceOptions{}))
-	ranges, err := db.Keyspace("k").Ranges(ctx)
-	require.NoError(t, err)
-	require.Len(t, ranges, 1)
-	require.Equal(t, "k", ranges[0].Keyspace)
-	require.NotEqual(t, old[0].ID, ranges[0].ID)
-	require.NoError(t, other.DropKeyspace(ctx, "k"))
-	_, err = db.Keyspace("k").Ranges(ctx)
-	var missing *KeyspaceNotFoundError
-	require.ErrorAs(t, err, &missing)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		db, other := f.open(), f.open()
+		require.NoError(t, db.CreateKeyspace(ctx, "k", KeyspaceOptions{}))
+		old, err := db.Keyspace("k").Ranges(ctx)
+		require.NoError(t, err)
+		require.NoError(t, other.DropKeyspace(ctx, "k"))
+		require.NoError(t, other.CreateKeyspace(ctx, "k", KeyspaceOptions{}))
+		ranges, err := db.Keyspace("k").Ranges(ctx)
+		require.NoError(t, err)
+		require.Len(t, ranges, 1)
+		require.Equal(t, "k", ranges[0].Keyspace)
+		require.NotEqual(t, old[0].ID, ranges[0].ID)
+		require.NoError(t, other.DropKeyspace(ctx, "k"))
+		_, err = db.Keyspace("k").Ranges(ctx)
+		var missing *KeyspaceNotFoundError
+		require.ErrorAs(t, err, &missing)
+	})
 }
 
 // TestRangeSpanBounds: bounds from elsewhere than Ranges are errors, or span nothing.
 func TestRangeSpanBounds(t *testing.T) {
-	f := newFake(t, 1)
-	ks := f.open().Keyspace("default")
-	_, err := ks.Put(ctx, []byte("b"), nil)
-	require.NoError(t, err)
-	require.Empty(t, collectKeys(t, ks, ks.RangeSpan(RangeInfo{Keyspace: "default", Start: []byte("c"), End: []byte("a")})))
-	require.Len(t, collectKeys(t, ks, ks.RangeSpan(RangeInfo{Keyspace: "default", Start: []byte{}, End: []byte{}})), 1)
-	for _, err := range ks.Scan(ctx, ks.RangeSpan(RangeInfo{Keyspace: "default", End: make([]byte, 2*keys.MaxKeyLen)})) {
-		var limit *LimitError
-		require.ErrorAs(t, err, &limit)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		ks := f.open().Keyspace("default")
+		_, err := ks.Put(ctx, []byte("b"), nil)
+		require.NoError(t, err)
+		require.Empty(t, collectKeys(t, ks, ks.RangeSpan(RangeInfo{Keyspace: "default", Start: []byte("c"), End: []byte("a")})))
+		require.Len(t, collectKeys(t, ks, ks.RangeSpan(RangeInfo{Keyspace: "default", Start: []byte{}, End: []byte{}})), 1)
+		for _, err := range ks.Scan(ctx, ks.RangeSpan(RangeInfo{Keyspace: "default", End: make([]byte, 2*keys.MaxKeyLen)})) {
+			var limit *LimitError
+			require.ErrorAs(t, err, &limit)
+		}
+	})
 }

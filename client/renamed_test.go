@@ -3,6 +3,7 @@ package client
 import (
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -90,26 +91,28 @@ func TestOperationsFollowARecreatedKeyspace(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFake(t, 3)
-			db, other := f.open(), f.open()
-			o := KeyspaceOptions{Group: GroupRule{Delimiter: '/', Depth: 1}}
-			require.NoError(t, other.CreateKeyspace(ctx, "a", o))
-			ks := db.Keyspace("a")
-			_, err := ks.Put(ctx, []byte("old"), nil)
-			require.NoError(t, err)
-			refused := f.refuseDropped(0)
-			require.NoError(t, other.DropKeyspace(ctx, "a"))
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake(t, 3)
+				db, other := f.open(), f.open()
+				o := KeyspaceOptions{Group: GroupRule{Delimiter: '/', Depth: 1}}
+				require.NoError(t, other.CreateKeyspace(ctx, "a", o))
+				ks := db.Keyspace("a")
+				_, err := ks.Put(ctx, []byte("old"), nil)
+				require.NoError(t, err)
+				refused := f.refuseDropped(0)
+				require.NoError(t, other.DropKeyspace(ctx, "a"))
 
-			var missing *KeyspaceNotFoundError
-			require.ErrorAs(t, operation(ks), &missing)
-			require.Equal(t, "a", missing.Name)
-			require.Equal(t, 1, *refused)
+				var missing *KeyspaceNotFoundError
+				require.ErrorAs(t, operation(ks), &missing)
+				require.Equal(t, "a", missing.Name)
+				require.Equal(t, 1, *refused)
 
-			old := message.Layout(f.keyspaces[len(f.keyspaces)-1])
-			require.NoError(t, other.CreateKeyspace(ctx, "a", o))
-			ks.layout.Store(&old)
-			require.NoError(t, operation(ks))
-			require.Equal(t, 2, *refused)
+				old := message.Layout(f.keyspaces[len(f.keyspaces)-1])
+				require.NoError(t, other.CreateKeyspace(ctx, "a", o))
+				ks.layout.Store(&old)
+				require.NoError(t, operation(ks))
+				require.Equal(t, 2, *refused)
+			})
 		})
 	}
 }
@@ -117,65 +120,71 @@ func TestOperationsFollowARecreatedKeyspace(t *testing.T) {
 // TestARefusedKeyspaceIsLookedUpOnce: if the nodes still refuse a keyspace after its name was looked up again, the
 // operation fails instead of trying for ever.
 func TestARefusedKeyspaceIsLookedUpOnce(t *testing.T) {
-	f := newFake(t, 1)
-	ks := f.open().Keyspace("default")
-	_, err := ks.Put(ctx, []byte("a"), nil)
-	require.NoError(t, err)
-	asked := 0
-	f.mu.Lock()
-	f.intercept = func(ids.StoreID, *locuspb.Request) (*locuspb.Response, bool) {
-		asked++
-		return refuse(&api.KeyspaceNotFoundError{Name: "#1"}), true
-	}
-	f.mu.Unlock()
-	ks.db.dropHeardAfter = time.Millisecond
-	var missing *KeyspaceNotFoundError
-	_, err = ks.Get(ctx, []byte("a"))
-	require.ErrorAs(t, err, &missing)
-	require.Equal(t, 2, asked)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		ks := f.open().Keyspace("default")
+		_, err := ks.Put(ctx, []byte("a"), nil)
+		require.NoError(t, err)
+		asked := 0
+		f.mu.Lock()
+		f.intercept = func(ids.StoreID, *locuspb.Request) (*locuspb.Response, bool) {
+			asked++
+			return refuse(&api.KeyspaceNotFoundError{Name: "#1"}), true
+		}
+		f.mu.Unlock()
+		ks.db.dropHeardAfter = time.Millisecond
+		var missing *KeyspaceNotFoundError
+		_, err = ks.Get(ctx, []byte("a"))
+		require.ErrorAs(t, err, &missing)
+		require.Equal(t, 2, asked)
+	})
 }
 
 // TestAmbiguousWritesStayWithTheirKeyspace: a write whose first attempt got no response may have been applied to the
 // old keyspace before it was dropped, so it is not repeated in the new one.
 func TestAmbiguousWritesStayWithTheirKeyspace(t *testing.T) {
-	f := newFake(t, 1)
-	db, other := f.open(func(o *Options) { o.Retry.Attempt = 50 * time.Millisecond }), f.open()
-	require.NoError(t, other.CreateKeyspace(ctx, "a", KeyspaceOptions{}))
-	ks := db.Keyspace("a")
-	_, err := ks.Put(ctx, []byte("old"), nil)
-	require.NoError(t, err)
-	f.refuseDropped(1)
-	require.NoError(t, other.DropKeyspace(ctx, "a"))
-	require.NoError(t, other.CreateKeyspace(ctx, "a", KeyspaceOptions{}))
-	_, err = ks.Put(ctx, []byte("k"), []byte("v"))
-	var ambiguous *AmbiguousError
-	require.ErrorAs(t, err, &ambiguous)
-	_, err = ks.Get(ctx, []byte("k"))
-	require.ErrorIs(t, err, ErrNotFound)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		db, other := f.open(func(o *Options) { o.Retry.Attempt = 50 * time.Millisecond }), f.open()
+		require.NoError(t, other.CreateKeyspace(ctx, "a", KeyspaceOptions{}))
+		ks := db.Keyspace("a")
+		_, err := ks.Put(ctx, []byte("old"), nil)
+		require.NoError(t, err)
+		f.refuseDropped(1)
+		require.NoError(t, other.DropKeyspace(ctx, "a"))
+		require.NoError(t, other.CreateKeyspace(ctx, "a", KeyspaceOptions{}))
+		_, err = ks.Put(ctx, []byte("k"), []byte("v"))
+		var ambiguous *AmbiguousError
+		require.ErrorAs(t, err, &ambiguous)
+		_, err = ks.Get(ctx, []byte("k"))
+		require.ErrorIs(t, err, ErrNotFound)
+	})
 }
 
 // TestBulkWriterKeepsToItsKeyspace: a writer belongs to the keyspace that has the name at the first write, and does
 // not continue in a new one.
 func TestBulkWriterKeepsToItsKeyspace(t *testing.T) {
-	f := newFake(t, 1)
-	db, other := f.open(), f.open()
-	require.NoError(t, other.CreateKeyspace(ctx, "a", KeyspaceOptions{}))
-	ks := db.Keyspace("a")
-	_, err := ks.Put(ctx, []byte("old"), nil)
-	require.NoError(t, err)
-	replace := func() {
-		require.NoError(t, other.DropKeyspace(ctx, "a"))
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		db, other := f.open(), f.open()
 		require.NoError(t, other.CreateKeyspace(ctx, "a", KeyspaceOptions{}))
-	}
-	f.refuseDropped(0)
-	replace()
-	w := ks.BulkWriter(ctx, BulkOptions{})
-	require.NoError(t, w.Put([]byte("k"), []byte("v")))
-	require.NoError(t, w.Flush())
-	replace()
-	var missing *KeyspaceNotFoundError
-	require.NoError(t, w.Put([]byte("l"), []byte("v")))
-	require.ErrorAs(t, w.Close(), &missing)
-	_, err = ks.Get(ctx, []byte("l"))
-	require.ErrorIs(t, err, ErrNotFound)
+		ks := db.Keyspace("a")
+		_, err := ks.Put(ctx, []byte("old"), nil)
+		require.NoError(t, err)
+		replace := func() {
+			require.NoError(t, other.DropKeyspace(ctx, "a"))
+			require.NoError(t, other.CreateKeyspace(ctx, "a", KeyspaceOptions{}))
+		}
+		f.refuseDropped(0)
+		replace()
+		w := ks.BulkWriter(ctx, BulkOptions{})
+		require.NoError(t, w.Put([]byte("k"), []byte("v")))
+		require.NoError(t, w.Flush())
+		replace()
+		var missing *KeyspaceNotFoundError
+		require.NoError(t, w.Put([]byte("l"), []byte("v")))
+		require.ErrorAs(t, w.Close(), &missing)
+		_, err = ks.Get(ctx, []byte("l"))
+		require.ErrorIs(t, err, ErrNotFound)
+	})
 }

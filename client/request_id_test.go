@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,26 +13,30 @@ import (
 // TestARequestIDWaitsForAClock: a node that has just started does not know the cluster's clock yet. NewRequestID then
 // asks again, or another node, instead of failing.
 func TestARequestIDWaitsForAClock(t *testing.T) {
-	f := newFake(t, 2)
-	f.young = 5
-	db := f.open()
-	id, err := db.NewRequestID(ctx)
-	require.NoError(t, err)
-	require.NoError(t, id.check())
-	require.Zero(t, f.young)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 2)
+		f.young = 5
+		db := f.open()
+		id, err := db.NewRequestID(ctx)
+		require.NoError(t, err)
+		require.NoError(t, id.check())
+		require.Zero(t, f.young)
+	})
 }
 
 // TestRequestIDAsJSON: an id that is stored as a part of a JSON document comes back whole.
 func TestRequestIDAsJSON(t *testing.T) {
-	id, err := newFake(t, 1).open().NewRequestID(ctx)
-	require.NoError(t, err)
-	type order struct{ ID, None RequestID }
-	stored, err := json.Marshal(order{ID: id})
-	require.NoError(t, err)
-	var loaded order
-	require.NoError(t, json.Unmarshal(stored, &loaded))
-	require.Equal(t, order{ID: id}, loaded)
-	require.Error(t, json.Unmarshal([]byte(`{"ID":"12"}`), &loaded))
+	synctest.Test(t, func(t *testing.T) {
+		id, err := newFake(t, 1).open().NewRequestID(ctx)
+		require.NoError(t, err)
+		type order struct{ ID, None RequestID }
+		stored, err := json.Marshal(order{ID: id})
+		require.NoError(t, err)
+		var loaded order
+		require.NoError(t, json.Unmarshal(stored, &loaded))
+		require.Equal(t, order{ID: id}, loaded)
+		require.Error(t, json.Unmarshal([]byte(`{"ID":"12"}`), &loaded))
+	})
 }
 
 // TestRepeatedWriteThatReachesNobody: an earlier attempt under the same id may have taken effect, so whoever is told "not done"
@@ -61,19 +66,21 @@ func TestRepeatedWriteThatReachesNobody(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFake(t, 1)
-			db := f.open()
-			id, err := db.NewRequestID(ctx)
-			require.NoError(t, err)
-			ks := db.Keyspace("default")
-			_, err = ks.Put(ctx, []byte("k"), nil, WithRequestID(id))
-			require.NoError(t, err)
-			f.nodes[0].stop()
-			again, cancel := repeat(db, ctx)
-			defer cancel()
-			_, err = ks.Put(again, []byte("k"), nil, WithRequestID(id))
-			var unknown *AmbiguousError
-			require.ErrorAs(t, err, &unknown)
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake(t, 1)
+				db := f.open()
+				id, err := db.NewRequestID(ctx)
+				require.NoError(t, err)
+				ks := db.Keyspace("default")
+				_, err = ks.Put(ctx, []byte("k"), nil, WithRequestID(id))
+				require.NoError(t, err)
+				f.nodes[0].stop()
+				again, cancel := repeat(db, ctx)
+				defer cancel()
+				_, err = ks.Put(again, []byte("k"), nil, WithRequestID(id))
+				var unknown *AmbiguousError
+				require.ErrorAs(t, err, &unknown)
+			})
 		})
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -14,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/machine"
 )
 
 // Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit.
@@ -23,8 +23,9 @@ import (
 // if the function ignores it. The function may wrap that error; any other that it returns is only quoted in the message. All reads that
 // fail return the error of the first.
 type Tx struct {
-	// mu guards the fields until the function has returned. A scan does not hold it while it yields.
-	mu  sync.Mutex
+	// mu guards the fields until the function has returned. A read holds it while it waits for the node, but a scan
+	// does not hold it while it yields.
+	mu  machine.Mutex
 	ctx context.Context
 	db  *DB
 	t   *transaction

@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 )
 
 // scanned returns the items of a transaction's scan.
@@ -35,30 +37,33 @@ type txModel struct {
 
 // Nobody else writes, so each function has to run once: a second run means that it has reported its reads wrongly.
 func TestTransactReadsItsOwnWrites(t *testing.T) {
-	n := startTxNode(t)
-	for name, o := range map[string]client.KeyspaceOptions{
-		"one-range": {},
-		"ranges":    {SplitAt: keysOf("b/1", "c", "d/2")},
-		"hashed":    {Partition: client.PartitionHash, SplitInto: 3, Group: client.GroupRule{Delimiter: '/', Depth: 1}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			require.NoError(t, n.CreateKeyspace(ctx, name, o))
-			m := newTxModel(t, n, name)
-			m.hashed = o.Partition == client.PartitionHash
-			for i := range 30 {
-				runs := 0
-				must(n.Transact(ctx, func(tx *client.Tx) error {
-					runs++
-					require.Equal(t, 1, runs, "transaction %d", i)
-					for range 1 + m.rng.IntN(16) {
-						m.step(tx)
-					}
-					return nil
-				}))
-				require.Equal(t, m.records, recordsOf(t, m.ks), "after transaction %d", i)
-			}
-		})
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startTxNode(t)
+		for name, o := range map[string]client.KeyspaceOptions{
+			"one-range": {},
+			"ranges":    {SplitAt: keysOf("b/1", "c", "d/2")},
+			"hashed":    {Partition: client.PartitionHash, SplitInto: 3, Group: client.GroupRule{Delimiter: '/', Depth: 1}},
+		} {
+			simnet.Step(t, name, func(t *testing.T) {
+				require.NoError(t, n.CreateKeyspace(ctx, name, o))
+				m := newTxModel(t, n, name)
+				m.hashed = o.Partition == client.PartitionHash
+				for i := range 30 {
+					runs := 0
+					must(n.Transact(ctx, func(tx *client.Tx) error {
+						runs++
+						require.Equal(t, 1, runs, "transaction %d", i)
+						for range 1 + m.rng.IntN(16) {
+							m.step(tx)
+						}
+						return nil
+					}))
+					require.Equal(t, m.records, recordsOf(t, m.ks), "after transaction %d", i)
+				}
+			})
+		}
+	})
 }
 
 func newTxModel(t *testing.T, n *txNode, name string) *txModel {
@@ -146,47 +151,50 @@ func (m *txModel) scan(tx *client.Tx) {
 
 // A write of somebody else repeats a transaction exactly if it is in the part of a span that the loop has passed.
 func TestTransactNoticesPhantoms(t *testing.T) {
-	n := startTxNode(t)
-	ks := n.create("a", "e", "m")
-	span := ks.Span([]byte("b"), []byte("y"))
-	other := n.create("b")
-	for name, finish := range map[string]func(*client.Tx){
-		"the anchor has a part of the span": func(tx *client.Tx) { tx.Put(keyIn(ks, "z"), nil) },
-		"the anchor is elsewhere":           func(tx *client.Tx) { tx.Put(keyIn(other, "k"), nil) },
-		"it only reads":                     func(tx *client.Tx) { must(tx.GetMany(keyIn(other, "k"))) },
-	} {
-		for _, c := range []struct {
-			opts            []client.ReadOption
-			inside, outside string // keys of one letter; a capital letter is a delete
-		}{
-			{nil, "bdxDP", "ay"},
-			{[]client.ReadOption{client.Limit(1)}, "bD", "ep"},
-			{[]client.ReadOption{client.Limit(1), client.Reverse()}, "xP", "oDy"},
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startTxNode(t)
+		ks := n.create("a", "e", "m")
+		span := ks.Span([]byte("b"), []byte("y"))
+		other := n.create("b")
+		for name, finish := range map[string]func(*client.Tx){
+			"the anchor has a part of the span": func(tx *client.Tx) { tx.Put(keyIn(ks, "z"), nil) },
+			"the anchor is elsewhere":           func(tx *client.Tx) { tx.Put(keyIn(other, "k"), nil) },
+			"it only reads":                     func(tx *client.Tx) { must(tx.GetMany(keyIn(other, "k"))) },
 		} {
-			for _, letter := range c.inside + c.outside {
-				key := []byte(strings.ToLower(string(letter)))
-				must(n.Transact(ctx, func(tx *client.Tx) error {
-					for _, item := range must(scanned(tx, ks.All())) {
-						tx.Delete(ks.Key(item.Key))
-					}
-					tx.Put(keyIn(ks, "d"), nil)
-					tx.Put(keyIn(ks, "p"), nil)
-					return nil
-				}))
-				runs := 0
-				must(n.Transact(ctx, func(tx *client.Tx) error {
-					must(scanned(tx, span, c.opts...))
-					switch runs++; {
-					case runs == 1 && letter < 'a':
-						must(ks.Delete(ctx, key))
-					case runs == 1:
-						must(ks.Put(ctx, key, nil))
-					}
-					finish(tx)
-					return nil
-				}))
-				require.Equal(t, strings.ContainsRune(c.inside, letter), runs == 2, "%s: %c of %+v: %d runs", name, letter, c, runs)
+			for _, c := range []struct {
+				opts            []client.ReadOption
+				inside, outside string // keys of one letter; a capital letter is a delete
+			}{
+				{nil, "bdxDP", "ay"},
+				{[]client.ReadOption{client.Limit(1)}, "bD", "ep"},
+				{[]client.ReadOption{client.Limit(1), client.Reverse()}, "xP", "oDy"},
+			} {
+				for _, letter := range c.inside + c.outside {
+					key := []byte(strings.ToLower(string(letter)))
+					must(n.Transact(ctx, func(tx *client.Tx) error {
+						for _, item := range must(scanned(tx, ks.All())) {
+							tx.Delete(ks.Key(item.Key))
+						}
+						tx.Put(keyIn(ks, "d"), nil)
+						tx.Put(keyIn(ks, "p"), nil)
+						return nil
+					}))
+					runs := 0
+					must(n.Transact(ctx, func(tx *client.Tx) error {
+						must(scanned(tx, span, c.opts...))
+						switch runs++; {
+						case runs == 1 && letter < 'a':
+							must(ks.Delete(ctx, key))
+						case runs == 1:
+							must(ks.Put(ctx, key, nil))
+						}
+						finish(tx)
+						return nil
+					}))
+					require.Equal(t, strings.ContainsRune(c.inside, letter), runs == 2, "%s: %c of %+v: %d runs", name, letter, c, runs)
+				}
 			}
 		}
-	}
+	})
 }

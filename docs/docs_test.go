@@ -1,5 +1,5 @@
-// Package docs tests the documentation: line lengths, links, the index, the names of files, functions and tests, and
-// the code in the Go client guide.
+// Package docs tests the documentation: line lengths, links, the index, and the names of files, functions and
+// tests.
 package docs
 
 import (

@@ -1,4 +1,4 @@
-package docs
+package client_test
 
 import (
 	"context"
@@ -8,12 +8,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -21,57 +23,59 @@ var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
 // TestClientGuideShowsTestedCode checks that every Go block of the client guide appears verbatim in this file.
 func TestClientGuideShowsTestedCode(t *testing.T) {
-	guide, err := os.ReadFile("guide/go-client.md")
+	guide, err := os.ReadFile("../docs/guide/go-client.md")
 	require.NoError(t, err)
-	source, err := os.ReadFile("client_test.go")
+	source, err := os.ReadFile("guide_test.go")
 	require.NoError(t, err)
 	blocks := goBlock.FindAllStringSubmatch(string(guide), -1)
 	require.NotEmpty(t, blocks)
 	for _, m := range blocks {
 		if !strings.Contains(string(source), m[1]) {
-			t.Errorf("this block of guide/go-client.md is not in client_test.go:\n%s", m[1])
+			t.Errorf("this block of guide/go-client.md is not in guide_test.go:\n%s", m[1])
 		}
 	}
 }
 
 // TestClientGuide runs the code of the client guide against a node.
 func TestClientGuide(t *testing.T) {
-	ctx := t.Context()
-	db, err := connect(ctx, locustest.New(t, locustest.Functions(functions.All()...)).Addrs())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	grouped := client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}}
-	require.NoError(t, db.CreateKeyspace(ctx, "shop", grouped))
-	ks, shop := db.Keyspace("default"), db.Keyspace("shop")
-
-	require.NoError(t, logIn(ctx, ks, "token", "ann"))
-	for token, want := range map[string]string{"token": "ann", "unknown": "anonymous"} {
-		user, err := currentUser(ctx, ks, token)
+	synctest.Test(t, func(t *testing.T) {
+		ctx := simnet.Context(t)
+		db, err := connect(ctx, locustest.New(t, locustest.Functions(functions.All()...)).Addrs())
 		require.NoError(t, err)
-		require.Equal(t, want, user)
-	}
+		t.Cleanup(func() { require.NoError(t, db.Close()) })
+		grouped := client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}}
+		require.NoError(t, db.CreateKeyspace(ctx, "shop", grouped))
+		ks, shop := db.Keyspace("default"), db.Keyspace("shop")
 
-	require.NoError(t, load(ctx, shop, map[string][]byte{"ann/cart": []byte("mug"), "ann/order/000001": []byte("tea")}))
-	require.NoError(t, checkOut(ctx, shop, "ann", 2, []byte("mug")))
-	require.ErrorAs(t, checkOut(ctx, shop, "ann", 2, []byte("again")), new(*client.ConditionError))
-	_, err = shop.Get(ctx, []byte("ann/cart"))
-	require.ErrorIs(t, err, client.ErrNotFound)
-	orders, err := latestOrders(ctx, shop, "ann")
-	require.NoError(t, err)
-	require.Equal(t, []string{"mug", "tea"}, orders)
+		require.NoError(t, logIn(ctx, ks, "token", "ann"))
+		for token, want := range map[string]string{"token": "ann", "unknown": "anonymous"} {
+			user, err := currentUser(ctx, ks, token)
+			require.NoError(t, err)
+			require.Equal(t, want, user)
+		}
 
-	from, to := shop.Key([]byte("ann/order/000001")), ks.Key([]byte("archived"))
-	require.NoError(t, move(ctx, db, from, to))
-	require.ErrorIs(t, move(ctx, db, from, to), client.ErrNotFound)
-	archived, err := ks.Get(ctx, []byte("archived"))
-	require.NoError(t, err)
-	require.Equal(t, "tea", string(archived.Value))
-
-	for before := range int64(2) {
-		visits, err := countVisit(ctx, ks, "/home")
+		require.NoError(t, load(ctx, shop, map[string][]byte{"ann/cart": []byte("mug"), "ann/order/000001": []byte("tea")}))
+		require.NoError(t, checkOut(ctx, shop, "ann", 2, []byte("mug")))
+		require.ErrorAs(t, checkOut(ctx, shop, "ann", 2, []byte("again")), new(*client.ConditionError))
+		_, err = shop.Get(ctx, []byte("ann/cart"))
+		require.ErrorIs(t, err, client.ErrNotFound)
+		orders, err := latestOrders(ctx, shop, "ann")
 		require.NoError(t, err)
-		require.Equal(t, before+1, visits)
-	}
+		require.Equal(t, []string{"mug", "tea"}, orders)
+
+		from, to := shop.Key([]byte("ann/order/000001")), ks.Key([]byte("archived"))
+		require.NoError(t, move(ctx, db, from, to))
+		require.ErrorIs(t, move(ctx, db, from, to), client.ErrNotFound)
+		archived, err := ks.Get(ctx, []byte("archived"))
+		require.NoError(t, err)
+		require.Equal(t, "tea", string(archived.Value))
+
+		for before := range int64(2) {
+			visits, err := countVisit(ctx, ks, "/home")
+			require.NoError(t, err)
+			require.Equal(t, before+1, visits)
+		}
+	})
 }
 
 // The rest of this file is the code that the guide shows.
