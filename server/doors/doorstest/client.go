@@ -2,17 +2,16 @@ package doorstest
 
 import (
 	"context"
-	"net"
+	"testing"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/doors"
 )
 
 // NewClient returns a pool for a door outside of a node. It admits everybody, so its cluster must run without TLS.
-func NewClient(o client.Options) *doors.Client {
-	o.Dial = func(ctx context.Context, addr string) (net.Conn, error) { // otherwise a client sends tokens only over TLS
-		return new(net.Dialer).DialContext(ctx, "tcp", addr)
-	}
+func NewClient(t testing.TB, o client.Options) *doors.Client {
+	o.Dial = simnet.Dial(t) // without a dialer, a client sends tokens only over TLS
 	return doors.NewClient(o, anybody{})
 }
 

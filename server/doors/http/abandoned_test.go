@@ -15,9 +15,10 @@ import (
 )
 
 // TestAbandonedWrites: a node is frozen, and a client gives up on a write to it and makes a newer one elsewhere. When the
-// node goes on, it must not put the old value over the new one.
+// node goes on, it must not put the old value over the new one. The door peeks into its sockets, so the test uses real ones.
 func TestAbandonedWrites(t *testing.T) {
-	ks := keyspace(t, client.KeyspaceOptions{})
+	node := start(t)
+	ks := node.keyspace(t, client.KeyspaceOptions{})
 	counter := client.NewFunc[int, int]("counter")
 	for name, request := range map[string]string{
 		"PUT":         "PUT /v1/kv/" + ks.Name() + "?key=a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n1",
@@ -32,8 +33,8 @@ func TestAbandonedWrites(t *testing.T) {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			require.NoError(t, err)
 			frozen := &frozenListener{Listener: l}
-			_, stop := serveOn(t, frozen, httpdoor.Options{}, time.Minute)
-			get := func() int { return ask(t, l.Addr().String(), "GET /v1/kv/"+ks.Name()+"?key=a", "").code }
+			_, stop := node.serveOn(t, frozen, httpdoor.Options{}, time.Minute)
+			get := func() int { return node.ask(t, l.Addr().String(), "GET /v1/kv/"+ks.Name()+"?key=a", "").code }
 			require.Equal(t, http.StatusOK, get())
 
 			frozen.Lock()
@@ -45,7 +46,7 @@ func TestAbandonedWrites(t *testing.T) {
 				require.NoError(t, c.Close())
 			}
 			frozen.Unlock()
-			http.DefaultTransport.(*http.Transport).CloseIdleConnections()
+			node.transport.CloseIdleConnections()
 			require.Equal(t, http.StatusOK, get(), "the last connection was accepted")
 			stop()
 			n, err := counter.Call(t.Context(), ks.Key([]byte("a")), 0)

@@ -13,7 +13,8 @@ import (
 // BenchmarkGet compares a GET by HTTP with a Get of the client library: one after the other, in turns, so that both see
 // the same machine. It reports the medians, and how many times the second one the first one is.
 func BenchmarkGet(b *testing.B) {
-	ks := db.Keyspace("default")
+	node := start(b)
+	ks := node.db.Keyspace("default")
 	_, err := ks.Put(b.Context(), []byte("bench"), make([]byte, 100))
 	require.NoError(b, err)
 	url := "http://" + node.HTTPAddr() + "/v1/kv/default?key=bench"

@@ -29,6 +29,7 @@ var timestamp = regexp.MustCompile(`\d{13}\.\d{5}`)
 // own configuration sends what is for port 27400 to the test's node, through a proxy that records it for the check
 // against the OpenAPI description.
 func TestDocumentation(t *testing.T) {
+	node := start(t)
 	if out, err := exec.Command("curl", "--url-query", "a=b", "--version").CombinedOutput(); err != nil {
 		testflag.Missing(t, fmt.Sprintf("curl 7.87 (%v: %s)", err, out))
 	}
@@ -36,10 +37,6 @@ func TestDocumentation(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, strings.Count(want, "$ "), 10)
 
-	for _, key := range []string{"visits", "seat/1", "seat/2"} { // of an earlier run with -count
-		_, err = db.Keyspace("default").Delete(t.Context(), []byte(key))
-		require.NoError(t, err)
-	}
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.HTTPAddr()})
 	proxy.Transport = httprecord.Transport(t, http.DefaultTransport)
 	checked := httptest.NewServer(proxy)

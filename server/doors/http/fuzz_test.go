@@ -17,6 +17,7 @@ import (
 // FuzzRequest: whatever a client sends, the answer is a result or a refusal in JSON. It is never a failure of the node,
 // and what was sent is in no header and in no type that a browser shows.
 func FuzzRequest(f *testing.F) {
+	node := start(f)
 	f.Add("GET", "kv/default", "key=a&limit=5", "If-Match", `W/"1.00000", *`, "")
 	f.Add("PUT", "kv/default", "key_base64=_w&ttl=1d", "Idempotency-Key", strings.Repeat("0", 48), "value")
 	f.Add("POST", "call/counter", "keyspace=default&key=%ff", "Content-Type", "text/plain; charset=x", "1e9")
@@ -29,7 +30,7 @@ func FuzzRequest(f *testing.F) {
 	f.Add("POST", "query/default", "", "Accept", "*/*", `{"joins":[{"keyspace":"default","as":"a","on":"key == a.key"}],"top":1e0}`)
 	f.Add("GET", "watch/default", "existing=1", "Accept", "text/event-stream", "")
 	f.Add("GET", "watch/default", "", "Last-Event-ID", "AQID", "")
-	c := clientOf(node.Addr())
+	c := node.doorClient(f)
 	f.Cleanup(c.Close)
 	door := httpdoor.New(httpdoor.Options{Client: c})
 	f.Fuzz(func(t *testing.T, method, path, query, name, value, body string) {

@@ -5,68 +5,75 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
 
-// expect sends a request to the shared node, checks the status of the answer, and returns its body.
-func expect(t *testing.T, status int, request, body string) string {
+// expect sends a request to the node, checks the status of the answer, and returns its body.
+func (node *testNode) expect(t *testing.T, status int, request, body string) string {
 	t.Helper()
-	a := ask(t, node.HTTPAddr(), request, body)
+	a := node.ask(t, node.HTTPAddr(), request, body)
 	require.Equal(t, status, a.code, "%s: %s", request, a.body)
 	return a.body
 }
 
 func TestKeyspaces(t *testing.T) {
-	const path = " /v1/keyspaces/managed"
-	for options, want := range map[string]string{
-		``: `"partition":"range","replicas":3,"merge":"on","size":{"ranges":1,`,
-		`{"split_at":["d/","k/"],"group_delim":"/","group_depth":1,"replicas":1}`: `"range","group_delim":"/","group_depth":1,"replicas":1,"merge":"on","size":{"ranges":3,`,
-		`{"partition":"hash","split_into":2,"group_len":4,"merge":"all"}`:         `"hash","group_len":4,"replicas":3,"merge":"all","size":{"ranges":2,`,
-	} {
-		expect(t, http.StatusCreated, "PUT"+path, options)
-		require.Contains(t, expect(t, http.StatusConflict, "PUT"+path, options), `"keyspace_exists"`)
-		require.Contains(t, expect(t, http.StatusOK, "GET"+path, ""), want)
-		expect(t, http.StatusNotFound, "GET /v1/kv/managed?key=a", "")
-		expect(t, http.StatusNoContent, "PUT /v1/kv/managed?key=a", "1")
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		const path = " /v1/keyspaces/managed"
+		for options, want := range map[string]string{
+			``: `"partition":"range","replicas":3,"merge":"on","size":{"ranges":1,`,
+			`{"split_at":["d/","k/"],"group_delim":"/","group_depth":1,"replicas":1}`: `"range","group_delim":"/","group_depth":1,"replicas":1,"merge":"on","size":{"ranges":3,`,
+			`{"partition":"hash","split_into":2,"group_len":4,"merge":"all"}`:         `"hash","group_len":4,"replicas":3,"merge":"all","size":{"ranges":2,`,
+		} {
+			node.expect(t, http.StatusCreated, "PUT"+path, options)
+			require.Contains(t, node.expect(t, http.StatusConflict, "PUT"+path, options), `"keyspace_exists"`)
+			require.Contains(t, node.expect(t, http.StatusOK, "GET"+path, ""), want)
+			node.expect(t, http.StatusNotFound, "GET /v1/kv/managed?key=a", "")
+			node.expect(t, http.StatusNoContent, "PUT /v1/kv/managed?key=a", "1")
 
-		expect(t, http.StatusNoContent, "PATCH"+path, `{"merge":"off","replicas":1,"zones":[],"lease_zone":""}`)
-		require.Regexp(t, `{"name":"managed",[^}]*"replicas":1,"merge":"off"}`, expect(t, http.StatusOK, "GET /v1/keyspaces", ""))
+			node.expect(t, http.StatusNoContent, "PATCH"+path, `{"merge":"off","replicas":1,"zones":[],"lease_zone":""}`)
+			require.Regexp(t, `{"name":"managed",[^}]*"replicas":1,"merge":"off"}`, node.expect(t, http.StatusOK, "GET /v1/keyspaces", ""))
 
-		expect(t, http.StatusNoContent, "DELETE"+path, "")
-		require.NotContains(t, expect(t, http.StatusOK, "GET /v1/keyspaces", ""), `"managed"`)
-	}
-	for method, body := range map[string]string{"GET": "", "DELETE": "", "PATCH": `{"merge":"on"}`} {
-		require.Contains(t, expect(t, http.StatusNotFound, method+path, body), `"keyspace_not_found"`)
-	}
+			node.expect(t, http.StatusNoContent, "DELETE"+path, "")
+			require.NotContains(t, node.expect(t, http.StatusOK, "GET /v1/keyspaces", ""), `"managed"`)
+		}
+		for method, body := range map[string]string{"GET": "", "DELETE": "", "PATCH": `{"merge":"on"}`} {
+			require.Contains(t, node.expect(t, http.StatusNotFound, method+path, body), `"keyspace_not_found"`)
+		}
+	})
 }
 
 func TestRegistry(t *testing.T) {
-	const path = " /v1/functions/registered"
-	code, err := os.ReadFile("../../../examples/guests/c/square.wasm")
-	require.NoError(t, err)
-	first, second := string(code), string(code)+"\x00\x02\x01x" // with an empty custom section
-	register := func(query, module string) string {
-		a := expect(t, http.StatusOK, "PUT"+path+query, module)
-		return a[len(`{"name":"registered","version":`):strings.Index(a, `,"kind"`)]
-	}
-	one := register("", first)
-	require.Equal(t, one, register("", first), "the same module")
-	require.Equal(t, "49\n", expect(t, http.StatusOK, "POST /v1/call/registered", "7"))
-	two := register("?inactive=true", second)
-	require.Regexp(t, `"version":`+one+`[^}]*"active":true.*"version":`+two+`[^}]*"active":false`, expect(t, http.StatusOK, "GET"+path, ""))
-	require.Regexp(t, `"name":"registered"[^}]*"runtime":"wasm"`, expect(t, http.StatusOK, "GET /v1/functions", ""))
-	require.Equal(t, "49\n", expect(t, http.StatusOK, "POST /v1/call/registered?version="+two, "7"))
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		const path = " /v1/functions/registered"
+		code, err := os.ReadFile("../../../examples/guests/c/square.wasm")
+		require.NoError(t, err)
+		first, second := string(code), string(code)+"\x00\x02\x01x" // with an empty custom section
+		register := func(query, module string) string {
+			a := node.expect(t, http.StatusOK, "PUT"+path+query, module)
+			return a[len(`{"name":"registered","version":`):strings.Index(a, `,"kind"`)]
+		}
+		one := register("", first)
+		require.Equal(t, one, register("", first), "the same module")
+		require.Equal(t, "49\n", node.expect(t, http.StatusOK, "POST /v1/call/registered", "7"))
+		two := register("?inactive=true", second)
+		require.Regexp(t, `"version":`+one+`[^}]*"active":true.*"version":`+two+`[^}]*"active":false`, node.expect(t, http.StatusOK, "GET"+path, ""))
+		require.Regexp(t, `"name":"registered"[^}]*"runtime":"wasm"`, node.expect(t, http.StatusOK, "GET /v1/functions", ""))
+		require.Equal(t, "49\n", node.expect(t, http.StatusOK, "POST /v1/call/registered?version="+two, "7"))
 
-	require.JSONEq(t, `{"version":`+two+`,"before":`+one+`}`, expect(t, http.StatusOK, "POST"+path+"/activate?version="+two, ""))
-	require.JSONEq(t, `{"version":`+one+`,"before":`+two+`}`, expect(t, http.StatusOK, "POST"+path+"/rollback", ""))
-	expect(t, http.StatusBadRequest, "DELETE"+path+"?version="+one, "")
-	expect(t, http.StatusNoContent, "DELETE"+path+"?version="+two, "")
-	expect(t, http.StatusNotFound, "POST /v1/call/registered?version="+two, "7")
-	expect(t, http.StatusOK, "POST /v1/call/registered", "7")
+		require.JSONEq(t, `{"version":`+two+`,"before":`+one+`}`, node.expect(t, http.StatusOK, "POST"+path+"/activate?version="+two, ""))
+		require.JSONEq(t, `{"version":`+one+`,"before":`+two+`}`, node.expect(t, http.StatusOK, "POST"+path+"/rollback", ""))
+		node.expect(t, http.StatusBadRequest, "DELETE"+path+"?version="+one, "")
+		node.expect(t, http.StatusNoContent, "DELETE"+path+"?version="+two, "")
+		node.expect(t, http.StatusNotFound, "POST /v1/call/registered?version="+two, "7")
+		node.expect(t, http.StatusOK, "POST /v1/call/registered", "7")
 
-	expect(t, http.StatusNoContent, "DELETE"+path, "")
-	for _, request := range []string{"GET" + path, "DELETE" + path, "POST /v1/call/registered"} {
-		require.Contains(t, expect(t, http.StatusNotFound, request, ""), `"function_not_found"`)
-	}
+		node.expect(t, http.StatusNoContent, "DELETE"+path, "")
+		for _, request := range []string{"GET" + path, "DELETE" + path, "POST /v1/call/registered"} {
+			require.Contains(t, node.expect(t, http.StatusNotFound, request, ""), `"function_not_found"`)
+		}
+	})
 }

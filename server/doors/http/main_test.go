@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/httprecord"
+	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/doors/doorstest"
@@ -23,14 +24,20 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-// node is the node that all tests share, and db a client of it.
-var (
-	node *server.Node
-	db   *client.DB
-)
+// testNode is the node of one test, with a client of it and a transport for HTTP requests.
+type testNode struct {
+	*server.Node
+	db        *client.DB
+	transport *http.Transport
+}
 
-func TestMain(m *testing.M) {
-	os.Exit(doorstest.Main(m, func(n *server.Node, c *client.DB) { node, db = n, c }, waitFunction, slowFunction, reverseFunction, addProcedure, reserveProcedure))
+func start(t testing.TB, own ...udf.Function) *testNode {
+	t.Helper()
+	return firstNode(t, doorstest.Start(t, own...))
+}
+
+func firstNode(t testing.TB, c *locustest.Cluster) *testNode {
+	return &testNode{c.Nodes[0].Node, c.DB, simnet.HTTPClient(t).Transport.(*http.Transport)}
 }
 
 // reverseFunction takes and returns raw bytes.
@@ -39,18 +46,17 @@ var reverseFunction = udf.Pure("reverse", func(_ context.Context, b []byte) ([]b
 	return b, nil
 }, udf.Raw())
 
-// clientOf returns the client of a door that reaches the cluster by a node's address.
-func clientOf(addr string) *doors.Client {
-	return doorstest.NewClient(client.Options{Addrs: []string{addr}})
+// doorClient returns the client of a door that reaches the cluster by the node's address.
+func (node *testNode) doorClient(t testing.TB) *doors.Client {
+	return doorstest.NewClient(t, client.Options{Addrs: []string{node.Addr()}})
 }
 
 // keyspace creates a keyspace for one test.
-func keyspace(t testing.TB, o client.KeyspaceOptions) *client.Keyspace {
+func (node *testNode) keyspace(t testing.TB, o client.KeyspaceOptions) *client.Keyspace {
 	t.Helper()
 	name := strings.NewReplacer("/", ".", "#", "-").Replace(t.Name())
-	require.NoError(t, db.CreateKeyspace(t.Context(), name, o))
-	t.Cleanup(func() { _ = db.DropKeyspace(context.Background(), name) })
-	return db.Keyspace(name)
+	require.NoError(t, node.db.CreateKeyspace(t.Context(), name, o))
+	return node.db.Keyspace(name)
 }
 
 // fill puts n records with the values of a size.
@@ -72,7 +78,7 @@ type answer struct {
 
 // begin sends a request to a server: the method and the path, which are written as in HTTP, then the body and headers as
 // "Name: value". The request and its answer are recorded, to be checked against the OpenAPI description.
-func begin(t testing.TB, address, request, body string, headers ...string) *http.Response {
+func (node *testNode) begin(t testing.TB, address, request, body string, headers ...string) *http.Response {
 	t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, strings.NewReader(body))
@@ -83,15 +89,15 @@ func begin(t testing.TB, address, request, body string, headers ...string) *http
 			r.Host = value
 		}
 	}
-	resp, err := httprecord.Transport(t, http.DefaultTransport).RoundTrip(r) // follows no redirects
+	resp, err := httprecord.Transport(t, node.transport).RoundTrip(r) // follows no redirects
 	require.NoError(t, err)
 	return resp
 }
 
 // ask is begin for an answer that ends, and reads it.
-func ask(t testing.TB, address, request, body string, headers ...string) answer {
+func (node *testNode) ask(t testing.TB, address, request, body string, headers ...string) answer {
 	t.Helper()
-	resp := begin(t, address, request, body, headers...)
+	resp := node.begin(t, address, request, body, headers...)
 	defer resp.Body.Close()
 	require.NotEqual(t, "text/event-stream", resp.Header.Get("Content-Type"), "a stream has no end to read to")
 	text, err := io.ReadAll(resp.Body)
@@ -99,21 +105,20 @@ func ask(t testing.TB, address, request, body string, headers ...string) answer 
 	return answer{resp.StatusCode, resp.Header, string(text)}
 }
 
-// serve opens a door of its own to the shared node, and returns its address.
-func serve(t testing.TB, o httpdoor.Options, stall time.Duration) (*httpdoor.Door, string) {
+// serve opens a door of its own to the node, and returns its address.
+func (node *testNode) serve(t testing.TB, o httpdoor.Options, stall time.Duration) (*httpdoor.Door, string) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	d, _ := serveOn(t, l, o, stall)
+	l := simnet.Listen(t)
+	d, _ := node.serveOn(t, l, o, stall)
 	return d, l.Addr().String()
 }
 
 // serveOn is serve with a listener, which may have connections already. stop waits until the requests under way have
 // ended; the end of the test calls it too.
-func serveOn(t testing.TB, l net.Listener, o httpdoor.Options, stall time.Duration) (d *httpdoor.Door, stop func()) {
+func (node *testNode) serveOn(t testing.TB, l net.Listener, o httpdoor.Options, stall time.Duration) (d *httpdoor.Door, stop func()) {
 	t.Helper()
 	if o.Client == nil {
-		o.Client = clientOf(node.Addr())
+		o.Client = node.doorClient(t)
 	}
 	d = httpdoor.New(o)
 	s := &http.Server{Handler: d, ReadHeaderTimeout: time.Minute, ConnContext: httpdoor.ConnContext}

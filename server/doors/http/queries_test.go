@@ -3,6 +3,7 @@ package httpdoor_test
 import (
 	"encoding/json"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -10,57 +11,66 @@ import (
 )
 
 func TestQuery(t *testing.T) {
-	ks := keyspace(t, splitAt("order/3"))
-	path := "/v1/query/" + ks.Name()
-	put(t, ks, "shop/1", `{"city":"Rome"}`)
-	put(t, ks, "shop/2", `{"city":"Oslo"}`)
-	put(t, ks, "order/1", `{"shop":"1","total":12}`)
-	put(t, ks, "order/2", `{"shop":"2","total":5}`)
-	at := put(t, ks, "order/3", `{"shop":"1","total":30}`)
-	put(t, ks, "order/4", `{"shop":"9","total":18446744073709551615}`)
-	put(t, ks, "raw", "\xff")
-	shops := `"joins":[{"keyspace":"` + ks.Name() + `","prefix":"shop/","key":"kind/id","as":"s","on":"shop == s.id"`
-	for query, want := range map[string]string{
-		`"top":0`: `[[4]]`,
-		`"group_by":["shop"],"having":"count() > 1"`:                      `[["1",2]]`,
-		`"select":["total"],"by":"total asc","offset":1,"top":2`:          `[[12],[30]]`,
-		shops + `}],"group_by":["s.city"],"aggregates":["sum(total)"]`:    `[["Oslo",5],["Rome",42]]`,
-		shops + `,"left":true}],"select":["s.city"],"by":"total","top":2`: `[[null],["Rome"]]`,
-		shops + `,"where":"city == 'Oslo'"}],"select":["key","total"]`:    `[["order/2",5]]`,
-		`"at":"` + at + `"`:                    `[[3]]`,
-		`"select":["key"],"where":"total < 0"`: `[]`,
-		`"aggregates":["topk(shop, 1)"]`:       `[[{"values":[{"value":"1","count":2}],"error":0}]]`,
-	} {
-		got := post[struct{ Rows json.RawMessage }](t, path, `{"prefix":"order/",%s}`, query)
-		require.Equal(t, want, string(got.Rows), query)
-	}
-	require.Contains(t, string(post[json.RawMessage](t, path, `{"start":"r","end":"s","select":["value"]}`)), `"rows":[[{"base64":"/w=="}]]`)
-	require.Contains(t, string(post[json.RawMessage](t, path, `{"where":"totl > 1"}`)), `"missing":[{"field":"totl","nearest":"total"}]`)
-	require.Equal(t, at, post[struct{ Timestamp string }](t, path, `{"at":%q,"select":["key"],"prefix":"none"}`, at).Timestamp)
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, splitAt("order/3"))
+		path := "/v1/query/" + ks.Name()
+		put(t, ks, "shop/1", `{"city":"Rome"}`)
+		put(t, ks, "shop/2", `{"city":"Oslo"}`)
+		put(t, ks, "order/1", `{"shop":"1","total":12}`)
+		put(t, ks, "order/2", `{"shop":"2","total":5}`)
+		at := put(t, ks, "order/3", `{"shop":"1","total":30}`)
+		put(t, ks, "order/4", `{"shop":"9","total":18446744073709551615}`)
+		put(t, ks, "raw", "\xff")
+		shops := `"joins":[{"keyspace":"` + ks.Name() + `","prefix":"shop/","key":"kind/id","as":"s","on":"shop == s.id"`
+		for query, want := range map[string]string{
+			`"top":0`: `[[4]]`,
+			`"group_by":["shop"],"having":"count() > 1"`:                      `[["1",2]]`,
+			`"select":["total"],"by":"total asc","offset":1,"top":2`:          `[[12],[30]]`,
+			shops + `}],"group_by":["s.city"],"aggregates":["sum(total)"]`:    `[["Oslo",5],["Rome",42]]`,
+			shops + `,"left":true}],"select":["s.city"],"by":"total","top":2`: `[[null],["Rome"]]`,
+			shops + `,"where":"city == 'Oslo'"}],"select":["key","total"]`:    `[["order/2",5]]`,
+			`"at":"` + at + `"`:                    `[[3]]`,
+			`"select":["key"],"where":"total < 0"`: `[]`,
+			`"aggregates":["topk(shop, 1)"]`:       `[[{"values":[{"value":"1","count":2}],"error":0}]]`,
+		} {
+			got := post[struct{ Rows json.RawMessage }](t, node, path, `{"prefix":"order/",%s}`, query)
+			require.Equal(t, want, string(got.Rows), query)
+		}
+		require.Contains(t, string(post[json.RawMessage](t, node, path, `{"start":"r","end":"s","select":["value"]}`)), `"rows":[[{"base64":"/w=="}]]`)
+		require.Contains(t, string(post[json.RawMessage](t, node, path, `{"where":"totl > 1"}`)), `"missing":[{"field":"totl","nearest":"total"}]`)
+		require.Equal(t, at, post[struct{ Timestamp string }](t, node, path, `{"at":%q,"select":["key"],"prefix":"none"}`, at).Timestamp)
+	})
 }
 
 // TestLongQuery: an answer that is sent in many parts is one JSON object.
 // TestPagesOfAQuery: the second range has fewer records, so its rows would arrive first.
 func TestPagesOfAQuery(t *testing.T) {
-	ks := keyspace(t, splitAt("\x7f"))
-	fill(t, ks, 1000, 200)
-	put(t, ks, "\x7f", "last")
-	page := func(top, offset int) [][]string {
-		return post[struct{ Rows [][]string }](t, "/v1/query/"+ks.Name(), `{"select":["key"],"top":%d,"offset":%d}`, top, offset).Rows
-	}
-	want := post[struct{ Rows [][]string }](t, "/v1/query/"+ks.Name(), `{"select":["key"],"by":"key asc"}`).Rows
-	for range 10 {
-		require.Equal(t, want, append(page(600, 0), page(600, 600)...))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, splitAt("\x7f"))
+		fill(t, ks, 1000, 200)
+		put(t, ks, "\x7f", "last")
+		page := func(top, offset int) [][]string {
+			return post[struct{ Rows [][]string }](t, node, "/v1/query/"+ks.Name(), `{"select":["key"],"top":%d,"offset":%d}`, top, offset).Rows
+		}
+		want := post[struct{ Rows [][]string }](t, node, "/v1/query/"+ks.Name(), `{"select":["key"],"by":"key asc"}`).Rows
+		for range 10 {
+			require.Equal(t, want, append(page(600, 0), page(600, 600)...))
+		}
+	})
 }
 
 func TestLongQuery(t *testing.T) {
-	ks := keyspace(t, client.KeyspaceOptions{})
-	fill(t, ks, 1000, 200)
-	got := post[struct {
-		Rows    [][]string
-		Records int
-	}](t, "/v1/query/"+ks.Name(), `{"select":["key","value"]}`)
-	require.Len(t, got.Rows, 1000)
-	require.Equal(t, 1000, got.Records)
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, client.KeyspaceOptions{})
+		fill(t, ks, 1000, 200)
+		got := post[struct {
+			Rows    [][]string
+			Records int
+		}](t, node, "/v1/query/"+ks.Name(), `{"select":["key","value"]}`)
+		require.Len(t, got.Rows, 1000)
+		require.Equal(t, 1000, got.Records)
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -30,10 +31,10 @@ type reading struct {
 	Records, Results []*record
 }
 
-// post sends a request that must succeed to the shared node, and decodes the answer.
-func post[T any](t testing.TB, path, format string, args ...any) (out T) {
+// post sends a request that must succeed to the node, and decodes the answer.
+func post[T any](t testing.TB, node *testNode, path, format string, args ...any) (out T) {
 	t.Helper()
-	a := ask(t, node.HTTPAddr(), "POST "+path, fmt.Sprintf(format, args...))
+	a := node.ask(t, node.HTTPAddr(), "POST "+path, fmt.Sprintf(format, args...))
 	require.Equal(t, http.StatusOK, a.code, a.body)
 	require.NoError(t, json.Unmarshal([]byte(a.body), &out))
 	return out
@@ -54,209 +55,227 @@ func splitAt(keys ...string) (o client.KeyspaceOptions) {
 }
 
 func TestMultiGet(t *testing.T) {
-	ks := keyspace(t, splitAt("m"))
-	path := "/v1/get/" + ks.Name()
-	a, z, binary := put(t, ks, "a", `{"a":"<b>"}`), put(t, ks, "z", ""), put(t, ks, "\xff", "\xfe")
-	got := post[reading](t, path, `{"keys":["z","none","a","z"]}`)
-	require.Equal(t, []*record{{Key: "z", Timestamp: z}, nil, {Key: "a", Value: `{"a":"<b>"}`, Timestamp: a}, {Key: "z", Timestamp: z}}, got.Records)
-	require.Equal(t, []*record{{KeyBase64: []byte{0xff}, ValueBase64: []byte{0xfe}, Timestamp: binary}}, post[reading](t, path, `{"keys_base64":["/w=="]}`).Records)
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, splitAt("m"))
+		path := "/v1/get/" + ks.Name()
+		a, z, binary := put(t, ks, "a", `{"a":"<b>"}`), put(t, ks, "z", ""), put(t, ks, "\xff", "\xfe")
+		got := post[reading](t, node, path, `{"keys":["z","none","a","z"]}`)
+		require.Equal(t, []*record{{Key: "z", Timestamp: z}, nil, {Key: "a", Value: `{"a":"<b>"}`, Timestamp: a}, {Key: "z", Timestamp: z}}, got.Records)
+		require.Equal(t, []*record{{KeyBase64: []byte{0xff}, ValueBase64: []byte{0xfe}, Timestamp: binary}}, post[reading](t, node, path, `{"keys_base64":["/w=="]}`).Records)
 
-	put(t, ks, "a", "newer")
-	put(t, ks, "none", "newer")
-	require.Equal(t, got, post[reading](t, path, `{"keys":["z","none","a","z"],"at":%q}`, got.Timestamp))
-	require.Equal(t, `{"a":"<b>"}`, ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?key=a&at="+a, "").body)
-	require.NotContains(t, ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?at="+got.Timestamp, "").body, "newer")
+		put(t, ks, "a", "newer")
+		put(t, ks, "none", "newer")
+		require.Equal(t, got, post[reading](t, node, path, `{"keys":["z","none","a","z"],"at":%q}`, got.Timestamp))
+		require.Equal(t, `{"a":"<b>"}`, node.ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?key=a&at="+a, "").body)
+		require.NotContains(t, node.ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?at="+got.Timestamp, "").body, "newer")
+	})
 }
 
 // TestReadLimits: a short request must not make the node hold any amount of values.
 func TestReadLimits(t *testing.T) {
-	ks := keyspace(t, client.KeyspaceOptions{})
-	put(t, ks, "a", strings.Repeat("v", 512<<10))
-	get := func(address string, n int) answer {
-		return ask(t, address, "POST /v1/get/"+ks.Name(), `{"keys":["a"`+strings.Repeat(`,"a"`, n-1)+`]}`)
-	}
-	require.Equal(t, http.StatusRequestEntityTooLarge, get(node.HTTPAddr(), 65).code)
-	a := ask(t, node.HTTPAddr(), "POST /v1/txn", `{"keyspace":"`+ks.Name()+`","then":[`+strings.Repeat(`{"op":"get","key":"a"},`, 65)+`{"op":"delete","key":"a"}]}`)
-	require.Equal(t, http.StatusRequestEntityTooLarge, a.code, a.body)
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, client.KeyspaceOptions{})
+		put(t, ks, "a", strings.Repeat("v", 512<<10))
+		get := func(address string, n int) answer {
+			return node.ask(t, address, "POST /v1/get/"+ks.Name(), `{"keys":["a"`+strings.Repeat(`,"a"`, n-1)+`]}`)
+		}
+		require.Equal(t, http.StatusRequestEntityTooLarge, get(node.HTTPAddr(), 65).code)
+		a := node.ask(t, node.HTTPAddr(), "POST /v1/txn", `{"keyspace":"`+ks.Name()+`","then":[`+strings.Repeat(`{"op":"get","key":"a"},`, 65)+`{"op":"delete","key":"a"}]}`)
+		require.Equal(t, http.StatusRequestEntityTooLarge, a.code, a.body)
 
-	_, small := serve(t, httpdoor.Options{MaxBodyBytes: 2 << 20}, time.Minute)
-	for range 3 { // the memory is given back
-		require.Equal(t, http.StatusServiceUnavailable, get(small, 5).code)
-		require.Greater(t, len(get(small, 1).body), 512<<10)
-	}
+		_, small := node.serve(t, httpdoor.Options{MaxBodyBytes: 2 << 20}, time.Minute)
+		for range 3 { // the memory is given back
+			require.Equal(t, http.StatusServiceUnavailable, get(small, 5).code)
+			require.Greater(t, len(get(small, 1).body), 512<<10)
+		}
+	})
 }
 
 func TestTransactionConditions(t *testing.T) {
-	ks := keyspace(t, client.KeyspaceOptions{})
-	older, at := put(t, ks, "empty", ""), put(t, ks, "a", "5")
-	for condition, want := range map[string]bool{
-		`"key":"a","exists":true`: true, `"key":"a","exists":false`: false, `"key":"empty","exists":true`: true,
-		`"key":"none","exists":true`: false, `"key":"none","exists":false`: true,
-		`"key":"a","value":"5"`: true, `"key":"a","value":"6"`: false, `"key_base64":"YQ","value_base64":"NQ=="`: true,
-		`"key":"empty","value":""`: true, `"key":"none","value":""`: false, `"key":"none","value":"5","compare":"!="`: false,
-		`"key":"a","timestamp":"` + at + `"`: true, `"key":"a","timestamp":"` + older + `"`: false,
-		`"key":"a","timestamp":"` + older + `","compare":">"`: true, `"key":"none","timestamp":"` + at + `","compare":"<"`: false,
-		`"key":"a","exists":false},{"key":"a","value":"5"`: false, `"key":"a","exists":true},{"key":"a","value":"6"`: false,
-	} {
-		require.Equal(t, want, post[reading](t, "/v1/txn", `{"keyspace":%q,"if":[{%s}]}`, ks.Name(), condition).Succeeded, condition)
-	}
-	for operator, want := range map[string]string{"==": "5", "!=": "46", "<": "6", "<=": "56", ">": "4", ">=": "45"} {
-		got := ""
-		for _, value := range []string{"4", "5", "6"} {
-			if post[reading](t, "/v1/txn", `{"keyspace":%q,"if":[{"key":"a","value":%q,"compare":%q}]}`, ks.Name(), value, operator).Succeeded {
-				got += value
-			}
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, client.KeyspaceOptions{})
+		older, at := put(t, ks, "empty", ""), put(t, ks, "a", "5")
+		for condition, want := range map[string]bool{
+			`"key":"a","exists":true`: true, `"key":"a","exists":false`: false, `"key":"empty","exists":true`: true,
+			`"key":"none","exists":true`: false, `"key":"none","exists":false`: true,
+			`"key":"a","value":"5"`: true, `"key":"a","value":"6"`: false, `"key_base64":"YQ","value_base64":"NQ=="`: true,
+			`"key":"empty","value":""`: true, `"key":"none","value":""`: false, `"key":"none","value":"5","compare":"!="`: false,
+			`"key":"a","timestamp":"` + at + `"`: true, `"key":"a","timestamp":"` + older + `"`: false,
+			`"key":"a","timestamp":"` + older + `","compare":">"`: true, `"key":"none","timestamp":"` + at + `","compare":"<"`: false,
+			`"key":"a","exists":false},{"key":"a","value":"5"`: false, `"key":"a","exists":true},{"key":"a","value":"6"`: false,
+		} {
+			require.Equal(t, want, post[reading](t, node, "/v1/txn", `{"keyspace":%q,"if":[{%s}]}`, ks.Name(), condition).Succeeded, condition)
 		}
-		require.Equal(t, want, got, operator)
-	}
+		for operator, want := range map[string]string{"==": "5", "!=": "46", "<": "6", "<=": "56", ">": "4", ">=": "45"} {
+			got := ""
+			for _, value := range []string{"4", "5", "6"} {
+				if post[reading](t, node, "/v1/txn", `{"keyspace":%q,"if":[{"key":"a","value":%q,"compare":%q}]}`, ks.Name(), value, operator).Succeeded {
+					got += value
+				}
+			}
+			require.Equal(t, want, got, operator)
+		}
+	})
 }
 
 func TestTransactionBranches(t *testing.T) {
-	ks, other := keyspace(t, splitAt("m")), db.Keyspace("default")
-	before := put(t, ks, "z", "old")
-	const body = `{"keyspace":%q,"if":[{"key":"a","exists":false}],
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks, other := node.keyspace(t, splitAt("m")), node.db.Keyspace("default")
+		before := put(t, ks, "z", "old")
+		const body = `{"keyspace":%q,"if":[{"key":"a","exists":false}],
 		"then":[{"op":"get","key":"z"},{"op":"get","key":"a"},{"op":"put","key":"a","value":"\ufffd 1","ttl":"1h"},{"op":"delete","key":"z"},
 			{"op":"put","keyspace":"default","key":"branch","value_base64":"/w=="},{"op":"get","key":"a"},{"op":"get","key":"z"}],
 		"else":[{"op":"put","key":"z","value":"else"},{"op":"get","key":"a"}]}`
-	first := post[reading](t, "/v1/txn", body, ks.Name())
-	require.True(t, first.Succeeded)
-	own := &record{Key: "a", Value: "\ufffd 1", Timestamp: first.Timestamp, Expires: first.Results[5].Expires}
-	require.NotEmpty(t, own.Expires)
-	require.Equal(t, []*record{{Key: "z", Value: "old", Timestamp: before}, nil, nil, nil, nil, own, nil}, first.Results)
-	item, err := other.Get(t.Context(), []byte("branch"))
-	require.NoError(t, err)
-	require.Equal(t, "\xff "+first.Timestamp, string(item.Value)+" "+item.Timestamp.String())
-	_, err = ks.Get(t.Context(), []byte("z"))
-	require.ErrorIs(t, err, client.ErrNotFound)
+		first := post[reading](t, node, "/v1/txn", body, ks.Name())
+		require.True(t, first.Succeeded)
+		own := &record{Key: "a", Value: "\ufffd 1", Timestamp: first.Timestamp, Expires: first.Results[5].Expires}
+		require.NotEmpty(t, own.Expires)
+		require.Equal(t, []*record{{Key: "z", Value: "old", Timestamp: before}, nil, nil, nil, nil, own, nil}, first.Results)
+		item, err := other.Get(t.Context(), []byte("branch"))
+		require.NoError(t, err)
+		require.Equal(t, "\xff "+first.Timestamp, string(item.Value)+" "+item.Timestamp.String())
+		_, err = ks.Get(t.Context(), []byte("z"))
+		require.ErrorIs(t, err, client.ErrNotFound)
 
-	second := post[reading](t, "/v1/txn", body, ks.Name())
-	require.False(t, second.Succeeded)
-	require.Equal(t, first.Timestamp, second.Results[1].Timestamp)
-	require.Equal(t, "else", ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?key=z", "").body)
+		second := post[reading](t, node, "/v1/txn", body, ks.Name())
+		require.False(t, second.Succeeded)
+		require.Equal(t, first.Timestamp, second.Results[1].Timestamp)
+		require.Equal(t, "else", node.ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?key=z", "").body)
 
-	a := ask(t, node.HTTPAddr(), "POST /v1/txn", `{"then":[{"op":"delete","keyspace":"`+ks.Name()+`","key":"z"},{"op":"delete","keyspace":"none","key":"z"}]}`)
-	require.Contains(t, a.body, "keyspace_not_found")
-	require.Equal(t, "else", ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?key=z", "").body)
-	require.Empty(t, post[reading](t, "/v1/txn", `{"keyspace":%q,"then":[{"op":"get","key":"z"}]}`, ks.Name()).Timestamp)
-	require.Equal(t, reading{Succeeded: true, Results: []*record{}}, post[reading](t, "/v1/txn", `{}`))
+		a := node.ask(t, node.HTTPAddr(), "POST /v1/txn", `{"then":[{"op":"delete","keyspace":"`+ks.Name()+`","key":"z"},{"op":"delete","keyspace":"none","key":"z"}]}`)
+		require.Contains(t, a.body, "keyspace_not_found")
+		require.Equal(t, "else", node.ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?key=z", "").body)
+		require.Empty(t, post[reading](t, node, "/v1/txn", `{"keyspace":%q,"then":[{"op":"get","key":"z"}]}`, ks.Name()).Timestamp)
+		require.Equal(t, reading{Succeeded: true, Results: []*record{}}, post[reading](t, node, "/v1/txn", `{}`))
+	})
 }
 
 // TestConcurrentTransfers: clients move units between two ranges, each on the condition that both balances are as it read
 // them. No transfer is lost, and no multi-get sees half of one, although it reads the balances in different rounds.
 func TestConcurrentTransfers(t *testing.T) {
-	const clients, each = 3, 15
-	ks := keyspace(t, splitAt("m"))
-	put(t, ks, "a", "0")
-	put(t, ks, "z", "0")
-	balances := func() (a, z int) {
-		got := post[reading](t, "/v1/get/"+ks.Name(), `{"keys":["a",%s"z"]}`, strings.Repeat(`"between",`, 200)).Records
-		a, _ = strconv.Atoi(got[0].Value)
-		z, _ = strconv.Atoi(got[201].Value)
-		assert.Zero(t, a+z)
-		return a, z
-	}
-	var wg sync.WaitGroup
-	for range clients {
-		wg.Go(func() {
-			for done := 0; done < each; {
-				a, z := balances()
-				if post[reading](t, "/v1/txn", `{"keyspace":%q,"if":[{"key":"a","value":"%d"},{"key":"z","value":"%d"}],
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		const clients, each = 3, 15
+		ks := node.keyspace(t, splitAt("m"))
+		put(t, ks, "a", "0")
+		put(t, ks, "z", "0")
+		balances := func() (a, z int) {
+			got := post[reading](t, node, "/v1/get/"+ks.Name(), `{"keys":["a",%s"z"]}`, strings.Repeat(`"between",`, 200)).Records
+			a, _ = strconv.Atoi(got[0].Value)
+			z, _ = strconv.Atoi(got[201].Value)
+			assert.Zero(t, a+z)
+			return a, z
+		}
+		var wg sync.WaitGroup
+		for range clients {
+			wg.Go(func() {
+				for done := 0; done < each; {
+					a, z := balances()
+					if post[reading](t, node, "/v1/txn", `{"keyspace":%q,"if":[{"key":"a","value":"%d"},{"key":"z","value":"%d"}],
 					"then":[{"op":"put","key":"a","value":"%d"},{"op":"put","key":"z","value":"%d"}]}`, ks.Name(), a, z, a+1, z-1).Succeeded {
-					done++
+						done++
+					}
 				}
-			}
-		})
-	}
-	wg.Wait()
-	a, _ := balances()
-	require.Equal(t, clients*each, a)
+			})
+		}
+		wg.Wait()
+		a, _ := balances()
+		require.Equal(t, clients*each, a)
+	})
 }
 
 // TestWrongBodies: an error names the field, and says what it must be.
 func TestWrongBodies(t *testing.T) {
-	const (
-		get, txn, query = "POST /v1/get/default", "POST /v1/txn", "POST /v1/query/default"
-		in              = `{"keyspace":"default",`
-		future          = "99999999999999.00000"
-	)
-	for _, c := range []struct{ request, body, says string }{
-		{get, `{"keys":["a"]`, "the body is not JSON"},
-		{get, `{"keys":["a"]} {}`, "the body is not JSON"},
-		{get, `["a"]`, "the body must be a JSON object"},
-		{get, ``, "keys or keys_base64 must be an array with at least one key"},
-		{get, `{"keys":"a"}`, "keys must be an array"},
-		{get, `{"keys":["a",7]}`, "keys[1] must be a string"},
-		{get, `{"keys":["a",""]}`, "keys[1] must be a string that is not empty"},
-		{get, `{"keys":["\ud800"]}`, "keys[0] must be valid Unicode"},
-		{get, `{"keys":["\\ufffd` + "\xff" + `"]}`, "keys[0] must be valid Unicode"},
-		{get, `{"keys_base64":["!"]}`, "keys_base64[0] must be base64"},
-		{get, `{"keys":["a"],"keys_base64":["YQ"]}`, "mutually exclusive"},
-		{get, `{"key":["a"]}`, `the body takes no field "key": it takes keys, keys_base64, at`},
-		{get, `{"keys":["a"],"at":1767225600000.00001}`, "at must be a string"},
-		{get, `{"keys":["a"],"at":"0.00000"}`, "at must be a timestamp"},
-		{get + "?keys=a", `{"keys":["a"]}`, `no parameter "keys"`},
-		{get, `{"keys":["a"],"at":"` + future + `"}`, "ahead"},
-		{query, `{"at":"` + future + `"}`, "ahead"},
-		{"GET /v1/kv/default?key=a&at=" + future, "", "ahead"},
-		{"GET /v1/kv/default?at=" + future, "", "ahead"},
-		{"GET /v1/watch/default?from=" + future, "", "ahead"},
-		{"GET /v1/watch/default?from=today", "", `from="today" is not a timestamp`},
-		{"GET /v1/watch/default?key=", "", "the key is empty"},
-		{"GET /v1/watch/default?key=a&prefix=b", "", "prefix"},
-		{"GET /v1/watch/default?resolved=1ms", "", "at least 100ms"},
-		{"GET /v1/watch/default?last_event_id=!", "", "must be the id of an event"},
-		{"GET /v1/watch/default?last_event_id=AAAA", "", "the position can't be used"},
-		{txn, `{"then":[{"op":"get","key":"a"}]}`, "then[0].keyspace must be given"},
-		{txn, in + `"if":[{"key":"a"}]}`, "if[0]: a condition must have exactly one of"},
-		{txn, in + `"if":[{"key":"a","exists":true,"value":""}]}`, "if[0]: a condition must have exactly one of"},
-		{txn, in + `"if":[{"key":"a","exist":true}]}`, `if[0] takes no field "exist"`},
-		{txn, in + `"if":[{"key":"a","exists":"no"}]}`, "if[0].exists must be true or false"},
-		{txn, in + `"if":[{"key":"a","exists":true,"compare":"!="}]}`, "not to exists"},
-		{txn, in + `"if":[{"key":"a","value":null}]}`, "if[0].value must be a string"},
-		{txn, in + `"if":[{"key":"a","value":"","compare":"="}]}`, `if[0].compare must be one of "==", "!="`},
-		{txn, in + `"if":null}`, "if must be an array"},
-		{txn, in + `"if":[{"key":"a","exists":true}],"if":[]}`, `the field "if" is given twice`},
-		{txn, in + `"else":["a"]}`, "else[0] must be a JSON object"},
-		{txn, in + `"else":[{"key":"a"}]}`, `else[0].op must be one of "get", "put", "delete"`},
-		{txn, in + `"else":[{"op":"delete"}]}`, "else[0].key must be a string that is not empty"},
-		{txn, in + `"else":[{"op":"put","key":"a"}]}`, "else[0].value must be given"},
-		{txn, in + `"then":[{"op":"put","key":"a","value":{"n":1}}]}`, "then[0].value must be a string"},
-		{txn, in + `"then":[{"op":"put","key":"a","value":"","ttl":"0s"}]}`, "then[0].ttl must be a duration"},
-		{txn, in + `"then":[{"op":"delete","key":"a","value":"1"}]}`, `then[0] takes no field "value"`},
-		{query, `{"top":"5"}`, "top must be an integer from 0"},
-		{query, `{"offset":1.5}`, "offset must be an integer from 0"},
-		{query, `{"joins":[{"keyspace":"default","as":"a"}]}`, "joins[0].on must be a string"},
-		{query, `{"prefix":"a","end":"b"}`, "prefix can't be combined"},
-		{query, `{"where":"a >"}`, "a >"},
-		{"PUT /v1/keyspaces/new", `{"partition":"list"}`, `partition must be one of "range", "hash"`},
-		{"PUT /v1/keyspaces/new", `{"split_into":4}`, "split_into"},
-		{"PUT /v1/keyspaces/new", `{"group_delim":"/"}`, "group_depth"},
-		{"PUT /v1/keyspaces/new", `{"group_delim":"é","group_depth":1}`, "group_delim must be one ASCII character"},
-		{"PUT /v1/keyspaces/new", `{"replicas":0}`, "replicas must be an integer from 1"},
-		{"PUT /v1/keyspaces/a%20b", ``, "a b"},
-		{"PATCH /v1/keyspaces/default", `{}`, "at least one of"},
-		{"DELETE /v1/keyspaces/default", ``, "default"},
-		{"PUT /v1/functions/f", `text`, "module"},
-		{"POST /v1/functions/f/activate", ``, "needs the parameter version"},
-		{"DELETE /v1/functions/f?version=", ``, "version"},
-		{"DELETE /v1/functions/f?version=4294967296", ``, "version"},
-	} {
-		a := ask(t, node.HTTPAddr(), c.request, c.body)
-		var got struct{ Message string }
-		require.NoError(t, json.Unmarshal([]byte(a.body), &got))
-		assert.Equal(t, http.StatusBadRequest, a.code, "%s %s: %s", c.request, c.body, a.body)
-		assert.Contains(t, got.Message, c.says, "%s %s", c.request, c.body)
-	}
-	for _, request := range []string{txn, "PUT /v1/keyspaces/new", "POST /v1/functions/f/rollback"} {
-		require.Contains(t, ask(t, node.HTTPAddr(), request, "", "Idempotency-Key: 1").body, "no Idempotency-Key")
-	}
-	for body, says := range map[string]string{
-		in + `"else":[{"op":"get","key":"` + long + `"}]}`:                                       "else[0].key is longer",
-		in + `"else":[{"op":"put","key":"a","value":"` + strings.Repeat("v", 512<<10+1) + `"}]}`: "else[0].value is longer",
-		in + `"then":[` + strings.Repeat(`{"op":"get","key":"a"},`, 1000) + `{}]}`:               "then has more than the limit of 1000",
-	} {
-		a := ask(t, node.HTTPAddr(), txn, body)
-		require.Equal(t, http.StatusRequestEntityTooLarge, a.code)
-		require.Contains(t, a.body, says)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		const (
+			get, txn, query = "POST /v1/get/default", "POST /v1/txn", "POST /v1/query/default"
+			in              = `{"keyspace":"default",`
+			future          = "99999999999999.00000"
+		)
+		for _, c := range []struct{ request, body, says string }{
+			{get, `{"keys":["a"]`, "the body is not JSON"},
+			{get, `{"keys":["a"]} {}`, "the body is not JSON"},
+			{get, `["a"]`, "the body must be a JSON object"},
+			{get, ``, "keys or keys_base64 must be an array with at least one key"},
+			{get, `{"keys":"a"}`, "keys must be an array"},
+			{get, `{"keys":["a",7]}`, "keys[1] must be a string"},
+			{get, `{"keys":["a",""]}`, "keys[1] must be a string that is not empty"},
+			{get, `{"keys":["\ud800"]}`, "keys[0] must be valid Unicode"},
+			{get, `{"keys":["\\ufffd` + "\xff" + `"]}`, "keys[0] must be valid Unicode"},
+			{get, `{"keys_base64":["!"]}`, "keys_base64[0] must be base64"},
+			{get, `{"keys":["a"],"keys_base64":["YQ"]}`, "mutually exclusive"},
+			{get, `{"key":["a"]}`, `the body takes no field "key": it takes keys, keys_base64, at`},
+			{get, `{"keys":["a"],"at":1767225600000.00001}`, "at must be a string"},
+			{get, `{"keys":["a"],"at":"0.00000"}`, "at must be a timestamp"},
+			{get + "?keys=a", `{"keys":["a"]}`, `no parameter "keys"`},
+			{get, `{"keys":["a"],"at":"` + future + `"}`, "ahead"},
+			{query, `{"at":"` + future + `"}`, "ahead"},
+			{"GET /v1/kv/default?key=a&at=" + future, "", "ahead"},
+			{"GET /v1/kv/default?at=" + future, "", "ahead"},
+			{"GET /v1/watch/default?from=" + future, "", "ahead"},
+			{"GET /v1/watch/default?from=today", "", `from="today" is not a timestamp`},
+			{"GET /v1/watch/default?key=", "", "the key is empty"},
+			{"GET /v1/watch/default?key=a&prefix=b", "", "prefix"},
+			{"GET /v1/watch/default?resolved=1ms", "", "at least 100ms"},
+			{"GET /v1/watch/default?last_event_id=!", "", "must be the id of an event"},
+			{"GET /v1/watch/default?last_event_id=AAAA", "", "the position can't be used"},
+			{txn, `{"then":[{"op":"get","key":"a"}]}`, "then[0].keyspace must be given"},
+			{txn, in + `"if":[{"key":"a"}]}`, "if[0]: a condition must have exactly one of"},
+			{txn, in + `"if":[{"key":"a","exists":true,"value":""}]}`, "if[0]: a condition must have exactly one of"},
+			{txn, in + `"if":[{"key":"a","exist":true}]}`, `if[0] takes no field "exist"`},
+			{txn, in + `"if":[{"key":"a","exists":"no"}]}`, "if[0].exists must be true or false"},
+			{txn, in + `"if":[{"key":"a","exists":true,"compare":"!="}]}`, "not to exists"},
+			{txn, in + `"if":[{"key":"a","value":null}]}`, "if[0].value must be a string"},
+			{txn, in + `"if":[{"key":"a","value":"","compare":"="}]}`, `if[0].compare must be one of "==", "!="`},
+			{txn, in + `"if":null}`, "if must be an array"},
+			{txn, in + `"if":[{"key":"a","exists":true}],"if":[]}`, `the field "if" is given twice`},
+			{txn, in + `"else":["a"]}`, "else[0] must be a JSON object"},
+			{txn, in + `"else":[{"key":"a"}]}`, `else[0].op must be one of "get", "put", "delete"`},
+			{txn, in + `"else":[{"op":"delete"}]}`, "else[0].key must be a string that is not empty"},
+			{txn, in + `"else":[{"op":"put","key":"a"}]}`, "else[0].value must be given"},
+			{txn, in + `"then":[{"op":"put","key":"a","value":{"n":1}}]}`, "then[0].value must be a string"},
+			{txn, in + `"then":[{"op":"put","key":"a","value":"","ttl":"0s"}]}`, "then[0].ttl must be a duration"},
+			{txn, in + `"then":[{"op":"delete","key":"a","value":"1"}]}`, `then[0] takes no field "value"`},
+			{query, `{"top":"5"}`, "top must be an integer from 0"},
+			{query, `{"offset":1.5}`, "offset must be an integer from 0"},
+			{query, `{"joins":[{"keyspace":"default","as":"a"}]}`, "joins[0].on must be a string"},
+			{query, `{"prefix":"a","end":"b"}`, "prefix can't be combined"},
+			{query, `{"where":"a >"}`, "a >"},
+			{"PUT /v1/keyspaces/new", `{"partition":"list"}`, `partition must be one of "range", "hash"`},
+			{"PUT /v1/keyspaces/new", `{"split_into":4}`, "split_into"},
+			{"PUT /v1/keyspaces/new", `{"group_delim":"/"}`, "group_depth"},
+			{"PUT /v1/keyspaces/new", `{"group_delim":"é","group_depth":1}`, "group_delim must be one ASCII character"},
+			{"PUT /v1/keyspaces/new", `{"replicas":0}`, "replicas must be an integer from 1"},
+			{"PUT /v1/keyspaces/a%20b", ``, "a b"},
+			{"PATCH /v1/keyspaces/default", `{}`, "at least one of"},
+			{"DELETE /v1/keyspaces/default", ``, "default"},
+			{"PUT /v1/functions/f", `text`, "module"},
+			{"POST /v1/functions/f/activate", ``, "needs the parameter version"},
+			{"DELETE /v1/functions/f?version=", ``, "version"},
+			{"DELETE /v1/functions/f?version=4294967296", ``, "version"},
+		} {
+			a := node.ask(t, node.HTTPAddr(), c.request, c.body)
+			var got struct{ Message string }
+			require.NoError(t, json.Unmarshal([]byte(a.body), &got))
+			assert.Equal(t, http.StatusBadRequest, a.code, "%s %s: %s", c.request, c.body, a.body)
+			assert.Contains(t, got.Message, c.says, "%s %s", c.request, c.body)
+		}
+		for _, request := range []string{txn, "PUT /v1/keyspaces/new", "POST /v1/functions/f/rollback"} {
+			require.Contains(t, node.ask(t, node.HTTPAddr(), request, "", "Idempotency-Key: 1").body, "no Idempotency-Key")
+		}
+		for body, says := range map[string]string{
+			in + `"else":[{"op":"get","key":"` + long + `"}]}`:                                       "else[0].key is longer",
+			in + `"else":[{"op":"put","key":"a","value":"` + strings.Repeat("v", 512<<10+1) + `"}]}`: "else[0].value is longer",
+			in + `"then":[` + strings.Repeat(`{"op":"get","key":"a"},`, 1000) + `{}]}`:               "then has more than the limit of 1000",
+		} {
+			a := node.ask(t, node.HTTPAddr(), txn, body)
+			require.Equal(t, http.StatusRequestEntityTooLarge, a.code)
+			require.Contains(t, a.body, says)
+		}
+	})
 }

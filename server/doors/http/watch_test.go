@@ -6,16 +6,17 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server/doors/doorstest"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
@@ -38,9 +39,9 @@ type stream struct {
 	in *bufio.Reader
 }
 
-func watch(t *testing.T, address, what string, headers ...string) *stream {
+func (node *testNode) watch(t *testing.T, address, what string, headers ...string) *stream {
 	t.Helper()
-	resp := begin(t, address, "GET /v1/watch/"+what, "", headers...)
+	resp := node.begin(t, address, "GET /v1/watch/"+what, "", headers...)
 	limit := time.AfterFunc(time.Minute, func() { _ = resp.Body.Close() })
 	t.Cleanup(func() {
 		limit.Stop()
@@ -112,155 +113,170 @@ func changesOf(events []event) (changes []string) {
 }
 
 func TestWatchOptions(t *testing.T) {
-	address, ks := node.HTTPAddr(), keyspace(t, client.KeyspaceOptions{})
-	before := put(t, ks, "a", "1")
-	all := watch(t, address, ks.Name()+"?previous=true&expiries=true")
-	one, some := watch(t, address, ks.Name()+"?key=b"), watch(t, address, ks.Name()+"?where="+url.QueryEscape("n > 1"))
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		address, ks := node.HTTPAddr(), node.keyspace(t, client.KeyspaceOptions{})
+		before := put(t, ks, "a", "1")
+		all := node.watch(t, address, ks.Name()+"?previous=true&expiries=true")
+		one, some := node.watch(t, address, ks.Name()+"?key=b"), node.watch(t, address, ks.Name()+"?where="+url.QueryEscape("n > 1"))
 
-	const hostile = "x\n\nevent: delete\rid: 7"
-	at := put(t, ks, "a", hostile)
-	e := all.change()
-	require.Equal(t, event{name: "put", id: e.id, record: record{Key: "a", Value: hostile, Timestamp: at}, Previous: "1"}, e)
-	require.Equal(t, at, watch(t, address, ks.Name()+"?from="+before).change().Timestamp)
-	at = put(t, ks, "\xff", "\xfe")
-	require.Equal(t, record{KeyBase64: []byte{0xff}, ValueBase64: []byte{0xfe}, Timestamp: at}, all.change().record)
+		const hostile = "x\n\nevent: delete\rid: 7"
+		at := put(t, ks, "a", hostile)
+		e := all.change()
+		require.Equal(t, event{name: "put", id: e.id, record: record{Key: "a", Value: hostile, Timestamp: at}, Previous: "1"}, e)
+		require.Equal(t, at, node.watch(t, address, ks.Name()+"?from="+before).change().Timestamp)
+		at = put(t, ks, "\xff", "\xfe")
+		require.Equal(t, record{KeyBase64: []byte{0xff}, ValueBase64: []byte{0xfe}, Timestamp: at}, all.change().record)
 
-	put(t, ks, "bb", `{"n":1}`)
-	_, err := ks.Put(t.Context(), []byte("b"), []byte(`{"n":2}`), client.TTL(100*time.Millisecond))
-	require.NoError(t, err)
-	require.Equal(t, "b b bb b", one.change().Key+" "+some.change().Key+" "+all.change().Key+" "+all.change().Key)
-	e = all.change()
-	require.Equal(t, "delete b", e.name+" "+e.Key)
-	require.NotEmpty(t, e.Expires)
+		put(t, ks, "bb", `{"n":1}`)
+		_, err := ks.Put(t.Context(), []byte("b"), []byte(`{"n":2}`), client.TTL(100*time.Millisecond))
+		require.NoError(t, err)
+		require.Equal(t, "b b bb b", one.change().Key+" "+some.change().Key+" "+all.change().Key+" "+all.change().Key)
+		e = all.change()
+		require.Equal(t, "delete b", e.name+" "+e.Key)
+		require.NotEmpty(t, e.Expires)
 
-	require.Equal(t, http.StatusGone, ask(t, address, "GET /v1/watch/"+ks.Name()+"?from=1000.00000", "", asEventSource).code)
-	require.NoError(t, db.DropKeyspace(t.Context(), ks.Name()))
-	all.ends("keyspace_not_found", http.StatusNotFound)
-	require.Equal(t, http.StatusNotFound, ask(t, address, "GET /v1/watch/"+ks.Name(), "", asEventSource).code, "an EventSource must give up")
+		require.Equal(t, http.StatusGone, node.ask(t, address, "GET /v1/watch/"+ks.Name()+"?from=1000.00000", "", asEventSource).code)
+		require.NoError(t, node.db.DropKeyspace(t.Context(), ks.Name()))
+		all.ends("keyspace_not_found", http.StatusNotFound)
+		require.Equal(t, http.StatusNotFound, node.ask(t, address, "GET /v1/watch/"+ks.Name(), "", asEventSource).code, "an EventSource must give up")
+	})
 }
 
 // TestWatchResumesFromEveryEvent: whichever event a client saw last, it gets exactly the other changes from any node. That
 // includes the middle of the existing records and of one transaction, and ranges that were split since.
 func TestWatchResumesFromEveryEvent(t *testing.T) {
-	c := locustest.New(t, locustest.Nodes(2))
-	ks := c.Keyspace(t, "c")
-	var want []string
-	write := func(value string) string {
-		const keys = "abcde"
-		at, err := c.DB.Transact(t.Context(), func(tx *client.Tx) error {
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(2))
+		node, ks := firstNode(t, c), c.Keyspace(t, "c")
+		var want []string
+		write := func(value string) string {
+			const keys = "abcde"
+			at, err := c.DB.Transact(t.Context(), func(tx *client.Tx) error {
+				for _, key := range keys {
+					tx.Put(ks.Key([]byte{byte(key)}), []byte(value))
+				}
+				return nil
+			})
+			require.NoError(t, err)
 			for _, key := range keys {
-				tx.Put(ks.Key([]byte{byte(key)}), []byte(value))
+				want = append(want, fmt.Sprintf("put %c=%s %s", key, value, at))
 			}
-			return nil
-		})
+			return at.String()
+		}
+		write("existing")
+		what := ks.Name() + "?existing=true&resolved=100ms"
+		first := node.watch(t, c.Nodes[0].HTTPAddr(), what)
+		write("before")
+		_, err := ks.Split(t.Context(), []byte("d"))
 		require.NoError(t, err)
-		for _, key := range keys {
-			want = append(want, fmt.Sprintf("put %c=%s %s", key, value, at))
-		}
-		return at.String()
-	}
-	write("existing")
-	what := ks.Name() + "?existing=true&resolved=100ms"
-	first := watch(t, c.Nodes[0].HTTPAddr(), what)
-	write("before")
-	_, err := ks.Split(t.Context(), []byte("d"))
-	require.NoError(t, err)
-	seen := first.until(write("between"))
-	require.ElementsMatch(t, want, changesOf(seen))
-	require.Equal(t, "start", seen[0].name)
-	require.NoError(t, first.Close())
-	_, err = ks.Split(t.Context(), []byte("b"))
-	require.NoError(t, err)
-	last := write("after")
+		seen := first.until(write("between"))
+		require.ElementsMatch(t, want, changesOf(seen))
+		require.Equal(t, "start", seen[0].name)
+		require.NoError(t, first.Close())
+		_, err = ks.Split(t.Context(), []byte("b"))
+		require.NoError(t, err)
+		last := write("after")
 
-	for i, e := range seen {
-		// The header wins over the parameter, because a browser reconnects to its first URL.
-		query, header := what+"&last_event_id="+seen[0].id, "Last-Event-ID: "+e.id
-		if i%3 == 0 {
-			query, header = what+"&last_event_id="+e.id, asEventSource
+		for i, e := range seen {
+			// The header wins over the parameter, because a browser reconnects to its first URL.
+			query, header := what+"&last_event_id="+seen[0].id, "Last-Event-ID: "+e.id
+			if i%3 == 0 {
+				query, header = what+"&last_event_id="+e.id, asEventSource
+			}
+			resumed := node.watch(t, c.Nodes[(i+1)%2].HTTPAddr(), query, header)
+			require.ElementsMatch(t, want, append(changesOf(seen[:i+1]), changesOf(resumed.until(last))...), "after event %d", i)
+			require.NoError(t, resumed.Close())
 		}
-		resumed := watch(t, c.Nodes[(i+1)%2].HTTPAddr(), query, header)
-		require.ElementsMatch(t, want, append(changesOf(seen[:i+1]), changesOf(resumed.until(last))...), "after event %d", i)
-		require.NoError(t, resumed.Close())
-	}
-	a := ask(t, c.Nodes[0].HTTPAddr(), "GET /v1/watch/"+ks.Name()+"?prefix=a", "", "Last-Event-ID: "+seen[1].id)
-	require.Contains(t, a.body, "different keys")
+		a := node.ask(t, c.Nodes[0].HTTPAddr(), "GET /v1/watch/"+ks.Name()+"?prefix=a", "", "Last-Event-ID: "+seen[1].id)
+		require.Contains(t, a.body, "different keys")
 
-	stopped := watch(t, c.Nodes[1].HTTPAddr(), ks.Name())
-	require.NoError(t, c.Nodes[1].Stop(t.Context()))
-	stopped.ends("stopping", http.StatusServiceUnavailable)
+		stopped := node.watch(t, c.Nodes[1].HTTPAddr(), ks.Name())
+		require.NoError(t, c.Nodes[1].Stop(t.Context()))
+		stopped.ends("stopping", http.StatusServiceUnavailable)
+	})
 }
 
 // TestWatchResumesBeforeFirstChange: a client that loses its stream before any change misses nothing.
 func TestWatchResumesBeforeFirstChange(t *testing.T) {
-	ks := keyspace(t, client.KeyspaceOptions{})
-	put(t, ks, "a", "earlier")
-	first := watch(t, node.HTTPAddr(), ks.Name())
-	id := first.next().id
-	require.NoError(t, first.Close())
-	put(t, ks, "a", "meanwhile")
-	require.Equal(t, "meanwhile", watch(t, node.HTTPAddr(), ks.Name(), "Last-Event-ID: "+id).change().Value)
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, client.KeyspaceOptions{})
+		put(t, ks, "a", "earlier")
+		first := node.watch(t, node.HTTPAddr(), ks.Name())
+		id := first.next().id
+		require.NoError(t, first.Close())
+		put(t, ks, "a", "meanwhile")
+		require.Equal(t, "meanwhile", node.watch(t, node.HTTPAddr(), ks.Name(), "Last-Event-ID: "+id).change().Value)
+	})
 }
 
 func TestWatchLimits(t *testing.T) {
-	d, address := serve(t, httpdoor.Options{MaxStreams: 1, Heartbeat: time.Millisecond}, time.Minute)
-	const what = "default?key=idle"
-	first := watch(t, address, what)
-	for first.next().name != "comment" {
-	}
-	require.Equal(t, http.StatusServiceUnavailable, ask(t, address, "GET /v1/watch/"+what, "").code)
-	watch(t, address, what, asEventSource).ends("overloaded", http.StatusServiceUnavailable)
-	require.Equal(t, http.StatusNotFound, ask(t, address, "GET /v1/kv/"+what, "").code, "other requests go on")
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		d, address := node.serve(t, httpdoor.Options{MaxStreams: 1}, time.Minute)
+		const what = "default?key=idle"
+		first := node.watch(t, address, what)
+		for first.next().name != "comment" {
+		}
+		require.Equal(t, http.StatusServiceUnavailable, node.ask(t, address, "GET /v1/watch/"+what, "").code)
+		node.watch(t, address, what, asEventSource).ends("overloaded", http.StatusServiceUnavailable)
+		require.Equal(t, http.StatusNotFound, node.ask(t, address, "GET /v1/kv/"+what, "").code, "other requests go on")
 
-	require.NoError(t, first.Close())
-	second := watch(t, address, what, asEventSource)
-	for second.next().name != "start" { // until the node has noticed that the first client has gone
-		require.NoError(t, second.Close())
-		second = watch(t, address, what, asEventSource)
-	}
-	d.Close(t.Context())
-	second.ends("stopping", http.StatusServiceUnavailable)
-	watch(t, address, what, asEventSource).ends("stopping", http.StatusServiceUnavailable)
+		require.NoError(t, first.Close())
+		second := node.watch(t, address, what, asEventSource)
+		for second.next().name != "start" { // until the node has noticed that the first client has gone
+			require.NoError(t, second.Close())
+			second = node.watch(t, address, what, asEventSource)
+		}
+		d.Close(t.Context())
+		second.ends("stopping", http.StatusServiceUnavailable)
+		node.watch(t, address, what, asEventSource).ends("stopping", http.StatusServiceUnavailable)
 
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer silent.Close()
-	_, address = serve(t, httpdoor.Options{Client: doorstest.NewClient(client.Options{Addrs: []string{silent.Addr().String()}, Timeout: 100 * time.Millisecond})}, time.Minute)
-	watch(t, address, what, asEventSource).ends("timeout", http.StatusGatewayTimeout)
+		silent := simnet.Listen(t)
+		_, address = node.serve(t, httpdoor.Options{Client: doorstest.NewClient(t, client.Options{Addrs: []string{silent.Addr().String()}})}, time.Minute)
+		node.watch(t, address, what, asEventSource).ends("timeout", http.StatusGatewayTimeout)
+	})
 }
 
 // TestWatchOfStalledReader: a client that reads nothing does not keep the door from closing.
 func TestWatchOfStalledReader(t *testing.T) {
-	ks := keyspace(t, client.KeyspaceOptions{})
-	fill(t, ks, 24, 512<<10) // more than the buffers between the node and the reader hold
-	d, address := serve(t, httpdoor.Options{}, time.Hour)
-	stalled, reader := watch(t, address, ks.Name()+"?existing=true"), watch(t, address, ks.Name()+"?existing=true")
-	require.Len(t, changesOf(reader.until("")), 24)
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, client.KeyspaceOptions{})
+		fill(t, ks, 24, 512<<10) // more than the buffers between the node and the reader hold
+		d, address := node.serve(t, httpdoor.Options{}, time.Hour)
+		stalled, reader := node.watch(t, address, ks.Name()+"?existing=true"), node.watch(t, address, ks.Name()+"?existing=true")
+		require.Len(t, changesOf(reader.until("")), 24)
 
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	d.Close(ctx)
-	require.NoError(t, ctx.Err())
-	n, _ := io.Copy(io.Discard, stalled.in)
-	require.Less(t, n, int64(24*512<<10))
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		d.Close(ctx)
+		require.NoError(t, ctx.Err())
+		n, _ := io.Copy(io.Discard, stalled.in)
+		require.Less(t, n, int64(24*512<<10))
+	})
 }
 
 // TestWatchWithLongIDs: a client is never given an id that is too long to be sent back.
 func TestWatchWithLongIDs(t *testing.T) {
-	var bounds []string
-	for letter := 'a'; letter <= 'x'; letter++ {
-		bounds = append(bounds, strings.Repeat(string(letter), 4096))
-	}
-	ks := keyspace(t, splitAt(bounds...))
-	s := watch(t, node.HTTPAddr(), ks.Name())
-	for _, key := range bounds { // each range gets a position of its own
-		put(t, ks, key, "1")
-		e := s.change()
-		if e.name == "failure" {
-			require.Equal(t, "too_large", e.Code)
-			return
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		var bounds []string
+		for letter := 'a'; letter <= 'x'; letter++ {
+			bounds = append(bounds, strings.Repeat(string(letter), 4096))
 		}
-		require.LessOrEqual(t, len(e.id), 96<<10)
-	}
-	require.Fail(t, "the ids have not reached the limit")
+		ks := node.keyspace(t, splitAt(bounds...))
+		s := node.watch(t, node.HTTPAddr(), ks.Name())
+		for _, key := range bounds { // each range gets a position of its own
+			put(t, ks, key, "1")
+			e := s.change()
+			if e.name == "failure" {
+				require.Equal(t, "too_large", e.Code)
+				return
+			}
+			require.LessOrEqual(t, len(e.id), 96<<10)
+		}
+		require.Fail(t, "the ids have not reached the limit")
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/server/doors/doorstest"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
 
@@ -23,8 +25,10 @@ var spread = client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 
 func eachLayout(t *testing.T, test func(t *testing.T, d *redisdoor.Door, address string)) {
 	for name, o := range map[string]client.KeyspaceOptions{"group": tags, "ranges": spread} {
 		t.Run(name, func(t *testing.T) {
-			d, address := serve(t, o, redisdoor.Options{Stall: time.Minute})
-			test(t, d, address)
+			synctest.Test(t, func(t *testing.T) {
+				d, address := serve(t, o, redisdoor.Options{Stall: time.Minute})
+				test(t, d, address)
+			})
 		})
 	}
 }
@@ -72,106 +76,112 @@ func each(n int, format string) []string {
 // TestReadersSeeWholeWrites: MGET and EXISTS see all of an MSET, a DEL or a RENAME, or none of it. With a separate read for each
 // key they see parts.
 func TestReadersSeeWholeWrites(t *testing.T) {
-	_, address := serve(t, spread, redisdoor.Options{})
-	const n = 200 // more than are read at a time
-	keys := strings.Join(each(n, "k%d"), " ")
-	group, ctx := errgroup.WithContext(t.Context())
-	writer, written := dial(t, "tcp", address), make(chan struct{})
-	require.Equal(t, "+OK\r\n", writer.do("SET a 1"))
-	group.Go(func() (err error) {
-		defer close(written)
-		for i := 0; i < 15 && err == nil && ctx.Err() == nil; i++ {
-			mset := "MSET " + strings.Join(each(n, "k%d "+strconv.Itoa(i)), " ")
-			_, err = writer.try(mset, "RENAME a b", "RENAME b c", "RENAME c a", "DEL "+keys)
-		}
-		return err
-	})
-	for command, whole := range map[string]func(answer string) bool{
-		"MGET " + keys:   func(a string) bool { v := valuesOf(a); return strings.Join(v, "") == strings.Repeat(v[0], n) },
-		"EXISTS " + keys: func(a string) bool { return a == ":0\r\n" || a == fmt.Sprintf(":%d\r\n", n) },
-		"EXISTS a b c":   func(a string) bool { return a == ":1\r\n" },
-	} {
-		reader := dial(t, "tcp", address)
-		group.Go(func() error {
-			for {
-				answer, err := reader.try(command)
-				if err != nil || !whole(answer) {
-					return fmt.Errorf("%.20s returned %.400q, error %v", command, answer, err)
-				}
-				select {
-				case <-written:
-					return nil
-				default:
-				}
+	synctest.Test(t, func(t *testing.T) {
+		_, address := serve(t, spread, redisdoor.Options{})
+		const n = 200 // more than are read at a time
+		keys := strings.Join(each(n, "k%d"), " ")
+		group, ctx := errgroup.WithContext(t.Context())
+		writer, written := dial(t, "tcp", address), make(chan struct{})
+		require.Equal(t, "+OK\r\n", writer.do("SET a 1"))
+		group.Go(func() (err error) {
+			defer close(written)
+			for i := 0; i < 15 && err == nil && ctx.Err() == nil; i++ {
+				mset := "MSET " + strings.Join(each(n, "k%d "+strconv.Itoa(i)), " ")
+				_, err = writer.try(mset, "RENAME a b", "RENAME b c", "RENAME c a", "DEL "+keys)
 			}
+			return err
 		})
-	}
-	require.NoError(t, group.Wait())
+		for command, whole := range map[string]func(answer string) bool{
+			"MGET " + keys:   func(a string) bool { v := valuesOf(a); return strings.Join(v, "") == strings.Repeat(v[0], n) },
+			"EXISTS " + keys: func(a string) bool { return a == ":0\r\n" || a == fmt.Sprintf(":%d\r\n", n) },
+			"EXISTS a b c":   func(a string) bool { return a == ":1\r\n" },
+		} {
+			reader := dial(t, "tcp", address)
+			group.Go(func() error {
+				for {
+					answer, err := reader.try(command)
+					if err != nil || !whole(answer) {
+						return fmt.Errorf("%.20s returned %.400q, error %v", command, answer, err)
+					}
+					select {
+					case <-written:
+						return nil
+					default:
+					}
+				}
+			})
+		}
+		require.NoError(t, group.Wait())
+	})
 }
 
 // TestBank: transfers that read with WATCH and write with MULTI keep the total of accounts in several ranges.
 func TestBank(t *testing.T) {
-	_, address := serve(t, spread, redisdoor.Options{})
-	const accounts, clients, transfers = 6, 4, 20
-	names := each(accounts, "account%d")
-	c := dial(t, "tcp", address)
-	require.Equal(t, "+OK\r\n", c.do("MSET "+strings.Join(each(accounts, "account%d 1000"), " ")))
-	var group errgroup.Group
-	for range clients {
+	synctest.Test(t, func(t *testing.T) {
+		_, address := serve(t, spread, redisdoor.Options{})
+		const accounts, clients, transfers = 6, 4, 20
+		names := each(accounts, "account%d")
 		c := dial(t, "tcp", address)
-		group.Go(func() error {
-			for done := 0; done < transfers; {
-				pair, amount := rand.Perm(accounts), 1+rand.IntN(9)
-				from, to := names[pair[0]], names[pair[1]]
-				answer, err := c.try("WATCH "+from+" "+to, "MGET "+from+" "+to)
-				if err != nil {
-					return err
+		require.Equal(t, "+OK\r\n", c.do("MSET "+strings.Join(each(accounts, "account%d 1000"), " ")))
+		var group errgroup.Group
+		for range clients {
+			c := dial(t, "tcp", address)
+			group.Go(func() error {
+				for done := 0; done < transfers; {
+					pair, amount := rand.Perm(accounts), 1+rand.IntN(9)
+					from, to := names[pair[0]], names[pair[1]]
+					answer, err := c.try("WATCH "+from+" "+to, "MGET "+from+" "+to)
+					if err != nil {
+						return err
+					}
+					var a, b int
+					if _, err := fmt.Sscan(strings.Join(valuesOf(answer), " "), &a, &b); err != nil {
+						return err
+					}
+					answer, err = c.try("MULTI", fmt.Sprint("SET ", from, " ", a-amount), fmt.Sprint("SET ", to, " ", b+amount), "INCR transfers", "EXEC")
+					if err != nil {
+						return err
+					}
+					if answer != "*-1\r\n" {
+						done++
+					}
 				}
-				var a, b int
-				if _, err := fmt.Sscan(strings.Join(valuesOf(answer), " "), &a, &b); err != nil {
-					return err
-				}
-				answer, err = c.try("MULTI", fmt.Sprint("SET ", from, " ", a-amount), fmt.Sprint("SET ", to, " ", b+amount), "INCR transfers", "EXEC")
-				if err != nil {
-					return err
-				}
-				if answer != "*-1\r\n" {
-					done++
-				}
-			}
-			return nil
-		})
-	}
-	require.NoError(t, group.Wait())
-	total := 0
-	for _, value := range valuesOf(c.do("MGET " + strings.Join(names, " "))) {
-		balance, err := strconv.Atoi(value)
-		require.NoError(t, err)
-		total += balance
-	}
-	require.Equal(t, accounts*1000, total)
-	require.Equal(t, []string{strconv.Itoa(clients * transfers)}, valuesOf(c.do("MGET transfers")))
+				return nil
+			})
+		}
+		require.NoError(t, group.Wait())
+		total := 0
+		for _, value := range valuesOf(c.do("MGET " + strings.Join(names, " "))) {
+			balance, err := strconv.Atoi(value)
+			require.NoError(t, err)
+			total += balance
+		}
+		require.Equal(t, accounts*1000, total)
+		require.Equal(t, []string{strconv.Itoa(clients * transfers)}, valuesOf(c.do("MGET transfers")))
+	})
 }
 
 // TestOneMSETNXWins: of the clients that want overlapping keys, exactly one gets all of its keys.
 func TestOneMSETNXWins(t *testing.T) {
-	_, address := serve(t, spread, redisdoor.Options{})
-	var clients []*conn
-	for range 6 {
-		clients = append(clients, dial(t, "tcp", address))
-	}
-	for round := range 5 {
-		for i, c := range clients {
-			c.send(fmt.Sprintf("MSETNX own%d:%d 1 shared%d 1\r\n", round, i, round))
+	synctest.Test(t, func(t *testing.T) {
+		_, address := serve(t, spread, redisdoor.Options{})
+		var clients []*conn
+		for range 6 {
+			clients = append(clients, dial(t, "tcp", address))
 		}
-		answers := ""
-		for _, c := range clients {
-			answers += c.answer()
+		for round := range 5 {
+			for i, c := range clients {
+				c.send(fmt.Sprintf("MSETNX own%d:%d 1 shared%d 1\r\n", round, i, round))
+			}
+			answers := ""
+			for _, c := range clients {
+				answers += c.answer()
+			}
+			require.Equal(t, 1, strings.Count(answers, ":1"), answers)
+			require.Equal(t, len(clients)-1, strings.Count(answers, ":0"), answers)
+			require.Len(t, valuesOf(clients[0].do(fmt.Sprintf("KEYS own%d:*", round))), 1)
 		}
-		require.Equal(t, 1, strings.Count(answers, ":1"), answers)
-		require.Equal(t, len(clients)-1, strings.Count(answers, ":0"), answers)
-		require.Len(t, valuesOf(clients[0].do(fmt.Sprintf("KEYS own%d:*", round))), 1)
-	}
+	})
 }
 
 // TestWatchSeesEveryChange: EXEC does nothing after any change of a watched key, even one that leaves no record behind.
@@ -247,44 +257,51 @@ func TestLimitsAbortMulti(t *testing.T) {
 
 // TestLargeDelete: DEL works beyond the limits of a transaction.
 func TestLargeDelete(t *testing.T) {
-	_, address := serve(t, spread, redisdoor.Options{})
-	c := dial(t, "tcp", address)
-	const n = 600 // the keys have more than 2 MiB
-	keys := each(n, strings.Repeat("k", 4000)+"%d")
-	for _, key := range keys {
-		c.send(bulk("SET", key, "1"))
-	}
-	for range n {
-		require.Equal(t, "+OK\r\n", c.answer())
-	}
-	c.send(bulk(append([]string{"DEL", "none"}, keys...)...))
-	require.Equal(t, ":600\r\n", c.answer())
-	require.Equal(t, ":0\r\n", c.do("DBSIZE"))
+	synctest.Test(t, func(t *testing.T) {
+		_, address := serve(t, spread, redisdoor.Options{})
+		c := dial(t, "tcp", address)
+		const n = 600 // the keys have more than 2 MiB
+		keys := each(n, strings.Repeat("k", 4000)+"%d")
+		for _, key := range keys {
+			c.send(bulk("SET", key, "1"))
+		}
+		for range n {
+			require.Equal(t, "+OK\r\n", c.answer())
+		}
+		c.send(bulk(append([]string{"DEL", "none"}, keys...)...))
+		require.Equal(t, ":600\r\n", c.answer())
+		require.Equal(t, ":0\r\n", c.do("DBSIZE"))
+	})
 }
 
 // TestUnknownCommandOfALeaseholder: a leaseholder that does not know a command, as one of an older release, must write nothing,
 // and the door must then run the commands itself.
 func TestUnknownCommandOfALeaseholder(t *testing.T) {
-	key := []byte(t.Name())
-	r := redis.Request{Commands: [][][]byte{{[]byte("set"), key, key}, {[]byte("future"), key}}}
-	_, err := client.NewFunc[[]byte, []byte](redis.Function, client.Raw).Call(t.Context(), db.Keyspace("default").Group(key), r.Encode())
-	require.True(t, redisdoor.NeedsTransaction(err), err)
-	require.False(t, redisdoor.NeedsTransaction(&client.AmbiguousError{Cause: err}))
-	_, err = db.Keyspace("default").Get(t.Context(), key)
-	require.ErrorIs(t, err, client.ErrNotFound)
+	synctest.Test(t, func(t *testing.T) {
+		node := doorstest.Start(t)
+		key := []byte(t.Name())
+		r := redis.Request{Commands: [][][]byte{{[]byte("set"), key, key}, {[]byte("future"), key}}}
+		_, err := client.NewFunc[[]byte, []byte](redis.Function, client.Raw).Call(t.Context(), node.DB.Keyspace("default").Group(key), r.Encode())
+		require.True(t, redisdoor.NeedsTransaction(err), err)
+		require.False(t, redisdoor.NeedsTransaction(&client.AmbiguousError{Cause: err}))
+		_, err = node.DB.Keyspace("default").Get(t.Context(), key)
+		require.ErrorIs(t, err, client.ErrNotFound)
+	})
 }
 
 // TestFewSlots: transactions that read more keys than the door reads at a time do not wait for each other for ever.
 func TestFewSlots(t *testing.T) {
-	_, address := serve(t, spread, redisdoor.Options{MaxReads: 2})
-	var group errgroup.Group
-	for range 4 {
-		c := dial(t, "tcp", address)
-		group.Go(func() error {
-			_, err := c.try("MULTI", "INCR a", "INCR b", "INCR c", "INCR d", "INCR e", "EXEC")
-			return err
-		})
-	}
-	require.NoError(t, group.Wait())
-	require.Equal(t, []string{"4", "4"}, valuesOf(dial(t, "tcp", address).do("MGET a e")))
+	synctest.Test(t, func(t *testing.T) {
+		_, address := serve(t, spread, redisdoor.Options{MaxReads: 2})
+		var group errgroup.Group
+		for range 4 {
+			c := dial(t, "tcp", address)
+			group.Go(func() error {
+				_, err := c.try("MULTI", "INCR a", "INCR b", "INCR c", "INCR d", "INCR e", "EXEC")
+				return err
+			})
+		}
+		require.NoError(t, group.Wait())
+		require.Equal(t, []string{"4", "4"}, valuesOf(dial(t, "tcp", address).do("MGET a e")))
+	})
 }

@@ -2,13 +2,13 @@ package redisdoor_test
 
 import (
 	"io"
-	"net"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/doors"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
@@ -23,11 +23,12 @@ func (nobody) Check() error        { return &client.AuthenticationError{Reason: 
 
 // TestAuthDeadline: a connection that does not authenticate is closed.
 func TestAuthDeadline(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	d := redisdoor.New(redisdoor.Options{Client: doors.NewClient(client.Options{}, nobody{}), AuthTime: time.Millisecond})
-	go func() { _ = d.Serve(l) }()
-	defer d.Close(t.Context())
-	_, err = dial(t, "tcp", l.Addr().String()).in.ReadByte()
-	require.ErrorIs(t, err, io.EOF)
+	synctest.Test(t, func(t *testing.T) {
+		l := simnet.Listen(t)
+		d := redisdoor.New(redisdoor.Options{Client: doors.NewClient(client.Options{}, nobody{})})
+		go func() { _ = d.Serve(l) }()
+		defer d.Close(t.Context())
+		_, err := dial(t, "tcp", l.Addr().String()).in.ReadByte()
+		require.ErrorIs(t, err, io.EOF)
+	})
 }

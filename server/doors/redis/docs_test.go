@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/server/doors/doctest"
+	"github.com/locuskv/locus/server/doors/doorstest"
 )
 
 // TestDocumentation runs the commands of docs/reference/redis.md as they stand there, and compares the answers with those that
@@ -23,11 +24,7 @@ func TestDocumentation(t *testing.T) {
 	script, want, err := doctest.Script("../../../docs/reference/redis.md")
 	require.NoError(t, err)
 	require.Greater(t, strings.Count(want, "$ "), 7)
-	for _, key := range []string{"greeting", "visits", "session:42", "stock:7", "sold:7"} { // of an earlier run with -count
-		_, err = db.Keyspace("default").Delete(t.Context(), []byte(key))
-		require.NoError(t, err)
-	}
-	host, port, _ := strings.Cut(node.RedisAddr(), ":")
+	host, port, _ := strings.Cut(doorstest.Start(t).Nodes[0].RedisAddr(), ":")
 	bin := t.TempDir()
 	terminal := fmt.Sprintf("#!/bin/sh\nexec %s --no-raw -h %s -p %s \"$@\"\n", program, host, port)
 	require.NoError(t, os.WriteFile(filepath.Join(bin, "redis-cli"), []byte(terminal), 0o700))

@@ -4,42 +4,34 @@ import (
 	"bufio"
 	"context"
 	"net"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server"
+	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/doors/doorstest"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
 
-// node is the node that all tests share, and db a client of it.
-var (
-	node *server.Node
-	db   *client.DB
-)
-
-func TestMain(m *testing.M) {
-	os.Exit(doorstest.Main(m, func(n *server.Node, c *client.DB) { node, db = n, c }))
-}
-
 // tags is the rule by which {tag} at the start of a key means what it does in Redis.
 var tags = client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '}', Depth: 1}}
 
-// serve opens a door of its own to a new keyspace, and returns its address.
+// serve opens a door of its own to a keyspace of a new node, and returns its address.
 func serve(t testing.TB, ks client.KeyspaceOptions, o redisdoor.Options) (*redisdoor.Door, string) {
 	t.Helper()
-	o.Keyspace = strings.NewReplacer("/", ".", "#", "-").Replace(t.Name())
-	require.NoError(t, db.CreateKeyspace(t.Context(), o.Keyspace, ks))
-	t.Cleanup(func() { _ = db.DropKeyspace(context.Background(), o.Keyspace) })
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	o.Client = doorstest.NewClient(client.Options{Addrs: []string{node.Addr()}})
+	return serveFrom(t, doorstest.Start(t), ks, o)
+}
+
+// serveFrom is serve for a cluster that the test has started.
+func serveFrom(t testing.TB, c *locustest.Cluster, ks client.KeyspaceOptions, o redisdoor.Options) (*redisdoor.Door, string) {
+	t.Helper()
+	o.Keyspace, o.Client = "redis", doorstest.NewClient(t, client.Options{Addrs: c.Addrs()})
+	require.NoError(t, c.DB.CreateKeyspace(t.Context(), o.Keyspace, ks))
+	l := simnet.Listen(t)
 	d := redisdoor.New(o)
 	done := make(chan struct{})
 	go func() {
@@ -65,7 +57,13 @@ type conn struct {
 
 func dial(t testing.TB, network, address string) *conn {
 	t.Helper()
-	c, err := net.Dial(network, address)
+	var c net.Conn
+	var err error
+	if network == "tcp" {
+		c, err = simnet.Dial(t)(t.Context(), address)
+	} else {
+		c, err = net.Dial(network, address)
+	}
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	require.NoError(t, c.SetDeadline(time.Now().Add(2*time.Minute)))
