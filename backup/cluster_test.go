@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/locustest"
@@ -61,7 +61,7 @@ func openDir(t testing.TB) *Repository {
 type hooked struct {
 	storage
 	before func(name string) error
-	mu     sync.Mutex
+	mu     machine.Mutex
 	killed bool
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -149,30 +150,32 @@ func TestOrderOfBackups(t *testing.T) {
 // TestDeletedWhileItIsMade: the backup does not count, and its process says so.
 func TestDeletedWhileItIsMade(t *testing.T) {
 	t.Parallel()
-	db, r := startCluster(t, 1), openDir(t)
-	fill(t, db.Keyspace("default"), 10)
-	kept, err := Create(t.Context(), db, r, CreateOptions{})
-	require.NoError(t, err)
-	id := ""
-	_, err = Create(t.Context(), db, r.with(func(name string) error {
-		if strings.HasSuffix(name, "/"+manifestName) {
-			all, err := r.List(t.Context())
-			require.NoError(t, err)
-			id = all[slices.IndexFunc(all, func(i Info) bool { return !i.Complete })].ID
-			return r.Delete(t.Context(), id)
-		}
-		return nil
-	}), CreateOptions{})
-	require.EqualError(t, err, fmt.Sprintf("backup %s is incomplete: it was deleted while it was being created", id))
-	all, err := r.List(t.Context())
-	require.NoError(t, err)
-	require.Len(t, all, 2)
-	_, err = r.Verify(t.Context(), id, VerifyOptions{})
-	require.ErrorIs(t, err, errIncomplete)
-	require.NoError(t, r.Delete(t.Context(), id))
-	_, err = r.Verify(t.Context(), id, VerifyOptions{})
-	missing := (*NotFoundError)(nil)
-	require.ErrorAs(t, err, &missing)
-	_, err = r.Verify(t.Context(), kept.ID, VerifyOptions{})
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		db, r := startCluster(t, 1), openDir(t)
+		fill(t, db.Keyspace("default"), 10)
+		kept, err := Create(t.Context(), db, r, CreateOptions{})
+		require.NoError(t, err)
+		id := ""
+		_, err = Create(t.Context(), db, r.with(func(name string) error {
+			if strings.HasSuffix(name, "/"+manifestName) {
+				all, err := r.List(t.Context())
+				require.NoError(t, err)
+				id = all[slices.IndexFunc(all, func(i Info) bool { return !i.Complete })].ID
+				return r.Delete(t.Context(), id)
+			}
+			return nil
+		}), CreateOptions{})
+		require.EqualError(t, err, fmt.Sprintf("backup %s is incomplete: it was deleted while it was being created", id))
+		all, err := r.List(t.Context())
+		require.NoError(t, err)
+		require.Len(t, all, 2)
+		_, err = r.Verify(t.Context(), id, VerifyOptions{})
+		require.ErrorIs(t, err, errIncomplete)
+		require.NoError(t, r.Delete(t.Context(), id))
+		_, err = r.Verify(t.Context(), id, VerifyOptions{})
+		missing := (*NotFoundError)(nil)
+		require.ErrorAs(t, err, &missing)
+		_, err = r.Verify(t.Context(), kept.ID, VerifyOptions{})
+		require.NoError(t, err)
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -134,38 +135,40 @@ func TestFullDisk(t *testing.T) {
 // Otherwise the backups would fill the disk below, and be missing when the right one is back.
 func TestUnmountedDisk(t *testing.T) {
 	t.Parallel()
-	db, mount := startCluster(t, 1), filepath.Join(t.TempDir(), "my backups ü")
-	r, err := Open(filepath.Join(mount, "locus"), Options{})
-	require.NoError(t, err)
-	_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
-	require.ErrorContains(t, err, "there is no directory "+mount+": mount its disk, or create it")
-	unmounted := (*NoRepositoryError)(nil)
-	for _, name := range []string{mount, r.name} { // the mount point exists when nothing is mounted
-		require.NoError(t, os.MkdirAll(mount, 0o700))
-		r.name, r.files = name, &directory{vfs.OS(), name}
-		_, err = Create(t.Context(), db, r, CreateOptions{})
-		require.ErrorAs(t, err, &unmounted)
-		_, err = r.List(t.Context())
-		require.ErrorAs(t, err, &unmounted)
-		_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
+	synctest.Test(t, func(t *testing.T) {
+		db, mount := startCluster(t, 1), filepath.Join(t.TempDir(), "my backups ü")
+		r, err := Open(filepath.Join(mount, "locus"), Options{})
 		require.NoError(t, err)
 		_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
-		require.ErrorContains(t, err, "exists already")
+		require.ErrorContains(t, err, "there is no directory "+mount+": mount its disk, or create it")
+		unmounted := (*NoRepositoryError)(nil)
+		for _, name := range []string{mount, r.name} { // the mount point exists when nothing is mounted
+			require.NoError(t, os.MkdirAll(mount, 0o700))
+			r.name, r.files = name, &directory{vfs.OS(), name}
+			_, err = Create(t.Context(), db, r, CreateOptions{})
+			require.ErrorAs(t, err, &unmounted)
+			_, err = r.List(t.Context())
+			require.ErrorAs(t, err, &unmounted)
+			_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
+			require.NoError(t, err)
+			_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
+			require.ErrorContains(t, err, "exists already")
 
-		_, err = Create(t.Context(), db, r.with(func(file string) error {
-			if strings.Contains(file, "/"+partFolder+"/") { // the disk is gone
-				require.NoError(t, os.RemoveAll(mount))
-				require.NoError(t, os.Mkdir(mount, 0o700))
-			}
-			return nil
-		}), CreateOptions{})
-		require.ErrorAs(t, err, &unmounted)
-		_, err = r.files.List(t.Context(), thisCluster)
-		require.ErrorAs(t, err, &unmounted)
-		left, err := os.ReadDir(mount)
-		require.NoError(t, err)
-		require.Empty(t, left)
-	}
+			_, err = Create(t.Context(), db, r.with(func(file string) error {
+				if strings.Contains(file, "/"+partFolder+"/") { // the disk is gone
+					require.NoError(t, os.RemoveAll(mount))
+					require.NoError(t, os.Mkdir(mount, 0o700))
+				}
+				return nil
+			}), CreateOptions{})
+			require.ErrorAs(t, err, &unmounted)
+			_, err = r.files.List(t.Context(), thisCluster)
+			require.ErrorAs(t, err, &unmounted)
+			left, err := os.ReadDir(mount)
+			require.NoError(t, err)
+			require.Empty(t, left)
+		}
+	})
 }
 
 // TestRemove removes the folders that it leaves empty, but not the repository.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -86,114 +87,122 @@ func restorePaused(t *testing.T, db *client.DB, r *Repository, o RestoreOptions,
 
 func TestO16JobsAreRestoredPaused(t *testing.T) {
 	t.Parallel()
-	_, r := backupWithJobs(t)
-	db, ctx := jobCluster(t), t.Context()
-	require.NoError(t, db.CreateKeyspace(ctx, "shifts-the-ids", client.KeyspaceOptions{}))
-	done := restorePaused(t, db, r, RestoreOptions{}, "schedule", "trigger", "window")
-	require.Regexp(t, "sink crm of keyspace orders.*tasks of keyspace orders", done.Omitted)
-	ks, sums := db.Keyspace("orders"), db.Keyspace("sums")
-	create := func() error {
-		_, err := db.CreateTrigger(ctx, "trigger", client.Trigger{On: ks.Prefix([]byte("o/")), Run: "mark", Existing: true})
-		return err
-	}
-	require.ErrorContains(t, create(), "restored from a backup")
-	require.ErrorContains(t, db.Job("window").Resume(ctx, client.FromExisting()), "--from-now")
-	for _, id := range []string{"window", "trigger"} {
-		require.ErrorContains(t, db.Job(id).Resume(ctx), "--from-now")
-		require.NoError(t, db.Job(id).Resume(ctx, client.FromNow()))
-	}
-	putText(t, ks, "o/b", "new")
-	awaitText(t, ks, "o/b", "new!")
-	require.EqualValues(t, 1, statusOf(t, db, "trigger").Visited, "the restored record is not marked again")
-	require.NoError(t, create())
-	require.NoError(t, db.Job("trigger").Pause(ctx))
-	require.NoError(t, db.Job("trigger").Resume(ctx), "only the first resume needs a choice")
-	putText(t, ks, "json", "{}")
-	require.Eventually(t, func() bool { return statusOf(t, db, "window").Changed > 0 }, time.Minute, 50*time.Millisecond)
-	require.Equal(t, "sums", statusOf(t, db, "window").Into)
-	putText(t, sums, "clock", "")
-	require.NoError(t, db.Job("schedule").Resume(ctx))
-	awaitText(t, sums, "clock", "ran")
+	synctest.Test(t, func(t *testing.T) {
+		_, r := backupWithJobs(t)
+		db, ctx := jobCluster(t), t.Context()
+		require.NoError(t, db.CreateKeyspace(ctx, "shifts-the-ids", client.KeyspaceOptions{}))
+		done := restorePaused(t, db, r, RestoreOptions{}, "schedule", "trigger", "window")
+		require.Regexp(t, "sink crm of keyspace orders.*tasks of keyspace orders", done.Omitted)
+		ks, sums := db.Keyspace("orders"), db.Keyspace("sums")
+		create := func() error {
+			_, err := db.CreateTrigger(ctx, "trigger", client.Trigger{On: ks.Prefix([]byte("o/")), Run: "mark", Existing: true})
+			return err
+		}
+		require.ErrorContains(t, create(), "restored from a backup")
+		require.ErrorContains(t, db.Job("window").Resume(ctx, client.FromExisting()), "--from-now")
+		for _, id := range []string{"window", "trigger"} {
+			require.ErrorContains(t, db.Job(id).Resume(ctx), "--from-now")
+			require.NoError(t, db.Job(id).Resume(ctx, client.FromNow()))
+		}
+		putText(t, ks, "o/b", "new")
+		awaitText(t, ks, "o/b", "new!")
+		require.EqualValues(t, 1, statusOf(t, db, "trigger").Visited, "the restored record is not marked again")
+		require.NoError(t, create())
+		require.NoError(t, db.Job("trigger").Pause(ctx))
+		require.NoError(t, db.Job("trigger").Resume(ctx), "only the first resume needs a choice")
+		putText(t, ks, "json", "{}")
+		require.Eventually(t, func() bool { return statusOf(t, db, "window").Changed > 0 }, time.Minute, 50*time.Millisecond)
+		require.Equal(t, "sums", statusOf(t, db, "window").Into)
+		putText(t, sums, "clock", "")
+		require.NoError(t, db.Job("schedule").Resume(ctx))
+		awaitText(t, sums, "clock", "ran")
 
-	done = restorePaused(t, startCluster(t, 1), r, RestoreOptions{}, "window")
-	require.Regexp(t, `trigger trigger of keyspace orders: the cluster has no function "mark"`, done.Omitted)
+		done = restorePaused(t, startCluster(t, 1), r, RestoreOptions{}, "window")
+		require.Regexp(t, `trigger trigger of keyspace orders: the cluster has no function "mark"`, done.Omitted)
+	})
 }
 
 func TestJobsOfReplacedAndRenamedKeyspaces(t *testing.T) {
 	t.Parallel()
-	db, r := backupWithJobs(t)
-	ctx := t.Context()
-	for range 2 {
-		done := restorePaused(t, db, r, RestoreOptions{Keyspaces: []string{"orders"}, As: map[string]string{"orders": "trial"}, Replace: true}, "trigger.trial")
-		require.Regexp(t, "window window .* without sums", done.Omitted)
-	}
-	require.Equal(t, client.JobRunning, statusOf(t, db, "trigger").State)
-	restorePaused(t, db, r, RestoreOptions{As: map[string]string{"orders": "a", "sums": "b"}}, "schedule.b", "trigger.a", "window.a")
-	require.Equal(t, "b", statusOf(t, db, "window.a").Into)
+	synctest.Test(t, func(t *testing.T) {
+		db, r := backupWithJobs(t)
+		ctx := t.Context()
+		for range 2 {
+			done := restorePaused(t, db, r, RestoreOptions{Keyspaces: []string{"orders"}, As: map[string]string{"orders": "trial"}, Replace: true}, "trigger.trial")
+			require.Regexp(t, "window window .* without sums", done.Omitted)
+		}
+		require.Equal(t, client.JobRunning, statusOf(t, db, "trigger").State)
+		restorePaused(t, db, r, RestoreOptions{As: map[string]string{"orders": "a", "sums": "b"}}, "schedule.b", "trigger.a", "window.a")
+		require.Equal(t, "b", statusOf(t, db, "window.a").Into)
 
-	restorePaused(t, db, r, RestoreOptions{Keyspaces: []string{"sums"}, Replace: true}, "schedule", "window")
-	restorePaused(t, db, r, RestoreOptions{Replace: true}, "schedule", "trigger", "window")
-	putText(t, db.Keyspace("orders"), "o/z", "meanwhile")
-	require.NoError(t, db.Job("trigger").Resume(ctx, client.FromExisting()))
-	awaitText(t, db.Keyspace("orders"), "o/z", "meanwhile!")
+		restorePaused(t, db, r, RestoreOptions{Keyspaces: []string{"sums"}, Replace: true}, "schedule", "window")
+		restorePaused(t, db, r, RestoreOptions{Replace: true}, "schedule", "trigger", "window")
+		putText(t, db.Keyspace("orders"), "o/z", "meanwhile")
+		require.NoError(t, db.Job("trigger").Resume(ctx, client.FromExisting()))
+		awaitText(t, db.Keyspace("orders"), "o/z", "meanwhile!")
 
-	restorePaused(t, db, r, RestoreOptions{Replace: true, NoJobs: true})
-	require.Equal(t, "clock", string(statusOf(t, db, "schedule").Start), "a definition outlasts its keyspace")
-	require.Equal(t, "o/", string(statusOf(t, db, "trigger").Start))
-	require.Equal(t, "sums", statusOf(t, db, "window").Into)
+		restorePaused(t, db, r, RestoreOptions{Replace: true, NoJobs: true})
+		require.Equal(t, "clock", string(statusOf(t, db, "schedule").Start), "a definition outlasts its keyspace")
+		require.Equal(t, "o/", string(statusOf(t, db, "trigger").Start))
+		require.Equal(t, "sums", statusOf(t, db, "window").Into)
+	})
 }
 
 // TestStoredScheduleOfAWS: an expression that new schedules can't have is restored, and runs. Its keyspace is an empty
 // "default", which a restore leaves alone.
 func TestStoredScheduleOfAWS(t *testing.T) {
 	t.Parallel()
-	db, r, ctx := jobCluster(t), openDir(t), t.Context()
-	create := func(cron string) error {
-		_, err := db.CreateSchedule(ctx, "s", client.Schedule{Cron: cron, Run: "tick", Key: db.Keyspace("default").Key([]byte("clock")), Argument: "ran"})
-		return err
-	}
-	const aws, yearly = "* * * * ? *", "0 0 0 1 1 *"
-	require.ErrorContains(t, create(aws), `write "* * * * *"`)
-	require.NoError(t, create(yearly))
-	all, err := db.JobDefinitions(ctx)
-	require.NoError(t, err)
-	require.NoError(t, db.Job("s").Cancel(ctx))
-	all[0].Work = bytes.Replace(all[0].Work, []byte(yearly), []byte(aws), 1)
-	_, err = db.RestoreJob(ctx, all[0])
-	require.NoError(t, err)
-	_, err = Create(ctx, db, r, CreateOptions{})
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx := jobCluster(t), openDir(t), t.Context()
+		create := func(cron string) error {
+			_, err := db.CreateSchedule(ctx, "s", client.Schedule{Cron: cron, Run: "tick", Key: db.Keyspace("default").Key([]byte("clock")), Argument: "ran"})
+			return err
+		}
+		const aws, yearly = "* * * * ? *", "0 0 0 1 1 *"
+		require.ErrorContains(t, create(aws), `write "* * * * *"`)
+		require.NoError(t, create(yearly))
+		all, err := db.JobDefinitions(ctx)
+		require.NoError(t, err)
+		require.NoError(t, db.Job("s").Cancel(ctx))
+		all[0].Work = bytes.Replace(all[0].Work, []byte(yearly), []byte(aws), 1)
+		_, err = db.RestoreJob(ctx, all[0])
+		require.NoError(t, err)
+		_, err = Create(ctx, db, r, CreateOptions{})
+		require.NoError(t, err)
 
-	db = jobCluster(t)
-	require.Regexp(t, "already paused", restorePaused(t, db, r, RestoreOptions{}, "s").Jobs[0].Notes)
-	require.NoError(t, db.Job("s").Resume(ctx))
-	awaitText(t, db.Keyspace("default"), "clock", "ran")
-	require.NoError(t, create(aws), "a program may create it at each start")
+		db = jobCluster(t)
+		require.Regexp(t, "already paused", restorePaused(t, db, r, RestoreOptions{}, "s").Jobs[0].Notes)
+		require.NoError(t, db.Job("s").Resume(ctx))
+		awaitText(t, db.Keyspace("default"), "clock", "ran")
+		require.NoError(t, create(aws), "a program may create it at each start")
+	})
 }
 
 // TestFunctionVersionsOfRestoredJobs: the same module has different numbers in two clusters.
 func TestFunctionVersionsOfRestoredJobs(t *testing.T) {
 	t.Parallel()
-	db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
-	module, err := os.ReadFile("../examples/guests/c/transfer.wasm")
-	require.NoError(t, err)
-	require.NoError(t, db.CreateKeyspace(ctx, "k", client.KeyspaceOptions{}))
-	for _, id := range []string{"first", "second"} {
-		module = append(module, 0, 3, 1, 'x', 0) // a custom section changes the hash
-		f, err := db.RegisterFunction(ctx, "f", module)
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		module, err := os.ReadFile("../examples/guests/c/transfer.wasm")
 		require.NoError(t, err)
-		codec := map[string]client.Codec{"raw": client.Raw, "json": client.JSON}[f.Codec]
-		_, err = db.CreateSchedule(ctx, id, client.Schedule{Cron: "@yearly", Run: "f", Version: f.Version, Key: db.Keyspace("k").Key([]byte("a")), Argument: "", Codec: codec})
+		require.NoError(t, db.CreateKeyspace(ctx, "k", client.KeyspaceOptions{}))
+		for _, id := range []string{"first", "second"} {
+			module = append(module, 0, 3, 1, 'x', 0) // a custom section changes the hash
+			f, err := db.RegisterFunction(ctx, "f", module)
+			require.NoError(t, err)
+			codec := map[string]client.Codec{"raw": client.Raw, "json": client.JSON}[f.Codec]
+			_, err = db.CreateSchedule(ctx, id, client.Schedule{Cron: "@yearly", Run: "f", Version: f.Version, Key: db.Keyspace("k").Key([]byte("a")), Argument: "", Codec: codec})
+			require.NoError(t, err)
+		}
+		_, err = Create(ctx, db, r, CreateOptions{})
 		require.NoError(t, err)
-	}
-	_, err = Create(ctx, db, r, CreateOptions{})
-	require.NoError(t, err)
-	restorePaused(t, db, r, RestoreOptions{Replace: true}, "first", "second")
-	require.EqualValues(t, 1, statusOf(t, db, "first").Version)
+		restorePaused(t, db, r, RestoreOptions{Replace: true}, "first", "second")
+		require.EqualValues(t, 1, statusOf(t, db, "first").Version)
 
-	db = startCluster(t, 1)
-	done := restorePaused(t, db, r, RestoreOptions{}, "first", "second")
-	require.Regexp(t, "uses the active version", done.Jobs[0].Notes)
-	require.Empty(t, done.Jobs[1].Notes)
-	require.EqualValues(t, 1, statusOf(t, db, "second").Version)
+		db = startCluster(t, 1)
+		done := restorePaused(t, db, r, RestoreOptions{}, "first", "second")
+		require.Regexp(t, "uses the active version", done.Jobs[0].Notes)
+		require.Empty(t, done.Jobs[1].Notes)
+		require.EqualValues(t, 1, statusOf(t, db, "second").Version)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -63,111 +65,113 @@ func testOrder(t *testing.T, ks *client.Keyspace) {
 }
 
 func TestLocks(t *testing.T) {
-	c, ctx := locustest.New(t, locustest.Permissions()), t.Context()
-	ks := c.DB.Keyspace("default")
-	for name, o := range map[string]client.KeyspaceOptions{
-		"hashed":  {Partition: client.PartitionHash, SplitInto: 4},
-		"grouped": {Partition: client.PartitionHash, SplitInto: 2, Group: client.GroupRule{Delimiter: '/', Depth: 2}},
-		"split":   {SplitAt: [][]byte{queueKey("a")}},
-	} {
-		require.NoError(t, c.DB.CreateKeyspace(ctx, name, o))
-	}
-	user := c.User(t, "ann",
-		client.Grant{Permission: client.PermissionRead, Keyspace: "default", Prefix: []byte("lock/")},
-		client.Grant{Permission: client.PermissionWrite, Keyspace: "default", Prefix: []byte("lock/")})
-	for _, in := range []*client.Keyspace{user.Keyspace("default"), c.DB.Keyspace("hashed"), c.DB.Keyspace("grouped"), c.DB.Keyspace("split")} {
-		t.Run("order in "+in.Name(), func(t *testing.T) { testOrder(t, in) })
-	}
-
-	t.Run("only a handover conflicts with a fenced transaction", func(t *testing.T) {
-		l := must(NewMutex(ks, "fence", patient).Lock(ctx))
-		fenced := func(meanwhile ...lockqueue.Request) (runs int, err error) {
-			_, err = c.DB.Transact(ctx, func(tx *client.Tx) error {
-				runs++
-				if err := l.Require(tx.Portable()); err != nil {
-					return err
-				}
-				for _, r := range meanwhile {
-					must(l.m.call(ctx, r))
-				}
-				meanwhile = nil
-				tx.Put(ks.Key([]byte("data")), nil)
-				return nil
-			})
-			return runs, err
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := locustest.New(t, locustest.Permissions()), t.Context()
+		ks := c.DB.Keyspace("default")
+		for name, o := range map[string]client.KeyspaceOptions{
+			"hashed":  {Partition: client.PartitionHash, SplitInto: 4},
+			"grouped": {Partition: client.PartitionHash, SplitInto: 2, Group: client.GroupRule{Delimiter: '/', Depth: 2}},
+			"split":   {SplitAt: [][]byte{queueKey("a")}},
+		} {
+			require.NoError(t, c.DB.CreateKeyspace(ctx, name, o))
 		}
-		require.Equal(t, 1, must(fenced(lockqueue.Request{Op: lockqueue.Renew, Ticket: l.ticket, TTL: MaxTTL},
-			lockqueue.Request{Op: lockqueue.Join, TTL: time.Hour})))
-		_, err := fenced(lockqueue.Request{Op: lockqueue.Leave, Ticket: l.ticket})
-		require.ErrorIs(t, err, ErrNotHeld)
-		require.NoError(t, l.Unlock(ctx))
-	})
-
-	t.Run("a suspended holder loses the lock", func(t *testing.T) {
-		var clock atomic.Int64
-		m := NewMutex(ks, "suspended", Options{TTL: MinTTL})
-		m.now = func() time.Duration { return time.Duration(clock.Load()) }
-		old := must(m.Lock(ctx))
-		next := must(NewMutex(ks, m.name, patient).Lock(ctx))
-		require.Greater(t, next.Token(), old.Token())
-		clock.Store(int64(m.validity()))
-		require.Error(t, old.Context().Err())
-		require.ErrorIs(t, old.Unlock(ctx), ErrLost)
-		require.NoError(t, next.Unlock(ctx))
-	})
-
-	t.Run("a lease is renewed", func(t *testing.T) {
-		var clock atomic.Int64
-		m := NewMutex(ks, "renewed", patient)
-		m.now = func() time.Duration { return time.Duration(clock.Load()) }
-		l := must(m.Lock(ctx))
-		for range 4 {
-			clock.Add(int64(m.renewalInterval()))
-			require.Eventually(t, func() bool { return l.age() == 0 }, time.Minute, time.Millisecond)
+		user := c.User(t, "ann",
+			client.Grant{Permission: client.PermissionRead, Keyspace: "default", Prefix: []byte("lock/")},
+			client.Grant{Permission: client.PermissionWrite, Keyspace: "default", Prefix: []byte("lock/")})
+		for _, in := range []*client.Keyspace{user.Keyspace("default"), c.DB.Keyspace("hashed"), c.DB.Keyspace("grouped"), c.DB.Keyspace("split")} {
+			simnet.Step(t, "order in "+in.Name(), func(t *testing.T) { testOrder(t, in) })
 		}
-		require.NoError(t, l.Unlock(ctx))
-	})
 
-	t.Run("a full queue refuses a waiter", func(t *testing.T) {
-		m := NewMutex(ks, "full", patient)
-		var q lockqueue.Queue
-		expires := hlc.Timestamp(must(ks.Put(ctx, []byte("now"), nil))).Add(time.Hour)
-		for i := range uint64(lockqueue.MaxEntries) {
-			q.Entries = append(q.Entries, lockqueue.Entry{Ticket: lockqueue.Ticket{Number: i}, Expires: expires})
-		}
-		must(ks.Put(ctx, queueKey(m.name), q.Encode()))
-		_, err := m.Lock(ctx)
-		require.ErrorAs(t, err, new(*client.LimitError))
-	})
+		simnet.Step(t, "only a handover conflicts with a fenced transaction", func(t *testing.T) {
+			l := must(NewMutex(ks, "fence", patient).Lock(ctx))
+			fenced := func(meanwhile ...lockqueue.Request) (runs int, err error) {
+				_, err = c.DB.Transact(ctx, func(tx *client.Tx) error {
+					runs++
+					if err := l.Require(tx.Portable()); err != nil {
+						return err
+					}
+					for _, r := range meanwhile {
+						must(l.m.call(ctx, r))
+					}
+					meanwhile = nil
+					tx.Put(ks.Key([]byte("data")), nil)
+					return nil
+				})
+				return runs, err
+			}
+			require.Equal(t, 1, must(fenced(lockqueue.Request{Op: lockqueue.Renew, Ticket: l.ticket, TTL: MaxTTL},
+				lockqueue.Request{Op: lockqueue.Join, TTL: time.Hour})))
+			_, err := fenced(lockqueue.Request{Op: lockqueue.Leave, Ticket: l.ticket})
+			require.ErrorIs(t, err, ErrNotHeld)
+			require.NoError(t, l.Unlock(ctx))
+		})
 
-	t.Run("an observer sees a leader expire", func(t *testing.T) {
-		e := NewElection(ks, "observed", patient)
-		next, stop := iter.Pull2(e.Observe(ctx))
-		defer stop()
-		value := func() string {
-			l, err, _ := next()
-			return string(must(l, err).Value)
-		}
-		require.Empty(t, value())
-		must(e.m.call(ctx, lockqueue.Request{Op: lockqueue.Join, TTL: MinTTL, Value: []byte("ann")}))
-		require.Equal(t, "ann", value())
-		require.Empty(t, value())
+		simnet.Step(t, "a suspended holder loses the lock", func(t *testing.T) {
+			var clock atomic.Int64
+			m := NewMutex(ks, "suspended", Options{TTL: MinTTL})
+			m.now = func() time.Duration { return time.Duration(clock.Load()) }
+			old := must(m.Lock(ctx))
+			next := must(NewMutex(ks, m.name, patient).Lock(ctx))
+			require.Greater(t, next.Token(), old.Token())
+			clock.Store(int64(m.validity()))
+			require.Error(t, old.Context().Err())
+			require.ErrorIs(t, old.Unlock(ctx), ErrLost)
+			require.NoError(t, next.Unlock(ctx))
+		})
+
+		simnet.Step(t, "a lease is renewed", func(t *testing.T) {
+			var clock atomic.Int64
+			m := NewMutex(ks, "renewed", patient)
+			m.now = func() time.Duration { return time.Duration(clock.Load()) }
+			l := must(m.Lock(ctx))
+			for range 4 {
+				clock.Add(int64(m.renewalInterval()))
+				require.Eventually(t, func() bool { return l.age() == 0 }, time.Minute, time.Millisecond)
+			}
+			require.NoError(t, l.Unlock(ctx))
+		})
+
+		simnet.Step(t, "a full queue refuses a waiter", func(t *testing.T) {
+			m := NewMutex(ks, "full", patient)
+			var q lockqueue.Queue
+			expires := hlc.Timestamp(must(ks.Put(ctx, []byte("now"), nil))).Add(time.Hour)
+			for i := range uint64(lockqueue.MaxEntries) {
+				q.Entries = append(q.Entries, lockqueue.Entry{Ticket: lockqueue.Ticket{Number: i}, Expires: expires})
+			}
+			must(ks.Put(ctx, queueKey(m.name), q.Encode()))
+			_, err := m.Lock(ctx)
+			require.ErrorAs(t, err, new(*client.LimitError))
+		})
+
+		simnet.Step(t, "an observer sees a leader expire", func(t *testing.T) {
+			e := NewElection(ks, "observed", patient)
+			next, stop := iter.Pull2(e.Observe(ctx))
+			defer stop()
+			value := func() string {
+				l, err, _ := next()
+				return string(must(l, err).Value)
+			}
+			require.Empty(t, value())
+			must(e.m.call(ctx, lockqueue.Request{Op: lockqueue.Join, TTL: MinTTL, Value: []byte("ann")}))
+			require.Equal(t, "ann", value())
+			require.Empty(t, value())
+		})
 	})
 }
 
 // The client gives up on each request after its timeout, but Lock has only its context.
 func TestLockOutlastsAnOutage(t *testing.T) {
-	c := locustest.New(t)
-	opening, cancel := context.WithTimeout(t.Context(), time.Minute) // instead of the short timeout
-	defer cancel()
-	db := must(client.Open(opening, client.Options{Addrs: c.Addrs(), Timeout: 100 * time.Millisecond}))
-	defer db.Close()
-	require.NoError(t, c.Nodes[0].Stop(t.Context()))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, err := NewMutex(db.Keyspace("default"), "a", patient).Lock(detached{ctx})
-	require.Error(t, ctx.Err(), "Lock has returned early: %v", err)
-	require.NotErrorIs(t, err, ErrLocked)
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t)
+		db := must(client.Open(simnet.Context(t), client.Options{Addrs: c.Addrs()}))
+		defer db.Close()
+		require.NoError(t, c.Nodes[0].Stop(t.Context()))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		_, err := NewMutex(db.Keyspace("default"), "a", patient).Lock(detached{ctx})
+		require.Error(t, ctx.Err(), "Lock has returned early: %v", err)
+		require.NotErrorIs(t, err, ErrLocked)
+	})
 }
 
 // detached hides the deadline of a context, so that requests have the client's timeout.

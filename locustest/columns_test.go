@@ -8,12 +8,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
@@ -73,111 +75,118 @@ func countInto(sum *client.RangeAccount) client.RunOption {
 
 // The records are eight times as large as the cache.
 func TestKnownFieldsAreNotDecodedAgain(t *testing.T) {
-	const records = 4000
-	c := locustest.New(t, locustest.Functions(listIDs(func(context.Context, row) {})),
-		locustest.Configure(func(_ int, o *server.Options) { o.ScanCacheBytes = 2 << 20 }))
-	ctx, ks := t.Context(), load(t, c.Keyspace(t, string(key(1000))), records)
-	query := func(span client.Span, where, aggregate string) (took client.RangeAccount) {
-		_, err := c.DB.Query(ctx, span, client.Query{Where: where, Aggregates: []string{aggregate}}, countInto(&took))
-		require.NoError(t, err)
-		return took
-	}
-	type account = client.RangeAccount
-	require.Equal(t, account{Decoded: records}, query(ks.All(), "g != 'g1'", "sum(a)"))
-	require.Equal(t, account{Remembered: records}, query(ks.All(), "g != 'g1'", "sum(a)"), "the second run")
-	require.Equal(t, account{FromColumns: records}, query(ks.All(), "a > 5", "max(g)"), "another query")
-	require.Equal(t, account{Remembered: records}, query(ks.All(), "a > 5", "max(g)"))
-	require.Equal(t, account{FromColumns: 1234}, query(ks.Span(key(3), key(1237)), "", "min(a)"), "parts of cells")
-	require.Equal(t, account{Decoded: records}, query(ks.All(), "", "sum(id)"), "a new field")
-	require.Equal(t, account{Decoded: records}, query(ks.All(), "", "count(pad)"), "a field that does not fit")
+	synctest.Test(t, func(t *testing.T) {
+		const records = 4000
+		c := locustest.New(t, locustest.Functions(listIDs(func(context.Context, row) {})),
+			locustest.Configure(func(_ int, o *server.Options) { o.ScanCacheBytes = 2 << 20 }))
+		ctx, ks := t.Context(), load(t, c.Keyspace(t, string(key(1000))), records)
+		query := func(span client.Span, where, aggregate string) (took client.RangeAccount) {
+			_, err := c.DB.Query(ctx, span, client.Query{Where: where, Aggregates: []string{aggregate}}, countInto(&took))
+			require.NoError(t, err)
+			return took
+		}
+		type account = client.RangeAccount
+		require.Equal(t, account{Decoded: records}, query(ks.All(), "g != 'g1'", "sum(a)"))
+		require.Equal(t, account{Remembered: records}, query(ks.All(), "g != 'g1'", "sum(a)"), "the second run")
+		require.Equal(t, account{FromColumns: records}, query(ks.All(), "a > 5", "max(g)"), "another query")
+		require.Equal(t, account{Remembered: records}, query(ks.All(), "a > 5", "max(g)"))
+		require.Equal(t, account{FromColumns: 1234}, query(ks.Span(key(3), key(1237)), "", "min(a)"), "parts of cells")
+		require.Equal(t, account{Decoded: records}, query(ks.All(), "", "sum(id)"), "a new field")
+		require.Equal(t, account{Decoded: records}, query(ks.All(), "", "count(pad)"), "a field that does not fit")
 
-	var took account
-	_, err := ids.Run(ctx, ks.All(), 0, countInto(&took))
-	require.NoError(t, err)
-	require.Equal(t, account{FromColumns: records}, took, "a function")
-	took = account{}
-	for _, err := range c.DB.Select(ctx, ks.All(), client.Query{Select: []string{"a + id"}}, countInto(&took)) {
+		var took account
+		_, err := ids.Run(ctx, ks.All(), 0, countInto(&took))
 		require.NoError(t, err)
-	}
-	require.Equal(t, account{FromColumns: records}, took, "a map")
+		require.Equal(t, account{FromColumns: records}, took, "a function")
+		took = account{}
+		for _, err := range c.DB.Select(ctx, ks.All(), client.Query{Select: []string{"a + id"}}, countInto(&took)) {
+			require.NoError(t, err)
+		}
+		require.Equal(t, account{FromColumns: records}, took, "a map")
 
-	_, err = ks.Put(ctx, key(2000), value(2000, 1))
-	require.NoError(t, err)
-	require.InDelta(t, 260, query(ks.All(), "a > 5", "max(g)").Decoded, 30, "one cell after a write")
-
-	for _, err := range c.DB.QueryRows(ctx, ks.All(), client.Query{GroupBy: []string{"other"}, Where: "a > 1"}) {
+		_, err = ks.Put(ctx, key(2000), value(2000, 1))
 		require.NoError(t, err)
-	}
-	require.Equal(t, account{FromColumns: records}, query(ks.All(), "", "count(other)"), "pipelines share the columns")
+		require.InDelta(t, 260, query(ks.All(), "a > 5", "max(g)").Decoded, 30, "one cell after a write")
+
+		for _, err := range c.DB.QueryRows(ctx, ks.All(), client.Query{GroupBy: []string{"other"}, Where: "a > 1"}) {
+			require.NoError(t, err)
+		}
+		require.Equal(t, account{FromColumns: records}, query(ks.All(), "", "count(other)"), "pipelines share the columns")
+	})
 }
 
 // The first record waits until a later part of the same range has been processed.
 func TestOneRangeRunsInParallelAndMergesInOrder(t *testing.T) {
-	const records = 1500
-	later, reached := context.WithCancel(t.Context())
-	defer reached()
-	c := locustest.New(t, locustest.Functions(listIDs(func(ctx context.Context, r row) {
-		if r.ID > 0 {
-			reached()
-		}
-		select {
-		case <-later.Done():
-		case <-ctx.Done():
-		}
-	})))
-	ks := load(t, c.Keyspace(t), records)
-	_, err := c.DB.Query(t.Context(), ks.All(), client.Query{Aggregates: []string{"count(a)"}})
-	require.NoError(t, err)
-	at, err := ks.Fresh(t.Context(), ks.All())
-	require.NoError(t, err)
-	got, err := ids.Run(t.Context(), ks.All(), 0, client.AtTimestamp(at))
-	require.NoError(t, err)
-	require.Len(t, got, records)
-	require.IsIncreasing(t, got)
+	synctest.Test(t, func(t *testing.T) {
+		const records = 1500
+		later, reached := context.WithCancel(t.Context())
+		defer reached()
+		c := locustest.New(t, locustest.Functions(listIDs(func(ctx context.Context, r row) {
+			if r.ID > 0 {
+				reached()
+			}
+			select {
+			case <-later.Done():
+			case <-ctx.Done():
+			}
+		})))
+		ks := load(t, c.Keyspace(t), records)
+		_, err := c.DB.Query(t.Context(), ks.All(), client.Query{Aggregates: []string{"count(a)"}})
+		require.NoError(t, err)
+		at, err := ks.Fresh(t.Context(), ks.All())
+		require.NoError(t, err)
+		got, err := ids.Run(t.Context(), ks.All(), 0, client.AtTimestamp(at))
+		require.NoError(t, err)
+		require.Len(t, got, records)
+		require.IsIncreasing(t, got)
+	})
 }
 
 // Each round changes the data while it reads at the newest timestamp, and at an earlier one.
 func TestColumnsAgreeWithAPlainLoop(t *testing.T) {
-	const records, rounds = 2500, 30
-	c := locustest.New(t, locustest.Nodes(3), locustest.Functions(listIDs(func(context.Context, row) {}, udf.Deterministic())))
-	ctx, ks := t.Context(), load(t, c.Keyspace(t), records)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	reads, writes := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))
-	change := func(round int) (err error) {
-		switch i, kind := writes.IntN(records), writes.IntN(3); {
-		case round%10 == 9:
-			_, err = ks.Split(ctx, fmt.Appendf(key(i), "/%d", writes.Int()))
-		case kind == 0:
-			_, err = ks.Delete(ctx, key(i))
-		case kind == 1:
-			_, err = ks.Put(ctx, key(i), value(i, writes.IntN(1000)))
-		default:
-			_, err = ks.Put(ctx, key(i), value(i, 1000), client.TTL(time.Duration(1+writes.IntN(300))*time.Millisecond))
-		}
-		return err
-	}
-	var took client.RangeAccount
-	var history []client.Timestamp
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	for round := range rounds {
-		now, err := ks.Fresh(ctx, ks.All())
-		require.NoError(t, err)
-		history = append(history, now)
-		writer.Go(func() { assert.NoError(t, change(round)); assert.NoError(t, change(0)) })
-		for _, at := range []client.Timestamp{now, history[max(0, round-reads.IntN(4))]} {
-			span := ks.All()
-			if from := reads.IntN(2 * records); from < records {
-				span = ks.Span(key(from), key(from+1+reads.IntN(1<<reads.IntN(13))))
+	synctest.Test(t, func(t *testing.T) {
+		const records = 2500
+		rounds := testflag.Size(20, 60)
+		c := locustest.New(t, locustest.Nodes(3), locustest.Functions(listIDs(func(context.Context, row) {}, udf.Deterministic())))
+		ctx, ks := t.Context(), load(t, c.Keyspace(t), records)
+		seed := rand.Uint64()
+		t.Logf("seed %d", seed)
+		reads, writes := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))
+		change := func(round int) (err error) {
+			switch i, kind := writes.IntN(records), writes.IntN(3); {
+			case round%10 == 9:
+				_, err = ks.Split(ctx, fmt.Appendf(key(i), "/%d", writes.Int()))
+			case kind == 0:
+				_, err = ks.Delete(ctx, key(i))
+			case kind == 1:
+				_, err = ks.Put(ctx, key(i), value(i, writes.IntN(1000)))
+			default:
+				_, err = ks.Put(ctx, key(i), value(i, 1000), client.TTL(time.Duration(1+writes.IntN(300))*time.Millisecond))
 			}
-			compare(t, c.DB, ks, span, at, reads.Int64N(3), &took)
+			return err
 		}
-		writer.Wait()
-	}
-	require.Positive(t, took.FromColumns)
-	require.Positive(t, took.Remembered)
-	require.Greater(t, took.Decoded, uint64(records))
+		var took client.RangeAccount
+		var history []client.Timestamp
+		var writer sync.WaitGroup
+		defer writer.Wait()
+		for round := range rounds {
+			now, err := ks.Fresh(ctx, ks.All())
+			require.NoError(t, err)
+			history = append(history, now)
+			writer.Go(func() { assert.NoError(t, change(round)); assert.NoError(t, change(0)) })
+			for _, at := range []client.Timestamp{now, history[max(0, round-reads.IntN(4))]} {
+				span := ks.All()
+				if from := reads.IntN(2 * records); from < records {
+					span = ks.Span(key(from), key(from+1+reads.IntN(1<<reads.IntN(13))))
+				}
+				compare(t, c.DB, ks, span, at, reads.Int64N(3), &took)
+			}
+			writer.Wait()
+		}
+		require.Positive(t, took.FromColumns)
+		require.Positive(t, took.Remembered)
+		require.Greater(t, took.Decoded, uint64(records))
+	})
 }
 
 // compare checks an aggregate, a pipeline, a map and a function against a scan, which does not use the scan cache.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/queue"
 )
 
@@ -23,7 +24,10 @@ func must[T any](v T, err error) T {
 }
 
 func Example() {
-	ctx, db := context.Background(), queue.SharedDB
+	ctx := context.Background()
+	cluster := must(locustest.Start(ctx))
+	defer cluster.Close()
+	db := cluster.DB
 	check(queue.CreateKeyspace(ctx, db, "queues"))
 	q := must(queue.Open(ctx, db, "queues", "mail", queue.Options{}))
 	defer q.Close()
@@ -42,7 +46,11 @@ func Example() {
 
 // Two workers get the same job, because the first is too slow. Only one of them can commit its effects.
 func ExampleReceipt_AckTx() {
-	ctx, db := context.Background(), queue.SharedDB
+	ctx := context.Background()
+	cluster := must(locustest.Start(ctx))
+	defer cluster.Close()
+	db := cluster.DB
+	check(queue.CreateKeyspace(ctx, db, "queues"))
 	q := must(queue.Open(ctx, db, "queues", "payments", queue.Options{VisibilityTimeout: time.Millisecond}))
 	defer q.Close()
 	accounts := db.Keyspace("default")
@@ -69,7 +77,11 @@ func ExampleReceipt_AckTx() {
 }
 
 func ExampleQueue_Work() {
-	ctx, db := context.Background(), queue.SharedDB
+	ctx := context.Background()
+	cluster := must(locustest.Start(ctx))
+	defer cluster.Close()
+	db := cluster.DB
+	check(queue.CreateKeyspace(ctx, db, "queues"))
 	q := must(queue.Open(ctx, db, "queues", "images", queue.Options{MaxDeliveries: 1}))
 	defer q.Close()
 	must(q.Enqueue(ctx, []byte("notes.txt")))

@@ -3,24 +3,20 @@ package queue
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
-
-// SharedDB is a client of the node that the tests and examples share.
-var SharedDB *client.DB
 
 // forward acknowledges a job and enqueues another one in the same queue.
 var forward = udf.Procedure("forward", func(_ context.Context, tx txn.Tx, r Receipt) (string, error) {
@@ -30,29 +26,18 @@ var forward = udf.Procedure("forward", func(_ context.Context, tx txn.Tx, r Rece
 	return r.Queue.EnqueueTx(tx, []byte("forwarded"))
 }, udf.Keyspaces("queues"))
 
-func TestMain(m *testing.M) {
-	c, err := locustest.Start(context.Background(), locustest.Functions(forward))
-	if err == nil {
-		SharedDB = c.DB
-		err = CreateKeyspace(context.Background(), c.DB, "queues")
-	}
-	if err != nil {
-		log.Fatal(err)
-	}
-	m.Run()
-	if err := c.Close(); err != nil {
-		log.Fatal(err)
-	}
+// start starts a node that has the keyspace "queues".
+func start(t *testing.T) *client.DB {
+	db := locustest.New(t, locustest.Functions(forward)).DB
+	require.NoError(t, CreateKeyspace(t.Context(), db, "queues"))
+	return db
 }
 
-var names atomic.Int64
+// open returns a queue on a node of its own.
+func open(t *testing.T, o Options) *Queue { return openNamed(t, start(t), "mail", o) }
 
-func open(t *testing.T, o Options) *Queue {
-	return openNamed(t, "queues", fmt.Sprint(t.Name(), names.Add(1)), o)
-}
-
-func openNamed(t *testing.T, keyspace, name string, o Options) *Queue {
-	q, err := Open(t.Context(), SharedDB, keyspace, name, o)
+func openNamed(t *testing.T, db *client.DB, name string, o Options) *Queue {
+	q, err := Open(t.Context(), db, "queues", name, o)
 	require.NoError(t, err)
 	t.Cleanup(q.Close)
 	return q
@@ -65,7 +50,7 @@ func enqueue(t *testing.T, q *Queue, payload string, opts ...EnqueueOption) stri
 }
 
 func enqueueTx(t *testing.T, q *Queue, n int, payload string, opts ...EnqueueOption) {
-	_, err := SharedDB.Transact(t.Context(), func(tx *client.Tx) (err error) {
+	_, err := q.db.Transact(t.Context(), func(tx *client.Tx) (err error) {
 		for i := 0; i < n && err == nil; i++ {
 			_, err = q.EnqueueTx(tx.Portable(), []byte(payload), opts...)
 		}
@@ -80,8 +65,8 @@ func claim(t *testing.T, q *Queue) *Job {
 	return job
 }
 
-func ackTx(t *testing.T, job *Job) error {
-	_, err := SharedDB.Transact(t.Context(), func(tx *client.Tx) error { return job.AckTx(tx.Portable()) })
+func ackTx(t *testing.T, q *Queue, job *Job) error {
+	_, err := q.db.Transact(t.Context(), func(tx *client.Tx) error { return job.AckTx(tx.Portable()) })
 	return err
 }
 
@@ -93,120 +78,130 @@ func requireCounts(t *testing.T, q *Queue, want Counts) {
 }
 
 func TestOrderAndCleanup(t *testing.T) {
-	q := open(t, Options{})
-	payloads := []string{"a", "", strings.Repeat("x", MaxPayloadLen)}
-	for _, p := range payloads {
-		enqueue(t, q, p)
-	}
-	requireCounts(t, q, Counts{Ready: 3})
-	for i, p := range payloads {
-		job := claim(t, q)
-		require.Equal(t, p, string(job.Payload))
-		requireCounts(t, q, Counts{Ready: 2 - i, InFlight: 1})
-		if i == 0 {
-			require.NoError(t, job.Ack(t.Context()))
-		} else {
-			require.NoError(t, ackTx(t, job))
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{})
+		payloads := []string{"a", "", strings.Repeat("x", MaxPayloadLen)}
+		for _, p := range payloads {
+			enqueue(t, q, p)
 		}
-		require.ErrorIs(t, job.Ack(t.Context()), ErrNotOwner)
-	}
-	var left [][]byte
-	for item, err := range q.ks.Scan(t.Context(), q.ks.Prefix([]byte(q.keys))) {
-		require.NoError(t, err)
-		left = append(left, item.Key)
-	}
-	require.Equal(t, [][]byte{q.keys.Signal(), q.keys.Opened(), q.keys.State()}, left)
+		requireCounts(t, q, Counts{Ready: 3})
+		for i, p := range payloads {
+			job := claim(t, q)
+			require.Equal(t, p, string(job.Payload))
+			requireCounts(t, q, Counts{Ready: 2 - i, InFlight: 1})
+			if i == 0 {
+				require.NoError(t, job.Ack(t.Context()))
+			} else {
+				require.NoError(t, ackTx(t, q, job))
+			}
+			require.ErrorIs(t, job.Ack(t.Context()), ErrNotOwner)
+		}
+		var left [][]byte
+		for item, err := range q.ks.Scan(t.Context(), q.ks.Prefix([]byte(q.keys))) {
+			require.NoError(t, err)
+			left = append(left, item.Key)
+		}
+		require.Equal(t, [][]byte{q.keys.Signal(), q.keys.Opened(), q.keys.State()}, left)
+	})
 }
 
 func TestOnlyTheLatestDeliveryOwnsTheJob(t *testing.T) {
-	q := open(t, Options{VisibilityTimeout: time.Millisecond})
-	id := enqueue(t, q, "a")
-	first, second := claim(t, q), claim(t, q)
-	require.Equal(t, []any{id, 2}, []any{second.ID, second.Deliveries})
-	require.ErrorIs(t, ackTx(t, first), ErrNotOwner)
-	require.ErrorIs(t, first.Ack(t.Context()), ErrNotOwner)
-	require.ErrorIs(t, first.Extend(t.Context(), time.Hour), ErrNotOwner)
-	require.ErrorIs(t, first.Release(t.Context(), 0, ""), ErrNotOwner)
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{VisibilityTimeout: time.Millisecond})
+		id := enqueue(t, q, "a")
+		first, second := claim(t, q), claim(t, q)
+		require.Equal(t, []any{id, 2}, []any{second.ID, second.Deliveries})
+		require.ErrorIs(t, ackTx(t, q, first), ErrNotOwner)
+		require.ErrorIs(t, first.Ack(t.Context()), ErrNotOwner)
+		require.ErrorIs(t, first.Extend(t.Context(), time.Hour), ErrNotOwner)
+		require.ErrorIs(t, first.Release(t.Context(), 0, ""), ErrNotOwner)
 
-	var third *Job
-	_, err := SharedDB.Transact(t.Context(), func(tx *client.Tx) error {
-		err := second.AckTx(tx.Portable())
-		if third == nil {
-			require.NoError(t, err)
-			third = claim(t, q) // between the transaction's read and its commit
-		}
-		return err
+		var third *Job
+		_, err := q.db.Transact(t.Context(), func(tx *client.Tx) error {
+			err := second.AckTx(tx.Portable())
+			if third == nil {
+				require.NoError(t, err)
+				third = claim(t, q) // between the transaction's read and its commit
+			}
+			return err
+		})
+		require.ErrorIs(t, err, ErrNotOwner)
+		require.NoError(t, third.Extend(t.Context(), time.Hour))
+		enqueue(t, q, "b", Delay(5*time.Millisecond))
+		require.Equal(t, "b", string(claim(t, q).Payload), "the extended job was delivered again")
+		require.NoError(t, ackTx(t, q, third))
 	})
-	require.ErrorIs(t, err, ErrNotOwner)
-	require.NoError(t, third.Extend(t.Context(), time.Hour))
-	enqueue(t, q, "b", Delay(5*time.Millisecond))
-	require.Equal(t, "b", string(claim(t, q).Payload), "the extended job was delivered again")
-	require.NoError(t, ackTx(t, third))
 }
 
 func TestDeadLetters(t *testing.T) {
-	q := open(t, Options{VisibilityTimeout: time.Millisecond, MaxDeliveries: 1})
-	id := enqueue(t, q, "a")
-	first := claim(t, q)
-	enqueue(t, q, "b", Delay(5*time.Millisecond))
-	require.NoError(t, claim(t, q).Release(t.Context(), time.Hour, "x"+strings.Repeat("é", MaxReasonLen)))
-	requireCounts(t, q, Counts{Dead: 2})
-	reasons := map[string]string{}
-	for d, err := range q.DeadLetters(t.Context()) {
-		require.NoError(t, err)
-		reasons[string(d.Payload)] = d.Reason
-	}
-	require.Equal(t, map[string]string{"a": "the visibility timeout expired", "b": "x" + strings.Repeat("é", MaxReasonLen/2-1)}, reasons)
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{VisibilityTimeout: time.Millisecond, MaxDeliveries: 1})
+		id := enqueue(t, q, "a")
+		first := claim(t, q)
+		enqueue(t, q, "b", Delay(5*time.Millisecond))
+		require.NoError(t, claim(t, q).Release(t.Context(), time.Hour, "x"+strings.Repeat("é", MaxReasonLen)))
+		requireCounts(t, q, Counts{Dead: 2})
+		reasons := map[string]string{}
+		for d, err := range q.DeadLetters(t.Context()) {
+			require.NoError(t, err)
+			reasons[string(d.Payload)] = d.Reason
+		}
+		require.Equal(t, map[string]string{"a": "the visibility timeout expired", "b": "x" + strings.Repeat("é", MaxReasonLen/2-1)}, reasons)
 
-	require.NoError(t, q.Retry(t.Context(), id))
-	require.ErrorIs(t, q.Discard(t.Context(), id), ErrNoDeadLetter)
-	again := claim(t, q)
-	require.Equal(t, 1, again.Deliveries)
-	require.ErrorIs(t, first.Ack(t.Context()), ErrNotOwner)
-	require.NoError(t, again.Release(t.Context(), 0, ""))
-	require.NoError(t, q.Discard(t.Context(), id))
-	requireCounts(t, q, Counts{Dead: 1})
+		require.NoError(t, q.Retry(t.Context(), id))
+		require.ErrorIs(t, q.Discard(t.Context(), id), ErrNoDeadLetter)
+		again := claim(t, q)
+		require.Equal(t, 1, again.Deliveries)
+		require.ErrorIs(t, first.Ack(t.Context()), ErrNotOwner)
+		require.NoError(t, again.Release(t.Context(), 0, ""))
+		require.NoError(t, q.Discard(t.Context(), id))
+		requireCounts(t, q, Counts{Dead: 1})
+	})
 }
 
 func TestProducersClocksDoNotMatter(t *testing.T) {
-	q := open(t, Options{})
-	defer func() { clock = time.Now }()
-	for _, offset := range []time.Duration{1000 * time.Hour, 0, -1000 * time.Hour} { // each key is below the last
-		clock = func() time.Time { return time.Now().Add(offset) }
-		enqueueTx(t, q, 1, "later", Delay(time.Hour))
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{})
+		defer func() { clock = time.Now }()
+		for _, offset := range []time.Duration{1000 * time.Hour, 0, -1000 * time.Hour} { // each key is below the last
+			clock = func() time.Time { return time.Now().Add(offset) }
+			enqueueTx(t, q, 1, "later", Delay(time.Hour))
+			enqueueTx(t, q, 1, "now")
+			job, err := q.TryClaim(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, "now", string(job.Payload))
+		}
+		requireCounts(t, q, Counts{Delayed: 3, InFlight: 3})
+	})
+}
+
+func TestMoreJobsThanOneSweepTakes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{})
+		enqueueTx(t, q, 600, "later", Delay(time.Hour))
 		enqueueTx(t, q, 1, "now")
 		job, err := q.TryClaim(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, "now", string(job.Payload))
-	}
-	requireCounts(t, q, Counts{Delayed: 3, InFlight: 3})
-}
 
-func TestMoreJobsThanOneSweepTakes(t *testing.T) {
-	q := open(t, Options{})
-	enqueueTx(t, q, 600, "later", Delay(time.Hour))
-	enqueueTx(t, q, 1, "now")
-	job, err := q.TryClaim(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, "now", string(job.Payload))
-
-	enqueueTx(t, q, 600, "soon", Delay(100*time.Millisecond))
-	var workers sync.WaitGroup
-	var seen sync.Map
-	for range 20 {
-		workers.Go(func() {
-			for range 30 {
-				job, err := q.Claim(t.Context())
-				if err != nil {
-					t.Error(err)
-				} else if _, twice := seen.LoadOrStore(job.ID, true); twice {
-					t.Errorf("%s was delivered twice", job.ID)
+		enqueueTx(t, q, 600, "soon", Delay(100*time.Millisecond))
+		var workers sync.WaitGroup
+		var seen sync.Map
+		for range 20 {
+			workers.Go(func() {
+				for range 30 {
+					job, err := q.Claim(t.Context())
+					if err != nil {
+						t.Error(err)
+					} else if _, twice := seen.LoadOrStore(job.ID, true); twice {
+						t.Errorf("%s was delivered twice", job.ID)
+					}
 				}
-			}
-		})
-	}
-	workers.Wait()
-	requireCounts(t, q, Counts{Delayed: 600, InFlight: 601})
+			})
+		}
+		workers.Wait()
+		requireCounts(t, q, Counts{Delayed: 600, InFlight: 601})
+	})
 }
 
 // Each event happens just after the waiter's claim has found nothing, which is when a wake-up could be lost.
@@ -219,132 +214,145 @@ func TestNoWakeUpIsLost(t *testing.T) {
 		"shortened":   func(t *testing.T, _ *Queue, j *Job) { require.NoError(t, j.Extend(t.Context(), time.Millisecond)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			q := open(t, Options{VisibilityTimeout: time.Hour})
-			enqueue(t, q, "a")
-			held, claims := claim(t, q), 0
-			job, err := q.waiters.wait(t.Context(), func(ctx context.Context) (*Job, time.Duration, error) {
-				job, wait, err := q.claim(ctx)
-				if claims++; claims == 1 {
-					require.Nil(t, job)
-					event(t, q, held)
-				}
-				return job, wait, err
+			synctest.Test(t, func(t *testing.T) {
+				q := open(t, Options{VisibilityTimeout: time.Hour})
+				enqueue(t, q, "a")
+				held, claims := claim(t, q), 0
+				job, err := q.waiters.wait(t.Context(), func(ctx context.Context) (*Job, time.Duration, error) {
+					job, wait, err := q.claim(ctx)
+					if claims++; claims == 1 {
+						require.Nil(t, job)
+						event(t, q, held)
+					}
+					return job, wait, err
+				})
+				require.NoError(t, err)
+				require.Equal(t, "a", string(job.Payload))
 			})
-			require.NoError(t, err)
-			require.Equal(t, "a", string(job.Payload))
 		})
 	}
 }
 
 func TestCloseAndCancelEndClaims(t *testing.T) {
-	q := open(t, Options{})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
-	ended := make(chan error)
-	for _, ctx := range []context.Context{ctx, t.Context(), t.Context()} {
-		go func() { _, err := q.Claim(ctx); ended <- err }()
-	}
-	require.ErrorIs(t, <-ended, context.DeadlineExceeded)
-	q.Close()
-	require.ErrorIs(t, <-ended, ErrClosed)
-	require.ErrorIs(t, <-ended, ErrClosed)
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{})
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		ended := make(chan error)
+		for _, ctx := range []context.Context{ctx, t.Context(), t.Context()} {
+			go func() { _, err := q.Claim(ctx); ended <- err }()
+		}
+		require.ErrorIs(t, <-ended, context.DeadlineExceeded)
+		q.Close()
+		require.ErrorIs(t, <-ended, ErrClosed)
+		require.ErrorIs(t, <-ended, ErrClosed)
+	})
 }
 
 func TestProcedure(t *testing.T) {
-	q := open(t, Options{})
-	enqueue(t, q, "a")
-	id, err := client.NewFunc[Receipt, string]("forward").Call(t.Context(), q.ks.Home([]byte(q.keys)), claim(t, q).Receipt)
-	require.NoError(t, err)
-	require.Equal(t, id, claim(t, q).ID)
-	requireCounts(t, q, Counts{InFlight: 1})
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{})
+		enqueue(t, q, "a")
+		id, err := client.NewFunc[Receipt, string]("forward").Call(t.Context(), q.ks.Home([]byte(q.keys)), claim(t, q).Receipt)
+		require.NoError(t, err)
+		require.Equal(t, id, claim(t, q).ID)
+		requireCounts(t, q, Counts{InFlight: 1})
+	})
 }
 
 func TestWork(t *testing.T) {
-	q := open(t, Options{VisibilityTimeout: 30 * time.Millisecond, MaxDeliveries: 2})
-	enqueue(t, q, "a")
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	err := q.Work(ctx, func(ctx context.Context, job *Job) error {
-		if job.Deliveries == 1 { // only an extension can notice this
-			require.NoError(t, job.Release(ctx, 0, ""))
-			<-ctx.Done()
-			require.ErrorIs(t, context.Cause(ctx), ErrNotOwner)
-			return nil
-		}
-		cancel()
-		return errors.New("interrupted")
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{VisibilityTimeout: 30 * time.Millisecond, MaxDeliveries: 2})
+		enqueue(t, q, "a")
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		err := q.Work(ctx, func(ctx context.Context, job *Job) error {
+			if job.Deliveries == 1 { // only an extension can notice this
+				require.NoError(t, job.Release(ctx, 0, ""))
+				<-ctx.Done()
+				require.ErrorIs(t, context.Cause(ctx), ErrNotOwner)
+				return nil
+			}
+			cancel()
+			return errors.New("interrupted")
+		})
+		require.ErrorIs(t, err, context.Canceled)
+		requireCounts(t, q, Counts{Ready: 1})
+		require.Equal(t, 2, claim(t, q).Deliveries, "the shutdown does not count")
 	})
-	require.ErrorIs(t, err, context.Canceled)
-	requireCounts(t, q, Counts{Ready: 1})
-	require.Equal(t, 2, claim(t, q).Deliveries, "the shutdown does not count")
 }
 
 func TestARestrictedWorker(t *testing.T) {
-	c, ctx := locustest.New(t, locustest.Permissions()), t.Context()
-	require.NoError(t, CreateKeyspace(ctx, c.DB, "queues"))
-	db := c.User(t, "worker", client.Grant{Permission: client.PermissionAdmin, Keyspace: "queues", Prefix: []byte("mail/")})
-	require.NoError(t, CreateKeyspace(ctx, db, "queues"))
-	q, err := Open(ctx, db, "queues", "mail", Options{})
-	require.NoError(t, err)
-	defer q.Close()
-	_, err = q.Enqueue(ctx, nil)
-	require.NoError(t, err)
-	require.NoError(t, claim(t, q).Ack(ctx))
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := locustest.New(t, locustest.Permissions()), t.Context()
+		require.NoError(t, CreateKeyspace(ctx, c.DB, "queues"))
+		db := c.User(t, "worker", client.Grant{Permission: client.PermissionAdmin, Keyspace: "queues", Prefix: []byte("mail/")})
+		require.NoError(t, CreateKeyspace(ctx, db, "queues"))
+		q, err := Open(ctx, db, "queues", "mail", Options{})
+		require.NoError(t, err)
+		defer q.Close()
+		_, err = q.Enqueue(ctx, nil)
+		require.NoError(t, err)
+		require.NoError(t, claim(t, q).Ack(ctx))
+	})
 }
 
 // The client gives up on each request after its timeout, but Claim has only its context.
 func TestClaimOutlastsAnOutage(t *testing.T) {
-	c := locustest.New(t)
-	require.NoError(t, CreateKeyspace(t.Context(), c.DB, "queues"))
-	opening, cancel := context.WithTimeout(t.Context(), time.Minute) // instead of the short timeout
-	defer cancel()
-	db, err := client.Open(opening, client.Options{Addrs: c.Addrs(), Timeout: 100 * time.Millisecond})
-	require.NoError(t, err)
-	defer db.Close()
-	q, err := Open(opening, db, "queues", "mail", Options{})
-	require.NoError(t, err)
-	defer q.Close()
-	require.NoError(t, c.Nodes[0].Stop(t.Context()))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, err = q.Claim(ctx)
-	require.Error(t, ctx.Err(), "Claim has returned early: %v", err)
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t)
+		require.NoError(t, CreateKeyspace(t.Context(), c.DB, "queues"))
+		db, err := client.Open(simnet.Context(t), client.Options{Addrs: c.Addrs()})
+		require.NoError(t, err)
+		defer db.Close()
+		q, err := Open(t.Context(), db, "queues", "mail", Options{})
+		require.NoError(t, err)
+		defer q.Close()
+		require.NoError(t, c.Nodes[0].Stop(t.Context()))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		_, err = q.Claim(ctx)
+		require.Error(t, ctx.Err(), "Claim has returned early: %v", err)
+	})
 }
 
 func TestNamesAreText(t *testing.T) {
-	keyspace := fmt.Sprint("names-", names.Add(1))
-	require.NoError(t, CreateKeyspace(t.Context(), SharedDB, keyspace))
-	for _, name := range []string{"a", "a/", "a%2F", "a/in/", "\xff\x00 ü", strings.Repeat("/", MaxNameLen)} {
-		q := openNamed(t, keyspace, name, Options{})
-		enqueueTx(t, q, 300, name)
-		require.Equal(t, name, string(claim(t, q).Payload))
-		requireCounts(t, q, Counts{Ready: 299, InFlight: 1})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		db := start(t)
+		for _, name := range []string{"a", "a/", "a%2F", "a/in/", "\xff\x00 ü", strings.Repeat("/", MaxNameLen)} {
+			q := openNamed(t, db, name, Options{})
+			enqueueTx(t, q, 300, name)
+			require.Equal(t, name, string(claim(t, q).Payload))
+			requireCounts(t, q, Counts{Ready: 299, InFlight: 1})
+		}
+	})
 }
 
 func TestRefusals(t *testing.T) {
-	ctx, q := t.Context(), open(t, Options{})
-	for keyspace, want := range map[string]string{"default": "cannot hold queues", "missing": "queue.CreateKeyspace"} {
-		_, err := Open(ctx, SharedDB, keyspace, "a", Options{})
-		require.ErrorContains(t, err, want)
-	}
-	require.ErrorContains(t, CreateKeyspace(ctx, SharedDB, "default"), "--group-delim")
-	_, err := Open(ctx, SharedDB, "queues", "", Options{})
-	require.ErrorContains(t, err, "empty")
-	_, err = Open(ctx, SharedDB, "queues", "a", Options{VisibilityTimeout: 30})
-	require.ErrorContains(t, err, "30ns")
-	_, err = q.Enqueue(ctx, make([]byte, MaxPayloadLen+1))
-	require.ErrorAs(t, err, new(*client.LimitError))
-	_, err = SharedDB.Transact(ctx, func(tx *client.Tx) error {
-		_, err := Ref{"default", "a"}.EnqueueTx(tx.Portable(), nil)
-		return err
-	})
-	require.ErrorContains(t, err, "never been opened")
-	require.ErrorContains(t, q.Retry(ctx, "7"), "not a job ID")
+	synctest.Test(t, func(t *testing.T) {
+		ctx, q := t.Context(), open(t, Options{})
+		for keyspace, want := range map[string]string{"default": "cannot hold queues", "missing": "queue.CreateKeyspace"} {
+			_, err := Open(ctx, q.db, keyspace, "a", Options{})
+			require.ErrorContains(t, err, want)
+		}
+		require.ErrorContains(t, CreateKeyspace(ctx, q.db, "default"), "--group-delim")
+		_, err := Open(ctx, q.db, "queues", "", Options{})
+		require.ErrorContains(t, err, "empty")
+		_, err = Open(ctx, q.db, "queues", "a", Options{VisibilityTimeout: 30})
+		require.ErrorContains(t, err, "30ns")
+		_, err = q.Enqueue(ctx, make([]byte, MaxPayloadLen+1))
+		require.ErrorAs(t, err, new(*client.LimitError))
+		_, err = q.db.Transact(ctx, func(tx *client.Tx) error {
+			_, err := Ref{"default", "a"}.EnqueueTx(tx.Portable(), nil)
+			return err
+		})
+		require.ErrorContains(t, err, "never been opened")
+		require.ErrorContains(t, q.Retry(ctx, "7"), "not a job ID")
 
-	installed := function
-	defer func() { function = installed }()
-	function = client.NewFunc[[]byte, []byte]("locus.absent", client.Raw)
-	_, err = q.Claim(ctx)
-	require.ErrorContains(t, err, "upgrade all nodes")
+		installed := function
+		defer func() { function = installed }()
+		function = client.NewFunc[[]byte, []byte]("locus.absent", client.Raw)
+		_, err = q.Claim(ctx)
+		require.ErrorContains(t, err, "upgrade all nodes")
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/tuple"
@@ -17,6 +18,9 @@ type Order struct {
 }
 
 func Example() {
+	cluster := must(locustest.Start(ctx))
+	defer cluster.Close()
+	db := cluster.DB
 	orders := table.MustDefine[Order]("orders", []string{"id"},
 		table.Index{Name: "by-invoice", Fields: []string{"invoice"}, Unique: true},
 		table.Index{Name: "by-customer", Fields: []string{"customer", "total"}})
@@ -54,6 +58,9 @@ func Example() {
 
 // A new version of a program adds an index. From then on, the old version cannot write.
 func ExampleTable_AddIndex() {
+	cluster := must(locustest.Start(ctx))
+	defer cluster.Close()
+	db := cluster.DB
 	v1 := table.MustDefine[Order]("sales", []string{"id"})
 	check(tabledb.Create(ctx, db, v1))
 	write := func(tx *client.Tx) error { return v1.Put(tx.Portable(), Order{ID: 1, Total: 30}) }
@@ -80,6 +87,9 @@ func ExampleTable_AddIndex() {
 
 // A put that bypasses the table leaves its index incomplete.
 func ExampleTable_Repair() {
+	cluster := must(locustest.Start(ctx))
+	defer cluster.Close()
+	db := cluster.DB
 	refunds := table.MustDefine[Order]("refunds", []string{"id"}, table.Index{Name: "by-total", Fields: []string{"total"}})
 	check(tabledb.Create(ctx, db, refunds))
 	must(db.Keyspace("refunds").Put(ctx, tuple.MustPack(7), []byte(`{"id":7,"total":12}`)))

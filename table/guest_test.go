@@ -12,6 +12,7 @@ import (
 )
 
 func TestWebAssemblyProcedure(t *testing.T) {
+	db, _ := start(t)
 	file := filepath.Join(t.TempDir(), "guest.wasm")
 	build := exec.Command("go", "build", "-buildmode=c-shared", "-trimpath", "-ldflags=-s -w", "-o", file, "./testdata/guest")
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
@@ -19,5 +20,5 @@ func TestWebAssemblyProcedure(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 	_, err = db.RegisterFunction(ctx, "wasm", must(os.ReadFile(file)))
 	require.NoError(t, err)
-	testProcedure(t, "wasm")
+	testProcedure(t, db, "wasm")
 }

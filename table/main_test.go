@@ -17,18 +17,12 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// The tests and examples share one node.
-var (
-	ctx = context.Background()
-	db  *client.DB
-	run table.Runner
-)
+var ctx = context.Background()
 
-func TestMain(m *testing.M) {
-	c := must(locustest.Start(ctx, locustest.Functions(nativeMove)))
-	db, run = c.DB, tabledb.Runner(c.DB)
-	m.Run()
-	check(c.Close())
+// start starts a node for a test.
+func start(t *testing.T) (*client.DB, table.Runner) {
+	db := locustest.New(t, locustest.Functions(nativeMove)).DB
+	return db, tabledb.Runner(db)
 }
 
 func check(err error) {
@@ -61,7 +55,7 @@ func define[T any](name string, indexes ...table.Index) *table.Table[T] {
 	return table.MustDefine[T](name, []string{"id"}, indexes...)
 }
 
-func create[T any](t *testing.T, indexes ...table.Index) (*table.Table[T], string) {
+func create[T any](t *testing.T, db *client.DB, indexes ...table.Index) (*table.Table[T], string) {
 	name := newName()
 	created := define[T](name, indexes...)
 	require.NoError(t, tabledb.Create(ctx, db, created))
@@ -69,8 +63,8 @@ func create[T any](t *testing.T, indexes ...table.Index) (*table.Table[T], strin
 }
 
 // put writes records in one transaction.
-func put[T any](to *table.Table[T], records ...T) error {
-	return run.Transact(ctx, func(tx txn.Tx) error {
+func put[T any](db *client.DB, to *table.Table[T], records ...T) error {
+	return tabledb.Runner(db).Transact(ctx, func(tx txn.Tx) error {
 		for _, r := range records {
 			if err := to.Put(tx, r); err != nil {
 				return err
@@ -81,12 +75,12 @@ func put[T any](to *table.Table[T], records ...T) error {
 }
 
 // rawPut writes a value without its index entries.
-func rawPut(t *testing.T, keyspace string, id int, value string) {
+func rawPut(t *testing.T, db *client.DB, keyspace string, id int, value string) {
 	_, err := db.Keyspace(keyspace).Put(ctx, tuple.MustPack(id), []byte(value))
 	require.NoError(t, err)
 }
 
-func view[T any](f func(txn.Reader) (T, error)) (result T, err error) {
+func view[T any](db *client.DB, f func(txn.Reader) (T, error)) (result T, err error) {
 	_, err = db.View(ctx, func(tx *client.ReadTx) error {
 		result, err = f(tx.Portable())
 		return err
@@ -94,13 +88,13 @@ func view[T any](f func(txn.Reader) (T, error)) (result T, err error) {
 	return result, err
 }
 
-func list[T any](from *table.Table[T], q table.Query) (table.Page[T], error) {
-	return view(func(r txn.Reader) (table.Page[T], error) { return from.List(r, q) })
+func list[T any](db *client.DB, from *table.Table[T], q table.Query) (table.Page[T], error) {
+	return view(db, func(r txn.Reader) (table.Page[T], error) { return from.List(r, q) })
 }
 
-func scan[T any](t *testing.T, from *table.Table[T], q table.Query) []T {
+func scan[T any](t *testing.T, db *client.DB, from *table.Table[T], q table.Query) []T {
 	t.Helper()
-	all, err := view(func(r txn.Reader) (all []T, _ error) {
+	all, err := view(db, func(r txn.Reader) (all []T, _ error) {
 		for record, err := range from.Scan(r, q) {
 			if err != nil {
 				return nil, err
@@ -114,13 +108,13 @@ func scan[T any](t *testing.T, from *table.Table[T], q table.Query) []T {
 }
 
 // problems runs Check or Repair.
-func problems(t *testing.T, f func(context.Context, table.Runner, func(table.Problem)) error) (found []string) {
+func problems(t *testing.T, db *client.DB, f func(context.Context, table.Runner, func(table.Problem)) error) (found []string) {
 	t.Helper()
-	require.NoError(t, f(ctx, run, func(p table.Problem) { found = append(found, p.String()) }))
+	require.NoError(t, f(ctx, tabledb.Runner(db), func(p table.Problem) { found = append(found, p.String()) }))
 	return found
 }
 
-func countRecords(t *testing.T, keyspace string) (n int) {
+func countRecords(t *testing.T, db *client.DB, keyspace string) (n int) {
 	ks := db.Keyspace(keyspace)
 	for _, err := range ks.Scan(ctx, ks.All()) {
 		require.NoError(t, err)

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -151,52 +152,55 @@ func randomQuery(rng *rand.Rand) table.Query {
 // TestModel compares random writes and queries with a table in memory. Refused writes share their transactions with
 // others, which commit.
 func TestModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
-	rng, m := rand.New(rand.NewPCG(seed, 0)), model{}
-	items := table.MustDefine[item](newName(), []string{"shop", "n"},
-		table.Index{Name: "code", Fields: []string{"code"}, Unique: true, Sparse: true},
-		table.Index{Name: "price", Fields: []string{"shop", "price"}},
-		table.Index{Name: "since", Fields: []string{"stock.since"}})
-	require.NoError(t, tabledb.Create(ctx, db, items))
+	synctest.Test(t, func(t *testing.T) {
+		db, run := start(t)
+		seed := rand.Uint64()
+		t.Log("seed", seed)
+		rng, m := rand.New(rand.NewPCG(seed, 0)), model{}
+		items := table.MustDefine[item](newName(), []string{"shop", "n"},
+			table.Index{Name: "code", Fields: []string{"code"}, Unique: true, Sparse: true},
+			table.Index{Name: "price", Fields: []string{"shop", "price"}},
+			table.Index{Name: "since", Fields: []string{"stock.since"}})
+		require.NoError(t, tabledb.Create(ctx, db, items))
 
-	for range 150 {
-		var next model
-		require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
-			next = maps.Clone(m)
-			for range 4 {
-				kind, i := rng.IntN(4), randomItem(rng)
-				require.Equal(t, next.write(kind, i), write(tx, items, kind, i), "write %d of %+v", kind, i)
+		for range 150 {
+			var next model
+			require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
+				next = maps.Clone(m)
+				for range 4 {
+					kind, i := rng.IntN(4), randomItem(rng)
+					require.Equal(t, next.write(kind, i), write(tx, items, kind, i), "write %d of %+v", kind, i)
+				}
+				q := randomQuery(rng) // sees the transaction's own writes
+				want := next.query(q)
+				page, err := items.List(tx, q)
+				require.Equal(t, want[:min(q.Limit, len(want))], page.Records, "%#v", q)
+				return err
+			}))
+			m = next
+
+			q := randomQuery(rng)
+			want := m.query(q)
+			require.Equal(t, want[:min(q.Limit, len(want))], scan(t, db, items, q), "%#v", q)
+			for rest, more := want, true; more; more = len(rest) > 0 {
+				page, err := list(db, items, q)
+				require.NoError(t, err)
+				require.Equal(t, rest[:min(q.Limit, len(rest))], page.Records, "%#v", q)
+				rest, q.Cursor = rest[len(page.Records):], page.Next
+				require.Equal(t, len(rest) > 0, page.Next != "")
 			}
-			q := randomQuery(rng) // sees the transaction's own writes
-			want := next.query(q)
-			page, err := items.List(tx, q)
-			require.Equal(t, want[:min(q.Limit, len(want))], page.Records, "%#v", q)
-			return err
-		}))
-		m = next
 
-		q := randomQuery(rng)
-		want := m.query(q)
-		require.Equal(t, want[:min(q.Limit, len(want))], scan(t, items, q), "%#v", q)
-		for rest, more := want, true; more; more = len(rest) > 0 {
-			page, err := list(items, q)
-			require.NoError(t, err)
-			require.Equal(t, rest[:min(q.Limit, len(rest))], page.Records, "%#v", q)
-			rest, q.Cursor = rest[len(page.Records):], page.Next
-			require.Equal(t, len(rest) > 0, page.Next != "")
+			i := randomItem(rng)
+			stored, exists := m[[2]any{i.Shop, i.N}]
+			got, err := view(db, func(r txn.Reader) (item, error) { return items.Get(r, i.Shop, i.N) })
+			require.Equal(t, stored, got)
+			require.Equal(t, !exists, errors.Is(err, table.ErrNotFound))
+			code := cmp.Or(i.Code, "y")
+			holders := m.query(table.Query{Index: "code", Equal: []any{code}})
+			got, err = view(db, func(r txn.Reader) (item, error) { return items.GetBy(r, "code", code) })
+			require.Equal(t, append(holders, item{})[0], got)
+			require.Equal(t, holders == nil, errors.Is(err, table.ErrNotFound))
 		}
-
-		i := randomItem(rng)
-		stored, exists := m[[2]any{i.Shop, i.N}]
-		got, err := view(func(r txn.Reader) (item, error) { return items.Get(r, i.Shop, i.N) })
-		require.Equal(t, stored, got)
-		require.Equal(t, !exists, errors.Is(err, table.ErrNotFound))
-		code := cmp.Or(i.Code, "y")
-		holders := m.query(table.Query{Index: "code", Equal: []any{code}})
-		got, err = view(func(r txn.Reader) (item, error) { return items.GetBy(r, "code", code) })
-		require.Equal(t, append(holders, item{})[0], got)
-		require.Equal(t, holders == nil, errors.Is(err, table.ErrNotFound))
-	}
-	require.Empty(t, problems(t, items.Check))
+		require.Empty(t, problems(t, db, items.Check))
+	})
 }

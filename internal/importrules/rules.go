@@ -72,11 +72,11 @@ var components = []component{
 		because: "keys are encoded in the same way in clients, nodes and WebAssembly modules",
 	},
 	{
-		path: "table", knows: []string{"tuple", "txn"}, tests: []string{"client", "locustest", "udf"}, never: []string{"net", "os"},
+		path: "table", knows: []string{"tuple", "txn"}, tests: []string{"client", "internal/simnet", "locustest", "udf"}, never: []string{"net", "os"},
 		because: "the same tables work in clients, nodes and WebAssembly modules",
 	},
 	{
-		path: "table/tabledb", knows: []string{"client", "table", "txn"}, tests: []string{"locustest"},
+		path: "table/tabledb", knows: []string{"client", "table", "txn"},
 		because: "only this part of tables needs a client",
 	},
 	{
@@ -175,8 +175,8 @@ var components = []component{
 		because: "the operators are functions like others: they know how functions are declared, and no server",
 	},
 	{
-		path: "docs", knows: nil, tests: []string{"client", "examples", "locustest"},
-		because: "the tests of the documentation read files, and run its examples through the public packages",
+		path: "docs", knows: nil,
+		because: "the tests of the documentation only read files",
 	},
 	{
 		path: "locustest", knows: with("client", "internal/health", "server", "udf"),
@@ -300,7 +300,7 @@ var components = []component{
 		because: "the load generator drives any store through its Target: it knows leaf packages, and does no I/O",
 	},
 	{
-		path: "bench/load/locusload", knows: []string{"client", "bench/cluster", "bench/load"}, tests: []string{"internal/testflag", "locustest", "server", "udf", "examples"},
+		path: "bench/load/locusload", knows: []string{"client", "bench/cluster", "bench/load"}, tests: []string{"internal/simnet", "internal/testflag", "locustest", "server", "udf", "examples"},
 		because: "Locus is measured through the client that users have",
 	},
 	{

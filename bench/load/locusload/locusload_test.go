@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,6 +14,7 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -24,28 +26,30 @@ func open(t *testing.T) *client.DB {
 
 func TestWorkloads(t *testing.T) {
 	t.Parallel()
-	db := open(t)
-	o := load.Defaults()
-	o.Keys, o.Clients, o.Duration, o.Warmup = 1000, 8, 100*time.Millisecond, 0
-	require.NoError(t, Prepare(t.Context(), db, "bench", 4, nil))
-	require.NoError(t, Prepare(t.Context(), db, "bench", 4, nil), "a second time")
-	ks := db.Keyspace("bench")
-	require.NoError(t, Fill(t.Context(), ks, o, nil))
-	leases, err := Leases(t.Context(), db, "bench")
-	require.NoError(t, err)
-	require.Equal(t, map[client.StoreID]int{1: 4}, leases)
+	synctest.Test(t, func(t *testing.T) {
+		db := open(t)
+		o := load.Defaults()
+		o.Keys, o.Clients, o.Duration, o.Warmup = 1000, 8, 100*time.Millisecond, 0
+		require.NoError(t, Prepare(t.Context(), db, "bench", 4, nil))
+		require.NoError(t, Prepare(t.Context(), db, "bench", 4, nil), "a second time")
+		ks := db.Keyspace("bench")
+		require.NoError(t, Fill(t.Context(), ks, o, nil))
+		leases, err := Leases(t.Context(), db, "bench")
+		require.NoError(t, err)
+		require.Equal(t, map[client.StoreID]int{1: 4}, leases)
 
-	for _, name := range load.Workloads() {
-		t.Run(name, func(t *testing.T) {
-			o.Workload = name
-			report, err := load.Run(t.Context(), NewTransactor(db, ks), o, nil)
-			require.NoError(t, err)
-			require.Empty(t, report.Errors)
-			if name == "counter" {
-				require.True(t, report.Counter.Exact, "%+v", report.Counter)
-			}
-		})
-	}
+		for _, name := range load.Workloads() {
+			simnet.Step(t, name, func(t *testing.T) {
+				o.Workload = name
+				report, err := load.Run(t.Context(), NewTransactor(db, ks), o, nil)
+				require.NoError(t, err)
+				require.Empty(t, report.Errors)
+				if name == "counter" {
+					require.True(t, report.Counter.Exact, "%+v", report.Counter)
+				}
+			})
+		}
+	})
 }
 
 func TestPrepareRefuses(t *testing.T) {

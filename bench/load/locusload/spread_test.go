@@ -3,6 +3,7 @@ package locusload
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -81,23 +82,22 @@ func TestMovesFollowTheReplicas(t *testing.T) {
 // TestPrepareSpreads: while the driver of a real cluster is active, Prepare ends with evenly spread leaseholders, also
 // for a keyspace that is small in comparison with another one.
 func TestPrepareSpreads(t *testing.T) {
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
 	t.Parallel()
-	db := locustest.New(t, locustest.Nodes(3)).DB
-	for _, tc := range []struct{ ranges, apart int }{{testflag.Size(24, 60), 1}, {testflag.Size(6, 12), 1}} {
-		name := fmt.Sprint("bench", tc.ranges)
-		placed := 0
-		require.NoError(t, Prepare(t.Context(), db, name, tc.ranges, func(n int) { placed = n }))
-		l, err := fetchLeases(t.Context(), db, name)
-		require.NoError(t, err)
-		require.Equal(t, tc.ranges, l.led())
-		require.GreaterOrEqual(t, placed, tc.ranges-2)
-		for _, a := range l.stores {
-			for _, b := range l.stores {
-				require.LessOrEqual(t, l.own[a]-l.own[b], tc.apart+1, "%s", l) // one transfer may be under way
+	synctest.Test(t, func(t *testing.T) {
+		db := locustest.New(t, locustest.Nodes(3)).DB
+		for _, tc := range []struct{ ranges, apart int }{{testflag.Size(24, 60), 1}, {testflag.Size(6, 12), 1}} {
+			name := fmt.Sprint("bench", tc.ranges)
+			placed := 0
+			require.NoError(t, Prepare(t.Context(), db, name, tc.ranges, func(n int) { placed = n }))
+			l, err := fetchLeases(t.Context(), db, name)
+			require.NoError(t, err)
+			require.Equal(t, tc.ranges, l.led())
+			require.GreaterOrEqual(t, placed, tc.ranges-2)
+			for _, a := range l.stores {
+				for _, b := range l.stores {
+					require.LessOrEqual(t, l.own[a]-l.own[b], tc.apart+1, "%s", l) // one transfer may be under way
+				}
 			}
 		}
-	}
+	})
 }

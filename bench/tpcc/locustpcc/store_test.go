@@ -2,52 +2,58 @@ package locustpcc
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/tpcc"
 	"github.com/locuskv/locus/bench/tpcc/app"
+	"github.com/locuskv/locus/internal/testflag"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/udf/guestcache"
 )
 
 func TestAllForms(t *testing.T) {
-	c := locustest.New(t, locustest.Nodes(1), locustest.Functions(Procedures()...))
-	o := tpcc.Defaults()
-	o.Scale, o.Warmup, o.Duration, o.Deadline, o.Rows = 0.01, 0, 100*time.Millisecond, 2*time.Minute, nil
-	for _, form := range tpcc.Forms {
-		o.Rows = append(o.Rows, tpcc.Row{Form: form, Terminals: 8})
-	}
-	s, err := open(t.Context(), c.DB, &o)
-	require.NoError(t, err)
-	report, err := tpcc.Run(t.Context(), s, o)
-	require.NoError(t, err)
-	require.Empty(t, report.Violations)
-	for _, r := range report.Results {
-		require.Empty(t, r.Errors, r.Form)
-	}
+	guestcache.Share()
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(1), locustest.Functions(Procedures()...))
+		o := tpcc.Defaults()
+		o.Scale, o.Warmup, o.Duration, o.Rows = 0.01, 0, testflag.Size(30*time.Millisecond, time.Second), nil
+		for _, form := range tpcc.Forms {
+			o.Rows = append(o.Rows, tpcc.Row{Form: form, Terminals: 8})
+		}
+		s, err := open(t.Context(), c.DB, &o)
+		require.NoError(t, err)
+		report, err := tpcc.Run(t.Context(), s, o)
+		require.NoError(t, err)
+		require.Empty(t, report.Violations)
+		for _, r := range report.Results {
+			require.Empty(t, r.Errors, r.Form)
+		}
 
-	// A short run need not reach every kind of transaction.
-	for _, form := range tpcc.Forms {
-		r := app.Request{
-			Warehouse: 1, District: 2, CustomerWarehouse: 1, CustomerDistrict: 2, Customer: 3, Date: 4, Amount: 5, Carrier: 6,
-			Threshold: 101, Lines: []app.Line{{Item: 7, Supplier: 2, Quantity: 8}},
+		// A short run need not reach every kind of transaction.
+		for _, form := range tpcc.Forms {
+			r := app.Request{
+				Warehouse: 1, District: 2, CustomerWarehouse: 1, CustomerDistrict: 2, Customer: 3, Date: 4, Amount: 5, Carrier: 6,
+				Threshold: 101, Lines: []app.Line{{Item: 7, Supplier: 2, Quantity: 8}},
+			}
+			got := make(map[app.Kind]*app.Response)
+			for _, r.Kind = range app.Kinds {
+				got[r.Kind], err = s.Do(t.Context(), form, &r)
+				require.NoError(t, err, "%s %s", form, r.Kind)
+			}
+			require.Equal(t, got[app.NewOrder].Lines, got[app.OrderStatus].Lines, form)
+			require.Equal(t, got[app.NewOrder].Customer.Balance-r.Amount, got[app.OrderStatus].Customer.Balance, form)
+			require.NotEmpty(t, got[app.Delivery].Orders, form)
+			require.Positive(t, got[app.StockLevel].LowStock, form)
+			r.Kind, r.Lines[0].Item = app.NewOrder, 1_000_000
+			_, err = s.Do(t.Context(), form, &r)
+			require.ErrorIs(t, err, app.ErrUnknownItem, form)
 		}
-		got := make(map[app.Kind]*app.Response)
-		for _, r.Kind = range app.Kinds {
-			got[r.Kind], err = s.Do(t.Context(), form, &r)
-			require.NoError(t, err, "%s %s", form, r.Kind)
-		}
-		require.Equal(t, got[app.NewOrder].Lines, got[app.OrderStatus].Lines, form)
-		require.Equal(t, got[app.NewOrder].Customer.Balance-r.Amount, got[app.OrderStatus].Customer.Balance, form)
-		require.NotEmpty(t, got[app.Delivery].Orders, form)
-		require.Positive(t, got[app.StockLevel].LowStock, form)
-		r.Kind, r.Lines[0].Item = app.NewOrder, 1_000_000
-		_, err = s.Do(t.Context(), form, &r)
-		require.ErrorIs(t, err, app.ErrUnknownItem, form)
-	}
-	o.Rows = nil
-	report, err = Run(t.Context(), c.DB, o)
-	require.NoError(t, err)
-	require.Empty(t, report.Violations)
+		o.Rows = nil
+		report, err = Run(t.Context(), c.DB, o)
+		require.NoError(t, err)
+		require.Empty(t, report.Violations)
+	})
 }

@@ -161,11 +161,13 @@ func (c deadlineCompiler) Compile(ctx context.Context, name string, module []byt
 
 // On a busy node a module in Go takes longer than a request may. If the compiler gave up then, no repetition would succeed.
 func TestACompilationOutlastsARequest(t *testing.T) {
-	var left time.Duration
-	f := &Manager{Config: Config{Compiler: deadlineCompiler{anyCompiler{t}, &left}}}
-	_, err := f.compile(t.Context(), &locuspb.FunctionInfo{Name: "f"}, []byte("module"))
-	require.NoError(t, err)
-	require.Greater(t, left, 2*kvclient.DefaultTimeout)
+	synctest.Test(t, func(t *testing.T) {
+		var left time.Duration
+		f := &Manager{Config: Config{Compiler: deadlineCompiler{anyCompiler{t}, &left}}}
+		_, err := f.compile(t.Context(), &locuspb.FunctionInfo{Name: "f"}, []byte("module"))
+		require.NoError(t, err)
+		require.Greater(t, left, 2*kvclient.DefaultTimeout)
+	})
 }
 
 func TestModuleGC(t *testing.T) {

@@ -3,6 +3,7 @@ package authorize_test
 import (
 	"crypto/rand"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -62,95 +63,107 @@ func (s single) cancel() *pb.Request {
 
 func TestU15RetryAsAnotherOperationIsRedacted(t *testing.T) {
 	t.Parallel()
-	s := newSingle(t, "a/1")
-	u := s.user(t, execute(s.ks.Name(), "a/", "bump")...)
-	route := s.routed(t, u)
-	resp, err := u.do(t.Context(), route(s.bump("-1")))
-	require.ErrorAs(t, err, new(*client.FunctionError))
-	require.NotContains(t, resp.String(), secret)
-	resp, _ = u.do(t.Context(), route(s.cancel()))
-	require.NotContains(t, resp.String(), secret)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t, "a/1")
+		u := s.user(t, execute(s.ks.Name(), "a/", "bump")...)
+		route := s.routed(t, u)
+		resp, err := u.do(t.Context(), route(s.bump("-1")))
+		require.ErrorAs(t, err, new(*client.FunctionError))
+		require.NotContains(t, resp.String(), secret)
+		resp, _ = u.do(t.Context(), route(s.cancel()))
+		require.NotContains(t, resp.String(), secret)
+	})
 }
 
 func TestRetryAsAnotherOperationKeepsTheNode(t *testing.T) {
 	t.Parallel()
-	s := newSingle(t, "a/1")
-	u := s.user(t, execute(s.ks.Name(), "a/", "bump")...)
-	route := s.routed(t, u)
-	other := grouped(t, s.Cluster, client.KeyspaceOptions{}, "b/1")
-	_, err := u.do(t.Context(), route(s.bump("0")))
-	require.NoError(t, err)
-	_, err = u.do(t.Context(), route(s.cancel()))
-	require.ErrorAs(t, err, new(*client.InvalidArgumentError))
-	_, err = other.Put(t.Context(), []byte("b/1"), nil)
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t, "a/1")
+		u := s.user(t, execute(s.ks.Name(), "a/", "bump")...)
+		route := s.routed(t, u)
+		other := grouped(t, s.Cluster, client.KeyspaceOptions{}, "b/1")
+		_, err := u.do(t.Context(), route(s.bump("0")))
+		require.NoError(t, err)
+		_, err = u.do(t.Context(), route(s.cancel()))
+		require.ErrorAs(t, err, new(*client.InvalidArgumentError))
+		_, err = other.Put(t.Context(), []byte("b/1"), nil)
+		require.NoError(t, err)
+	})
 }
 
 func TestTaskListStaysInReadableKeys(t *testing.T) {
 	t.Parallel()
-	s := newSingle(t)
-	for _, key := range []string{"m/" + secret + "1", "m/" + secret + "2"} {
-		_, err := client.NewFunc[int, int]("bump").Later(t.Context(), s.ks.Key([]byte(key)), 0, client.Delay(time.Hour))
-		require.NoError(t, err)
-	}
-	u := s.user(t, grant("read", s.ks.Name(), "a/"), grant("read", s.ks.Name(), "z/"))
-	resp, _ := u.do(t.Context(), s.routed(t, u)(&pb.Request{Op: &pb.Request_Task{Task: &pb.TaskRequest{
-		Action: pb.TaskRequest_LIST, Key: s.key("a/"), Span: api.SpanToProto(keys.PrefixSpan(s.key("z/"))), Limit: 1,
-	}}}))
-	require.NotContains(t, resp.String(), secret)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t)
+		for _, key := range []string{"m/" + secret + "1", "m/" + secret + "2"} {
+			_, err := client.NewFunc[int, int]("bump").Later(t.Context(), s.ks.Key([]byte(key)), 0, client.Delay(time.Hour))
+			require.NoError(t, err)
+		}
+		u := s.user(t, grant("read", s.ks.Name(), "a/"), grant("read", s.ks.Name(), "z/"))
+		resp, _ := u.do(t.Context(), s.routed(t, u)(&pb.Request{Op: &pb.Request_Task{Task: &pb.TaskRequest{
+			Action: pb.TaskRequest_LIST, Key: s.key("a/"), Span: api.SpanToProto(keys.PrefixSpan(s.key("z/"))), Limit: 1,
+		}}}))
+		require.NotContains(t, resp.String(), secret)
 
-	k := s.User(t, unique("app"), append(execute(s.ks.Name(), "m/", "bump"), grant("read", s.ks.Name(), "m/"))...).Keyspace(s.ks.Name())
-	listed := 0
-	for _, err := range k.TasksIn(t.Context(), k.Prefix([]byte("m/")), false) {
-		require.NoError(t, err)
-		listed++
-	}
-	require.Equal(t, 2, listed)
+		k := s.User(t, unique("app"), append(execute(s.ks.Name(), "m/", "bump"), grant("read", s.ks.Name(), "m/"))...).Keyspace(s.ks.Name())
+		listed := 0
+		for _, err := range k.TasksIn(t.Context(), k.Prefix([]byte("m/")), false) {
+			require.NoError(t, err)
+			listed++
+		}
+		require.Equal(t, 2, listed)
+	})
 }
 
 func TestRestoredVersionIsChecked(t *testing.T) {
 	t.Parallel()
-	s := newSingle(t)
-	for _, file := range []string{"order", "transfer"} {
-		_, err := s.DB.RegisterFunction(t.Context(), "f", guest(t, file))
-		require.NoError(t, err)
-	}
-	u := s.user(t, execute(s.ks.Name(), "a/", "f")...)
-	create := func(version, restoredVersion uint32) (*pb.CreateJobResponse, error) {
-		w := &pb.JobWork{Span: api.SpanToProto(keys.KeySpan(s.key("a/1"))), Version: version, Argument: []byte("by version 1")}
-		api.SetJobOptions(w, &pb.JobOptions{Schedule: &pb.Schedule{Cron: "@every 1s"}})
-		w.Options.Function = "f"
-		resp, err := pb.NewLocusClient(u).CreateJob(u.context(t.Context()), &pb.CreateJobRequest{Id: unique("job"), Work: w, RestoredVersion: restoredVersion})
-		return resp, api.FromStatus(err)
-	}
-	_, err := create(1, 0)
-	requireDenied(t, err, "read")
-	resp, err := create(0, 1)
-	require.ErrorIs(t, err, api.ErrPermission, "the job is %v with version %d", resp.GetJob().GetState(), resp.GetJob().GetVersion())
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t)
+		for _, file := range []string{"order", "transfer"} {
+			_, err := s.DB.RegisterFunction(t.Context(), "f", guest(t, file))
+			require.NoError(t, err)
+		}
+		u := s.user(t, execute(s.ks.Name(), "a/", "f")...)
+		create := func(version, restoredVersion uint32) (*pb.CreateJobResponse, error) {
+			w := &pb.JobWork{Span: api.SpanToProto(keys.KeySpan(s.key("a/1"))), Version: version, Argument: []byte("by version 1")}
+			api.SetJobOptions(w, &pb.JobOptions{Schedule: &pb.Schedule{Cron: "@every 1s"}})
+			w.Options.Function = "f"
+			resp, err := pb.NewLocusClient(u).CreateJob(u.context(t.Context()), &pb.CreateJobRequest{Id: unique("job"), Work: w, RestoredVersion: restoredVersion})
+			return resp, api.FromStatus(err)
+		}
+		_, err := create(1, 0)
+		requireDenied(t, err, "read")
+		resp, err := create(0, 1)
+		require.ErrorIs(t, err, api.ErrPermission, "the job is %v with version %d", resp.GetJob().GetState(), resp.GetJob().GetVersion())
+	})
 }
 
 func TestRefusalsOfJobsRevealNoKeys(t *testing.T) {
 	t.Parallel()
-	s := newSingle(t)
-	_, err := s.DB.DeleteSpan(t.Context(), s.ks.Prefix([]byte(secret+"/")), client.JobID("erase"))
-	require.NoError(t, err)
-	_, err = s.User(t, unique("nobody")).Job("erase").Status(t.Context())
-	require.ErrorIs(t, err, client.ErrPermission)
-	require.NotContains(t, everything(err), secret)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t)
+		_, err := s.DB.DeleteSpan(t.Context(), s.ks.Prefix([]byte(secret+"/")), client.JobID("erase"))
+		require.NoError(t, err)
+		_, err = s.User(t, unique("nobody")).Job("erase").Status(t.Context())
+		require.ErrorIs(t, err, client.ErrPermission)
+		require.NotContains(t, everything(err), secret)
+	})
 }
 
 func TestOwnerSeesJobAfterDrop(t *testing.T) {
 	t.Parallel()
-	s := newSingle(t)
-	db := s.User(t, unique("owner"), append(execute(s.ks.Name(), "", "bump"), grant("admin", s.ks.Name(), ""))...)
-	sink, err := db.Keyspace(s.ks.Name()).OpenSink(t.Context(), "sink", db.Keyspace(s.ks.Name()).All(), client.SinkOptions{})
-	require.NoError(t, err)
-	_, _, err = sink.Claim(t.Context())
-	require.NoError(t, err)
-	require.NoError(t, db.DropKeyspace(t.Context(), s.ks.Name()))
-	_, err = s.DB.Job("sink").Status(t.Context())
-	require.NoError(t, err)
-	_, err = db.Job("sink").Status(t.Context())
-	assert.NoError(t, err)
-	assert.NoError(t, db.Job("sink").Cancel(t.Context()))
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t)
+		db := s.User(t, unique("owner"), append(execute(s.ks.Name(), "", "bump"), grant("admin", s.ks.Name(), ""))...)
+		sink, err := db.Keyspace(s.ks.Name()).OpenSink(t.Context(), "sink", db.Keyspace(s.ks.Name()).All(), client.SinkOptions{})
+		require.NoError(t, err)
+		_, _, err = sink.Claim(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, db.DropKeyspace(t.Context(), s.ks.Name()))
+		_, err = s.DB.Job("sink").Status(t.Context())
+		require.NoError(t, err)
+		_, err = db.Job("sink").Status(t.Context())
+		assert.NoError(t, err)
+		assert.NoError(t, db.Job("sink").Cancel(t.Context()))
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"os"
 	"strconv"
 	"sync"
@@ -74,30 +73,8 @@ var testFunctions = []udf.Function{
 	}, udf.ReadKeyspaces("vault")),
 }
 
-// shared is the cluster of the tests that stop no node.
-var shared struct {
-	once sync.Once
-	*locustest.Cluster
-	err error
-}
-
-func TestMain(m *testing.M) {
-	code := m.Run()
-	if shared.Cluster != nil {
-		if err := shared.Close(); err != nil {
-			fmt.Println(err)
-			code = 1
-		}
-	}
-	os.Exit(code)
-}
-
 func cluster(t testing.TB) *locustest.Cluster {
-	shared.once.Do(func() {
-		shared.Cluster, shared.err = locustest.Start(context.Background(), locustest.Nodes(3), locustest.Permissions(), locustest.Functions(testFunctions...))
-	})
-	require.NoError(t, shared.err)
-	return shared.Cluster
+	return locustest.New(t, locustest.Nodes(3), locustest.Permissions(), locustest.Functions(testFunctions...))
 }
 
 var names struct {
@@ -151,7 +128,8 @@ func rootsOf(t testing.TB, c *locustest.Cluster) *x509.CertPool {
 }
 
 func dial(t testing.TB, c *locustest.Cluster, node int) raw {
-	conn, err := grpc.NewClient("passthrough:///"+c.Nodes[node].Addr(), grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: rootsOf(t, c)})))
+	conn, err := grpc.NewClient("passthrough:///"+c.Nodes[node].Addr(), grpc.WithContextDialer(c.Dial),
+		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: rootsOf(t, c)})))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return raw{ClientConn: conn}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -46,54 +47,56 @@ type row struct {
 
 // TestEveryRequest sends every request as every kind of user. It fails for an RPC or an operation without a row.
 func TestEveryRequest(t *testing.T) {
-	c := cluster(t)
-	ks, other := grouped(t, c, client.KeyspaceOptions{}, "a/1").Name(), grouped(t, c, client.KeyspaceOptions{}).Name()
-	conn := dial(t, c, 1)
-	root := conn.as(c.Token(t, locustest.Admin))
-	r, w := grant("read", ks, "a/"), grant("write", ks, "a/")
-	x := execute(ks, "a/", "bump", "rows", "lengths", "peek", "square")
-	tokens := map[string]string{"root": root.token}
-	for user, grants := range map[string][]client.Grant{
-		"none": nil, "r": {r}, "w": {w}, "rw": {r, w}, "x": x, "rx": append(slices.Clone(x), r), "rwx": append(slices.Clone(x), r, w),
-		"owner":    {grant("admin", ks, "")},
-		"stranger": slices.Concat(execute(ks, "b/", "bump", "rows", "lengths", "peek"), []client.Grant{grant("admin", ks, "a/2"), grant("admin", other, "")}),
-	} {
-		tokens[user] = c.Token(t, unique(user), grants...)
-	}
-	job, sink := unique("job"), unique("sink")
-	_, err := client.NewFunc[int, int]("bump").Apply(t.Context(), c.DB.Keyspace(ks).Prefix([]byte("a/")), 0, client.JobID(job))
-	require.NoError(t, err)
-	_, err = c.DB.Keyspace(ks).OpenSink(t.Context(), sink, c.DB.Keyspace(ks).Prefix([]byte("a/")), client.SinkOptions{})
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := cluster(t)
+		ks, other := grouped(t, c, client.KeyspaceOptions{}, "a/1").Name(), grouped(t, c, client.KeyspaceOptions{}).Name()
+		conn := dial(t, c, 1)
+		root := conn.as(c.Token(t, locustest.Admin))
+		r, w := grant("read", ks, "a/"), grant("write", ks, "a/")
+		x := execute(ks, "a/", "bump", "rows", "lengths", "peek", "square")
+		tokens := map[string]string{"root": root.token}
+		for user, grants := range map[string][]client.Grant{
+			"none": nil, "r": {r}, "w": {w}, "rw": {r, w}, "x": x, "rx": append(slices.Clone(x), r), "rwx": append(slices.Clone(x), r, w),
+			"owner":    {grant("admin", ks, "")},
+			"stranger": slices.Concat(execute(ks, "b/", "bump", "rows", "lengths", "peek"), []client.Grant{grant("admin", ks, "a/2"), grant("admin", other, "")}),
+		} {
+			tokens[user] = c.Token(t, unique(user), grants...)
+		}
+		job, sink := unique("job"), unique("sink")
+		_, err := client.NewFunc[int, int]("bump").Apply(t.Context(), c.DB.Keyspace(ks).Prefix([]byte("a/")), 0, client.JobID(job))
+		require.NoError(t, err)
+		_, err = c.DB.Keyspace(ks).OpenSink(t.Context(), sink, c.DB.Keyspace(ks).Prefix([]byte("a/")), client.SinkOptions{})
+		require.NoError(t, err)
 
-	l := layoutOf(t, root, ks)
-	rows := slices.Concat(operationRows(l), methodRows(l, layoutOf(t, root, other), ks, job, sink))
-	listed := make(map[string]bool)
-	for _, row := range rows {
-		listed[row.method] = true
-		if req, ok := row.request.(*pb.Request); ok {
-			listed[string(req.ProtoReflect().WhichOneof(req.ProtoReflect().Descriptor().Oneofs().ByName("op")).Name())] = true
+		l := layoutOf(t, root, ks)
+		rows := slices.Concat(operationRows(l), methodRows(l, layoutOf(t, root, other), ks, job, sink))
+		listed := make(map[string]bool)
+		for _, row := range rows {
+			listed[row.method] = true
+			if req, ok := row.request.(*pb.Request); ok {
+				listed[string(req.ProtoReflect().WhichOneof(req.ProtoReflect().Descriptor().Oneofs().ByName("op")).Name())] = true
+			}
+			what := fmt.Sprintf("%s %v", row.method, row.request)
+			for user, token := range tokens {
+				err := send(t.Context(), conn.as(token), row)
+				allowed := slices.Contains(strings.Fields(row.allowed), user) || user == "root" && row.allowed != "nodes"
+				assert.Equal(t, allowed, !errors.Is(err, api.ErrPermission), "%s as %s: %v", what, user, err)
+			}
+			for _, token := range []string{"", "locus_0", "for:726f6f74"} { // the last one is a frontend's token for root
+				assert.ErrorIs(t, send(t.Context(), conn.as(token), row), api.ErrPermission, "%s with the token %q", what, token)
+			}
 		}
-		what := fmt.Sprintf("%s %v", row.method, row.request)
-		for user, token := range tokens {
-			err := send(t.Context(), conn.as(token), row)
-			allowed := slices.Contains(strings.Fields(row.allowed), user) || user == "root" && row.allowed != "nodes"
-			assert.Equal(t, allowed, !errors.Is(err, api.ErrPermission), "%s as %s: %v", what, user, err)
+		for _, method := range slices.Concat(methodsOf(pb.Locus_ServiceDesc), methodsOf(accesspb.Access_ServiceDesc), methodsOf(authpb.Auth_ServiceDesc)) {
+			assert.True(t, listed[method], "%s has no row", method)
 		}
-		for _, token := range []string{"", "locus_0", "for:726f6f74"} { // the last one is a frontend's token for root
-			assert.ErrorIs(t, send(t.Context(), conn.as(token), row), api.ErrPermission, "%s with the token %q", what, token)
+		operations := (&pb.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
+		for i := range operations.Len() {
+			assert.True(t, listed[string(operations.Get(i).Name())], "the operation %s has no row", operations.Get(i).Name())
 		}
-	}
-	for _, method := range slices.Concat(methodsOf(pb.Locus_ServiceDesc), methodsOf(accesspb.Access_ServiceDesc), methodsOf(authpb.Auth_ServiceDesc)) {
-		assert.True(t, listed[method], "%s has no row", method)
-	}
-	operations := (&pb.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
-	for i := range operations.Len() {
-		assert.True(t, listed[string(operations.Get(i).Name())], "the operation %s has no row", operations.Get(i).Name())
-	}
-	for _, method := range methodsOf(pb.Node_ServiceDesc) {
-		assert.ErrorIs(t, send(t.Context(), root, row{method: method, request: &emptypb.Empty{}}), api.ErrPermission, method)
-	}
+		for _, method := range methodsOf(pb.Node_ServiceDesc) {
+			assert.ErrorIs(t, send(t.Context(), root, row{method: method, request: &emptypb.Empty{}}), api.ErrPermission, method)
+		}
+	})
 }
 
 func methodsOf(s grpc.ServiceDesc) (methods []string) {
