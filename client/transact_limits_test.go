@@ -28,8 +28,8 @@ func numbered(n, length int) (names []string) {
 	return names
 }
 
-// splitForMany returns where to split the keyspace of transactions with tens of thousands of keys. A busy machine can't lock
-// so many within a second, so only the last few are outside the anchor's range, except in a soak run.
+// splitForMany returns where to split the keyspace of transactions with tens of thousands of keys. Locking so many is
+// expensive, so only the last few are outside the anchor's range, except in a soak run.
 // TestLargestTransactionsOverTwoRanges in raftstore locks all of them, with a fake clock.
 func splitForMany(keys int) []string {
 	return testflag.Size([]string{fmt.Sprintf("%05d", keys-200), fmt.Sprintf("%05d", keys-100)}, []string{"00001", "10000"})

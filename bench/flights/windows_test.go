@@ -13,6 +13,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -74,7 +75,19 @@ var windowings = []windowing{
 
 // TestWindows writes flights in random order into four ranges on three nodes, so that nearly every put corrects a result.
 // The results of window jobs must equal those of a plain loop over the flights, and those of queries.
+// With the default number of flights it runs in fake time, in which the rates that it logs mean nothing.
 func TestWindows(t *testing.T) {
+	if *records == defaultRecords {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(2 * 366 * day) // the clock starts in 2000, and the flights must be in its past
+			testWindows(t)
+		})
+	} else {
+		testWindows(t)
+	}
+}
+
+func testWindows(t *testing.T) {
 	ctx, all := t.Context(), shuffled(t)
 	db := startCluster(t)
 	splits := client.KeyspaceOptions{SplitAt: [][]byte{[]byte("D"), []byte("L"), []byte("P")}}
