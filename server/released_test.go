@@ -34,7 +34,7 @@ func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
-		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed",
+		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()

@@ -11,7 +11,8 @@
 # expired, and one that expires after the node is killed. make.sh BINARY ../format8 has instead a procedure that was called once.
 # make.sh BINARY ../format9 has instead merged ranges, the last of them just before the kill, and a keyspace that was replaced.
 # make.sh BINARY ../format10 has instead a user with a grant and a token. make.sh BINARY ../format11 has instead a window with
-# exact aggregates, and the paused job of a query with a condition on groups.
+# exact aggregates, and the paused job of a query with a condition on groups. format11/4295ca58 is the killed directory
+# of the same run with the binary of that release.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
