@@ -11,17 +11,32 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/server/web/browsertest"
 )
 
+// exposed is an address that is not on loopback, so an HTTP port with it asks for credentials.
+const exposed = "192.0.2.1:0"
+
+// loopbackOnly is a machine that listens on loopback when a node asks for the exposed address.
+type loopbackOnly struct{ machine.Machine }
+
+func (m loopbackOnly) Listen(address string) (machine.Listener, error) {
+	if address == exposed {
+		address = "127.0.0.1:0"
+	}
+	return m.Machine.Listen(address)
+}
+
 // TestDashboardPermissionsInBrowser: a user who may read a prefix browses and queries it, and nothing else.
 func TestDashboardPermissionsInBrowser(t *testing.T) {
 	b := browsertest.Start(t)
-	// The HTTP port asks for credentials unless its address is known to be loopback. This name resolves to loopback, but
-	// a node recognizes it only in lower case.
-	c := locustest.New(t, locustest.Permissions(), locustest.Configure(func(_ int, o *server.Options) { o.HTTPListen = "LOCALHOST:0" }))
+	c, err := locustest.Start(machine.With(t.Context(), loopbackOnly{machine.Real}), locustest.Permissions(),
+		locustest.Configure(func(_ int, o *server.Options) { o.HTTPListen = exposed }))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	node := c.Nodes[0]
 	require.True(t, node.HTTPSecure())
 	require.NoError(t, c.DB.CreateKeyspace(t.Context(), "payroll", client.KeyspaceOptions{}))
@@ -58,7 +73,7 @@ func TestDashboardPermissionsInBrowser(t *testing.T) {
 	p.AwaitText("#result", "2 of 2 records matched")
 	require.Equal(t, []string{"3"}, p.Texts("#result td"))
 
-	_, err := c.DB.Auth().Revoke(t.Context(), "europe", grantOn(client.PermissionRead, "eu/"))
+	_, err = c.DB.Auth().Revoke(t.Context(), "europe", grantOn(client.PermissionRead, "eu/"))
 	require.NoError(t, err)
 	p.Click("#tab-keys")
 	p.AwaitText("#granted", "You have no permission to read any keyspace.")
