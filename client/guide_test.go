@@ -165,3 +165,18 @@ func TestFirstClaimWins(t *testing.T) {
 		require.Equal(t, "ann", owner)
 	}
 }
+
+func TestClaimSurvivesACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(3))
+		seats := c.Keyspace(t)
+		_, err := claim(t.Context(), seats, "12A", "ann")
+		require.NoError(t, err)
+
+		c.Nodes[0].Crash()
+		time.Sleep(time.Minute)
+		owner, err := claim(t.Context(), seats, "12A", "bob")
+		require.NoError(t, err)
+		require.Equal(t, "ann", owner)
+	})
+}

@@ -143,6 +143,26 @@ func TestANodeWithAWrongClockLeadsNoRange(t *testing.T) {
 	})
 }
 
+func TestDaysPassWhileNodesAreDown(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const day = 24 * time.Hour
+		ctx, c := t.Context(), locustest.New(t)
+		ks := c.Keyspace(t)
+		for key, ttl := range map[string]time.Duration{"short": day, "long": 3 * day} {
+			_, err := ks.Put(ctx, []byte(key), nil, client.TTL(ttl))
+			require.NoError(t, err)
+		}
+		c.Nodes[0].Crash()
+		time.Sleep(2 * day)
+		require.NoError(t, c.Nodes[0].Restart(ctx))
+		_, err := ks.Get(ctx, []byte("short"))
+		require.ErrorIs(t, err, client.ErrNotFound)
+		_, err = ks.Get(ctx, []byte("long"))
+		require.NoError(t, err)
+	})
+}
+
 func TestFaultsNeedFakeTime(t *testing.T) {
 	t.Parallel()
 	require.PanicsWithValue(t, "locustest: faults need a cluster in fake time; start it inside synctest.Test", new(locustest.Node).Crash)
