@@ -33,6 +33,9 @@ func TestReleasedNodesAndBulkCommands(t *testing.T) {
 			require.NoError(t, err)
 			first := uint64(hlc.FromTime(time.Now()))
 			want := [][]bool{nil, {true}, nil}
+			if r.Version > 6 { // only the first two releases return no list
+				want = [][]bool{{true}, {true}, {true}}
+			}
 			for round, binary := range []string{released, "", released} {
 				n.SetBinary(binary)
 				require.NoError(t, n.Start(ctx))

@@ -274,11 +274,11 @@ var components = []component{
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},
 	{
-		path: "deploy", knows: nil, tests: []string{"client", "internal/testport", "locustest", "server", "udf"},
+		path: "deploy", knows: nil, tests: []string{"client", "internal/testport", "locustest", "server", "udf", "internal/testflag"},
 		because: "deploy has files for other programs; its tests compare them with a node",
 	},
 	{
-		path: "examples", knows: []string{"client", "locustest", "server", "txn", "udf"}, tests: []string{"internal/packed", "internal/testflag"},
+		path: "examples", knows: []string{"client", "locustest", "server", "txn", "udf"}, tests: []string{"internal/packed", "internal/testflag", "internal/httprecord"},
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
