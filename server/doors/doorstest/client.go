@@ -2,6 +2,7 @@ package doorstest
 
 import (
 	"context"
+	"net"
 	"testing"
 
 	"github.com/locuskv/locus/client"
@@ -10,8 +11,16 @@ import (
 )
 
 // NewClient returns a pool for a door outside of a node. It admits everybody, so its cluster must run without TLS.
-func NewClient(t testing.TB, o client.Options) *doors.Client {
-	o.Dial = simnet.Dial(t) // without a dialer, a client sends tokens only over TLS
+func NewClient(o client.Options) *doors.Client {
+	o.Dial = func(ctx context.Context, addr string) (net.Conn, error) { // otherwise a client sends tokens only over TLS
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
+	return doors.NewClient(o, anybody{})
+}
+
+// Connect is NewClient for a test in fake time, whose cluster is on a network in memory.
+func Connect(t testing.TB, o client.Options) *doors.Client {
+	o.Dial = simnet.Dial(t)
 	return doors.NewClient(o, anybody{})
 }
 

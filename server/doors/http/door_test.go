@@ -343,7 +343,7 @@ var long = strings.Repeat("k", 4097)
 func TestNoNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := start(t)
-		_, address := node.serve(t, httpdoor.Options{Client: doorstest.NewClient(t, client.Options{Addrs: []string{simnet.Of(t).FreeAddress()}})}, time.Minute)
+		_, address := node.serve(t, httpdoor.Options{Client: doorstest.Connect(t, client.Options{Addrs: []string{simnet.Of(t).FreeAddress()}})}, time.Minute)
 		a := node.ask(t, address, "PUT /v1/kv/default?key=a", "1")
 		require.Equal(t, http.StatusGatewayTimeout, a.code, a.body)
 		require.Contains(t, a.body, `"timeout"`)

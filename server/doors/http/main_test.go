@@ -48,7 +48,7 @@ var reverseFunction = udf.Pure("reverse", func(_ context.Context, b []byte) ([]b
 
 // doorClient returns the client of a door that reaches the cluster by the node's address.
 func (node *testNode) doorClient(t testing.TB) *doors.Client {
-	return doorstest.NewClient(t, client.Options{Addrs: []string{node.Addr()}})
+	return doorstest.Connect(t, client.Options{Addrs: []string{node.Addr()}})
 }
 
 // keyspace creates a keyspace for one test.

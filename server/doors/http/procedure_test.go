@@ -47,7 +47,7 @@ func TestProcedureConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := start(t, reserveProcedure)
 		ks := node.keyspace(t, client.KeyspaceOptions{})
-		hasty := doorstest.NewClient(t, client.Options{Addrs: []string{node.Addr()}, Timeout: 4 * time.Second})
+		hasty := doorstest.Connect(t, client.Options{Addrs: []string{node.Addr()}, Timeout: 4 * time.Second})
 		_, address := node.serve(t, httpdoor.Options{Client: hasty}, time.Minute)
 		call := func() answer { return node.ask(t, address, "POST /v1/call/reserve?home=h&keyspace="+ks.Name(), "null") }
 		require.Equal(t, http.StatusOK, call().code)

@@ -234,7 +234,7 @@ func TestWatchLimits(t *testing.T) {
 		node.watch(t, address, what, asEventSource).ends("stopping", http.StatusServiceUnavailable)
 
 		silent := simnet.Listen(t)
-		_, address = node.serve(t, httpdoor.Options{Client: doorstest.NewClient(t, client.Options{Addrs: []string{silent.Addr().String()}})}, time.Minute)
+		_, address = node.serve(t, httpdoor.Options{Client: doorstest.Connect(t, client.Options{Addrs: []string{silent.Addr().String()}})}, time.Minute)
 		node.watch(t, address, what, asEventSource).ends("timeout", http.StatusGatewayTimeout)
 	})
 }

@@ -117,7 +117,7 @@ func TestLostAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := doorstest.Start(t)
 		l := simnet.Listen(t)
-		reaches := doorstest.NewClient(t, client.Options{Addrs: node.Addrs()})
+		reaches := doorstest.Connect(t, client.Options{Addrs: node.Addrs()})
 		defer reaches.Close()
 		d := redisdoor.New(redisdoor.Options{Client: reaches})
 		go func() { _ = d.Serve(stuckListener{l}) }()

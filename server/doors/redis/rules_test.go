@@ -178,7 +178,7 @@ func TestAbandonedWrites(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, c.Close())
 	}
-	reaches := doorstest.NewClient(t, client.Options{Addrs: node.Addrs()})
+	reaches := doorstest.Connect(t, client.Options{Addrs: node.Addrs()})
 	defer reaches.Close()
 	d := redisdoor.New(redisdoor.Options{Client: reaches})
 	go func() { _ = d.Serve(l) }() // the node goes on
