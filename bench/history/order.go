@@ -104,7 +104,7 @@ func Events(ops []Operation) []Event {
 			continue
 		}
 		out = append(out, Event{
-			Call: o.Call, Return: o.Return, Timestamp: o.Output.Timestamp, Write: o.wrote(),
+			Call: o.Call, Return: o.Return, Timestamp: o.Output.Timestamp, Write: wrote(o),
 			Name: Describe(o.Input, o.Output),
 		})
 	}

@@ -110,7 +110,7 @@ func breaks(before, after *types.Package) (messages []string) {
 func breaksBehindAliases(before, after *types.Package) (messages []string) {
 	target := func(o types.Object) *types.TypeName {
 		if name, ok := o.(*types.TypeName); ok && name.Exported() {
-			if named, ok := types.Unalias(name.Type()).(*types.Named); ok && named.Obj().Pkg() != nil && internal(named.Obj().Pkg().Path()) {
+			if named, ok := types.Unalias(name.Type()).(*types.Named); ok && named.Obj().Pkg() != nil {
 				return named.Obj()
 			}
 		}
@@ -119,6 +119,10 @@ func breaksBehindAliases(before, after *types.Package) (messages []string) {
 	for _, name := range before.Scope().Names() {
 		was, is := target(before.Scope().Lookup(name)), target(after.Scope().Lookup(name))
 		if was == nil || is == nil {
+			continue
+		}
+		wasMoved := is.Pkg() != after && is.Pkg().Path() == after.Path()
+		if !wasMoved && !(internal(was.Pkg().Path()) && internal(is.Pkg().Path())) {
 			continue
 		}
 		aboutType := regexp.MustCompile(`^(\(\*)?` + was.Name() + `\b`)

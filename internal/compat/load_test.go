@@ -4,6 +4,7 @@ package compat
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"go/ast"
 	"go/parser"
@@ -28,6 +29,10 @@ var (
 	positions = token.NewFileSet()
 	parsed    = map[string]*ast.File{}
 )
+
+// moved maps an internal package to the released one that has aliases of its types. The internal package is checked under
+// the released path, because apidiff would report every use of a type whose package has another path.
+var moved = map[string]string{module + "/internal/ophistory": module + "/bench/history"}
 
 type platform struct{ os, arch string }
 
@@ -148,7 +153,7 @@ func (r *tree) check(path string) *types.Package {
 			return r.check(path), nil
 		}),
 	}
-	checked, err := config.Check(path, positions, files, nil)
+	checked, err := config.Check(cmp.Or(moved[path], path), positions, files, nil)
 	must(r.t, err)
 	r.checked[path] = checked
 	return checked
