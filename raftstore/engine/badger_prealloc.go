@@ -137,7 +137,7 @@ func (m *memLogs) onRotate() {
 	defer m.rotating.Unlock()
 	m.active++
 	m.filled, m.allocated, m.next = m.call, m.next, 0 // only a part of the current call can come after the rotation
-	err := m.tables.claim(tableBytes(m.full), 0)
+	err := m.tables.claimForFlush(tableBytes(m.full))
 	if err == nil && m.allocated < min(m.filled, logBytes(m.full)) { // the call fills more than one memtable
 		m.allocated, err = m.allocate(m.active, m.filled, 0)
 	}
@@ -149,6 +149,7 @@ func (m *memLogs) onRotate() {
 
 // ensureSpace makes sure that a call can write its data, which takes at most so many bytes in a memtable.
 func (m *memLogs) ensureSpace(bytes int64) error {
+	m.tables.beginWrite()
 	m.call = bytes
 	m.filled += bytes
 	if m.filled <= m.allocated && m.filled < m.full {

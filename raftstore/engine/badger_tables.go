@@ -63,6 +63,8 @@ type tableWatcher struct {
 		sync.Mutex
 		expected []*expectedTable
 		claims   []int64 // claimed disk space of tables that have no file yet, in bytes
+		// unclaimed counts the tables that found no claim to release during the current write.
+		unclaimed int
 	}
 }
 
@@ -231,7 +233,32 @@ func (t *tableWatcher) releaseClaim(size int64) {
 	if best >= 0 {
 		t.disk.ReleaseClaim(t.mu.claims[best])
 		t.mu.claims = slices.Delete(t.mu.claims, best, best+1)
+	} else {
+		t.mu.unclaimed++
 	}
+}
+
+// beginWrite is called before each write, which may start a flush.
+func (t *tableWatcher) beginWrite() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.unclaimed = 0
+}
+
+// claimForFlush claims disk space for the table of a flush that the current write has started. Badger reports the flush
+// after it has begun, so the table may have its blocks already, and then the claim is released at once.
+func (t *tableWatcher) claimForFlush(bytes int64) error {
+	if err := t.claim(bytes, 0); err != nil {
+		return err
+	}
+	t.mu.Lock()
+	overtaken := t.mu.unclaimed > 0
+	t.mu.unclaimed = max(0, t.mu.unclaimed-1)
+	t.mu.Unlock()
+	if overtaken {
+		t.releaseClaim(bytes)
+	}
+	return nil
 }
 
 // fits says whether claim a fits a table better than claim b. The best claim is the smallest one that is large enough,

@@ -146,3 +146,18 @@ func TestALargeTableReleasesItsClaim(t *testing.T) {
 	require.Eventually(t, func() bool { return e.Claims() == 0 }, 20*time.Second, 10*time.Millisecond, "a claim was not released")
 	require.NoError(t, e.Close())
 }
+
+// Badger hands a memtable to the flush before it reports the rotation. If the table came first, nothing released the claim
+// that the rotation made, and its disk space was missing until the next start.
+func TestAFlushThatOvertakesItsClaim(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	e := openSmall(t, dir)
+	engine.ReportRotationsLate(e)
+	for seq := range ids.Seq(60) { // one and a half memtables
+		require.NoError(t, e.Apply([]engine.Batch{{Seq: seq + 1, Ops: []engine.Op{put("hot", string(make([]byte, 100<<10)))}}}))
+	}
+	require.Equal(t, 1, lastTable(t, dir))
+	require.Zero(t, e.Claims())
+	require.NoError(t, e.Close())
+}

@@ -75,3 +75,15 @@ func AfterRoomIsFound(b *Badger, f func()) {
 		onTable(compactor, records, skipped)
 	}
 }
+
+// ReportRotationsLate makes the engine learn of each rotation only after the flush has written its table.
+// REQUIRES: no compaction runs.
+func ReportRotationsLate(b *Badger) {
+	onRotate := b.log.onRotate
+	b.log.onRotate = func() {
+		for b.tables.events.Load() < 2*(b.logs.rotations.Load()+1) { // the table was created, and is durable
+			time.Sleep(time.Millisecond)
+		}
+		onRotate()
+	}
+}
