@@ -156,8 +156,14 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// WaitHealthy waits until all nodes are up, and every range has its replicas and a leaseholder.
+// WaitHealthy waits until all nodes are up, and every range has its replicas and a leaseholder. In fake time it
+// gives up after ten minutes, because go test's own timeout would take much longer to end the wait.
 func (c *Cluster) WaitHealthy(ctx context.Context) error {
+	if c.network() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 2*server.DefaultDeadAfter)
+		defer cancel()
+	}
 	_, err := health.Await(ctx, health.WithHeartbeats(c.DB.Status, c.DB.Nodes), uint64(len(c.Nodes)))
 	return err
 }
@@ -176,7 +182,8 @@ func (c *Cluster) Close() (err error) {
 	return errors.Join(err, os.RemoveAll(c.dir))
 }
 
-// Restart stops the node if it is running, and starts it again with the same data and addresses.
+// Restart stops the node if it is running, and starts it again with the same data and addresses. It must not run
+// at the same time as another Restart of the node, or as Cluster.Close.
 func (n *Node) Restart(ctx context.Context) error {
 	if err := n.Stop(ctx); err != nil {
 		return err
@@ -190,8 +197,11 @@ func (n *Node) start(ctx context.Context) error {
 		ctx = machine.With(ctx, n.host)
 	}
 	node, err := server.Start(ctx, n.Options)
-	if err == nil {
-		n.Node = node
+	if err != nil {
+		return err
 	}
-	return err
+	if n.Node = node; n.host != nil {
+		n.Options.RedisListen = node.RedisAddr() // so that a restart keeps a port that the network chose
+	}
+	return nil
 }

@@ -36,6 +36,7 @@ func (l Link) Drop() { l.a.Network().Drop(l.a, l.b) }
 // REQUIRES: the cluster runs in fake time.
 func (c *Cluster) Partition(side ...*Node) {
 	for _, a := range side {
+		a.simulated() // also refuses a cluster of one node
 		for _, b := range c.Nodes {
 			if !slices.Contains(side, b) {
 				c.Link(a, b).Cut()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf/guestcache"
 )
 
@@ -147,19 +148,31 @@ func TestDaysPassWhileNodesAreDown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
-		ctx, c := t.Context(), locustest.New(t)
+		redis := locustest.Configure(func(_ int, o *server.Options) { o.RedisListen = "127.0.0.1:0" })
+		ctx, c := t.Context(), locustest.New(t, locustest.Permissions(), redis)
+		address := c.Nodes[0].RedisAddr()
 		ks := c.Keyspace(t)
-		for key, ttl := range map[string]time.Duration{"short": day, "long": 3 * day} {
+		for key, ttl := range map[string]time.Duration{"short": day, "long": 90 * day} {
 			_, err := ks.Put(ctx, []byte(key), nil, client.TTL(ttl))
 			require.NoError(t, err)
 		}
 		c.Nodes[0].Crash()
-		time.Sleep(2 * day)
+		time.Sleep(60 * day)
 		require.NoError(t, c.Nodes[0].Restart(ctx))
+		require.Equal(t, address, c.Nodes[0].RedisAddr())
 		_, err := ks.Get(ctx, []byte("short"))
 		require.ErrorIs(t, err, client.ErrNotFound)
 		_, err = ks.Get(ctx, []byte("long"))
 		require.NoError(t, err)
+	})
+}
+
+func TestWaitHealthyEndsWhileANodeIsDown(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(2))
+		c.Nodes[1].Crash()
+		require.Error(t, c.WaitHealthy(t.Context()))
 	})
 }
 

@@ -25,7 +25,7 @@
 // Only such a cluster has [Link], [Cluster.Partition], [Node.Crash] and [Node.SetClockOffset]. Clients other than
 // Cluster.DB reach it through [Cluster.Dial]. Computing takes no fake time, so the time limits of functions do not end a
 // loop there. The clock stands still while a goroutine of the bubble waits for a real socket, a process or a sync.Mutex.
-// Running nodes keep ticking, which costs seconds for each fake hour, so stop them to let days pass.
+// Nodes and clients keep ticking and redialing, so stop the former and close the latter to let days pass.
 package locustest
 
 import (

@@ -75,7 +75,8 @@ type issuer struct {
 	key         *ecdsa.PrivateKey
 }
 
-const certificateLifetime = 30 * 24 * time.Hour
+// certificateLifetime outlasts the months that a test in fake time may let pass.
+const certificateLifetime = 10 * 365 * 24 * time.Hour
 
 // createCA creates the cluster's CA, and returns the files of its nodes.
 func (c *Cluster) createCA() (server.TLSFiles, error) {
