@@ -86,8 +86,8 @@ func TestGoRedis(t *testing.T) {
 			require.Equal(t, []any{"1.5", nil, "2"}, c.MGet(ctx, "a", "b", "c").Val())
 
 			var keys []string
-			for all := c.Scan(ctx, 0, "k*", 1).Iterator(); all.Next(ctx); {
-				keys = append(keys, all.Val())
+			for key := range c.Scan(ctx, 0, "k*", 1).Iterator().Vals(ctx) {
+				keys = append(keys, key)
 			}
 			require.Contains(t, keys, key)
 			require.Equal(t, int64(1), c.Del(ctx, key, "none").Val())
