@@ -38,15 +38,28 @@ type terminal struct {
 	}
 }
 
-// spawnShell runs "locus shell" in a terminal. Its home directory is temporary unless env names one.
-func spawnShell(t *testing.T, env []string, args ...string) *terminal {
+// shellCommand returns the command "locus shell". Its home directory is temporary unless env names one.
+func shellCommand(t *testing.T, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	bin, err := os.Executable()
 	require.NoError(t, err)
-	p := &terminal{Cmd: exec.Command(bin, append([]string{"shell"}, args...)...), t: t, drawn: make(chan struct{}, 1), ended: make(chan struct{})}
-	p.Env = append(append(os.Environ(), asLocus+"=1", "TERM=xterm", "XDG_STATE_HOME="+t.TempDir()), env...)
-	p.keys, err = pty.StartWithSize(p.Cmd, &pty.Winsize{Rows: 40, Cols: 80})
+	cmd := exec.Command(bin, append([]string{"shell"}, args...)...)
+	cmd.Env = append(append(os.Environ(), asLocus+"=1", "TERM=xterm", "XDG_STATE_HOME="+t.TempDir()), env...)
+	return cmd
+}
+
+// spawnShell runs shellCommand in a terminal.
+func spawnShell(t *testing.T, env []string, args ...string) *terminal {
+	t.Helper()
+	cmd := shellCommand(t, env, args...)
+	keys, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: 40, Cols: 80})
 	require.NoError(t, err)
+	return attach(t, cmd, keys)
+}
+
+// attach emulates the screen of a process that runs on a pseudoterminal, and ends the process with the test.
+func attach(t *testing.T, cmd *exec.Cmd, keys *os.File) *terminal {
+	p := &terminal{Cmd: cmd, t: t, keys: keys, drawn: make(chan struct{}, 1), ended: make(chan struct{})}
 	p.screen = vt10x.New(vt10x.WithSize(80, 40), vt10x.WithWriter(io.Discard))
 	go func() {
 		defer close(p.ended)

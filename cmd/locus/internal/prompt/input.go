@@ -46,7 +46,11 @@ func NewEditor(h *History, complete Completer) *Input {
 		return NewTyped(os.Stdin, os.Stdout)
 	}
 	in := &Input{editor: liner.NewLiner(), history: h, usual: usual}
-	in.editing, err = liner.TerminalMode()
+	// The editor writes its prompt before it disables the signal keys. A Ctrl-C between the two would be a signal, which
+	// does not end the editor's read, so the keys are disabled in the mode that Line sets before every prompt.
+	if err = disableSignalKeys(); err == nil {
+		in.editing, err = liner.TerminalMode()
+	}
 	if err != nil { // the terminal is gone, and reading the first line will fail
 		in.editing = usual
 	}
@@ -97,6 +101,9 @@ func (in *Input) interruptible() {
 
 // Line reads a line. It returns io.EOF at the end of the input, and ErrAborted if the user abandoned the line.
 func (in *Input) Line(ctx context.Context, prompt string) (string, error) {
+	if err := ctx.Err(); err != nil { // a read would outlive this call, and keep its prompt
+		return "", err
+	}
 	select {
 	case <-in.signals: // a signal for the previous command
 	default:
