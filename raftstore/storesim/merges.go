@@ -144,12 +144,14 @@ func (r *run) sendMaps() {
 }
 
 // removeForgotten does what the placement driver does for a replica whose removal has settled. It is limited to replicas
-// that know only lost stores, because all others must learn of their removal from their peers. Until such a replica of
-// a left range is gone, it keeps the frozen right one (rule M11).
+// that no peer can tell, because all others must learn of their removal from their peers. Until such a replica of a left
+// range is gone, it keeps the frozen right one (rule M11).
 func (r *run) removeForgotten(n *Node) {
 	c := r.c
 	for _, own := range n.Store.Ranges() {
-		if slices.ContainsFunc(own.Descriptor.Replicas, func(p topology.Replica) bool { return p.Store != n.ID && !c.node(p.Store).lost }) {
+		if slices.ContainsFunc(own.Descriptor.Replicas, func(p topology.Replica) bool {
+			return p.Store != n.ID && r.mayTell(p.Store, own.Descriptor.ID)
+		}) {
 			continue
 		}
 		for _, other := range c.Nodes {
@@ -163,6 +165,20 @@ func (r *run) removeForgotten(n *Node) {
 			}
 		}
 	}
+}
+
+// mayTell reports whether a store may yet tell a replica of a range that it was removed. A store that the range has left
+// cannot, unless the range returns to it, which happens only during the faults.
+func (r *run) mayTell(store ids.StoreID, id ids.RangeID) bool {
+	if r.c.node(store).lost {
+		return false
+	}
+	d := r.c.watch.newest[id]
+	if r.chaos || d == nil {
+		return true
+	}
+	_, member := d.On(store)
+	return member
 }
 
 // mergesEnded says whether no range is in a merge, and no store has a replica of a range that has ended.
