@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -383,33 +384,32 @@ func FuzzContinuation(f *testing.F) {
 // TestAccumulatorsAreBounded: while the first range does not answer, the accumulators of the others, those in flight
 // included, take no more than PendingBytes.
 func TestAccumulatorsAreBounded(t *testing.T) {
-	const ranges, size, bound = 40, 1 << 20, 5 << 20
-	f := newFake()
-	evenRanges(f, ranges, 400)
-	first := make(chan struct{})
-	c := &large{fake: f, size: size, first: first}
-	o := Options{Cluster: c, Clock: testClock(), PendingBytes: bound, Parallel: 8, PerStore: 8}
-	g := New(o)
-	ended := make(chan error, 1)
-	var result []byte
-	go func() {
-		ended <- g.Run(context.Background(), &locuspb.RunRequest{Function: "keys", Span: api.SpanToProto(kspan("", "")), Timestamp: 42}, fixed(&joinAll{}), func(m *locuspb.RunResponse) error {
-			result = m.Result
-			return nil
-		})
-	}()
-	// Wait until all requests that may run have run.
-	for before := int64(-1); before != c.made.Load() || before == 0; time.Sleep(20 * time.Millisecond) {
-		before = c.made.Load()
-	}
-	made := c.made.Load()
-	close(first)
-	require.NoError(t, <-ended)
-	require.Len(t, result, ranges*size)
-	// The first requests are sent before the size of an accumulator is known.
-	require.LessOrEqual(t, made, int64(bound/size+8))
-	require.GreaterOrEqual(t, made, int64(bound/size))
-	require.Equal(t, int64(ranges-1), c.made.Load())
+	synctest.Test(t, func(t *testing.T) {
+		const ranges, size, bound = 40, 1 << 20, 5 << 20
+		f := newFake()
+		evenRanges(f, ranges, 400)
+		first := make(chan struct{})
+		c := &large{fake: f, size: size, first: first}
+		o := Options{Cluster: c, Clock: testClock(), PendingBytes: bound, Parallel: 8, PerStore: 8}
+		g := New(o)
+		ended := make(chan error, 1)
+		var result []byte
+		go func() {
+			ended <- g.Run(context.Background(), &locuspb.RunRequest{Function: "keys", Span: api.SpanToProto(kspan("", "")), Timestamp: 42}, fixed(&joinAll{}), func(m *locuspb.RunResponse) error {
+				result = m.Result
+				return nil
+			})
+		}()
+		synctest.Wait() // until all requests that may run have run
+		made := c.made.Load()
+		close(first)
+		require.NoError(t, <-ended)
+		require.Len(t, result, ranges*size)
+		// The first requests are sent before the size of an accumulator is known.
+		require.LessOrEqual(t, made, int64(bound/size+8))
+		require.GreaterOrEqual(t, made, int64(bound/size))
+		require.Equal(t, int64(ranges-1), c.made.Load())
+	})
 }
 
 // large is a cluster whose ranges answer with accumulators of one size; the first range waits.

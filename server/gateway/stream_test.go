@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -182,46 +183,45 @@ func endOf(s keys.Span) string {
 func TestSlowReaderBlocksTheProducers(t *testing.T) {
 	for _, inOrder := range []bool{false, true} {
 		t.Run(fmt.Sprintf("key order %v", inOrder), func(t *testing.T) {
-			f := newFake()
-			var routes []api.Route
-			f.manyRecords(1000)
-			for i := range 10 {
-				start, end := fmt.Sprintf("k%04d", i*100), fmt.Sprintf("k%04d", i*100+100)
-				if i == 0 {
-					start = ""
-				}
-				if i == 9 {
-					end = ""
-				}
-				routes = append(routes, kroute(ids.RangeID(i+1), start, end, 1, ids.StoreID(i%3+1)))
-			}
-			f.change(routes...)
-			f.Learn(routes)
-			const parallel = 6
-			var made, read, most atomic.Int64
-			f.before = func(*fake, *locuspb.RunRangeRequest) {
-				if ahead := made.Add(1) - read.Load(); ahead > most.Load() {
-					most.Store(ahead) // a maximum of racing numbers: it may only be too small
-				}
-			}
-			req := streamRequest()
-			req.KeyOrder = inOrder
-			var got streamed
-			err := New(Options{Cluster: f, Clock: testClock(), Parallel: parallel, PageBytes: 5}).Run(context.Background(), req, fixed(&joinAll{}), func(m *locuspb.RunResponse) error {
-				if m.Covered != nil {
-					// Wait until all requests that may run while the reader is slow have run.
-					for before := int64(-1); before != made.Load(); time.Sleep(time.Millisecond) {
-						before = made.Load()
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake()
+				var routes []api.Route
+				f.manyRecords(1000)
+				for i := range 10 {
+					start, end := fmt.Sprintf("k%04d", i*100), fmt.Sprintf("k%04d", i*100+100)
+					if i == 0 {
+						start = ""
 					}
-					read.Add(1)
+					if i == 9 {
+						end = ""
+					}
+					routes = append(routes, kroute(ids.RangeID(i+1), start, end, 1, ids.StoreID(i%3+1)))
 				}
-				got.take(m)
-				return nil
+				f.change(routes...)
+				f.Learn(routes)
+				const parallel = 6
+				var made, read, most atomic.Int64
+				f.before = func(*fake, *locuspb.RunRangeRequest) {
+					if ahead := made.Add(1) - read.Load(); ahead > most.Load() {
+						most.Store(ahead) // a maximum of racing numbers: it may only be too small
+					}
+				}
+				req := streamRequest()
+				req.KeyOrder = inOrder
+				var got streamed
+				err := New(Options{Cluster: f, Clock: testClock(), Parallel: parallel, PageBytes: 5}).Run(context.Background(), req, fixed(&joinAll{}), func(m *locuspb.RunResponse) error {
+					if m.Covered != nil {
+						synctest.Wait() // until all requests that may run while the reader is slow have run
+						read.Add(1)
+					}
+					got.take(m)
+					return nil
+				})
+				require.NoError(t, err)
+				require.Len(t, got.outputs, 1000)
+				require.LessOrEqual(t, most.Load(), int64(parallel+2), "one is being sent")
+				require.Greater(t, most.Load(), int64(1), "nothing ran at the same time")
 			})
-			require.NoError(t, err)
-			require.Len(t, got.outputs, 1000)
-			require.LessOrEqual(t, most.Load(), int64(parallel+2), "one is being sent")
-			require.Greater(t, most.Load(), int64(1), "nothing ran at the same time")
 		})
 	}
 }
