@@ -59,10 +59,12 @@ type story struct {
 	runs              [3]atomic.Int64 // number of runs with one result, of streams in key order, and of unordered streams
 	splits, transfers atomic.Int64
 	starved           atomic.Int64
-	continued, failed float64 // counts of runs and parts from the nodes' metrics, read before each kill and at the end
-	parts             float64
+	counts            // gathered before each kill and at the end
 	began             time.Time
 }
+
+// counts are sums of the nodes' metrics: the runs that were continued, the parts that failed, and those that were completed.
+type counts struct{ continued, failed, parts float64 }
 
 // chain is the accumulator of the guest (testdata/chain).
 type chain struct{ H, P, N uint64 }
@@ -240,9 +242,14 @@ func (s *story) runStream(ctx context.Context, kind int, more ...client.RunOptio
 	return nil
 }
 
-// killAll kills nodes in turn while runs are under way, and restarts them.
+// maxExtraKills is how many more kills than planned may be needed to interrupt a run and a part.
+const maxExtraKills = 30
+
+// killAll kills nodes in turn while runs are under way, and restarts them. A kill at a random moment may find no run
+// that has a continuation yet, so the kills go on until a run was continued and a part was interrupted.
 func (s *story) killAll(ctx context.Context) error {
-	for i := range s.kills {
+	limit := s.kills + maxExtraKills
+	for i := 0; i < s.kills; i++ {
 		before := s.finished()
 		n := s.cluster.Nodes()[i%3]
 		if !check.Sleep(ctx, time.Duration(s.rand.Int64N(int64(time.Second)))) {
@@ -263,6 +270,13 @@ func (s *story) killAll(ctx context.Context) error {
 		// Before the next kill, at least one run must have ended.
 		if err := check.Poll(ctx, 2*time.Minute, func() (bool, error) { return s.finished() > before, nil }); err != nil {
 			return fmt.Errorf("no run ends after kill %d: %w", i+1, err)
+		}
+		seen := s.counts
+		if err := seen.gather(s.cluster.Nodes()...); err != nil {
+			return err
+		}
+		if i+1 == s.kills && s.kills < limit && (seen.continued == 0 || seen.failed == 0) {
+			s.kills++
 		}
 	}
 	return check.Poll(ctx, 5*time.Minute, func() (bool, error) {
@@ -328,15 +342,15 @@ func (s *story) overwrite(ctx, hurt context.Context) error {
 }
 
 // gather adds the nodes' metrics to the counts. It must be called before a node is killed.
-func (s *story) gather(nodes ...*cluster.Node) error {
+func (c *counts) gather(nodes ...*cluster.Node) error {
 	for _, n := range nodes {
 		m, err := n.Metrics(context.Background())
 		if err != nil {
 			return err
 		}
-		s.continued += m["locus_runs_continued_total"]
-		s.parts += m["locus_run_parts_total"]
-		s.failed += m["locus_run_parts_failed_total"]
+		c.continued += m["locus_runs_continued_total"]
+		c.parts += m["locus_run_parts_total"]
+		c.failed += m["locus_run_parts_failed_total"]
 	}
 	return nil
 }
