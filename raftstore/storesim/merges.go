@@ -167,8 +167,8 @@ func (r *run) removeForgotten(n *Node) {
 	}
 }
 
-// mayTell reports whether a store may yet tell a replica of a range that it was removed. A store that the range has left
-// cannot, unless the range returns to it, which happens only during the faults.
+// mayTell reports whether a store may yet tell a replica of a range that it was removed. While the faults last, replicas
+// keep moving, so any store that is not lost may. Afterwards only the range's current stores count.
 func (r *run) mayTell(store ids.StoreID, id ids.RangeID) bool {
 	if r.c.node(store).lost {
 		return false
