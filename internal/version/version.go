@@ -77,11 +77,13 @@ const (
 	// Queries adds expressions over aggregates, having and offset, the exact aggregates and corr, and joins through the
 	// shuffle, in pipelines and in the jobs that store them.
 	Queries Number = 11
+	// Ceilings adds the timestamp ceiling of a range, in entries and in the applied state.
+	Ceilings Number = 12
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Queries
+const Supported = Ceilings
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
