@@ -37,6 +37,8 @@ type native struct {
 	deterministic bool
 	// upkeep: see WithUpkeep. It is nil if no call is upkeep.
 	upkeep func(arg []byte) bool
+	// inline: see Inline.
+	inline bool
 	// problem is the first fault of the declaration. NewRegistry reports it.
 	problem error
 	// Exactly one of these is set: begin for range functions, mapping for map functions, call for all other kinds.
