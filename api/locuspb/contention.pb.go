@@ -21,6 +21,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Proposed says what the holder does about a write of the key that is proposed and not yet applied.
+type Reserve_Proposed int32
+
+const (
+	Reserve_WAIT    Reserve_Proposed = 0
+	Reserve_READ    Reserve_Proposed = 1 // it reads that write, and has to validate the read whatever becomes of the run
+	Reserve_CONFIRM Reserve_Proposed = 2 // it has read that write, and waits for it without losing its turn; any other run reads at once
+)
+
+// Enum value maps for Reserve_Proposed.
+var (
+	Reserve_Proposed_name = map[int32]string{
+		0: "WAIT",
+		1: "READ",
+		2: "CONFIRM",
+	}
+	Reserve_Proposed_value = map[string]int32{
+		"WAIT":    0,
+		"READ":    1,
+		"CONFIRM": 2,
+	}
+)
+
+func (x Reserve_Proposed) Enum() *Reserve_Proposed {
+	p := new(Reserve_Proposed)
+	*p = x
+	return p
+}
+
+func (x Reserve_Proposed) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Reserve_Proposed) Descriptor() protoreflect.EnumDescriptor {
+	return file_locus_v1_contention_proto_enumTypes[0].Descriptor()
+}
+
+func (Reserve_Proposed) Type() protoreflect.EnumType {
+	return &file_locus_v1_contention_proto_enumTypes[0]
+}
+
+func (x Reserve_Proposed) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Reserve_Proposed.Descriptor instead.
+func (Reserve_Proposed) EnumDescriptor() ([]byte, []int) {
+	return file_locus_v1_contention_proto_rawDescGZIP(), []int{1, 0}
+}
+
 type ReservationRequest_Action int32
 
 const (
@@ -54,11 +104,11 @@ func (x ReservationRequest_Action) String() string {
 }
 
 func (ReservationRequest_Action) Descriptor() protoreflect.EnumDescriptor {
-	return file_locus_v1_contention_proto_enumTypes[0].Descriptor()
+	return file_locus_v1_contention_proto_enumTypes[1].Descriptor()
 }
 
 func (ReservationRequest_Action) Type() protoreflect.EnumType {
-	return &file_locus_v1_contention_proto_enumTypes[0]
+	return &file_locus_v1_contention_proto_enumTypes[1]
 }
 
 func (x ReservationRequest_Action) Number() protoreflect.EnumNumber {
@@ -140,7 +190,9 @@ type Reserve struct {
 	// wait_ms is how long the get may wait for its turn. After that the response is `queued`.
 	WaitMs int64 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// held has at least one of the global keys that the run has reserved. Without any, it cannot be part of a cycle.
-	Held          [][]byte `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
+	Held          [][]byte         `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
+	Proposed      Reserve_Proposed `protobuf:"varint,6,opt,name=proposed,proto3,enum=locus.v1.Reserve_Proposed" json:"proposed,omitempty"`
+	IfWritten     bool             `protobuf:"varint,7,opt,name=if_written,json=ifWritten,proto3" json:"if_written,omitempty"` // the leaseholder also reserves the key if a write of it is under way
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -208,6 +260,20 @@ func (x *Reserve) GetHeld() [][]byte {
 		return x.Held
 	}
 	return nil
+}
+
+func (x *Reserve) GetProposed() Reserve_Proposed {
+	if x != nil {
+		return x.Proposed
+	}
+	return Reserve_WAIT
+}
+
+func (x *Reserve) GetIfWritten() bool {
+	if x != nil {
+		return x.IfWritten
+	}
+	return false
 }
 
 // ReservationRequest changes the reservations that a run has. It makes no log entry, and may be lost or repeated.
@@ -528,13 +594,20 @@ const file_locus_v1_contention_proto_rawDesc = "" +
 	"\x03Txn\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x04R\x03age\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\rR\x03run\"\x87\x01\n" +
+	"\x03run\x18\x03 \x01(\rR\x03run\"\x8b\x02\n" +
 	"\aReserve\x12\x1f\n" +
 	"\x03txn\x18\x01 \x01(\v2\r.locus.v1.TxnR\x03txn\x12\x16\n" +
 	"\x06always\x18\x02 \x01(\bR\x06always\x12\x16\n" +
 	"\x06shared\x18\x03 \x01(\bR\x06shared\x12\x17\n" +
 	"\await_ms\x18\x04 \x01(\x03R\x06waitMs\x12\x12\n" +
-	"\x04held\x18\x05 \x03(\fR\x04held\"\xb3\x01\n" +
+	"\x04held\x18\x05 \x03(\fR\x04held\x126\n" +
+	"\bproposed\x18\x06 \x01(\x0e2\x1a.locus.v1.Reserve.ProposedR\bproposed\x12\x1d\n" +
+	"\n" +
+	"if_written\x18\a \x01(\bR\tifWritten\"+\n" +
+	"\bProposed\x12\b\n" +
+	"\x04WAIT\x10\x00\x12\b\n" +
+	"\x04READ\x10\x01\x12\v\n" +
+	"\aCONFIRM\x10\x02\"\xb3\x01\n" +
 	"\x12ReservationRequest\x12\x1f\n" +
 	"\x03txn\x18\x01 \x01(\v2\r.locus.v1.TxnR\x03txn\x12;\n" +
 	"\x06action\x18\x02 \x01(\x0e2#.locus.v1.ReservationRequest.ActionR\x06action\x12\x12\n" +
@@ -573,31 +646,33 @@ func file_locus_v1_contention_proto_rawDescGZIP() []byte {
 	return file_locus_v1_contention_proto_rawDescData
 }
 
-var file_locus_v1_contention_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_locus_v1_contention_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_locus_v1_contention_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_locus_v1_contention_proto_goTypes = []any{
-	(ReservationRequest_Action)(0), // 0: locus.v1.ReservationRequest.Action
-	(*Txn)(nil),                    // 1: locus.v1.Txn
-	(*Reserve)(nil),                // 2: locus.v1.Reserve
-	(*ReservationRequest)(nil),     // 3: locus.v1.ReservationRequest
-	(*ReservationResponse)(nil),    // 4: locus.v1.ReservationResponse
-	(*HotKeysRequest)(nil),         // 5: locus.v1.HotKeysRequest
-	(*HotKeysResponse)(nil),        // 6: locus.v1.HotKeysResponse
-	(*HotKey)(nil),                 // 7: locus.v1.HotKey
-	(*Span)(nil),                   // 8: locus.v1.Span
+	(Reserve_Proposed)(0),          // 0: locus.v1.Reserve.Proposed
+	(ReservationRequest_Action)(0), // 1: locus.v1.ReservationRequest.Action
+	(*Txn)(nil),                    // 2: locus.v1.Txn
+	(*Reserve)(nil),                // 3: locus.v1.Reserve
+	(*ReservationRequest)(nil),     // 4: locus.v1.ReservationRequest
+	(*ReservationResponse)(nil),    // 5: locus.v1.ReservationResponse
+	(*HotKeysRequest)(nil),         // 6: locus.v1.HotKeysRequest
+	(*HotKeysResponse)(nil),        // 7: locus.v1.HotKeysResponse
+	(*HotKey)(nil),                 // 8: locus.v1.HotKey
+	(*Span)(nil),                   // 9: locus.v1.Span
 }
 var file_locus_v1_contention_proto_depIdxs = []int32{
-	1, // 0: locus.v1.Reserve.txn:type_name -> locus.v1.Txn
-	1, // 1: locus.v1.ReservationRequest.txn:type_name -> locus.v1.Txn
-	0, // 2: locus.v1.ReservationRequest.action:type_name -> locus.v1.ReservationRequest.Action
-	8, // 3: locus.v1.HotKeysRequest.span:type_name -> locus.v1.Span
-	7, // 4: locus.v1.HotKeysResponse.busiest:type_name -> locus.v1.HotKey
-	7, // 5: locus.v1.HotKeysResponse.contended:type_name -> locus.v1.HotKey
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2, // 0: locus.v1.Reserve.txn:type_name -> locus.v1.Txn
+	0, // 1: locus.v1.Reserve.proposed:type_name -> locus.v1.Reserve.Proposed
+	2, // 2: locus.v1.ReservationRequest.txn:type_name -> locus.v1.Txn
+	1, // 3: locus.v1.ReservationRequest.action:type_name -> locus.v1.ReservationRequest.Action
+	9, // 4: locus.v1.HotKeysRequest.span:type_name -> locus.v1.Span
+	8, // 5: locus.v1.HotKeysResponse.busiest:type_name -> locus.v1.HotKey
+	8, // 6: locus.v1.HotKeysResponse.contended:type_name -> locus.v1.HotKey
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_contention_proto_init() }
@@ -611,7 +686,7 @@ func file_locus_v1_contention_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_contention_proto_rawDesc), len(file_locus_v1_contention_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -1322,9 +1322,11 @@ type GetResponse struct {
 	Timestamp uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // when the value was written
 	Expires   uint64                 `protobuf:"varint,4,opt,name=expires,proto3" json:"expires,omitempty"`     // when the record expires; 0: never
 	// The other fields answer GetRequest.reserve.
-	Reserved      bool  `protobuf:"varint,5,opt,name=reserved,proto3" json:"reserved,omitempty"`                 // the run has a reservation, which it has to renew and release
-	Queued        bool  `protobuf:"varint,6,opt,name=queued,proto3" json:"queued,omitempty"`                     // the key was not read, because it is not the run's turn yet; the client asks again
-	WaitedUs      int64 `protobuf:"varint,7,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"` // how long the get waited for its turn
+	Reserved bool  `protobuf:"varint,5,opt,name=reserved,proto3" json:"reserved,omitempty"`                 // the run has a reservation, which it has to renew and release
+	Queued   bool  `protobuf:"varint,6,opt,name=queued,proto3" json:"queued,omitempty"`                     // the key was not read, because it is not the run's turn yet; the client asks again
+	WaitedUs int64 `protobuf:"varint,7,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"` // how long the get waited for its turn
+	// digest is set if the record is only proposed, and may never be committed. It identifies the record in a Read.
+	Digest        []byte `protobuf:"bytes,8,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1406,6 +1408,13 @@ func (x *GetResponse) GetWaitedUs() int64 {
 		return x.WaitedUs
 	}
 	return 0
+}
+
+func (x *GetResponse) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
 }
 
 type ScanRequest struct {
@@ -2386,10 +2395,13 @@ func (x *Outcome) GetError() *Error {
 // Read is what a transaction has read: a key, and that there is no record behind it up to `end`. A scan is one Read for each
 // record, and one for the part before the first. So it can be divided at any key.
 type Read struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`              // global key
-	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // of its record; 0: there was none
-	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`              // exclusive; empty: only the key was read
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Key       []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`              // global key
+	Timestamp uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // of its record; 0: there was none
+	End       []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`              // exclusive; empty: only the key was read
+	// digest is GetResponse.digest. With it, `timestamp` is the highest uint64, so that a node that does not know the
+	// field reports a conflict.
+	Digest        []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2441,6 +2453,13 @@ func (x *Read) GetTimestamp() uint64 {
 func (x *Read) GetEnd() []byte {
 	if x != nil {
 		return x.End
+	}
+	return nil
+}
+
+func (x *Read) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
 	}
 	return nil
 }
@@ -6385,7 +6404,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12+\n" +
-	"\areserve\x18\x02 \x01(\v2\x11.locus.v1.ReserveR\areserve\"\xc2\x01\n" +
+	"\areserve\x18\x02 \x01(\v2\x11.locus.v1.ReserveR\areserve\"\xda\x01\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1c\n" +
@@ -6393,7 +6412,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\aexpires\x18\x04 \x01(\x04R\aexpires\x12\x1a\n" +
 	"\breserved\x18\x05 \x01(\bR\breserved\x12\x16\n" +
 	"\x06queued\x18\x06 \x01(\bR\x06queued\x12\x1b\n" +
-	"\twaited_us\x18\a \x01(\x03R\bwaitedUs\"\x9b\x01\n" +
+	"\twaited_us\x18\a \x01(\x03R\bwaitedUs\x12\x16\n" +
+	"\x06digest\x18\b \x01(\fR\x06digest\"\x9b\x01\n" +
 	"\vScanRequest\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x18\n" +
 	"\areverse\x18\x02 \x01(\bR\areverse\x12\x14\n" +
@@ -6483,11 +6503,12 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05delta\x18\x02 \x01(\x12R\x05delta\"`\n" +
 	"\aOutcome\x12.\n" +
 	"\x06result\x18\x01 \x01(\v2\x16.locus.v1.CallResponseR\x06result\x12%\n" +
-	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"H\n" +
+	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"`\n" +
 	"\x04Read\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\fR\x03end\"\xda\x03\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
+	"\x06digest\x18\x04 \x01(\fR\x06digest\"\xda\x03\n" +
 	"\vLockRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x10\n" +
