@@ -83,7 +83,7 @@ func (m *memory) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, erro
 }
 
 func (m *memory) Put(keyspace string, key, value []byte) error {
-	m.records.Set(flat(keyspace, key), value)
+	m.records.Set(flat(keyspace, key), slices.Clone(value))
 	return nil
 }
 

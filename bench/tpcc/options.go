@@ -20,10 +20,17 @@ const (
 	Hinted Form = "hinted" // client transactions with GetForUpdate, Add and View
 	Native Form = "native" // procedures that are compiled into the nodes
 	Guest  Form = "guest"  // procedures in Go that are compiled to WebAssembly
+
+	// These two are Native and Guest on a layout in which each warehouse is a group in a range of its own (app.Groups).
+	Grouped      Form = "grouped"
+	GroupedGuest Form = "grouped-guest"
 )
 
 // Forms lists the forms.
-var Forms = []Form{Plain, Split, Hinted, Native, Guest}
+var Forms = []Form{Plain, Split, Hinted, Native, Guest, Grouped, GroupedGuest}
+
+// InGroups says whether the form keeps its data in app.Groups, and not in a keyspace for each table.
+func (f Form) InGroups() bool { return f == Grouped || f == GroupedGuest }
 
 // Row is one measurement.
 type Row struct {
@@ -90,7 +97,7 @@ type Options struct {
 func Defaults() Options {
 	return Options{
 		Warehouses: 2, Scale: 1, Duration: 6 * time.Second, Warmup: time.Second, Deadline: 10 * time.Second, Seed: 1,
-		Rows: Rows{{Plain, 1}, {Plain, 32}, {Split, 32}, {Hinted, 32}, {Native, 32}, {Guest, 32}},
+		Rows: Rows{{Plain, 1}, {Plain, 32}, {Split, 32}, {Hinted, 32}, {Native, 32}, {Guest, 32}, {Grouped, 32}},
 	}
 }
 

@@ -13,6 +13,9 @@ type batch struct {
 	rows []Row
 }
 
+// newBatch returns a batch with room for n rows.
+func newBatch(n int) batch { return batch{make([]txn.Key, 0, n), make([]Row, 0, n)} }
+
 func (b *batch) add(key txn.Key, row Row) { b.keys, b.rows = append(b.keys, key), append(b.rows, row) }
 
 // read fills in the rows. All must exist, except for items: a missing one keeps its zero value.
@@ -21,11 +24,12 @@ func (b *batch) read(tx txn.Reader) error {
 	if err != nil {
 		return err
 	}
+	var c codec
 	for i, value := range values {
 		if value == nil && b.keys[i].Keyspace == Items {
 			continue
 		}
-		if err := decodeAt(b.keys[i], value, b.rows[i]); err != nil {
+		if err := c.decodeAt(b.keys[i], value, b.rows[i]); err != nil {
 			return err
 		}
 	}
@@ -33,16 +37,18 @@ func (b *batch) read(tx txn.Reader) error {
 }
 
 func (b *batch) write(tx txn.Tx) error {
+	const usualRowBytes = 384
+	c := codec{data: make([]byte, 0, usualRowBytes)}
 	for i, key := range b.keys {
-		if err := tx.Put(key.Keyspace, key.Key, Encode(b.rows[i])); err != nil {
+		if err := tx.Put(key.Keyspace, key.Key, c.encode(b.rows[i])); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func decodeAt(key txn.Key, value []byte, row Row) error {
-	if err := Decode(value, row); err != nil {
+func (c *codec) decodeAt(key txn.Key, value []byte, row Row) error {
+	if err := c.decode(value, row); err != nil {
 		return fmt.Errorf("key %s of %s: %w", key.Key, key.Keyspace, err)
 	}
 	return nil
@@ -54,7 +60,7 @@ func Read(get func(string, []byte) ([]byte, bool, error), key txn.Key, row Row) 
 	if err != nil {
 		return err
 	}
-	return decodeAt(key, value, row)
+	return new(codec).decodeAt(key, value, row)
 }
 
 // ReadTotal reads a decimal integer. A missing record counts as 0.
@@ -72,13 +78,16 @@ func ReadAll[T any, P rowPointer[T]](tx txn.Reader, prefix txn.Key) ([]T, error)
 }
 
 func scan[T any, P rowPointer[T]](tx txn.Reader, keyspace string, span txn.Span) ([]T, error) {
-	var rows []T
+	var (
+		rows []T
+		c    codec
+	)
 	for record, err := range tx.Scan(keyspace, span) {
 		if err != nil {
 			return nil, err
 		}
 		rows = append(rows, *new(T))
-		if err := decodeAt(txn.Key{Keyspace: keyspace, Key: record.Key}, record.Value, P(&rows[len(rows)-1])); err != nil {
+		if err := c.decodeAt(txn.Key{Keyspace: keyspace, Key: record.Key}, record.Value, P(&rows[len(rows)-1])); err != nil {
 			return nil, err
 		}
 	}

@@ -14,27 +14,38 @@ var errMalformed = errors.New("the row is missing or malformed")
 // Encode returns the encoding of a row.
 func Encode(r Row) []byte {
 	c := codec{data: make([]byte, 0, 64)}
-	r.columns(&c)
-	return c.data
+	return c.encode(r)
 }
 
 // Decode is the inverse of Encode. The row shares no memory with data.
-func Decode(data []byte, r Row) error {
-	c := codec{decoding: true, data: data, text: string(data)}
-	if r.columns(&c); c.malformed || c.at != len(data) {
-		return errMalformed
-	}
-	return nil
-}
+func Decode(data []byte, r Row) error { return new(codec).decode(data, r) }
 
 // codec either encodes or decodes the columns that it is shown, so that a row lists them only once.
 type codec struct {
 	decoding  bool
 	data      []byte
-	text      string // a copy of data, which all decoded strings share
+	text      string // a copy of data, which all decoded strings share; empty until one is decoded
 	at        int
 	malformed bool
 }
+
+// encode returns the encoding of a row, which is valid until the codec is used again.
+func (c *codec) encode(r Row) []byte {
+	c.data = c.data[:0]
+	r.columns(c)
+	return c.data
+}
+
+func (c *codec) decode(data []byte, r Row) error {
+	*c = codec{decoding: true, data: data}
+	if r.columns(c); c.malformed || c.at != len(data) {
+		return errMalformed
+	}
+	return nil
+}
+
+// skipRest lets a row that is only decoded ignore the remaining columns.
+func (c *codec) skipRest() { c.at = len(c.data) }
 
 func (c *codec) ints(columns ...*int64) {
 	for _, p := range columns {
@@ -68,6 +79,9 @@ func (c *codec) length(n int) int {
 }
 
 func (c *codec) strings(columns ...*string) {
+	if c.decoding && c.text == "" {
+		c.text = string(c.data)
+	}
 	for _, p := range columns {
 		if n := c.length(len(*p)); c.decoding {
 			*p, c.at = c.text[c.at:c.at+n], c.at+n

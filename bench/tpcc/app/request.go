@@ -119,17 +119,28 @@ func (r *Request) View(tx txn.Reader) (*Response, error) {
 // Procedure returns the body of a procedure that takes an encoded Request and returns an encoded Response. It returns
 // unknownItem in place of ErrUnknownItem.
 func Procedure(unknownItem error) func(context.Context, txn.Tx, []byte) ([]byte, error) {
+	return procedure((*Request).Run, unknownItem)
+}
+
+// GroupedProcedure is like Procedure, but finds the tables in the keyspace Groups.
+func GroupedProcedure(unknownItem error) func(context.Context, txn.Tx, []byte) ([]byte, error) {
+	return procedure((*Request).runInGroups, unknownItem)
+}
+
+func procedure(run func(*Request, txn.Tx) (*Response, error), unknownItem error) func(context.Context, txn.Tx, []byte) ([]byte, error) {
 	return func(_ context.Context, tx txn.Tx, argument []byte) ([]byte, error) {
 		var r Request
 		if err := Decode(argument, &r); err != nil {
 			return nil, fmt.Errorf("decoding the request: %w", err)
 		}
-		response, err := r.Run(tx)
+		response, err := run(&r, tx)
 		if errors.Is(err, ErrUnknownItem) {
 			return nil, unknownItem
 		} else if err != nil {
 			return nil, err
 		}
-		return Encode(response), nil
+		const usualBytes, lineBytes = 400, 64
+		c := codec{data: make([]byte, 0, usualBytes+lineBytes*len(response.Lines))}
+		return c.encode(response), nil
 	}
 }

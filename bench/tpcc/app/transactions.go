@@ -2,6 +2,7 @@ package app
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/locuskv/locus/txn"
@@ -25,7 +26,8 @@ func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 		out                    Response
 		warehouse              Warehouse
 		district               District
-		reads, stocked, writes batch
+		n                      = len(r.Lines)
+		reads, stocked, writes = newBatch(2 + n), newBatch(n), newBatch(4 + n)
 		w, d                   = r.Warehouse, r.District
 	)
 	reads.add(Key(Warehouses, w), &warehouse)
@@ -40,7 +42,7 @@ func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 	if err := Read(tx.GetForUpdate, Key(Districts, w, d), &district); err != nil {
 		return nil, err
 	}
-	stocks := make(map[[2]int64]*Stock) // several lines can name the same stock
+	stocks := make(map[[2]int64]*Stock, n) // several lines can name the same stock
 	for i, l := range r.Lines {
 		if id := [2]int64{l.Supplier, l.Item}; items[i] != (Item{}) && stocks[id] == nil {
 			stocks[id] = new(Stock)
@@ -57,6 +59,7 @@ func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 	writes.add(Key(Orders, w, d, order.ID), &order)
 	writes.add(PlacedKey(w, d, r.Customer, order.ID), &Ref{order.ID})
 	writes.add(Key(NewOrders, w, d, order.ID), &Ref{order.ID})
+	out.Supplies, out.Lines = make([]Supply, n), make([]OrderLine, n)
 	for i, l := range r.Lines {
 		item, stock := items[i], stocks[[2]int64{l.Supplier, l.Item}]
 		if stock == nil {
@@ -64,11 +67,11 @@ func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 		}
 		stock.take(l, w)
 		order.AllLocal = order.AllLocal && l.Supplier == w
-		line := OrderLine{Line: l, Order: order.ID, Amount: l.Quantity * item.Price, Info: stock.Info[d-1]}
-		writes.add(Key(OrderLines, w, d, order.ID, int64(i+1)), &line)
+		out.Lines[i] = OrderLine{Line: l, Order: order.ID, Amount: l.Quantity * item.Price, Info: stock.Info[d-1]}
+		writes.add(Key(OrderLines, w, d, order.ID, int64(i+1)), &out.Lines[i])
 		brand := strings.Contains(item.Data, Original) && strings.Contains(stock.Data, Original)
-		out.Supplies = append(out.Supplies, Supply{item.Name, item.Price, stock.Quantity, brand})
-		out.Lines, out.Total = append(out.Lines, line), out.Total+line.Amount
+		out.Supplies[i] = Supply{item.Name, item.Price, stock.Quantity, brand}
+		out.Total += out.Lines[i].Amount
 	}
 	out.Total = out.Total * (wholeRate - out.Customer.Discount) * (wholeRate + warehouse.Tax + district.Tax) / (wholeRate * wholeRate)
 	out.Warehouse, out.District, out.Orders = warehouse.Site, district.Site, []Order{order}
@@ -271,29 +274,35 @@ func (r *Request) stockLevel(tx txn.Reader) (*Response, error) {
 	if err := Read(tx.Get, Key(Districts, w, d), &district); err != nil {
 		return nil, err
 	}
-	lines, err := scan[OrderLine](tx, OrderLines, txn.Span{
+	items, err := scan[firstColumn](tx, OrderLines, txn.Span{
 		Start: Key(OrderLines, w, d, max(0, district.NextOrder-recentOrders)).Key,
 		End:   Key(OrderLines, w, d, district.NextOrder).Key,
 	})
 	if err != nil {
 		return nil, err
 	}
-	var reads batch
-	stocks := make(map[int64]*Stock, len(lines))
-	for _, l := range lines {
-		if stocks[l.Item] == nil {
-			stocks[l.Item] = new(Stock)
-			reads.add(Key(Stocks, w, l.Item), stocks[l.Item])
-		}
+	slices.Sort(items)
+	items = slices.Compact(items)
+	reads, quantities := newBatch(len(items)), make([]firstColumn, len(items))
+	for i, item := range items {
+		reads.add(Key(Stocks, w, int64(item)), &quantities[i])
 	}
 	if err := reads.read(tx); err != nil {
 		return nil, err
 	}
 	var out Response
-	for _, s := range stocks {
-		if s.Quantity < r.Threshold {
+	for _, quantity := range quantities {
+		if int64(quantity) < r.Threshold {
 			out.LowStock++
 		}
 	}
 	return &out, nil
+}
+
+// firstColumn decodes only the item of an OrderLine, or the quantity of a Stock.
+type firstColumn int64
+
+func (r *firstColumn) columns(c *codec) {
+	c.ints((*int64)(r))
+	c.skipRest()
 }

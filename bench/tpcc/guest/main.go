@@ -7,13 +7,14 @@ import (
 )
 
 func init() {
-	body := app.Procedure(guest.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error()))
+	unknownItem := guest.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error())
 	for _, kind := range app.Kinds {
 		access := guest.Keyspaces
 		if kind.ReadOnly() {
 			access = guest.ReadKeyspaces
 		}
-		guest.Procedure("tpcc-guest-"+string(kind), body, guest.Raw(), access(app.Keyspaces...))
+		guest.Procedure("tpcc-guest-"+string(kind), app.Procedure(unknownItem), guest.Raw(), access(app.Keyspaces...))
+		guest.Procedure("tpcc-grouped-guest-"+string(kind), app.GroupedProcedure(unknownItem), guest.Raw(), access(app.Groups))
 	}
 }
 

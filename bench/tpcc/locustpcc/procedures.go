@@ -18,15 +18,17 @@ import (
 //go:embed tpcc.wasm
 var module []byte
 
-// Procedures returns the native procedures, which the nodes need for the form tpcc.Native.
+// Procedures returns the native procedures, which the nodes need for the forms tpcc.Native and tpcc.Grouped.
 func Procedures() (all []udf.Function) {
-	body := app.Procedure(udf.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error()))
+	unknownItem := udf.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error())
 	for _, kind := range app.Kinds {
 		access := udf.Keyspaces
 		if kind.ReadOnly() {
 			access = udf.ReadKeyspaces
 		}
-		all = append(all, udf.Procedure(procedureName(tpcc.Native, kind), body, udf.Raw(), access(app.Keyspaces...)))
+		all = append(all,
+			udf.Procedure(procedureName(tpcc.Native, kind), app.Procedure(unknownItem), udf.Raw(), access(app.Keyspaces...)),
+			udf.Inline(udf.Procedure(procedureName(tpcc.Grouped, kind), app.GroupedProcedure(unknownItem), udf.Raw(), access(app.Groups))))
 	}
 	return all
 }
@@ -36,26 +38,32 @@ func procedureName(form tpcc.Form, kind app.Kind) string {
 }
 
 // prepareProcedures makes sure that the cluster has the procedures that the rows call.
-func (s *store) prepareProcedures(ctx context.Context, o *tpcc.Options) error {
-	if uses(o, tpcc.Native) {
-		if _, err := s.db.DescribeFunction(ctx, procedureName(tpcc.Native, app.NewOrder)); err != nil {
-			return fmt.Errorf("the form native needs nodes that were started with --bench-functions: %w", err)
+func prepareProcedures(ctx context.Context, db *client.DB, o *tpcc.Options) error {
+	for _, form := range []tpcc.Form{tpcc.Native, tpcc.Grouped} {
+		if !uses(o, form) {
+			continue
+		}
+		if _, err := db.DescribeFunction(ctx, procedureName(form, app.NewOrder)); err != nil {
+			return fmt.Errorf("the form %s needs nodes of this release that were started with --bench-functions: %w", form, err)
 		}
 	}
-	if !uses(o, tpcc.Guest) {
-		return nil
-	}
-	o.Logf("registering the WebAssembly procedures")
-	for _, kind := range app.Kinds {
-		if _, err := s.db.RegisterFunction(ctx, procedureName(tpcc.Guest, kind), module); err != nil {
-			return fmt.Errorf("registering the procedure for %s: %w", kind, err)
+	for _, form := range []tpcc.Form{tpcc.Guest, tpcc.GroupedGuest} {
+		if !uses(o, form) {
+			continue
+		}
+		o.Logf("registering the WebAssembly procedures of the form %s", form)
+		for _, kind := range app.Kinds {
+			if _, err := db.RegisterFunction(ctx, procedureName(form, kind), module); err != nil {
+				return fmt.Errorf("registering the procedure for %s: %w", kind, err)
+			}
 		}
 	}
 	return nil
 }
 
-func (s *store) call(ctx context.Context, form tpcc.Form, r *app.Request) (*app.Response, error) {
-	f, home := client.NewFunc[[]byte, []byte](procedureName(form, r.Kind), client.Raw), homeOf(r)
+// call runs a request as a procedure.
+func (s *store) call(ctx context.Context, form tpcc.Form, home txn.Key, r *app.Request) (*app.Response, error) {
+	f := client.NewFunc[[]byte, []byte](procedureName(form, r.Kind), client.Raw)
 	result, err := f.Call(ctx, s.tables[home.Keyspace].Home(home.Key), app.Encode(r))
 	if e := new(client.FunctionError); errors.As(err, &e) && e.Code == app.CodeUnknownItem {
 		return nil, app.ErrUnknownItem

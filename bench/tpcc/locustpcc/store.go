@@ -19,38 +19,69 @@ import (
 )
 
 // Run creates the keyspaces and procedures that are missing, and runs the benchmark. It leaves them in the cluster.
+// The forms on warehouse groups have data of their own, which is loaded, measured and checked after that of the others.
 func Run(ctx context.Context, db *client.DB, o tpcc.Options) (*tpcc.Report, error) {
 	status, err := db.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s, err := open(ctx, db, &o)
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	if err := prepareProcedures(ctx, db, &o); err != nil {
+		return nil, err
+	}
+	var inTables, inGroups tpcc.Rows
+	for _, row := range o.Rows {
+		if row.Form.InGroups() {
+			inGroups = append(inGroups, row)
+		} else {
+			inTables = append(inTables, row)
+		}
+	}
+	all := &tpcc.Report{Version: status.Version}
+	run := func(open func(context.Context, *client.DB, *tpcc.Options) (tpcc.Store, error), rows tpcc.Rows) error {
+		o.Rows = rows
+		s, err := open(ctx, db, &o)
+		if err != nil {
+			return err
+		}
+		report, err := tpcc.Run(ctx, s, o)
+		if err == nil {
+			all.Results, all.Violations = append(all.Results, report.Results...), append(all.Violations, report.Violations...)
+		}
+		return err
+	}
+	if inTables != nil || inGroups == nil {
+		err = run(openTables, inTables)
+	}
+	if inGroups != nil && err == nil {
+		err = run(openGroups, inGroups)
+	}
 	if err != nil {
 		return nil, err
 	}
-	report, err := tpcc.Run(ctx, s, o)
-	if err == nil {
-		report.Version = status.Version
-	}
-	return report, err
+	return all, nil
 }
 
-// store implements tpcc.Store.
+// store implements tpcc.Store with a keyspace for each table.
 type store struct {
 	db     *client.DB
 	tables map[string]*client.Keyspace
 }
 
-func open(ctx context.Context, db *client.DB, o *tpcc.Options) (*store, error) {
+func openTables(ctx context.Context, db *client.DB, _ *tpcc.Options) (tpcc.Store, error) {
+	return open(ctx, db, app.Keyspaces, client.KeyspaceOptions{})
+}
+
+// open creates the keyspaces that are missing.
+func open(ctx context.Context, db *client.DB, keyspaces []string, o client.KeyspaceOptions) (*store, error) {
 	s := &store{db: db, tables: make(map[string]*client.Keyspace)}
-	if err := s.prepareProcedures(ctx, o); err != nil {
-		return nil, err
-	}
 	var creating errgroup.Group
-	for _, name := range app.Keyspaces {
+	for _, name := range keyspaces {
 		s.tables[name] = db.Keyspace(name)
 		creating.Go(func() error {
-			err := db.CreateKeyspace(ctx, name, client.KeyspaceOptions{})
+			err := db.CreateKeyspace(ctx, name, o)
 			if err != nil && !errors.As(err, new(*client.KeyspaceExistsError)) {
 				return fmt.Errorf("creating the keyspace %s: %w", name, err)
 			}
@@ -61,7 +92,7 @@ func open(ctx context.Context, db *client.DB, o *tpcc.Options) (*store, error) {
 		return nil, err
 	}
 	// Spread also waits until the leases of the other keyspaces are balanced.
-	return s, locusload.Spread(ctx, db, app.Districts, 1, nil)
+	return s, locusload.Spread(ctx, db, keyspaces[0], 1, nil)
 }
 
 func uses(o *tpcc.Options, form tpcc.Form) bool {
@@ -96,7 +127,7 @@ func (s *store) Retries() uint64 { return s.db.Stats().Conflicts }
 func (s *store) Do(ctx context.Context, form tpcc.Form, r *app.Request) (response *app.Response, err error) {
 	switch {
 	case form == tpcc.Native || form == tpcc.Guest:
-		response, err = s.call(ctx, form, r)
+		response, err = s.call(ctx, form, homeOf(r), r)
 	case form == tpcc.Hinted && r.Kind.ReadOnly():
 		err = s.View(ctx, func(tx txn.Reader) (err error) {
 			response, err = r.View(tx)
@@ -112,8 +143,12 @@ func (s *store) Do(ctx context.Context, form tpcc.Form, r *app.Request) (respons
 			return err
 		})
 	}
+	return response, classify(err)
+}
+
+func classify(err error) error {
 	if errors.As(err, new(*client.ConflictError)) {
-		return nil, &load.Error{Kind: load.KindConflict, Cause: err}
+		return &load.Error{Kind: load.KindConflict, Cause: err}
 	}
-	return response, locusload.Classify(err)
+	return locusload.Classify(err)
 }

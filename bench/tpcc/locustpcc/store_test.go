@@ -23,17 +23,25 @@ func TestAllForms(t *testing.T) {
 		for _, form := range tpcc.Forms {
 			o.Rows = append(o.Rows, tpcc.Row{Form: form, Terminals: 8})
 		}
-		s, err := open(t.Context(), c.DB, &o)
+		report, err := Run(t.Context(), c.DB, o)
 		require.NoError(t, err)
-		report, err := tpcc.Run(t.Context(), s, o)
-		require.NoError(t, err)
+		require.Len(t, report.Results, len(tpcc.Forms))
 		require.Empty(t, report.Violations)
 		for _, r := range report.Results {
 			require.Empty(t, r.Errors, r.Form)
 		}
 
+		inTables, err := openTables(t.Context(), c.DB, &o)
+		require.NoError(t, err)
+		inGroups, err := openGroups(t.Context(), c.DB, &o)
+		require.NoError(t, err)
+
 		// A short run need not reach every kind of transaction.
 		for _, form := range tpcc.Forms {
+			s := inTables
+			if form.InGroups() {
+				s = inGroups
+			}
 			r := app.Request{
 				Warehouse: 1, District: 2, CustomerWarehouse: 1, CustomerDistrict: 2, Customer: 3, Date: 4, Amount: 5, Carrier: 6,
 				Threshold: 101, Lines: []app.Line{{Item: 7, Supplier: 2, Quantity: 8}},
@@ -51,7 +59,7 @@ func TestAllForms(t *testing.T) {
 			_, err = s.Do(t.Context(), form, &r)
 			require.ErrorIs(t, err, app.ErrUnknownItem, form)
 		}
-		o.Rows = nil
+		o.Rows = tpcc.Rows{{Form: tpcc.Native, Terminals: 1}, {Form: tpcc.Grouped, Terminals: 1}}
 		report, err = Run(t.Context(), c.DB, o)
 		require.NoError(t, err)
 		require.Empty(t, report.Violations)

@@ -26,14 +26,16 @@ func benchTPCC(env *cli.Env) *cobra.Command {
 loads a keyspace for each table of TPC-C, and runs its five transactions for each of --rows. Then it checks the
 consistency conditions, and fails if one is violated. All forms run the same source code:
 
-  plain    client transactions that only get, scan, put and delete whole rows
-  split    like plain, but the totals that each payment changes have their own keys, as in all forms below
-  hinted   client transactions with GetForUpdate, Add and View
-  native   procedures that are compiled into the nodes
-  guest    procedures in Go that are compiled to WebAssembly
+  plain           client transactions that only get, scan, put and delete whole rows
+  split           like plain, but the totals that each payment changes have their own keys, as in all forms below
+  hinted          client transactions with GetForUpdate, Add and View
+  native          procedures that are compiled into the nodes
+  guest           procedures in Go that are compiled to WebAssembly
+  grouped         like native, but in one keyspace, where each warehouse is a group in a range of its own
+  grouped-guest   like guest, on the data of grouped
 
 With an explicit --addr, it uses that cluster instead, and leaves the keyspaces and functions tpcc-* there for the next
-run. The form native then needs nodes that were started with --bench-functions.
+run. The forms native and grouped then need nodes that were started with --bench-functions.
 
 ` + tpcc.Disclaimer,
 		Example: "  locus bench tpcc\n  locus bench tpcc --scale 0.1 --duration 3s --rows plain/1,plain/32,native/32",
